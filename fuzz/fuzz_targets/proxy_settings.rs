@@ -11,4 +11,6 @@ libfuzzer_sys::fuzz_target!(|text: &str| {
     for (name, value) in text.lines().filter_map(|line| line.split_once('=')) {
         drop(options.set(name, value));
     }
+    drop(settings::service_routes(text.lines().filter_map(|line| line.split_once('=')), true));
+    drop(isopod_proxy::issuer::DnsProvider::parse("example.com", text));
 });

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use isopod_compose::{Kind, Node, Project, Service, config_hash, labels};
+use isopod_compose::{Node, Project, Service, config_hash, labels};
 use isopod_docker_types::{
     CommandLine, ContainerConfig, ContainerCreateRequest, DeviceMapping, EndpointIpamConfig,
     EndpointSettings, Healthcheck, HostConfig, LogConfig, MountPoint, NetworkingConfig,
@@ -33,7 +33,7 @@ pub(crate) fn request(
     around: &Surroundings,
 ) -> Result<ContainerCreateRequest> {
     let mut config = config(project, service, number, around);
-    config.labels.extend(proxy_labels(service)?);
+    config.labels.extend(crate::routes::labels(service)?);
     let mut host = host(project, service, around)?;
     resources(service, &mut host.resources);
     host.resources.device_requests = crate::devices::requests(service)?;
@@ -113,36 +113,6 @@ fn config(
             .map(|port| (port, Present {}))
             .collect(),
         ..ContainerConfig::default()
-    }
-}
-
-/// Returns the settings under `x-isopod` as the labels that the proxy reads and checks.
-fn proxy_labels(service: &Service) -> Result<Vec<(String, String)>> {
-    let Some(settings) = service.at("x-isopod") else { return Ok(Vec::new()) };
-    let invalid = |node: &Node, expected: &str| {
-        let field = format!("services.{}.x-isopod", service.name);
-        Error::Failed(format!("{}: {field}: expected {expected}", node.place))
-    };
-    let scalar = |node: &Node| match &node.kind {
-        Kind::Text(text) => Ok(text.clone()),
-        Kind::Bool(_) | Kind::Int(_) | Kind::Float(_) => Ok(node.to_json().to_string()),
-        Kind::Null | Kind::List(_) | Kind::Map(_) => {
-            Err(invalid(node, "a value or a list of values"))
-        }
-    };
-    let label = |(key, node): &(String, Node)| {
-        let values = if matches!(node.kind, Kind::List(_)) {
-            node.items()
-        } else {
-            std::slice::from_ref(node)
-        };
-        let values = values.iter().map(scalar).collect::<Result<Vec<_>>>()?;
-        Ok((format!("isopod.proxy.{key}"), values.join(",")))
-    };
-
-    match &settings.kind {
-        Kind::Map(entries) => entries.iter().map(label).collect(),
-        _ => Err(invalid(settings, "a mapping such as {domain: example.com}")),
     }
 }
 

@@ -4,7 +4,7 @@
 //! and the exec root. It outlives the engine, as containers do, and ends once it has no routes. It
 //! reaches the engine on `RUN_DIR/engine.sock`, and answers one JSON request for each connection to
 //! `RUN_DIR/api.sock`. It removes that socket only when it ends for lack of work, so a socket that is
-//! left asks for a new proxy.
+//! left asks for a new proxy. One that is started beside another takes that one's ports over.
 
 use std::collections::BTreeMap;
 use std::fs::{DirBuilder, File};
@@ -35,6 +35,8 @@ use crate::listen::{Listener, Owner};
 
 const NAME: &str = "proxy";
 const SOCKET: &str = "api.sock";
+/// The socket of a proxy that can pass its ports to a successor.
+const HANDOVER_SOCKET: &str = "handover.sock";
 /// The time that the proxy may take to start, or to answer.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(90);
 const RESTART_MIN: Duration = Duration::from_millis(10);
@@ -106,7 +108,7 @@ pub(crate) async fn supervise(api: Arc<Api>) {
     }
 }
 
-/// Starts the proxy unless it runs, and waits for its end. One of another binary is told to end,
+/// Starts the proxy unless it runs, and waits for its end. One of another binary is replaced,
 /// so that an upgrade of the engine is one of the proxy too.
 async fn watch(api: &Arc<Api>) -> io::Result<()> {
     let mut stream = connect(api).await?;
@@ -117,12 +119,25 @@ async fn watch(api: &Arc<Api>) -> io::Result<()> {
         && identity(program(api.engine.config())).is_some_and(|own| own != running)
     {
         tracing::info!("replacing the proxy of another version");
-        rustix::process::kill_process(pid, Signal::TERM).ok();
+        if let Err(error) = start_successor(api).await {
+            tracing::warn!("the proxy's ports close for a moment: {error}");
+            rustix::process::kill_process(pid, Signal::TERM).ok();
+        }
     }
 
     // The proxy sends nothing before it has a request.
     stream.read_u8().await.ok();
     Ok(())
+}
+
+/// Starts a proxy beside the one that runs, which gives it the open ports and ends.
+async fn start_successor(api: &Api) -> io::Result<()> {
+    let config = api.engine.config();
+    if !config.exec_root.join(NAME).join(HANDOVER_SOCKET).exists() {
+        return Err(io::Error::other("the old version cannot pass them on"));
+    }
+    let _starting = api.proxy.directory.lock().await;
+    timeout(REPLY_TIMEOUT, start(config)).await?
 }
 
 async fn relay(api: &Arc<Api>, request: &[u8]) -> ApiResult<Reply> {

@@ -4,20 +4,20 @@
 use std::io;
 use std::path::Path;
 
-use isopod_client::api::{ProxyRequest, ProxyStatus};
+use isopod_client::api::proxy::{ProxyCall, ProxyReport};
 use serde::Serialize;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{UnixListener, UnixStream};
 use tokio::sync::{mpsc, oneshot};
 
-const SOCKET: &str = "api.sock";
+pub(crate) const SOCKET: &str = "api.sock";
 
 /// A request, and the way back for its answer.
-pub(crate) type Question = (ProxyRequest, oneshot::Sender<Answer>);
+pub(crate) type Question = (ProxyCall, oneshot::Sender<Answer>);
 
 #[derive(Serialize)]
 pub(crate) enum Answer {
-    Status(Box<ProxyStatus>),
+    Status(Box<ProxyReport>),
     /// The request is wrong in itself.
     Invalid(String),
     /// Something on this machine is in the way.
@@ -26,11 +26,11 @@ pub(crate) enum Answer {
 
 /// Listens in the run-time directory. A socket that a crash has left is replaced in one step, since
 /// its absence tells the engine that no proxy is needed.
-pub(crate) fn listen(run: &Path) -> io::Result<UnixListener> {
+pub(crate) fn listen(run: &Path, name: &str) -> io::Result<UnixListener> {
     let draft = run.join("new.sock");
     std::fs::remove_file(&draft).ok();
     let listener = UnixListener::bind(&draft)?;
-    std::fs::rename(draft, run.join(SOCKET))?;
+    std::fs::rename(draft, run.join(name))?;
     Ok(listener)
 }
 
@@ -40,7 +40,9 @@ pub(crate) fn exists(run: &Path) -> bool {
 
 /// Tells the engine not to start the proxy again.
 pub(crate) fn remove(run: &Path) {
-    std::fs::remove_file(run.join(SOCKET)).ok();
+    for name in [crate::handover::SOCKET, SOCKET] {
+        std::fs::remove_file(run.join(name)).ok();
+    }
 }
 
 pub(crate) async fn serve(listener: UnixListener, controller: mpsc::Sender<Question>) {

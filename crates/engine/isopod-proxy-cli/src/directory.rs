@@ -1,5 +1,4 @@
-//! The data directory: `issuer.json`, `certificates/HOST.json`, `images.json`, `settings.json` and
-//! `lock`.
+//! The data directory. `isopod-proxy`'s DESIGN.md describes its files.
 //!
 //! Each file has a version and is replaced atomically, so a certificate never parts from its key.
 
@@ -17,9 +16,14 @@ use isopod_proxy::issuer::{Issued, State};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use crate::plan::Labels;
+use crate::access_log::AccessLog;
+use crate::authorities::StoredAuthorities;
+use crate::plan::{Claim, Labels};
 
 const VERSION: u32 = 1;
+const ACCESS_LOG: &str = "access.log";
+const AUTHORITIES: &str = "authorities.json";
+const DOMAINS: &str = "domains.json";
 const IMAGES: &str = "images.json";
 const STATE: &str = "issuer.json";
 const SETTINGS: &str = "settings.json";
@@ -34,6 +38,15 @@ pub(crate) struct Directory(PathBuf);
 pub(crate) struct Images {
     /// The labels that would publish a container, by the image's ID.
     pub(crate) labels: BTreeMap<String, Labels>,
+}
+
+/// The things about domains that no container's labels say.
+#[derive(Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Domains {
+    pub(crate) claims: Vec<Claim>,
+    /// The page or message of each domain, project or service that is in maintenance.
+    pub(crate) maintenance: BTreeMap<String, String>,
 }
 
 #[derive(Default, Serialize, Deserialize)]
@@ -106,6 +119,26 @@ impl Directory {
 
     pub(crate) fn save_settings(&self, settings: &ProxySettings) -> Result<()> {
         write_versioned(&self.0.join(SETTINGS), StoredSettings { settings: settings.clone() })
+    }
+
+    pub(crate) fn authorities(&self) -> Result<StoredAuthorities> {
+        Ok(read(&self.0.join(AUTHORITIES), parse_versioned)?.unwrap_or_default())
+    }
+
+    pub(crate) fn save_authorities(&self, authorities: &StoredAuthorities) -> Result<()> {
+        write_versioned(&self.0.join(AUTHORITIES), authorities)
+    }
+
+    pub(crate) fn domains(&self) -> Result<Domains> {
+        Ok(read(&self.0.join(DOMAINS), parse_versioned)?.unwrap_or_default())
+    }
+
+    pub(crate) fn save_domains(&self, domains: &Domains) -> Result<()> {
+        write_versioned(&self.0.join(DOMAINS), domains)
+    }
+
+    pub(crate) fn access_log(&self) -> AccessLog {
+        AccessLog::new(self.0.join(ACCESS_LOG))
     }
 
     pub(crate) fn images(&self) -> Result<Images> {

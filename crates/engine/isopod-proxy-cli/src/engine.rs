@@ -1,5 +1,6 @@
 //! Reads the engine's containers, and follows their changes.
 
+use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::Path;
 use std::time::Duration;
@@ -10,6 +11,7 @@ use isopod_client::{Client, Endpoint};
 use isopod_docker_types::{ContainerSummary, Filters};
 use tokio::sync::Notify;
 
+use crate::address;
 use crate::directory::{Directory, Images};
 use crate::plan::{self, Container, Labels};
 
@@ -25,6 +27,7 @@ const EVENTS: [&str; 10] = [
     "start",
     "unpause",
 ];
+const NETWORK_LABELS: [&str; 2] = ["isopod.proxy.network", "traefik.docker.network"];
 const RETRY_MIN: Duration = Duration::from_millis(100);
 const RETRY_MAX: Duration = Duration::from_secs(2);
 /// The time for a list of the containers. The worker is not looked after meanwhile.
@@ -45,26 +48,56 @@ impl Engine {
         Self { client: client(socket), images, directory, is_rootless }
     }
 
-    /// Returns the containers with labels for the proxy, also those that have stopped.
+    pub(crate) fn is_rootless(&self) -> bool {
+        self.is_rootless
+    }
+
+    /// Returns all containers, also those that have stopped. One without labels may still
+    /// authenticate another's requests.
     pub(crate) async fn containers(&mut self) -> Result<Vec<Container>> {
         tokio::time::timeout(LIST_TIMEOUT, self.list()).await?
     }
 
     async fn list(&mut self) -> Result<Vec<Container>> {
-        let mut summaries = self.client.containers().list(true, &Filters::default()).await?;
-        summaries.retain(|summary| summary.labels.keys().any(|name| plan::is_setting(name)));
-        self.learn_images(&summaries).await?;
+        let all = self.client.containers().list(true, &Filters::default()).await?;
+        let has_settings =
+            |it: &&ContainerSummary| it.labels.keys().any(|name| plan::is_setting(name));
+        self.learn_images(&Vec::from_iter(all.iter().filter(has_settings))).await?;
 
-        let labels = &self.images.labels;
-        let describe = |summary: &ContainerSummary| {
-            let container = describe(summary, labels.get(&summary.image_id))?;
-            Some(Container { address: address(summary, self.is_rootless), ..container })
+        let has_choice = |it: &ContainerSummary| {
+            it.network_settings.networks.len() > 1
+                || NETWORK_LABELS.iter().any(|label| it.labels.contains_key(*label))
         };
-        Ok(summaries.iter().filter_map(describe).collect())
+        let networks = match all.iter().any(has_choice) {
+            true => self.client.networks().list(&Filters::default()).await?,
+            false => Vec::new(),
+        };
+
+        let mut containers = Vec::new();
+        for summary in &all {
+            let owner = address::namespace_owner(summary, &all);
+            let image_labels = self.images.labels.get(&summary.image_id);
+            let Some(mut container) = describe(summary, owner, image_labels) else { continue };
+
+            // The networks of a rootless engine are in a namespace of its own.
+            if !self.is_rootless || owner.host_config.network_mode == "host" {
+                let [own, traefiks] = NETWORK_LABELS.map(|label| container.labels.get(label));
+                let choose = |name: Option<&String>| {
+                    address::choose(owner, name.map(|it| it.trim()), &networks)
+                };
+                // Traefik takes another network if the container is not on the one that it names.
+                let chosen =
+                    if own.is_some() { choose(own) } else { choose(traefiks).or(choose(None)) };
+                container.address = chosen.clone().unwrap_or_default();
+                container.network_fault = chosen.err();
+            }
+            containers.push(container);
+        }
+        Ok(containers)
     }
 
     /// Looks up the images that are new, and forgets those that no container uses.
-    async fn learn_images(&mut self, summaries: &[ContainerSummary]) -> Result<()> {
+    async fn learn_images(&mut self, summaries: &[&ContainerSummary]) -> Result<()> {
         let mut images = self.images.clone();
         images.labels.retain(|id, _| summaries.iter().any(|summary| summary.image_id == *id));
         for summary in summaries {
@@ -116,16 +149,20 @@ fn client(socket: &Path) -> Client {
     Client::new(Endpoint::Unix(socket.to_owned()), false, None)
 }
 
-/// `image_labels` is `None` if the image was gone before the proxy saw it.
-fn describe(summary: &ContainerSummary, image_labels: Option<&Labels>) -> Option<Container> {
+/// `owner` has the container's network namespace, and so its published ports. `image_labels` is
+/// `None` if the image was gone before the proxy saw it.
+fn describe(
+    summary: &ContainerSummary,
+    owner: &ContainerSummary,
+    image_labels: Option<&Labels>,
+) -> Option<Container> {
     let compose = |name: &str| summary.labels.get(&format!("com.docker.compose.{name}"));
     if compose("oneoff").is_some_and(|value| value.eq_ignore_ascii_case("true")) {
         return None;
     }
     // In a start-first update, this is the name of the container that must get no new request.
-    if summary.names.iter().any(|name| name.ends_with(".standby")) && compose("service").is_some() {
-        return None;
-    }
+    let is_standby =
+        summary.names.iter().any(|name| name.ends_with(".standby")) && compose("service").is_some();
     let service = match compose("project").zip(compose("service")) {
         Some((project, service)) => format!("{project}/{service}"),
         None => summary.names.first()?.trim_start_matches('/').to_owned(),
@@ -142,45 +179,38 @@ fn describe(summary: &ContainerSummary, image_labels: Option<&Labels>) -> Option
         .filter(|(name, value)| plan::is_setting(name) && !is_from_image(name, *value));
     let labels = settings.map(|(name, value)| (name.to_ascii_lowercase(), value.clone())).collect();
 
-    let tcp = summary.ports.iter().filter(|port| port.kind == "tcp");
-    let published = tcp.clone().filter(|port| port.public_port != 0).map(|port| {
+    let mut published = BTreeMap::new();
+    let mut public = BTreeMap::new();
+    for port in owner.ports.iter().filter(|port| port.kind == "tcp" && port.public_port != 0) {
         let address = port.ip.parse().ok().filter(|address: &IpAddr| !address.is_unspecified());
-        (
-            port.private_port,
-            SocketAddr::new(address.unwrap_or(Ipv4Addr::LOCALHOST.into()), port.public_port),
-        )
-    });
+        let local =
+            SocketAddr::new(address.unwrap_or(Ipv4Addr::LOCALHOST.into()), port.public_port);
+        published.insert(port.private_port, local);
+        if !address.is_some_and(|address| address.is_loopback()) {
+            public.insert(port.private_port, port.public_port);
+        }
+    }
 
+    let tcp = summary.ports.iter().filter(|port| port.kind == "tcp");
     let is_waiting =
         ["(health: starting)", "(unhealthy)"].iter().any(|it| summary.status.contains(it));
     Some(Container {
+        id: summary.id.clone(),
         service,
         created_s: summary.created,
         is_ready: summary.state == "running" && !is_waiting,
+        is_starting: ["created", "restarting"].contains(&summary.state.as_str())
+            || summary.status.contains("(health: starting)"),
+        is_standby,
         labels,
         is_distrusted: image_labels.is_none()
             && summary.labels.keys().any(|name| plan::is_setting(name) && plan::publishes(name)),
         address: None,
-        published: published.collect(),
+        network_fault: None,
+        published,
+        public,
         exposed: tcp.map(|port| port.private_port).collect(),
     })
-}
-
-/// Returns an address at which this process reaches all of a container's ports.
-fn address(summary: &ContainerSummary, is_rootless: bool) -> Option<IpAddr> {
-    if summary.host_config.network_mode == "host" {
-        return Some(Ipv4Addr::LOCALHOST.into());
-    }
-    // The networks of a rootless engine are in a namespace of its own.
-    if is_rootless {
-        return None;
-    }
-    // An internal network has no gateway, and the host may have no address in it.
-    let mut networks = Vec::from_iter(summary.network_settings.networks.values());
-    networks.sort_by_key(|network| network.gateway.is_empty());
-    let mut addresses =
-        networks.into_iter().flat_map(|it| [&it.ip_address, &it.global_ipv6_address]);
-    addresses.find_map(|address| address.parse().ok())
 }
 
 #[cfg(test)]
@@ -198,9 +228,9 @@ mod tests {
         for (image_labels, routes, problems) in
             [(Some(Labels::new()), 1, 0), (Some(labels), 0, 0), (None, 0, 1)]
         {
-            let container = describe(&summary, image_labels.as_ref()).unwrap();
+            let container = describe(&summary, &summary, image_labels.as_ref()).unwrap();
             let options = plan::Options { reads_traefik_labels: false, https_port: 443 };
-            let plan = plan::plan(&[container], options);
+            let plan = plan::plan(&[container], options, &[]);
             assert_eq!((plan.routes.len(), plan.problems.len()), (routes, problems), "{plan:?}");
         }
     }

@@ -30,6 +30,11 @@ impl Ports {
         self.open.iter().map(|(port, (address, socket))| (*port, *address, socket))
     }
 
+    /// Takes over a socket of the last proxy.
+    pub(crate) fn adopt(&mut self, port: Port, address: SocketAddr, socket: TcpListener) {
+        self.open.insert(port, (address, socket));
+    }
+
     /// Closes the sockets that are not wanted, and returns whether there were any.
     pub(crate) fn close_others(&mut self, wanted: &Addresses) -> bool {
         let count = self.open.len();

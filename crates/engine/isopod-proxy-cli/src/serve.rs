@@ -10,18 +10,20 @@ use isopod_daemon::{log, signals};
 use tokio::net::UnixListener;
 use tokio::sync::{Notify, mpsc};
 
-use crate::certificates;
-use crate::control;
-use crate::controller::{Controller, Inputs};
+use crate::authorities::Authorities;
+use crate::controller::{Controller, End, Inheritance, Inputs};
 use crate::directory::Directory;
 use crate::engine::{self, Engine};
+use crate::ports::Ports;
 use crate::settings::Settings;
+use crate::{certificates, control, handover};
 
 /// The things that must be had before the engine is told that the proxy runs.
 struct Started {
     directory: Directory,
-    settings: Settings,
+    inheritance: Inheritance,
     listener: UnixListener,
+    successors: UnixListener,
     /// A short path of the run-time directory, since a socket's ends at 107 bytes.
     run: PathBuf,
     /// The lock of the data directory, and the descriptor that `run` leads through.
@@ -43,31 +45,51 @@ pub(crate) fn main(data: &Path, run: &Path, is_rootless: bool) -> Result<()> {
 
 fn start(data: &Path, run: &Path) -> Result<Started> {
     let directory = Directory::new(data);
-    let lock = directory.lock()?;
-
     let context = || format!("cannot use {}", run.display());
     let opened = File::open(run).with_context(context)?;
     let short = PathBuf::from(format!("/proc/self/fd/{}", opened.as_raw_fd()));
 
-    let settings = Settings::new(directory.settings()?, &short)
-        .with_context(|| format!("the settings in {} are invalid", data.display()))?;
-    let listener = control::listen(&short).with_context(context)?;
-    Ok(Started { directory, settings, listener, run: short, _files: [lock, opened] })
+    // A proxy that cannot read the files must leave the sockets with the one that runs.
+    let load = |ports| {
+        let invalid = || format!("the settings in {} are invalid", data.display());
+        anyhow::Ok(Inheritance {
+            settings: Settings::new(directory.settings()?, &short).with_context(invalid)?,
+            authorities: Authorities::new(directory.authorities()?, &short)
+                .with_context(invalid)?,
+            domains: directory.domains()?,
+            ports,
+        })
+    };
+    load(Ports::new())?;
+
+    let ports = handover::take(&short).unwrap_or_else(|error| {
+        tracing::warn!("cannot take over the last proxy's sockets: {error}");
+        Ports::new()
+    });
+    let lock = directory.lock()?;
+    let inheritance = load(ports)?;
+
+    let successors = control::listen(&short, handover::SOCKET).with_context(context)?;
+    let listener = control::listen(&short, control::SOCKET).with_context(context)?;
+    Ok(Started { directory, inheritance, listener, successors, run: short, _files: [lock, opened] })
 }
 
 async fn serve(started: Started, is_rootless: bool) -> Result<()> {
-    let Started { directory, settings, listener, run, _files } = started;
+    let Started { directory, inheritance, listener, successors, run, _files } = started;
     let stop = signals::stop()?;
 
     let socket = run.join("engine.sock");
     let engine = Engine::new(&socket, directory.clone(), is_rootless);
     let (issuer, link) = certificates::new(&directory);
-    let mut controller = Controller::new(&directory, &run, engine, settings, link);
+    let mut controller = Controller::new(&directory, &run, engine, inheritance, link);
 
     let changes = Notify::new();
     let (sender, requests) = mpsc::channel(1);
     tokio::select! {
-        () = controller.run(Inputs { changes: &changes, requests }) => control::remove(&run),
+        end = controller.run(Inputs { changes: &changes, requests, successors }) => match end {
+            End::Idle => control::remove(&run),
+            End::Replaced => tracing::info!("the proxy has passed its sockets to its successor"),
+        },
         () = engine::follow(&socket, &changes, || control::exists(&run)) => {
             tracing::info!("the proxy ends: its run-time directory is gone");
         }

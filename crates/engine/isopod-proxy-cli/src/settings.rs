@@ -43,7 +43,15 @@ impl Settings {
 
     /// Returns the settings after a request.
     pub(crate) fn changed(&self, change: ProxySettings, run: &Path) -> Result<Self> {
+        if change == ProxySettings::default() {
+            return Ok(self.clone());
+        }
         Self::new(merge(self.given.clone(), change), run)
+    }
+
+    /// Returns the URL of the CA's directory.
+    pub(crate) fn directory(&self) -> Option<&str> {
+        self.acme.as_ref().map(|acme| acme.directory.as_str())
     }
 
     /// Returns the port of a service, or zero if it is off.

@@ -1,10 +1,13 @@
 //! The answer to `/isopod/proxy`.
 
+use isopod_client::api::proxy::ProxyReport;
 use isopod_client::api::{ProxyCertificate, ProxyRoute, ProxyStatus};
-use isopod_proxy::{Middleware, Port, Route};
+use isopod_proxy::{Certificate, Middleware, Port, Route};
 
-use crate::certificates::Failures;
+use crate::authorities::Authorities;
+use crate::certificates::Link;
 use crate::directory::Directory;
+use crate::own_certificates::OwnCertificates;
 use crate::plan::Plan;
 use crate::ports::Ports;
 use crate::settings::{DEFAULT_HTTP_PORT, DEFAULT_HTTPS_PORT, Settings};
@@ -13,14 +16,30 @@ use crate::settings::{DEFAULT_HTTP_PORT, DEFAULT_HTTPS_PORT, Settings};
 pub(crate) struct Snapshot<'a> {
     pub(crate) directory: &'a Directory,
     pub(crate) settings: &'a Settings,
+    pub(crate) authorities: &'a Authorities,
     pub(crate) plan: &'a Plan,
     pub(crate) ports: &'a Ports,
     pub(crate) failure: Option<String>,
-    pub(crate) certificate_failures: &'a Failures,
+    pub(crate) issuer: &'a Link,
+    pub(crate) own_certificates: &'a OwnCertificates,
 }
 
 impl Snapshot<'_> {
-    pub(crate) fn status(&self) -> ProxyStatus {
+    pub(crate) fn report(&self) -> ProxyReport {
+        let start_of = |host: &String| {
+            Some((host.clone(), self.served(host)?.check().ok()?.not_before.rfc3339()))
+        };
+        ProxyReport {
+            status: self.status(),
+            ordering: self.issuer.ordering(),
+            not_before: self.plan.certificates.keys().filter_map(start_of).collect(),
+            dns_providers: self.authorities.dns_kinds(),
+            project_authorities: self.authorities.exceptions(self.settings),
+            ..ProxyReport::default()
+        }
+    }
+
+    fn status(&self) -> ProxyStatus {
         let mut problems = Vec::from_iter(self.plan.problems.iter().cloned());
         let state = self.directory.state().map_err(|error| problems.push(format!("{error:#}")));
         let sockets = self.ports.sockets().filter(|(port, ..)| *port != Port::Metrics);
@@ -35,34 +54,48 @@ impl Snapshot<'_> {
         }
     }
 
-    fn route(&self, route: &Route) -> ProxyRoute {
-        let is_automatic = self.plan.automatic_hosts.contains(&route.host);
-        let (scheme, port, usual) = if route.serves_https && (is_automatic || !route.serves_http) {
+    /// Returns a route's address for a browser.
+    pub(crate) fn url(&self, route: &Route) -> String {
+        let has_certificate = self.plan.certificates.contains_key(&route.host);
+        let (scheme, port, usual) = if route.serves_https && (has_certificate || !route.serves_http)
+        {
             ("https", self.settings.port(Port::Https), DEFAULT_HTTPS_PORT)
         } else {
             ("http", self.settings.port(Port::Http), DEFAULT_HTTP_PORT)
         };
         let port = if port == usual || port == 0 { String::new() } else { format!(":{port}") };
+        format!("{scheme}://{}{port}{}", route.host, route.path.text())
+    }
 
+    fn route(&self, route: &Route) -> ProxyRoute {
+        let has_certificate = self.plan.certificates.contains_key(&route.host);
         ProxyRoute {
-            url: format!("{scheme}://{}{port}{}", route.host, route.path.text()),
+            url: self.url(route),
             host: route.host.clone(),
             path: route.path.text().to_owned(),
             service: route.name.clone(),
             backends: route.endpoints.clone(),
             is_refused: route.middlewares == [Middleware::Refuse],
-            certificate: is_automatic.then(|| self.certificate(&route.host)),
+            certificate: has_certificate.then(|| self.certificate(&route.host)),
         }
     }
 
     fn certificate(&self, host: &str) -> ProxyCertificate {
-        // One that cannot be read is among the plan's problems.
-        let issued = self.directory.certificate(host).ok().flatten();
-        let description = issued.and_then(|issued| issued.certificate.check().ok());
+        let description = self.served(host).and_then(|certificate| certificate.check().ok());
+        let failure = match self.own_certificates.get(host) {
+            Some(own) => own.problem.clone(),
+            None => self.issuer.failures.borrow().get(host).cloned(),
+        };
         ProxyCertificate {
             not_after: description.as_ref().map(|it| it.not_after.rfc3339()),
             issuer: description.map(|it| it.issuer).unwrap_or_default(),
-            failure: self.certificate_failures.get(host).cloned(),
+            failure,
         }
+    }
+
+    /// Returns a host's certificate. One that cannot be read is among the plan's problems.
+    fn served(&self, host: &str) -> Option<Certificate> {
+        let own = self.own_certificates.get(host).and_then(|own| own.certificate.clone());
+        own.or_else(|| Some(self.directory.certificate(host).ok()??.certificate))
     }
 }

@@ -4,12 +4,14 @@ use std::net::SocketAddr;
 
 use anyhow::{Context, Result};
 use isopod_client::Client;
+use isopod_client::api::proxy::{ProxyAction, ProxyCall, ProxyReport};
 use isopod_client::api::{ProxyRoute, ProxyStatus};
 use isopod_diagnosis::{Cause, Certificate, Report, closest};
 use isopod_http::Url;
 
 use crate::connection::Connection;
 use crate::parts::TIMEOUT;
+use crate::status::Fault;
 
 /// Returns the proxy's state. Docker has no proxy, and a limited socket shows none.
 async fn status(client: &Client) -> Result<ProxyStatus> {
@@ -20,6 +22,42 @@ async fn status(client: &Client) -> Result<ProxyStatus> {
     }
 }
 
+/// Returns the same with all that this release adds. A proxy that does not run is not started.
+async fn report(client: &Client, action: Option<ProxyAction>) -> Result<ProxyReport> {
+    let status = status(client).await?;
+    if status.routes.is_empty() {
+        return Ok(ProxyReport { status, ..ProxyReport::default() });
+    }
+    let call = ProxyCall { action, ..ProxyCall::default() };
+    let answer = tokio::time::timeout(TIMEOUT, client.proxy().call(&call)).await;
+    match answer.context("the proxy does not answer")? {
+        // The engine is older.
+        Err(error) if error.status() == Some(400) => {
+            Ok(ProxyReport { status, ..ProxyReport::default() })
+        }
+        result => Ok(result?),
+    }
+}
+
+/// Returns the routes that are down, each with its service. A limit that the proxy has reached, or
+/// its own failure to answer, comes with an empty service.
+pub(crate) async fn route_faults(client: &Client) -> Vec<(String, Fault)> {
+    let of_proxy = |line: String| (String::new(), Fault::plain(line));
+    let report = match report(client, Some(ProxyAction::Health)).await {
+        Ok(report) => report,
+        Err(error) => {
+            return vec![of_proxy(format!("the state of its sites is unknown: {error:#}"))];
+        }
+    };
+
+    let down = report.status.routes.into_iter().zip(report.health).filter_map(|(route, health)| {
+        let line = format!("{} is down: {}", route.url, health.fault?);
+        Some((route.service, Fault::new(route.url, line)))
+    });
+    down.chain(report.limits.iter().map(|limit| of_proxy(format!("in its proxy, {limit}"))))
+        .collect()
+}
+
 /// Returns the reason why the proxy does not serve a port that its routes need.
 pub(crate) async fn failure(client: &Client) -> Option<String> {
     status(client).await.ok()?.failure
@@ -27,17 +65,19 @@ pub(crate) async fn failure(client: &Client) -> Option<String> {
 
 pub(crate) async fn certificates(connection: &Connection) -> Result<Vec<Certificate>> {
     let Ok(client) = connection.client() else { return Ok(Vec::new()) };
+    let ProxyReport { status, not_before, .. } = report(client, None).await?;
     let describe = |route: ProxyRoute| {
         let certificate = route.certificate?;
         Some(Certificate {
             source: "isopod proxy".to_owned(),
+            not_before: not_before.get(&route.host).cloned(),
             domains: vec![route.host],
             issuer: certificate.issuer,
             not_after: certificate.not_after,
-            ..Certificate::default()
+            error: certificate.failure,
         })
     };
-    let mut all = Vec::from_iter(status(client).await?.routes.into_iter().filter_map(describe));
+    let mut all = Vec::from_iter(status.routes.into_iter().filter_map(describe));
     all.sort_by(|left, right| left.domains.cmp(&right.domains));
     all.dedup();
     Ok(all)

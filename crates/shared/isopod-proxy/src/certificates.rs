@@ -73,8 +73,10 @@ impl Store {
                 continue;
             };
             store.add(&certificate.hosts, &loaded);
-            store.loaded.insert(certificate, Arc::clone(&loaded));
-            in_order.push(loaded);
+            if !certificate.is_only_for_hosts {
+                in_order.push(Arc::clone(&loaded));
+            }
+            store.loaded.insert(certificate, loaded);
         }
         // As in Traefik, a certificate also serves the other names in it.
         for loaded in &in_order {

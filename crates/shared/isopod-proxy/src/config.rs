@@ -3,12 +3,16 @@
 use std::collections::BTreeMap;
 use std::fmt;
 use std::net::{IpAddr, SocketAddr};
+use std::time::Duration;
 
+use isopod_netfilter::Subnet;
 use serde::{Deserialize, Serialize};
 
 use crate::middleware::Middleware;
 use crate::path::{self, Pattern};
 use crate::sticky::StickyCookie;
+
+const DEFAULT_HOLD: Duration = Duration::from_secs(30);
 
 /// Everything that a proxy serves.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -24,6 +28,8 @@ pub struct Config {
     pub sources: BTreeMap<IpAddr, IpAddr>,
     /// Whether each request is logged.
     pub logs_requests: bool,
+    /// The most connections of clients. The default fits the process's limit of descriptors.
+    pub connections_max: Option<usize>,
 }
 
 /// A class of requests, and their way to a backend.
@@ -51,6 +57,20 @@ pub struct Route {
     pub endpoints: Vec<SocketAddr>,
     /// The cookie that keeps a client with one endpoint.
     pub sticky: Option<StickyCookie>,
+    /// The peers whose `X-Forwarded-For` and `X-Forwarded-Proto` are believed.
+    pub trusted_proxies: Vec<Subnet>,
+    /// The peers whose PROXY header is believed.
+    pub proxy_protocol: Vec<Subnet>,
+    /// Whether text is compressed for clients that accept it.
+    pub compresses: bool,
+    /// The time that a backend has until the head of its response.
+    pub timeout: Option<Duration>,
+    /// The longest time that a request waits for a backend that restarts.
+    pub hold: Duration,
+    /// Whether a backend is on its way, and not yet among the endpoints.
+    pub is_restarting: bool,
+    /// The most open requests and tunnels. The default is three quarters of the connections.
+    pub requests_max: Option<usize>,
 }
 
 impl Route {
@@ -67,7 +87,37 @@ impl Route {
             protocol: Protocol::Http,
             endpoints: Vec::new(),
             sticky: None,
+            trusted_proxies: Vec::new(),
+            proxy_protocol: Vec::new(),
+            compresses: false,
+            timeout: None,
+            hold: DEFAULT_HOLD,
+            is_restarting: false,
+            requests_max: None,
         }
+    }
+
+    /// Returns whether it keeps some clients out.
+    pub fn is_guarded(&self) -> bool {
+        self.middlewares.iter().any(Middleware::is_guard)
+    }
+
+    /// Gives the service of its forwarded authentication the addresses that the front end has found.
+    pub fn set_authenticator_endpoints(&mut self, endpoints: &[SocketAddr]) {
+        for middleware in &mut self.middlewares {
+            if let Middleware::ForwardAuth(auth) = middleware {
+                auth.endpoints = endpoints.to_vec();
+            }
+        }
+    }
+
+    /// Returns every address that its requests lead to.
+    pub fn all_endpoints(&self) -> impl Iterator<Item = SocketAddr> {
+        let authenticators = self.middlewares.iter().flat_map(|middleware| match middleware {
+            Middleware::ForwardAuth(auth) => &auth.endpoints[..],
+            _ => &[],
+        });
+        self.endpoints.iter().chain(authenticators).copied()
     }
 }
 
@@ -124,6 +174,22 @@ pub enum Protocol {
     H2c,
     /// HTTP/1.1 over TLS. The backend's certificate is not verified.
     Https,
+    /// HTTP/2 over TLS. The backend's certificate is not verified.
+    H2,
+}
+
+impl Protocol {
+    pub(crate) fn is_http2(self) -> bool {
+        matches!(self, Self::H2c | Self::H2)
+    }
+
+    pub(crate) fn is_tls(self) -> bool {
+        matches!(self, Self::Https | Self::H2)
+    }
+
+    pub(crate) fn scheme(self) -> &'static str {
+        if self.is_tls() { "https" } else { "http" }
+    }
 }
 
 /// A server certificate with its key. It also serves the names in it that have no other.
@@ -136,12 +202,15 @@ pub struct Certificate {
     pub chain: String,
     /// The private key, in PEM.
     pub key: String,
+    /// Whether it serves only `hosts`, whatever other names it has.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_only_for_hosts: bool,
 }
 
 impl Certificate {
     /// Creates a certificate from PEM.
     pub fn new(hosts: Vec<String>, chain: String, key: String) -> Self {
-        Self { hosts, chain, key }
+        Self { hosts, chain, key, is_only_for_hosts: false }
     }
 }
 

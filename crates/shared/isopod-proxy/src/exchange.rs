@@ -1,61 +1,66 @@
 //! A request on its way through the proxy, and the changes to its head (RFC 9110, section 7.6).
 
 use std::borrow::Cow;
-use std::net::IpAddr;
+use std::net::SocketAddr;
 use std::pin::Pin;
 use std::task::{Context, Poll};
 
 use bytes::Bytes;
-use http::header::{CONNECTION, CONTENT_TYPE, HOST, TE, TRANSFER_ENCODING, UPGRADE};
+use http::header::{
+    CONNECTION, CONTENT_LENGTH, CONTENT_TYPE, EXPECT, HOST, MAX_FORWARDS, TE, TRANSFER_ENCODING,
+    UPGRADE, VIA,
+};
 use http::request::Parts;
 use http::uri::Authority;
-use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, Response, StatusCode, Version};
+use http::{HeaderMap, HeaderName, HeaderValue, Method, Response, StatusCode, Uri, Version};
 use http_body_util::{BodyExt, Limited};
 use hyper::body::{Body as _, Frame, Incoming};
 use hyper::upgrade::OnUpgrade;
 
-use crate::http2::Checked;
-use crate::{Body, Cause, body_of, path};
+use crate::health::Incident;
+use crate::server::Session;
+use crate::visitor::{self, Origin, Visitor, X_FORWARDED_FOR, X_FORWARDED_PROTO};
+use crate::{Body, Cause, Route, body_of, path, upload};
 
-const X_FORWARDED_FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
 const X_FORWARDED_HOST: HeaderName = HeaderName::from_static("x-forwarded-host");
 const X_FORWARDED_PORT: HeaderName = HeaderName::from_static("x-forwarded-port");
-const X_FORWARDED_PROTO: HeaderName = HeaderName::from_static("x-forwarded-proto");
 const X_REAL_IP: HeaderName = HeaderName::from_static("x-real-ip");
 
-/// The connection that a request arrived on.
-#[derive(Debug)]
-pub(crate) struct Origin {
-    pub(crate) client: IpAddr,
-    pub(crate) is_tls: bool,
-    port: u16,
-    /// The client and the port as they are sent with each request.
-    client_text: HeaderValue,
-    port_text: HeaderValue,
-}
-
-/// A request whose headers can be trusted to name its true client.
+/// A request. Once it is admitted to a route, its headers can be trusted to name its true visitor.
 pub(crate) struct Exchange<'a> {
     /// The head. Its URI and its `Host` are still the client's.
     pub(crate) head: Parts,
     pub(crate) origin: &'a Origin,
+    pub(crate) visitor: Visitor,
     /// The host and port that the client asked for.
     pub(crate) authority: Authority,
+    host_text: HeaderValue,
     /// The body, unless it is empty or has been sent.
     pub(crate) body: Option<Body>,
     /// The client's side of an upgrade.
     pub(crate) upgrade: Option<OnUpgrade>,
     /// The normalized path, if it differs from the URI's.
     normalized: Option<String>,
+    /// Whether a lenient backend could read `..` in the path.
+    pub(crate) may_hide_parent_segment: bool,
+    /// Whether the backend gets the path as the client has spelled it.
+    pub(crate) keeps_path: bool,
     /// The path that a middleware has chosen.
     pub(crate) rewritten: Option<String>,
+    /// The endpoint that was tried last.
+    pub(crate) backend: Option<SocketAddr>,
+    /// Whether the proxy has sent it itself.
+    pub(crate) is_probe: bool,
 }
 
-/// A response of the proxy's own.
-#[derive(Debug)]
-pub(crate) struct Refusal {
-    status: StatusCode,
-    header: Option<Box<(HeaderName, String)>>,
+/// A response that does not come from the route's backend.
+pub(crate) enum Refusal {
+    /// A short text, perhaps with one header.
+    Status(StatusCode, Option<Box<(HeaderName, String)>>),
+    /// A failure, which is logged.
+    Incident(Box<Incident>),
+    /// A whole response.
+    Response(Box<Response<Body>>),
 }
 
 /// A body whose first piece has been read.
@@ -79,29 +84,22 @@ impl hyper::body::Body for Probed {
     }
 }
 
-impl Origin {
-    pub(crate) fn new(client: IpAddr, port: u16, is_tls: bool) -> Self {
-        let client_text = HeaderValue::try_from(client.to_string()).expect("an address is ASCII");
-        Self { client, is_tls, port, client_text, port_text: port.into() }
-    }
-}
-
 impl<'a> Exchange<'a> {
-    pub(crate) fn new(mut request: Request<Incoming>, origin: &'a Origin) -> Result<Self, Refusal> {
-        let protocol = asked_upgrade(request.headers());
-        let upgrade = protocol.is_some().then(|| hyper::upgrade::on(&mut request));
-        let (mut head, body) = request.into_parts();
+    /// Checks a request as far as that is possible without its route.
+    pub(crate) fn new(head: Parts, body: Incoming, session: &'a Session) -> Result<Self, Refusal> {
+        let body = upload::body(body, head.version, &session.activity);
+        let (authority, host_text) = authority(&head).ok_or(StatusCode::BAD_REQUEST)?;
 
-        let (authority, host) = authority(&head).ok_or(StatusCode::BAD_REQUEST)?;
-        let has_target = match head.uri.path() {
+        let original = head.uri.path();
+        let has_target = match original {
             "*" => head.method == Method::OPTIONS,
             path => path.starts_with('/') && head.method != Method::CONNECT,
         };
-        let path = path::normalize(head.uri.path()).filter(|_| has_target);
-        let normalized = match path.ok_or(StatusCode::BAD_REQUEST)? {
-            Cow::Borrowed(_) => None,
-            Cow::Owned(path) => Some(path),
-        };
+        let plain = path::normalize(original);
+        let may_hide_parent_segment = plain.is_none();
+        let normal = plain.or_else(|| path::normalize_doubtful(original).map(Cow::Owned));
+        let normal = normal.filter(|_| has_target).ok_or(StatusCode::BAD_REQUEST)?;
+        let normalized = (normal != original).then(|| normal.into_owned());
 
         // hyper removes only the last coding, and the backend would take the rest for content.
         let mut codings = head.headers.get_all(TRANSFER_ENCODING).into_iter();
@@ -111,22 +109,108 @@ impl<'a> Exchange<'a> {
             return Err(StatusCode::NOT_IMPLEMENTED.into());
         }
 
-        let takes_trailers = head.headers.get(TE).is_some_and(|value| value == "trailers");
-        remove_hop_by_hop(&mut head.headers, is_forged);
+        Ok(Self {
+            head,
+            origin: &session.origin,
+            visitor: session.origin.direct(),
+            authority,
+            host_text,
+            body,
+            upgrade: None,
+            normalized,
+            may_hide_parent_segment,
+            keeps_path: false,
+            rewritten: None,
+            backend: None,
+            is_probe: false,
+        })
+    }
+
+    /// Finds the visitor by the route's trust, and replaces the headers of the client's connection.
+    pub(crate) fn admit(&mut self, route: &Route) -> Result<(), Refusal> {
+        let headers = &mut self.head.headers;
+        self.visitor = self.origin.visitor(headers, route).ok_or(StatusCode::BAD_REQUEST)?;
+
+        let protocol = asked_upgrade(headers);
+        let is_trailers = |item: &[u8]| item.eq_ignore_ascii_case(b"trailers");
+        let takes_trailers = headers.get_all(TE).iter().flat_map(list_items).any(is_trailers);
+        remove_hop_by_hop(headers, is_forged);
+
+        headers.try_reserve(9).map_err(|_| StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE)?;
         if takes_trailers {
-            head.headers.insert(TE, HeaderValue::from_static("trailers"));
+            headers.insert(TE, HeaderValue::from_static("trailers"));
         }
         if let Some(protocol) = protocol {
-            head.headers.insert(CONNECTION, HeaderValue::from_static("Upgrade"));
-            head.headers.insert(UPGRADE, protocol);
+            headers.insert(CONNECTION, HeaderValue::from_static("Upgrade"));
+            headers.insert(UPGRADE, protocol);
+            self.upgrade = self.head.extensions.remove();
         }
-        set_forwarded(&mut head.headers, host, authority.port_u16(), origin)?;
+        self.set_forwarded();
+        Ok(())
+    }
 
-        let body = (!body.is_end_stream()).then(|| match head.version {
-            Version::HTTP_2 => Checked(body).boxed(),
-            _ => body.map_err(Into::into).boxed(),
-        });
-        Ok(Self { head, origin, authority, body, upgrade, normalized, rewritten: None })
+    fn set_forwarded(&mut self) {
+        let Self { origin, visitor, .. } = *self;
+        let (protocol, usual_port): (_, u16) = match visitor.is_tls {
+            true => (const { HeaderValue::from_static("https") }, 443),
+            false => (const { HeaderValue::from_static("http") }, 80),
+        };
+        // The port of a proxy in front is not ours.
+        let (address, port) = match visitor == origin.direct() {
+            true => (origin.peer_text.clone(), self.authority.port_u16()),
+            false => {
+                (visitor::text(visitor.address), self.authority.port_u16().or(Some(usual_port)))
+            }
+        };
+        let port = port.filter(|&port| port != origin.port);
+        let via = match self.head.version {
+            Version::HTTP_2 => const { HeaderValue::from_static("2.0 isopod") },
+            Version::HTTP_10 => const { HeaderValue::from_static("1.0 isopod") },
+            _ => const { HeaderValue::from_static("1.1 isopod") },
+        };
+
+        let headers = &mut self.head.headers;
+        headers.insert(X_FORWARDED_FOR, address.clone());
+        headers.insert(X_REAL_IP, address);
+        headers.insert(X_FORWARDED_PROTO, protocol);
+        headers.insert(X_FORWARDED_HOST, self.host_text.clone());
+        headers.insert(X_FORWARDED_PORT, port.map_or_else(|| origin.port_text.clone(), Into::into));
+        headers.append(VIA, via);
+    }
+
+    /// Counts this proxy against `Max-Forwards`, and answers if it is the last (section 7.6.2).
+    pub(crate) fn count_hop(&mut self) -> Result<(), Refusal> {
+        let own_answer = match self.head.method {
+            Method::OPTIONS => StatusCode::OK,
+            // Its answer would show a script the request's cookies.
+            Method::TRACE => StatusCode::NOT_IMPLEMENTED,
+            _ => return Ok(()),
+        };
+        let Some(value) = self.head.headers.get_mut(MAX_FORWARDS) else { return Ok(()) };
+        if let Some(hops) = value.to_str().ok().and_then(|text| text.parse::<u64>().ok()) {
+            *value = hops.checked_sub(1).ok_or(own_answer)?.into();
+        }
+        Ok(())
+    }
+
+    /// Returns a GET request for an absolute URI, with this one's headers and without its body.
+    pub(crate) fn subrequest(&self, uri: Uri) -> Option<Self> {
+        let authority = uri.authority()?.clone();
+        let (mut head, ()) = http::Request::get(uri).body(()).ok()?.into_parts();
+        head.headers = self.head.headers.clone();
+        for name in [CONNECTION, CONTENT_LENGTH, EXPECT, TE, UPGRADE] {
+            head.headers.remove(name);
+        }
+        Some(Self {
+            head,
+            authority,
+            host_text: self.host_text.clone(),
+            body: None,
+            upgrade: None,
+            normalized: None,
+            rewritten: None,
+            ..*self
+        })
     }
 
     /// Returns the lowercase host, without a port.
@@ -141,9 +225,26 @@ impl<'a> Exchange<'a> {
         self.normalized.as_deref().unwrap_or_else(|| self.head.uri.path())
     }
 
+    /// Returns whether backends may disagree about the path.
+    pub(crate) fn has_odd_path(&self) -> bool {
+        self.normalized.is_some() || self.may_hide_parent_segment
+    }
+
     /// Returns the path for the backend.
     pub(crate) fn path(&self) -> &str {
-        self.rewritten.as_deref().unwrap_or_else(|| self.routed_path())
+        match &self.rewritten {
+            Some(rewritten) => rewritten,
+            None if self.keeps_path => self.head.uri.path(),
+            None => self.routed_path(),
+        }
+    }
+
+    /// Returns the path for the backend, with the query.
+    pub(crate) fn target(&self) -> String {
+        match self.head.uri.query() {
+            Some(query) => format!("{}?{query}", self.path()),
+            None => self.path().to_owned(),
+        }
     }
 
     /// Returns whether the request may have no body after all. An HTTP/2 client may end a GET with
@@ -184,20 +285,25 @@ impl<'a> Exchange<'a> {
 
 impl Refusal {
     pub(crate) fn with(status: StatusCode, name: HeaderName, value: String) -> Self {
-        Self { status, header: Some(Box::new((name, value))) }
+        Self::Status(status, Some(Box::new((name, value))))
     }
 
     pub(crate) fn into_response(self) -> Response<Body> {
-        let mut response = Response::new(body_of(match self.status {
+        let (status, header) = match self {
+            Self::Status(status, header) => (status, header),
+            Self::Incident(incident) => (incident.fault.status(), None),
+            Self::Response(response) => return *response,
+        };
+        let mut response = Response::new(body_of(match status {
             StatusCode::NOT_FOUND => "404 page not found\n",
             StatusCode::SERVICE_UNAVAILABLE => "no available server\n",
             status => status.canonical_reason().unwrap_or_default(),
         }));
-        *response.status_mut() = self.status;
+        *response.status_mut() = status;
 
         let headers = response.headers_mut();
         headers.insert(CONTENT_TYPE, HeaderValue::from_static("text/plain; charset=utf-8"));
-        if let Some((name, value)) = self.header.map(|header| *header)
+        if let Some((name, value)) = header.map(|header| *header)
             && let Ok(value) = HeaderValue::try_from(value)
         {
             headers.insert(name, value);
@@ -208,17 +314,24 @@ impl Refusal {
 
 impl From<StatusCode> for Refusal {
     fn from(status: StatusCode) -> Self {
-        Self { status, header: None }
+        Self::Status(status, None)
+    }
+}
+
+impl From<Incident> for Refusal {
+    fn from(incident: Incident) -> Self {
+        Self::Incident(Box::new(incident))
     }
 }
 
 /// Returns the host and port that the client asked for, also as a header's value. An HTTP/1.0
-/// request may have none.
+/// request may have none (RFC 9112, section 3.2).
 fn authority(request: &Parts) -> Option<(Authority, HeaderValue)> {
     let mut hosts = request.headers.get_all(HOST).into_iter();
     let (authority, value) = match (request.uri.authority(), hosts.next()) {
         (Some(authority), _) => (authority.clone(), authority.as_str().try_into().ok()?),
         (None, Some(host)) if !host.is_empty() => (host.as_bytes().try_into().ok()?, host.clone()),
+        (None, None) if request.version == Version::HTTP_11 => return None,
         (None, _) => (Authority::from_static("unknown"), HeaderValue::from_static("unknown")),
     };
     let is_ambiguous = value.as_bytes().contains(&b'@') || hosts.next().is_some();
@@ -286,25 +399,4 @@ pub(crate) fn remove_hop_by_hop(headers: &mut HeaderMap, also: impl Fn(&HeaderNa
     for name in names {
         headers.remove(name);
     }
-}
-
-fn set_forwarded(
-    headers: &mut HeaderMap,
-    host: HeaderValue,
-    port: Option<u16>,
-    origin: &Origin,
-) -> Result<(), StatusCode> {
-    let protocol = match origin.is_tls {
-        true => const { HeaderValue::from_static("https") },
-        false => const { HeaderValue::from_static("http") },
-    };
-    let port = port.filter(|&port| port != origin.port);
-
-    headers.try_reserve(5).map_err(|_| StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE)?;
-    headers.insert(X_FORWARDED_FOR, origin.client_text.clone());
-    headers.insert(X_REAL_IP, origin.client_text.clone());
-    headers.insert(X_FORWARDED_PROTO, protocol);
-    headers.insert(X_FORWARDED_HOST, host);
-    headers.insert(X_FORWARDED_PORT, port.map_or_else(|| origin.port_text.clone(), Into::into));
-    Ok(())
 }

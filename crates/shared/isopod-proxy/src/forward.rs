@@ -3,56 +3,122 @@
 use std::error::Error;
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Instant;
 
-use http::header::SET_COOKIE;
-use http::{Request, Response, StatusCode, Version};
+use http::header::{CONNECTION, CONTENT_TYPE, SET_COOKIE};
+use http::request::Parts;
+use http::{HeaderValue, Request, Response, StatusCode, Version};
 use http_body_util::LengthLimitError;
 use hyper::body::Incoming;
 use hyper::upgrade::OnUpgrade;
 use hyper_util::rt::TokioIo;
 
+use crate::access_log::{Delivery, Record};
+use crate::admission::OpenRequest;
+use crate::clock::now_ms;
 use crate::config::Challenge;
 use crate::exchange::{Exchange, Refusal};
+use crate::health::{Fault, Incident, Limit};
+use crate::hold::Hold;
 use crate::server::Session;
 use crate::table::{ActiveRoute, Table};
-use crate::upstream::{Connection, Progress, Reply};
-use crate::{Body, body_of};
+use crate::upload::UploadError;
+use crate::upstream::{Connection, Failure, Progress, Reply, Target};
+use crate::{Body, Cause, Protocol, body_of, compress, probe};
 
-/// Endpoints that one request is tried on.
+/// Endpoints that one request is tried on before it waits, and the times that it is sent.
 const ATTEMPTS: usize = 4;
 
 impl Session {
-    pub(crate) async fn respond(self: &Arc<Self>, request: Request<Incoming>) -> Response<Body> {
-        let Self { proxy, origin, .. } = &**self;
+    pub(crate) async fn respond(
+        self: &Arc<Self>,
+        request: Request<Incoming>,
+    ) -> Response<Delivery> {
+        let is_http2 = request.version() == Version::HTTP_2;
+        self.activity.is_http2.store(is_http2, Ordering::Relaxed);
+        let open = OpenRequest::new(&self.activity);
+        let mut delivery = Delivery { body: Body::default(), record: None, request: open };
+
+        let mut response = self.answer(request, &mut delivery).await;
+        let status = response.status();
+        if let Some(record) = &mut delivery.record {
+            record.entry.status = status.as_u16();
+        }
+
+        // The client must learn of a close before it sends its next request. After a refusal, the
+        // rest of an upload is not read as a body any more.
+        let cuts_upload =
+            !status.is_success() && self.activity.has_unread_body.load(Ordering::Relaxed);
+        if (cuts_upload || self.proxy.is_draining()) && !is_http2 && !status.is_informational() {
+            response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
+        }
+        *response.version_mut() = Version::HTTP_11;
+        response.map(|body| Delivery { body, ..delivery })
+    }
+
+    async fn answer(
+        self: &Arc<Self>,
+        request: Request<Incoming>,
+        delivery: &mut Delivery,
+    ) -> Response<Body> {
         let began = Instant::now();
-        let table = proxy.table();
+        let table = self.proxy.table();
         if let Some(answer) = challenge_answer(&table, request.uri().path()) {
             return Response::new(body_of(answer));
         }
-        let logged = table.logs_requests.then(|| AccessLine::new(&request));
 
-        let mut active = None;
-        let result = match Exchange::new(request, origin) {
-            Ok(mut exchange) => match route_of(&table, &exchange) {
-                Ok(route) => self.forward(active.insert(route), &mut exchange).await,
-                Err(status) => Err(status.into()),
-            },
-            Err(refusal) => Err(refusal),
-        };
-        let mut response = result.unwrap_or_else(Refusal::into_response);
-        for middleware in active.iter().flat_map(|active| active.route.middlewares.iter().rev()) {
-            middleware.on_response(response.headers_mut(), origin.is_tls);
+        let (head, body) = request.into_parts();
+        let is_probe =
+            head.headers.get(probe::MARK).is_some_and(|it| it == self.proxy.probe_secret());
+        if table.logs_requests && !is_probe {
+            delivery.record = Some(self.record(&head, began, true));
         }
 
-        let duration = began.elapsed();
-        proxy.metrics.observe(duration);
-        active.map_or(&proxy.metrics.unrouted, |it| &it.responses).count(response.status());
-        if let Some(AccessLine { method, host, path }) = logged {
-            let route = active.map_or("", |active| &active.route.name);
-            let status = response.status().as_u16();
-            let duration_ms = duration.as_millis();
-            tracing::info!(client = %origin.client, method, host, path, status, route, duration_ms, "request");
+        let routed = Exchange::new(head, body, self).and_then(|mut exchange| {
+            let active = table.find(&mut exchange)?;
+            exchange.admit(&active.route)?;
+            Ok((exchange, active))
+        });
+        let (mut exchange, active) = match routed {
+            Ok(routed) => routed,
+            Err(refusal) => {
+                let response = refusal.into_response();
+                self.proxy.metrics.observe(began.elapsed());
+                self.proxy.metrics.unrouted.count(response.status());
+                return response;
+            }
+        };
+        exchange.is_probe = is_probe;
+        describe(delivery, active, &exchange);
+
+        let result = self.forward(active, &mut exchange, &mut delivery.request).await;
+        let fault = match &result {
+            Ok(response) => response.status().is_server_error().then_some(Fault::ServerError),
+            Err(Refusal::Incident(incident)) => Some(incident.fault),
+            Err(_) => None,
+        };
+        if !is_probe {
+            active.state.count(fault, now_ms());
+            if result.is_ok() || fault.is_some() {
+                active.state.set_last_fault(fault);
+            }
+            if let Some(fault) = fault {
+                self.log_failure(active, &exchange, fault, &result, began, delivery);
+            }
+        }
+        describe(delivery, active, &exchange);
+
+        let mut response = result.unwrap_or_else(Refusal::into_response);
+        for middleware in active.route.middlewares.iter().rev() {
+            middleware.on_response(response.headers_mut(), exchange.visitor.is_tls);
+        }
+        if active.route.compresses {
+            compress::apply(&exchange.head, &mut response);
+        }
+        if !is_probe {
+            self.proxy.metrics.observe(began.elapsed());
+            active.responses.count(response.status());
         }
         response
     }
@@ -61,29 +127,34 @@ impl Session {
         self: &Arc<Self>,
         active: &ActiveRoute,
         exchange: &mut Exchange<'_>,
+        open: &mut OpenRequest,
     ) -> Result<Response<Body>, Refusal> {
         let route = &active.route;
-        let cookie = route.sticky.as_ref().and_then(|it| it.read(&exchange.head.headers));
-        for middleware in &route.middlewares {
-            middleware.on_request(exchange, &self.proxy.verifier).await?;
+        if open.join(&active.state) > active.requests_max {
+            self.proxy.metrics.limits.record(Limit::Requests, active.requests_max);
+            return Err(Incident::new(Fault::Overloaded).into());
         }
 
+        let cookie = route.sticky.as_ref().and_then(|it| it.read(&exchange.head.headers));
+        for middleware in &route.middlewares {
+            middleware.on_request(exchange, self, &active.state).await?;
+        }
+        exchange.count_hop()?;
         if exchange.has_doubtful_body() {
-            Box::pin(exchange.probe_body()).await.map_err(|cause| {
-                match exceeds_body_limit(&*cause) {
-                    true => StatusCode::PAYLOAD_TOO_LARGE,
-                    false => StatusCode::BAD_REQUEST,
-                }
-            })?;
+            let probed = Box::pin(exchange.probe_body()).await;
+            probed.map_err(|cause| client_fault(&cause).unwrap_or(StatusCode::BAD_REQUEST))?;
         }
 
         let (endpoint, reply) = self.send(active, cookie.as_deref(), exchange).await?;
         let Reply { mut response, upgraded } = reply;
         if let Some(backend) = upgraded {
-            let client = exchange.upgrade.take().ok_or(StatusCode::BAD_GATEWAY)?;
-            tokio::spawn(Arc::clone(self).tunnel(client, backend));
+            let unasked =
+                || Incident::caused(Fault::BadResponse, endpoint, &"an unasked upgrade".into());
+            let client = exchange.upgrade.take().ok_or_else(unasked)?;
+            let mut open = OpenRequest::new(&self.activity);
+            open.join(&active.state);
+            tokio::spawn(Arc::clone(self).tunnel(client, backend, open));
         }
-        *response.version_mut() = Version::HTTP_11;
 
         if let Some(sticky) = &route.sticky {
             let value = sticky.value(endpoint);
@@ -94,75 +165,160 @@ impl Session {
         Ok(response)
     }
 
-    /// Tries endpoints until one responds, for as long as the request can be repeated.
+    /// Tries endpoints until one responds, for as long as the request can be repeated or held.
     async fn send(
         &self,
-        active: &ActiveRoute,
+        first: &ActiveRoute,
         cookie: Option<&str>,
         exchange: &mut Exchange<'_>,
-    ) -> Result<(SocketAddr, Reply), StatusCode> {
+    ) -> Result<(SocketAddr, Reply), Refusal> {
         let is_repeatable = exchange.head.method.is_idempotent() && exchange.body.is_none();
+        let mut latest: Option<Arc<ActiveRoute>> = None;
         let mut tried = Vec::new();
-        let mut next = active.pick(cookie, &tried);
+        let mut times_sent = 0;
+        let mut hold = None;
         loop {
-            let endpoint = next.ok_or(StatusCode::SERVICE_UNAVAILABLE)?;
-            let target = (endpoint, active.route.protocol);
-            let failure = match self.pool.send(&self.proxy.dialer, target, exchange).await {
-                Ok(reply) => return Ok((endpoint, reply)),
-                Err(failure) => failure,
+            let active = latest.as_deref().unwrap_or(first);
+            let (incident, progress) = match active.pick(cookie, &tried) {
+                None => (Incident::new(Fault::NoBackend), Progress::Unsent),
+                Some(endpoint) => {
+                    let failure = match self.attempt(active, endpoint, exchange).await? {
+                        Ok(reply) => return Ok((endpoint, reply)),
+                        Err(failure) => failure,
+                    };
+                    if let Some(status) = client_fault(&failure.cause) {
+                        return Err(status.into());
+                    }
+                    tried.push(endpoint);
+                    (Incident::caused(failure.fault(), endpoint, &failure.cause), failure.progress)
+                }
             };
-            if exceeds_body_limit(&*failure.cause) {
-                return Err(StatusCode::PAYLOAD_TOO_LARGE);
-            }
 
-            tried.push(endpoint);
-            let may_retry = match failure.progress {
+            times_sent += usize::from(progress != Progress::Unsent);
+            let may_retry = match progress {
                 Progress::Unsent => true,
-                Progress::Sent => is_repeatable,
+                Progress::Sent => is_repeatable && times_sent < ATTEMPTS,
                 Progress::Answered => false,
             };
-            if !may_retry || tried.len() >= ATTEMPTS {
-                tracing::debug!(host = %exchange.host(), %endpoint, "no response: {}", failure.cause);
-                return Err(StatusCode::BAD_GATEWAY);
-            }
-
             // During a rollout the table changes. The request has passed only this route's guards.
-            let table = self.proxy.table();
-            let current = route_of(&table, exchange)?;
-            let is_same = current.route.name == active.route.name;
-            next = current.pick(cookie, &tried).filter(|_| is_same);
+            let Some(next) = self.proxy.table().successor(&first.route).filter(|_| may_retry)
+            else {
+                return Err(incident.into());
+            };
+
+            let has_untried = next.route.endpoints.iter().any(|it| !tried.contains(it));
+            if progress == Progress::Unsent && !(has_untried && tried.len() < ATTEMPTS) {
+                let limits = &self.proxy.metrics.limits;
+                if exchange.is_probe || !Box::pin(Hold::wait(&mut hold, &next, limits)).await {
+                    return Err(incident.into());
+                }
+                tried.clear();
+            }
+            latest = Some(next);
         }
+    }
+
+    /// Sends a request to one endpoint. The outer error is the end of the route's `timeout`.
+    async fn attempt(
+        &self,
+        active: &ActiveRoute,
+        endpoint: SocketAddr,
+        exchange: &mut Exchange<'_>,
+    ) -> Result<Result<Reply, Failure>, Incident> {
+        exchange.backend = Some(endpoint);
+        let protocol = protocol_for(active.route.protocol, exchange);
+        let target = Target::new(endpoint, protocol, exchange.authority.host());
+        let sending = self.pool.send(&self.proxy.dialer, target, exchange);
+
+        let result = match active.route.timeout {
+            None => sending.await,
+            Some(time) => Box::pin(tokio::time::timeout(time, sending)).await.map_err(|_| {
+                let cause = format!("{endpoint}: no response within {time:?}");
+                Incident { fault: Fault::Timeout, cause }
+            })?,
+        };
+        if result.is_ok() {
+            active.state.mark_answered();
+        }
+        Ok(result)
     }
 
     /// Joins the two connections after an upgrade. The session counts as open meanwhile.
-    async fn tunnel(self: Arc<Self>, client: OnUpgrade, mut backend: Box<Connection>) {
+    async fn tunnel(
+        self: Arc<Self>,
+        client: OnUpgrade,
+        mut backend: Box<Connection>,
+        _open: OpenRequest,
+    ) {
         if backend.send_rest().await.is_ok()
             && let Ok(client) = client.await
         {
+            self.activity.has_unread_body.store(false, Ordering::Relaxed);
             backend.join(TokioIo::new(client)).await.ok();
+        }
+    }
+
+    fn record(&self, head: &Parts, began: Instant, is_traced: bool) -> Box<Record> {
+        Record::new(head, self.origin.peer, began, self.proxy.access_log(), is_traced)
+    }
+
+    /// Logs the cause of a status from 500 on. The access log gets it even if it is off.
+    fn log_failure(
+        &self,
+        active: &ActiveRoute,
+        exchange: &Exchange<'_>,
+        fault: Fault,
+        result: &Result<Response<Body>, Refusal>,
+        began: Instant,
+        delivery: &mut Delivery,
+    ) {
+        let (status, cause) = match result {
+            Err(Refusal::Incident(incident)) => (fault.status(), incident.cause.clone()),
+            Err(_) => return,
+            Ok(response) => {
+                let backend = exchange.backend.map(|it| it.to_string()).unwrap_or_default();
+                (response.status(), format!("{backend}: the backend itself sent the status"))
+            }
+        };
+
+        if let Some(omitted) = active.state.log.admit(now_ms()) {
+            tracing::warn!(
+                route = active.route.name,
+                host = %exchange.host(),
+                status = status.as_u16(),
+                omitted = (omitted > 0).then_some(omitted),
+                "a request failed: {cause}"
+            );
+            delivery.record.get_or_insert_with(|| self.record(&exchange.head, began, false));
+        }
+        if let Some(record) = &mut delivery.record {
+            record.entry.error = Some(cause);
         }
     }
 }
 
-fn route_of<'a>(table: &'a Table, exchange: &Exchange<'_>) -> Result<&'a ActiveRoute, StatusCode> {
-    table.find(&exchange.host(), exchange.routed_path(), exchange.origin.is_tls)
+/// Adds what is known of a request's way to its line in the access log.
+fn describe(delivery: &mut Delivery, active: &ActiveRoute, exchange: &Exchange<'_>) {
+    if let Some(record) = &mut delivery.record {
+        record.entry.client = exchange.visitor.address;
+        record.entry.route.clone_from(&active.route.name);
+        record.entry.backend = exchange.backend;
+    }
 }
 
-/// The parts of a request that the access log shows. The query may hold secrets, and is left out.
-struct AccessLine {
-    method: String,
-    host: String,
-    path: String,
-}
-
-impl AccessLine {
-    fn new(request: &Request<Incoming>) -> Self {
-        let header = request.headers().get(http::header::HOST).and_then(|host| host.to_str().ok());
-        Self {
-            method: request.method().to_string(),
-            host: request.uri().host().or(header).unwrap_or_default().to_owned(),
-            path: request.uri().path().to_owned(),
-        }
+/// Returns the protocol for one request. An upgrade needs HTTP/1.1, and gRPC needs HTTP/2.
+fn protocol_for(configured: Protocol, exchange: &Exchange<'_>) -> Protocol {
+    let is_grpc = || {
+        let kind = exchange.head.headers.get(CONTENT_TYPE).map(HeaderValue::as_bytes);
+        kind.is_some_and(|kind| {
+            kind == b"application/grpc" || kind.starts_with(b"application/grpc+")
+        })
+    };
+    match configured {
+        Protocol::H2c if exchange.upgrade.is_some() => Protocol::Http,
+        Protocol::H2 if exchange.upgrade.is_some() => Protocol::Https,
+        Protocol::Https if exchange.upgrade.is_none() && is_grpc() => Protocol::H2,
+        other => other,
     }
 }
 
@@ -173,6 +329,11 @@ fn challenge_answer(table: &Table, path: &str) -> Option<String> {
     Some(challenge.key_authorization.clone())
 }
 
-fn exceeds_body_limit(error: &(dyn Error + 'static)) -> bool {
-    error.is::<LengthLimitError>() || error.source().is_some_and(exceeds_body_limit)
+/// Returns the status for a failure that is the client's, and must not count against the backend.
+fn client_fault(cause: &Cause) -> Option<StatusCode> {
+    let top: &(dyn Error + 'static) = &**cause;
+    std::iter::successors(Some(top), |&error| error.source()).find_map(|error| {
+        let too_large = error.is::<LengthLimitError>().then_some(StatusCode::PAYLOAD_TOO_LARGE);
+        too_large.or(error.is::<UploadError>().then_some(StatusCode::BAD_REQUEST))
+    })
 }

@@ -19,10 +19,19 @@
 //! # }
 //! ```
 
+mod access_log;
+mod admission;
 mod certificates;
+mod clock;
+mod compress;
 mod config;
+#[doc(hidden)]
+pub mod differential;
 mod exchange;
 mod forward;
+mod forward_auth;
+mod health;
+mod hold;
 mod http2;
 pub mod issuer;
 mod lenient;
@@ -30,24 +39,35 @@ mod metrics;
 mod middleware;
 mod password;
 mod path;
+mod probe;
+mod proxy_protocol;
+mod rate;
 mod router;
 mod server;
 pub mod settings;
+mod socket;
 mod sticky;
 mod table;
 mod threads;
 mod timer;
+mod upload;
 mod upstream;
+mod visitor;
 mod worker;
 
 use isopod_base::lock;
 
 pub use certificates::CertificateError;
 pub use config::{Certificate, Challenge, Config, PathMatch, Protocol, Route};
+pub use forward_auth::ForwardAuth;
+#[doc(hidden)]
+pub use health::{Fault, Health, Limit, RouteHealth};
 pub use isopod_confine::Launch;
 pub use middleware::Middleware;
 pub use password::User;
 pub use path::Pattern;
+#[doc(hidden)]
+pub use probe::Probe;
 pub use router::Router;
 pub use server::Proxy;
 pub use settings::SettingError;

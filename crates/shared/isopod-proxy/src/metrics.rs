@@ -6,7 +6,8 @@ use std::time::Duration;
 use http::StatusCode;
 use isopod_daemon::metrics::Text;
 
-use crate::table::Table;
+use crate::health::{Limit, LimitHits};
+use crate::table::{ActiveRoute, Table};
 
 const BOUNDS_MS: [u64; 8] = [5, 25, 100, 300, 1200, 5000, 15_000, 60_000];
 const CLASSES: [&str; 5] = ["1xx", "2xx", "3xx", "4xx", "5xx"];
@@ -19,6 +20,7 @@ pub(crate) struct Responses([AtomicU64; CLASSES.len()]);
 #[derive(Debug, Default)]
 pub(crate) struct Metrics {
     pub(crate) unrouted: Responses,
+    pub(crate) limits: LimitHits,
     /// The last one has no upper bound.
     durations: [AtomicU64; BOUNDS_MS.len() + 1],
     total_us: AtomicU64,
@@ -52,6 +54,13 @@ impl Metrics {
             }
         }
 
+        render_routes(&mut text, table);
+        let name = "isopod_proxy_limit_hits_total";
+        text.family(name, "counter", "Times that a limit of the proxy was reached.");
+        for limit in Limit::ALL {
+            text.labelled(name, &[("limit", limit.label())], self.limits.count(limit));
+        }
+
         let mut count = 0;
         let cumulative = self.durations.each_ref().map(|bucket| {
             count += bucket.load(Ordering::Relaxed);
@@ -72,4 +81,27 @@ impl Metrics {
         }
         text.finish()
     }
+}
+
+fn render_routes(text: &mut Text, table: &Table) {
+    let mut gauge = |name: &str, help: &str, value: fn(&ActiveRoute) -> usize| {
+        text.family(name, "gauge", help);
+        // Routes that differ only in their port would repeat a series.
+        let mut seen = std::collections::HashSet::new();
+        for active in &table.routes {
+            let route = &active.route;
+            let labels =
+                [("route", &*route.name), ("host", &*route.host), ("path", route.path.text())];
+            if seen.insert(labels) {
+                text.labelled(name, &labels, value(active));
+            }
+        }
+    };
+    gauge("isopod_proxy_backends", "Backends that are ready.", |it| it.route.endpoints.len());
+    gauge("isopod_proxy_open_requests", "Requests and tunnels in progress.", |it| {
+        it.state.open_requests.load(Ordering::Relaxed)
+    });
+    gauge("isopod_proxy_held_requests", "Requests that wait for a backend.", |it| {
+        it.state.held_requests.load(Ordering::Relaxed)
+    });
 }

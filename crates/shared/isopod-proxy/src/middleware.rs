@@ -1,13 +1,26 @@
 //! The steps that a route applies to a request before its backend, and to the response.
 
-use http::header::{AUTHORIZATION, LOCATION, STRICT_TRANSPORT_SECURITY, WWW_AUTHENTICATE};
-use http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode};
+use std::time::Duration;
+
+use http::header::{
+    AUTHORIZATION, CACHE_CONTROL, CONTENT_TYPE, LOCATION, RETRY_AFTER, STRICT_TRANSPORT_SECURITY,
+    WWW_AUTHENTICATE,
+};
+use http::{HeaderMap, HeaderName, HeaderValue, Method, Response, StatusCode};
 use isopod_netfilter::Subnet;
 use serde::{Deserialize, Serialize};
 
+use crate::clock::now_ms;
 use crate::exchange::{Exchange, Refusal};
-use crate::password::{User, Verifier};
+use crate::health::RouteState;
+use crate::password::User;
 use crate::path::{self, Pattern};
+use crate::server::Session;
+use crate::{ForwardAuth, body_of, visitor};
+
+/// It tells the maintenance page from an outage.
+pub(crate) const MAINTENANCE_HEADER: &str = "isopod-maintenance";
+const MAINTENANCE_MESSAGE: &str = "This site is down for maintenance, and will be back soon.";
 
 /// One step of a route.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -60,12 +73,37 @@ pub enum Middleware {
     ResponseHeader(String, String),
     /// Sets `Strict-Transport-Security` to this value on responses with TLS.
     Hsts(String),
+    /// Answers 429 to a visitor that sends more requests in a period.
+    RateLimit {
+        /// The number of requests, which may all come at once.
+        requests: u32,
+        /// The period.
+        period: Duration,
+    },
+    /// Asks another service whether a request may pass.
+    ForwardAuth(ForwardAuth),
+    /// Answers 503 with this HTML.
+    Maintenance(String),
 }
 
 impl Middleware {
     /// The variables of nginx that a redirect's URL may use.
     pub const REDIRECT_VARIABLES: [&str; 6] =
         ["args", "host", "is_args", "request_uri", "scheme", "uri"];
+
+    /// Returns the step for a maintenance page. A text that does not start with `<` is a message.
+    pub fn maintenance(text: &str) -> Self {
+        if text.trim_start().starts_with('<') {
+            return Self::Maintenance(text.to_owned());
+        }
+        let message = if text.is_empty() { MAINTENANCE_MESSAGE } else { text };
+        let message = message.replace('&', "&amp;").replace('<', "&lt;");
+        Self::Maintenance(format!(
+            "<!doctype html>\n<meta name=viewport content=\"width=device-width\">\n\
+             <title>Maintenance</title>\n\
+             <p style=\"font: 1.2em sans-serif; margin: 20vh 1em; text-align: center\">{message}</p>\n"
+        ))
+    }
 
     /// Returns whether it keeps some clients out.
     pub fn is_guard(&self) -> bool {
@@ -77,19 +115,23 @@ impl Middleware {
                 | Self::Allow(_)
                 | Self::Deny(_)
                 | Self::BasicAuth { .. }
+                | Self::RateLimit { .. }
+                | Self::ForwardAuth(_)
+                | Self::Maintenance(_)
         )
     }
 
     pub(crate) async fn on_request(
         &self,
         exchange: &mut Exchange<'_>,
-        verifier: &Verifier,
+        session: &Session,
+        state: &RouteState,
     ) -> Result<(), Refusal> {
-        let is_listed =
-            |ranges: &[Subnet]| ranges.iter().any(|it| it.contains(exchange.origin.client));
+        let address = exchange.visitor.address;
+        let is_listed = |ranges: &[Subnet]| visitor::is_listed(ranges, address);
         match self {
             Self::Refuse => return Err(StatusCode::NOT_FOUND.into()),
-            Self::RedirectToHttps { status, port } if !exchange.origin.is_tls => {
+            Self::RedirectToHttps { status, port } if !exchange.visitor.is_tls => {
                 return Err(redirect(exchange, *status, *port));
             }
             Self::Redirect { status, location } => {
@@ -102,7 +144,8 @@ impl Middleware {
                 let headers = &mut exchange.head.headers;
                 let given = headers.get(AUTHORIZATION).and_then(|value| value.to_str().ok());
                 // It is boxed to keep the future of every request small.
-                if !Box::pin(verifier.accepts(users, given.unwrap_or_default())).await {
+                if !Box::pin(session.proxy.verifier.accepts(users, given.unwrap_or_default())).await
+                {
                     let challenge = format!("Basic realm={realm:?}");
                     return Err(Refusal::with(
                         StatusCode::UNAUTHORIZED,
@@ -114,6 +157,15 @@ impl Middleware {
                     headers.remove(AUTHORIZATION);
                 }
             }
+            Self::RateLimit { requests, period } => {
+                let now = Duration::from_millis(now_ms());
+                if let Err(wait) = state.rate.admit(address, *requests, *period, now) {
+                    let seconds = wait.as_millis().div_ceil(1000).to_string();
+                    return Err(Refusal::with(StatusCode::TOO_MANY_REQUESTS, RETRY_AFTER, seconds));
+                }
+            }
+            Self::ForwardAuth(auth) => Box::pin(auth.check(exchange, session)).await?,
+            Self::Maintenance(page) => return Err(maintenance_page(page)),
             Self::BodyLimit(bytes) => exchange.limit_body(*bytes)?,
             Self::StripPrefix(prefixes) => strip_prefix(exchange, prefixes)?,
             Self::Rewrite { pattern, target } => rewrite(exchange, pattern, target)?,
@@ -132,6 +184,17 @@ impl Middleware {
             _ => {}
         }
     }
+}
+
+fn maintenance_page(page: &str) -> Refusal {
+    let response = Response::builder()
+        .status(StatusCode::SERVICE_UNAVAILABLE)
+        .header(CONTENT_TYPE, "text/html; charset=utf-8")
+        .header(CACHE_CONTROL, "no-store")
+        .header(RETRY_AFTER, "60")
+        .header(MAINTENANCE_HEADER, "1")
+        .body(body_of(page.to_owned()));
+    Refusal::Response(Box::new(response.expect("the headers are constant")))
 }
 
 fn redirect(exchange: &Exchange<'_>, status: u16, port: u16) -> Refusal {
@@ -163,9 +226,12 @@ fn expand(location: &str, exchange: &Exchange<'_>) -> String {
             "request_uri" if uri.path().starts_with('/') => {
                 uri.path_and_query().map_or("/", |target| target.as_str())
             }
-            "scheme" if exchange.origin.is_tls => "https",
+            "scheme" if exchange.visitor.is_tls => "https",
             "scheme" => "http",
-            "uri" if uri.path().starts_with('/') => exchange.path(),
+            // A path that starts with two slashes would name another host.
+            "uri" if uri.path().starts_with('/') => {
+                exchange.rewritten.as_deref().unwrap_or(exchange.routed_path())
+            }
             _ => "",
         };
         url += rest;
@@ -175,11 +241,16 @@ fn expand(location: &str, exchange: &Exchange<'_>) -> String {
 
 fn strip_prefix(exchange: &mut Exchange<'_>, prefixes: &[String]) -> Result<(), Refusal> {
     for prefix in prefixes.iter().map(|prefix| path::normalize_rule(prefix)) {
-        if let Some(rest) = exchange.path().strip_prefix(&prefix) {
-            let rest = format!("/{}", rest.trim_start_matches('/'));
-            set(&mut exchange.head.headers, "x-forwarded-prefix", &prefix);
-            return replace_path(exchange, &rest);
-        }
+        let normal = exchange.rewritten.as_deref().unwrap_or(exchange.routed_path());
+        let Some(rest) = normal.strip_prefix(&prefix) else { continue };
+        let rest = format!("/{}", rest.trim_start_matches('/'));
+        let spelled = exchange.path().strip_prefix(&prefix).filter(|it| it.starts_with('/'));
+        let spelled = spelled.filter(|_| exchange.keeps_path).map(String::from);
+
+        set(&mut exchange.head.headers, "x-forwarded-prefix", &prefix);
+        replace_path(exchange, &rest)?;
+        exchange.rewritten = spelled.or(exchange.rewritten.take());
+        break;
     }
     Ok(())
 }

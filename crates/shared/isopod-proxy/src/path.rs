@@ -1,4 +1,4 @@
-//! The one spelling of a path that is routed, guarded and forwarded (RFC 3986, section 6.2.2).
+//! The one spelling of a path that is routed and guarded (RFC 3986, section 6.2.2).
 
 use std::borrow::Cow;
 
@@ -25,6 +25,16 @@ pub(crate) fn normalize(path: &str) -> Option<Cow<'_, str>> {
         return None;
     }
     Some(normalize_rule(path).into())
+}
+
+/// Returns the normal form of a path in which only a lenient backend could read `..`, as in
+/// `/a%2F..%2Fb`. Such a path may be forwarded where it cannot leave its route.
+pub(crate) fn normalize_doubtful(path: &str) -> Option<String> {
+    let bytes = path.as_bytes();
+    let is_stray = |at: usize| bytes[at] == b'%' && escaped_byte(&bytes[at..]).is_none();
+    let normal = normalize_rule(path);
+    let is_refused = (0..bytes.len()).any(is_stray) || normal.split('/').any(|it| it == "..");
+    (!is_refused).then_some(normal)
 }
 
 /// Returns a configured path in normal form. A stray `%` stands for itself.

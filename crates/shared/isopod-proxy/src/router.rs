@@ -57,6 +57,13 @@ impl Router {
             entries.find(|entry| entry.matches(path, is_tls)).map(|entry| entry.index)
         })
     }
+
+    /// Returns the positions of all routes that can take a host's requests.
+    pub(crate) fn routes_of(&self, host: &str) -> impl Iterator<Item = usize> {
+        let wildcard = host.split_once('.').and_then(|(_, it)| self.hosts.get(&format!("*.{it}")));
+        let lists = [self.hosts.get(host), wildcard, self.hosts.get("")];
+        lists.into_iter().flatten().flatten().map(|entry| entry.index)
+    }
 }
 
 /// Looks a host up by its name, then by its wildcard, then as any host.

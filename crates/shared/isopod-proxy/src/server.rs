@@ -2,6 +2,7 @@
 
 use std::convert::Infallible;
 use std::fmt;
+use std::fs::File;
 use std::io;
 use std::pin::pin;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -15,28 +16,42 @@ use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::conn::auto;
 use isopod_http::listener::{self, Established, Listener, ServerTls};
-use isopod_http::server::next_client;
+use isopod_http::server::{Http, next_client, serve_forever};
 use rustls::ServerConfig;
 use rustls::server::{ClientHello, ResolvesServerCert};
 use rustls::sign::CertifiedKey;
 use tokio::net::TcpStream;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
+use tokio::sync::watch;
 use tokio::time::timeout;
 
-use crate::exchange::{Origin, Refusal};
+use crate::admission::{self, Activity, Admission, Admissions};
+use crate::clock::now_ms;
+use crate::exchange::Refusal;
+use crate::health::{Health, Limit};
 use crate::lenient::{HEAD_BYTES_MAX, Lenient};
 use crate::metrics::Metrics;
 use crate::password::Verifier;
+use crate::socket::{self, Lingering};
 use crate::table::Table;
 use crate::threads::Thread;
 use crate::timer::ReusedTimer;
 use crate::upstream::{Dialer, Pool, Source, Stream};
-use crate::{Body, Cause, Config, HEADERS_MAX, body_of, certificates, lock};
+use crate::visitor::{self, Origin};
+use crate::{Body, Cause, Config, HEADERS_MAX, body_of, certificates, lock, proxy_protocol};
 
-/// Connections of one port at the same time. More wait in the listening socket.
-const CONNECTIONS: usize = 10_000;
-/// The time for a request's head, and so also the life of an idle HTTP/1.1 connection.
+/// They do not count against the routes' limit, so that monitoring works when that is reached.
+const METRICS_CONNECTIONS: usize = 64;
+/// The time for a request's head, and the life of an idle connection.
 const HEADER_TIMEOUT: Duration = Duration::from_secs(90);
+/// The idle time after which a draining proxy closes an HTTP/1 connection. Closing at once would
+/// cut off a request that is on its way; a busy client is told in its next response.
+const DRAIN_IDLE_TIME: Duration = Duration::from_secs(2);
+/// The time that a draining proxy gives a new connection for its handshake.
+const DRAIN_HANDSHAKE_TIME: Duration = Duration::from_secs(10);
+/// The time for a client to read the buffered end of its last response, once the close has begun.
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(600);
+/// The same for a connection that has to make room.
+const EVICTED_CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 const ACME_PROTOCOL: &[u8] = b"acme-tls/1";
 
 /// The reverse proxy.
@@ -48,11 +63,16 @@ pub struct Proxy {
     pool: Arc<Pool>,
     /// The further threads that take turns with that runtime.
     threads: Vec<Thread>,
+    admissions: Arc<Admissions>,
     pub(crate) verifier: Verifier,
     pub(crate) metrics: Metrics,
+    access_log: Mutex<Option<Arc<File>>>,
     fallback_certificate: OnceLock<Option<Arc<CertifiedKey>>>,
-    is_draining: watch::Sender<bool>,
-    /// Each [`Session`] holds a receiver.
+    probe_secret: OnceLock<String>,
+    is_draining: AtomicBool,
+    /// Wakes the connections when `is_draining` is set.
+    drain_signal: watch::Sender<bool>,
+    /// Each [`Client`] holds a receiver.
     open: watch::Sender<()>,
 }
 
@@ -62,17 +82,23 @@ pub(crate) struct Session {
     /// The connections to endpoints on this connection's runtime.
     pub(crate) pool: Arc<Pool>,
     pub(crate) origin: Origin,
-    purpose: Purpose,
-    was_used: AtomicBool,
-    _permit: OwnedSemaphorePermit,
-    _open: watch::Receiver<()>,
+    pub(crate) activity: Arc<Activity>,
+    _place: Place,
 }
 
-/// The use of a port.
-#[derive(Clone, Copy)]
-enum Purpose {
-    Routes,
-    Metrics,
+/// A connection before its handshake.
+struct Client {
+    proxy: Arc<Proxy>,
+    pool: Arc<Pool>,
+    port: u16,
+    activity: Arc<Activity>,
+    place: Place,
+}
+
+/// Keeps a connection counted, for the limit and for [`Proxy::drain`].
+struct Place {
+    _admission: Admission,
+    _open: watch::Receiver<()>,
 }
 
 impl Proxy {
@@ -90,7 +116,9 @@ impl Proxy {
     /// Replaces the configuration. Requests in progress continue.
     pub fn configure(&self, mut config: Config) {
         *lock(&self.dialer.sources) = std::mem::take(&mut config.sources);
-        let table = Table::new(config, &self.table());
+        let connections_max = config.connections_max.unwrap_or_else(admission::default_limit);
+        self.admissions.set_limit(connections_max);
+        let table = Table::new(config, connections_max, &self.table());
         let endpoints = table.endpoints();
         *lock(&self.table) = Arc::new(table);
         for pool in self.threads.iter().map(|thread| &thread.pool).chain([&self.pool]) {
@@ -115,47 +143,41 @@ impl Proxy {
         ServerTls::fixed(Arc::new(config))
     }
 
+    /// Sets a file, opened for appending, that gets a line of JSON for each failure, and with
+    /// [`Config::logs_requests`] for each request.
+    pub fn set_access_log(&self, file: File) {
+        *lock(&self.access_log) = Some(Arc::new(file));
+    }
+
+    /// Returns the recent fate of each route's requests.
+    #[doc(hidden)]
+    pub fn health(&self) -> Health {
+        let now_ms = now_ms();
+        let is_recent = |limit: &Limit| self.metrics.limits.is_recent(*limit, now_ms);
+        Health {
+            routes: self.table().routes.iter().map(|active| active.state.health(now_ms)).collect(),
+            limits: Limit::ALL.into_iter().filter(is_recent).collect(),
+        }
+    }
+
     /// Serves a listener. Dropping the future closes the port and lets open connections finish.
     pub async fn serve(self: Arc<Self>, listener: Listener) {
-        self.accept(listener, Purpose::Routes).await;
-    }
-
-    /// Serves `/metrics` on a listener.
-    pub async fn serve_metrics(self: Arc<Self>, listener: Listener) {
-        self.accept(listener, Purpose::Metrics).await;
-    }
-
-    /// Closes idle connections, and waits until the others have finished their requests.
-    pub async fn drain(&self) {
-        self.is_draining.send_replace(true);
-        self.open.closed().await;
-    }
-
-    pub(crate) fn table(&self) -> Arc<Table> {
-        Arc::clone(&lock(&self.table))
-    }
-
-    async fn accept(self: Arc<Self>, listener: Listener, purpose: Purpose) {
-        let room = Arc::new(Semaphore::new(CONNECTIONS));
         let port = listener.address().port();
         // `None` is the turn of this runtime.
-        let mut turns = self.threads.iter().map(Some).chain([None]).cycle();
-
-        while let Ok(permit) = Arc::clone(&room).acquire_owned().await {
+        for thread in self.threads.iter().map(Some).chain([None]).cycle() {
             let incoming = next_client(&listener).await;
-            let thread = turns.next().flatten();
-            let session = Arc::new(Session {
+            let activity = Activity::new();
+            let admission = self.admissions.admit(&activity, &self.metrics.limits).await;
+            let client = Client {
                 proxy: Arc::clone(&self),
                 pool: Arc::clone(thread.map_or(&self.pool, |thread| &thread.pool)),
-                origin: Origin::new(incoming.peer.ip(), port, incoming.tls.is_some()),
-                purpose,
-                was_used: AtomicBool::new(false),
-                _permit: permit,
-                _open: self.open.subscribe(),
-            });
+                port,
+                activity,
+                place: Place { _admission: admission, _open: self.open.subscribe() },
+            };
 
             let Some(thread) = thread else {
-                tokio::spawn(log_error(session.serve(incoming)));
+                tokio::spawn(log_error(client.serve(incoming)));
                 continue;
             };
             // A socket belongs to the runtime that has registered it.
@@ -163,9 +185,49 @@ impl Proxy {
             let stream = stream.into_std();
             thread.runtime.spawn(log_error(async move {
                 let stream = TcpStream::from_std(stream?)?;
-                session.serve(listener::Incoming { stream, peer, tls }).await
+                client.serve(listener::Incoming { stream, peer, tls }).await
             }));
         }
+    }
+
+    /// Serves `/metrics` on a listener.
+    pub async fn serve_metrics(self: Arc<Self>, listener: Listener) {
+        serve_forever(listener, METRICS_CONNECTIONS, |incoming: listener::Incoming| {
+            let proxy = Arc::clone(&self);
+            async move {
+                let Ok(stream) = incoming.establish().await else { return };
+                let page = move |request| std::future::ready(proxy.metrics_page(&request));
+                Http::new().serve_with_http2(stream, page).await;
+            }
+        })
+        .await;
+    }
+
+    /// Closes idle connections, and waits until the others have finished their requests.
+    pub async fn drain(&self) {
+        self.is_draining.store(true, Ordering::Relaxed);
+        self.drain_signal.send_replace(true);
+        self.open.closed().await;
+    }
+
+    pub(crate) fn is_draining(&self) -> bool {
+        self.is_draining.load(Ordering::Relaxed)
+    }
+
+    async fn drain_begins(&self) {
+        self.drain_signal.subscribe().wait_for(|&it| it).await.ok();
+    }
+
+    pub(crate) fn table(&self) -> Arc<Table> {
+        Arc::clone(&lock(&self.table))
+    }
+
+    pub(crate) fn access_log(&self) -> Option<Arc<File>> {
+        lock(&self.access_log).clone()
+    }
+
+    pub(crate) fn probe_secret(&self) -> &str {
+        self.probe_secret.get_or_init(isopod_base::id::full)
     }
 
     fn metrics_page(&self, request: &Request<Incoming>) -> Response<Body> {
@@ -180,63 +242,101 @@ impl Proxy {
     }
 }
 
-impl Session {
-    async fn serve(self: Arc<Self>, incoming: listener::Incoming) -> Result<(), Cause> {
-        let mut is_draining = self.proxy.is_draining.subscribe();
-        let mut drain = pin!(async move { is_draining.wait_for(|&it| it).await.is_ok() });
-        tokio::select! {
+impl Client {
+    async fn serve(self, incoming: listener::Incoming) -> Result<(), Cause> {
+        let given_up = async {
+            self.proxy.drain_begins().await;
+            tokio::time::sleep(DRAIN_HANDSHAKE_TIME).await;
+        };
+        // It is boxed, so that an open connection does not keep the memory of its handshake.
+        let opening = Box::pin(timeout(HEADER_TIMEOUT, self.open(incoming)));
+        let opened = tokio::select! {
             biased;
-            readable = timeout(HEADER_TIMEOUT, incoming.stream.readable()) => readable??,
-            _ = &mut drain => return Ok(()),
-        }
+            opened = opening => opened??,
+            () = self.activity.evicted() => None,
+            () = given_up => None,
+        };
+        let Some((stream, origin)) = opened else { return Ok(()) };
+
+        let Self { proxy, pool, port: _, activity, place } = self;
+        Arc::new(Session { proxy, pool, origin, activity, _place: place }).serve(stream).await
+    }
+
+    /// Reads the PROXY header and performs the handshake. A CA's validation ends with that.
+    async fn open(
+        &self,
+        mut incoming: listener::Incoming,
+    ) -> io::Result<Option<(Box<dyn Stream>, Origin)>> {
+        socket::keep_alive(&incoming.stream)?;
+        incoming.stream.readable().await?;
+
+        let peer = incoming.peer.ip();
+        let may_announce = visitor::is_listed(&self.proxy.table().proxy_protocol, peer);
+        let announced =
+            if may_announce { proxy_protocol::read(&mut incoming.stream).await? } else { None };
+        let origin = Origin::new(peer, announced, self.port, incoming.tls.is_some());
+
         let stream: Box<dyn Stream> = match incoming.establish().await? {
             Established::Plain(stream) => Box::new(stream),
             Established::Tls(stream)
                 if stream.get_ref().1.alpn_protocol() == Some(ACME_PROTOCOL) =>
             {
-                return Ok(());
+                return Ok(None);
             }
             Established::Tls(stream) => stream,
         };
+        Ok(Some((stream, origin)))
+    }
+}
 
+impl Session {
+    async fn serve(self: Arc<Self>, stream: Box<dyn Stream>) -> Result<(), Cause> {
         let service = service_fn(|request| {
-            self.was_used.store(true, Ordering::Relaxed);
             let session = Arc::clone(&self);
-            async move {
-                Ok::<_, Infallible>(match session.purpose {
-                    Purpose::Routes => session.respond(request).await,
-                    Purpose::Metrics => session.proxy.metrics_page(&request),
-                })
-            }
+            async move { Ok::<_, Infallible>(session.respond(request).await) }
         });
         let builder = connection_builder();
-        let stream = TokioIo::new(Lenient::new(stream));
-        let mut connection = pin!(builder.serve_connection_with_upgrades(stream, service));
+        let stream = Lenient::new(Lingering::new(stream, Arc::clone(&self.activity)));
+        let mut connection =
+            pin!(builder.serve_connection_with_upgrades(TokioIo::new(stream), service));
+
+        // hyper has no time limit while it tells HTTP/1 from HTTP/2, nor for an idle HTTP/2
+        // connection.
+        let activity = &self.activity;
         tokio::select! {
             biased;
             result = &mut connection => return result,
-            _ = drain => {}
-            () = unused(&self.was_used) => {}
+            () = self.drained() => {}
+            () = activity.idle_for(HEADER_TIMEOUT) => {}
+            () = activity.evicted() => {}
         }
+
         connection.as_mut().graceful_shutdown();
-        connection.await
+        let must_make_room = async {
+            activity.evicted().await;
+            activity.idle_for(EVICTED_CLOSE_TIMEOUT).await;
+        };
+        tokio::select! {
+            biased;
+            result = connection => result,
+            () = activity.idle_for(CLOSE_TIMEOUT) => Ok(()),
+            () = must_make_room => Ok(()),
+        }
+    }
+
+    /// Waits until a draining proxy can begin to close the connection without failing a request.
+    async fn drained(&self) {
+        self.proxy.drain_begins().await;
+        // HTTP/2 says which of the client's requests it has not taken.
+        if !self.activity.is_http2.load(Ordering::Relaxed) {
+            self.activity.idle_for(DRAIN_IDLE_TIME).await;
+        }
     }
 }
 
 async fn log_error(connection: impl Future<Output = Result<(), Cause>>) {
     if let Err(error) = connection.await {
         tracing::debug!("a connection of the proxy ended: {error}");
-    }
-}
-
-/// Waits for a period without a new request. hyper has no time limit while it tells HTTP/1 from
-/// HTTP/2, nor for an idle HTTP/2 connection.
-async fn unused(was_used: &AtomicBool) {
-    loop {
-        tokio::time::sleep(HEADER_TIMEOUT).await;
-        if !was_used.swap(false, Ordering::Relaxed) {
-            return;
-        }
     }
 }
 
@@ -249,11 +349,7 @@ fn connection_builder() -> auto::Builder<TokioExecutor> {
         .max_headers(HEADERS_MAX)
         .max_buf_size(HEAD_BYTES_MAX)
         .title_case_headers(true);
-    builder
-        .http2()
-        .timer(TokioTimer::new())
-        .keep_alive_interval(HEADER_TIMEOUT)
-        .max_header_list_size(HEAD_BYTES_MAX as u32);
+    builder.http2().timer(TokioTimer::new()).max_header_list_size(HEAD_BYTES_MAX as u32);
     builder
 }
 

@@ -1,79 +1,153 @@
 //! A configuration in the form that requests need.
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use http::StatusCode;
+use isopod_netfilter::Subnet;
 
-use crate::config::{Challenge, Config, Route};
+use crate::clock::now_ms;
+use crate::config::{Challenge, Config, PathMatch, Route};
+use crate::exchange::Exchange;
+use crate::health::RouteState;
+use crate::hold::Restarts;
 use crate::metrics::Responses;
 use crate::middleware::Middleware;
 use crate::router::Router;
 use crate::{certificates, path};
 
+/// The name, host and path by which a route is recognised in the next configuration.
+type Identity = (String, String, String);
+
 #[derive(Default)]
 pub(crate) struct Table {
     router: Router,
-    routes: Vec<ActiveRoute>,
+    pub(crate) routes: Vec<Arc<ActiveRoute>>,
+    by_identity: HashMap<Identity, Vec<usize>>,
     pub(crate) certificates: certificates::Store,
     pub(crate) challenges: Vec<Challenge>,
     /// The counts by route name, which carry over from table to table.
     pub(crate) responses: BTreeMap<String, Arc<Responses>>,
     pub(crate) logs_requests: bool,
+    /// The peers from which any route takes a PROXY header.
+    pub(crate) proxy_protocol: Vec<Subnet>,
 }
 
 pub(crate) struct ActiveRoute {
     pub(crate) route: Route,
     pub(crate) responses: Arc<Responses>,
+    pub(crate) state: Arc<RouteState>,
+    pub(crate) restarts: Restarts,
+    pub(crate) requests_max: usize,
     /// The sticky cookie's value for each endpoint.
     cookies: Vec<String>,
     turn: AtomicUsize,
 }
 
 impl Table {
-    pub(crate) fn new(config: Config, previous: &Self) -> Self {
-        let Config { routes, certificates, challenges, logs_requests, sources: _ } = config;
-        let router = Router::new(&routes);
-
-        let mut responses = BTreeMap::new();
-        let activate = |route: Route| {
-            let earlier = || previous.responses.get(&route.name).cloned().unwrap_or_default();
-            let responses = Arc::clone(responses.entry(route.name.clone()).or_insert_with(earlier));
-            let values = |cookie| {
-                route.endpoints.iter().map(move |&it| crate::StickyCookie::value(cookie, it))
-            };
-            let cookies = route.sticky.iter().flat_map(values).collect();
-            ActiveRoute { route, responses, cookies, turn: AtomicUsize::new(0) }
+    pub(crate) fn new(config: Config, connections_max: usize, previous: &Self) -> Self {
+        let Config { routes, certificates, challenges, logs_requests, .. } = config;
+        let mut table = Self {
+            router: Router::new(&routes),
+            certificates: certificates::Store::new(certificates, &previous.certificates),
+            challenges,
+            logs_requests,
+            ..Self::default()
         };
-        let routes = routes.into_iter().map(activate).collect();
+        // No site can take all connections from the others.
+        let requests_max = connections_max - connections_max / 4;
+        routes.into_iter().for_each(|route| table.add(route, requests_max, previous));
+        table
+    }
 
-        let certificates = certificates::Store::new(certificates, &previous.certificates);
-        Self { router, routes, certificates, challenges, responses, logs_requests }
+    fn add(&mut self, route: Route, requests_max: usize, previous: &Self) {
+        let earlier_counts = || previous.responses.get(&route.name).cloned().unwrap_or_default();
+        let responses = self.responses.entry(route.name.clone()).or_insert_with(earlier_counts);
+        let earlier = previous.successor(&route);
+        let restarts = earlier.as_ref().map(|it| it.restarts.after(&it.route, &route, now_ms()));
+
+        let values =
+            |cookie| route.endpoints.iter().map(move |&it| crate::StickyCookie::value(cookie, it));
+        let cookies = route.sticky.iter().flat_map(values).collect();
+
+        for range in &route.proxy_protocol {
+            if !self.proxy_protocol.contains(range) {
+                self.proxy_protocol.push(*range);
+            }
+        }
+        self.by_identity.entry(identity(&route)).or_default().push(self.routes.len());
+        self.routes.push(Arc::new(ActiveRoute {
+            responses: Arc::clone(responses),
+            state: earlier.map(|it| Arc::clone(&it.state)).unwrap_or_default(),
+            restarts: restarts.unwrap_or_default(),
+            requests_max: route.requests_max.unwrap_or(requests_max),
+            cookies,
+            turn: AtomicUsize::new(0),
+            route,
+        }));
+    }
+
+    /// Returns this table's version of a route.
+    pub(crate) fn successor(&self, route: &Route) -> Option<Arc<ActiveRoute>> {
+        let mut candidates =
+            self.by_identity.get(&identity(route))?.iter().map(|&it| &self.routes[it]);
+        let shape =
+            |it: &Route| (it.serves_http, it.serves_https, std::mem::discriminant(&it.path));
+        candidates.find(|active| shape(&active.route) == shape(route)).cloned()
     }
 
     pub(crate) fn endpoints(&self) -> HashSet<SocketAddr> {
-        self.routes.iter().flat_map(|active| &active.route.endpoints).copied().collect()
+        self.routes.iter().flat_map(|active| active.route.all_endpoints()).collect()
     }
 
-    /// Returns the route of a normalized path. A request is refused if a backend could read its
-    /// path as that of another route with a guard, as `/admin%2Fusers` beside `/admin`.
-    pub(crate) fn find(
-        &self,
-        host: &str,
-        path: &str,
-        is_tls: bool,
-    ) -> Result<&ActiveRoute, StatusCode> {
-        let index = self.router.find(host, path, is_tls).ok_or(StatusCode::NOT_FOUND)?;
+    /// Returns a request's route by its normalized path, and decides which spelling is forwarded.
+    ///
+    /// A request is refused if a backend could read its path as that of another route with a guard,
+    /// as `/admin%2Fusers` beside `/admin`, or as one outside its route.
+    pub(crate) fn find(&self, exchange: &mut Exchange<'_>) -> Result<&ActiveRoute, StatusCode> {
+        let host = exchange.host();
+        let path = exchange.routed_path();
+        let is_tls = exchange.origin.is_tls;
+        let index = self.router.find(&host, path, is_tls).ok_or(StatusCode::NOT_FOUND)?;
+        let active = &self.routes[index];
 
-        let other = path::lenient_reading(path).and_then(|it| self.router.find(host, &it, is_tls));
-        let is_guarded =
-            |other: usize| self.routes[other].route.middlewares.iter().any(Middleware::is_guard);
-        if other.is_some_and(|other| other != index && is_guarded(other)) {
+        let other = path::lenient_reading(path).and_then(|it| self.router.find(&host, &it, is_tls));
+        let differs = |other: usize| !has_same_guards(&self.routes[other].route, &active.route);
+        if other.is_some_and(|other| differs(other) && self.routes[other].route.is_guarded()) {
             return Err(StatusCode::BAD_REQUEST);
         }
-        Ok(&self.routes[index])
+        if !exchange.has_odd_path() {
+            return Ok(active);
+        }
+
+        let prefix = self.free_prefix(&active.route, &host);
+        if exchange.may_hide_parent_segment && prefix.as_deref() != Some("") {
+            return Err(StatusCode::BAD_REQUEST);
+        }
+        drop(host);
+        let original = exchange.head.uri.path();
+        exchange.keeps_path = prefix.is_some_and(|prefix| original.starts_with(&prefix));
+        Ok(active)
+    }
+
+    /// Returns a route's prefix if no guard depends on the rest of the path, so that it does not
+    /// matter how a backend reads that. The root's is empty.
+    fn free_prefix(&self, route: &Route, host: &str) -> Option<String> {
+        let prefix = literal_prefix(&route.path)?;
+        let reads_path = |step: &Middleware| {
+            matches!(step, Middleware::ForwardAuth(_) | Middleware::Rewrite { .. })
+        };
+        let mut others = self.router.routes_of(host).map(|index| &self.routes[index].route);
+        let has_guard_below = others.any(|other| {
+            let is_below = match &other.path {
+                PathMatch::Pattern(_) => true,
+                path => path.normalized().text().starts_with(&prefix),
+            };
+            is_below && other.is_guarded() && !has_same_guards(other, route)
+        });
+        (!has_guard_below && !route.middlewares.iter().any(reads_path)).then_some(prefix)
     }
 }
 
@@ -89,4 +163,23 @@ impl ActiveRoute {
         let mut order = endpoints[first..].iter().chain(&endpoints[..first]);
         Some(*order.find(|address| !tried.contains(address)).unwrap_or(&endpoints[first]))
     }
+}
+
+fn identity(route: &Route) -> Identity {
+    (route.name.clone(), route.host.clone(), route.path.text().to_owned())
+}
+
+fn literal_prefix(path: &PathMatch) -> Option<String> {
+    match path.normalized() {
+        PathMatch::Prefix(prefix) | PathMatch::Text(prefix) => Some(prefix),
+        PathMatch::Fallback => Some(String::new()),
+        PathMatch::Exact(_) | PathMatch::Pattern(_) => None,
+    }
+}
+
+fn has_same_guards(left: &Route, right: &Route) -> bool {
+    let is_guard = |step: &&Middleware| step.is_guard();
+    left.middlewares.iter().filter(is_guard).eq(right.middlewares.iter().filter(is_guard))
+        && left.trusted_proxies == right.trusted_proxies
+        && left.proxy_protocol == right.proxy_protocol
 }

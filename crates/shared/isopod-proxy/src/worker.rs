@@ -1,22 +1,33 @@
 //! The proxy in a worker, and the parent's handle on it.
+//!
+//! Where the worker has to answer, it writes a known count of numbers to a socket that came with
+//! the question. So the parent still has no parser that a subverted worker could attack.
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
+use std::fs::File;
 use std::io;
 use std::net::SocketAddr;
 use std::os::fd::{AsFd, BorrowedFd};
 use std::sync::Arc;
 use std::time::Duration;
 
+use http::StatusCode;
 use isopod_confine::{Channel, Launch, Worker};
 use isopod_http::listener::Listener;
 use serde::{Deserialize, Serialize};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::UnixStream;
 use tokio::task::JoinSet;
 
-use crate::{Config, Proxy};
+use crate::health::{Fault, Health, Limit, RouteHealth};
+use crate::{Config, Probe, Proxy};
 
-/// The time that open requests get once the parent has gone.
-const DRAIN_TIMEOUT: Duration = Duration::from_secs(30);
+/// The time that downloads and WebSockets get once the parent has gone.
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(3600);
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
+/// The numbers that describe a route: its requests, its errors, and its last fault.
+const ROUTE_NUMBERS: usize = 3;
 
 /// The service on a port.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -35,6 +46,12 @@ enum Message<'a> {
     Configure(Cow<'a, Config>),
     /// It comes with the socket.
     Listen(Port),
+    /// It comes with the file.
+    AccessLog,
+    /// The answer has a flag for each limit, and then the numbers of each route.
+    Health,
+    /// The answer is a status and a fault, of which one is zero.
+    Probe(Probe),
 }
 
 /// The parent's handle on a proxy. The worker is started when it is needed, also after a crash.
@@ -49,6 +66,8 @@ struct Running {
     worker: Worker,
     config: Config,
     ports: BTreeSet<Port>,
+    /// The inode of the access log.
+    access_log: Option<u64>,
 }
 
 impl Supervisor {
@@ -65,6 +84,7 @@ impl Supervisor {
                 worker: Worker::start(self.launch, |channel| serve(channel, 1)).await?,
                 config: Config::default(),
                 ports: BTreeSet::new(),
+                access_log: None,
             },
         };
         if running.config != config {
@@ -86,13 +106,68 @@ impl Supervisor {
 
     /// Like [`Self::listen`], with a socket that the caller keeps open from worker to worker.
     pub async fn share(&mut self, port: Port, socket: BorrowedFd<'_>) -> io::Result<()> {
-        let running =
-            self.running.as_mut().ok_or_else(|| io::Error::other("the proxy has ended"))?;
+        let running = self.running()?;
         if !running.ports.contains(&port) {
             running.worker.call(&Message::Listen(port), &[socket]).await?;
             running.ports.insert(port);
         }
         Ok(())
+    }
+
+    /// Gives the worker its access log, unless it has this file already.
+    #[doc(hidden)]
+    pub async fn share_access_log(&mut self, file: &File) -> io::Result<()> {
+        let inode = Some(rustix::fs::fstat(file)?.st_ino);
+        let running = self.running()?;
+        if running.access_log != inode {
+            running.worker.call(&Message::AccessLog, &[file.as_fd()]).await?;
+            running.access_log = inode;
+        }
+        Ok(())
+    }
+
+    /// Returns the recent fate of the configured routes.
+    #[doc(hidden)]
+    pub async fn health(&mut self) -> io::Result<Health> {
+        let count = Limit::ALL.len() + ROUTE_NUMBERS * self.running()?.config.routes.len();
+        let numbers = read_numbers(self.ask(&Message::Health).await?, count).await?;
+
+        let (flags, routes) = numbers.split_at(Limit::ALL.len());
+        let reached = Limit::ALL.into_iter().zip(flags).filter(|(_, flag)| **flag != 0);
+        let route = |numbers: &[u64]| RouteHealth {
+            requests: numbers[0],
+            errors: numbers[1],
+            last_fault: Fault::from_code(numbers[2]),
+        };
+        Ok(Health {
+            routes: routes.chunks(ROUTE_NUMBERS).map(route).collect(),
+            limits: reached.map(|(limit, _)| limit).collect(),
+        })
+    }
+
+    /// Has the worker send a request, and returns the future of its outcome.
+    #[doc(hidden)]
+    pub async fn probe(
+        &mut self,
+        probe: Probe,
+    ) -> io::Result<impl Future<Output = io::Result<Result<u16, Fault>>> + use<>> {
+        let stream = self.ask(&Message::Probe(probe)).await?;
+        Ok(async move {
+            let numbers = read_numbers(stream, 2).await?;
+            let status = u16::try_from(numbers[0]).unwrap_or(u16::MAX);
+            Ok(Fault::from_code(numbers[1]).map_or(Ok(status), Err))
+        })
+    }
+
+    /// Sends a question, and returns the socket of its answer.
+    async fn ask(&mut self, question: &Message<'_>) -> io::Result<UnixStream> {
+        let (own, other) = UnixStream::pair()?;
+        self.running()?.worker.call(question, &[other.as_fd()]).await?;
+        Ok(own)
+    }
+
+    fn running(&mut self) -> io::Result<&mut Running> {
+        self.running.as_mut().ok_or_else(|| io::Error::other("the proxy has ended"))
     }
 
     /// Returns whether the worker has a port.
@@ -135,12 +210,45 @@ async fn serve(mut channel: Channel, threads: usize) -> io::Result<()> {
                     Port::Http | Port::Https => listeners.spawn(Arc::clone(&proxy).serve(listener)),
                 };
             }
+            Message::AccessLog => proxy.set_access_log(channel.take_descriptor()?.into()),
+            Message::Health => {
+                let stream = UnixStream::from_std(channel.take_descriptor()?.into())?;
+                tokio::spawn(write_numbers(stream, health_numbers(&proxy.health())));
+            }
+            Message::Probe(probe) => {
+                let stream = UnixStream::from_std(channel.take_descriptor()?.into())?;
+                let proxy = Arc::clone(&proxy);
+                tokio::spawn(async move {
+                    let outcome = proxy.probe(&probe).await;
+                    let status = outcome.as_ref().map_or(0, StatusCode::as_u16);
+                    write_numbers(stream, vec![status.into(), Fault::to_code(outcome.err())]).await
+                });
+            }
         }
-        channel.acknowledge().await?;
+        // A parent that ends just now must not cut off the open requests.
+        if channel.acknowledge().await.is_err() {
+            break;
+        }
     }
 
     // The ports close first, so that the next worker can have them.
     listeners.shutdown().await;
     tokio::time::timeout(DRAIN_TIMEOUT, proxy.drain()).await.ok();
     Ok(())
+}
+
+fn health_numbers(health: &Health) -> Vec<u64> {
+    let flags = Limit::ALL.iter().map(|limit| health.limits.contains(limit).into());
+    let route = |it: &RouteHealth| [it.requests, it.errors, Fault::to_code(it.last_fault)];
+    flags.chain(health.routes.iter().flat_map(route)).collect()
+}
+
+async fn write_numbers(mut stream: UnixStream, numbers: Vec<u64>) -> io::Result<()> {
+    stream.write_all(&Vec::from_iter(numbers.into_iter().flat_map(u64::to_le_bytes))).await
+}
+
+async fn read_numbers(mut stream: UnixStream, count: usize) -> io::Result<Vec<u64>> {
+    let mut bytes = vec![0; count * size_of::<u64>()];
+    tokio::time::timeout(ANSWER_TIMEOUT, stream.read_exact(&mut bytes)).await??;
+    Ok(bytes.as_chunks().0.iter().copied().map(u64::from_le_bytes).collect())
 }

@@ -40,6 +40,8 @@ pub(crate) struct Resolved {
     pub(crate) service: Arc<Service>,
     pub(crate) protocol: Protocol,
     pub(crate) endpoints: Vec<SocketAddr>,
+    /// Whether a pod is starting or terminating.
+    pub(crate) is_restarting: bool,
 }
 
 /// The reason why a backend has no endpoints. It is the message of an Event.
@@ -59,7 +61,7 @@ impl Backend {
     pub(crate) fn of(route: &isopod_proxy::Route) -> Self {
         let scheme = match route.protocol {
             Protocol::H2c => Scheme::H2c,
-            Protocol::Https => Scheme::Https,
+            Protocol::Https | Protocol::H2 => Scheme::Https,
             _ => Scheme::Http,
         };
         Self { scheme, endpoints: route.endpoints.clone() }
@@ -101,5 +103,7 @@ pub(crate) fn resolve(
         all.retain(|endpoint| endpoint.address.is_ipv6() == (*family == IpFamily::Ipv6));
     }
     let endpoints = usable(all.iter());
-    Ok(Resolved { service, protocol, endpoints })
+    let mut entries = slices.iter().flat_map(|slice| &slice.endpoints);
+    let is_restarting = entries.any(|entry| entry.conditions.ready == Some(false));
+    Ok(Resolved { service, protocol, endpoints, is_restarting })
 }

@@ -7,6 +7,7 @@ use isopod_kube_types::core::{Secret, Service};
 use isopod_kube_types::discovery::EndpointSlice;
 use isopod_kube_types::networking::Ingress;
 use isopod_kube_types::{Key, Meta};
+use isopod_proxy::issuer::CertificateOptions;
 
 use crate::TraefikMiddleware;
 use crate::annotations::{self, Annotations};
@@ -47,7 +48,10 @@ pub enum Reach {
 /// Returns the Services that an Ingress refers to.
 pub fn referenced_services(ingress: &Ingress) -> Vec<Key> {
     let services = Spec::of(ingress).paths.into_iter().filter_map(|path| path.service);
-    services.map(|service| Key::new(ingress.namespace(), service.name)).collect()
+    let options = Annotations::of(ingress).options(&["forward_auth"]);
+    let authenticator = options.authenticator().map(|(name, _)| name);
+    let names = services.map(|service| service.name).chain(authenticator);
+    names.map(|name| Key::new(ingress.namespace(), name)).collect()
 }
 
 /// Returns the Secrets that an Ingress refers to.
@@ -69,6 +73,16 @@ pub fn automatic_hosts(ingress: &Ingress) -> Vec<String> {
         |host: &str| spec.certificates.iter().any(|entry| entry.hosts.iter().any(|it| it == host));
     let hosts = spec.paths.iter().map(|path| path.host);
     hosts.filter(|host| !host.is_empty() && !has_secret(host)).map(String::from).collect()
+}
+
+/// Returns an Ingress's wishes for its automatic certificates.
+pub fn certificate_options(ingress: &Ingress) -> CertificateOptions {
+    Annotations::of(ingress).options(&["acme_challenge", "acme_profile", "acme_server"]).certificate
+}
+
+/// Returns the value of the annotation that a user changes to have certificates ordered at once.
+pub fn renewal_mark(ingress: &Ingress) -> Option<&str> {
+    Annotations::of(ingress).renewal_mark()
 }
 
 /// Returns one value of a Secret as text.

@@ -1,5 +1,6 @@
 //! From Ingresses to the proxy's configuration. It does no IO.
 
+use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
 
 use isopod_kube_types::networking::Ingress;
@@ -7,9 +8,9 @@ use isopod_kube_types::{Key, Meta};
 use isopod_proxy::{Certificate, Config, Middleware, PathMatch, Pattern, Route, Router};
 
 use crate::annotations::{self, Annotations, Fault, Settings};
-use crate::backend::{self, Backend};
+use crate::backend::{self, Backend, Resolved};
 use crate::references::{Cluster, Reach, secret_text};
-use crate::spec::{CertificateSource, Path, PathKind, Spec};
+use crate::spec::{CertificateSource, Path, PathKind, PortReference, ServiceBackend, Spec};
 
 const HTTPS_PORT: u16 = 443;
 
@@ -99,6 +100,11 @@ impl Routes {
         let has_patterns = annotations.has_patterns();
         let priority = annotations.priority();
 
+        let authenticators = settings.options.authenticator().and_then(|(name, port)| {
+            let service = ServiceBackend { name, port: PortReference::Number(port.into()) };
+            Some(self.resolve(ingress, Some(service), cluster)?.endpoints)
+        });
+
         let mut routes = Vec::new();
         for path in &spec.paths {
             let matcher = path_match(path, has_patterns, settings.matches_exactly)?;
@@ -113,6 +119,7 @@ impl Routes {
 
             route.middlewares.extend(settings.redirect.clone());
             settings.options.apply(&mut route, HTTPS_PORT);
+            route.set_authenticator_endpoints(authenticators.as_deref().unwrap_or_default());
             route
                 .middlewares
                 .extend(settings.middlewares.iter().cloned().chain(service.middlewares));
@@ -135,34 +142,45 @@ impl Routes {
         path: &Path<'_>,
         cluster: &dyn Cluster,
     ) -> Result<Settings, Fault> {
-        let resolved = match backend::resolve(ingress.namespace(), path.service, cluster) {
-            Ok(resolved) => resolved,
-            Err(error) => {
-                self.report(ingress, "InvalidBackend", error.to_string());
-                return Ok(Settings::default());
-            }
+        let Some(resolved) = self.resolve(ingress, path.service, cluster) else {
+            return Ok(Settings::default());
         };
         route.protocol = resolved.protocol;
-
-        for endpoint in resolved.endpoints {
-            match cluster.reach(ingress.namespace(), endpoint) {
-                Reach::Open => route.endpoints.push(endpoint),
-                Reach::Undecided => {}
-                Reach::Blocked(policy) => {
-                    let message = format!(
-                        "NetworkPolicy {policy} keeps the controller from port {} of Service {}. To \
-                         policies it is a pod of kube-system with the label app.kubernetes.io/name=traefik",
-                        endpoint.port(),
-                        resolved.service.name(),
-                    );
-                    self.report(ingress, "BlockedByNetworkPolicy", message);
-                }
-            }
-        }
+        route.endpoints = resolved.endpoints;
+        route.is_restarting = resolved.is_restarting;
 
         let settings = annotations::of_service(&resolved.service, cluster)?;
         self.report_ignored(ingress, &settings);
         Ok(settings)
+    }
+
+    /// Returns a Service with the endpoints that the controller may use, and reports the others.
+    fn resolve(
+        &mut self,
+        ingress: &Ingress,
+        service: Option<ServiceBackend<'_>>,
+        cluster: &dyn Cluster,
+    ) -> Option<Resolved> {
+        let resolved = backend::resolve(ingress.namespace(), service, cluster);
+        let mut resolved = resolved
+            .map_err(|error| self.report(ingress, "InvalidBackend", error.to_string()))
+            .ok()?;
+
+        let name = resolved.service.name();
+        resolved.endpoints.retain(|&endpoint: &SocketAddr| match cluster.reach(ingress.namespace(), endpoint) {
+            Reach::Open => true,
+            Reach::Undecided => false,
+            Reach::Blocked(policy) => {
+                let message = format!(
+                    "NetworkPolicy {policy} keeps the controller from port {} of Service {name}. To \
+                     policies it is a pod of kube-system with the label app.kubernetes.io/name=traefik",
+                    endpoint.port(),
+                );
+                self.report(ingress, "BlockedByNetworkPolicy", message);
+                false
+            }
+        });
+        Some(resolved)
     }
 
     /// Keeps the paths of a faulty Ingress, so that no other rule leads to its backends unguarded.

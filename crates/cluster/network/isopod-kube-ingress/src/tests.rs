@@ -90,6 +90,12 @@ fn annotations_become_steps() {
             "",
         ),
         ("nginx/auth-type=basic nginx/auth-secret=shop/auth", "BasicAuth", ""),
+        ("own/rate-limit=5/s own/maintenance=true own/renew=1", "Maintenance RateLimit", ""),
+        ("own/forward-auth=http://web/check own/trusted-proxies=::1", "ForwardAuth", ""),
+        ("own/forward-auth=http://web:9/check", "ForwardAuth", "InvalidBackend"),
+        ("own/forward-auth-headers=Remote-User", "Refuse", "InvalidAnnotation"),
+        ("own/tls=auto own/certificate=/etc/a.pem", "Refuse", "InvalidAnnotation"),
+        ("own/tls=auto own/redirect-to=b.test", "Redirect", ""),
         ("nginx/rewrite-target=/$1", "Rewrite", ""),
         ("nginx/rewrite-target=/admin", "", ""),
         (

@@ -5,7 +5,8 @@ use std::io::Write;
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
-use isopod_client::api::{ProxyRequest, ProxyRoute, ProxySettings};
+use isopod_client::api::proxy::{ProxyCall, ProxyReport};
+use isopod_client::api::{ProxyRoute, ProxySettings};
 use isopod_command::output::sanitize;
 use isopod_compose::{Project, Service};
 
@@ -22,20 +23,23 @@ const FORBIDDEN: u16 = 403;
 /// The answer of an engine without a proxy.
 const NOT_FOUND: u16 = 404;
 
-/// Saves the choice of a CA, and fails if `services` need the proxy and its ports are taken.
-pub(super) async fn prepare(
+/// Saves the project's choice of a CA, has its missing certificates ordered again, and fails if
+/// `services` need the proxy and its ports are taken.
+pub(super) async fn prepare_project(
     session: &Session,
+    project: &Project,
     services: &[&Service],
     flags: &Parsed,
 ) -> Result<()> {
-    let settings = proxy::acme_settings(flags)?;
+    let acme = proxy::acme_call(flags)?;
     let check_ports = services.iter().any(|service| has_domain(service));
-    let has_settings = settings != ProxySettings::default();
+    let has_settings = acme.settings != ProxySettings::default() || acme.external_account.is_some();
     if !check_ports && !has_settings {
         return Ok(());
     }
 
-    match proxy::ask(session, &ProxyRequest { settings, check_ports }).await {
+    let call = ProxyCall { check_ports, project: Some(project.name.clone()), ..acme };
+    match proxy::call(session, &call).await {
         Err(error) if !has_settings && answered(&error, FORBIDDEN) => Ok(()),
         Err(error) if !has_settings && answered(&error, NOT_FOUND) => {
             Ok(writeln!(stderr(), "WARNING: the project's domains are not served: {error}")?)
@@ -54,19 +58,26 @@ pub(super) async fn report(session: &Session, project: &Project, is_quiet: bool)
     let is_own = |service: &str| service.starts_with(&prefix);
 
     let began = Instant::now();
-    let mut status = match proxy::ask(session, &ProxyRequest::default()).await {
+    let mut report = match proxy::call(session, &ProxyCall::default()).await {
         Err(error) if answered(&error, FORBIDDEN) || answered(&error, NOT_FOUND) => return Ok(()),
         result => result?,
     };
-    while status.failure.is_none()
-        && status.routes.iter().any(|route| is_own(&route.service) && is_pending(route))
+    let is_ordering = |report: &ProxyReport| {
+        let mut own = report.status.routes.iter().filter(|route| is_own(&route.service));
+        own.any(|route| is_pending(route) || report.ordering.contains(&route.host))
+    };
+    while report.status.failure.is_none()
+        && is_ordering(&report)
         && began.elapsed() < CERTIFICATE_TIMEOUT
     {
         tokio::time::sleep(POLL_INTERVAL).await;
-        status = proxy::ask(session, &ProxyRequest::default()).await?;
+        report = proxy::call(session, &ProxyCall::default()).await?;
     }
+    let status = report.status;
     proxy::warn(&status, is_own)?;
     proxy::check_serving(&status)?;
+    // Another project may have claimed a domain while this one was being built.
+    isopod_compose_executor::routes::check_owners(project, &status.routes)?;
 
     for route in status.routes.iter().filter(|route| is_own(&route.service) && !route.is_refused) {
         let url = sanitize(&route.url);

@@ -1,5 +1,6 @@
 //! From the labels of containers to routes. It does no IO.
 
+mod claims;
 mod own;
 mod rule;
 #[cfg(test)]
@@ -9,28 +10,38 @@ mod traefik;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 
+use isopod_proxy::issuer::CertificateOptions;
+use isopod_proxy::settings::domain;
 use isopod_proxy::{Middleware, Route};
 
-/// It leaves room in the name of a certificate's file.
-const DOMAIN_BYTES_MAX: usize = 200;
+pub(crate) use self::claims::{Claim, owner_of};
 
 pub(crate) type Labels = BTreeMap<String, String>;
 
-/// A container with labels for the proxy.
+/// A container, as far as it concerns the proxy.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Container {
+    pub(crate) id: String,
     /// `PROJECT/SERVICE`, or outside compose the container's name.
     pub(crate) service: String,
     pub(crate) created_s: i64,
     /// Whether it runs, and passes its health check if it has one.
     pub(crate) is_ready: bool,
+    /// Whether it is new or restarts, and may soon be ready.
+    pub(crate) is_starting: bool,
+    /// Whether a start-first update keeps new requests from it.
+    pub(crate) is_standby: bool,
     /// The labels for the proxy, by lowercase name.
     pub(crate) labels: Labels,
     /// Whether labels that publish it were left out, because its image's labels are unknown.
     pub(crate) is_distrusted: bool,
     pub(crate) address: Option<IpAddr>,
+    /// The reason why the network that it names cannot be used.
+    pub(crate) network_fault: Option<String>,
     /// The host's side of each published TCP port.
     pub(crate) published: BTreeMap<u16, SocketAddr>,
+    /// The host's port of each TCP port that is published beyond loopback.
+    pub(crate) public: BTreeMap<u16, u16>,
     pub(crate) exposed: BTreeSet<u16>,
 }
 
@@ -47,9 +58,21 @@ pub(crate) struct Options {
 pub(crate) struct Plan {
     pub(crate) routes: Vec<Route>,
     /// The hosts that get certificates.
-    pub(crate) automatic_hosts: BTreeSet<String>,
+    pub(crate) certificates: BTreeMap<String, Wish>,
+    /// The owners of the routes' domains, oldest first.
+    pub(crate) claims: Vec<Claim>,
     /// The faults, each starting with its service.
     pub(crate) problems: BTreeSet<String>,
+    /// All wishes, before the owners are known.
+    wishes: Vec<Wish>,
+}
+
+/// A service's wish for a host's certificate.
+#[derive(Clone, Debug)]
+pub(crate) struct Wish {
+    pub(crate) service: String,
+    pub(crate) host: String,
+    pub(crate) options: CertificateOptions,
 }
 
 /// The containers of one service that share the labels in force.
@@ -57,6 +80,7 @@ struct Service<'a> {
     name: &'a str,
     labels: &'a Labels,
     ready: Vec<&'a Container>,
+    is_starting: bool,
     created_s: i64,
 }
 
@@ -69,14 +93,34 @@ pub(crate) fn is_setting(label: &str) -> bool {
 /// Returns whether a label makes a container reachable.
 pub(crate) fn publishes(label: &str) -> bool {
     let label = label.to_ascii_lowercase();
-    label == own::DOMAIN || label == traefik::ENABLE || label.ends_with(".rule")
+    own::publishes(&label) || label == traefik::ENABLE || label.ends_with(".rule")
 }
 
-pub(crate) fn plan(containers: &[Container], options: Options) -> Plan {
+/// Returns whether a route has a name as its domain, its project or its service.
+pub(crate) fn is_named(route: &Route, name: &str) -> bool {
+    !name.is_empty()
+        && [route.host.as_str(), route.name.as_str(), owner_of(&route.name)].contains(&name)
+}
+
+/// Returns the plan in which a container is ready, and is the only one of its service.
+pub(crate) fn trial(
+    container: &Container,
+    all: &[Container],
+    options: Options,
+    claims: &[Claim],
+) -> Plan {
+    let mut containers =
+        Vec::from_iter(all.iter().filter(|it| it.service != container.service).cloned());
+    containers.push(Container { is_ready: true, is_standby: false, ..container.clone() });
+    plan(&containers, options, claims)
+}
+
+/// `claims` are those of the last plan.
+pub(crate) fn plan(containers: &[Container], options: Options, claims: &[Claim]) -> Plan {
     let services = services(containers);
     let mut plan = Plan::default();
     for service in &services {
-        own::add_routes(&mut plan, service, options.https_port);
+        own::add_routes(&mut plan, service, &services, options.https_port);
         if options.reads_traefik_labels {
             traefik::add_routes(&mut plan, service, &services);
         } else if traefik::is_enabled(service.labels) {
@@ -93,13 +137,15 @@ pub(crate) fn plan(containers: &[Container], options: Options) -> Plan {
             container.service
         ));
     }
+    plan.settle_claims(claims);
+    plan.settle_certificates();
     plan
 }
 
-/// Groups containers. Where services conflict the first wins: one that runs, and then the older.
+/// Groups containers. Where the services of one owner conflict, the first wins: one that runs, and then the older.
 fn services(containers: &[Container]) -> Vec<Service<'_>> {
     let mut groups: BTreeMap<&str, Vec<&Container>> = BTreeMap::new();
-    for container in containers {
+    for container in containers.iter().filter(|container| !container.is_standby) {
         groups.entry(&container.service).or_default().push(container);
     }
 
@@ -111,8 +157,15 @@ fn services(containers: &[Container]) -> Vec<Service<'_>> {
             (asks, it.is_ready, it.created_s)
         };
         let newest: &Container = ready.iter().copied().max_by_key(rank)?;
+        let is_starting = ready.iter().any(|container| container.is_starting);
         ready.retain(|container| container.is_ready && container.labels == newest.labels);
-        Some(Service { name, labels: &newest.labels, ready, created_s: newest.created_s })
+        Some(Service {
+            name,
+            labels: &newest.labels,
+            ready,
+            is_starting,
+            created_s: newest.created_s,
+        })
     };
     let mut services = Vec::from_iter(groups.into_iter().filter_map(service));
     services.sort_by_key(|service| (service.ready.is_empty(), service.created_s));
@@ -120,15 +173,36 @@ fn services(containers: &[Container]) -> Vec<Service<'_>> {
 }
 
 impl Plan {
+    /// Puts a page before the routes that are in maintenance. Redirects and address guards come first.
+    pub(crate) fn show_maintenance_pages(&mut self, pages: &BTreeMap<String, String>) {
+        let precedes = |step: &&Middleware| {
+            matches!(
+                step,
+                Middleware::Redirect { .. }
+                    | Middleware::RedirectToHttps { .. }
+                    | Middleware::Hsts(_)
+                    | Middleware::Allow(_)
+            )
+        };
+        for route in self.routes.iter_mut().filter(|it| it.middlewares != [Middleware::Refuse]) {
+            if let Some((_, page)) = pages.iter().find(|(name, _)| is_named(route, name)) {
+                let position = route.middlewares.iter().take_while(precedes).count();
+                route.middlewares.insert(position, Middleware::maintenance(page));
+            }
+        }
+    }
+
     fn report(&mut self, service: &Service<'_>, problem: impl std::fmt::Display) {
         self.problems.insert(format!("{}: {problem}", service.name));
     }
 
-    fn add(&mut self, service: &Service<'_>, route: Route) {
+    fn add(&mut self, service: &Service<'_>, mut route: Route) {
+        route.is_restarting = service.is_starting;
         let is_rival = |other: &&Route| {
             let shares_port =
                 other.serves_http && route.serves_http || other.serves_https && route.serves_https;
             other.name != route.name
+                && owner_of(&other.name) == owner_of(&route.name)
                 && other.host == route.host
                 && other.path == route.path
                 && shares_port
@@ -156,8 +230,11 @@ impl Plan {
     ) -> Vec<SocketAddr> {
         let mut endpoints = Vec::new();
         for container in &service.ready {
-            let only = container.exposed.first().copied().filter(|_| container.exposed.len() == 1);
-            let Some(port) = port.or(only) else {
+            if let Some(fault) = &container.network_fault {
+                self.report(service, fault);
+                continue;
+            }
+            let Some(port) = port.or(container.only_port()) else {
                 let count = container.exposed.len();
                 self.report(
                     service,
@@ -177,16 +254,26 @@ impl Plan {
         endpoints.sort_unstable();
         endpoints
     }
+
+    /// Warns if a port leads to a guarded route's backend without passing the proxy.
+    fn check_bypass(&mut self, service: &Service<'_>, port: Option<u16>, route: &Route) {
+        let restricts =
+            |step: &Middleware| step.is_guard() && !matches!(step, Middleware::Maintenance(_));
+        for container in service.ready.iter().filter(|_| route.middlewares.iter().any(restricts)) {
+            let port = port.or(container.only_port());
+            if let Some(public) = port.and_then(|port| container.public.get(&port)) {
+                let advice = "remove it from ports, or publish it on 127.0.0.1";
+                self.report(
+                    service,
+                    format!("the published port {public} bypasses its guards; {advice}"),
+                );
+            }
+        }
+    }
 }
 
-/// Returns a host in lowercase, if it is a domain name or a wildcard.
-fn domain(text: &str) -> Option<String> {
-    let host = text.trim_end_matches('.').to_ascii_lowercase();
-    let is_label = |label: &str| {
-        (1..=63).contains(&label.len())
-            && label.bytes().all(|it| it.is_ascii_alphanumeric() || b"-_".contains(&it))
-    };
-    let is_valid = host.len() <= DOMAIN_BYTES_MAX
-        && host.strip_prefix("*.").unwrap_or(&host).split('.').all(is_label);
-    is_valid.then_some(host)
+impl Container {
+    fn only_port(&self) -> Option<u16> {
+        self.exposed.first().copied().filter(|_| self.exposed.len() == 1)
+    }
 }

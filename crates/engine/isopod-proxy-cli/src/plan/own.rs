@@ -1,73 +1,99 @@
 //! The labels `isopod.proxy.KEY`, which compose makes of a service's `x-isopod`.
 
-use isopod_proxy::settings::{self, RouteOptions};
-use isopod_proxy::{PathMatch, Route, SettingError};
+use isopod_proxy::settings::{self, RouteSpec};
+use isopod_proxy::{PathMatch, Route};
 
-use super::{Plan, Service, domain};
+use super::{Plan, Service, Wish, owner_of};
 use crate::settings::DEFAULT_HTTPS_PORT;
 
 pub(super) const PREFIX: &str = "isopod.proxy.";
 pub(super) const DOMAIN: &str = "isopod.proxy.domain";
+/// The starts of the keys that open a way to a container, or lend it the proxy's trust or files.
+const PUBLISHING_KEYS: [&str; 8] = [
+    "acme_",
+    "certificate",
+    "domain",
+    "proxy_protocol",
+    "redirect_from",
+    "redirect_to",
+    "routes.",
+    "trusted_proxies",
+];
 
-struct Settings {
-    hosts: Vec<String>,
-    path: String,
-    port: Option<u16>,
-    options: RouteOptions,
+/// Returns whether a lowercase label must not come from an image.
+pub(super) fn publishes(label: &str) -> bool {
+    let key = label.strip_prefix(PREFIX).map(|key| key.replace('-', "_"));
+    key.is_some_and(|key| PUBLISHING_KEYS.iter().any(|start| key.starts_with(start)))
 }
 
-pub(super) fn add_routes(plan: &mut Plan, service: &Service<'_>, https_port: u16) {
-    let labels =
-        service.labels.iter().filter_map(|(name, value)| Some((name.strip_prefix(PREFIX)?, value)));
+pub(super) fn add_routes(
+    plan: &mut Plan,
+    service: &Service<'_>,
+    all: &[Service<'_>],
+    https_port: u16,
+) {
+    let labels = service.labels.iter();
+    let keys =
+        labels.filter_map(|(name, value)| Some((name.strip_prefix(PREFIX)?, value.as_str())));
     if !service.labels.contains_key(DOMAIN) {
-        if labels.count() > 0 {
+        if keys.count() > 0 {
             plan.report(service, "it is not served: x-isopod has no domain");
         }
         return;
     }
 
-    let mut options = RouteOptions::default();
-    options.has_automatic_tls = https_port != 0;
-    let mut settings = Settings { hosts: Vec::new(), path: "/".into(), port: None, options };
-    let mut is_faulty = false;
-    for (key, value) in labels {
-        if let Err(error) = settings.set(key, value.trim()) {
-            plan.report(service, format!("it is not served: x-isopod: {key}: {error}"));
-            is_faulty = true;
-        }
+    let (specs, errors) = settings::service_routes(keys, https_port != 0);
+    for error in errors {
+        plan.report(service, format!("it is not served: x-isopod: {error}"));
     }
+    // With HTTPS off, a redirect can only be meant for another server on the usual port.
+    let target_port = if https_port == 0 { DEFAULT_HTTPS_PORT } else { https_port };
 
-    for host in &settings.hosts {
-        let mut route = Route::new(service.name, host, PathMatch::Prefix(settings.path.clone()));
-        if is_faulty {
-            plan.refuse(service, route);
-            continue;
+    for spec in &specs {
+        for host in &spec.hosts {
+            let mut route = Route::new(service.name, host, PathMatch::Prefix(spec.path.clone()));
+            if spec.options.has_automatic_tls {
+                let options = spec.options.certificate.clone();
+                plan.wishes.push(Wish {
+                    service: service.name.into(),
+                    host: host.clone(),
+                    options,
+                });
+            }
+            if spec.is_faulty {
+                plan.refuse(service, route);
+                continue;
+            }
+            spec.options.apply(&mut route, target_port);
+            if spec.options.has_backend() {
+                add_backends(plan, service, all, spec, &mut route);
+            }
+            plan.add(service, route);
         }
-        route.endpoints = plan.endpoints(service, settings.port, "x-isopod's port");
-        // With HTTPS off, a redirect can only be meant for another server on the usual port.
-        let target_port = if https_port == 0 { DEFAULT_HTTPS_PORT } else { https_port };
-        settings.options.apply(&mut route, target_port);
-        plan.add(service, route);
-    }
-    if settings.options.has_automatic_tls {
-        plan.automatic_hosts.extend(settings.hosts);
     }
 }
 
-impl Settings {
-    fn set(&mut self, key: &str, value: &str) -> Result<(), SettingError> {
-        match key {
-            "domain" => {
-                let names = Vec::from_iter(settings::items(value));
-                self.hosts = names.iter().copied().filter_map(domain).collect();
-                if self.hosts.len() < names.len().max(1) {
-                    return Err(SettingError::invalid(value, "a list of domain names in ASCII"));
-                }
-            }
-            "path" => self.path = format!("/{}", value.trim_start_matches('/')),
-            "port" => self.port = Some(settings::port(value)?),
-            _ => self.options.set(key, value)?,
+fn add_backends(
+    plan: &mut Plan,
+    service: &Service<'_>,
+    all: &[Service<'_>],
+    spec: &RouteSpec,
+    route: &mut Route,
+) {
+    route.endpoints = plan.endpoints(service, spec.port, "x-isopod's port");
+    plan.check_bypass(service, spec.port, route);
+
+    let Some((name, port)) = spec.options.authenticator() else { return };
+    // A service of the same project comes first, and then a container outside compose.
+    let own = format!("{}/{name}", owner_of(service.name));
+    let find = |wanted: &str| all.iter().find(|other| other.name == wanted);
+    match find(&own).or_else(|| find(name)) {
+        Some(authenticator) => {
+            let endpoints = plan.endpoints(authenticator, Some(port), "forward_auth");
+            route.set_authenticator_endpoints(&endpoints);
         }
-        Ok(())
+        None => {
+            plan.report(service, format!("forward_auth: there is no service or container {name}"))
+        }
     }
 }

@@ -20,14 +20,21 @@ fn container(service: &str, number: u8, labels: &str) -> Container {
 
 #[track_caller]
 fn check(containers: &[Container], expected: &[&str]) {
-    let plan = plan(containers, Options { reads_traefik_labels: true, https_port: 443 });
+    check_after(&mut Vec::new(), containers, expected);
+}
+
+/// Plans with the claims of the last plan, and updates them.
+#[track_caller]
+fn check_after(claims: &mut Vec<Claim>, containers: &[Container], expected: &[&str]) {
+    let plan = plan(containers, Options { reads_traefik_labels: true, https_port: 443 }, claims);
+    claims.clone_from(&plan.claims);
     let describe = |route: &Route| {
         let steps = route.middlewares.iter().map(|step| format!("{step:?}"));
         let steps =
             steps.map(|text| String::from_iter(text.chars().take_while(char::is_ascii_alphabetic)));
         let mut words = vec![format!("{}{}", route.host, route.path.text())];
         words.extend((!route.serves_http).then(|| "https".to_owned()));
-        words.extend(plan.automatic_hosts.contains(&route.host).then(|| "auto".to_owned()));
+        words.extend(plan.certificates.contains_key(&route.host).then(|| "auto".to_owned()));
         words.extend(steps.chain(route.endpoints.iter().map(ToString::to_string)));
         words.join(" ")
     };
@@ -59,8 +66,8 @@ fn own_labels() {
 #[test]
 fn without_https_nothing_is_redirected_or_ordered() {
     let settings = Options { reads_traefik_labels: false, https_port: 0 };
-    let plan = plan(&[container("p/web", 2, "x.domain=a.test")], settings);
-    assert!(plan.routes[0].middlewares.is_empty() && plan.automatic_hosts.is_empty());
+    let plan = plan(&[container("p/web", 2, "x.domain=a.test")], settings, &[]);
+    assert!(plan.routes[0].middlewares.is_empty() && plan.certificates.is_empty());
 }
 
 #[test]
@@ -78,8 +85,8 @@ fn only_ready_replicas_with_the_labels_in_force_get_requests() {
         check(&[old.clone(), container("p/web", 5, labels)], &["a.test/ 172.18.0.2:80"]);
     }
     check(
-        &[Container { service: "q/web".into(), ..same }, old.clone()],
-        &["a.test/ 172.18.0.2:80", "a.test/ 172.18.0.3:80", "q/web: a.test/ is taken by p/web"],
+        &[Container { service: "p/copy".into(), ..same }, old.clone()],
+        &["a.test/ 172.18.0.2:80", "a.test/ 172.18.0.3:80", "p/copy: a.test/ is taken by p/web"],
     );
     check(
         &[Container { exposed: [80, 81].into(), ..old.clone() }],
@@ -144,4 +151,54 @@ fn traefiks_labels() {
         &[container("web", 2, "t/routers.r.rule=Host(`a.test`)")],
         &["web: its Traefik routers need the label traefik.enable=true"],
     );
+}
+
+#[test]
+fn a_domain_stays_with_its_project_until_that_gives_it_up() {
+    let site = |service, number| container(service, number, "x.domain=a.test; x.tls=off");
+    let stopped = Container { is_ready: false, ..site("shop/web", 4) };
+    let late = "copy/web: a.test/ belongs to shop/web";
+    let mut claims = Vec::new();
+
+    check_after(&mut claims, &[site("shop/web", 2)], &["a.test/ 172.18.0.2:80"]);
+    // Neither a newer container of the owner nor a stopped one lets the other in.
+    let both = [site("copy/web", 3), site("shop/web", 4)];
+    check_after(&mut claims, &both, &["a.test/ 172.18.0.4:80", "a.test/ Refuse", late]);
+    check_after(&mut claims, &[site("copy/web", 3), stopped], &["a.test/", "a.test/ Refuse", late]);
+
+    // Nor does another spelling, or a priority. It gets no say in the certificate either.
+    let labels = "traefik.enable=true; t/routers.r.rule=Host(`A.test`); t/routers.r.priority=999; \
+                  t/routers.r.tls.certresolver=le";
+    check_after(
+        &mut claims,
+        &[container("copy/web", 3, labels), site("shop/web", 4)],
+        &["a.test/ 172.18.0.4:80", "a.test/ Refuse", "copy/web: a.test belongs to shop/web"],
+    );
+
+    let blog = container("blog/web", 5, "x.domain=a.test; x.tls=off; x.path=/blog");
+    let shared = ["a.test/ 172.18.0.4:80", "a.test/blog 172.18.0.5:80"];
+    check_after(&mut claims, &[site("shop/web", 4), blog], &shared);
+    check_after(&mut claims, &[site("copy/web", 3)], &["a.test/ 172.18.0.3:80"]);
+    let taken =
+        ["a.test/ 172.18.0.3:80", "a.test/ Refuse", "shop/web: a.test/ belongs to copy/web"];
+    check_after(&mut claims, &[site("shop/web", 2), site("copy/web", 3)], &taken);
+}
+
+#[test]
+fn further_routes_have_their_own_ports_and_guards() {
+    let labels = "x.domain=a.test; x.tls=off; x.redirect_from=www.a.test; x.routes.admin.path=/admin; \
+                  x.routes.admin.port=81; x.routes.admin.forward_auth=http://sso:90/";
+    let web =
+        Container { public: [(80, 8080), (81, 8081)].into(), ..container("p/web", 2, labels) };
+    let routes =
+        ["a.test/ 172.18.0.2:80", "www.a.test/ Redirect", "a.test/admin ForwardAuth 172.18.0.2:81"];
+    let bypass = "p/web: the published port 8081 bypasses its guards; remove it from ports, or \
+                  publish it on 127.0.0.1";
+    let missing = "p/web: forward_auth: there is no service or container sso";
+
+    check(&[web.clone(), container("q/sso", 3, "")], &[&routes[..], &[missing, bypass]].concat());
+    let containers = [web, container("p/sso", 3, "")];
+    check(&containers, &[&routes[..], &[bypass]].concat());
+    let plan = plan(&containers, Options { reads_traefik_labels: false, https_port: 443 }, &[]);
+    assert_eq!(plan.routes[2].all_endpoints().last(), Some(([172, 18, 0, 3], 90).into()));
 }

@@ -6,7 +6,7 @@ use anyhow::{Context, Result, anyhow, bail, ensure};
 use isopod_proxy::settings::{self, Definition};
 use isopod_proxy::{Middleware, PathMatch, Route, StickyCookie};
 
-use super::{Labels, Plan, Service, rule};
+use super::{Labels, Plan, Service, Wish, rule};
 
 pub(super) const PREFIX: &str = "traefik.";
 pub(super) const ENABLE: &str = "traefik.enable";
@@ -52,7 +52,12 @@ pub(super) fn add_routes(plan: &mut Plan, service: &Service<'_>, all: &[Service<
             Ok(template) => {
                 for (host, path) in places {
                     if options.contains_key("tls.certresolver") && !host.is_empty() {
-                        plan.automatic_hosts.insert(host.clone());
+                        let service = service.name.to_owned();
+                        plan.wishes.push(Wish {
+                            service,
+                            host: host.clone(),
+                            options: Default::default(),
+                        });
                     }
                     let mut route = template.clone();
                     route.host = host;
@@ -173,6 +178,7 @@ fn add_backend(
         result.with_context(|| option.clone())?;
     }
     route.endpoints = plan.endpoints(service, port, PORT_LABEL);
+    plan.check_bypass(service, port, route);
     Ok(())
 }
 

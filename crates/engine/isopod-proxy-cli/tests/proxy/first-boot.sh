@@ -52,7 +52,8 @@ grep -F shop.example.com said
 
 "$ISOPOD" proxy set --access-log --http-port 8000
 $get -H Host:app.localhost 127.0.0.1:8000
-grep 'status=308 route="shop/web"' engine.log
+await "grep 'status=308 route=.shop/web.' engine.log"
+await "$ISOPOD proxy logs shop | grep ' 308 .* shop/web .*curl/'"
 await '! ss -Hltn | grep ":80 "'
 fails 'the port is in use' "$ISOPOD" proxy set --http-port 14000
 "$ISOPOD" proxy set | grep '"http-port": 8000'

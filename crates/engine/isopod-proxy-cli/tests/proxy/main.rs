@@ -10,16 +10,27 @@ use isopod_testkit::{
 
 #[test]
 fn a_compose_project_is_served_with_https() -> Result<()> {
+    let boots = [include_str!("first-boot.sh"), include_str!("second-boot.sh")];
+    run("a_compose_project_is_served_with_https", &boots)
+}
+
+#[test]
+fn a_site_survives_mistakes_rivals_and_upgrades() -> Result<()> {
+    run("a_site_survives_mistakes_rivals_and_upgrades", &[include_str!("operation.sh")])
+}
+
+/// Runs each script as one boot of a machine.
+fn run(name: &str, boots: &[&str]) -> Result<()> {
     let scratch = temp_dir("proxy")?;
     let top = scratch.path();
     if !is_root() || peer("pebble").is_none() || busybox_rootfs(&top.join("rootfs"))?.is_err() {
-        skip("a_compose_project_is_served_with_https", "needs root, pebble and busybox-static");
+        skip(name, "needs root, pebble and busybox-static");
         return Ok(());
     }
     install_await(top)?;
     let cgroup = format!("isopod-proxy-{}", &isopod_base::id::full()[..12]);
 
-    for boot in [include_str!("first-boot.sh"), include_str!("second-boot.sh")] {
+    for &boot in boots {
         // Everything ends with the shell's namespaces, as at a power cut.
         let mut command = Command::new("unshare");
         command.args(["--net", "--mount", "--pid", "--kill-child", "--mount-proc", "bash", "-c"]);

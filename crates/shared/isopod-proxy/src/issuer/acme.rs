@@ -1,19 +1,22 @@
 //! One order at an ACME CA (RFC 8555).
 
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::time::Duration;
 
 use instant_acme::{
-    Account, AuthorizationStatus, ChallengeType, Error, Identifier, NewAccount, NewOrder, Order,
-    OrderStatus, RetryPolicy,
+    Account, AuthorizationStatus, CertificateIdentifier, ChallengeType, Error, Identifier,
+    NewAccount, NewOrder, Order, OrderStatus, RetryPolicy,
 };
 use isopod_base::chain;
 use rcgen::{CertificateParams, DistinguishedName, KeyPair};
 
-use super::state::{self, Penalty, State};
+use super::dns::{DnsError, DnsProvider, Record};
+use super::pass::{Job, Pass};
+use super::state::{self, Penalty};
 use super::transport::Transport;
 use super::{AcmeOptions, Store};
-use crate::{Cause, Certificate, Challenge};
+use crate::{Cause, Certificate, Challenge, lock};
 
 const POLLING: RetryPolicy = RetryPolicy::new().backoff(1.5).timeout(Duration::from_secs(120));
 const ACCOUNT_IS_UNKNOWN: &str = "urn:ietf:params:acme:error:accountDoesNotExist";
@@ -25,125 +28,214 @@ pub(super) struct Failed {
     pub(super) message: String,
 }
 
-/// Returns the reason why a host is not worth an order.
-pub(super) fn refusal(host: &str) -> Option<&'static str> {
-    if host.starts_with("*.") {
-        Some("a wildcard needs the DNS-01 challenge, which is not supported; name each host")
-    } else if !host.contains('.') || host.parse::<IpAddr>().is_ok() {
-        Some("only domain names get certificates; use one, such as app.localhost")
-    } else {
-        None
+/// An account at a CA that answers.
+pub(super) struct Session {
+    account: Account,
+    transport: Transport,
+}
+
+/// The way in which control of a name is proven.
+pub(super) enum Proof<'a> {
+    /// By the proxy, with the challenge in this slot of the store.
+    Port(ChallengeType, usize),
+    /// By a record, which is kept here once it may exist.
+    Dns(&'a DnsProvider, Option<Record>),
+}
+
+/// Returns a host's CA and DNS provider, or the reason why the host is not worth an order.
+pub(super) fn prepare<'a>(
+    host: &str,
+    options: Option<&'a AcmeOptions>,
+    providers: &Result<BTreeMap<String, String>, Cause>,
+) -> Result<(&'a AcmeOptions, Option<DnsProvider>), String> {
+    if !host.contains('.') || host.parse::<IpAddr>().is_ok() {
+        return Err("only domain names get certificates; use one, such as app.localhost".into());
+    }
+    let options = options.ok_or("no CA is set; choose one with --acme-server letsencrypt")?;
+
+    let needs_dns = host.starts_with("*.") || !options.uses_http && !options.uses_tls_alpn;
+    let provider = match providers {
+        Ok(providers) if options.uses_dns || needs_dns => DnsProvider::for_host(host, providers)?,
+        Err(error) if needs_dns => return Err(chain(&**error).to_string()),
+        _ => None,
+    };
+    if needs_dns && provider.is_none() {
+        return Err("it needs the DNS-01 challenge, and its zone has no DNS provider; see \
+                    `isopod proxy dns --help`"
+            .into());
+    }
+    Ok((options, provider))
+}
+
+impl<'a> Proof<'a> {
+    /// `attempt` counts the host's earlier failures.
+    pub(super) fn choose(job: &'a Job<'_>, slot: usize, attempt: u32) -> Self {
+        match &job.dns {
+            Some(provider) => Self::Dns(provider, None),
+            None => Self::Port(job.options.challenge(attempt), slot),
+        }
     }
 }
 
-/// Returns a chain and its key, in PEM. `attempt` counts the host's earlier failures.
-pub(super) async fn order(
-    store: &mut impl Store,
-    state: &mut State,
+/// Loads or creates the account. Whatever is wrong with that is wrong for every host of the CA.
+pub(super) async fn sign_in<S: Store>(
+    pass: &Pass<'_, S>,
     options: &AcmeOptions,
-    host: &str,
-    attempt: u32,
-) -> Result<(String, String), Failed> {
-    let outage = |error: Cause| Failed {
-        penalty: Penalty::Outage(None),
-        message: chain(&*error).to_string(),
+) -> Result<Session, Failed> {
+    let outage = |asked, error: Cause| Failed {
+        penalty: Penalty::Outage(asked),
+        message: format!("cannot use the CA {}: {}", options.directory, chain(&*error)),
     };
-    let transport = Transport::new(options).map_err(outage)?;
-
-    // Whatever is wrong with the account is wrong for every host.
-    let account = account(store, state, options, &transport).await.map_err(|error| {
-        let asked = match transport.penalty() {
-            Some(Penalty::RateLimit(asked) | Penalty::Outage(asked)) => asked,
-            _ => None,
-        };
-        let message = format!("cannot use the CA {}: {}", options.directory, chain(&*error));
-        Failed { penalty: Penalty::Outage(asked), message }
-    })?;
-
-    let result = obtain(store, &account, host, options.challenge(attempt)).await;
-    // A challenge that stays is harmless, and the next one replaces it.
-    store.present(None).await.ok();
-
-    result.map_err(|error| {
-        let problem = match error.downcast_ref() {
-            Some(Error::Api(problem)) => problem.r#type.as_deref(),
-            _ => None,
-        };
-        let penalty = match (transport.penalty(), problem) {
-            (Some(penalty), _) => penalty,
-            (None, Some(RATE_LIMITED)) => Penalty::RateLimit(None),
-            (None, Some(ACCOUNT_IS_UNKNOWN)) => {
-                state.account = None;
-                Penalty::Outage(None)
-            }
-            (None, _) => Penalty::Order,
-        };
-        Failed { penalty, message: chain(&*error).to_string() }
-    })
+    let transport = Transport::new(options).map_err(|error| outage(None, error))?;
+    match account(pass, options, &transport).await {
+        Ok(account) => Ok(Session { account, transport }),
+        Err(error) => Err(outage(transport.penalty().and_then(Penalty::asked_wait), error)),
+    }
 }
 
-async fn account(
-    store: &mut impl Store,
-    state: &mut State,
+async fn account<S: Store>(
+    pass: &Pass<'_, S>,
     options: &AcmeOptions,
     transport: &Transport,
 ) -> Result<Account, Cause> {
-    let builder = Account::builder_with_http(Box::new(transport.clone()));
-    if let Some(stored) = state.account.as_ref().filter(|stored| stored.email == options.email) {
-        let credentials = serde_json::from_value(stored.credentials.clone())?;
-        return Ok(builder.from_credentials(credentials).await?);
-    }
-
+    let builder = || Account::builder_with_http(Box::new(transport.clone()));
     let contact = options.email.as_ref().map(|email| format!("mailto:{email}"));
     let contact = Vec::from_iter(contact.as_deref());
-    let request = NewAccount {
-        contact: &contact,
-        terms_of_service_agreed: true,
-        only_return_existing: false,
-    };
-    let (account, credentials) = builder.create(&request, options.directory.clone(), None).await?;
 
-    let credentials = serde_json::to_value(credentials)?;
-    state.account = Some(state::Account { email: options.email.clone(), credentials });
-    store.save_state(state).await?;
+    let stored = lock(&pass.state).accounts.get(&options.directory).cloned();
+    let (account, credentials) = match stored {
+        Some(stored) => {
+            let credentials = serde_json::from_value(stored.credentials.clone())?;
+            let account = builder().from_credentials(credentials).await?;
+            // Hosts without an address share the account of those with one.
+            if stored.email == options.email || contact.is_empty() {
+                return Ok(account);
+            }
+            if let Err(error) = account.update_contacts(&contact).await {
+                tracing::warn!("cannot change the ACME account's address: {}", chain(&error));
+                return Ok(account);
+            }
+            (account, stored.credentials)
+        }
+        None => {
+            let request = NewAccount {
+                contact: &contact,
+                terms_of_service_agreed: true,
+                only_return_existing: false,
+            };
+            let binding = options.external_account.as_ref().map(|it| it.to_key());
+            let directory = options.directory.clone();
+            let created = builder().create(&request, directory, binding.as_ref()).await?;
+            (created.0, serde_json::to_value(created.1)?)
+        }
+    };
+
+    let stored = state::Account { email: options.email.clone(), credentials };
+    lock(&pass.state).accounts.insert(options.directory.clone(), stored);
+    pass.save_state().await?;
     Ok(account)
 }
 
-async fn obtain(
-    store: &mut impl Store,
-    account: &Account,
-    host: &str,
-    kind: ChallengeType,
-) -> Result<(String, String), Cause> {
-    let identifiers = [Identifier::Dns(host.to_owned())];
-    let mut order = account.new_order(&NewOrder::new(&identifiers)).await?;
-    answer_challenge(store, &mut order, host, kind).await?;
+impl Session {
+    /// Returns a chain and its key, in PEM. `replaced` identifies the certificate that it renews.
+    pub(super) async fn order<S: Store>(
+        &self,
+        pass: &Pass<'_, S>,
+        job: &Job<'_>,
+        mut proof: Proof<'_>,
+        replaced: Option<String>,
+    ) -> Result<(String, String), Failed> {
+        let result = self.obtain(pass, job, &mut proof, replaced).await;
+        match proof {
+            // A challenge that stays is harmless, and the next one replaces it.
+            Proof::Port(_, slot) => drop(pass.present(slot, None).await),
+            Proof::Dns(provider, Some(record)) => provider.withdraw(record).await,
+            Proof::Dns(_, None) => {}
+        }
 
-    let status = order.poll_ready(&POLLING).await;
-    if !matches!(status, Ok(OrderStatus::Ready)) {
-        // The challenge has the reason, such as the address at which the CA found nobody.
-        return Err(match (challenge_error(&mut order).await, status) {
-            (Some(error), _) | (None, Err(error)) => error.into(),
-            (None, Ok(_)) => "the CA rejected the order".into(),
-        });
+        result.map_err(|error| {
+            let problem = match error.downcast_ref() {
+                Some(Error::Api(problem)) => problem.r#type.as_deref(),
+                _ => None,
+            };
+            let penalty = match (self.transport.penalty(), problem) {
+                // The CA has just answered for the account, so it may fail for this name alone.
+                (Some(Penalty::Outage(asked)), _) => Penalty::Transient(asked),
+                (Some(penalty), _) => penalty,
+                (None, Some(RATE_LIMITED)) => Penalty::RateLimit(None),
+                (None, Some(ACCOUNT_IS_UNKNOWN)) => {
+                    lock(&pass.state).accounts.remove(&job.options.directory);
+                    Penalty::Outage(None)
+                }
+                // The CA has validated nothing, so no failure counts against its limits.
+                (None, _) if error.is::<DnsError>() => Penalty::Transient(None),
+                (None, _) => Penalty::Order,
+            };
+            Failed { penalty, message: chain(&*error).to_string() }
+        })
     }
 
-    let key = KeyPair::generate()?;
-    let mut parameters = CertificateParams::new([host.to_owned()])?;
-    parameters.distinguished_name = DistinguishedName::new();
-    order.finalize_csr(parameters.serialize_request(&key)?.der()).await?;
-    let chain = order.poll_certificate(&POLLING).await?;
+    async fn obtain<S: Store>(
+        &self,
+        pass: &Pass<'_, S>,
+        job: &Job<'_>,
+        proof: &mut Proof<'_>,
+        replaced: Option<String>,
+    ) -> Result<(String, String), Cause> {
+        let mut order = self.new_order(job, replaced).await?;
+        answer_challenge(pass, &mut order, job.host, proof).await?;
 
-    let certificate = Certificate::new(Vec::new(), chain, key.serialize_pem());
-    certificate.check().map_err(|error| format!("the CA's certificate is unusable: {error}"))?;
-    Ok((certificate.chain, certificate.key))
+        let status = order.poll_ready(&POLLING).await;
+        if !matches!(status, Ok(OrderStatus::Ready)) {
+            // The challenge has the reason, such as the address at which the CA found nobody.
+            return Err(match (challenge_error(&mut order).await, status) {
+                (Some(error), _) | (None, Err(error)) => error.into(),
+                (None, Ok(_)) => "the CA rejected the order".into(),
+            });
+        }
+
+        let key = KeyPair::generate()?;
+        let mut parameters = CertificateParams::new([job.host.to_owned()])?;
+        parameters.distinguished_name = DistinguishedName::new();
+        order.finalize_csr(parameters.serialize_request(&key)?.der()).await?;
+        let chain = order.poll_certificate(&POLLING).await?;
+
+        let certificate = Certificate::new(Vec::new(), chain, key.serialize_pem());
+        certificate
+            .check()
+            .map_err(|error| format!("the CA's certificate is unusable: {error}"))?;
+        Ok((certificate.chain, certificate.key))
+    }
+
+    async fn new_order(&self, job: &Job<'_>, replaced: Option<String>) -> Result<Order, Error> {
+        let identifiers = [Identifier::Dns(job.host.to_owned())];
+        let plain = || match &job.options.profile {
+            Some(profile) => NewOrder::new(&identifiers).profile(profile),
+            None => NewOrder::new(&identifiers),
+        };
+
+        if let Some((key_id, serial)) = replaced.as_ref().and_then(|id| id.split_once('.')) {
+            let id = CertificateIdentifier {
+                authority_key_identifier: key_id.into(),
+                serial: serial.into(),
+            };
+            match self.account.new_order(&plain().replaces(id)).await {
+                // A CA refuses to replace a certificate twice, or one of another account.
+                Err(error) if self.transport.penalty().is_none() => {
+                    tracing::debug!("ordering {} as no replacement: {error}", job.host);
+                }
+                result => return result,
+            }
+        }
+        self.account.new_order(&plain()).await
+    }
 }
 
-async fn answer_challenge(
-    store: &mut impl Store,
+async fn answer_challenge<S: Store>(
+    pass: &Pass<'_, S>,
     order: &mut Order,
     host: &str,
-    kind: ChallengeType,
+    proof: &mut Proof<'_>,
 ) -> Result<(), Cause> {
     // The order has one name, and so one authorization.
     let mut authorizations = order.authorizations();
@@ -152,15 +244,27 @@ async fn answer_challenge(
         return Ok(());
     }
 
-    let challenge = authorization.challenge(kind);
+    let challenge = authorization.challenge(match proof {
+        Proof::Port(kind, _) => kind.clone(),
+        Proof::Dns(..) => ChallengeType::Dns01,
+    });
     let mut challenge =
         challenge.ok_or("the CA does not offer the challenge; see --acme-challenge")?;
-    let answer = Challenge {
-        host: host.to_owned(),
-        token: challenge.token.clone(),
-        key_authorization: challenge.key_authorization().as_str().to_owned(),
-    };
-    store.present(Some(answer)).await?;
+    match proof {
+        Proof::Port(_, slot) => {
+            let answer = Challenge {
+                host: host.to_owned(),
+                token: challenge.token.clone(),
+                key_authorization: challenge.key_authorization().as_str().to_owned(),
+            };
+            pass.present(*slot, Some(answer)).await?;
+        }
+        Proof::Dns(provider, published) => {
+            let record = Record::new(host, challenge.key_authorization().dns_value());
+            *published = Some(record.clone());
+            provider.publish(record).await?;
+        }
+    }
     Ok(challenge.set_ready().await?)
 }
 

@@ -1,4 +1,4 @@
-//! The issuer's stored state: its ACME account, its private CA, and its back-off.
+//! The issuer's stored state: its ACME accounts, its private CA, and its back-off.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -9,12 +9,16 @@ use isopod_base::times::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use super::private::Authority;
+use super::renewal::{self, Renewal};
+use super::{Hosts, Issued};
 use crate::Cause;
 
 const VERSION: u32 = 1;
 /// Let's Encrypt allows five failed validations of a host in an hour. Jitter halves a wait at most,
 /// so the sixth attempt comes after 62 minutes or more.
 const ORDER_WAITS: (Duration, Duration) = (Duration::from_secs(240), Duration::from_secs(6 * 3600));
+const FAILURES_PER_HOUR: usize = 5;
+const HOUR_S: i64 = 3600;
 const OUTAGE_WAITS: (Duration, Duration) = (Duration::from_secs(4), Duration::from_secs(900));
 /// The wait after a rate limit without a `Retry-After` header.
 const RATE_LIMIT_WAIT: Duration = Duration::from_secs(3600);
@@ -27,12 +31,24 @@ const RETRY_AFTER_MAX: Duration = Duration::from_secs(8 * 24 * 3600);
 pub struct State {
     version: u32,
     pub(super) private_ca: Option<Authority>,
-    /// The ACME directory that the other fields belong to.
-    directory: String,
-    pub(super) account: Option<Account>,
+    /// By the URL of the CA's directory.
+    pub(super) accounts: BTreeMap<String, Account>,
+    /// The failures of CAs as a whole, by the same URL.
+    pub(super) outages: BTreeMap<String, Failure>,
+    /// By host.
     pub(super) failures: BTreeMap<String, Failure>,
-    /// A failure of the CA as a whole.
-    pub(super) outage: Option<Failure>,
+    pub(super) renewals: BTreeMap<String, Renewal>,
+    /// The hosts whose certificates the user wants replaced.
+    pub(super) forced: BTreeSet<String>,
+}
+
+/// The fields of a release that knew only one CA.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct SingleAuthority {
+    directory: String,
+    account: Option<Account>,
+    outage: Option<Failure>,
 }
 
 #[derive(Clone, Serialize, Deserialize)]
@@ -49,6 +65,15 @@ pub(super) struct Failure {
     pub(super) retry_s: i64,
     is_rate_limit: bool,
     message: String,
+    /// The CA. Another one may be asked at once.
+    #[serde(default)]
+    directory: String,
+    /// The time before which not even the user can have it tried again.
+    #[serde(default)]
+    earliest_s: i64,
+    /// The times of the last orders that the CA has refused, oldest first.
+    #[serde(default)]
+    refusals_s: Vec<i64>,
 }
 
 /// The kind of a failure, which decides the wait.
@@ -60,6 +85,18 @@ pub(super) enum Penalty {
     RateLimit(Option<Duration>),
     /// The CA could not be used at all. It may have said for how long.
     Outage(Option<Duration>),
+    /// The CA or the DNS provider failed for this host, which counts against no limit.
+    Transient(Option<Duration>),
+}
+
+impl Penalty {
+    /// Returns the wait that the CA has asked for.
+    pub(super) fn asked_wait(self) -> Option<Duration> {
+        match self {
+            Self::Order => None,
+            Self::RateLimit(asked) | Self::Outage(asked) | Self::Transient(asked) => asked,
+        }
+    }
 }
 
 impl State {
@@ -72,7 +109,16 @@ impl State {
         if serde_json::from_slice::<Versioned>(bytes)?.version > VERSION {
             return Err("it was written by a newer isopod; upgrade this one".into());
         }
-        Ok(serde_json::from_slice(bytes)?)
+        let mut state: Self = serde_json::from_slice(bytes)?;
+
+        let SingleAuthority { directory, account, outage } = serde_json::from_slice(bytes)?;
+        state.accounts.extend(account.map(|account| (directory.clone(), account)));
+        state.outages.extend(outage.map(|outage| (directory.clone(), outage)));
+        for failure in state.failures.values_mut().filter(|it| it.directory.is_empty()) {
+            failure.directory.clone_from(&directory);
+            failure.earliest_s = if failure.is_rate_limit { failure.retry_s } else { 0 };
+        }
+        Ok(state)
     }
 
     /// Returns the bytes to store.
@@ -88,54 +134,86 @@ impl State {
 
     /// Returns the reason why a host's last order failed, with the time of the next.
     pub fn last_failure(&self, host: &str) -> Option<String> {
-        self.failure_of(host).map(Failure::to_string)
+        let own = self.failures.get(host).and_then(|it| self.failure_of(host, &it.directory));
+        own.or(self.outages.values().next()).map(Failure::to_string)
     }
 
-    /// Returns the failure that delays a host the longest.
-    pub(super) fn failure_of(&self, host: &str) -> Option<&Failure> {
-        self.failures.get(host).into_iter().chain(&self.outage).max_by_key(|it| it.retry_s)
+    /// Returns the failure that delays a host at a CA the longest.
+    pub(super) fn failure_of(&self, host: &str, directory: &str) -> Option<&Failure> {
+        let own = self.failures.get(host).filter(|failure| failure.directory == directory);
+        own.into_iter().chain(self.outages.get(directory)).max_by_key(|it| it.retry_s)
     }
 
-    /// Forgets what belongs to another CA, and the failures of hosts that are gone, except for
-    /// rate limits that still hold. Returns whether anything changed.
-    pub(super) fn forget_others(
-        &mut self,
-        hosts: &BTreeSet<String>,
-        directory: Option<&str>,
-        now_s: i64,
-    ) -> bool {
-        if let Some(directory) = directory.filter(|&directory| directory != self.directory) {
-            let private_ca = self.private_ca.take();
-            *self = Self { private_ca, directory: directory.into(), ..Self::default() };
-            return true;
+    /// Returns the CA's last word on a certificate.
+    pub(super) fn renewal_of(&self, issued: &Issued) -> Option<&Renewal> {
+        let renewal = self.renewals.get(issued.host())?;
+        (renewal::identifier(&issued.certificate)? == renewal.id).then_some(renewal)
+    }
+
+    /// Forgets the hosts that are gone, except for limits that still hold. Accounts stay, since a CA
+    /// may be used again. Returns whether anything changed.
+    pub(super) fn forget_others(&mut self, hosts: &Hosts, now_s: i64) -> bool {
+        let size =
+            |it: &Self| it.failures.len() + it.outages.len() + it.renewals.len() + it.forced.len();
+        let before = size(self);
+        let is_used = |url: &String| hosts.values().flatten().any(|it| it.directory == *url);
+
+        self.failures.retain(|host, it| hosts.contains_key(host) || it.earliest_s > now_s);
+        self.outages.retain(|url, it| is_used(url) || it.earliest_s > now_s);
+        self.renewals.retain(|host, _| hosts.contains_key(host));
+        self.forced.retain(|host| hosts.contains_key(host));
+        size(self) != before
+    }
+
+    /// Ends the waits that are only our own caution. Returns whether anything changed.
+    pub(super) fn retry(&mut self, host: &str, replaces: bool, now_s: i64) -> bool {
+        let mut has_changed = replaces && self.forced.insert(host.to_owned());
+        for failure in self.failures.get_mut(host).into_iter().chain(self.outages.values_mut()) {
+            let retry_s = failure.retry_s.min(failure.earliest_s.max(now_s));
+            has_changed |= std::mem::replace(&mut failure.retry_s, retry_s) != retry_s;
         }
-        let count = self.failures.len();
-        self.failures
-            .retain(|host, it| hosts.contains(host) || it.is_rate_limit && it.retry_s > now_s);
-        self.failures.len() != count
+        has_changed
     }
 
-    pub(super) fn penalize(&mut self, host: &str, penalty: Penalty, message: String, now_s: i64) {
-        let (earlier, (first, ceiling), asked) = match penalty {
-            Penalty::Order => (self.failures.get(host), ORDER_WAITS, None),
-            Penalty::RateLimit(asked) => {
-                (self.failures.get(host), ORDER_WAITS, asked.or(Some(RATE_LIMIT_WAIT)))
-            }
-            Penalty::Outage(asked) => (self.outage.as_ref(), OUTAGE_WAITS, asked),
+    pub(super) fn penalize(
+        &mut self,
+        host: &str,
+        directory: &str,
+        penalty: Penalty,
+        message: String,
+        now_s: i64,
+    ) {
+        let (failures, key) = match penalty {
+            Penalty::Outage(_) => (&mut self.outages, directory),
+            _ => (&mut self.failures, host),
         };
-        let count = earlier.map_or(0, |failure| failure.count).saturating_add(1);
+        let earlier = failures.remove(key).filter(|it| it.directory == directory);
+        let (count, mut refusals_s) =
+            earlier.map(|it| (it.count, it.refusals_s)).unwrap_or_default();
+        let count = count.saturating_add(1);
 
+        let (first, ceiling) = match penalty {
+            Penalty::Order | Penalty::RateLimit(_) => ORDER_WAITS,
+            Penalty::Outage(_) | Penalty::Transient(_) => OUTAGE_WAITS,
+        };
         let mut backoff = Backoff::new(first, ceiling, now_s.unsigned_abs());
         let wait = (0..count.min(32)).fold(first, |_, _| backoff.next_wait());
-        let wait = wait.max(asked.unwrap_or_default().min(RETRY_AFTER_MAX));
 
-        let retry_s = now_s + wait.as_secs().cast_signed();
         let is_rate_limit = matches!(penalty, Penalty::RateLimit(_));
-        let failure = Failure { count, retry_s, is_rate_limit, message };
-        match penalty {
-            Penalty::Outage(_) => self.outage = Some(failure),
-            _ => drop(self.failures.insert(host.to_owned(), failure)),
-        }
+        let asked = penalty.asked_wait().or(is_rate_limit.then_some(RATE_LIMIT_WAIT));
+        let asked_s =
+            now_s + asked.unwrap_or_default().min(RETRY_AFTER_MAX).as_secs().cast_signed();
+
+        refusals_s.retain(|&time_s| time_s + HOUR_S > now_s);
+        refusals_s.extend((penalty == Penalty::Order).then_some(now_s));
+        let fifth_last_s = refusals_s.iter().rev().nth(FAILURES_PER_HOUR - 1);
+        let earliest_s = fifth_last_s.map_or(asked_s, |time_s| asked_s.max(time_s + HOUR_S + 1));
+
+        let retry_s = earliest_s.max(now_s + wait.as_secs().cast_signed());
+        let directory = directory.to_owned();
+        let failure =
+            Failure { count, retry_s, is_rate_limit, message, directory, earliest_s, refusals_s };
+        failures.insert(key.to_owned(), failure);
     }
 }
 
@@ -162,11 +240,40 @@ mod tests {
             let mut state = State::default();
             let mut now_s = start_s;
             for _ in 0..5 {
-                state.penalize("a", Penalty::Order, String::new(), now_s);
+                state.penalize("a", "ca", Penalty::Order, String::new(), now_s);
                 now_s = state.failures["a"].retry_s;
             }
             assert!(now_s - start_s > 3600, "{start_s}");
         }
+    }
+
+    #[test]
+    fn the_user_can_end_a_wait_only_within_the_limits_of_the_ca() {
+        let mut state = State::default();
+        let mut fail_and_retry = |penalty, now_s| {
+            state.penalize("a", "ca", penalty, String::new(), now_s);
+            state.retry("a", false, now_s);
+            assert!(state.failure_of("a", "other").is_none());
+            state.failure_of("a", "ca").unwrap().retry_s
+        };
+        let times = [0, 10, 20, 30, 40].map(|now_s| fail_and_retry(Penalty::Order, now_s));
+        assert_eq!(times, [0, 10, 20, 30, 3601]);
+        assert_eq!(fail_and_retry(Penalty::Transient(None), 9000), 9000);
+        assert_eq!(fail_and_retry(Penalty::RateLimit(None), 9000), 9000 + HOUR_S);
+    }
+
+    #[test]
+    fn the_state_of_a_single_ca_keeps_its_account_and_its_waits() {
+        let failure = r#"{"count": 1, "retryS": 99, "isRateLimit": true, "message": "slow"}"#;
+        let released = format!(
+            r#"{{"version": 1, "privateCa": null, "directory": "ca", "outage": null,
+                "account": {{"email": null, "credentials": 7}}, "failures": {{"a": {failure}}}}}"#
+        );
+        let state = State::from_json(released.as_bytes()).unwrap();
+        let mut state = State::from_json(&state.to_json()).unwrap();
+        state.retry("a", false, 0);
+        assert_eq!(state.accounts["ca"].credentials, 7);
+        assert_eq!(state.failure_of("a", "ca").unwrap().retry_s, 99);
     }
 
     #[test]

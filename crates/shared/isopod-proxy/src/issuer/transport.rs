@@ -9,6 +9,7 @@ use http::StatusCode;
 use http_body_util::{BodyExt, Full};
 use instant_acme::{BodyWrapper, BytesResponse, Error, HttpClient};
 use isopod_http::{Client, Options, Request, Scheme};
+use serde::de::DeserializeOwned;
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc2822;
 
@@ -35,6 +36,21 @@ impl Transport {
     /// Returns the penalty of the last request, if the CA was down or limiting its rate.
     pub(super) fn penalty(&self) -> Option<Penalty> {
         *lock(&self.penalty)
+    }
+
+    /// Fetches a document that needs no account, and returns it with its `Retry-After`.
+    pub(super) async fn get<T: DeserializeOwned>(
+        &self,
+        url: &str,
+    ) -> Result<(T, Option<Duration>), Cause> {
+        let request = Request::get(url)?;
+        if request.url.scheme() != Scheme::Https {
+            return Err(format!("the CA named a URL without TLS: {url}").into());
+        }
+        let mut response = self.client.send(&request).await?.error_for_status()?;
+        let body = response.body.read(RESPONSE_BYTES_MAX).await?;
+        let document = serde_json::from_slice(&body.ok_or("the CA's response is too long")?)?;
+        Ok((document, response.header("retry-after").and_then(retry_after)))
     }
 
     async fn exchange(

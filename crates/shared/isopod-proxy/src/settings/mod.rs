@@ -54,7 +54,7 @@ impl SettingError {
         Self::Invalid { value: value.chars().take(80).collect(), expected: expected.into() }
     }
 
-    fn conflict(reason: impl Into<String>) -> Self {
+    pub(crate) fn conflict(reason: impl Into<String>) -> Self {
         Self::Conflict(reason.into())
     }
 }
@@ -110,6 +110,7 @@ pub fn protocol(value: &str) -> Result<crate::Protocol, SettingError> {
         "http" => Ok(crate::Protocol::Http),
         "h2c" | "grpc" => Ok(crate::Protocol::H2c),
         "https" => Ok(crate::Protocol::Https),
-        _ => Err(SettingError::invalid(value, "http, https, h2c or grpc")),
+        "h2" | "grpcs" => Ok(crate::Protocol::H2),
+        _ => Err(SettingError::invalid(value, "http, https, h2c, h2, grpc or grpcs")),
     }
 }

@@ -1,11 +1,25 @@
 //! isopod's own options of a route: the keys of `x-isopod`, and of `proxy.isopod.io/` annotations.
 
-use isopod_base::units::parse_duration;
+use std::time::Duration;
 
-use super::{SettingError, body_limit, protocol, ranges, switch};
-use crate::{Middleware, Protocol, Route, StickyCookie, User};
+use http::{HeaderName, Uri};
+use isopod_base::units::parse_duration;
+use isopod_netfilter::Subnet;
+
+use super::{SettingError, body_limit, domain, items, protocol, ranges, switch};
+use crate::exchange::is_hop_by_hop;
+use crate::issuer::CertificateOptions;
+use crate::{ForwardAuth, Middleware, Protocol, Route, StickyCookie, User};
 
 const YEAR_S: u64 = 365 * 24 * 3600;
+const HOLD_MAX: Duration = Duration::from_secs(600);
+const HTTPS_PORT: u16 = 443;
+/// The word for [`PRIVATE_RANGES`] in a list of proxies, as in Caddy.
+const PRIVATE: &str = "private_ranges";
+const PRIVATE_RANGES: &str = "10.0.0.0/8,172.16.0.0/12,192.168.0.0/16,127.0.0.0/8,fc00::/7,::1";
+/// The value by which a further route drops a guard of its service. An empty value is refused,
+/// since it usually comes from an unset variable.
+const OFF: &str = "off";
 
 /// The options that the engine and the cluster share.
 #[derive(Clone, Debug, Default)]
@@ -13,34 +27,108 @@ const YEAR_S: u64 = 365 * 24 * 3600;
 pub struct RouteOptions {
     /// Whether the host gets a certificate by itself.
     pub has_automatic_tls: bool,
+    /// The source of that certificate.
+    #[doc(hidden)]
+    pub certificate: CertificateOptions,
     /// Without a choice, a route with automatic TLS redirects.
     redirects: Option<bool>,
+    /// A domain, or a URL without a query.
+    redirect_target: Option<String>,
     hsts: Option<Middleware>,
     allow: Option<Middleware>,
+    maintenance: Option<Middleware>,
+    rate_limit: Option<Middleware>,
     basic_auth: Option<Middleware>,
+    forward_auth: Option<ForwardAuth>,
+    forward_auth_headers: Vec<String>,
     body_limit: Option<Middleware>,
     strips_prefix: bool,
     is_sticky: bool,
+    compresses: bool,
     protocol: Option<Protocol>,
-    redirect_target: Option<String>,
+    trusted_proxies: Vec<Subnet>,
+    proxy_protocol: Vec<Subnet>,
+    timeout: Option<Duration>,
+    hold: Option<Duration>,
+    requests_max: Option<usize>,
+    /// Whether `forward_auth` is switched off, so that inherited headers are no mistake.
+    is_forward_auth_off: bool,
 }
 
 impl RouteOptions {
     pub(super) const KEYS: &[&str] = &[
+        "acme_challenge",
+        "acme_profile",
+        "acme_server",
         "allow",
         "basic_auth",
+        "certificate",
+        "certificate_key",
+        "compress",
+        "forward_auth",
+        "forward_auth_headers",
+        "hold",
         "hsts",
+        "maintenance",
         "max_body",
+        "max_requests",
         "protocol",
+        "proxy_protocol",
+        "rate_limit",
         "redirect",
+        "redirect_to",
         "sticky",
         "strip_prefix",
+        "timeout",
         "tls",
+        "trusted_proxies",
     ];
+
+    /// Sets an option. Hyphens and underscores in its name are the same.
+    pub fn set(&mut self, name: &str, value: &str) -> Result<(), SettingError> {
+        let guard = Some(value).filter(|&value| value != OFF);
+        match name.replace('-', "_").as_str() {
+            "tls" => {
+                self.has_automatic_tls = match value {
+                    "auto" | "true" => true,
+                    "off" | "false" => false,
+                    _ => return Err(SettingError::invalid(value, "auto or off")),
+                }
+            }
+            "redirect" => self.redirects = Some(switch(value)?),
+            "redirect_to" => self.redirect_target = Some(redirect_target(value)?),
+            "hsts" => self.hsts = hsts(value)?,
+            "allow" => self.allow = guard.map(ranges).transpose()?.map(Middleware::Allow),
+            "basic_auth" => self.basic_auth = guard.map(basic_auth).transpose()?,
+            "forward_auth" => {
+                self.forward_auth = guard.map(ForwardAuth::parse).transpose()?;
+                self.is_forward_auth_off = guard.is_none();
+            }
+            "forward_auth_headers" => self.forward_auth_headers = header_names(value)?,
+            "rate_limit" => self.rate_limit = guard.map(rate_limit).transpose()?,
+            "maintenance" => self.maintenance = maintenance(value),
+            "max_body" => self.body_limit = body_limit(value)?,
+            "max_requests" => self.requests_max = Some(count(value)?),
+            "strip_prefix" => self.strips_prefix = switch(value)?,
+            "sticky" => self.is_sticky = switch(value)?,
+            "compress" => self.compresses = switch(value)?,
+            "protocol" => self.protocol = Some(protocol(value)?),
+            "trusted_proxies" => self.trusted_proxies = proxies(value)?,
+            "proxy_protocol" => self.proxy_protocol = proxies(value)?,
+            "timeout" => self.timeout = Some(duration(value)?).filter(|time| !time.is_zero()),
+            "hold" => self.hold = Some(hold(value)?),
+            other => self.certificate.set(other, value)?,
+        }
+        Ok(())
+    }
 
     /// Checks that the options fit each other. An error comes with the key at fault.
     pub fn check(&self) -> Result<(), (&'static str, SettingError)> {
-        Ok(())
+        let lacks_service = self.forward_auth.is_none() && !self.is_forward_auth_off;
+        if lacks_service && !self.forward_auth_headers.is_empty() {
+            return Err(("forward_auth_headers", SettingError::conflict("it needs forward_auth")));
+        }
+        self.certificate.check(self.has_automatic_tls)
     }
 
     /// Returns the protocol of the backend.
@@ -53,61 +141,72 @@ impl RouteOptions {
         self.redirect_target.is_none()
     }
 
+    /// Returns the name and the port of the service that authenticates requests.
+    pub fn authenticator(&self) -> Option<(&str, u16)> {
+        self.forward_auth.as_ref().map(|auth| (auth.service.as_str(), auth.port))
+    }
+
     pub(super) fn redirects_to_host(&self, host: &str) -> bool {
         self.redirect_target.as_deref() == Some(host)
     }
 
-    /// Sets an option. Hyphens and underscores in its name are the same.
-    pub fn set(&mut self, name: &str, value: &str) -> Result<(), SettingError> {
-        match name.replace('-', "_").as_str() {
-            "tls" => {
-                self.has_automatic_tls = match value {
-                    "auto" | "true" => true,
-                    "off" | "false" => false,
-                    _ => return Err(SettingError::invalid(value, "auto or off")),
-                }
-            }
-            "redirect" => self.redirects = Some(switch(value)?),
-            "hsts" => self.hsts = hsts(value)?,
-            "allow" => self.allow = Some(Middleware::Allow(ranges(value)?)),
-            "basic_auth" => {
-                let users = User::parse_list(value)?;
-                let realm = "restricted".to_owned();
-                self.basic_auth =
-                    Some(Middleware::BasicAuth { realm, users, removes_header: true });
-            }
-            "max_body" => self.body_limit = body_limit(value)?,
-            "strip_prefix" => self.strips_prefix = switch(value)?,
-            "sticky" => self.is_sticky = switch(value)?,
-            "protocol" => self.protocol = Some(protocol(value)?),
-            _ => return Err(SettingError::Unsupported),
-        }
-        Ok(())
-    }
-
     /// Adds the options to a route. The redirect comes before the login, so that no browser is
-    /// asked for a password without TLS.
+    /// asked for a password without TLS, and so does the rate limit, so that it bounds guessing.
     pub fn apply(&self, route: &mut Route, https_port: u16) {
-        let redirects = self.redirects.unwrap_or(self.has_automatic_tls);
+        let redirects = self.redirects.unwrap_or(self.has_automatic_tls) && self.has_backend();
         let prefix = route.path.text().trim_end_matches('/').to_owned();
+        let forward_auth = self.forward_auth.clone().map(|auth| {
+            Middleware::ForwardAuth(ForwardAuth {
+                headers: self.forward_auth_headers.clone(),
+                ..auth
+            })
+        });
         let steps = [
+            self.redirect(https_port),
             redirects.then_some(Middleware::RedirectToHttps { status: 308, port: https_port }),
             self.hsts.clone(),
             self.allow.clone(),
+            self.maintenance.clone(),
+            self.rate_limit.clone(),
             self.basic_auth.clone(),
+            forward_auth,
             self.body_limit.clone(),
             (self.strips_prefix && !prefix.is_empty())
                 .then(|| Middleware::StripPrefix(vec![prefix])),
         ];
         route.middlewares.extend(steps.into_iter().flatten());
 
+        // A backend that trusts these headers must not get a visitor's, with or without the guard.
+        for name in self.forward_auth_headers.iter().filter(|_| self.is_forward_auth_off) {
+            for spelling in [name.replace('_', "-"), name.replace('-', "_")] {
+                route.middlewares.push(Middleware::RequestHeader(spelling, String::new()));
+            }
+        }
+
         route.protocol = self.protocol.unwrap_or(route.protocol);
+        route.compresses |= self.compresses;
+        route.trusted_proxies.extend(&self.trusted_proxies);
+        route.proxy_protocol.extend(&self.proxy_protocol);
+        route.timeout = self.timeout.or(route.timeout);
+        route.hold = self.hold.unwrap_or(route.hold);
+        route.requests_max = self.requests_max.or(route.requests_max);
         if self.is_sticky {
             let mut cookie =
                 StickyCookie::for_service(&format!("{}{}", route.name, route.path.text()));
             cookie.set("httponly", "true").expect("a known option");
             route.sticky = Some(cookie);
         }
+    }
+
+    fn redirect(&self, https_port: u16) -> Option<Middleware> {
+        let target = self.redirect_target.as_ref()?;
+        let origin = match self.has_automatic_tls {
+            _ if target.contains("://") => target.clone(),
+            true if https_port == HTTPS_PORT => format!("https://{target}"),
+            true => format!("https://{target}:{https_port}"),
+            false => format!("$scheme://{target}"),
+        };
+        Some(Middleware::Redirect { status: 308, location: format!("{origin}$request_uri") })
     }
 }
 
@@ -119,4 +218,102 @@ fn hsts(value: &str) -> Result<Option<Middleware>, SettingError> {
         _ => parse_duration(value).map_err(invalid)?.as_secs(),
     };
     Ok(Some(Middleware::Hsts(format!("max-age={seconds}"))))
+}
+
+fn basic_auth(value: &str) -> Result<Middleware, SettingError> {
+    let users = User::parse_list(value)?;
+    Ok(Middleware::BasicAuth { realm: "restricted".into(), users, removes_header: true })
+}
+
+fn redirect_target(value: &str) -> Result<String, SettingError> {
+    let is_url =
+        value.parse().is_ok_and(|uri: Uri| matches!(uri.scheme_str(), Some("http" | "https")));
+    if is_url && !value.contains(['$', '?', '#']) {
+        return Ok(value.trim_end_matches('/').to_owned());
+    }
+    let host = domain(value).filter(|host| !host.starts_with('*'));
+    host.ok_or_else(|| SettingError::invalid(value, "a domain, or a URL without a query"))
+}
+
+fn rate_limit(value: &str) -> Result<Middleware, SettingError> {
+    let parse = || {
+        let (requests, unit) = value.split_once('/')?;
+        let period = match unit.trim() {
+            unit @ ("s" | "m" | "h") => parse_duration(&format!("1{unit}")).ok()?,
+            other => parse_duration(other).ok()?,
+        };
+        let requests = requests.trim().parse().ok().filter(|&requests| requests > 0)?;
+        let is_sane = !period.is_zero() && period.as_secs() <= YEAR_S;
+        is_sane.then_some(Middleware::RateLimit { requests, period })
+    };
+    parse().ok_or_else(|| SettingError::invalid(value, "a rate such as 10/s, 100/m or 5/15m"))
+}
+
+fn maintenance(value: &str) -> Option<Middleware> {
+    match switch(value) {
+        Ok(is_on) => is_on.then(|| Middleware::maintenance("")),
+        Err(_) => (!value.is_empty() && value != OFF).then(|| Middleware::maintenance(value)),
+    }
+}
+
+fn proxies(value: &str) -> Result<Vec<Subnet>, SettingError> {
+    if value == OFF { Ok(Vec::new()) } else { ranges(&value.replace(PRIVATE, PRIVATE_RANGES)) }
+}
+
+fn header_names(value: &str) -> Result<Vec<String>, SettingError> {
+    let parse = |item: &str| {
+        let name = HeaderName::try_from(item).ok().filter(|name| {
+            !is_hop_by_hop(name) && !["content-length", "host"].contains(&name.as_str())
+        });
+        let name =
+            name.ok_or_else(|| SettingError::invalid(item, "a header such as Remote-User"))?;
+        Ok(name.as_str().to_owned())
+    };
+    items(value).map(parse).collect()
+}
+
+fn count(value: &str) -> Result<usize, SettingError> {
+    let count = value.parse().ok().filter(|&count| count > 0);
+    count.ok_or_else(|| SettingError::invalid(value, "a number above 0"))
+}
+
+fn duration(value: &str) -> Result<Duration, SettingError> {
+    parse_duration(value).map_err(|_| SettingError::invalid(value, "a duration such as 30s"))
+}
+
+fn hold(value: &str) -> Result<Duration, SettingError> {
+    let time = duration(value).ok().filter(|&time| time <= HOLD_MAX);
+    time.ok_or_else(|| SettingError::invalid(value, "a duration of at most 10m"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_listed_key_is_known_and_refuses_nonsense() {
+        for key in RouteOptions::KEYS.iter().filter(|&&key| key != "maintenance") {
+            let error = RouteOptions::default().set(key, "? ?").expect_err(key);
+            assert_ne!(error, SettingError::Unsupported, "{key}");
+        }
+        for (key, value) in [
+            ("allow", ""),
+            ("basic_auth", ""),
+            ("forward_auth", ""),
+            ("forward_auth", "http://10.0.0.1/"),
+            ("forward_auth", "http://example.com/"),
+            ("forward_auth", "https://auth/"),
+            ("forward_auth", "http://auth:0/"),
+            ("rate_limit", "0/s"),
+            ("rate_limit", "5"),
+            ("rate_limit", "5/0s"),
+            ("trusted_proxies", ""),
+            ("proxy_protocol", "true"),
+            ("redirect_to", "https://a.test/?$host"),
+            ("hold", "11m"),
+            ("timeout", "30"),
+        ] {
+            assert!(RouteOptions::default().set(key, value).is_err(), "{key}: {value}");
+        }
+    }
 }

@@ -8,7 +8,7 @@ use bytes::{Buf, Bytes, BytesMut};
 use hyper::body::{Frame, SizeHint};
 
 use super::response::{BlockFinder, number, parse_trailers};
-use super::{Connection, Pool, Target};
+use super::{Connection, Idle, Pool, Target};
 use crate::Cause;
 
 const READ_BYTES: usize = 64 << 10;
@@ -51,8 +51,10 @@ impl Download {
     }
 
     fn release_if_done(&mut self) {
-        if let Some(connection) = self.connection.take_if(|_| self.framing == Framing::Done) {
-            self.pool.keep(self.target, connection);
+        if let Some(mut connection) = self.connection.take_if(|_| self.framing == Framing::Done)
+            && connection.finish()
+        {
+            self.pool.keep(&self.target, Idle::Http1(connection));
         }
     }
 }
@@ -250,6 +252,7 @@ mod tests {
             ),
             ("HTTP/1.1 304 Same|Content-Length: 2||", r#"304 {"content-length": "2"}  kept"#),
             ("HTTP/1.1 204 None||", "204 {}  kept"),
+            ("HTTP/1.1  204  None||", "204 {}  kept"),
             ("HTTP/1.1 204 None|Transfer-Encoding: chunked||", "204 {}  closed"),
         ] {
             check(&Method::GET, response, expected);

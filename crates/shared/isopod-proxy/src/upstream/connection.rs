@@ -8,9 +8,11 @@ use std::task::{Context, Poll, Waker, ready};
 use std::time::Duration;
 
 use bytes::{Buf, BytesMut};
+use http::header::EXPECT;
 use http::{Method, Response, StatusCode};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::sync::oneshot;
+use tokio::time::Sleep;
 
 use super::Stream;
 use super::body::Framing;
@@ -27,6 +29,8 @@ const UNWRITTEN_BYTES_MAX: usize = 64 << 10;
 const INTERIM_RESPONSES_MAX: usize = 32;
 /// The time for the rest of a request that has been accepted before it was read.
 const LINGER: Duration = Duration::from_secs(600);
+/// The wait for `100 Continue` from a server that may never send it, as in Go and curl.
+const CONTINUE_TIMEOUT: Duration = Duration::from_secs(1);
 
 pub(crate) struct Connection {
     stream: Box<dyn Stream>,
@@ -35,6 +39,9 @@ pub(crate) struct Connection {
     output: BytesMut,
     /// The rest of the request's body.
     upload: Option<Upload>,
+    /// It runs while the body waits for the server's consent. The client gets its own
+    /// `100 Continue` when its body is first read (RFC 9110, section 10.1.1).
+    continue_timer: Option<Pin<Box<Sleep>>>,
     is_sending: bool,
     is_reusable: bool,
     /// Whether any byte has arrived since the request began.
@@ -50,6 +57,7 @@ impl Connection {
             input: BytesMut::new(),
             output: BytesMut::new(),
             upload: None,
+            continue_timer: None,
             is_sending: false,
             is_reusable: true,
             has_answered: false,
@@ -60,6 +68,10 @@ impl Connection {
     /// Queues a request, and takes its body. It is written by the calls that read.
     pub(super) fn begin(&mut self, exchange: &mut Exchange<'_>) {
         self.upload = request::encode(exchange, &mut self.output);
+        let expectation = self.upload.as_ref().and_then(|_| exchange.head.headers.get(EXPECT));
+        let waits =
+            expectation.is_some_and(|it| it.as_bytes().eq_ignore_ascii_case(b"100-continue"));
+        self.continue_timer = waits.then(|| Box::pin(tokio::time::sleep(CONTINUE_TIMEOUT)));
         self.is_sending = true;
         self.has_answered = false;
     }
@@ -83,6 +95,11 @@ impl Connection {
 
             let head = response::parse_head(&block, method)?;
             let status = head.response.status();
+            let is_hint = status.is_informational() && status.as_u16() > 101;
+            if !is_hint && self.continue_timer.take().is_some() && status.as_u16() >= 300 {
+                self.upload = None;
+                self.is_reusable = false;
+            }
             if !status.is_informational() || status == StatusCode::SWITCHING_PROTOCOLS {
                 self.is_reusable &= head.keeps_alive;
                 return Ok((head.response, head.framing));
@@ -156,8 +173,10 @@ impl Connection {
     /// Writes the request. An error is one of the client's body: after a failed write, the server
     /// may still have sent a response that says why.
     fn poll_send(&mut self, context: &mut Context<'_>) -> Poll<Result<(), Cause>> {
+        self.continue_timer.take_if(|timer| timer.as_mut().poll(context).is_ready());
         loop {
             while self.output.len() < UNWRITTEN_BYTES_MAX
+                && self.continue_timer.is_none()
                 && let Some(upload) = &mut self.upload
                 && let Poll::Ready(result) = upload.poll_encode(context, &mut self.output)
             {

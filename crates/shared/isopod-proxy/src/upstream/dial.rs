@@ -5,13 +5,13 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use rustls::pki_types::ServerName;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpSocket;
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 
-use super::Target;
-use crate::{Cause, Protocol, lock};
+use crate::{Cause, Protocol, lock, socket};
 
 /// Longer than one retransmission of a SYN.
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(2500);
@@ -22,6 +22,21 @@ impl<S: AsyncRead + AsyncWrite + Send + Sync + Unpin> Stream for S {}
 /// Chooses the local address for connections to an endpoint, or leaves that to the kernel.
 pub type Source = Box<dyn Fn(IpAddr) -> Option<IpAddr> + Send>;
 
+/// The things that requests must share to share a connection.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Target {
+    pub(super) address: SocketAddr,
+    pub(super) protocol: Protocol,
+    /// The name for SNI. A server may refuse requests for another host than that.
+    server_name: Option<Arc<str>>,
+}
+
+impl Target {
+    pub(crate) fn new(address: SocketAddr, protocol: Protocol, host: &str) -> Self {
+        Self { address, protocol, server_name: protocol.is_tls().then(|| host.into()) }
+    }
+}
+
 /// The local addresses of new connections.
 #[derive(Default)]
 pub(crate) struct Dialer {
@@ -31,18 +46,17 @@ pub(crate) struct Dialer {
 }
 
 impl Dialer {
-    pub(super) async fn dial(&self, target: Target) -> Result<Box<dyn Stream>, Cause> {
-        let endpoint = target.0.ip();
+    pub(crate) async fn dial(&self, target: &Target) -> Result<Box<dyn Stream>, Cause> {
+        let endpoint = target.address.ip();
         let listed = lock(&self.sources).get(&endpoint).copied();
         let source = listed.or_else(|| lock(&self.source).as_ref()?(endpoint));
-        timeout(CONNECT_TIMEOUT, connect(source, target)).await?
+        let connected = timeout(CONNECT_TIMEOUT, connect(source, target)).await;
+        connected.map_err(|_| "the connection timed out")?
     }
 }
 
-async fn connect(
-    source: Option<IpAddr>,
-    (address, protocol): Target,
-) -> Result<Box<dyn Stream>, Cause> {
+async fn connect(source: Option<IpAddr>, target: &Target) -> Result<Box<dyn Stream>, Cause> {
+    let address = target.address;
     let socket = if address.is_ipv6() { TcpSocket::new_v6() } else { TcpSocket::new_v4() }?;
     if let Some(source) = source {
         // The address is missing until the node has its pod network.
@@ -50,10 +64,13 @@ async fn connect(
     }
     let stream = socket.connect(address).await?;
     stream.set_nodelay(true)?;
-    if protocol != Protocol::Https {
-        return Ok(Box::new(stream));
-    }
+    socket::keep_alive(&stream)?;
+    let Some(name) = &target.server_name else { return Ok(Box::new(stream)) };
+
     // An Ingress has no field for the backend's CA.
-    let connector = TlsConnector::from(Arc::new(isopod_tls::client_of_any(None)?));
-    Ok(Box::new(connector.connect(address.ip().into(), stream).await?))
+    let mut config = isopod_tls::client_of_any(None)?;
+    let protocol: &[u8] = if target.protocol.is_http2() { b"h2" } else { b"http/1.1" };
+    config.alpn_protocols = vec![protocol.to_vec()];
+    let name = ServerName::try_from(name.to_string()).unwrap_or_else(|_| address.ip().into());
+    Ok(Box::new(TlsConnector::from(Arc::new(config)).connect(name, stream).await?))
 }

@@ -1,6 +1,8 @@
 //! The client side: sends a request to an endpoint, on a connection that is kept for reuse.
 //!
 //! HTTP/1.1 is spoken here, in the task of the client's connection. HTTP/2 is left to hyper.
+//! As in nginx, an HTTP/2 connection carries one request at a time. Visitors would otherwise share
+//! its window and the backend's limit of streams, and a few slow ones would block the rest.
 
 mod body;
 mod connection;
@@ -10,31 +12,35 @@ mod response;
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
+use std::pin::Pin;
 use std::sync::{Arc, Mutex};
+use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
+use bytes::Bytes;
 use http::{Response, StatusCode};
-use http_body_util::BodyExt;
+use hyper::body::{Body as _, Frame, SizeHint};
 use hyper::client::conn::http2;
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use tokio::time::Instant;
 
 pub(crate) use connection::Connection;
 pub use dial::Source;
-pub(crate) use dial::{Dialer, Stream};
+pub(crate) use dial::{Dialer, Stream, Target};
 
 use self::body::Download;
 use crate::exchange::{Exchange, remove_hop_by_hop};
+use crate::health::Fault;
 use crate::http2::Checked;
 use crate::lenient::HEAD_BYTES_MAX;
-use crate::{Body, Cause, Protocol, lock};
+use crate::{Body, Cause, lock};
 
 /// Shorter than the 2 s after which the hastiest common servers close an idle connection. A request
 /// that meets such a close cannot always be repeated.
 const IDLE_TIMEOUT: Duration = Duration::from_millis(1500);
 const KEPT_PER_ENDPOINT: usize = 512;
-
-type Target = (SocketAddr, Protocol);
+/// The most of an HTTP/2 response that waits here for a slow visitor.
+const WINDOW_BYTES: u32 = 256 << 10;
 
 /// An endpoint's response, without the headers that concern only its connection.
 pub(crate) struct Reply {
@@ -60,18 +66,30 @@ pub(crate) enum Progress {
     Answered,
 }
 
-/// An idle HTTP/1.1 connection.
-struct Kept {
-    since: Instant,
-    connection: Box<Connection>,
+/// A connection without a request.
+enum Idle {
+    Http1(Box<Connection>),
+    Http2(http2::SendRequest<Body>),
 }
 
-/// The connections of one runtime: the idle ones of HTTP/1.1, and the shared ones of HTTP/2.
+struct Kept {
+    since: Instant,
+    connection: Idle,
+}
+
+/// The idle connections of one runtime.
 #[derive(Default)]
 pub(crate) struct Pool {
     /// A task sweeps the map while it is not empty, and only that task removes keys.
     kept: Mutex<BTreeMap<Target, Vec<Kept>>>,
-    shared: Mutex<BTreeMap<SocketAddr, http2::SendRequest<Body>>>,
+}
+
+/// An HTTP/2 body that gives its connection back at its end.
+struct Leased {
+    body: Checked,
+    sender: Option<http2::SendRequest<Body>>,
+    pool: Arc<Pool>,
+    target: Target,
 }
 
 impl Pool {
@@ -82,12 +100,12 @@ impl Pool {
         exchange: &mut Exchange<'_>,
     ) -> Result<Reply, Failure> {
         // The rare paths are boxed, to keep the future of every request small.
-        if target.1 == Protocol::H2c && exchange.upgrade.is_none() {
-            return Box::pin(self.send_http2(dialer, target.0, exchange)).await;
+        if target.protocol.is_http2() {
+            return Box::pin(self.send_http2(dialer, target, exchange)).await;
         }
-        let mut connection = match self.take(target) {
-            Some(connection) => connection,
-            None => Connection::new(Box::pin(dialer.dial(target)).await.map_err(Failure::unsent)?),
+        let mut connection = match self.take(&target) {
+            Some(Idle::Http1(connection)) => connection,
+            _ => Connection::new(Box::pin(dialer.dial(&target)).await.map_err(Failure::unsent)?),
         };
 
         connection.begin(exchange);
@@ -106,32 +124,33 @@ impl Pool {
 
     /// Closes the idle connections of endpoints that are no longer in use.
     pub(crate) fn retain(&self, is_used: impl Fn(SocketAddr) -> bool) {
-        lock(&self.shared).retain(|address, sender| is_used(*address) && !sender.is_closed());
-        for (_, list) in lock(&self.kept).iter_mut().filter(|(target, _)| !is_used(target.0)) {
+        for (_, list) in lock(&self.kept).iter_mut().filter(|(target, _)| !is_used(target.address))
+        {
             list.clear();
         }
     }
 
     /// Returns the idle connection that was used last.
-    fn take(&self, target: Target) -> Option<Box<Connection>> {
+    fn take(&self, target: &Target) -> Option<Idle> {
         loop {
-            let mut newest = lock(&self.kept).get_mut(&target)?.pop()?;
-            if newest.is_fresh() && newest.connection.is_quiet() {
+            let mut newest = lock(&self.kept).get_mut(target)?.pop()?;
+            let is_open = match &mut newest.connection {
+                Idle::Http1(connection) => connection.is_quiet(),
+                Idle::Http2(sender) => sender.is_ready(),
+            };
+            if is_open && newest.is_fresh() {
                 return Some(newest.connection);
             }
         }
     }
 
     /// Offers a connection for reuse, after the end of its response.
-    fn keep(self: &Arc<Self>, target: Target, mut connection: Box<Connection>) {
-        if !connection.finish() {
-            return;
-        }
+    fn keep(self: &Arc<Self>, target: &Target, connection: Idle) {
         let mut kept = lock(&self.kept);
         if kept.is_empty() {
             tokio::spawn(Arc::clone(self).sweep());
         }
-        let list = kept.entry(target).or_default();
+        let list = kept.entry(target.clone()).or_default();
         if list.len() < KEPT_PER_ENDPOINT {
             list.push(Kept { since: Instant::now(), connection });
         }
@@ -150,50 +169,100 @@ impl Pool {
     }
 
     async fn send_http2(
-        &self,
+        self: &Arc<Self>,
         dialer: &Dialer,
-        address: SocketAddr,
+        target: Target,
         exchange: &mut Exchange<'_>,
     ) -> Result<Reply, Failure> {
-        let mut sender = self.http2(dialer, address).await.map_err(Failure::unsent)?;
-        let request = request::for_http2(exchange).map_err(Failure::unsent)?;
+        let mut sender = match self.take(&target) {
+            Some(Idle::Http2(sender)) => sender,
+            _ => open_http2(dialer, &target).await.map_err(Failure::unsent)?,
+        };
+        let request = request::for_http2(exchange, target.protocol).map_err(Failure::unsent)?;
 
         match sender.try_send_request(request).await {
             Ok(mut response) => {
                 remove_hop_by_hop(response.headers_mut(), |_| false);
-                let response = response.map(|body| Checked(body).boxed());
+                let response = response.map(|body| {
+                    let pool = Arc::clone(self);
+                    let mut leased =
+                        Leased { body: Checked(body), sender: Some(sender), pool, target };
+                    leased.release_if_done();
+                    Body::new(leased)
+                });
                 Ok(Reply { response, upgraded: None })
             }
             Err(mut error) => {
-                exchange.body = error.take_message().map(http::Request::into_body);
-                let progress =
-                    if exchange.body.is_some() { Progress::Unsent } else { Progress::Sent };
+                let unsent = error.take_message().map(http::Request::into_body);
+                let progress = if unsent.is_some() { Progress::Unsent } else { Progress::Sent };
+                exchange.body = unsent;
                 Err(Failure { cause: error.into_error().into(), progress })
             }
         }
     }
+}
 
-    async fn http2(
-        &self,
-        dialer: &Dialer,
-        address: SocketAddr,
-    ) -> Result<http2::SendRequest<Body>, Cause> {
-        if let Some(sender) = lock(&self.shared).get(&address).filter(|sender| sender.is_ready()) {
-            return Ok(sender.clone());
+/// Returns the status and the body of the response on a stream, for comparing parsers.
+pub(crate) async fn read_response(stream: impl Stream + 'static) -> Option<(StatusCode, Bytes)> {
+    let mut stream: Box<dyn Stream> = Box::new(stream);
+    tokio::io::AsyncWriteExt::write_all(&mut stream, b"GET / HTTP/1.1\r\n\r\n").await.ok()?;
+    let mut connection = Connection::new(stream);
+    let (response, framing) = connection.read_head(&http::Method::GET).await.ok()?;
+
+    let target = Target::new(([0, 0, 0, 0], 0).into(), crate::Protocol::Http, "");
+    let body = Download::new(connection, framing, Arc::default(), target);
+    Some((response.status(), http_body_util::BodyExt::collect(body).await.ok()?.to_bytes()))
+}
+
+async fn open_http2(dialer: &Dialer, target: &Target) -> Result<http2::SendRequest<Body>, Cause> {
+    let stream = TokioIo::new(dialer.dial(target).await?);
+    let mut builder = http2::Builder::new(TokioExecutor::new());
+    builder.max_header_list_size(HEAD_BYTES_MAX as u32).initial_stream_window_size(WINDOW_BYTES);
+    let (sender, connection) = builder.handshake(stream).await?;
+    tokio::spawn(connection);
+    Ok(sender)
+}
+
+impl Leased {
+    fn release_if_done(&mut self) {
+        if let Some(sender) = self.sender.take_if(|_| self.body.is_end_stream()) {
+            self.pool.keep(&self.target, Idle::Http2(sender));
         }
-        let stream = TokioIo::new(dialer.dial((address, Protocol::H2c)).await?);
-        let mut builder = http2::Builder::new(TokioExecutor::new());
-        builder.max_header_list_size(HEAD_BYTES_MAX as u32);
-        let (sender, connection) = builder.handshake(stream).await?;
-        tokio::spawn(connection);
-        lock(&self.shared).insert(address, sender.clone());
-        Ok(sender)
+    }
+}
+
+impl hyper::body::Body for Leased {
+    type Data = Bytes;
+    type Error = Cause;
+
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, Cause>>> {
+        let frame = ready!(Pin::new(&mut self.body).poll_frame(context));
+        self.release_if_done();
+        Poll::Ready(frame)
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.body.is_end_stream()
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        self.body.size_hint()
     }
 }
 
 impl Failure {
     fn unsent(cause: Cause) -> Self {
         Self { cause, progress: Progress::Unsent }
+    }
+
+    pub(crate) fn fault(&self) -> Fault {
+        match self.progress {
+            Progress::Unsent => Fault::of_dial(&self.cause),
+            Progress::Sent | Progress::Answered => Fault::BadResponse,
+        }
     }
 }
 

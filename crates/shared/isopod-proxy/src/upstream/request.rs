@@ -11,7 +11,7 @@ use http::{HeaderName, Method, Request, Uri, Version};
 use hyper::body::Body as _;
 
 use crate::exchange::{Exchange, is_forged, is_hop_by_hop, listed_names};
-use crate::{Body, Cause};
+use crate::{Body, Cause, Protocol};
 
 /// A request's body on its way out.
 pub(super) struct Upload {
@@ -73,10 +73,12 @@ pub(super) fn encode(exchange: &mut Exchange<'_>, output: &mut BytesMut) -> Opti
 }
 
 /// Returns the request for an HTTP/2 endpoint, and takes its body.
-pub(super) fn for_http2(exchange: &mut Exchange<'_>) -> Result<Request<Body>, Cause> {
-    let mut target = exchange.path().to_owned();
-    target.extend(exchange.head.uri.query().into_iter().flat_map(|query| ["?", query]));
-    let uri = Uri::builder().scheme("http").authority(exchange.authority.clone());
+pub(super) fn for_http2(
+    exchange: &mut Exchange<'_>,
+    protocol: Protocol,
+) -> Result<Request<Body>, Cause> {
+    let target = exchange.target();
+    let uri = Uri::builder().scheme(protocol.scheme()).authority(exchange.authority.clone());
 
     let mut head = exchange.head.clone();
     head.uri = uri.path_and_query(target).build()?;

@@ -131,6 +131,8 @@ fn status_line(block: &[u8]) -> Option<(bool, StatusCode)> {
     let [minor @ (b'0' | b'1'), b' ', rest @ ..] = block.strip_prefix(b"HTTP/1.")? else {
         return None;
     };
+    // Go and nginx accept more than one blank.
+    let rest = &rest[rest.iter().take_while(|&&byte| byte == b' ').count()..];
     let (code, [b' ' | b'\r' | b'\n', ..]) = rest.split_at_checked(3)? else { return None };
     Some((*minor == b'0', StatusCode::from_bytes(code).ok()?))
 }

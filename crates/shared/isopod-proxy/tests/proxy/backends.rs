@@ -9,28 +9,33 @@ use tokio::net::{TcpListener, TcpStream};
 
 use crate::requests::{Running, route};
 
-const HANG: Duration = Duration::from_secs(240);
-const GET: &str = "GET / HTTP/1.1|Host: a.test||";
-const POST: &str = "POST / HTTP/1.1|Host: a.test|Content-Length: 4||";
+pub(crate) const HANG: Duration = Duration::from_secs(240);
+pub(crate) const GET: &str = "GET / HTTP/1.1|Host: a.test||";
+pub(crate) const POST: &str = "POST / HTTP/1.1|Host: a.test|Content-Length: 4||";
 
-struct Fixture {
-    proxy: Running,
+pub(crate) struct Fixture {
+    pub(crate) proxy: Running,
+    pub(crate) route: isopod_proxy::Route,
     backend: TcpListener,
 }
 
 /// One end of a connection. In its texts, `|` stands for a line break.
-struct Peer(TcpStream);
+pub(crate) struct Peer(pub(crate) TcpStream);
 
 impl Fixture {
-    async fn start() -> Self {
+    pub(crate) async fn start() -> Self {
+        Self::with_options("").await
+    }
+
+    pub(crate) async fn with_options(options: &str) -> Self {
         let backend = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let mut only = route("/", "");
+        let mut only = route("/", options);
         only.endpoints = vec![backend.local_addr().unwrap()];
-        Self { proxy: Running::start(vec![only]), backend }
+        Self { proxy: Running::start(vec![only.clone()]), route: only, backend }
     }
 
     /// Sends a request on a new connection, and returns the client, the backend and the head there.
-    async fn open(&self, request: &str) -> (Peer, Peer, String) {
+    pub(crate) async fn open(&self, request: &str) -> (Peer, Peer, String) {
         let mut client = Peer(TcpStream::connect(self.proxy.address).await.unwrap());
         client.send(request).await;
         let mut server = self.accept().await;
@@ -44,12 +49,12 @@ impl Fixture {
 }
 
 impl Peer {
-    async fn send(&mut self, text: &str) {
+    pub(crate) async fn send(&mut self, text: &str) {
         self.0.write_all(text.replace('|', "\r\n").as_bytes()).await.unwrap();
     }
 
     /// Reads up to the end of a text.
-    async fn until(&mut self, end: &str) -> String {
+    pub(crate) async fn until(&mut self, end: &str) -> String {
         let mut text = String::new();
         while !text.ends_with(end) {
             let byte = tokio::time::timeout(HANG, self.0.read_u8()).await;
@@ -63,7 +68,7 @@ impl Peer {
     }
 
     /// Reads until the other end closes.
-    async fn rest(&mut self) -> String {
+    pub(crate) async fn rest(&mut self) -> String {
         let mut bytes = Vec::new();
         tokio::time::timeout(HANG, self.0.read_to_end(&mut bytes)).await.unwrap().ok();
         String::from_utf8(bytes).unwrap().replace("\r\n", "|")
@@ -322,4 +327,19 @@ async fn an_http2_request_becomes_one_of_http1() {
     let body = response.await.unwrap().into_body().collect().await.unwrap();
     assert_eq!(body.trailers().unwrap()["sum"], "1");
     assert_eq!(body.to_bytes(), "hi");
+}
+
+#[tokio::test]
+async fn an_upload_that_expects_consent_is_not_invited_against_a_refusal() {
+    let fixture = Fixture::start().await;
+    // The proxy invites the body by itself after a second, which a stalled test may exceed.
+    for round in 0.. {
+        assert!(round < 10, "the body is always invited");
+        let request = POST.replace("||", "|Expect: 100-continue||");
+        let (mut client, mut server, _) = fixture.open(&request).await;
+        server.send("HTTP/1.1 401 Who|Content-Length: 0||").await;
+        if client.until("||").await.starts_with("HTTP/1.1 401 ") {
+            break;
+        }
+    }
 }

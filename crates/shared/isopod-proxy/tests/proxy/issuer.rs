@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::os::fd::AsFd;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -22,16 +22,17 @@ use rustls::pki_types::pem::PemObject;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
-const DAY_S: i64 = 24 * 3600;
-const PEM_END: &str = "-----END CERTIFICATE-----";
+pub(crate) const DAY_S: i64 = 24 * 3600;
+pub(crate) const PEM_END: &str = "-----END CERTIFICATE-----";
 
 /// A store that keeps bytes, as across a restart, and feeds a proxy.
 #[derive(Default)]
-struct Memory {
+pub(crate) struct Memory {
     state: Option<Vec<u8>>,
-    certificates: BTreeMap<String, Issued>,
+    pub(crate) certificates: BTreeMap<String, Issued>,
     unreadable_host: Option<&'static str>,
-    proxy: Arc<Proxy>,
+    pub(crate) proxy: Arc<Proxy>,
+    pub(crate) dns_providers: BTreeMap<String, String>,
 }
 
 impl Store for Memory {
@@ -63,17 +64,26 @@ impl Store for Memory {
         self.proxy.configure(config);
         Ok(())
     }
+
+    async fn dns_providers(&mut self) -> Result<BTreeMap<String, String>, Cause> {
+        Ok(self.dns_providers.clone())
+    }
 }
 
 impl Memory {
-    async fn pass(&mut self, hosts: &str, acme: Option<&AcmeOptions>, now_s: i64) -> Report {
+    pub(crate) async fn pass(
+        &mut self,
+        hosts: &str,
+        acme: Option<&AcmeOptions>,
+        now_s: i64,
+    ) -> Report {
         let hosts = BTreeSet::from_iter(hosts.split(' ').map(String::from));
         reconcile(self, &hosts, acme, &move || now_s).await.unwrap()
     }
 }
 
 /// Returns whether a client that trusts `authority` accepts the proxy's certificate for a host.
-async fn verifies(proxy: &Arc<Proxy>, authority: &str, host: &str) -> bool {
+pub(crate) async fn verifies(proxy: &Arc<Proxy>, authority: &str, host: &str) -> bool {
     let listener = Listener::bind(([127, 0, 0, 1], 0).into(), Some(proxy.tls())).unwrap();
     let stream = TcpStream::connect(listener.address()).await.unwrap();
     tokio::spawn(Arc::clone(proxy).serve(listener));
@@ -197,16 +207,33 @@ async fn a_ca_that_limits_its_rate_is_left_alone_for_as_long_as_it_asks() {
     assert!(store.certificates.contains_key("a.test"));
 }
 
-#[test]
-fn pebble_issues_and_renews_by_both_challenges() {
+/// A CA in a network namespace of its own.
+pub(crate) struct Pebble {
+    pub(crate) process: ProcessGuard,
+    pub(crate) options: AcmeOptions,
+    /// The certificate of its API.
+    pub(crate) identity: Certificate,
+    pub(crate) directory: PathBuf,
+}
+
+/// Runs a test beside pebble, which asks 127.0.0.1:8053 for names. `settings` are further ones.
+/// With `has_dns`, pebble's own name server is there, and takes records on port 8055.
+pub(crate) fn with_pebble(
+    name: &str,
+    settings: &str,
+    has_dns: bool,
+    test: impl AsyncFnOnce(Pebble) + Send + 'static,
+) {
     if !is_root() || peer("pebble").is_none() {
-        return skip("pebble_issues_and_renews_by_both_challenges", "needs root and pebble");
+        return skip(name, "needs root and pebble");
     }
     let network = NetworkSandbox::new().unwrap();
     let directory = temp_dir("acme").unwrap();
     let identity = server_identity(directory.path());
-    let settings = r#"{"pebble": {"listenAddress": "127.0.0.1:14000", "httpPort": 80, "tlsPort": 443,
-        "certificate": "server.crt", "privateKey": "server.key", "certificateValidityPeriod": 7776000}}"#;
+    let settings = format!(
+        r#"{{"pebble": {{"listenAddress": "127.0.0.1:14000", "httpPort": 80, "tlsPort": 443, {settings}
+        "certificate": "server.crt", "privateKey": "server.key", "certificateValidityPeriod": 7776000}}}}"#
+    );
     std::fs::write(directory.path().join("pebble.json"), settings).unwrap();
 
     let start = |program, arguments: &str| {
@@ -219,23 +246,29 @@ fn pebble_issues_and_renews_by_both_challenges() {
         ]);
         ProcessGuard::spawn(&mut command).unwrap()
     };
-    let _dns = start(
-        "pebble-challtestsrv",
-        "-http01= -https01= -tlsalpn01= -defaultIPv6= -dns01=127.0.0.1:8053",
-    );
-    let pebble = start("pebble", "-config pebble.json -dnsserver 127.0.0.1:8053");
+    let arguments = "-http01= -https01= -tlsalpn01= -defaultIPv6= -dns01=127.0.0.1:8053";
+    let _dns = has_dns.then(|| start("pebble-challtestsrv", arguments));
+    let process = start("pebble", "-config pebble.json -dnsserver 127.0.0.1:8053");
 
-    let mut acme = AcmeOptions::new("https://127.0.0.1:14000/dir");
-    acme.ca_file = Some(directory.path().join("server.crt"));
+    let mut options = AcmeOptions::new("https://127.0.0.1:14000/dir");
+    options.ca_file = Some(directory.path().join("server.crt"));
+    let pebble = Pebble { process, options, identity, directory: directory.path().to_owned() };
     let namespace = std::fs::File::open(network.path()).unwrap();
     let inside = move || {
         rustix::thread::move_into_link_name_space(namespace.as_fd(), None).unwrap();
-        for port in [8053, 14000] {
+        for port in [8053, 8055, 14000].into_iter().filter(|&port| has_dns || port == 14000) {
             eventually("pebble", || std::net::TcpStream::connect(("127.0.0.1", port)).is_ok());
         }
-        tokio::runtime::Runtime::new().unwrap().block_on(order_from(pebble, &acme, identity));
+        tokio::runtime::Runtime::new().unwrap().block_on(test(pebble));
     };
     std::thread::spawn(inside).join().unwrap();
+}
+
+#[test]
+fn pebble_issues_and_renews_by_both_challenges() {
+    with_pebble("pebble_issues_and_renews_by_both_challenges", "", true, async |pebble: Pebble| {
+        order_from(pebble.process, &pebble.options, pebble.identity).await;
+    });
 }
 
 async fn order_from(pebble: ProcessGuard, acme: &AcmeOptions, identity: Certificate) {

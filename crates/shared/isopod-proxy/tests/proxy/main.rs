@@ -2,6 +2,8 @@
 
 #![expect(clippy::unwrap_used, reason = "a fixture that cannot be set up fails its test")]
 
+mod acme;
 mod backends;
 mod issuer;
 mod requests;
+mod serving;

@@ -54,7 +54,7 @@ pub(crate) fn route(prefix: &str, options: &str) -> Route {
 }
 
 pub(crate) struct Running {
-    proxy: Arc<Proxy>,
+    pub(crate) proxy: Arc<Proxy>,
     pub(crate) address: SocketAddr,
 }
 
@@ -67,7 +67,7 @@ impl Running {
         running
     }
 
-    fn configure(&self, routes: Vec<Route>) {
+    pub(crate) fn configure(&self, routes: Vec<Route>) {
         let mut config = Config::default();
         config.routes = routes;
         self.proxy.configure(config);
@@ -82,7 +82,16 @@ impl Running {
         .await
     }
 
-    async fn expect(&self, line: &str, headers: &str, body: &str, expected: &str) {
+    pub(crate) async fn metrics(&self) -> String {
+        let listener = listen();
+        let address = listener.address();
+        let server = tokio::spawn(Arc::clone(&self.proxy).serve_metrics(listener));
+        let page = exchange(address, "GET /metrics HTTP/1.0\r\n\r\n").await;
+        server.abort();
+        page
+    }
+
+    pub(crate) async fn expect(&self, line: &str, headers: &str, body: &str, expected: &str) {
         let response = self.ask(line, headers, body).await;
         assert!(response.contains(expected), "{line} {headers}: no {expected:?} in {response}");
     }
@@ -103,17 +112,24 @@ async fn requests_that_go_accepts_are_forwarded() {
     let many = String::from_iter((0..500).map(|number| format!("X-{number}: a\r\n")));
     for (line, headers, expected) in [
         ("GET /?a={\"b\":\"<é>\"}", "", "uri=/?a={%22b%22:%22%3C%C3%A9%3E%22} "),
-        ("GET //a/./%62%2fc?d=%zz/../", "", "uri=/a/b%2Fc?d=%zz/../ "),
+        ("GET //a/./%62%2fc?d=%zz/../", "", "uri=//a/./%62%2fc?d=%zz/../ "),
         ("GET /", "X-Folded: a\r\n b\r\n", r#""x-folded": "a b""#),
         ("GET /", &many, r#""x-499": "a""#),
         ("GET a.test", "", "400 Bad Request"),
         ("GET *", "", "400 Bad Request"),
         ("PUT /", "Transfer-Encoding: gzip, chunked\r\n", "501 Not Implemented"),
-        ("GET /a/..%2fb", "", "400 Bad Request"),
-        ("GET /a/%252e%252e/b", "", "400 Bad Request"),
+        ("GET /a/%2e./b", "", "400 Bad Request"),
+        ("GET /", "Via: 1.0 cdn\r\n", r#""via": "1.0 cdn", "via": "1.1 isopod""#),
+        ("GET /", "TE: deflate, trailers\r\n", r#""te": "trailers""#),
+        ("OPTIONS /", "Max-Forwards: 2\r\n", r#""max-forwards": "1""#),
+        ("OPTIONS /", "Max-Forwards: 0\r\n", "\r\n\r\nOK"),
+        ("GET /", "Max-Forwards: 0\r\n", r#""max-forwards": "0""#),
     ] {
         running.expect(line, headers, "", expected).await;
     }
+
+    let nameless = exchange(running.address, "GET / HTTP/1.1\r\nConnection: close\r\n\r\n").await;
+    assert!(nameless.starts_with("HTTP/1.1 400 "), "{nameless}");
 
     let forged =
         "X-Forwarded-For: evil\r\nX_Real_Ip: evil\r\nX-Scheme: evil\r\nForwarded: evil\r\n";
@@ -207,10 +223,7 @@ async fn middlewares_guard_and_change_requests() {
     }
     assert!(!running.ask("GET /admin", &login("secret"), "").await.contains("authorization"));
 
-    let listener = listen();
-    let address = listener.address();
-    tokio::spawn(Arc::clone(&running.proxy).serve_metrics(listener));
-    let page = exchange(address, "GET /metrics HTTP/1.0\r\n\r\n").await;
+    let page = running.metrics().await;
     assert!(
         page.contains("isopod_proxy_requests_total{route=\"/small\",code=\"4xx\"} 2\n"),
         "{page}"
@@ -236,4 +249,80 @@ async fn a_cookie_keeps_its_endpoint_while_that_exists() {
     running.configure(vec![sticky]);
     let response = running.ask("GET /", &headers, "").await;
     assert!(response.contains(&other) && response.contains("Set-Cookie"), "{response}");
+}
+
+#[tokio::test]
+async fn a_path_keeps_its_spelling_where_no_guard_depends_on_it() {
+    let open =
+        Running::start(vec![route("/", "allow=127.0.0.1"), route("/api", "allow=127.0.0.1")]);
+    let guarded = Running::start(vec![
+        route("/", ""),
+        route("/admin", "allow=10.0.0.1"),
+        route("/img", "strip_prefix=true"),
+    ]);
+    for (running, path, expected) in [
+        (&open, "/a/https://b//c%2fd", "uri=/a/https://b//c%2fd "),
+        (&open, "/a%2F..%2Fb", "uri=/a%2F..%2Fb "),
+        (&open, "/api/a//b", "uri=/api/a//b "),
+        // A backend could read these as paths outside the route.
+        (&open, "//api/a", "uri=/api/a "),
+        (&open, "/api/..%2Fb", "HTTP/1.1 400 "),
+        (&open, "/api/%252e%252e/b", "HTTP/1.1 400 "),
+        (&guarded, "//x/admin", "uri=/x/admin "),
+        (&guarded, "/x%2F..%2Fadmin", "HTTP/1.1 400 "),
+        (&guarded, "//%61dmin", "HTTP/1.1 403 "),
+        (&guarded, "/img/https://b/c", "uri=/https://b/c "),
+    ] {
+        running.expect(&format!("GET {path}"), "", "", expected).await;
+    }
+}
+
+#[tokio::test]
+async fn guards_and_backends_see_the_visitor_behind_a_trusted_proxy() {
+    let running = Running::start(vec![
+        route("/", "allow=192.0.2.1"),
+        route("/cdn", "allow=192.0.2.1 trusted_proxies=private_ranges tls=auto"),
+        route("/tcp", "allow=192.0.2.1 proxy_protocol=127.0.0.1"),
+        route("/rate", "rate_limit=1/h trusted_proxies=127.0.0.1"),
+    ]);
+    let from = |address| format!("X-Forwarded-For: {address}\r\nX-Forwarded-Proto: https\r\n");
+    for (line, headers, expected) in [
+        ("GET /", &*from("192.0.2.1"), "HTTP/1.1 403 "),
+        ("GET /tcp", &*from("192.0.2.1"), "HTTP/1.1 403 "),
+        ("GET /cdn", &*from("192.0.2.1"), r#""x-real-ip": "192.0.2.1""#),
+        ("GET /cdn", &*from("192.0.2.1"), r#""x-forwarded-port": "443""#),
+        ("GET /cdn", &*from("192.0.2.1, 192.0.2.2"), "HTTP/1.1 403 "),
+        ("GET /cdn", "X-Forwarded-For: 192.0.2.1\r\n", "HTTP/1.1 308 "),
+        ("GET /rate", &*from("192.0.2.1"), "HTTP/1.1 200 "),
+        ("GET /rate", &*from("192.0.2.1"), "Retry-After: "),
+        ("GET /rate", &*from("192.0.2.2"), "HTTP/1.1 200 "),
+    ] {
+        running.expect(line, headers, "", expected).await;
+    }
+
+    let header = "PROXY TCP4 192.0.2.1 127.0.0.1 9 80\r\n";
+    for (path, expected) in [("/tcp", r#""x-forwarded-for": "192.0.2.1""#), ("/", "HTTP/1.1 403 ")]
+    {
+        let request =
+            format!("{header}GET {path} HTTP/1.1\r\nHost: a.test\r\nConnection: close\r\n\r\n");
+        let response = exchange(running.address, &request).await;
+        assert!(response.contains(expected), "{response}");
+    }
+    running.configure(vec![route("/", "")]);
+    let response = exchange(running.address, &format!("{header}GET / HTTP/1.0\r\n\r\n")).await;
+    assert!(response.starts_with("HTTP/1.1 400 "), "{response}");
+}
+
+#[tokio::test]
+async fn a_route_can_redirect_or_show_a_maintenance_page() {
+    let running = Running::start(vec![
+        route("/www", "tls=auto redirect_to=b.test"),
+        route("/url", "redirect_to=http://b.test/base/"),
+        route("/closed", "maintenance=Q&A"),
+    ]);
+    running.expect("POST /www/a?b", "", "", "Location: https://b.test:8443/www/a?b\r\n").await;
+    running.expect("GET /url", "", "", "Location: http://b.test/base/url\r\n").await;
+    running.expect("GET /closed", "", "", "HTTP/1.1 503 ").await;
+    running.expect("GET /closed", "", "", ">Q&amp;A</p>").await;
+    assert_eq!(running.proxy.health().routes[2].errors, 0);
 }

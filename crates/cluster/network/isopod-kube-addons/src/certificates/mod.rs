@@ -4,7 +4,7 @@
 
 pub(crate) mod secrets;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Instant;
@@ -15,9 +15,10 @@ use isopod_kube_auth::CERTIFICATES_NAMESPACE;
 use isopod_kube_client::{
     Client, Key, Leadership, LeaseTerm, Query, Resource, TypedInformer, WorkQueue,
 };
-use isopod_kube_ingress::automatic_hosts;
-use isopod_kube_types::Kind;
-use isopod_proxy::issuer::{self, AcmeOptions, Report};
+use isopod_kube_ingress::{automatic_hosts, certificate_options, renewal_mark};
+use isopod_kube_types::{Kind, Meta};
+use isopod_proxy::Cause;
+use isopod_proxy::issuer::{self, AcmeOptions, Hosts, Report};
 
 use self::secrets::SecretStore;
 use crate::context::{Context, settle, started_queue};
@@ -25,6 +26,11 @@ use crate::error::{Error, Result};
 use crate::{builtin, ingress};
 
 const LEASE: &str = "isopod-certificates";
+/// The start of a renewal mark that also replaces certificates which are not due.
+const FORCE: &str = "force";
+
+/// The value of each host's annotation `proxy.isopod.io/renew`.
+type Marks = BTreeMap<String, String>;
 
 pub(crate) async fn run(context: Arc<Context>, acme: Option<AcmeOptions>) -> Result<()> {
     let server = context.options.server.as_ref().filter(|_| !context.is_disabled("traefik"));
@@ -43,7 +49,7 @@ pub(crate) async fn run(context: Arc<Context>, acme: Option<AcmeOptions>) -> Res
 
     let mut term = LeaseTerm::default();
     loop {
-        while wanted_hosts(&context).is_empty() {
+        while wanted_hosts(&context, None).0.is_empty() {
             queue.next().await;
             queue.done(&());
         }
@@ -57,8 +63,22 @@ pub(crate) async fn run(context: Arc<Context>, acme: Option<AcmeOptions>) -> Res
     }
 }
 
-fn wanted_hosts(context: &Context) -> BTreeSet<String> {
-    ingress::served(context).iter().flat_map(|ingress| automatic_hosts(ingress)).collect()
+/// Returns the hosts with their CAs. Among the Ingresses of one host, the oldest chooses.
+fn wanted_hosts(context: &Context, acme: Option<&AcmeOptions>) -> (Hosts, Marks) {
+    let mut ingresses = ingress::served(context);
+    ingresses.sort_by_key(|ingress| ingress.created());
+
+    let mut hosts = Hosts::new();
+    let mut marks = Marks::new();
+    for ingress in &ingresses {
+        for host in automatic_hosts(ingress) {
+            if let Some(mark) = renewal_mark(ingress) {
+                marks.entry(host.clone()).or_insert_with(|| mark.to_owned());
+            }
+            hosts.entry(host).or_insert_with(|| certificate_options(ingress).resolve(acme));
+        }
+    }
+    (hosts, marks)
 }
 
 async fn issue_while_needed(
@@ -80,19 +100,29 @@ async fn issue_while_needed(
         }
     });
 
+    // A new DNS provider may be all that a wildcard has lacked.
+    let query = Query::named(&secrets::dns_providers_key());
+    let providers = TypedInformer::start(client, &Resource::SECRETS, query, drop);
+    let on_provider = queue.clone();
+    let missing = Arc::clone(&is_missing);
+    providers.on_change(move |_| {
+        missing.store(true, Ordering::Relaxed);
+        on_provider.add(());
+    });
+
     let mut store = SecretStore { context, client };
-    let mut done: Option<(BTreeSet<String>, Instant)> = None;
+    let mut done: Option<(Hosts, Instant)> = None;
+    let (_, mut known_marks) = wanted_hosts(context, acme);
     queue.add(());
     loop {
         queue.next().await;
-        let hosts = wanted_hosts(context);
-        let is_missing = is_missing.swap(false, Ordering::Relaxed);
-        done.take_if(|(earlier, due)| is_missing || *earlier != hosts || *due <= Instant::now());
+        let (hosts, marks) = wanted_hosts(context, acme);
+        let is_stale = is_missing.swap(false, Ordering::Relaxed) || marks != known_marks;
+        done.take_if(|(earlier, due)| is_stale || *earlier != hosts || *due <= Instant::now());
 
         let mut result = Ok(());
         if done.is_none() {
-            let clock = || Timestamp::now().seconds();
-            result = issuer::reconcile(&mut store, &hosts, acme, &clock).await.map(|report| {
+            result = pass(&mut store, &hosts, marks, &mut known_marks).await.map(|report| {
                 record_events(context, &report);
                 done = Some((hosts.clone(), Instant::now() + report.pause));
             });
@@ -105,6 +135,23 @@ async fn issue_while_needed(
             return;
         }
     }
+}
+
+/// Makes one pass, in which the hosts with a new mark are ordered at once.
+async fn pass(
+    store: &mut SecretStore<'_>,
+    hosts: &Hosts,
+    marks: Marks,
+    known_marks: &mut Marks,
+) -> std::result::Result<Report, Cause> {
+    let clock = || Timestamp::now().seconds();
+    for (host, mark) in &marks {
+        if known_marks.get(host) != Some(mark) {
+            issuer::retry(store, host, mark.starts_with(FORCE), clock()).await?;
+        }
+    }
+    *known_marks = marks;
+    issuer::reconcile_hosts(store, hosts, &clock).await
 }
 
 fn record_events(context: &Context, report: &Report) {

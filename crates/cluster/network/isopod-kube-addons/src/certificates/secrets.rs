@@ -1,5 +1,6 @@
 //! The issuer's store in the cluster: Secrets, which the serving nodes watch.
 
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -22,6 +23,10 @@ const MANAGER: &str = "isopod-certificates";
 /// The Secret in `kube-system` with the keys of the account and the private CA, which no node reads.
 const STATE: &str = "isopod-certificate-issuer";
 const STATE_KEY: &str = "state.json";
+/// The Secret there with a key for each zone that has a DNS provider.
+const DNS_PROVIDERS: &str = "isopod-dns-providers";
+/// Each has a Secret for its challenge.
+const PARALLEL_ORDERS: usize = 4;
 const CHALLENGE: &str = "challenge";
 const CHALLENGE_KEY: &str = "challenge.json";
 /// The ConfigMap from which users get the private CA's certificate.
@@ -51,6 +56,10 @@ enum SecretError {
 pub(super) struct SecretStore<'a> {
     pub(super) context: &'a Context,
     pub(super) client: &'a Client,
+}
+
+pub(super) fn dns_providers_key() -> Key {
+    Key::new("kube-system", DNS_PROVIDERS)
 }
 
 /// Returns the certificate in one of the namespace's Secrets.
@@ -122,7 +131,24 @@ impl Store for SecretStore<'_> {
     }
 
     async fn present(&mut self, challenge: Option<Challenge>) -> Result<()> {
-        let key = Key::new(CERTIFICATES_NAMESPACE, CHALLENGE);
+        self.present_in(0, challenge).await
+    }
+
+    fn parallel_orders(&self) -> usize {
+        PARALLEL_ORDERS
+    }
+
+    async fn dns_providers(&mut self) -> Result<BTreeMap<String, String>> {
+        let secret = self.find(&dns_providers_key()).await?.unwrap_or_default();
+        let zones = secret.data.keys().filter_map(|zone| {
+            Some((zone.trim_end_matches('.').to_ascii_lowercase(), secret_text(&secret, zone)?))
+        });
+        Ok(zones.collect())
+    }
+
+    async fn present_in(&mut self, slot: usize, challenge: Option<Challenge>) -> Result<()> {
+        let name = if slot == 0 { CHALLENGE.to_owned() } else { format!("{CHALLENGE}-{slot}") };
+        let key = Key::new(CERTIFICATES_NAMESPACE, &name);
         let secret = secret(&key, [(CHALLENGE_KEY, &serde_json::to_vec(&challenge)?)]);
         self.publish(&Resource::SECRETS, &secret.to_json()).await?;
 

@@ -17,6 +17,8 @@ use isopod_proxy::{Middleware, Protocol, SettingError, StickyCookie};
 use crate::{Cluster, middlewares};
 
 const OWN: &str = "proxy.isopod.io/";
+/// The annotation whose every new value has the certificates ordered at once.
+const RENEW: &str = "renew";
 const TRAEFIK: &str = "traefik.ingress.kubernetes.io/";
 const NGINX: &str = "nginx.ingress.kubernetes.io/";
 const ALLOW_HTTP: &str = "kubernetes.io/ingress.allow-http";
@@ -110,10 +112,19 @@ pub(crate) fn of_ingress(ingress: &Ingress, cluster: &dyn Cluster) -> Result<Set
     let mut settings = Settings::default();
     annotations.ignore_empty(&mut settings);
 
+    annotations.take(OWN, RENEW, Ok)?;
     for (option, value) in annotations.take_all(OWN) {
         let result = settings.options.set(&option, value);
         result.map_err(|error| Fault::new(format!("{OWN}{option}"), error))?;
     }
+    let misfit =
+        |(key, error): (&str, _)| Fault::new(format!("{OWN}{}", key.replace('_', "-")), error);
+    settings.options.check().map_err(misfit)?;
+    if settings.options.certificate.files().is_some() {
+        let advice = "a cluster reads no files; name a Secret under spec.tls";
+        return Err(misfit(("certificate", SettingError::Conflict(advice.into()))));
+    }
+
     settings.refuses_http = annotations.take("", ALLOW_HTTP, settings::switch)? == Some(false);
     nginx::read(&mut annotations, ingress, cluster, &mut settings)?;
     traefik::read_router(&mut annotations, cluster, &mut settings)?;
@@ -167,9 +178,24 @@ impl<'a> Annotations<'a> {
     }
 
     pub(crate) fn asks_for_certificates(&self) -> bool {
+        self.options(&["tls"]).has_automatic_tls
+            || self.get(TRAEFIK, "router.tls.certresolver").is_some()
+    }
+
+    /// Returns some of isopod's own options, without those that are malformed.
+    pub(crate) fn options(&self, keys: &[&str]) -> RouteOptions {
         let mut options = RouteOptions::default();
-        options.set("tls", self.get(OWN, "tls").unwrap_or("off")).ok();
-        options.has_automatic_tls || self.get(TRAEFIK, "router.tls.certresolver").is_some()
+        for (name, value) in &self.unread {
+            let key = name.strip_prefix(OWN).map(|key| key.replace('-', "_"));
+            if let Some(key) = key.filter(|key| keys.contains(&key.as_str())) {
+                options.set(&key, value).ok();
+            }
+        }
+        options
+    }
+
+    pub(crate) fn renewal_mark(&self) -> Option<&'a str> {
+        self.get(OWN, RENEW)
     }
 
     /// Returns whether paths are regular expressions, as either annotation makes them in nginx.

@@ -1,37 +1,61 @@
 //! Keeps the worker, the ports and the issuer in step with the containers and the settings.
 
-use std::collections::{BTreeMap, BTreeSet};
+mod calls;
+
+use std::collections::BTreeMap;
 use std::os::fd::AsFd;
 use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
 use isopod_base::Backoff;
-use isopod_client::api::{ProxyRequest, ProxySettings};
+use isopod_base::times::Timestamp;
+use isopod_http::server::next_client;
 use isopod_proxy::{Challenge, Config, Launch, Port, Supervisor};
-use tokio::sync::{Notify, mpsc, watch};
-use tokio::time::{Instant, sleep, sleep_until};
+use tokio::net::UnixListener;
+use tokio::sync::{Notify, mpsc};
+use tokio::time::{Instant, MissedTickBehavior, sleep, sleep_until};
 
-use crate::WORKER;
+use crate::authorities::Authorities;
 use crate::certificates::Link;
-use crate::control::{Answer, Question};
-use crate::directory::Directory;
+use crate::control::Question;
+use crate::directory::{Directory, Domains};
 use crate::engine::Engine;
+use crate::own_certificates::OwnCertificates;
 use crate::plan::{self, Container, Plan};
 use crate::ports::Ports;
 use crate::settings::Settings;
-use crate::status::Snapshot;
+use crate::{WORKER, handover};
 
 const RETRY_MIN: Duration = Duration::from_millis(100);
-const RETRY_MAX: Duration = Duration::from_secs(5);
+const RETRY_MAX: Duration = Duration::from_secs(1);
 /// The time without routes and requests after which the process ends.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(5);
+/// The time between looks at the user's certificates and at the size of the access log.
+const FILES_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The things that wake the controller, besides the issuer and the worker.
 pub(crate) struct Inputs<'a> {
     /// Notified when containers may have changed.
     pub(crate) changes: &'a Notify,
     pub(crate) requests: mpsc::Receiver<Question>,
+    pub(crate) successors: UnixListener,
+}
+
+/// The things that the data directory and the last proxy have left.
+pub(crate) struct Inheritance {
+    pub(crate) settings: Settings,
+    pub(crate) authorities: Authorities,
+    pub(crate) domains: Domains,
+    pub(crate) ports: Ports,
+}
+
+/// The reason why the controller has ended.
+pub(crate) enum End {
+    /// There has been nothing to serve for a while.
+    Idle,
+    /// Another proxy has the sockets.
+    Replaced,
 }
 
 pub(crate) struct Controller<'a> {
@@ -39,13 +63,18 @@ pub(crate) struct Controller<'a> {
     run: &'a Path,
     engine: Engine,
     settings: Settings,
+    authorities: Authorities,
+    domains: Domains,
+    /// Whether `domains` has changes that could not be saved.
+    has_unsaved_domains: bool,
     issuer: Link,
+    own_certificates: OwnCertificates,
     ports: Ports,
     worker: Supervisor,
     /// The last list. It stays while the engine is down, since containers outlive it.
     containers: Option<Vec<Container>>,
     plan: Plan,
-    challenge: Option<Challenge>,
+    challenges: Vec<Challenge>,
     /// The reason why the last update was incomplete.
     failure: Option<String>,
 }
@@ -55,61 +84,71 @@ impl<'a> Controller<'a> {
         directory: &'a Directory,
         run: &'a Path,
         engine: Engine,
-        settings: Settings,
+        inheritance: Inheritance,
         issuer: Link,
     ) -> Self {
-        issuer.acme.send_replace(settings.acme.clone());
+        let Inheritance { settings, authorities, domains, ports } = inheritance;
         Self {
             directory,
             run,
             engine,
             settings,
+            authorities,
+            domains,
+            has_unsaved_domains: false,
             issuer,
-            ports: Ports::new(),
+            own_certificates: OwnCertificates::default(),
+            ports,
             worker: Supervisor::new(Launch::Process(&["proxy", WORKER])),
             containers: None,
             plan: Plan::default(),
-            challenge: None,
+            challenges: Vec::new(),
             failure: None,
         }
     }
 
-    /// Serves until there has been nothing to serve for a while.
-    pub(crate) async fn run(&mut self, mut inputs: Inputs<'_>) {
+    pub(crate) async fn run(&mut self, mut inputs: Inputs<'_>) -> End {
         let mut backoff = Backoff::new(RETRY_MIN, RETRY_MAX, 0);
+        let mut files = tokio::time::interval(FILES_INTERVAL);
+        files.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut last_use = Instant::now();
         let mut is_stale = false;
         loop {
             let is_idle = self.plan.routes.is_empty();
             let must_retry = is_stale || self.failure.is_some();
             if !must_retry {
-                backoff = Backoff::new(RETRY_MIN, RETRY_MAX, 0);
+                backoff.reset();
             }
 
             tokio::select! {
-                Some((request, reply)) = inputs.requests.recv() => {
-                    reply.send(self.answer(request).await).ok();
+                Some((call, reply)) = inputs.requests.recv() => {
+                    self.answer(call, reply).await;
                     last_use = Instant::now();
                 }
-                Some((challenge, done)) = self.issuer.updates.recv() => {
-                    self.challenge = challenge;
+                Some((challenges, done)) = self.issuer.updates.recv() => {
+                    self.challenges = challenges;
                     self.update().await;
                     if self.is_reachable() {
                         done.send(()).ok();
                     }
                 }
+                successor = next_client(&inputs.successors) => match handover::give(successor, &self.ports) {
+                    Ok(()) => return End::Replaced,
+                    Err(error) => tracing::warn!("cannot pass the proxy's sockets on: {error}"),
+                },
                 () = inputs.changes.notified() => is_stale = self.refresh().await.is_err(),
                 () = self.worker.crashed() => {
                     sleep(RETRY_MIN).await;
                     self.update().await;
                 }
+                _ = files.tick(), if !is_idle => self.check_files().await,
                 () = sleep(backoff.next_wait()), if must_retry => {
                     is_stale = self.refresh().await.is_err();
                 }
                 () = sleep_until(last_use + IDLE_TIMEOUT), if is_idle => {
                     self.refresh().await.ok();
                     if self.containers.is_some() && self.plan.routes.is_empty() {
-                        return;
+                        return End::Idle;
                     }
                     last_use = Instant::now();
                 }
@@ -120,51 +159,6 @@ impl<'a> Controller<'a> {
         }
     }
 
-    async fn answer(&mut self, request: ProxyRequest) -> Answer {
-        let ProxyRequest { settings: change, check_ports } = request;
-        let settings = if change == ProxySettings::default() {
-            self.settings.clone()
-        } else {
-            match self.settings.changed(change, self.run) {
-                Ok(settings) => settings,
-                Err(error) => return Answer::Invalid(format!("{error:#}")),
-            }
-        };
-        if let Err(error) = self.adopt(settings, check_ports).await {
-            return Answer::Conflict(format!("{error:#}"));
-        }
-
-        let snapshot = Snapshot {
-            directory: self.directory,
-            settings: &self.settings,
-            plan: &self.plan,
-            ports: &self.ports,
-            failure: self.failure.clone(),
-            certificate_failures: &self.issuer.failures.borrow(),
-        };
-        Answer::Status(Box::new(snapshot.status()))
-    }
-
-    /// Saves settings and puts them into effect. Ports that cannot be had change nothing.
-    async fn adopt(&mut self, settings: Settings, checks_ports: bool) -> Result<()> {
-        if checks_ports {
-            self.ports.check(&settings.addresses).await?;
-        } else if !self.plan.routes.is_empty() {
-            let mut moved = settings.addresses.clone();
-            moved.retain(|port, address| self.settings.addresses.get(port) != Some(address));
-            self.ports.check(&moved).await?;
-        }
-
-        if settings.given != self.settings.given {
-            self.directory.save_settings(&settings.given)?;
-        }
-        if publish(&self.issuer.acme, settings.acme.clone()) {
-            self.issuer.failures.send_replace(BTreeMap::new());
-        }
-        self.settings = settings;
-        self.refresh().await
-    }
-
     /// Reads the containers again, and updates even if that fails.
     async fn refresh(&mut self) -> Result<()> {
         let result = self.engine.containers().await.map(|list| self.containers = Some(list));
@@ -172,13 +166,27 @@ impl<'a> Controller<'a> {
         result.context("the proxy cannot list the containers")
     }
 
-    async fn update(&mut self) {
-        let Some(containers) = &self.containers else { return };
-        let options = plan::Options {
+    async fn check_files(&mut self) {
+        if self.own_certificates.clone().reload(&self.plan, Timestamp::now().seconds()) {
+            self.update().await;
+        } else {
+            self.share_access_log().await;
+        }
+    }
+
+    fn plan_options(&self) -> plan::Options {
+        plan::Options {
             reads_traefik_labels: self.settings.given.traefik_labels == Some(true),
             https_port: self.settings.port(Port::Https),
-        };
-        let mut plan = plan::plan(containers, options);
+        }
+    }
+
+    async fn update(&mut self) {
+        let Some(containers) = &self.containers else { return };
+        let mut plan = plan::plan(containers, self.plan_options(), &self.domains.claims);
+        plan.show_maintenance_pages(&self.domains.maintenance);
+        self.save_claims(&mut plan);
+
         let config = self.config(&mut plan);
         for problem in plan.problems.difference(&self.plan.problems) {
             tracing::warn!("{problem}");
@@ -192,20 +200,46 @@ impl<'a> Controller<'a> {
         self.failure = failure;
 
         // An order that no CA could validate would only count against its limits.
-        let hosts: Option<BTreeSet<String>> = (self.plan.routes.is_empty() || self.is_reachable())
-            .then(|| self.plan.automatic_hosts.clone());
-        publish(&self.issuer.hosts, hosts);
+        let may_order = self.plan.routes.is_empty() || self.is_reachable();
+        self.issuer
+            .set_hosts(may_order.then(|| self.authorities.hosts(&self.settings, &self.plan)));
     }
 
-    fn config(&self, plan: &mut Plan) -> Config {
+    /// Records the owners of the domains. A full disk must not stop the sites, so it only warns.
+    fn save_claims(&mut self, plan: &mut Plan) {
+        if plan.claims == self.domains.claims && !self.has_unsaved_domains {
+            return;
+        }
+        self.domains.claims.clone_from(&plan.claims);
+        let saved = self.directory.save_domains(&self.domains);
+        self.has_unsaved_domains = saved.is_err();
+        plan.problems.extend(saved.err().map(|error| format!("{error:#}")));
+    }
+
+    fn config(&mut self, plan: &mut Plan) -> Config {
         let mut config = Config::default();
         config.routes.clone_from(&plan.routes);
-        config.challenges.extend(self.challenge.clone());
+        config.challenges.clone_from(&self.challenges);
         config.logs_requests = self.settings.given.access_log == Some(true);
-        for host in &plan.automatic_hosts {
+
+        let earlier = self.own_certificates.clone();
+        self.own_certificates.reload(plan, Timestamp::now().seconds());
+        for (host, wish) in &plan.certificates {
+            let own = self.own_certificates.get(host).cloned().unwrap_or_default();
+            if let Some(problem) = own.problem.as_ref().filter(|_| earlier.get(host) != Some(&own))
+            {
+                tracing::warn!(service = wish.service, "the certificate of {host}: {problem}");
+            }
+
+            // An issued certificate also stands in for the user's while that cannot be read.
             match self.directory.certificate(host) {
-                Ok(issued) => config.certificates.extend(issued.map(|issued| issued.certificate)),
-                Err(error) => drop(plan.problems.insert(format!("{error:#}"))),
+                Ok(issued) => {
+                    config.certificates.extend(own.certificate.or(issued.map(|it| it.certificate)));
+                }
+                Err(error) => {
+                    config.certificates.extend(own.certificate);
+                    plan.problems.insert(format!("{error:#}"));
+                }
             }
         }
         config
@@ -226,18 +260,25 @@ impl<'a> Controller<'a> {
         let opened = self.ports.open(&self.settings.addresses).await;
         let context = "cannot start the proxy's worker";
         self.worker.configure(config).await.context(context)?;
+        self.share_access_log().await;
         for (port, _, socket) in self.ports.sockets() {
             self.worker.share(port, socket.as_fd()).await.context(context)?;
         }
         opened
     }
 
+    /// The sites are served without a log too.
+    async fn share_access_log(&mut self) {
+        let shared = match self.directory.access_log().open() {
+            Ok(file) => self.worker.share_access_log(&file).await,
+            Err(error) => Err(error),
+        };
+        if let Err(error) = shared {
+            tracing::debug!("the proxy has no access log: {error}");
+        }
+    }
+
     fn is_reachable(&self) -> bool {
         self.worker.is_listening(Port::Http) || self.worker.is_listening(Port::Https)
     }
-}
-
-/// Sends a value if it is new, and returns whether it was.
-fn publish<T: PartialEq>(channel: &watch::Sender<T>, value: T) -> bool {
-    channel.send_if_modified(|known| std::mem::replace(known, value) != *known)
 }

@@ -1,17 +1,27 @@
 //! Commands about the engine's reverse proxy. The engine starts and stops it.
 
+mod certificates;
+mod logs;
+mod maintenance;
+
 use std::io::Write;
 use std::rc::Rc;
 
 use anyhow::{Context, Result, bail, ensure};
+use isopod_client::api::proxy::{
+    ProxyAction, ProxyCall, ProxyExternalAccount, ProxyHealth, ProxyReport,
+};
 use isopod_client::api::{ProxyRequest, ProxyRoute, ProxySettings, ProxyStatus};
 use isopod_command::output::sanitize;
 
 use crate::args::{Flag, Parsed, boolean, text, typed};
 use crate::commands::{Command, Operands};
 use crate::output::{Columns, Listing, format_flags, print_rows, stderr, stdout};
-use crate::session::{Session, open_error};
+use crate::session::{Session, answered, open_error};
 use crate::template::Value;
+
+/// The answer of an older engine to a call that it does not know.
+const BAD_REQUEST: u16 = 400;
 
 /// The choice of a CA, which `up` takes too.
 pub(crate) static ACME_FLAGS: &[Flag] = &[
@@ -21,12 +31,14 @@ pub(crate) static ACME_FLAGS: &[Flag] = &[
         "CA to get certificates from, accepting its terms: letsencrypt, letsencrypt-staging or a URL",
     ),
     text("acme-email", ' ', "Contact address of the ACME account"),
-    text("acme-challenge", ' ', "Challenge to use: http-01 or tls-alpn-01 (default: both in turn)"),
+    text("acme-challenge", ' ', "Only challenge to use: http-01, tls-alpn-01 or dns-01"),
     text("acme-ca-file", ' ', "CA certificate to trust for the ACME server itself"),
+    text("acme-eab-key-id", ' ', "Key ID of an external account binding"),
+    text("acme-eab-key-file", ' ', "File with the key of an external account binding"),
 ];
 
 static SET_FLAGS: &[Flag] = &[
-    boolean("access-log", ' ', "Log each request in the engine's log"),
+    boolean("access-log", ' ', "Log each request, for `proxy logs` and in the engine's log"),
     text("bind-address", ' ', "IP address to listen on (at first: all)").named("ip"),
     typed("http-port", ' ', "uint16", "Port of HTTP; 0 turns it off (at first: 80)"),
     typed("https-port", ' ', "uint16", "Port of HTTPS; 0 turns it off (at first: 443)"),
@@ -37,7 +49,15 @@ static SET_FLAGS: &[Flag] = &[
 static FORMAT: [Flag; 2] = format_flags();
 
 /// All of them.
-pub(crate) const COMMANDS: &[&Command] = &[&AUTHORITY, &LIST, &SET];
+pub(crate) const COMMANDS: &[&Command] = &[
+    &AUTHORITY,
+    &certificates::DNS,
+    &logs::LOGS,
+    &LIST,
+    &maintenance::MAINTENANCE,
+    &certificates::RENEW,
+    &SET,
+];
 
 static AUTHORITY: Command = Command {
     names: &["proxy ca"],
@@ -83,36 +103,59 @@ const COLUMNS: Columns = Columns {
         ("Service", "SERVICE"),
         ("Backends", "BACKENDS"),
         ("Certificate", "CERTIFICATE"),
+        ("Errors", "ERRORS"),
     ],
-    table: "{{.URL}}\t{{.Service}}\t{{.Backends}}\t{{.Certificate}}",
+    table: "{{.URL}}\t{{.Service}}\t{{.Backends}}\t{{.Certificate}}\t{{.Errors}}",
 };
 
-/// Reads [`ACME_FLAGS`]. The file is read here, since the engine may be on another machine.
-pub(crate) fn acme_settings(flags: &Parsed) -> Result<ProxySettings> {
-    let read = |path: &str| match path {
-        "" => Ok(String::new()),
-        _ => std::fs::read_to_string(path).map_err(|error| open_error("open", path, &error)),
-    };
-    Ok(ProxySettings {
+/// Reads [`ACME_FLAGS`]. The files are read here, since the engine may be on another machine.
+pub(crate) fn acme_call(flags: &Parsed) -> Result<ProxyCall> {
+    let read = |path: &str| if path.is_empty() { Ok(String::new()) } else { read_text(path) };
+    let settings = ProxySettings {
         acme_server: flags.get("acme-server").map(String::from),
         acme_email: flags.get("acme-email").map(String::from),
         acme_challenge: flags.get("acme-challenge").map(String::from),
         acme_ca: flags.get("acme-ca-file").map(read).transpose()?,
         ..ProxySettings::default()
-    })
+    };
+    let external_account = match (flags.get("acme-eab-key-id"), flags.get("acme-eab-key-file")) {
+        (Some(id), Some(path)) => {
+            Some(ProxyExternalAccount { key_id: id.into(), key: read_text(path)? })
+        }
+        (None, None) => None,
+        _ => bail!("--acme-eab-key-id and --acme-eab-key-file need each other"),
+    };
+    Ok(ProxyCall { settings, external_account, ..ProxyCall::default() })
 }
 
-/// Sends a request to the proxy.
-pub(crate) async fn ask(session: &Session, request: &ProxyRequest) -> Result<ProxyStatus> {
-    match session.client.proxy().update(request).await {
-        Err(error) if error.is_not_found() => {
-            let endpoint = &session.client.endpoint;
-            Err(error).context(format!(
-                "the engine at {endpoint} is Docker or an older isopod, without a proxy"
-            ))
+fn read_text(path: &str) -> Result<String> {
+    std::fs::read_to_string(path).map_err(|error| open_error("open", path, &error))
+}
+
+/// Sends a call to the proxy. An older engine gets the part that it knows, if the rest is optional.
+pub(crate) async fn call(session: &Session, call: &ProxyCall) -> Result<ProxyReport> {
+    let endpoint = &session.client.endpoint;
+    let is_optional =
+        call.external_account.is_none() && matches!(call.action, None | Some(ProxyAction::Health));
+    match session.client.proxy().call(call).await {
+        Err(error) if error.is_not_found() => Err(error).context(format!(
+            "the engine at {endpoint} is Docker or an older isopod, without a proxy"
+        )),
+        Err(error)
+            if answered(&error, BAD_REQUEST) && error.to_string().contains("unknown field") =>
+        {
+            ensure!(is_optional, "the engine at {endpoint} is too old for this; upgrade it");
+            let request =
+                ProxyRequest { settings: call.settings.clone(), check_ports: call.check_ports };
+            let status = session.client.proxy().update(&request).await?;
+            Ok(ProxyReport { status, ..ProxyReport::default() })
         }
         result => Ok(result?),
     }
+}
+
+async fn perform(session: &Session, action: ProxyAction) -> Result<ProxyReport> {
+    call(session, &ProxyCall { action: Some(action), ..ProxyCall::default() }).await
 }
 
 /// Prints the faults of the services that `is_shown` selects, by the start of their names.
@@ -145,6 +188,7 @@ pub(crate) fn check_serving(status: &ProxyStatus) -> Result<()> {
 async fn set(session: Rc<Session>, flags: Parsed) -> Result<i32> {
     let port = |name| flags.int(name).and_then(|port| u16::try_from(port).ok());
     let switch = |name| flags.given(name).then(|| flags.on(name));
+    let acme = acme_call(&flags)?;
     let settings = ProxySettings {
         bind_address: flags.get("bind-address").map(String::from),
         http_port: port("http-port"),
@@ -152,48 +196,76 @@ async fn set(session: Rc<Session>, flags: Parsed) -> Result<i32> {
         metrics_address: flags.get("metrics-address").map(String::from),
         access_log: switch("access-log"),
         traefik_labels: switch("traefik-labels"),
-        ..acme_settings(&flags)?
+        ..acme.settings
     };
 
-    let status = ask(&session, &ProxyRequest { settings, check_ports: false }).await?;
-    writeln!(stdout(), "{}", serde_json::to_string_pretty(&status.settings)?)?;
-    check_serving(&status)?;
+    let report = call(&session, &ProxyCall { settings, ..acme }).await?;
+    writeln!(stdout(), "{}", serde_json::to_string_pretty(&report.status.settings)?)?;
+    for (project, server) in &report.project_authorities {
+        let [project, server] = [project, server].map(|text| sanitize(text));
+        writeln!(stderr(), "The project {project} keeps its own CA, {server}.")?;
+    }
+    check_serving(&report.status)?;
     Ok(0)
 }
 
 async fn list(session: Rc<Session>, flags: Parsed) -> Result<i32> {
     let listing = Listing::from_flags(&flags, COLUMNS.table)?;
-    let status = ask(&session, &ProxyRequest::default()).await?;
+    let ProxyReport { status, mut health, limits, .. } =
+        perform(&session, ProxyAction::Health).await?;
+    health.resize(status.routes.len(), ProxyHealth::default());
+    let routes = || status.routes.iter().zip(&health);
 
-    print_rows(&COLUMNS, &listing, &Vec::from_iter(status.routes.iter().map(row)))?;
+    print_rows(&COLUMNS, &listing, &Vec::from_iter(routes().map(|(route, it)| row(route, it))))?;
     warn(&status, |_| true)?;
+    // The problems have the reason why a route is refused.
+    let faults = routes().filter(|(route, _)| !route.is_refused).filter_map(|(route, health)| {
+        Some(format!("{} is down: {}", route.url, health.fault.as_ref()?))
+    });
+    for warning in faults.chain(limits) {
+        writeln!(stderr(), "WARNING: {}", sanitize(&warning))?;
+    }
     check_serving(&status)?;
     Ok(0)
 }
 
-fn row(route: &ProxyRoute) -> Value {
-    let backends = match &route.backends[..] {
+fn row(route: &ProxyRoute, health: &ProxyHealth) -> Value {
+    let backends = match (&route.backends[..], &health.redirect) {
         _ if route.is_refused => "refused".into(),
-        [] => "none".into(),
-        backends => Vec::from_iter(backends.iter().map(ToString::to_string)).join(","),
+        (_, Some(location)) => format!("redirect:{location}"),
+        _ if health.is_in_maintenance => "maintenance".into(),
+        ([], _) => "none".into(),
+        (backends, _) => Vec::from_iter(backends.iter().map(ToString::to_string)).join(","),
     };
     let certificate = route.certificate.as_ref().map_or("-".into(), |it| match &it.not_after {
         Some(time) => format!("{} until {time}", it.issuer),
         None => "none".into(),
     });
+    let errors = match health.requests {
+        0 => "-".into(),
+        requests => {
+            format!("{}% of {requests}", health.errors.saturating_mul(100).div_ceil(requests))
+        }
+    };
 
-    let fields = [
+    text_row([
         ("Backends", backends),
         ("Certificate", certificate),
+        ("Errors", errors),
         ("Service", route.service.clone()),
         ("URL", route.url.clone()),
-    ];
-    let fields = fields.into_iter().map(|(name, text)| (name.to_owned(), Value::Text(text)));
-    Value::Map(fields.collect())
+    ])
+}
+
+fn text_row<const N: usize>(fields: [(&str, String); N]) -> Value {
+    Value::Map(
+        fields.into_iter().map(|(name, text)| (name.to_owned(), Value::Text(text))).collect(),
+    )
 }
 
 async fn print_authority(session: Rc<Session>) -> Result<i32> {
-    let certificate = ask(&session, &ProxyRequest::default()).await?.private_ca.unwrap_or_default();
+    let status = call(&session, &ProxyCall::default()).await?.status;
+    let certificate = status.private_ca.unwrap_or_default();
     ensure!(
         !certificate.is_empty(),
         "there is no private CA yet; it is created for the first local name, such as app.localhost"

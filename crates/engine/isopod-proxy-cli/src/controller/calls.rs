@@ -1,0 +1,255 @@
+//! The controller's answers to `/isopod/proxy`.
+
+use std::io;
+use std::pin::Pin;
+
+use anyhow::{Context, Result, ensure};
+use isopod_client::api::proxy::{ProxyAction, ProxyCall, ProxyProbe, ProxyReport};
+use isopod_proxy::{Middleware, Probe, Route};
+use tokio::sync::oneshot;
+
+use super::Controller;
+use crate::authorities::{Authorities, Change};
+use crate::control::Answer;
+use crate::plan::{self, Plan, owner_of};
+use crate::settings::Settings;
+use crate::status::Snapshot;
+use crate::{health, own_certificates};
+
+/// Each route has its own copy of a maintenance page.
+const PAGE_BYTES_MAX: usize = 256 << 10;
+
+/// Work that waits for backends. It runs beside the controller, which must go on updating routes.
+type Later<T> = Pin<Box<dyn Future<Output = T> + Send>>;
+
+impl Controller<'_> {
+    pub(super) async fn answer(&mut self, call: ProxyCall, reply: oneshot::Sender<Answer>) {
+        match self.perform(call).await {
+            Ok(report) => drop(tokio::spawn(async move {
+                reply.send(Answer::Status(Box::new(report.await))).ok();
+            })),
+            Err(refusal) => drop(reply.send(refusal)),
+        }
+    }
+
+    async fn perform(&mut self, call: ProxyCall) -> Result<Later<ProxyReport>, Answer> {
+        let invalid = |error: anyhow::Error| Answer::Invalid(format!("{error:#}"));
+        let conflict = |error: anyhow::Error| Answer::Conflict(format!("{error:#}"));
+        let ProxyCall { settings, check_ports, project, external_account, action } = call;
+
+        // A follower asks often, and needs nothing else.
+        if let Some(ProxyAction::Logs { after, tail }) = action {
+            let log = self.directory.access_log().read(after, tail);
+            let log = log.context("cannot read the access log").map_err(conflict)?;
+            return Ok(Box::pin(std::future::ready(ProxyReport { log, ..ProxyReport::default() })));
+        }
+
+        let mut authorities = self.authorities.clone();
+        let change = Change { settings, project: project.as_deref(), external_account };
+        let settings =
+            authorities.change(&self.settings, change, &self.plan, self.run).map_err(invalid)?;
+        if let Some(ProxyAction::SetDnsProvider { zone, settings }) = &action {
+            authorities.set_dns_provider(zone, settings.clone()).map_err(invalid)?;
+        }
+        self.adopt(settings, authorities, check_ports).await.map_err(conflict)?;
+
+        if let Some(project) = &project {
+            self.retry_failed(|service| owner_of(service) == project);
+        }
+        match action {
+            Some(ProxyAction::Health) => return Ok(self.report_health().await),
+            Some(ProxyAction::Probe(id)) => return self.probe(&id).await.map_err(conflict),
+            Some(ProxyAction::Renew { domains, force }) => {
+                self.renew(&domains, force).map_err(invalid)?
+            }
+            Some(ProxyAction::Maintenance { target, page }) => {
+                self.set_maintenance(target, page).await.map_err(invalid)?;
+            }
+            Some(ProxyAction::SetDnsProvider { .. }) => self.retry_failed(|_| true),
+            Some(ProxyAction::Logs { .. }) | None => {}
+        }
+        Ok(Box::pin(std::future::ready(self.snapshot(&self.plan).report())))
+    }
+
+    /// Saves settings and puts them into effect. Ports that cannot be had change nothing.
+    async fn adopt(
+        &mut self,
+        settings: Settings,
+        authorities: Authorities,
+        checks_ports: bool,
+    ) -> Result<()> {
+        if checks_ports {
+            self.ports.check(&settings.addresses).await?;
+        } else if !self.plan.routes.is_empty() {
+            let mut moved = settings.addresses.clone();
+            moved.retain(|port, address| self.settings.addresses.get(port) != Some(address));
+            self.ports.check(&moved).await?;
+        }
+
+        if authorities.stored != self.authorities.stored {
+            self.directory.save_authorities(&authorities.stored)?;
+        }
+        self.authorities = authorities;
+        if settings.given != self.settings.given {
+            self.directory.save_settings(&settings.given)?;
+        }
+        self.settings = settings;
+        self.refresh().await
+    }
+
+    fn snapshot<'a>(&'a self, plan: &'a Plan) -> Snapshot<'a> {
+        Snapshot {
+            directory: self.directory,
+            settings: &self.settings,
+            authorities: &self.authorities,
+            plan,
+            ports: &self.ports,
+            failure: self.failure.clone(),
+            issuer: &self.issuer,
+            own_certificates: &self.own_certificates,
+        }
+    }
+
+    /// Has the hosts of some services ordered at once, if they have failed or lost their certificate.
+    fn retry_failed(&mut self, is_chosen: impl Fn(&str) -> bool) {
+        for wish in self.plan.certificates.values() {
+            let has_failed = self.issuer.failures.borrow().contains_key(&wish.host);
+            let is_missing = || matches!(self.directory.certificate(&wish.host), Ok(None));
+            if is_chosen(&wish.service)
+                && wish.options.files().is_none()
+                && (has_failed || is_missing())
+            {
+                self.issuer.retry(&wish.host, false);
+            }
+        }
+    }
+
+    fn renew(&mut self, domains: &[String], replaces: bool) -> Result<()> {
+        let automatic = self.authorities.hosts(&self.settings, &self.plan);
+        for domain in domains {
+            ensure!(automatic.contains_key(domain), "{domain} gets no automatic certificate here");
+        }
+        for host in automatic.keys().filter(|host| domains.is_empty() || domains.contains(host)) {
+            self.issuer.retry(host, replaces);
+        }
+        Ok(())
+    }
+
+    async fn set_maintenance(&mut self, target: String, page: Option<String>) -> Result<()> {
+        let mut domains = self.domains.clone();
+        match page {
+            Some(page) => {
+                ensure!(page.len() <= PAGE_BYTES_MAX, "the page is larger than 256 KiB");
+                let exists = self.plan.routes.iter().any(|route| plan::is_named(route, &target));
+                ensure!(exists, "no route has the domain, project or service {target}");
+                domains.maintenance.insert(target, page);
+            }
+            None => {
+                let others = Vec::from_iter(self.domains.maintenance.keys().cloned()).join(", ");
+                let hint =
+                    if others.is_empty() { others } else { format!("; these are: {others}") };
+                let removed = domains.maintenance.remove(&target);
+                ensure!(removed.is_some(), "{target} is not in maintenance{hint}");
+            }
+        }
+        self.directory.save_domains(&domains)?;
+        self.domains = domains;
+        self.update().await;
+        Ok(())
+    }
+
+    async fn report_health(&mut self) -> Later<ProxyReport> {
+        let mut report = self.snapshot(&self.plan).report();
+        let recent = self.worker.health().await.unwrap_or_default();
+        report.limits = recent.limits.iter().map(ToString::to_string).collect();
+
+        let routes = self.plan.routes.clone();
+        Box::pin(async move {
+            report.health = health::judge_all(&routes, &recent.routes).await;
+            report
+        })
+    }
+
+    /// Probes the routes that a container would have if it were its service's only one.
+    async fn probe(&mut self, id: &str) -> Result<Later<ProxyReport>> {
+        let all = self.containers.as_deref().unwrap_or_default();
+        let Some(container) =
+            all.iter().find(|it| !id.is_empty() && it.id.starts_with(id)).cloned()
+        else {
+            return Ok(Box::pin(std::future::ready(ProxyReport::default())));
+        };
+        let trial = plan::trial(&container, all, self.plan_options(), &self.domains.claims);
+
+        let mut pending: Vec<(String, Later<Option<String>>)> = Vec::new();
+        for route in trial.routes.iter().filter(|route| route.name == container.service) {
+            let url = self.snapshot(&trial).url(route);
+            if let Some(failure) = planning_failure(&trial, route) {
+                // A standby publishes no port, and a rootless proxy has no other way to it.
+                if !(container.is_standby
+                    && self.engine.is_rootless()
+                    && route.endpoints.is_empty())
+                {
+                    pending.push((url, Box::pin(std::future::ready(Some(failure)))));
+                }
+                continue;
+            }
+            let Some(&address) = route.endpoints.first() else { continue };
+
+            let direct = health::direct_probe(route, address, url.starts_with("https:"));
+            let routed = health::routed_probe(route, &direct, &self.ports);
+            let direct = self.send_probe(direct).await?;
+            let routed = match routed.filter(|_| !container.is_standby) {
+                Some(probe) => Some(self.send_probe(probe).await?),
+                None => None,
+            };
+            let first_failure = async move {
+                match direct.await {
+                    None => routed?.await,
+                    failure => failure,
+                }
+            };
+            pending.push((url, Box::pin(first_failure)));
+        }
+
+        Ok(Box::pin(async move {
+            let mut report = ProxyReport::default();
+            for (url, failure) in pending {
+                report.probes.push(ProxyProbe { url, failure: failure.await });
+            }
+            report
+        }))
+    }
+
+    async fn send_probe(&mut self, probe: Probe) -> io::Result<Later<Option<String>>> {
+        // The worker is needed before the first route is, as for a standby that adds a domain.
+        if self.plan.routes.is_empty() {
+            self.worker.configure(isopod_proxy::Config::default()).await?;
+        }
+        let outcome = self.worker.probe(probe.clone()).await?;
+        Ok(Box::pin(async move {
+            match outcome.await {
+                Ok(outcome) => health::probe_failure(&probe, outcome),
+                Err(error) => Some(format!("the proxy's worker gave no result: {error}")),
+            }
+        }))
+    }
+}
+
+/// Returns the reason why a route cannot work, whatever its backend answers.
+fn planning_failure(plan: &Plan, route: &Route) -> Option<String> {
+    let own_files = plan.certificates.get(&route.host).filter(|wish| wish.service == route.name);
+    if let Some((chain, key)) = own_files.and_then(|wish| wish.options.files())
+        && let Err(error) = own_certificates::load(&route.host, chain, key)
+    {
+        return Some(format!("{error:#}"));
+    }
+
+    let is_refused = route.middlewares == [Middleware::Refuse];
+    if !is_refused && (!route.endpoints.is_empty() || health::redirect_of(route).is_some()) {
+        return None;
+    }
+    let prefix = format!("{}: ", route.name);
+    let problems = Vec::from_iter(plan.problems.iter().filter_map(|it| it.strip_prefix(&prefix)));
+    // A Traefik router that only redirects has neither a backend nor a problem.
+    (!problems.is_empty()).then(|| problems.join("; "))
+}

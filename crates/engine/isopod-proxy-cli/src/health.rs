@@ -1,0 +1,151 @@
+//! Judges whether routes work: by their visitors' fate, by connecting to their backends, and for a
+//! release by a request of the proxy's own.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::time::Duration;
+
+use isopod_client::api::proxy::ProxyHealth;
+use isopod_proxy::{Fault, Middleware, Port, Probe, Protocol, Route, RouteHealth};
+use tokio::net::TcpStream;
+use tokio::task::JoinSet;
+
+use crate::ports::Ports;
+
+const CONNECT_TIMEOUT: Duration = Duration::from_millis(2500);
+/// A route is down once this many of its recent requests have failed, and one in `ERROR_RATIO`.
+const ERRORS_MIN: u64 = 5;
+const ERROR_RATIO: u64 = 4;
+
+/// Returns the health of each route. `recent` is empty while there is no worker.
+pub(crate) async fn judge_all(routes: &[Route], recent: &[RouteHealth]) -> Vec<ProxyHealth> {
+    // A site without visitors has no errors, and may still be down.
+    let mut attempts = JoinSet::new();
+    for address in BTreeSet::from_iter(routes.iter().flat_map(|route| route.endpoints.clone())) {
+        attempts.spawn(async move {
+            let failure =
+                match tokio::time::timeout(CONNECT_TIMEOUT, TcpStream::connect(address)).await {
+                    Ok(connected) => isopod_http::io_words(&connected.err()?),
+                    Err(_) => "no answer".to_owned(),
+                };
+            Some((address, failure))
+        });
+    }
+    let unreachable = BTreeMap::from_iter(attempts.join_all().await.into_iter().flatten());
+
+    let recent = recent.iter().copied().chain(std::iter::repeat(RouteHealth::default()));
+    routes.iter().zip(recent).map(|(route, recent)| judge(route, recent, &unreachable)).collect()
+}
+
+fn judge(
+    route: &Route,
+    recent: RouteHealth,
+    unreachable: &BTreeMap<SocketAddr, String>,
+) -> ProxyHealth {
+    let RouteHealth { requests, errors, last_fault, .. } = recent;
+    let redirect = redirect_of(route).map(|location| location.replace("$request_uri", ""));
+    let is_in_maintenance =
+        route.middlewares.iter().any(|it| matches!(it, Middleware::Maintenance(_)));
+    let is_unreachable = route.endpoints.iter().all(|it| unreachable.contains_key(it));
+    let mostly_fails = errors >= ERRORS_MIN && errors * ERROR_RATIO >= requests;
+
+    let fault = match route.endpoints.first() {
+        _ if route.middlewares == [Middleware::Refuse] => Some("its route is refused".to_owned()),
+        _ if redirect.is_some() || is_in_maintenance => None,
+        // A restart that has cost no request is no outage.
+        None if route.is_restarting && last_fault.is_none() => None,
+        None => Some(Fault::NoBackend.to_string()),
+        Some(first) if is_unreachable => {
+            Some(format!("cannot connect to {first}: {}", unreachable[first]))
+        }
+        Some(_) => last_fault.filter(|_| mostly_fails).map(|fault| {
+            format!(
+                "{errors} of {requests} requests failed in five minutes, the last because: {fault}"
+            )
+        }),
+    };
+    ProxyHealth { requests, errors, fault, redirect, is_in_maintenance }
+}
+
+/// Returns the URL to which a route sends all requests.
+pub(crate) fn redirect_of(route: &Route) -> Option<&str> {
+    route.middlewares.iter().find_map(|step| match step {
+        Middleware::Redirect { location, .. } => Some(location.as_str()),
+        _ => None,
+    })
+}
+
+/// Returns the request that goes straight to a route's endpoint.
+pub(crate) fn direct_probe(route: &Route, address: SocketAddr, is_tls: bool) -> Probe {
+    let is_stripped = route.middlewares.iter().any(|it| matches!(it, Middleware::StripPrefix(_)));
+    let host = match route.host.as_str() {
+        "" => "localhost".to_owned(),
+        host => host.replace('*', "probe"),
+    };
+    let path = if is_stripped { "/" } else { route.path.text() }.to_owned();
+    Probe { address, protocol: route.protocol, host, path, is_tls, is_through_proxy: false }
+}
+
+/// Returns the request that goes through the proxy's own port, if that is open.
+pub(crate) fn routed_probe(route: &Route, direct: &Probe, ports: &Ports) -> Option<Probe> {
+    let (wanted, protocol) = match direct.is_tls {
+        true => (Port::Https, Protocol::Https),
+        false => (Port::Http, Protocol::Http),
+    };
+    let (_, mut address, _) = ports.sockets().find(|(port, ..)| *port == wanted)?;
+    if address.ip().is_unspecified() {
+        address.set_ip(IpAddr::V4(Ipv4Addr::LOCALHOST));
+    }
+    let path = route.path.text().to_owned();
+    Some(Probe { address, protocol, path, is_through_proxy: true, ..direct.clone() })
+}
+
+/// Returns the reason why a probe's outcome is a failure. A server may not implement GET.
+pub(crate) fn probe_failure(probe: &Probe, outcome: Result<u16, Fault>) -> Option<String> {
+    let subject = match probe.is_through_proxy {
+        true => "the proxy".to_owned(),
+        false => probe.address.to_string(),
+    };
+    match outcome {
+        Ok(..=499 | 501) => None,
+        Ok(status) => Some(format!("{subject} answered {status}")),
+        Err(Fault::Refused) if !probe.is_through_proxy => Some(format!(
+            "cannot connect to {subject}: connection refused; the program must listen on that port, \
+             and on 0.0.0.0 rather than 127.0.0.1"
+        )),
+        Err(fault) => Some(format!("{subject}: {fault}")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use isopod_proxy::PathMatch;
+
+    use super::*;
+
+    #[test]
+    fn a_route_is_down_if_nothing_listens_or_many_requests_fail() {
+        let unreachable = BTreeMap::from([(([10, 0, 0, 1], 80).into(), "refused".to_owned())]);
+        for (hosts, errors, last_fault, expected) in [
+            (&[][..], 0, None, "no backend is ready"),
+            (&[1], 0, None, "cannot connect to 10.0.0.1:80: refused"),
+            (&[1, 2], 0, None, ""),
+            (&[2], 4, Some(Fault::Timeout), ""),
+            (&[2], 9, None, ""),
+            (&[2], 9, Some(Fault::Timeout), "9 of 20 requests failed"),
+        ] {
+            let mut route = Route::new("web", "a.test", PathMatch::Fallback);
+            route.endpoints.extend(hosts.iter().map(|&it| SocketAddr::from(([10, 0, 0, it], 80))));
+            let mut recent = RouteHealth::default();
+            (recent.requests, recent.errors, recent.last_fault) = (20, errors, last_fault);
+
+            let fault = judge(&route, recent, &unreachable).fault.unwrap_or_default();
+            assert!(
+                fault.starts_with(expected) && fault.is_empty() == expected.is_empty(),
+                "{fault}"
+            );
+            route.middlewares.push(Middleware::maintenance(""));
+            assert_eq!(judge(&route, recent, &unreachable).fault, None);
+        }
+    }
+}

@@ -1,0 +1,91 @@
+//! The user's own certificates, which are read again while the proxy runs.
+
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::io::Read;
+use std::path::Path;
+
+use anyhow::{Context, Result, ensure};
+use isopod_proxy::Certificate;
+use rustix::fs::{Mode, OFlags};
+
+use crate::plan::Plan;
+
+const FILE_BYTES_MAX: u64 = 1 << 20;
+/// The time before the end of a certificate from which it is reported, or a third of a short life.
+const WARNING_S: i64 = 14 * 24 * 3600;
+
+/// The certificates by host.
+#[derive(Clone, Default, PartialEq, Eq)]
+pub(crate) struct OwnCertificates(BTreeMap<String, Own>);
+
+#[derive(Clone, Default, PartialEq, Eq)]
+pub(crate) struct Own {
+    /// The last one that could be used. A renewal may have replaced only one of its files so far.
+    pub(crate) certificate: Option<Certificate>,
+    pub(crate) problem: Option<String>,
+}
+
+impl OwnCertificates {
+    /// Reads the files that a plan names, and returns whether anything has changed.
+    pub(crate) fn reload(&mut self, plan: &Plan, now_s: i64) -> bool {
+        let mut all = BTreeMap::new();
+        for (host, wish) in &plan.certificates {
+            let Some((chain, key)) = wish.options.files() else { continue };
+            let own = match load(host, chain, key) {
+                Ok(certificate) => {
+                    let problem = expiry_warning(&certificate, now_s);
+                    let problem = problem.map(|warning| format!("{} {warning}", chain.display()));
+                    Own { certificate: Some(certificate), problem }
+                }
+                Err(error) => {
+                    let certificate = self.get(host).and_then(|own| own.certificate.clone());
+                    Own { certificate, problem: Some(format!("{error:#}")) }
+                }
+            };
+            all.insert(host.clone(), own);
+        }
+        std::mem::replace(&mut self.0, all) != self.0
+    }
+
+    pub(crate) fn get(&self, host: &str) -> Option<&Own> {
+        self.0.get(host)
+    }
+}
+
+/// Reads a certificate that must be valid for a host, and serves no other.
+pub(crate) fn load(host: &str, chain: &Path, key: &Path) -> Result<Certificate> {
+    let mut certificate = Certificate::new(vec![host.to_owned()], read(chain)?, read(key)?);
+    certificate.is_only_for_hosts = true;
+
+    let description = certificate.check();
+    let names = description.with_context(|| format!("cannot use {}", chain.display()))?.names;
+    let wildcard = host.split_once('.').map(|(_, parent)| format!("*.{parent}"));
+    let covers = |name: &String| {
+        name.eq_ignore_ascii_case(host) || Some(name.to_ascii_lowercase()) == wildcard
+    };
+    ensure!(names.iter().any(covers), "{} is not valid for {host}", chain.display());
+    Ok(certificate)
+}
+
+fn read(path: &Path) -> Result<String> {
+    let read = || -> Result<String> {
+        // Opening a pipe would otherwise stop the proxy.
+        let flags = OFlags::RDONLY | OFlags::NONBLOCK | OFlags::NOCTTY | OFlags::CLOEXEC;
+        ensure!(path.metadata()?.is_file(), "it is not a regular file");
+        let file = File::from(rustix::fs::open(path, flags, Mode::empty())?);
+
+        let mut text = String::new();
+        file.take(FILE_BYTES_MAX).read_to_string(&mut text)?;
+        Ok(text)
+    };
+    read().with_context(|| format!("cannot read {}", path.display()))
+}
+
+fn expiry_warning(certificate: &Certificate, now_s: i64) -> Option<String> {
+    let description = certificate.check().ok()?;
+    let end_s = description.not_after.seconds();
+    let margin_s = WARNING_S.min((end_s - description.not_before.seconds()) / 3);
+    let verb = if end_s <= now_s { "expired" } else { "expires" };
+    (end_s - margin_s <= now_s).then(|| format!("{verb} at {}", description.not_after.rfc3339()))
+}

@@ -1,0 +1,99 @@
+//! The keys by which a route chooses the source of its certificate.
+
+use std::path::{Path, PathBuf};
+
+use super::options::{self, AcmeOptions, ChallengeChoice};
+use crate::SettingError;
+
+/// A route's wishes for its certificate. The default leaves all to the proxy's own settings.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct CertificateOptions {
+    directory: Option<String>,
+    profile: Option<String>,
+    challenge: Option<ChallengeChoice>,
+    chain_file: Option<PathBuf>,
+    key_file: Option<PathBuf>,
+}
+
+impl CertificateOptions {
+    pub(crate) fn set(&mut self, key: &str, value: &str) -> Result<(), SettingError> {
+        let invalid = |expected: &str| SettingError::invalid(value, expected);
+        let file = || {
+            let path = Some(PathBuf::from(value)).filter(|path| path.is_absolute());
+            path.ok_or_else(|| invalid("the absolute path of a file on the engine's machine"))
+        };
+        match key {
+            "acme_server" => {
+                let directory = options::directory_of(value);
+                self.directory = Some(directory.ok_or_else(|| invalid(options::SERVERS))?);
+            }
+            "acme_challenge" => {
+                let choice = ChallengeChoice::parse(value);
+                self.challenge = Some(choice.ok_or_else(|| invalid(options::CHALLENGES))?);
+            }
+            "acme_profile"
+                if value.is_empty() || !value.bytes().all(|it| it.is_ascii_graphic()) =>
+            {
+                return Err(invalid("one of the CA's profiles, such as shortlived"));
+            }
+            "acme_profile" => self.profile = Some(value.to_owned()),
+            "certificate" => self.chain_file = Some(file()?),
+            "certificate_key" => self.key_file = Some(file()?),
+            _ => return Err(SettingError::Unsupported),
+        }
+        Ok(())
+    }
+
+    pub(crate) fn check(&self, has_tls: bool) -> Result<(), (&'static str, SettingError)> {
+        let given = [
+            ("acme_server", self.directory.is_some()),
+            ("acme_profile", self.profile.is_some()),
+            ("acme_challenge", self.challenge.is_some()),
+            ("certificate", self.chain_file.is_some()),
+            ("certificate_key", self.key_file.is_some()),
+        ];
+        let Some((key, _)) = given.into_iter().find(|(_, is_given)| *is_given) else {
+            return Ok(());
+        };
+        let reason = match key {
+            _ if !has_tls => "it has no effect while tls is off",
+            "certificate_key" => "it needs certificate",
+            "certificate" => return Ok(()),
+            _ if self.chain_file.is_some() => "it has no effect beside certificate",
+            _ if self.key_file.is_some() => return Err(("certificate", SettingError::Missing)),
+            _ => return Ok(()),
+        };
+        Err((key, SettingError::conflict(reason)))
+    }
+
+    /// Returns the files of the user's own chain and key. One file may hold both.
+    pub fn files(&self) -> Option<(&Path, &Path)> {
+        let chain = self.chain_file.as_deref()?;
+        Some((chain, self.key_file.as_deref().unwrap_or(chain)))
+    }
+
+    /// Returns the CA's directory, if the route names one.
+    pub fn directory(&self) -> Option<&str> {
+        self.directory.as_deref()
+    }
+
+    /// Returns the settings for an order, given those that hold without any wish.
+    pub fn resolve(&self, usual: Option<&AcmeOptions>) -> Option<AcmeOptions> {
+        let mut options = match (&self.directory, usual) {
+            // Trust and credentials belong to one CA.
+            (Some(directory), Some(usual)) if *directory != usual.directory => AcmeOptions {
+                directory: directory.clone(),
+                ca_file: None,
+                external_account: None,
+                ..usual.clone()
+            },
+            (_, Some(usual)) => usual.clone(),
+            (directory, None) => AcmeOptions::new(directory.clone()?),
+        };
+        options.profile = self.profile.clone().or(options.profile);
+        if let Some(choice) = self.challenge {
+            options.restrict_to(choice);
+        }
+        Some(options)
+    }
+}

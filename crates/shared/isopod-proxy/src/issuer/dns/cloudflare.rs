@@ -1,0 +1,88 @@
+//! Cloudflare's API, version 4. Its lists are filtered by exact name, so one page holds them.
+
+use serde::Deserialize;
+use serde::de::{DeserializeOwned, IgnoredAny};
+use serde_json::json;
+
+use super::{Api, Change, JsonApi, Record, Settings, TTL_S};
+use crate::Cause;
+
+const ENDPOINT: &str = "https://api.cloudflare.com/client/v4";
+
+pub(super) struct Cloudflare {
+    api: JsonApi,
+    /// It spares the token the permission to list zones.
+    zone_id: Option<String>,
+}
+
+#[derive(Deserialize)]
+struct Envelope<T> {
+    result: Option<T>,
+    #[serde(default)]
+    errors: Vec<Problem>,
+}
+
+#[derive(Deserialize)]
+struct Problem {
+    message: String,
+}
+
+/// A zone or a record.
+#[derive(Deserialize)]
+struct Item {
+    id: String,
+    name: String,
+    #[serde(default)]
+    content: String,
+}
+
+impl Cloudflare {
+    pub(super) fn parse(settings: &mut Settings) -> Result<Self, String> {
+        Ok(Self { api: JsonApi::parse(settings, ENDPOINT)?, zone_id: settings.take("zone_id") })
+    }
+
+    fn call<T: DeserializeOwned>(
+        &self,
+        method: &str,
+        path: &str,
+        body: Option<serde_json::Value>,
+    ) -> Result<T, Cause> {
+        let Envelope { result, errors } = self.api.call(method, path, body)?;
+        match errors.into_iter().next() {
+            Some(problem) => Err(problem.message.into()),
+            None => result.ok_or_else(|| "the answer has no result".into()),
+        }
+    }
+
+    fn zone_id(&self, zone: &str) -> Result<String, Cause> {
+        if let Some(id) = &self.zone_id {
+            return Ok(id.clone());
+        }
+        let zones: Vec<Item> =
+            self.call("GET", &format!("/zones?name={zone}&per_page=50"), None)?;
+        let found = zones.into_iter().find(|item| item.name == zone);
+        Ok(found.ok_or_else(|| format!("the token sees no zone {zone}"))?.id)
+    }
+}
+
+impl Api for Cloudflare {
+    fn change(&self, zone: &str, record: &Record, change: Change) -> Result<(), Cause> {
+        let records = format!("/zones/{}/dns_records", self.zone_id(zone)?);
+        let query = format!("{records}?type=TXT&name={}&per_page=5000", record.name);
+        let mut existing: Vec<Item> = self.call("GET", &query, None)?;
+        existing
+            .retain(|it| it.name == record.name && it.content.trim_matches('"') == record.value);
+
+        // Adding a record twice is an error here, and a CA repeats the value of a pending order.
+        if change == Change::Add && existing.is_empty() {
+            let content = record.quoted_value();
+            let body =
+                json!({"type": "TXT", "name": record.name, "content": content, "ttl": TTL_S});
+            self.call::<IgnoredAny>("POST", &records, Some(body))?;
+        }
+        for item in existing.iter().filter(|_| change == Change::Remove) {
+            self.call::<IgnoredAny>("DELETE", &format!("{records}/{}", item.id), None)?;
+        }
+        Ok(())
+    }
+}

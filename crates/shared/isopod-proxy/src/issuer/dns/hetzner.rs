@@ -1,0 +1,74 @@
+//! The zones of Hetzner's Cloud API. A change is an action, which ends some time after its request.
+
+use std::time::Duration;
+
+use serde::Deserialize;
+use serde_json::json;
+
+use super::{Api, Change, JsonApi, Record, Settings, TTL_S};
+use crate::Cause;
+
+const ENDPOINT: &str = "https://api.hetzner.cloud/v1";
+/// A project may send 3,600 requests in an hour.
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
+const POLLS_MAX: usize = 60;
+
+pub(super) struct Hetzner(JsonApi);
+
+#[derive(Deserialize)]
+struct Answer {
+    action: Action,
+}
+
+#[derive(Deserialize)]
+struct Action {
+    id: u64,
+    status: Status,
+    error: Option<Problem>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "lowercase")]
+enum Status {
+    Running,
+    Success,
+    Error,
+}
+
+#[derive(Deserialize)]
+struct Problem {
+    message: String,
+}
+
+impl Hetzner {
+    pub(super) fn parse(settings: &mut Settings) -> Result<Self, String> {
+        JsonApi::parse(settings, ENDPOINT).map(Self)
+    }
+}
+
+impl Api for Hetzner {
+    fn change(&self, zone: &str, record: &Record, change: Change) -> Result<(), Cause> {
+        let records = json!([{"value": record.quoted_value()}]);
+        let (verb, body) = match change {
+            Change::Add => ("add_records", json!({"ttl": TTL_S, "records": records})),
+            Change::Remove => ("remove_records", json!({"records": records})),
+        };
+        let name = record.name.strip_suffix(zone).unwrap_or(&record.name).trim_end_matches('.');
+        let path = format!("/zones/{zone}/rrsets/{name}/TXT/actions/{verb}");
+
+        let Answer { mut action } = self.0.call("POST", &path, Some(body))?;
+        for _ in 0..POLLS_MAX {
+            match action.status {
+                Status::Success => return Ok(()),
+                Status::Error => {
+                    return Err(action
+                        .error
+                        .map_or("the action failed".into(), |it| it.message.into()));
+                }
+                Status::Running => std::thread::sleep(POLL_INTERVAL),
+            }
+            action = self.0.call::<Answer>("GET", &format!("/actions/{}", action.id), None)?.action;
+        }
+        Err(format!("action {} does not end", action.id).into())
+    }
+}

@@ -1,0 +1,160 @@
+//! Amazon Route 53. It changes all values of a name at once, so the others are read and kept.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use isopod_aws::{Arguments, Aws, Call, variable, xml_texts};
+
+use super::{Api, Change, Record, Settings, TTL_S};
+use crate::Cause;
+
+const ENDPOINT: &str = "https://route53.amazonaws.com";
+const VERSION: &str = "2013-04-01";
+/// The service is global, and its requests are signed for this region.
+const REGION: &str = "us-east-1";
+const CREDENTIALS: [&str; 4] = ["access_key", "secret_key", "token", "profile"];
+/// An account may send five requests in a second.
+const POLL_INTERVAL: Duration = Duration::from_secs(4);
+const POLLS_MAX: usize = 45;
+
+pub(super) struct Route53 {
+    endpoint: String,
+    zone_id: Option<String>,
+    credentials: Credentials,
+}
+
+/// Without any, those of the environment or of the instance's role are used.
+#[derive(Clone)]
+struct Credentials(BTreeMap<&'static str, String>);
+
+/// A client for one change.
+struct Client<'a> {
+    aws: Aws,
+    endpoint: &'a str,
+}
+
+impl Arguments for Credentials {
+    fn text(&mut self, name: &str, variables: &[&str]) -> Option<String> {
+        self.0.remove(name).or_else(|| variables.iter().find_map(|name| variable(name)))
+    }
+}
+
+impl Route53 {
+    pub(super) fn parse(settings: &mut Settings) -> Result<Self, String> {
+        let given = CREDENTIALS.into_iter().filter_map(|name| Some((name, settings.take(name)?)));
+        let mut credentials = BTreeMap::from_iter(given);
+        if credentials.contains_key("access_key") != credentials.contains_key("secret_key") {
+            return Err("access_key and secret_key must be given together".into());
+        }
+        credentials.insert("region", REGION.into());
+
+        let endpoint = settings.endpoint(ENDPOINT);
+        Ok(Self {
+            endpoint,
+            zone_id: settings.take("zone_id"),
+            credentials: Credentials(credentials),
+        })
+    }
+}
+
+impl Api for Route53 {
+    fn change(&self, zone: &str, record: &Record, change: Change) -> Result<(), Cause> {
+        let client =
+            Client { aws: Aws::new(&mut self.credentials.clone())?, endpoint: &self.endpoint };
+        let id = self.zone_id.clone().map_or_else(|| client.zone_id(zone), Ok)?;
+        let sets = format!("/hostedzone/{id}/rrset");
+        let (ttl, existing) = client.values(&sets, &record.name)?;
+
+        let mut wanted = existing.clone();
+        wanted.retain(|value| *value != record.quoted_value());
+        wanted.extend((change == Change::Add).then(|| record.quoted_value()));
+        // A deletion must name the set exactly as it is.
+        let (action, values) = match wanted.is_empty() {
+            true if existing.is_empty() => return Ok(()),
+            true => ("DELETE", existing),
+            false => ("UPSERT", wanted),
+        };
+
+        let answer =
+            client.call("POST", &sets, &change_batch(action, &record.name, &ttl, &values))?;
+        if change == Change::Add { client.wait_until_in_sync(answer) } else { Ok(()) }
+    }
+}
+
+impl Client<'_> {
+    fn call(&self, method: &str, path: &str, body: &str) -> Result<String, Cause> {
+        let url = format!("{}/{VERSION}{path}", self.endpoint);
+        let headers = [("content-type", "application/xml".to_owned())];
+        let call = Call {
+            service: "route53",
+            method,
+            url: &url,
+            headers: &headers,
+            body: body.as_bytes(),
+        };
+        let answer = self.aws.send(call)?;
+
+        let text = String::from_utf8_lossy(&answer.body).into_owned();
+        match (first(&text, "Code"), first(&text, "Message")) {
+            _ if (200..300).contains(&answer.status) => Ok(text),
+            (code, message) => Err(format!("status {}: {code}: {message}", answer.status).into()),
+        }
+    }
+
+    /// The list starts at the name, so the first page has all zones of that name.
+    fn zone_id(&self, zone: &str) -> Result<String, Cause> {
+        let list =
+            self.call("GET", &format!("/hostedzonesbyname?dnsname={zone}.&maxitems=100"), "")?;
+        let is_public_zone = |item: &&str| {
+            first(item, "Name").trim_end_matches('.') == zone
+                && !first(item, "PrivateZone").eq_ignore_ascii_case("true")
+        };
+        match Vec::from_iter(list.split("<HostedZone>").skip(1).filter(is_public_zone))[..] {
+            [item] => Ok(first(item, "Id").trim_start_matches("/hostedzone/").to_owned()),
+            [] => Err(format!("the account has no public zone {zone}").into()),
+            _ => Err(format!("the account has several zones {zone}; set zone_id").into()),
+        }
+    }
+
+    /// Returns the TTL and the values of a name's TXT records.
+    fn values(&self, sets: &str, name: &str) -> Result<(String, Vec<String>), Cause> {
+        // The list starts at the name, or at the next one if there is none.
+        let list = self.call("GET", &format!("{sets}?maxitems=1&name={name}.&type=TXT"), "")?;
+        let set = list.split("<ResourceRecordSet>").nth(1).filter(|set| {
+            first(set, "Name").trim_end_matches('.') == name && first(set, "Type") == "TXT"
+        });
+        let values =
+            |set| xml_texts(set, "Value").iter().map(|it| it.replace("&#34;", "\"")).collect();
+        Ok(set.map_or((TTL_S.to_string(), Vec::new()), |set| (first(set, "TTL"), values(set))))
+    }
+
+    fn wait_until_in_sync(&self, mut answer: String) -> Result<(), Cause> {
+        let path = format!("/change/{}", first(&answer, "Id").trim_start_matches("/change/"));
+        for _ in 0..POLLS_MAX {
+            if first(&answer, "Status") == "INSYNC" {
+                return Ok(());
+            }
+            std::thread::sleep(POLL_INTERVAL);
+            answer = self.call("GET", &path, "")?;
+        }
+        Err("the change stays pending".into())
+    }
+}
+
+fn change_batch(action: &str, name: &str, ttl: &str, values: &[String]) -> String {
+    let record = |value: &String| {
+        let value = value.replace('&', "&amp;").replace('<', "&lt;");
+        format!("<ResourceRecord><Value>{value}</Value></ResourceRecord>")
+    };
+    let records = String::from_iter(values.iter().map(record));
+    format!(
+        "<ChangeResourceRecordSetsRequest xmlns=\"https://route53.amazonaws.com/doc/{VERSION}/\">\
+         <ChangeBatch><Changes><Change><Action>{action}</Action><ResourceRecordSet>\
+         <Name>{name}.</Name><Type>TXT</Type><TTL>{ttl}</TTL><ResourceRecords>{records}</ResourceRecords>\
+         </ResourceRecordSet></Change></Changes></ChangeBatch></ChangeResourceRecordSetsRequest>"
+    )
+}
+
+fn first(document: &str, tag: &str) -> String {
+    xml_texts(document, tag).into_iter().next().unwrap_or_default()
+}

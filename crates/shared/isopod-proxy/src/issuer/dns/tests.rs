@@ -1,0 +1,166 @@
+//! The providers' settings, and their requests to servers that follow a script.
+
+use std::io::{BufRead, BufReader, Read, Write};
+use std::net::TcpListener;
+
+use super::*;
+
+/// Adds and removes a record. Each step of the script is a request's start, a part of its body, and
+/// the status and body of the answer. Returns the first error.
+fn play(settings: &str, script: &'static [(&str, &str, u16, &str)]) -> Result<(), String> {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let settings = format!("{settings}\nendpoint=http://{}", listener.local_addr().unwrap());
+    let server = std::thread::spawn(move || {
+        for (start, part, status, answer) in script {
+            let mut stream = BufReader::new(listener.accept().unwrap().0);
+            let mut head = String::new();
+            while !head.ends_with("\r\n\r\n") {
+                assert_ne!(stream.read_line(&mut head).unwrap(), 0);
+            }
+            let lowercase = head.to_ascii_lowercase();
+            let length = lowercase.lines().find_map(|it| it.strip_prefix("content-length: "));
+            let mut body = vec![0; length.map_or(0, |it| it.parse().unwrap())];
+            stream.read_exact(&mut body).unwrap();
+
+            let body = String::from_utf8(body).unwrap();
+            assert!(head.starts_with(start) && body.contains(part), "{head}{body}");
+            assert!(
+                head.contains("Bearer s3cret") || head.contains("/route53/aws4_request"),
+                "{head}"
+            );
+            let length = answer.len();
+            let headers =
+                format!("Retry-After: 0\r\nConnection: close\r\nContent-Length: {length}");
+            write!(stream.get_mut(), "HTTP/1.1 {status} X\r\n{headers}\r\n\r\n{answer}").unwrap();
+        }
+    });
+
+    let provider = DnsProvider::parse("example.com", &settings).unwrap();
+    let record = Record::new("*.a.example.com", "v".into());
+    let result = [Change::Add, Change::Remove]
+        .into_iter()
+        .try_for_each(|change| provider.api.change(&provider.zone, &record, change));
+    server.join().unwrap();
+    result.map_err(|error| error.to_string())
+}
+
+#[test]
+fn cloudflare_changes_only_our_record() {
+    const ZONES: (&str, &str, u16, &str) = (
+        "GET /zones?name=example.com&",
+        "",
+        200,
+        r#"{"result":[{"id":"z","name":"example.com"}]}"#,
+    );
+    const LIST: &str = "GET /zones/z/dns_records?type=TXT&name=_acme-challenge.a.example.com&";
+    const BOTH: &str = r#"{"result":[{"id":"1","name":"_acme-challenge.a.example.com","content":"other"},
+        {"id":"2","name":"_acme-challenge.a.example.com","content":"\"v\""}]}"#;
+    let settings = "provider=cloudflare\ntoken=s3cret";
+    let script = &[
+        ("GET /zones?", "", 429, ""),
+        ZONES,
+        (LIST, "", 200, r#"{"result":[]}"#),
+        ("POST /zones/z/dns_records ", r#""content":"\"v\"""#, 200, r#"{"result":{}}"#),
+        ZONES,
+        (LIST, "", 200, BOTH),
+        ("DELETE /zones/z/dns_records/2 ", "", 200, r#"{"result":{"id":"2"}}"#),
+    ];
+    assert_eq!(play(settings, script), Ok(()));
+
+    let error = play(settings, &[("GET /zones?", "", 403, "bad token s3cret")]).unwrap_err();
+    assert!(error.ends_with("403: bad token ***"), "{error}");
+    let error = play(settings, &[("GET /zones?", "", 200, r#"{"result":[]}"#)]).unwrap_err();
+    assert_eq!(error, "the token sees no zone example.com");
+}
+
+#[test]
+fn hetzner_waits_for_its_actions() {
+    let script = &[
+        (
+            "POST /zones/example.com/rrsets/_acme-challenge.a/TXT/actions/add_records ",
+            r#"[{"value":"\"v\""}]"#,
+            201,
+            r#"{"action":{"id":7,"status":"running","error":null}}"#,
+        ),
+        ("GET /actions/7 ", "", 200, r#"{"action":{"id":7,"status":"success"}}"#),
+        (
+            "POST /zones/example.com/rrsets/_acme-challenge.a/TXT/actions/remove_records ",
+            "",
+            201,
+            r#"{"action":{"id":8,"status":"error","error":{"message":"locked"}}}"#,
+        ),
+    ];
+    assert_eq!(play("provider=hetzner\ntoken=s3cret", script), Err("locked".into()));
+}
+
+#[test]
+fn route53_keeps_the_other_values_of_a_name() {
+    const ZONES: (&str, &str, u16, &str) = (
+        "GET /2013-04-01/hostedzonesbyname?dnsname=example.com.&",
+        "",
+        200,
+        "<HostedZone><Id>/hostedzone/P</Id><Name>example.com.</Name><PrivateZone>true</PrivateZone>\
+         <HostedZone><Id>/hostedzone/Z</Id><Name>example.com.</Name><PrivateZone>false</PrivateZone>\
+         <HostedZone><Id>/hostedzone/N</Id><Name>example.net.</Name>",
+    );
+    const LIST: &str = "GET /2013-04-01/hostedzone/Z/rrset?";
+    const CHANGE: &str = "POST /2013-04-01/hostedzone/Z/rrset ";
+    let script = &[
+        ZONES,
+        (
+            LIST,
+            "",
+            200,
+            "<ResourceRecordSet><Name>_acme-challenge.a.example.com.</Name><Type>TXT</Type><TTL>5</TTL><Value>&quot;old&quot;</Value>",
+        ),
+        (
+            CHANGE,
+            "<Value>\"old\"</Value></ResourceRecord><ResourceRecord><Value>\"v\"<",
+            200,
+            "<Status>INSYNC</Status>",
+        ),
+        ZONES,
+        (
+            LIST,
+            "",
+            200,
+            "<ResourceRecordSet><Name>_acme-challenge.a.example.com.</Name><Type>TXT</Type><TTL>5</TTL><Value>\"v\"</Value>",
+        ),
+        (CHANGE, "<Action>DELETE</Action>", 200, ""),
+    ];
+    assert_eq!(play("provider=route53\naccess_key=a\nsecret_key=b", script), Ok(()));
+}
+
+#[test]
+fn mistakes_are_named_without_any_value() {
+    for (text, expected) in [
+        ("", "provider must be"),
+        ("provider=cloudflare", "token is missing"),
+        ("provider=cloudflare\ns3cret==", "line 2 is not name=value"),
+        ("provider=hetzner\ntoken=s3cret\ntoken=s3cret", "line 3 repeats token"),
+        ("provider=hetzner\ntoken=s3cret\nzone_id=s3cret", "has no setting zone_id"),
+        ("provider=rfc2136\nserver=a\nkey_name=k\nsecret=s3cret!", "secret is not base64"),
+        ("provider=route53\nsecret_key=s3cret", "must be given together"),
+        ("provider=command\ncommand=s3cret", "not an absolute path"),
+        ("provider=command\npropagation_delay=s3cret", "is not a duration"),
+    ] {
+        let error = DnsProvider::parse("example.com", text).unwrap_err();
+        assert!(error.contains(expected) && !error.contains("s3cret"), "{error}");
+    }
+}
+
+#[test]
+fn the_longest_zone_of_a_host_counts() {
+    let text = || "provider=command\ncommand=/bin/true".to_owned();
+    let zones =
+        BTreeMap::from(["example.com", "a.example.com"].map(|zone| (zone.to_owned(), text())));
+    for (host, expected) in [
+        ("example.com", Some("example.com")),
+        ("*.a.example.com", Some("a.example.com")),
+        ("ba.example.com", Some("example.com")),
+        ("notexample.com", None),
+    ] {
+        let provider = DnsProvider::for_host(host, &zones).unwrap();
+        assert_eq!(provider.as_ref().map(DnsProvider::zone), expected, "{host}");
+    }
+}

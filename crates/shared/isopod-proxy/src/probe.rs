@@ -1,0 +1,89 @@
+//! One request of the proxy's own, to learn whether a backend or a route answers.
+
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use bytes::Bytes;
+use http::header::{HOST, USER_AGENT};
+use http::{HeaderName, Request, Response, StatusCode};
+use http_body_util::Empty;
+use hyper::body::Incoming;
+use hyper::client::conn::{http1, http2};
+use hyper_util::rt::{TokioExecutor, TokioIo};
+use serde::{Deserialize, Serialize};
+
+use crate::health::Fault;
+use crate::middleware::MAINTENANCE_HEADER;
+use crate::upstream::{Stream, Target};
+use crate::visitor::X_FORWARDED_PROTO;
+use crate::{Cause, Protocol, Proxy, path};
+
+const TIMEOUT: Duration = Duration::from_secs(5);
+/// It carries the proxy's secret, by which a probe is neither held, counted nor logged. As all
+/// headers of this family, it is removed before the backend.
+pub(crate) const MARK: HeaderName = HeaderName::from_static("x-forwarded-probe");
+
+/// A GET request to an address.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Probe {
+    /// A backend, or one of the proxy's own ports.
+    pub address: SocketAddr,
+    /// The protocol there.
+    pub protocol: Protocol,
+    /// The request's host.
+    pub host: String,
+    /// The request's path.
+    pub path: String,
+    /// Whether visitors use TLS.
+    pub is_tls: bool,
+    /// Whether the address is the proxy's.
+    pub is_through_proxy: bool,
+}
+
+impl Proxy {
+    /// Returns the status of the response. The maintenance page counts as 200.
+    pub(crate) async fn probe(&self, probe: &Probe) -> Result<StatusCode, Fault> {
+        let exchange = async {
+            let target = Target::new(probe.address, probe.protocol, &probe.host);
+            let stream = self.dialer.dial(&target).await.map_err(|cause| Fault::of_dial(&cause))?;
+            self.send_probe(probe, stream).await.map_err(|cause| {
+                tracing::debug!(address = %probe.address, "a probe failed: {cause}");
+                Fault::BadResponse
+            })
+        };
+        let response = tokio::time::timeout(TIMEOUT, exchange).await.or(Err(Fault::Timeout))??;
+        let is_maintenance = response.headers().contains_key(MAINTENANCE_HEADER);
+        Ok(if is_maintenance { StatusCode::OK } else { response.status() })
+    }
+
+    async fn send_probe(
+        &self,
+        probe: &Probe,
+        stream: Box<dyn Stream>,
+    ) -> Result<Response<Incoming>, Cause> {
+        let mut request = Request::builder()
+            .header(USER_AGENT, "isopod-probe")
+            .header(X_FORWARDED_PROTO, if probe.is_tls { "https" } else { "http" });
+        if probe.is_through_proxy {
+            request = request.header(MARK, self.probe_secret());
+        }
+        let path = path::normalize_rule(&probe.path);
+        let stream = TokioIo::new(stream);
+
+        if probe.protocol.is_http2() {
+            let uri = format!("{}://{}{path}", probe.protocol.scheme(), probe.host);
+            let request = request.uri(uri).body(Empty::<Bytes>::new())?;
+            let (mut sender, connection) = http2::handshake(TokioExecutor::new(), stream).await?;
+            tokio::spawn(connection);
+            return Ok(sender.send_request(request).await?);
+        }
+
+        let request = request.uri(path).header(HOST, &probe.host).body(Empty::<Bytes>::new())?;
+        let mut builder = http1::Builder::new();
+        builder.title_case_headers(true).allow_obsolete_multiline_headers_in_responses(true);
+        builder.allow_spaces_after_header_name_in_responses(true).max_headers(crate::HEADERS_MAX);
+        let (mut sender, connection) = builder.handshake(stream).await?;
+        tokio::spawn(connection);
+        Ok(sender.send_request(request).await?)
+    }
+}
