@@ -102,6 +102,23 @@ export function engineTests(): void {
     await page.getByRole("heading", { name: "shop-web-1" }).waitFor();
   });
 
+  scenario("a domain shows on its route and its container", "routes", async () => {
+    await isopod("proxy", "set", "--http-port", "8180", "--https-port", "0");
+    const labels = ["domain=blog.test", "port=80", "tls=off"].map((it) => `-lisopod.proxy.${it}`);
+    await isopod("run", "-d", "--init", "--name=blog", ...labels, "shop/web:1.4", "httpd", "-f");
+    try {
+      await see("Proxy · 1 of 1 ready");
+      const link = page.getByRole("link", { name: "blog.test" });
+      assert.equal(await link.getAttribute("href"), "http://blog.test:8180/");
+      await visit(page, "containers");
+      await see("blog.test", row("blog"));
+      await visit(page, "containers/blog");
+      await see("blog.test", card("Details"));
+    } finally {
+      await isopod("rm", "--force", "blog");
+    }
+  });
+
   scenario(
     "a project is stopped, started and deleted, and then its volume",
     "volumes",

@@ -86,6 +86,7 @@ export const engineEvents: Source<never> = {
       if (event.Type === "image" || event.Type === "volume") refresh("engine/system/df");
       if (event.Type === "container" && !event.Action.startsWith("exec_")) {
         refresh("engine/containers");
+        refresh("engine/isopod/proxy");
       }
     }),
 };

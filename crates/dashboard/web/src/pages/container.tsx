@@ -22,7 +22,7 @@ import { Terminal } from "../components/terminal";
 import { formatAge } from "../format";
 import { href } from "../router";
 import { containerActions } from "./container-actions";
-import { portLinks } from "./containers";
+import { portLinks, useDomainLinks } from "./containers";
 
 export function ContainerPage({ name, tab }: { name: string; tab?: string }) {
   const live = useLive(containers);
@@ -57,6 +57,7 @@ export function ContainerPage({ name, tab }: { name: string; tab?: string }) {
 function ContainerTab({ container, tab }: { container: Container; tab?: string }) {
   const { Id } = container;
   const details = useLive(containerDetails(Id)).data;
+  const domains = useDomainLinks(container);
   const isRunning = container.State === "running";
   if (tab === "logs") return <Logs source={details && containerLogs(Id, details.Config.Tty)} />;
   if (tab === "terminal") {
@@ -73,6 +74,7 @@ function ContainerTab({ container, tab }: { container: Container; tab?: string }
     Image: container.Image,
     Command: <code>{container.Command}</code>,
     Project: projectOf(container),
+    Domains: domains,
     Ports: portLinks(container),
     Networks: networks.map(([network, { IPAddress }]) => `${network} ${IPAddress}`).join("\n"),
     Mounts: container.Mounts?.map((one) => `${one.Name || one.Source} → ${one.Destination}`).join(

@@ -9,6 +9,7 @@ import {
   publishedPorts,
 } from "../api/engine";
 import { useLive } from "../api/live";
+import { leadsTo, proxyRoutes, routeAddress } from "../api/proxy";
 import { ActionButtons } from "../components/dialog";
 import { Card, Page } from "../components/layout";
 import { ExternalLink, webAddress } from "../components/link";
@@ -37,7 +38,11 @@ const COLUMNS: Column<Container>[] = [
     ),
   },
   { title: "Image", value: (one) => one.Image },
-  { title: "Ports", value: (one) => publishedPorts(one)[0]?.host ?? "", render: portLinks },
+  {
+    title: "Addresses",
+    value: (one) => publishedPorts(one)[0]?.host ?? "",
+    render: (one) => <Addresses container={one} />,
+  },
   {
     title: "Created",
     width: "110px",
@@ -51,6 +56,30 @@ const COLUMNS: Column<Container>[] = [
     render: (one) => <ActionButtons compact actions={containerActions(one)} />,
   },
 ];
+
+/** Links to the domains and the published ports of a container. */
+function Addresses({ container }: { container: Container }) {
+  const domains = useDomainLinks(container);
+  const ports = portLinks(container);
+  return (
+    <>
+      {domains}
+      {domains && ports && ", "}
+      {ports}
+    </>
+  );
+}
+
+export function useDomainLinks(container: Container) {
+  const routes = useLive(proxyRoutes).data?.filter((route) => leadsTo(route, container)) ?? [];
+  const links = routes.map(routeAddress).map(({ text, url }, index) => (
+    <span key={text}>
+      {index > 0 && ", "}
+      <ExternalLink url={url} text={text} />
+    </span>
+  ));
+  return links.length > 0 ? links : "";
+}
 
 export function portLinks(container: Container) {
   const links = publishedPorts(container).map(({ host, target }, index) => (

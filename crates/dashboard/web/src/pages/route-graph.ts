@@ -1,5 +1,5 @@
-// The paths that traffic takes: from Ingresses through Services to workloads, and from published
-// ports to containers.
+// The paths that traffic takes: from Ingresses through Services to workloads, and from domains
+// and published ports to containers.
 
 import { type Container, containerHealth, containerName, publishedPorts } from "../api/engine";
 import {
@@ -11,6 +11,7 @@ import {
   referenceTo,
   type Service,
 } from "../api/objects";
+import { leadsTo, type ProxyRoute, routeAddress } from "../api/proxy";
 import type { Finding } from "../api/status";
 import type { Edge, Vertex } from "../components/graph-layout";
 import { webAddress } from "../components/link";
@@ -96,7 +97,11 @@ export function clusterRoutes({ ingresses, services, slices, pods }: ClusterObje
 export function withFindings(route: Route, findings: Finding[]): Route {
   const service = route.hops.find(({ column }) => column === 1)?.title;
   const mark = (hop: Hop): Hop => {
-    if (!hop.object || hop.tone === "bad") return hop;
+    if (hop.tone === "bad") return hop;
+    // A request to a domain has failed.
+    const failure = findings.find(({ object }) => object === hop.url);
+    if (failure) return { ...hop, tone: "bad", detail: failure.problem };
+    if (!hop.object) return hop;
     const { kind, name, namespace } = hop.object;
     const label = `${kind.toLowerCase()}/${name}`;
     const finding = findings.find(({ object, problem, ...other }) => {
@@ -181,28 +186,77 @@ function backendHop(service: string, { object, readiness }: Backend): Hop {
   };
 }
 
-export function engineRoutes(containers: Container[]): Route[] {
-  const published = containers.filter((container) => publishedPorts(container).length > 0);
-  return published.map((container) => {
-    const [id, name, health] = [container.Id, containerName(container), containerHealth(container)];
-    const entries = publishedPorts(container).map(
-      ({ host, target }): Hop => ({
-        id: `${id}/${host}`,
-        column: 0,
-        title: host,
-        detail: `Published port, to :${target}`,
-        url: webAddress(host),
-        tone: "idle",
-      }),
-    );
-    const hop: Hop = {
-      id,
-      column: 2,
-      title: name,
-      detail: `Container · ${health.label}`,
-      tone: health.tone,
-      object: { kind: "container", name },
-    };
-    return { hops: [hop, ...entries], edges: entries.map((entry): Edge => [entry.id, id]) };
-  });
+/** Returns one route for each service of the proxy, and for each other container that publishes a port. */
+export function engineRoutes(containers: Container[], domains: ProxyRoute[]): Route[] {
+  const services = [...new Set(domains.map(({ Service }) => Service))];
+  const proxied = services.map((service) =>
+    proxiedRoute(
+      service,
+      domains.filter(({ Service }) => Service === service),
+      containers,
+    ),
+  );
+  const others = containers.filter(
+    (one) => publishedPorts(one).length > 0 && !domains.some((domain) => leadsTo(domain, one)),
+  );
+  return [...proxied, ...others.map(containerRoute)];
+}
+
+function proxiedRoute(service: string, domains: ProxyRoute[], containers: Container[]): Route {
+  const id = `proxy/${service}`;
+  const members = containers.filter((one) => domains.some((domain) => leadsTo(domain, one)));
+  const targets = members.map(containerRoute);
+  const entries = domains.map((domain) => domainHop(id, domain));
+  const ready = Math.max(...domains.map(({ Backends }) => Backends.length));
+  const hop: Hop = {
+    id,
+    column: 1,
+    title: service,
+    detail: `Proxy · ${ready} of ${members.length} ready`,
+    tone: ready === 0 ? "bad" : ready < members.length ? "busy" : "good",
+  };
+  return {
+    hops: [hop, ...entries, ...targets.flatMap(({ hops }) => hops)],
+    edges: [
+      ...entries.map((entry): Edge => [entry.id, id]),
+      ...members.map(({ Id }): Edge => [id, Id]),
+      ...targets.flatMap(({ edges }) => edges),
+    ],
+  };
+}
+
+function domainHop(service: string, domain: ProxyRoute): Hop {
+  const { text, url } = routeAddress(domain);
+  const fault = domain.IsRefused ? "Refused: a label is wrong" : domain.Certificate?.Failure;
+  return {
+    id: `${service}/${text}`,
+    column: 0,
+    title: text,
+    detail: fault ?? (domain.URL.startsWith("https:") ? "Domain, with HTTPS" : "Domain"),
+    tone: fault ? "bad" : "idle",
+    url,
+  };
+}
+
+function containerRoute(container: Container): Route {
+  const [id, name, health] = [container.Id, containerName(container), containerHealth(container)];
+  const entries = publishedPorts(container).map(
+    ({ host, target }): Hop => ({
+      id: `${id}/${host}`,
+      column: 0,
+      title: host,
+      detail: `Published port, to :${target}`,
+      url: webAddress(host),
+      tone: "idle",
+    }),
+  );
+  const hop: Hop = {
+    id,
+    column: 2,
+    title: name,
+    detail: `Container · ${health.label}`,
+    tone: health.tone,
+    object: { kind: "container", name },
+  };
+  return { hops: [hop, ...entries], edges: entries.map((entry): Edge => [entry.id, id]) };
 }

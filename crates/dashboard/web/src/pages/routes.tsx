@@ -4,6 +4,7 @@ import { pods, watch } from "../api/cluster";
 import { containerName, containers, publishedPorts } from "../api/engine";
 import { type Live, useLive } from "../api/live";
 import type { EndpointSlice, Ingress, Service } from "../api/objects";
+import { leadsTo, proxyRoutes } from "../api/proxy";
 import { clusterFindings, containerFindings } from "../api/status";
 import { type Box, Graph } from "../components/graph";
 import { Page } from "../components/layout";
@@ -71,32 +72,41 @@ function summarize(checks: Live<unknown>[]): string {
 export function RoutesPage() {
   const cluster = useClusterRoutes();
   const engine = useLive(containers);
+  const proxy = useLive(engine.data && proxyRoutes);
+  const domains = proxy.data ?? [];
   const { field, matches } = useFilter("Filter routes");
-  const published = engine.data?.filter((one) => publishedPorts(one).length > 0) ?? [];
+  const published =
+    engine.data?.filter(
+      (one) => publishedPorts(one).length > 0 || domains.some((domain) => leadsTo(domain, one)),
+    ) ?? [];
   const inCluster = useLive(cluster.data && clusterFindings);
   const inEngine = useLive(containerFindings(published.map(containerName).sort()));
   const checks = cluster.data ? [inCluster, inEngine] : [inEngine];
+  const isProxyKnown = proxy.data !== undefined || proxy.error !== undefined;
   const findings = checks.flatMap(({ data }) => data ?? []);
   // Either of the two may be absent.
   const live: Live<Route[]> =
-    cluster.data || (cluster.error && engine.data)
+    cluster.data || (cluster.error && engine.data && isProxyKnown)
       ? {
-          data: entriesFirst([...(cluster.data ?? []), ...engineRoutes(engine.data ?? [])]),
+          data: entriesFirst([
+            ...(cluster.data ?? []),
+            ...engineRoutes(engine.data ?? [], domains),
+          ]),
           error: cluster.data && cluster.error,
         }
-      : cluster;
+      : { error: engine.data && !isProxyKnown ? undefined : cluster.error };
   const shown =
     live.data?.filter(({ hops }) =>
       matches(...hops.flatMap(({ title, detail }) => [title, detail])),
     ) ?? [];
   return (
-    <Page title="Routes" summary={summarize(checks)} actions={field}>
+    <Page title="Routes" summary={summarize(proxy.error ? [proxy] : checks)} actions={field}>
       <Loaded live={live} offline={NO_CLUSTER}>
         {(routes) =>
           routes.length === 0 ? (
             <Empty
               title="No routes"
-              text="Published ports, Services and Ingresses appear here."
+              text="Domains, published ports, Services and Ingresses appear here."
               command="isopod run -d -p 8080:80 nginx"
             />
           ) : (

@@ -1,0 +1,47 @@
+// The routes of the engine's proxy, as `isopod proxy ls` shows them.
+
+import { type Container, containerName, projectOf } from "./engine";
+import { poll } from "./live";
+import { hasStatus, request } from "./transport";
+
+export interface ProxyRoute {
+  URL: string;
+  /** A domain, a wildcard, or empty for any. */
+  Host: string;
+  Path: string;
+  /** `PROJECT/SERVICE`, or outside compose the container's name. */
+  Service: string;
+  Backends: string[];
+  /** Whether it answers 404, because a label was not understood. */
+  IsRefused: boolean;
+  Certificate: { NotAfter: string | null; Failure: string | null } | null;
+}
+
+export const proxyRoutes = poll("engine/isopod/proxy", 5000, async (signal) => {
+  try {
+    return (await request<{ Routes: ProxyRoute[] }>("engine/isopod/proxy", { signal })).Routes;
+  } catch (error) {
+    // Docker has no proxy, and a limited socket shows none.
+    if (hasStatus(error, 404) || hasStatus(error, 403)) return [];
+    throw error;
+  }
+});
+
+/** Returns whether a route leads to a container. One that `compose run` made gets no requests. */
+export function leadsTo({ Service }: ProxyRoute, container: Container): boolean {
+  const { Labels } = container;
+  if (!projectOf(container)) return Service === containerName(container);
+  return (
+    Service === `${projectOf(container)}/${Labels?.["com.docker.compose.service"]}` &&
+    Labels?.["com.docker.compose.oneoff"] !== "True"
+  );
+}
+
+/** Returns a route's domain and path, and its URL if a browser can open it. */
+export function routeAddress({ Host, Path, URL }: ProxyRoute): { text: string; url?: string } {
+  const isOneName = Host !== "" && !Host.startsWith("*") && /^https?:\/\//.test(URL);
+  return {
+    text: (Host || "any domain") + (Path === "/" ? "" : Path),
+    url: isOneName ? URL : undefined,
+  };
+}
