@@ -2,12 +2,13 @@
 //!
 //! A disk is cut into groups of as many blocks as one block of bits can count. Each has its bits
 //! for blocks and inodes and its inodes; some have a copy of the superblock and of the groups'
-//! descriptors. Without `metadata_csum` nothing but the journal needs more than that.
+//! descriptors. With `metadata_csum`, the kernel derives the bitmaps of unused groups by itself.
 
 use std::ffi::OsString;
 
 use isobox_applet::{Applet, Context, Error, Place, Result, Spec, Status, number};
 
+use crate::ext_checksum::{DIRECTORY_TAIL_BYTES, Seed, seal_superblock};
 use crate::formatting::{Record, Target, now, operands};
 use crate::uuid;
 
@@ -19,9 +20,9 @@ pub(crate) const MKE2FS: Applet = Applet::new(
      LABEL] [-U UUID]\n\
      \tDEVICE [KIB]\n\n\
      Create an ext2 or ext4 file system\n\n\
-     \t-t TYPE\text2 (default), or ext4: with a journal and extents\n\
+     \t-t TYPE\text2 (default), or ext4: with all features of -O\n\
      \t-j\tSame as -t ext4\n\
-     \t-O FEATURE,...\t[^]has_journal, [^]extents\n\
+     \t-O FEATURE,...\t[^]has_journal, [^]extents, [^]dir_index, [^]metadata_csum, [^]64bit\n\
      \t-b BYTES\tBlock size: 1024, 2048 or 4096\n\
      \t-i BYTES\tBytes per inode\n\
      \t-N COUNT\tNumber of inodes\n\
@@ -50,7 +51,12 @@ const LOST_AND_FOUND: u64 = 11;
 const LEAST_DATA_BLOCKS: u64 = 50;
 /// The smallest journal that the kernel accepts.
 const LEAST_JOURNAL_BLOCKS: u64 = 1024;
-const DESCRIPTOR_BYTES: u64 = 32;
+/// The most groups whose descriptors leave room in the first group: 128 TiB with 4 KiB blocks.
+const MAX_GROUPS: u64 = 1 << 20;
+/// `bg_flags`: the bitmaps have not been written, and the inodes have been zeroed.
+const BG_INODE_UNINIT: u64 = 0x1;
+const BG_BLOCK_UNINIT: u64 = 0x2;
+const BG_INODE_ZEROED: u64 = 0x4;
 /// `i_flags`: blocks are found through extents.
 const EXTENTS: u64 = 0x8_0000;
 
@@ -58,6 +64,9 @@ struct Wishes {
     journal: bool,
     /// Files' blocks are found through ranges, not lists. The journal is made so only.
     extents: bool,
+    dir_index: bool,
+    metadata_csum: bool,
+    is_64bit: bool,
     block_bytes: Option<u64>,
     inode_ratio: Option<u64>,
     inodes: Option<u64>,
@@ -72,6 +81,9 @@ fn mke2fs(cx: &mut Context<'_>) -> Result<Status> {
     let mut wishes = Wishes {
         journal: is_ext4,
         extents: is_ext4,
+        dir_index: true,
+        metadata_csum: is_ext4,
+        is_64bit: is_ext4,
         block_bytes: None,
         inode_ratio: None,
         inodes: None,
@@ -89,7 +101,7 @@ fn mke2fs(cx: &mut Context<'_>) -> Result<Status> {
             'F' => force = true,
             'n' => dry = true,
             'q' => quiet = true,
-            'j' => wishes.add_features("has_journal")?,
+            'j' => wishes.set_ext4(true),
             't' => {
                 let kind = arguments.text()?;
                 if !["ext2", "ext4"].contains(&kind.as_str()) {
@@ -97,7 +109,7 @@ fn mke2fs(cx: &mut Context<'_>) -> Result<Status> {
                         "unsupported file system type {kind}: expected ext2 or ext4"
                     )));
                 }
-                (wishes.journal, wishes.extents) = (kind == "ext4", kind == "ext4");
+                wishes.set_ext4(kind == "ext4");
             }
             'O' => wishes.add_features(&arguments.text()?)?,
             'b' => wishes.block_bytes = Some(one_of(&arguments.value(), &[1024, 2048, 4096])?),
@@ -137,6 +149,14 @@ fn mke2fs(cx: &mut Context<'_>) -> Result<Status> {
 }
 
 impl Wishes {
+    fn set_ext4(&mut self, is_ext4: bool) {
+        [self.journal, self.extents, self.metadata_csum, self.is_64bit] = [is_ext4; 4];
+    }
+
+    fn seed(&self) -> Option<Seed> {
+        self.metadata_csum.then(|| Seed::new(&self.uuid))
+    }
+
     /// A list such as `has_journal,^64bit`. What is not made anyway may be forbidden.
     fn add_features(&mut self, list: &str) -> Result<()> {
         for feature in list.split(',') {
@@ -144,10 +164,14 @@ impl Wishes {
                 "has_journal" => (self.journal, self.extents) = (true, true),
                 "^has_journal" => self.journal = false,
                 "extent" | "extents" => self.extents = true,
-                "^extent" | "^extents" if !self.journal => self.extents = false,
+                "^extent" | "^extents" if !self.journal => (self.extents, self.is_64bit) = (false, false),
                 "^extent" | "^extents" => {
                     return Err(Error::message("has_journal requires the extents feature"));
                 }
+                "dir_index" | "^dir_index" => self.dir_index = feature == "dir_index",
+                "metadata_csum" | "^metadata_csum" => self.metadata_csum = feature == "metadata_csum",
+                "64bit" => (self.is_64bit, self.extents) = (true, true),
+                "^64bit" => self.is_64bit = false,
                 "" | "none" | "filetype" | "sparse_super" | "large_file" | "ext_attr" => {}
                 other if other.starts_with('^') => {}
                 other => return Err(Error::message(format!("unsupported feature '{other}'"))),
@@ -184,6 +208,7 @@ struct Layout {
     groups: u64,
     inodes_per_group: u64,
     inode_bytes: u64,
+    descriptor_bytes: u64,
     journal_blocks: u64,
 }
 
@@ -197,8 +222,11 @@ impl Layout {
         if blocks < 60 {
             return Err(target.too_small());
         }
-        if blocks > u64::from(u32::MAX) {
-            return Err(Error::message("too large: at most 16 TiB are supported"));
+        if blocks > u64::from(u32::MAX) && !wishes.is_64bit {
+            return Err(Error::message("too large without the feature 64bit: use -t ext4"));
+        }
+        if blocks > MAX_GROUPS * group_blocks {
+            return Err(Error::message("too large: at most 128 TiB are supported"));
         }
         let ratio = wishes.inode_ratio.unwrap_or(if is_small { 4096 } else { 16_384 });
         let wanted = wishes.inodes.unwrap_or(target.bytes / ratio).max(LOST_AND_FOUND + 1);
@@ -207,6 +235,8 @@ impl Layout {
         let step = (block_bytes / wishes.inode_bytes).max(8);
         let inodes_per_group =
             wanted.div_ceil(groups).next_multiple_of(step).clamp(2 * step, 8 * block_bytes);
+        // Inode numbers have 32 bits.
+        let inodes_per_group = inodes_per_group.min(u64::from(u32::MAX) / groups / step * step);
         let mut layout = Self {
             block_bytes,
             blocks,
@@ -215,6 +245,7 @@ impl Layout {
             groups,
             inodes_per_group,
             inode_bytes: wishes.inode_bytes,
+            descriptor_bytes: if wishes.is_64bit { 64 } else { 32 },
             journal_blocks: 0,
         };
         // A last group that could hold next to nothing is left off.
@@ -256,7 +287,7 @@ impl Layout {
     }
 
     fn descriptor_blocks(&self) -> u64 {
-        (self.groups * DESCRIPTOR_BYTES).div_ceil(self.block_bytes)
+        (self.groups * self.descriptor_bytes).div_ceil(self.block_bytes)
     }
 
     fn inode_blocks(&self) -> u64 {
@@ -317,34 +348,79 @@ impl Layout {
         let mut descriptors = Record::new((self.descriptor_blocks() * block) as usize);
         let mut free_blocks = 0;
         for group in 0..self.groups {
-            let bits = self.start(group) + self.copies(group);
-            let free = self.length(group) - self.used(group);
-            free_blocks += free;
-            let at = (group * DESCRIPTOR_BYTES) as usize;
-            descriptors.u32s(&[(at, bits), (at + 4, bits + 1), (at + 8, bits + 2)]);
-            let taken = if group == 0 { LOST_AND_FOUND } else { 0 };
-            descriptors.u16(at + 12, free);
-            descriptors.u16(at + 14, self.inodes_per_group - taken);
-            descriptors.u16(at + 16, if group == 0 { 2 } else { 0 });
-            target.write(bits * block, &taken_bits(block, self.used(group), self.length(group)))?;
-            target.write((bits + 1) * block, &taken_bits(block, taken, self.inodes_per_group))?;
-            target.zero((bits + 2) * block, self.inode_blocks() * block)?;
+            free_blocks += self.length(group) - self.used(group);
+            let descriptor = self.write_group(target, wishes, group)?;
+            descriptors.put((group * self.descriptor_bytes) as usize, &descriptor.0);
         }
         let data = self.start(0) + self.overhead(0);
         self.write_directories(target, wishes, data)?;
         let journal = self.write_journal(target, wishes, data + 1 + self.lost_blocks())?;
+
         let mut superblock = self.superblock(wishes, free_blocks);
         superblock.put(268, &journal);
         for group in (0..self.groups).rev().filter(|&group| has_copy(group)) {
-            superblock.u16(90, group);
             target.write((self.start(group) + 1) * block, &descriptors.0)?;
-            let at = if group == 0 { 1024 } else { self.start(group) * block };
-            target.write(at, &superblock.0)?;
+            // A backup is never clean, so that e2fsck checks everything when it has to use one.
+            superblock.u16(58, (group == 0).into());
+            superblock.u16(90, group.min(u16::MAX.into()));
+            if wishes.metadata_csum {
+                seal_superblock(&mut superblock);
+            }
+            if group == 0 {
+                // After a power cut, a file system that has its superblock is complete.
+                target.finish()?;
+            }
+            target.write(if group == 0 { 1024 } else { self.start(group) * block }, &superblock.0)?;
         }
         target.finish()
     }
 
-    fn write_inode(&self, target: &Target<'_>, number: u64, inode: &Record) -> Result<()> {
+    /// Writes a group's bitmaps, zeroes its inodes, and returns its descriptor.
+    fn write_group(&self, target: &Target<'_>, wishes: &Wishes, group: u64) -> Result<Record> {
+        let block = self.block_bytes;
+        let bits = self.start(group) + self.copies(group);
+        let taken = if group == 0 { LOST_AND_FOUND } else { 0 };
+        target.zero((bits + 2) * block, self.inode_blocks() * block)?;
+
+        // The second 32 bytes hold the upper halves, and are cut off without `64bit`.
+        let mut descriptor = Record::new(64);
+        for (at, location) in [(0, bits), (4, bits + 1), (8, bits + 2)] {
+            descriptor.u32s(&[(at, location), (at + 32, location >> 32)]);
+        }
+        descriptor.u16(12, self.length(group) - self.used(group));
+        descriptor.u16(14, self.inodes_per_group - taken);
+        descriptor.u16(16, if group == 0 { 2 } else { 0 });
+
+        // The last group's bitmap is needed for the padding behind its blocks.
+        let is_derived = wishes.metadata_csum && group != 0 && group != self.groups - 1;
+        if !is_derived {
+            let blocks = taken_bits(block, self.used(group), self.length(group));
+            let inodes = taken_bits(block, taken, self.inodes_per_group);
+            target.write(bits * block, &blocks)?;
+            target.write((bits + 1) * block, &inodes)?;
+            if let Some(seed) = wishes.seed() {
+                for (at, bitmap) in [(24, &blocks[..]), (26, &inodes[..self.inodes_per_group as usize / 8])] {
+                    let sum = seed.of_bitmap(bitmap);
+                    descriptor.u16(at, sum);
+                    descriptor.u16(at + 32, sum >> 16);
+                }
+            }
+        }
+
+        descriptor.0.truncate(self.descriptor_bytes as usize);
+        if let Some(seed) = wishes.seed() {
+            let uninit = if is_derived { BG_INODE_UNINIT | BG_BLOCK_UNINIT } else { 0 };
+            descriptor.u16(18, BG_INODE_ZEROED | uninit);
+            descriptor.u16(28, self.inodes_per_group - taken);
+            seed.seal_descriptor(group, &mut descriptor);
+        }
+        Ok(descriptor)
+    }
+
+    fn write_inode(&self, target: &Target<'_>, wishes: &Wishes, number: u64, mut inode: Record) -> Result<()> {
+        if let Some(seed) = wishes.seed() {
+            seed.seal_inode(number, &mut inode);
+        }
         let table = (self.start(0) + self.copies(0) + 2) * self.block_bytes;
         target.write(table + (number - 1) * self.inode_bytes, &inode.0)
     }
@@ -386,23 +462,33 @@ impl Layout {
             bytes.put(at + 6, &[name.len() as u8, if inode == 0 { 0 } else { 2 }]);
             bytes.put(at + 8, name);
         };
+        let write = |number: u64, inode: u64, entries: &mut Record| {
+            if let Some(seed) = wishes.seed() {
+                seed.seal_directory(inode, entries);
+            }
+            target.write(number * block, &entries.0)
+        };
+        let room = block - if wishes.metadata_csum { DIRECTORY_TAIL_BYTES } else { 0 };
+
         let mut root = Record::new(block as usize);
         entry(&mut root, 0, ROOT, 12, b".");
         entry(&mut root, 12, ROOT, 12, b"..");
-        entry(&mut root, 24, LOST_AND_FOUND, block - 24, b"lost+found");
-        target.write(data * block, &root.0)?;
+        entry(&mut root, 24, LOST_AND_FOUND, room - 24, b"lost+found");
+        write(data, ROOT, &mut root)?;
+
         let mut lost = Record::new(block as usize);
         entry(&mut lost, 0, LOST_AND_FOUND, 12, b".");
-        entry(&mut lost, 12, ROOT, block - 12, b"..");
-        target.write((data + 1) * block, &lost.0)?;
+        entry(&mut lost, 12, ROOT, room - 12, b"..");
+        write(data + 1, LOST_AND_FOUND, &mut lost)?;
         let mut empty = Record::new(block as usize);
-        entry(&mut empty, 0, 0, block, b"");
+        entry(&mut empty, 0, 0, room, b"");
         for index in 1..self.lost_blocks() {
-            target.write((data + 1 + index) * block, &empty.0)?;
+            write(data + 1 + index, LOST_AND_FOUND, &mut empty)?;
         }
-        self.write_inode(target, ROOT, &self.inode(wishes, 0o40_755, 3, data, 1))?;
+
+        self.write_inode(target, wishes, ROOT, self.inode(wishes, 0o40_755, 3, data, 1))?;
         let lost = self.inode(wishes, 0o40_700, 2, data + 1, self.lost_blocks());
-        self.write_inode(target, LOST_AND_FOUND, &lost)
+        self.write_inode(target, wishes, LOST_AND_FOUND, lost)
     }
 
     /// Returns what the superblock keeps of the journal's inode in case that is lost.
@@ -429,11 +515,11 @@ impl Layout {
         head.put(48, &wishes.uuid);
         target.write(first * block, &head.0)?;
         let inode = self.inode(wishes, 0o100_600, 1, first, self.journal_blocks);
-        self.write_inode(target, JOURNAL, &inode)?;
         // Its 15 block numbers, then the upper and the lower half of its size.
         let mut copy = inode.0[40..100].to_vec();
         copy.extend_from_slice(&[0; 4]);
         copy.extend_from_slice(&inode.0[4..8]);
+        self.write_inode(target, wishes, JOURNAL, inode)?;
         Ok(copy)
     }
 
@@ -442,14 +528,17 @@ impl Layout {
         let inodes = self.inodes_per_group * self.groups;
         let log = u64::from(self.block_bytes.trailing_zeros()) - 10;
         let time = now();
-        // Features: a journal, attributes; types in directories, extents; few copies, large files,
-        // huge files, many links, larger inodes.
-        let compatible = if self.journal_blocks > 0 { 0xc } else { 0x8 };
-        let (incompatible, read_only) = if wishes.extents { (0x42, 0x6b) } else { (0x2, 0x3) };
+        let reserved = self.blocks * wishes.reserved_percent / 100;
+        let flag = |is_set: bool, bits: u64| if is_set { bits } else { 0 };
+        // Always: ext_attr; filetype; sparse_super and large_file. With extents come huge_file,
+        // dir_nlink and extra_isize.
+        let compatible = 0x8 | flag(self.journal_blocks > 0, 0x4) | flag(wishes.dir_index, 0x20);
+        let incompatible = 0x2 | flag(wishes.extents, 0x40) | flag(wishes.is_64bit, 0x80);
+        let read_only = 0x3 | flag(wishes.extents, 0x68) | flag(wishes.metadata_csum, 0x400);
         superblock.u32s(&[
             (0, inodes),
             (4, self.blocks),
-            (8, self.blocks * wishes.reserved_percent / 100),
+            (8, reserved),
             (12, free_blocks),
             (16, inodes - LOST_AND_FOUND),
             (20, self.first_block),
@@ -466,9 +555,17 @@ impl Layout {
             (96, incompatible),
             (100, read_only),
             (264, time),
+            (336, self.blocks >> 32),
+            (340, reserved >> 32),
+            (344, free_blocks >> 32),
+            // Names are hashed as signed bytes on every architecture.
+            (352, 1),
         ]);
-        // Never checked for having been mounted often, the mark, clean, go on after errors.
-        for (at, value) in [(54, 0xffff), (56, 0xef53), (58, 1), (60, 1), (88, self.inode_bytes)] {
+        superblock.u16(254, flag(wishes.is_64bit, self.descriptor_bytes));
+        // The type of the checksums: 1 is CRC-32C.
+        superblock.put(373, &[wishes.metadata_csum.into()]);
+        // Never checked for having been mounted often, the mark, go on after errors.
+        for (at, value) in [(54, 0xffff), (56, 0xef53), (60, 1), (88, self.inode_bytes)] {
             superblock.u16(at, value);
         }
         superblock.put(104, &wishes.uuid);

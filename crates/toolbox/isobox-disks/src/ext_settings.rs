@@ -7,6 +7,7 @@ use std::os::unix::fs::FileExt;
 use isobox_applet::time::Civil;
 use isobox_applet::{Applet, Context, Error, Place, Result, Spec, Status, number};
 
+use crate::ext_checksum::seal_superblock;
 use crate::formatting::Record;
 use crate::uuid;
 
@@ -37,6 +38,8 @@ const NONE: Spec = Spec::new("", "");
 const TUNE_SPEC: Spec = Spec::new("lfc:C:i:m:L:", "");
 
 const AT: u64 = 1024;
+/// The distance from the lower half of each count of blocks to its upper half.
+const UPPER_HALVES: usize = 332;
 const LABEL: usize = 120;
 const LABEL_BYTES: usize = 16;
 
@@ -64,6 +67,11 @@ impl Superblock {
         self.record.0[at..at + length].iter().rev().fold(0, |sum, &byte| sum << 8 | u64::from(byte))
     }
 
+    /// Returns a count of blocks. Its upper half is zero without the feature `64bit`.
+    fn blocks(&self, at: usize) -> u64 {
+        self.number(at + UPPER_HALVES, 4) << 32 | self.number(at, 4)
+    }
+
     fn set_label(&mut self, cx: &mut Context<'_>, label: &OsStr) {
         let bytes = label.as_encoded_bytes();
         if bytes.len() > LABEL_BYTES {
@@ -84,22 +92,12 @@ impl Superblock {
     fn write(mut self, path: &OsStr) -> Result<()> {
         const HAS_CHECKSUMS: u64 = 0x400;
         if self.number(100, 4) & HAS_CHECKSUMS != 0 {
-            let sum = checksum(&self.record.0[..1020]);
-            self.record.u32(1020, sum.into());
+            seal_superblock(&mut self.record);
         }
         let outcome =
             self.file.write_all_at(&self.record.0, AT).and_then(|()| self.file.sync_all());
         outcome.map_err(|error| Error::path(path, error))
     }
-}
-
-/// CRC-32C without the final inversion, as ext4 keeps it.
-fn checksum(bytes: &[u8]) -> u32 {
-    bytes.iter().fold(u32::MAX, |sum, &byte| {
-        (0..8).fold(sum ^ u32::from(byte), |sum, _| {
-            sum >> 1 ^ if sum & 1 == 1 { 0x82f6_3b78 } else { 0 }
-        })
-    })
 }
 
 fn e2label(cx: &mut Context<'_>) -> Result<Status> {
@@ -154,8 +152,8 @@ fn tune2fs(cx: &mut Context<'_>) -> Result<Status> {
                         "no more than 50% can be reserved, not {percent}%"
                     )));
                 }
-                let blocks = superblock.number(4, 4);
-                superblock.record.u32(8, blocks * percent / 100);
+                let reserved = superblock.blocks(4).saturating_mul(percent) / 100;
+                superblock.record.u32s(&[(8, reserved), (8 + UPPER_HALVES, reserved >> 32)]);
             }
             _ => superblock.set_label(cx, value),
         }
@@ -182,11 +180,11 @@ fn put(cx: &mut Context<'_>, superblock: &Superblock) -> Result<()> {
     line("Filesystem volume name", if label.is_empty() { "<none>".to_owned() } else { label })?;
     line("Filesystem UUID", uuid::text(&superblock.record.0[104..120]))?;
     line("Filesystem state", state.to_owned())?;
+    line("Inode count", superblock.number(0, 4).to_string())?;
+    for (name, at) in [("Block count", 4), ("Reserved block count", 8), ("Free blocks", 12)] {
+        line(name, superblock.blocks(at).to_string())?;
+    }
     for (name, at, length) in [
-        ("Inode count", 0, 4),
-        ("Block count", 4, 4),
-        ("Reserved block count", 8, 4),
-        ("Free blocks", 12, 4),
         ("Free inodes", 16, 4),
         ("First block", 20, 4),
         ("Blocks per group", 32, 4),
@@ -203,12 +201,4 @@ fn put(cx: &mut Context<'_>, superblock: &Superblock) -> Result<()> {
         line(name, time(at))?;
     }
     Ok(())
-}
-
-#[cfg(test)]
-mod tests {
-    #[test]
-    fn the_checksum_is_that_of_castagnoli() {
-        assert_eq!(!super::checksum(b"123456789"), 0xe306_9283);
-    }
 }

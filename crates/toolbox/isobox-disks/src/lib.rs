@@ -9,6 +9,7 @@ mod block;
 mod columns;
 mod devices;
 mod ext;
+mod ext_checksum;
 mod ext_settings;
 mod fat;
 mod fat_attributes;
