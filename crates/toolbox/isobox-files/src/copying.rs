@@ -47,6 +47,15 @@ pub(crate) enum Sparse {
     Never,
 }
 
+/// The way into a source directory.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Descent {
+    /// Its copy stays empty, as that of a mount point with `-x`.
+    None,
+    Plain,
+    ThroughLink,
+}
+
 /// Options for copying.
 #[derive(Debug, Clone)]
 pub(crate) struct Style {
@@ -155,15 +164,19 @@ impl Copier {
         if kind.is_dir() && !self.style.recursive {
             return failed(cx, &Error::about("omitting directory", from.path));
         }
-        if self.style.one_system && device.is_some_and(|device| device != source.st_dev) {
-            return Ok(true);
-        }
         let target = match to.stat(false) {
             Ok(target) => target,
             Err(errno) => return failed(cx, &Error::doing("can't stat", to.path, errno)),
         };
         if kind.is_dir() {
-            return self.directory(cx, from, to, &source, target.as_ref(), follow);
+            // Only a directory's device tells of a mount: on an overlay, files have their layer's.
+            let is_mount = device.is_some_and(|device| device != source.st_dev);
+            let descent = match (self.style.one_system && is_mount, follow) {
+                (true, _) => Descent::None,
+                (false, true) => Descent::ThroughLink,
+                (false, false) => Descent::Plain,
+            };
+            return self.directory(cx, from, to, &source, target.as_ref(), descent);
         }
         if let Some(target) = &target
             && !self.make_way(cx, from, to, &source, target)?
@@ -273,17 +286,13 @@ impl Copier {
                 return Ok(false);
             }
         } else if style.remove_first
-            || kind.is_symlink()
-                && (style.follow == Follow::None || resolved.is_none() && style.force)
+            || kind.is_symlink() && (style.follow == Follow::None || resolved.is_none())
         {
             // A link in the target's place is replaced where links are copied as links.
             if let Err(errno) = rustix::fs::unlinkat(to.dir, to.name, AtFlags::empty()) {
                 failed(cx, &Error::doing("can't remove", to.path, errno))?;
                 return Ok(false);
             }
-        } else if resolved.is_none() {
-            failed(cx, &Error::about("not writing through dangling symlink", to.path))?;
-            return Ok(false);
         }
         Ok(true)
     }
@@ -295,7 +304,7 @@ impl Copier {
         to: Place<'_>,
         source: &Stat,
         target: Option<&Stat>,
-        follow: bool,
+        descent: Descent,
     ) -> Result<bool> {
         if self.made.contains(&(source.st_dev, source.st_ino)) {
             let text =
@@ -327,7 +336,7 @@ impl Copier {
                 self.told(cx, from, to)?;
             }
         }
-        let opened = tree::open(from.dir, from.name, follow)
+        let opened = tree::open(from.dir, from.name, descent != Descent::Plain)
             .map_err(|errno| Error::doing("can't open", from.path, errno))
             .and_then(|source| {
                 let target = tree::open(to.dir, to.name, exists)
@@ -341,7 +350,8 @@ impl Copier {
         if !exists && let Ok(status) = rustix::fs::fstat(&target_dir) {
             self.made.push((status.st_dev, status.st_ino));
         }
-        let entries = match tree::entries(&source_dir) {
+        let entries = if descent == Descent::None { Ok(Vec::new()) } else { tree::entries(&source_dir) };
+        let entries = match entries {
             Ok(entries) => entries,
             Err(errno) => return failed(cx, &Error::doing("can't read", from.path, errno)),
         };
@@ -407,6 +417,17 @@ impl Copier {
         };
         let fail = |errno| Error::doing("can't create", to.path, errno);
         let Some(target) = target else { return create().map_err(fail) };
+
+        // Alpine's BusyBox replaces the target (FEATURE_NON_POSIX_CP). That spares a link's other
+        // end and further hard links, and works on a running program. A file that cannot be
+        // removed, such as a bind-mounted /etc/hosts, is written in place.
+        if !self.style.attributes_only
+            && is_replaceable(to)
+            && rustix::fs::unlinkat(to.dir, to.name, AtFlags::empty()).is_ok()
+        {
+            return create().map_err(fail);
+        }
+
         // Only what was a link when it was looked at is followed.
         let link = FileType::from_raw_mode(target.st_mode).is_symlink();
         let mut flags = base;
@@ -533,6 +554,16 @@ impl Copier {
 fn failed(cx: &mut Context<'_>, error: &Error) -> Result<bool> {
     cx.report(error);
     Ok(false)
+}
+
+/// Tests whether a target is a regular file, or a link to one. Devices, pipes and `/dev/stdout` are
+/// meant to be written to.
+fn is_replaceable(to: Place<'_>) -> bool {
+    let link = rustix::fs::readlinkat(to.dir, to.name, Vec::new()).unwrap_or_default();
+    let is_stream =
+        [&b"/proc/"[..], b"/dev/std", b"/dev/fd/", b"fd/"].iter().any(|it| link.as_bytes().starts_with(it));
+    let status = to.stat(true).ok().flatten();
+    !is_stream && status.is_some_and(|it| FileType::from_raw_mode(it.st_mode).is_file())
 }
 
 /// Makes something in the place of what may be there.
