@@ -1,5 +1,6 @@
 //! Basic and extended expressions (POSIX.1-2024, chapter 9), with GNU's additions:
 //! `\+ \? \|` in basic ones, `\w \W \s \S \b \B \< \> \' \`` and back-references in both.
+//! Alpine's scripts also use those of musl: `\d \D \t \n \r \f \a \e \xHH`.
 
 use crate::ast::{Assert, Ast, Greed, Node};
 use crate::bracket::{self, Cursor, Style, last_character};
@@ -286,6 +287,9 @@ impl Parser<'_> {
             self.cursor.at += 1;
             return Ok(node);
         }
+        if let Some(node) = self.musl_escape(letter) {
+            return Ok(node);
+        }
         let assert = match letter {
             b'`' => Some(Assert::TextStart),
             b'\'' => Some(Assert::TextEnd),
@@ -300,6 +304,36 @@ impl Parser<'_> {
             }
             None => Ok(self.literal()),
         }
+    }
+
+    /// Reads a digit class or a control character, if one is at the cursor.
+    fn musl_escape(&mut self, letter: u8) -> Option<Node> {
+        let byte = match letter {
+            b'd' | b'D' => {
+                self.cursor.at += 1;
+                let digits = named("digit", self.options.utf8)?;
+                let last = last_character(self.options.utf8);
+                // Like `.`, the inverted class stays within a line.
+                let newline = self.options.newline.then_some(u32::from(b'\n'));
+                let excluded: Vec<u32> = (b'0'..=b'9').map(u32::from).chain(newline).collect();
+                return Some(Node::Set(if letter == b'd' { digits } else { Set::of(&excluded).inverted(last) }));
+            }
+            b'a' => 0x07,
+            b'e' => 0x1b,
+            b'f' => 0x0c,
+            b'n' if !self.options.newline => b'\n',
+            b'r' => b'\r',
+            b't' => b'\t',
+            b'x' => {
+                let digit = |at: usize| char::from(*self.cursor.rest().get(at)?).to_digit(16);
+                let byte = (digit(1)? * 16 + digit(2)?) as u8;
+                self.cursor.at += 2;
+                byte
+            }
+            _ => return None,
+        };
+        self.cursor.at += 1;
+        Some(literal(Ok(byte.into()), self.options))
     }
 }
 

@@ -226,7 +226,7 @@ fn decode(
             let digit = table[usize::from(letter)];
             if digit == OTHER {
                 match letter {
-                    b'\n' | b'\r' => {}
+                    b'\n' | b'\r' | b' ' | b'\t' => {}
                     b'=' if encoding.padded && (count > 0 || padding > 0) => {
                         if padding == 0 {
                             bad |= !tail(value, count, encoding, &mut decoded);
