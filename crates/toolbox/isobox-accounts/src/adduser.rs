@@ -122,7 +122,7 @@ fn create(cx: &mut Context<'_>, name: &str, wishes: &Wishes) -> Result<users::Us
         let own = cx.variables.get("SHELL").and_then(|shell| shell.into_string().ok()).or(own);
         let own = own.filter(|shell| !shell.is_empty());
         if wishes.system {
-            "/bin/false".to_owned()
+            "/sbin/nologin".to_owned()
         } else {
             own.unwrap_or_else(|| session::DEFAULT_SHELL.to_owned())
         }

@@ -10,8 +10,8 @@ drwxr-sr-x new
 
 # the system's users have small numbers, no shell, and the group nogroup
 $ adduser -S -D -H daemon1; adduser -S -D -H -G staff -h /srv daemon2; grep daemon /etc/passwd; grep staff /etc/group
-daemon1:x:100:65534:Linux User,,,:/home/daemon1:/bin/false
-daemon2:x:101:50:Linux User,,,:/srv:/bin/false
+daemon1:x:100:65534:Linux User,,,:/home/daemon1:/sbin/nologin
+daemon2:x:101:50:Linux User,,,:/srv:/sbin/nologin
 staff:x:50:daemon2
 % machine
 ~ busybox: not in this build

@@ -2,6 +2,7 @@
 //! share.
 //!
 //! ```text
+//! $y$jCOSTS$SALT$HASH       yescrypt
 //! $6$[rounds=N$]SALT$HASH   SHA-512
 //! $5$[rounds=N$]SALT$HASH   SHA-256
 //! $1$SALT$HASH              MD5
@@ -10,6 +11,7 @@
 
 mod des;
 mod digest;
+mod yescrypt;
 
 use isobox_applet::{Error, Result};
 
@@ -29,6 +31,8 @@ fn put_digits(text: &mut String, mut value: u32, count: usize) {
 pub(crate) fn crypt(password: &[u8], setting: &str) -> Result<String> {
     let method = setting.strip_prefix('$').and_then(|rest| rest.split('$').next());
     match method {
+        Some("y") => yescrypt::crypt(password, setting)
+            .ok_or_else(|| Error::message("bad or unsupported yescrypt parameters")),
         Some("6") => Ok(digest::sha(true, password, &setting[3..])),
         Some("5") => Ok(digest::sha(false, password, &setting[3..])),
         Some("1") => Ok(digest::md5(password, &setting[3..])),
@@ -85,6 +89,9 @@ mod tests {
             ("QWErty", "12", "12MnB3PqfVbMA"),
             ("QWErty", "55", "55tgFLtkT1Y72"),
             ("QWErty", "zz", "zzIZaaXWOkxVk"),
+            ("Hello world!", "$y$j75$saltsalt", "$y$j75$saltsalt$TRSW./kpdC7DlmOOUm047MJ/Td/rj6zGcFJ.nSn.LW4"),
+            ("Hello world!", "$y$j7.$F5Jx5fExrKuPp53xLKQ..1", "$y$j7.$F5Jx5fExrKuPp53xLKQ..1$OfmJOiID5W/Soqpz/YZ3FC3Pv12t.5y7nzzGuWmQlMB"),
+            ("Hello world!", "$y$j9T$F5Jx5fExrKuPp53xLKQ..1", "$y$j9T$F5Jx5fExrKuPp53xLKQ..1$42RgPIrXdXSEEs77lDi/4IqKVqFBAVaHJkzw5uD1r57"),
             ("Hello world!", "$1$saltstri", "$1$saltstri$YMyguxXMBpd2TEZ.vS/3q1"),
             (
                 "Hello world!",
@@ -115,8 +122,11 @@ mod tests {
 
     #[test]
     fn what_cannot_be_checked_is_said() {
-        let error = crypt(b"x", "$y$j9T$salt$hash").unwrap_err().to_string();
-        assert!(error.contains("$y$"), "{error}");
+        let error = crypt(b"x", "$2b$04$salt").unwrap_err().to_string();
+        assert!(error.contains("$2b$"), "{error}");
+        for setting in ["$y$jjj$salt", "$y$j9T..$salt", "$y$j9T$s", "$y$j9T$sa!t", "$y$j9T", "$y$.9T$"] {
+            assert!(crypt(b"x", setting).is_err(), "{setting}");
+        }
         assert!(crypt(b"x", "").is_err());
         assert!(crypt(b"x", "!").is_err());
         assert!(setting("rot13", None).is_err());
