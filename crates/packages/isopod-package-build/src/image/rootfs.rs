@@ -224,6 +224,7 @@ fn add_accounts(tree: &mut Tree, config: &ImageConfig) -> Result<(), String> {
         )?;
         homes.push(Entry { uid, gid, ..Entry::plain(home.as_bytes(), Kind::Directory, 0o700) });
     }
+    add_shadow_entries(tree, config)?;
     for home in homes.into_iter().filter(|home| home.path != b"/dev/null") {
         let path = tree.resolve(&home.path);
         if !tree.0.contains_key(&path) {
@@ -231,6 +232,25 @@ fn add_accounts(tree: &mut Tree, config: &ImageConfig) -> Result<(), String> {
         }
     }
     Ok(())
+}
+
+/// Gives each new user a locked password, if the image has `/etc/shadow`. su and PAM refuse an
+/// account without an entry there.
+fn add_shadow_entries(tree: &mut Tree, config: &ImageConfig) -> Result<(), String> {
+    let mut text = tree.text("etc/shadow");
+    for user in &config.accounts.users {
+        if !text.lines().any(|line| line.split(':').next() == Some(&user.username)) {
+            let separator = if text.is_empty() || text.ends_with('\n') { "" } else { "\n" };
+            text += &format!("{separator}{}:!:::::::\n", user.username);
+        }
+    }
+
+    // The file keeps its mode and its group.
+    let Some(node) = tree.0.get(&tree.resolve(b"etc/shadow")) else { return Ok(()) };
+    if config.accounts.users.is_empty() {
+        return Ok(());
+    }
+    tree.insert(node.entry.clone(), text.into_bytes())
 }
 
 /// Writes apk's configuration and database, and the services.
