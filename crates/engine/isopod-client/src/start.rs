@@ -22,6 +22,10 @@ const START_MAX: Duration = Duration::from_secs(90);
 /// The length of the engine's log tail that an error shows.
 const LOG_TAIL: u64 = 4096;
 
+/// The engine's unit on isopod's host OS, and the socket that it serves.
+const HOST_UNIT: &str = "/run/isopod/units/docker.service.json";
+const HOST_SOCKET: &str = "/run/isopod.sock";
+
 /// Whether `error` means that no engine runs (rather than that we may not talk to it).
 ///
 /// A connection is reset if the engine dies before it has accepted it.
@@ -41,6 +45,10 @@ pub(crate) async fn engine(socket: &Path) -> Result<UnixStream, StartError> {
     let _lock = lock(&beside(socket, "start.lock"), deadline).await?;
     if let Ok(stream) = UnixStream::connect(socket).await {
         return Ok(stream);
+    }
+    if socket == Path::new(HOST_SOCKET) && Path::new(HOST_UNIT).exists() {
+        start_host_unit(deadline).await.map_err(io_error("start the engine for", socket))?;
+        return UnixStream::connect(socket).await.map_err(io_error("connect to", socket));
     }
     let path = socket.to_owned();
     let by_systemd = tokio::task::spawn_blocking(move || crate::systemd::start_service(&path));
@@ -86,6 +94,28 @@ pub(crate) async fn engine(socket: &Path) -> Result<UnixStream, StartError> {
         }
         tokio::time::sleep(backoff.next_wait()).await;
     }
+}
+
+/// Has isopod-init start the engine. One that was started past init would run containers although
+/// their disk or the firewall is missing.
+async fn start_host_unit(deadline: Instant) -> io::Result<()> {
+    let mut command = Command::new("/sbin/isopod-init");
+    command.args(["start", "docker.service"]).stdin(Stdio::null()).stderr(Stdio::piped());
+    let mut child = command.spawn()?;
+    while child.try_wait()?.is_none() {
+        if Instant::now() > deadline {
+            child.kill()?;
+            child.wait()?;
+            return Err(io::Error::other(
+                "docker.service is still waiting: see isopod-init status",
+            ));
+        }
+        tokio::time::sleep(Duration::from_millis(20)).await;
+    }
+
+    let output = child.wait_with_output()?;
+    let reason = String::from_utf8_lossy(&output.stderr);
+    if output.status.success() { Ok(()) } else { Err(io::Error::other(reason.trim())) }
 }
 
 fn io_error(action: &'static str, path: &Path) -> impl FnOnce(io::Error) -> StartError {

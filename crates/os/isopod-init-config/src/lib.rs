@@ -58,3 +58,9 @@ pub const ONBOOT_UNIT: &str = "onboot";
 
 /// The file in which an initramfs records the root's data and hash partitions, one path a line.
 pub const ROOT_DEVICES: &str = "/run/isopod/root-devices";
+
+/// The file that exists once init has begun to shut down. The engine then stops its containers.
+pub const SHUTDOWN_FLAG: &str = "/run/isopod/shutting-down";
+
+/// The unit of the host's container engine.
+pub const ENGINE_UNIT: &str = "docker.service";

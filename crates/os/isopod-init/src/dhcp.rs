@@ -15,6 +15,7 @@ use rustix::event::{PollFd, PollFlags};
 use rustix::time::{ClockId, Timespec};
 
 use crate::boot::kernel_argument;
+use crate::classless_routes::{self, LeasedRoute};
 use crate::console::{report, say};
 use crate::static_network::{Link, StaticNetwork};
 use crate::{dhcp6, links, resolver};
@@ -22,8 +23,10 @@ use crate::{dhcp6, links, resolver};
 const READY_TIMEOUT: Duration = Duration::from_secs(15);
 const CLIENT_PORT: u16 = 68;
 const SERVER: End = End { address: Ipv4Addr::BROADCAST, port: 67 };
-const OPTIONS: [u8; 7] = [
+const OPTIONS: [u8; 8] = [
     code::SUBNET,
+    // RFC 3442 wants it before the router.
+    code::CLASSLESS_ROUTES,
     code::ROUTER,
     code::NAME_SERVERS,
     code::HOST_NAME,
@@ -31,6 +34,8 @@ const OPTIONS: [u8; 7] = [
     code::MTU,
     code::NTP_SERVERS,
 ];
+/// The host name of a machine that has not been given one.
+const DEFAULT_HOSTNAME: &[u8] = b"isopod";
 /// Seconds from 1900, NTP's epoch, to 1970.
 const NTP_EPOCH_OFFSET: u32 = 2_208_988_800;
 
@@ -43,6 +48,9 @@ struct Client {
     offer: Option<Packet>,
     /// The leased address and its expiry.
     lease: Option<(Ipv4Addr, Instant)>,
+    routes: Vec<LeasedRoute>,
+    /// The host name that the server was last told.
+    hostname: Option<Vec<u8>>,
     attempts: u32,
     next_send: Instant,
 }
@@ -64,6 +72,10 @@ pub(crate) fn run() -> Result<()> {
         clients.extend(dynamic.map(Client::new));
         if std::mem::take(&mut is_first_scan) {
             network.report_unused();
+        }
+        // The host's name is set after the first lease, once its /etc is mounted.
+        for client in clients.iter_mut().filter(|client| client.hostname != own_hostname()) {
+            client.next_send = Instant::now();
         }
         for client in clients.iter_mut().filter(|client| client.next_send <= Instant::now()) {
             // Sending fails while there is no carrier, and is retried.
@@ -113,6 +125,8 @@ impl Client {
             transaction: 0,
             offer: None,
             lease: None,
+            routes: Vec::new(),
+            hostname: None,
             attempts: 0,
             next_send: Instant::now(),
         }
@@ -124,6 +138,7 @@ impl Client {
             Backoff::doubled(Duration::from_millis(250), Duration::from_secs(16), self.attempts);
         self.next_send = Instant::now() + wait;
         self.attempts += 1;
+        self.hostname = own_hostname();
         self.mac = self.link.mac_address().context("the device is gone")?;
         self.lease.take_if(|(_, expiry)| *expiry <= Instant::now());
         self.offer.take_if(|_| self.attempts > 5);
@@ -139,6 +154,9 @@ impl Client {
         (message.transaction, message.hardware) = (self.transaction, self.mac);
         message.client = self.lease.map_or(Ipv4Addr::UNSPECIFIED, |(address, _)| address);
         message.set(code::WANTED, &OPTIONS);
+        if let Some(hostname) = &self.hostname {
+            message.set(code::HOST_NAME, hostname);
+        }
         if let Some(offer) = &self.offer {
             message.set(code::REQUESTED_ADDRESS, &offer.yours.octets());
             message.set(code::SERVER, offer.option(code::SERVER).unwrap_or_default());
@@ -185,9 +203,7 @@ impl Client {
         self.lease = Some((reply.yours, Instant::now() + duration));
         (self.socket, self.offer, self.attempts, self.next_send) =
             (None, None, 0, Instant::now() + duration / 2);
-        if let Some(gateway) = reply.address_option(code::ROUTER) {
-            links::add_default_route(self.link.index, gateway)?;
-        }
+        self.set_routes(reply);
         if let Some(mtu) = reply.option(code::MTU).and_then(|bytes| bytes.first_chunk()) {
             links::set_up(&self.link.name, Some(u16::from_be_bytes(*mtu).max(576)))?;
         }
@@ -204,6 +220,36 @@ impl Client {
             .or(reply.address_option(code::NTP_SERVERS))
             .map_or(Ok(()), |it| set_clock(it).context("cannot get the time"))
     }
+
+    /// Replaces the routes of the last lease. One that fails does not keep the others out.
+    fn set_routes(&mut self, reply: &Packet) {
+        let Link { name, index, .. } = &self.link;
+        let classless = reply.option(code::CLASSLESS_ROUTES).map(classless_routes::parse);
+        if classless == Some(None) {
+            say(&format!("DHCP on {name}: the classless routes are malformed, and are ignored"));
+        }
+        // RFC 3442: with classless routes, the router option must be ignored.
+        let router = reply.address_option(code::ROUTER).map(LeasedRoute::default_via);
+        let routes = classless.flatten().unwrap_or_else(|| router.into_iter().collect());
+
+        for old in self.routes.iter().filter(|old| !routes.contains(old)) {
+            // It may have gone with its address.
+            links::remove_leased_route(*index, old).ok();
+        }
+        for route in &routes {
+            let LeasedRoute { destination, prefix_length, .. } = route;
+            report(links::add_leased_route(*index, route).with_context(|| {
+                format!("DHCP on {name}: cannot add the route to {destination}/{prefix_length}")
+            }));
+        }
+        self.routes = routes;
+    }
+}
+
+/// Returns the machine's name, if it has been given one.
+fn own_hostname() -> Option<Vec<u8>> {
+    let name = rustix::system::uname().nodename().to_bytes().to_vec();
+    (!name.is_empty() && name != DEFAULT_HOSTNAME).then_some(name)
 }
 
 fn apply_names(reply: &Packet, static_resolver: &str) -> Result<()> {
@@ -223,9 +269,7 @@ fn apply_names(reply: &Packet, static_resolver: &str) -> Result<()> {
         let lines: String = servers.chain(search.map(|it| format!("search {it}\n"))).collect();
         resolver::update(|_| Ok(format!("{static_resolver}{lines}{}", dhcp6::resolver_lines())))?;
     }
-    if let Some(hostname) =
-        name(code::HOST_NAME).filter(|_| rustix::system::uname().nodename() == c"isopod")
-    {
+    if let Some(hostname) = name(code::HOST_NAME).filter(|_| own_hostname().is_none()) {
         rustix::system::sethostname(hostname.as_bytes())?;
     }
     Ok(())

@@ -6,7 +6,6 @@ use std::os::unix::net::UnixDatagram;
 use std::path::Path;
 
 use anyhow::{Context, Result};
-use isopod_base::times::Timestamp;
 use isopod_init_config::journal::{JOURNAL_SOCKET, fields};
 
 const MAX_MESSAGE_BYTES: usize = 256 << 10;
@@ -27,7 +26,6 @@ pub(crate) fn run() -> Result<()> {
         };
         let Some(message) = field("MESSAGE") else { continue };
         let sender = field("CONTAINER_NAME").or_else(|| field("SYSLOG_IDENTIFIER"));
-        let time = Timestamp::now().rfc3339();
-        writeln!(std::io::stdout(), "{time} {}: {message}", sender.unwrap_or_default())?;
+        writeln!(std::io::stdout(), "{}: {message}", sender.unwrap_or_default())?;
     }
 }

@@ -8,11 +8,14 @@ use isopod_init_config::network::{Prefix, Route};
 use isopod_netlink::{ACK, CREATE, EXCLUSIVE, REPLACE, REQUEST, Socket, Writer};
 use rustix::net::{AddressFamily, RecvFlags, SocketFlags, SocketType, netlink};
 
+use crate::classless_routes::LeasedRoute;
+
 pub(crate) const RTM_NEWLINK: u16 = 16;
 const RTM_DELLINK: u16 = 17;
 const RTM_NEWADDR: u16 = 20;
 const RTM_DELADDR: u16 = 21;
 const RTM_NEWROUTE: u16 = 24;
+const RTM_DELROUTE: u16 = 25;
 pub(crate) const IFLA_IFNAME: u16 = 3;
 pub(crate) const IFLA_MTU: u16 = 4;
 pub(crate) const IFLA_LINKINFO: u16 = 18;
@@ -31,12 +34,11 @@ const AF_INET: u8 = 2;
 const AF_INET6: u8 = 10;
 const RT_TABLE_MAIN: u8 = 254;
 const RTPROT_STATIC: u8 = 4;
+const RTPROT_DHCP: u8 = 16;
 const RT_SCOPE_LINK: u8 = 253;
 const RTN_UNICAST: u8 = 1;
 pub(crate) const IFF_UP: u32 = 1;
 const RTNH_F_ONLINK: u32 = 4;
-/// A `struct rtmsg` without its flags: IPv4, the main table, from DHCP, unicast.
-const DEFAULT_ROUTE: [u8; 8] = [2, 0, 0, 0, 254, 16, 0, 1];
 
 /// An entry of `interfaces` in `runtime.json`.
 #[derive(Default, serde::Deserialize)]
@@ -92,16 +94,29 @@ pub(crate) fn add_leased_address(index: u32, address: Ipv6Addr, lifetime_s: u32)
     })
 }
 
-/// Sets an interface's default route. Earlier interfaces are preferred.
-pub(crate) fn add_default_route(index: u32, gateway: Ipv4Addr) -> io::Result<()> {
-    request(RTM_NEWROUTE, CREATE | REPLACE, &|writer| {
-        writer.raw(&DEFAULT_ROUTE);
-        // Clouds hand out /32 addresses, whose gateway is outside the subnet.
-        writer.raw(&RTNH_F_ONLINK.to_ne_bytes());
+/// Sets a route from a lease. Earlier interfaces are preferred.
+pub(crate) fn add_leased_route(index: u32, route: &LeasedRoute) -> io::Result<()> {
+    request(RTM_NEWROUTE, CREATE | REPLACE, &|writer| write_leased_route(writer, index, route))
+}
+
+/// Removes a route that the lease no longer has.
+pub(crate) fn remove_leased_route(index: u32, route: &LeasedRoute) -> io::Result<()> {
+    request(RTM_DELROUTE, 0, &|writer| write_leased_route(writer, index, route))
+}
+
+fn write_leased_route(writer: &mut Writer, index: u32, route: &LeasedRoute) {
+    // Clouds hand out /32 addresses, whose gateway is outside the subnet.
+    let (scope, flags) =
+        if route.gateway.is_some() { (0, RTNH_F_ONLINK) } else { (RT_SCOPE_LINK, 0) };
+    let length = route.prefix_length;
+    writer.raw(&[AF_INET, length, 0, 0, RT_TABLE_MAIN, RTPROT_DHCP, scope, RTN_UNICAST]);
+    writer.raw(&flags.to_ne_bytes());
+    writer.put(RTA_DST, &route.destination.octets());
+    if let Some(gateway) = route.gateway {
         writer.put(RTA_GATEWAY, &gateway.octets());
-        writer.put_u32(RTA_OIF, index);
-        writer.put_u32(RTA_PRIORITY, 200 + index);
-    })
+    }
+    writer.put_u32(RTA_OIF, index);
+    writer.put_u32(RTA_PRIORITY, 200 + index);
 }
 
 /// Removes all IPv4 addresses of an interface, and with the last one its IPv4 routes.

@@ -6,6 +6,7 @@
 mod activation;
 mod boot;
 mod bundle;
+mod classless_routes;
 mod client;
 mod conditions;
 mod console;
@@ -30,6 +31,7 @@ mod scheduler;
 mod static_network;
 mod sudo;
 mod supervisor;
+mod unit_log;
 mod units;
 mod virtual_links;
 mod watchdog;

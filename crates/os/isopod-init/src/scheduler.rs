@@ -1,11 +1,11 @@
 //! Decides which units start, stop and restart. It does no IO and reads no clock.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use isopod_base::Backoff;
 use isopod_init_config::extended::UnitFile;
-use isopod_init_config::{Kind, Restart, State, UnitStatus};
+use isopod_init_config::{Kind, NETWORK_UNIT, Restart, State, UnitStatus};
 
 const MAX_RESTART_DELAY_MS: u64 = 30_000;
 /// A unit that ran this long restarts with its initial delay again.
@@ -16,7 +16,8 @@ const STABLE_MS: u64 = 10_000;
 pub(crate) enum Action {
     Spawn(String),
     Terminate(String),
-    Report(String),
+    /// The unit cannot start, for this reason.
+    Refuse(String, String),
 }
 
 /// The end of one run of a unit.
@@ -30,6 +31,8 @@ pub(crate) enum Outcome {
 pub(crate) struct Entry {
     pub(crate) unit: UnitFile,
     pub(crate) status: UnitStatus,
+    /// Whether any run since the boot has finished starting.
+    pub(crate) has_started: bool,
     stop_requested: bool,
     start_after_stop: bool,
     quick_failures: u32,
@@ -87,6 +90,7 @@ impl Scheduler {
             let new = Entry {
                 unit: unit.clone(),
                 status,
+                has_started: false,
                 stop_requested: false,
                 start_after_stop: false,
                 quick_failures: 0,
@@ -117,8 +121,11 @@ impl Scheduler {
     pub(crate) fn stop(&mut self, name: &str) {
         self.stop_alone(name);
         let is_dependent = |entry: &Entry| entry.unit.requires.iter().any(|it| it == name);
+        // One that waits for its restart would otherwise come back without its requirement.
+        let is_alive =
+            |entry: &Entry| entry.is_running() || entry.status.state == State::Restarting;
         for dependent in
-            self.names(|entry| is_dependent(entry) && entry.is_running() && !entry.stop_requested)
+            self.names(|entry| is_dependent(entry) && is_alive(entry) && !entry.stop_requested)
         {
             self.stop(&dependent);
         }
@@ -136,7 +143,8 @@ impl Scheduler {
 
     /// Records that a unit has finished starting.
     pub(crate) fn started(&mut self, name: &str, pid: Option<i32>) {
-        let status = &mut self.entry(name).status;
+        let Entry { status, has_started, .. } = self.entry(name);
+        *has_started = true;
         status.pid = pid;
         if status.state == State::Starting {
             status.state = State::Active;
@@ -197,7 +205,7 @@ impl Scheduler {
             let entry = self.entry(&name);
             entry.time_ms = now_ms;
             if let Some(problem) = problem {
-                actions.push(Action::Report(format!("{name} failed: {problem}")));
+                actions.push(Action::Refuse(name, problem.clone()));
                 (entry.status.state, entry.status.message) = (State::Failed, Some(problem));
             } else if is_synchronization_point(&entry.unit) {
                 entry.status.state = State::Finished;
@@ -257,6 +265,22 @@ impl Scheduler {
             }
             Some(_) => None,
         })
+    }
+
+    /// Returns the network, the mounts, swap, and all that these wait for. Services use them
+    /// without saying so, and so stop before them.
+    pub(crate) fn infrastructure(&self) -> BTreeSet<String> {
+        let mut pending = self.names(|Entry { unit, .. }| {
+            unit.kind == Kind::Mount || unit.name == NETWORK_UNIT || unit.name.ends_with(".swap")
+        });
+        let mut found = BTreeSet::new();
+        while let Some(name) = pending.pop() {
+            let entry = &self.entries[&name];
+            if found.insert(name) {
+                pending.extend(self.names(|other| entry.is_after(other)));
+            }
+        }
+        found
     }
 
     pub(crate) fn names(&self, test: impl Fn(&Entry) -> bool) -> Vec<String> {
@@ -324,10 +348,34 @@ mod tests {
         let actions =
             scheduler(&[("a", &["b"]), ("b", &["a"]), ("c", &["x"])], Restart::No).step(0);
         let expected = [
-            "c failed: it requires x, which does not exist",
-            "b failed: it is part of an ordering cycle",
-            "a failed: it requires b, which failed",
+            ("c", "it requires x, which does not exist"),
+            ("b", "it is part of an ordering cycle"),
+            ("a", "it requires b, which failed"),
         ];
-        assert_eq!(actions, expected.map(|text| Action::Report(text.into())));
+        assert_eq!(actions, expected.map(|(name, why)| Action::Refuse(name.into(), why.into())));
+    }
+
+    #[test]
+    fn a_dependent_does_not_restart_after_its_requirement_is_stopped() {
+        let mut scheduler = scheduler(&[("app", &["disk"]), ("disk", &[])], Restart::OnFailure);
+        scheduler.step(0);
+        scheduler.started("disk", None);
+        scheduler.step(0);
+        scheduler.exited("app", Outcome::Failure("crash".into()), 0);
+
+        scheduler.stop("disk");
+        scheduler.step(0);
+        scheduler.exited("disk", Outcome::Success, 0);
+        assert_eq!(scheduler.step(1000), []);
+    }
+
+    #[test]
+    fn infrastructure_includes_what_a_mount_waits_for() {
+        let units: [(&str, &[&str]); 5] =
+            [("app", &[]), ("a.swap", &[]), ("nfs", &["vpn"]), ("network", &[]), ("vpn", &[])];
+        let mut scheduler = scheduler(&units, Restart::No);
+        scheduler.entry("nfs").unit.kind = Kind::Mount;
+
+        assert_eq!(Vec::from_iter(scheduler.infrastructure()), ["a.swap", "network", "nfs", "vpn"]);
     }
 }

@@ -1,15 +1,18 @@
 //! Process 1's event loop: it forks a runner for each unit, keeps logs and answers requests.
 
 use std::collections::{HashMap, VecDeque};
-use std::fs::{self, File};
+use std::fs;
 use std::io::{BufRead, BufReader, PipeReader, Read, Write};
 use std::os::fd::AsFd;
 use std::os::unix::fs::PermissionsExt;
 use std::os::unix::net::{UnixDatagram, UnixListener, UnixStream};
 use std::time::{Duration, Instant};
 
-use anyhow::Result;
-use isopod_init_config::{CONTROL_SOCKET, Kind, NETWORK_UNIT, Output, Request, Response, State};
+use anyhow::{Context, Result};
+use isopod_init_config::{
+    CONTROL_SOCKET, ENGINE_UNIT, Kind, NETWORK_UNIT, Output, Request, Response, SHUTDOWN_FLAG,
+    State,
+};
 use isopod_sys::signal_fd::SignalFd;
 use rustix::event::{PollFd, PollFlags};
 use rustix::process::{Signal, WaitOptions};
@@ -19,14 +22,16 @@ use crate::console::{self, report, say};
 use crate::modules::Loader;
 use crate::runner::{self, Event};
 use crate::scheduler::{Action, Outcome, Scheduler};
+use crate::unit_log::UnitLog;
 use crate::units::{self, ONSHUTDOWN_UNIT};
 use crate::watchdog::Keepalive;
 
-/// A log file is rotated at this size, and one old file is kept.
-const MAX_LOG_BYTES: u64 = 1 << 20;
 /// The amount of recent output that the console shows with a failure.
 const TAIL_BYTES: usize = 600;
+/// The time that a phase of the shutdown has, beyond the stop timeouts of its units.
 const SHUTDOWN_PHASE_TIMEOUT: Duration = Duration::from_secs(120);
+/// The most that those stop timeouts add to a phase.
+const MAX_STOP_TIME: Duration = Duration::from_secs(3600);
 
 /// The output of one run of a unit. It stays open while any process can write to it.
 struct Log {
@@ -35,6 +40,7 @@ struct Log {
     pipe: PipeReader,
     is_open: bool,
     to_console: bool,
+    file: UnitLog,
     tail: VecDeque<u8>,
 }
 
@@ -87,18 +93,44 @@ impl Supervisor {
     /// Stops the services, runs the onshutdown containers, then stops the network and mounts.
     fn shut_down(&mut self) {
         say("shutting down");
-        let is_settled = |it: &Self| !it.scheduler.entries.values().any(|entry| entry.is_busy());
+        report(fs::write(SHUTDOWN_FLAG, "").context(SHUTDOWN_FLAG));
+
+        // Containers outlive a stopped or crashed engine, and only an engine stops them properly.
+        if self.scheduler.entries.get(ENGINE_UNIT).is_some_and(|it| it.has_started) {
+            self.scheduler.start(ENGINE_UNIT);
+            let is_up = |it: &Self| !it.scheduler.entries[ENGINE_UNIT].is_busy();
+            self.run_until(&is_up, Some(SHUTDOWN_PHASE_TIMEOUT));
+        }
+
+        let needed = self.scheduler.infrastructure();
+        self.stop_all(&self.scheduler.names(|it| !needed.contains(&it.unit.name)));
+
         if self.scheduler.entries.get(ONSHUTDOWN_UNIT).is_some_and(|it| !it.unit.wants.is_empty()) {
             let services = self
                 .scheduler
                 .names(|it| it.unit.kind != Kind::Mount && it.unit.name != NETWORK_UNIT);
-            services.iter().for_each(|name| self.scheduler.stop_alone(name));
-            self.run_until(&is_settled, Some(SHUTDOWN_PHASE_TIMEOUT));
+            self.stop_all(&services);
             self.scheduler.start(ONSHUTDOWN_UNIT);
-            self.run_until(&is_settled, Some(SHUTDOWN_PHASE_TIMEOUT));
+            self.run_until(&Self::is_settled, Some(SHUTDOWN_PHASE_TIMEOUT));
         }
-        self.scheduler.names(|_| true).iter().for_each(|name| self.scheduler.stop_alone(name));
-        self.run_until(&is_settled, Some(SHUTDOWN_PHASE_TIMEOUT));
+        self.stop_all(&self.scheduler.names(|_| true));
+    }
+
+    /// Stops units, and waits for as long as they may take one after the other.
+    fn stop_all(&mut self, names: &[String]) {
+        let entries = names.iter().map(|name| &self.scheduler.entries[name]);
+        let timeouts_ms = entries.filter(|it| it.is_running()).map(|it| it.unit.stop_timeout_ms);
+        let stop_time = Duration::from_millis(timeouts_ms.fold(0, u64::saturating_add));
+        let timeout = SHUTDOWN_PHASE_TIMEOUT + stop_time.min(MAX_STOP_TIME);
+
+        names.iter().for_each(|name| self.scheduler.stop_alone(name));
+        let have_stopped =
+            |it: &Self| !names.iter().any(|name| it.scheduler.entries[name].is_running());
+        self.run_until(&have_stopped, Some(timeout));
+    }
+
+    fn is_settled(&self) -> bool {
+        !self.scheduler.entries.values().any(|entry| entry.is_busy())
     }
 
     fn run_until(&mut self, is_done: &dyn Fn(&Self) -> bool, timeout: Option<Duration>) {
@@ -148,7 +180,9 @@ impl Supervisor {
 
     fn act(&mut self, action: Action) {
         match action {
-            Action::Report(message) => say(&message),
+            Action::Refuse(name, reason) => {
+                announce(&mut self.logs, &name, &format!("failed: {reason}"))
+            }
             Action::Terminate(name) => {
                 for (pid, _) in self.runners.iter().filter(|(_, (unit, _))| *unit == name) {
                     isopod_sys::caught::kill(*pid, Signal::TERM.as_raw()).ok();
@@ -175,6 +209,7 @@ impl Supervisor {
             pipe,
             is_open: true,
             to_console,
+            file: UnitLog::new(name),
             tail: VecDeque::new(),
         });
         Ok(())
@@ -205,7 +240,7 @@ impl Supervisor {
             let Some((name, outcome)) = self.runners.get_mut(&pid) else { continue };
             match event {
                 Event::Started(main_pid) => {
-                    say(&format!("{name} started"));
+                    announce(&mut self.logs, name, "started");
                     self.scheduler.started(name, main_pid);
                 }
                 Event::Ended(sent) => *outcome = Some(sent),
@@ -226,10 +261,12 @@ impl Supervisor {
 
     fn finish(&mut self, name: &str, outcome: Outcome) {
         match &outcome {
-            Outcome::Success => say(&format!("{name} finished")),
-            Outcome::Skipped(reason) => say(&format!("{name} skipped: {reason}")),
+            Outcome::Success => announce(&mut self.logs, name, "finished"),
+            Outcome::Skipped(reason) => {
+                announce(&mut self.logs, name, &format!("skipped: {reason}"))
+            }
             Outcome::Failure(reason) => {
-                say(&format!("{name} failed: {reason}"));
+                announce(&mut self.logs, name, &format!("failed: {reason}"));
                 if let Some(log) =
                     self.logs.iter_mut().rfind(|log| log.unit == name && !log.to_console)
                 {
@@ -302,6 +339,16 @@ impl Supervisor {
     }
 }
 
+/// Reports a change of a unit's state on the console and in the unit's log.
+fn announce(logs: &mut [Log], unit: &str, change: &str) {
+    let message = format!("{unit} {change}");
+    say(&message);
+    match logs.iter_mut().rfind(|log| log.unit == unit) {
+        Some(log) => log.file.event(&message),
+        None => UnitLog::new(unit).event(&message),
+    }
+}
+
 fn respond(mut stream: &UnixStream, response: &Response) {
     stream.write_all((serde_json::to_string(response).unwrap_or_default() + "\n").as_bytes()).ok();
 }
@@ -316,21 +363,10 @@ impl Log {
             if self.to_console {
                 console::write(&bytes);
             }
-            self.append(&bytes).ok();
+            self.file.output(&bytes);
             self.tail.extend(&bytes);
             self.tail.drain(..self.tail.len().saturating_sub(TAIL_BYTES));
         }
         self.is_open = !matches!(outcome, Ok(0));
-    }
-
-    /// Opens the file each time, because a unit may mount a disk on `/var`.
-    fn append(&self, bytes: &[u8]) -> std::io::Result<()> {
-        let path = format!("/var/log/{}.log", self.unit);
-        let mut file = File::options().append(true).create(true).open(&path)?;
-        file.write_all(bytes)?;
-        if file.metadata()?.len() >= MAX_LOG_BYTES {
-            fs::rename(&path, format!("{path}.1"))?;
-        }
-        Ok(())
     }
 }

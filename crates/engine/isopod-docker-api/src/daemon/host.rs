@@ -9,6 +9,9 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 /// their tables by it.
 const OPEN_FILES_MAX: u64 = 1 << 20;
 
+/// The file that isopod-init creates before it stops the units for a reboot or a power-off.
+const SHUTDOWN_FLAG: &str = "/run/isopod/shutting-down";
+
 /// Replaces the caller's umask and soft limit of open files.
 pub(super) fn reset_inherited_settings() {
     rustix::process::umask(Mode::from_raw_mode(0o022));
@@ -29,8 +32,12 @@ pub(super) fn log_warnings() {
     }
 }
 
-/// Returns whether systemd is stopping everything, as opposed to the engine alone.
+/// Returns whether isopod-init or systemd is stopping everything, as opposed to the engine alone.
 pub(super) async fn is_shutting_down(rootless: bool) -> bool {
+    if std::path::Path::new(SHUTDOWN_FLAG).exists() {
+        return true;
+    }
+
     let is_stopping = move || ServiceManager::connect(rootless)?.is_stopping();
     matches!(tokio::task::spawn_blocking(is_stopping).await, Ok(Ok(true)))
 }
