@@ -4,7 +4,7 @@ use std::io::{BufWriter, Read};
 use std::path::{Path, PathBuf};
 
 use isopod_assemble::{
-    Error, Format, OutputOptions, Outputs, RootFileSystem, System, canonical_name,
+    BiosFormat, Error, Format, OutputOptions, Outputs, RootFileSystem, System, canonical_name,
 };
 use isopod_base::files::FileError;
 use isopod_boot_image::Node;
@@ -20,7 +20,7 @@ pub(crate) static BUILD: Command = Command {
     names: &["build"],
     usage: "[OPTIONS] FILE.yml...",
     summary: "Build a system from LinuxKit YAML files",
-    details: "Formats: tar, docker, kernel+initrd (the default), kernel+squashfs, kernel+erofs, iso-efi, raw-efi, qcow2-efi and uki. Several files are merged in order; - is standard input.",
+    details: "Formats: tar, docker, kernel+initrd (the default), kernel+squashfs, kernel+erofs, iso-efi, raw-efi, qcow2-efi and uki; for a BIOS, iso-bios, raw-bios, qcow2-bios, aws, gcp, vhd and vmdk. Several files are merged in order; - is standard input.",
     examples: &[
         ("build web.yml", "Write web-kernel, web-initrd.img and web-cmdline"),
         ("build -f qcow2-efi --root squashfs web.yml", "Write a disk whose root is verified"),
@@ -62,6 +62,25 @@ pub(crate) static VALIDATE: Command = Command {
     run: |(), flags| load(&flags.operands).map(|_| say("The configuration is valid.")),
     ..Command::DEFAULT
 };
+
+/// A format of either family.
+#[derive(Clone, Copy)]
+enum Target {
+    Plain(Format),
+    Bios(BiosFormat),
+}
+
+impl Target {
+    fn parse(name: &str) -> Result<Self, Error> {
+        if let Some(format) = BiosFormat::parse(name) {
+            return Ok(Self::Bios(format));
+        }
+        Format::parse(name).map(Self::Plain).map_err(|unknown| {
+            let names: Vec<_> = BiosFormat::ALL.iter().map(|(_, name, _)| *name).collect();
+            Error::Input(format!("{unknown}, {}", names.join(", ")))
+        })
+    }
+}
 
 /// Reads a configuration file, or standard input for `-`.
 pub(crate) fn read_text(path: &Path) -> Result<String, Error> {
@@ -124,18 +143,23 @@ fn build(flags: &Parsed) -> Result<(), Error> {
             Node::file(system.sbom.as_str(), 0o644),
         )?;
     }
-    match flags.get("o") {
-        Some("-") => {
-            return formats[0].stream(
-                &system,
-                &options,
-                &mut BufWriter::new(std::io::stdout().lock()),
-            );
+    for format in formats {
+        match (format, flags.get("o")) {
+            (Target::Plain(format), Some("-")) => {
+                return format.stream(&system, &options, &mut BufWriter::new(std::io::stdout().lock()));
+            }
+            (Target::Bios(_), Some("-")) => {
+                return Err(Error::Input("this format needs a file: -o FILE".into()));
+            }
+            (Target::Plain(format), Some(path)) => {
+                format.write_main(&system, &options, path.as_ref(), &mut outputs)?;
+            }
+            (Target::Plain(format), None) => format.write(&system, &options, &base, &mut outputs)?,
+            (Target::Bios(format), path) => {
+                let path = path.map_or_else(|| format.path(&base), PathBuf::from);
+                format.write(&system, &options, &path, &mut outputs)?;
+            }
         }
-        Some(path) => formats[0].write_main(&system, &options, path.as_ref(), &mut outputs)?,
-        None => formats
-            .iter()
-            .try_for_each(|format| format.write(&system, &options, &base, &mut outputs))?,
     }
     if !flags.on("no-sbom") && !flags.given("o") {
         outputs
@@ -151,14 +175,14 @@ fn build(flags: &Parsed) -> Result<(), Error> {
     Ok(())
 }
 
-fn formats(flags: &Parsed) -> Result<Vec<Format>, Error> {
+fn formats(flags: &Parsed) -> Result<Vec<Target>, Error> {
     let names = flags.list("format").iter().flat_map(|names| names.split(','));
-    let mut formats = names.map(Format::parse).collect::<Result<Vec<_>, _>>()?;
+    let mut formats = names.map(Target::parse).collect::<Result<Vec<_>, _>>()?;
     if formats.is_empty() {
-        formats.push(if flags.given("o") { Format::Tar } else { Format::KernelInitrd });
+        formats.push(Target::Plain(if flags.given("o") { Format::Tar } else { Format::KernelInitrd }));
     }
     if flags.given("o")
-        && (formats.len() > 1 || matches!(formats[0], Format::KernelInitrd | Format::KernelRoot(_)))
+        && (formats.len() > 1 || matches!(formats[0], Target::Plain(Format::KernelInitrd | Format::KernelRoot(_))))
     {
         return Err(Error::Input(
             "-o takes one format that is a single file; use --name and --dir".into(),
@@ -167,7 +191,7 @@ fn formats(flags: &Parsed) -> Result<Vec<Format>, Error> {
     Ok(formats)
 }
 
-fn output_options(flags: &Parsed, formats: &[Format]) -> Result<OutputOptions, Error> {
+fn output_options(flags: &Parsed, formats: &[Target]) -> Result<OutputOptions, Error> {
     let root = match flags.get("root") {
         None => None,
         Some("squashfs") => Some(RootFileSystem::Squashfs),
@@ -176,7 +200,7 @@ fn output_options(flags: &Parsed, formats: &[Format]) -> Result<OutputOptions, E
             return Err(Error::Input(format!("--root takes squashfs or erofs, not {other}")));
         }
     };
-    if root.is_some() && !formats.iter().all(|format| matches!(format, Format::Raw | Format::Qcow2))
+    if root.is_some() && !formats.iter().all(|format| matches!(format, Target::Plain(Format::Raw | Format::Qcow2)))
     {
         return Err(Error::Input("--root applies only to raw-efi and qcow2-efi".into()));
     }

@@ -43,6 +43,7 @@ pub(crate) static RUN: Command = Command {
             .named("TEXT"),
         boolean("gui", NO_LETTER, "Open a display window"),
         boolean("uefi", NO_LETTER, "With a prefix, boot its UEFI disk"),
+        boolean("bios", NO_LETTER, "Boot this ISO or disk with a BIOS, not with UEFI"),
         boolean("iso", NO_LETTER, "With a prefix, boot its ISO"),
         boolean("squashfs", NO_LETTER, "With a prefix, boot its SquashFS root"),
         boolean("kernel", NO_LETTER, "With a prefix, boot its kernel and initramfs"),
@@ -130,7 +131,25 @@ fn detect(path: &str, flags: &Parsed) -> Result<(Format, PathBuf), Error> {
     })
 }
 
+/// Returns the disk for a file that boots with a BIOS. Most names do not tell, so `--bios` does.
+fn bios_disk(path: &str, flags: &Parsed) -> Option<Disk> {
+    let disk = |format| Some(Disk::new(path, format));
+    match path.rsplit_once('.').map(|(_, extension)| extension) {
+        Some("vhd") => disk(DiskFormat::Vhd),
+        Some("vmdk") => disk(DiskFormat::Vmdk),
+        _ if !flags.on("bios") && !path.ends_with("-bios.img") => None,
+        Some("iso") => Some(Disk::cdrom(path)),
+        Some("qcow2") => disk(DiskFormat::Qcow2),
+        _ => disk(DiskFormat::Raw),
+    }
+}
+
 fn attach_system(machine: &mut Machine, path: &str, flags: &Parsed) -> Result<(), Error> {
+    if let Some(disk) = bios_disk(path, flags) {
+        machine.disks.push(disk);
+        return Ok(());
+    }
+
     let (format, file) = detect(path, flags)?;
     let name = file.to_string_lossy().into_owned();
     let sibling = |suffix: &str| {

@@ -35,7 +35,8 @@ pub struct KernelImage {
 
 impl KernelImage {
     /// Reads a `.deb` and keeps the modules that match a pattern, with their dependencies. Each
-    /// `required` pattern must match a module or a built-in one.
+    /// `required` pattern must match a module or a built-in one. An `optional` pattern that starts
+    /// with `!` names a directory below `kernel/` in which the other optional ones match nothing.
     pub fn from_deb(deb: &[u8], required: &[&str], optional: &[&str]) -> Result<Self, Error> {
         let package = deb_member(deb, "data.tar")?;
         let kernel_name =
@@ -109,16 +110,21 @@ fn select_modules(
     };
     let all = index_of(&mut files.keys().map(String::as_str));
     let built_in = String::from_utf8_lossy(files.get("modules.builtin").map_or(&[], Vec::as_slice));
+    let is_excluded = |path: &str| {
+        let mut directories = optional.iter().filter_map(|pattern| pattern.strip_prefix('!'));
+        directories.any(|directory| path.trim_start_matches("kernel/").starts_with(directory))
+    };
     let mut kept = BTreeSet::new();
     for pattern in required.iter().chain(optional) {
         let matches = |path: &&str| isopod_kmod::pattern_matches(pattern, &isopod_kmod::name(path));
+        let is_required = required.contains(pattern);
         let found: Vec<_> = all
             .paths()
-            .filter(matches)
+            .filter(|path| matches(path) && (is_required || !is_excluded(path)))
             .flat_map(|path| all.load_order(&isopod_kmod::name(path)))
             .collect();
         if found.is_empty()
-            && required.contains(pattern)
+            && is_required
             && !built_in.lines().any(|path| matches(&path))
         {
             return Err(Error::Input(format!("the kernel {release} has no module {pattern}")));

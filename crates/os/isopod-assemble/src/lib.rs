@@ -14,8 +14,10 @@
 //! # Ok::<(), isopod_assemble::Error>(())
 //! ```
 
+mod bios;
 mod builtin;
 mod cache;
+mod debian;
 mod error;
 mod firmware;
 mod formats;
@@ -26,7 +28,12 @@ mod pull;
 mod sbom;
 mod system;
 
+pub use bios::BiosFormat;
+#[doc(hidden)]
+pub use bios::{bios_iso, grub_loader};
 pub use cache::{Cache, Image, canonical_name};
+#[doc(hidden)]
+pub use debian::DebianPackage;
 pub use error::Error;
 pub use formats::{Format, OutputOptions, RootFileSystem};
 pub use kernel::{DEFAULT_MODULES, KERNEL_IMAGE, KernelImage};

@@ -1,7 +1,7 @@
 //! Pulls one platform of an image into the cache.
 
 use isopod_boot_image::MAX_ARCHIVE_BYTES;
-use isopod_registry::{Client, Config, Reference};
+use isopod_registry::{Client, Config, DockerConfig, Reference};
 use serde_json::{Value, json};
 
 use crate::cache::MAX_INDEX_DEPTH;
@@ -16,7 +16,9 @@ pub(crate) fn pull(cache: &Cache, name: &str) -> Result<Value, Error> {
 async fn fetch(cache: &Cache, mut reference: Reference) -> Result<Value, Error> {
     let client =
         Client::new(Config::from_environment().map_err(Error::other)?).map_err(Error::other)?;
-    let repository = client.repository(&reference, None);
+    let logins = DockerConfig::load_default().map_err(Error::other)?;
+    let credentials = logins.credentials(reference.domain()).await.map_err(Error::other)?;
+    let repository = client.repository(&reference, credentials);
     let mut top = None;
     for _ in 0..MAX_INDEX_DEPTH {
         let document = repository.manifest(&reference).await.map_err(Error::other)?;

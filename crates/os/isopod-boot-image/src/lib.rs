@@ -16,6 +16,7 @@
 //! # Ok::<(), isopod_boot_image::Error>(())
 //! ```
 
+mod cloud;
 mod cpio;
 mod disk;
 mod erofs;
@@ -32,6 +33,8 @@ mod tree;
 mod uki;
 mod verity;
 
+#[doc(hidden)]
+pub use cloud::{vhd_footer, write_gce_tar, write_vmdk};
 pub use cpio::write_cpio;
 pub use disk::{Partition, Uuid, gpt_disk};
 pub use erofs::erofs;
