@@ -6,7 +6,7 @@ use std::path::Path;
 
 use isopod_base::files::FileError;
 use isopod_ignition_config::Unit;
-use isopod_systemd::{Entry, UnitDirectory, split_instance};
+use isopod_systemd::{Entry, UnitDirectory, quadlet_service, split_instance};
 
 use crate::Result;
 use crate::root::{Root, create_parents};
@@ -73,7 +73,7 @@ pub fn read_units(root: &Root) -> Result<UnitDirectory> {
     let mut presets = BTreeMap::new();
     for base in ["/usr/lib/systemd/system", QUADLETS, UNITS] {
         for name in names(base)? {
-            if base == QUADLETS && !name.trim_end_matches(".d").ends_with(".container") {
+            if base == QUADLETS && quadlet_service(name.trim_end_matches(".d")).is_none() {
                 continue;
             }
             let mut files = vec![name.clone()];

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use isopod_init_config::extended::{Extensions, UnitFile};
-use isopod_init_config::{Kind, NETWORK_UNIT, Unit};
+use isopod_init_config::{ENGINE_UNIT, Kind, NETWORK_UNIT, Unit};
 
 use crate::Note;
 use crate::devices;
@@ -49,6 +49,16 @@ const FIREWALL_UNIT: &str = "nftables.service";
 /// The service that loads a release's images into the engine.
 const IMAGES_UNIT: &str = "isopod-images.service";
 
+/// The targets without which systemd starts no ordinary service.
+const EARLY_TARGETS: [&str; 3] = ["local-fs.target", "sysinit.target", "basic.target"];
+
+/// The services that run although a required mount has failed, so that the operator can get in.
+const ACCESS_UNITS: [&str; 3] =
+    ["sshd.service", "console-getty.service", "systemd-timesyncd.service"];
+
+/// The directory of the engine's containers, volumes and images.
+const ENGINE_DATA: &str = "/var/lib/isopod";
+
 type Units = BTreeMap<String, Settings>;
 
 /// Translates all units, and reports everything that is not honoured.
@@ -80,9 +90,12 @@ pub fn translate_extended(directory: &UnitDirectory) -> (Vec<UnitFile>, Vec<Note
     let enabled = directory.enabled();
     let mut units = load(directory, &enabled, &mut notes);
     enable(directory, &enabled, &mut units);
+    // This needs the names of the targets, which the next step drops.
+    let required_mounts = required_mounts(&units);
     resolve_names(directory, &mut units);
     order_after_mounts(&mut units);
     order_after_preparation(&mut units);
+    require_mounts(&mut units, required_mounts);
     for (name, settings) in &mut units {
         for message in settings.notes.drain(..) {
             let note = Note { unit: name.clone(), message };
@@ -127,7 +140,7 @@ fn load(directory: &UnitDirectory, enabled: &BTreeSet<String>, notes: &mut Vec<N
         match (directory.file(&name), suffix(&name)) {
             (Some(Entry::Masked), _) => {}
             // It is read as the service of its name.
-            (Some(_), "container") => {}
+            (Some(_), "container" | "image" | "network" | "pod" | "volume") => {}
             (None, "device") if devices::path_of(&name).is_some() => {
                 let UnitDirectory { hostname, machine_id, .. } = directory;
                 let specifiers = Specifiers { name: &name, hostname, machine_id };
@@ -179,6 +192,7 @@ fn enable(directory: &UnitDirectory, enabled: &BTreeSet<String>, units: &mut Uni
         } else if let Some(settings) = units.get_mut(name) {
             if is_boot_target(&owner) {
                 settings.unit.enabled = true;
+                settings.required_by.extend(required.then_some(owner));
             } else {
                 settings
                     .notes
@@ -190,6 +204,49 @@ fn enable(directory: &UnitDirectory, enabled: &BTreeSet<String>, units: &mut Uni
 
 fn is_boot_target(name: &str) -> bool {
     name.strip_suffix(".target").is_some_and(|stem| BOOT_TARGETS.contains(&stem))
+}
+
+/// Returns each mount with the services that must not run without it. They would find an empty
+/// directory on the boot disk, and a database would start afresh there.
+fn required_mounts(units: &Units) -> Vec<(String, Vec<String>)> {
+    let mut required = Vec::new();
+    for (name, Settings { unit, required_by, .. }) in units {
+        let Some(mount) = unit.mount.as_ref().filter(|_| unit.enabled) else { continue };
+        let is_optional = mount.options.iter().any(|option| option == "nofail");
+        let stops_boot =
+            !is_optional && required_by.iter().any(|it| EARLY_TARGETS.contains(&it.as_str()));
+        let holds_engine_data = mount.target.starts_with(ENGINE_DATA)
+            || Path::new(ENGINE_DATA).starts_with(&mount.target);
+
+        let needs_it = |(service, settings): &(&String, &Settings)| {
+            let is_ordinary = settings.default_dependencies
+                && !ACCESS_UNITS.contains(&service.as_str())
+                && !EARLY_UNITS.contains(&service.as_str());
+            (stops_boot && is_ordinary)
+                || (holds_engine_data && *service == ENGINE_UNIT)
+                || settings.unit.requires.iter().any(|target| required_by.contains(target))
+        };
+        let services = units.iter().filter(|(name, _)| suffix(name) == "service").filter(needs_it);
+        required.push((name.clone(), services.map(|(name, _)| name.clone()).collect()));
+    }
+    required
+}
+
+/// Makes services require their mounts, except those that a mount itself waits for.
+fn require_mounts(units: &mut Units, required: Vec<(String, Vec<String>)>) {
+    for (mount, services) in required {
+        let earlier = predecessors(units, &mount);
+        for service in services.iter().filter(|service| !earlier.contains(*service)) {
+            let Some(Settings { unit: UnitFile { unit, .. }, .. }) = units.get_mut(service) else {
+                continue;
+            };
+            for list in [&mut unit.requires, &mut unit.after] {
+                if !list.contains(&mount) {
+                    list.push(mount.clone());
+                }
+            }
+        }
+    }
 }
 
 /// Replaces the names of systemd's own units by their equivalents, or drops them.

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::names::{split_instance, suffix};
+use crate::quadlet::{KINDS, service_of, to_service};
 use crate::syntax::{Assignment, parse};
 
 /// A file in the unit search path.
@@ -39,14 +40,23 @@ impl UnitDirectory {
 
     /// Returns the name of the Quadlet file that a service is generated from.
     pub(crate) fn quadlet(&self, name: &str) -> Option<String> {
-        let source = format!("{}.container", name.strip_suffix(".service")?);
-        (self.own_file(name).is_none() && self.own_file(&source).is_some()).then_some(source)
+        let source = |(suffix, service): &(&str, &str)| Some(format!("{}{suffix}", name.strip_suffix(service)?));
+        let mut sources = KINDS.iter().filter_map(source);
+        sources.find(|source| self.own_file(name).is_none() && self.own_file(source).is_some())
+    }
+
+    /// Returns the assignments of a Quadlet file and of its drop-ins.
+    pub(crate) fn quadlet_assignments(&self, file: &str) -> Result<Vec<Assignment>, String> {
+        match self.own_file(file) {
+            Some(Entry::File(text)) => self.with_dropins(file, text),
+            _ => Err(format!("there is no file {file}")),
+        }
     }
 
     /// Returns the assignments of a unit's file, followed by those of its drop-ins.
     pub(crate) fn assignments(&self, name: &str, text: &str) -> Result<Vec<Assignment>, String> {
         let Some(source) = self.quadlet(name) else { return self.with_dropins(name, text) };
-        let mut assignments = crate::quadlet::to_service(name, self.with_dropins(&source, text)?)?;
+        let mut assignments = to_service(self, &source, self.quadlet_assignments(&source)?)?;
         assignments.extend(self.with_dropins(name, "")?);
         Ok(assignments)
     }
@@ -100,8 +110,8 @@ impl UnitDirectory {
             }
         }
         // Generated units need no preset.
-        for stem in self.entries.keys().filter_map(|path| path.strip_suffix(".container")) {
-            decisions.entry(format!("{stem}.service")).or_insert(true);
+        for service in self.entries.keys().filter_map(|path| service_of(path)) {
+            decisions.entry(service).or_insert(true);
         }
         decisions.into_iter().filter(|(_, enabled)| *enabled).map(|(name, _)| name).collect()
     }

@@ -40,6 +40,8 @@ pub use manager::Manager;
 pub use names::{escape_path, split_instance};
 #[doc(hidden)]
 pub use network::{read_keyfile, read_network, read_networkd};
+#[doc(hidden)]
+pub use quadlet::service_of as quadlet_service;
 pub use syntax::{Assignment, SyntaxError, parse};
 #[doc(hidden)]
 pub use timer::{Observed, Timer};

@@ -29,6 +29,8 @@ pub(crate) struct Settings {
     pub(crate) activates: Option<String>,
     /// `WantedBy=` and `RequiredBy=`, as (unit, is required).
     pub(crate) installed_in: Vec<(String, bool)>,
+    /// The targets of the boot that require this unit.
+    pub(crate) required_by: Vec<String>,
     pub(crate) mounts_for: Vec<String>,
     pub(crate) default_dependencies: bool,
     pub(crate) notes: Vec<String>,
@@ -59,6 +61,7 @@ impl Settings {
             unit: unit.into(),
             activates: None,
             installed_in: Vec::new(),
+            required_by: Vec::new(),
             mounts_for: Vec::new(),
             default_dependencies: true,
             notes: Vec::new(),
