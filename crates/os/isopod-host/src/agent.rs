@@ -10,13 +10,16 @@ use isopod_command::Operands;
 use isopod_fleet::FleetLock;
 use isopod_init_config::{Request, State};
 
-use crate::Action;
+use crate::baseline::Baseline;
 use crate::host::{DISK_FLAGS, Host, ROOT_FLAGS};
 use crate::settings::{SETTINGS, Settings};
 use crate::updates::{Accept, KNOWN_FAILURES, stage};
+use crate::{Action, access};
 
 /// Every program in this directory must succeed for a release to be healthy.
 const HEALTH_CHECKS: &str = "/etc/isopod/health.d";
+/// The console's login restarts after each session, and fails on a machine without a console.
+const CONSOLE_UNIT: &str = "console-getty.service";
 const HEALTH_INTERVAL: Duration = Duration::from_secs(1);
 /// The longest pause between attempts to reboot or to free the reboot slot.
 const RETRY_INTERVAL: Duration = Duration::from_secs(30);
@@ -46,6 +49,7 @@ fn run(host: &Host) -> Result<()> {
     let mut is_steady = false;
     let mut last_check = None::<Instant>;
     loop {
+        succeeds(access::refresh(host));
         let settings = read()?;
         let id = host.root.read("/etc/machine-id")?;
         let lock =
@@ -57,7 +61,12 @@ fn run(host: &Host) -> Result<()> {
             last_check = Some(Instant::now());
             succeeds(stage(host, image, Accept::Newer).map(drop));
         }
-        let is_staged = host.slots()?.passive().is_some_and(|entry| entry.tries_left > Some(0));
+        let staged = host.slots()?.passive().filter(|it| it.tries_left > Some(0)).cloned();
+        let is_staged = staged.is_some();
+        // The reboot may come days after the download, and the host changes meanwhile.
+        if let Some(release) = staged.as_ref().and_then(|entry| entry.root_hash()) {
+            succeeds(Baseline::record(host, release));
+        }
         let now = Timestamp::now().seconds();
         let is_open =
             settings.windows.is_empty() || settings.windows.iter().any(|it| it.contains(now));
@@ -82,11 +91,14 @@ fn reboot(host: &Host) -> Result<()> {
 
 /// Returns once the host has been healthy without a break, or the last problem at the deadline.
 fn await_health(host: &Host, settings: &Settings) -> Result<()> {
+    let release = host.slots()?.running().root_hash().unwrap_or_default().to_owned();
+    let mut baseline = Baseline::read(host, &release).unwrap_or_default();
+
     let deadline = Instant::now() + settings.health_timeout;
     let mut since = Instant::now();
     let mut last_restarts = None;
     loop {
-        let outcome = check_health(host, deadline + settings.healthy_for);
+        let outcome = check_health(host, &mut baseline, deadline + settings.healthy_for);
         let restarts = outcome.as_ref().ok().copied();
         if restarts.is_some() && restarts == last_restarts {
             if since.elapsed() >= settings.healthy_for {
@@ -94,7 +106,7 @@ fn await_health(host: &Host, settings: &Settings) -> Result<()> {
             }
         } else if Instant::now() > deadline {
             outcome?;
-            bail!("units keep restarting");
+            bail!("units or containers keep restarting");
         } else {
             (since, last_restarts) = (Instant::now(), restarts);
         }
@@ -107,14 +119,17 @@ pub(crate) fn is_settled(state: State) -> bool {
     matches!(state, State::Active | State::Finished | State::Skipped | State::Inactive)
 }
 
-/// Checks the units and runs the health programs. Returns the number of restarts so far.
-fn check_health(host: &Host, deadline: Instant) -> Result<u32> {
+/// Checks the units and the baseline, and runs the health programs. Returns the number of restarts
+/// so far.
+fn check_health(host: &Host, baseline: &mut Baseline, deadline: Instant) -> Result<u32> {
     let known = host.root.read(KNOWN_FAILURES)?;
     let mut units = host.init()?.status()?;
-    units.retain(|unit| !known.lines().any(|name| name == unit.name));
+    units.retain(|unit| unit.name != CONSOLE_UNIT && !known.lines().any(|name| name == unit.name));
     for unit in &units {
         ensure!(is_settled(unit.state), "{} is {}", unit.name, unit.state.as_str());
     }
+    let workload_restarts = baseline.check(host)?;
+
     for program in std::fs::read_dir(host.path(HEALTH_CHECKS)?).into_iter().flatten() {
         let path = program?.path();
         let mut child = Command::new(&path).stdin(Stdio::null()).spawn()?;
@@ -124,5 +139,5 @@ fn check_health(host: &Host, deadline: Instant) -> Result<u32> {
         child.kill()?;
         ensure!(child.wait()?.success(), "{} failed", path.display());
     }
-    Ok(units.iter().map(|unit| unit.restarts).sum())
+    Ok(workload_restarts + units.iter().map(|unit| unit.restarts).sum::<u32>())
 }

@@ -116,6 +116,7 @@ fn apply(flags: &Parsed) -> Result<()> {
     }
     crate::watchdog::configure(&host)?;
     crate::trust::refresh(&host.root)?;
+    crate::access::refresh(&host)?;
     let units = host.generate_units()?;
     if !host.path(CONTROL_SOCKET)?.exists() {
         return Ok(());
@@ -154,13 +155,17 @@ fn apply(flags: &Parsed) -> Result<()> {
     Ok(())
 }
 
-/// Tests whether two units differ at most in their order of starting. Enabling the firewall changes
-/// that for all services, and must not restart the SSH server that `apply` may run under.
+/// Tests whether two units differ at most in their order of starting and in the mounts that they
+/// require. A firewall or a new disk changes those for all services, and must not restart them.
 fn runs_alike(one: &UnitFile, other: &UnitFile) -> bool {
     let mut one = one.clone();
     one.after.clone_from(&other.after);
     one.before.clone_from(&other.before);
-    one == *other
+    let mut other = other.clone();
+    for unit in [&mut one, &mut other] {
+        unit.requires.retain(|name| !name.ends_with(".mount"));
+    }
+    one == other
 }
 
 /// Lists what applying `new` does to a root that `old` has provisioned.

@@ -1,6 +1,6 @@
 //! `boot`: the unit that mounts the host's state, provisions a first boot, and generates units.
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, bail, ensure};
 use isopod_command::Operands;
 use isopod_ignition::{self as stages, Existing, Fetcher};
 use isopod_ignition_config::{Config, Document};
@@ -9,6 +9,7 @@ use isopod_init_config::network::CLOCK_HANDED_OVER;
 use isopod_systemd::FIRST_BOOT_FLAG;
 use isopod_update::INSTALLED_CONFIG;
 
+use crate::access::{self, ACCESS_COPY};
 use crate::host::{APPLIED_CONFIG, DISK_FLAGS, ESP, Host, ROOT_FLAGS, kernel_arguments};
 use crate::{Action, data, network, platform, rescue, sudo, trust, watchdog};
 
@@ -26,29 +27,76 @@ pub(crate) static BOOT: Action = Action {
     ..Action::DEFAULT
 };
 
+/// The state of the data partition, once it is mounted.
+#[derive(PartialEq)]
+enum Data {
+    New,
+    Provisioned,
+}
+
 fn boot(host: &Host) -> Result<()> {
-    data::mount_esp(host)?;
+    ensure!(!rescue::is_active(host)?, "run isopod host repair, and reboot");
+    let esp = data::mount_esp(host);
+    let data = or_rescue(host, open_data(host))?;
+
+    if data == Data::New {
+        // Only the ESP can tell a first boot from a host that has lost its files.
+        or_rescue(host, esp)?;
+        if provision_or_rescue(host)? {
+            tracing::info!("rebooting with the new kernel arguments");
+            return Ok(host.init()?.send(&Request::Reboot).map(drop)?);
+        }
+    } else if let Err(error) = esp {
+        tracing::warn!("{error:#}");
+    }
+    or_rescue(host, configure(host))?;
+    Ok(host.init()?.send(&Request::Reload).map(drop)?)
+}
+
+/// Passes an outcome on. After a failure it starts only what lets the operator in.
+fn or_rescue<T>(host: &Host, outcome: Result<T>) -> Result<T> {
+    if let Err(cause) = &outcome
+        && let Err(error) = rescue::start_without_data(host, cause)
+    {
+        tracing::warn!("cannot start the rescue units: {error:#}");
+    }
+    outcome.context("the data partition is unusable; log in, and run isopod host repair")
+}
+
+fn open_data(host: &Host) -> Result<Data> {
     data::mount_data(host)?;
+
+    // Lost or unreadable files must not pass for a first boot, which formats disks and may open a
+    // root shell.
+    let is_provisioned = host.path(APPLIED_CONFIG)?.try_exists().context(APPLIED_CONFIG)?;
+    ensure!(
+        is_provisioned || !access::exists(host)?,
+        "{APPLIED_CONFIG} is gone: look for the files in the partition's lost+found, \
+         or remove {ACCESS_COPY} to provision the host again"
+    );
+
     if host.root.read("/etc/machine-id")?.trim().is_empty() {
         let id = format!("{}\n", &isopod_base::id::full()[..32]);
         host.root.write("/etc/machine-id", id.as_bytes(), 0o444)?;
     }
-    // A read error must not pass for a first boot, which formats disks and may open a root shell.
-    let is_provisioned = host.path(APPLIED_CONFIG)?.try_exists().context(APPLIED_CONFIG)?;
-    if !is_provisioned && provision_or_rescue(host)? {
-        tracing::info!("rebooting with the new kernel arguments");
-        return Ok(host.init()?.send(&Request::Reboot).map(drop)?);
-    }
+    Ok(if is_provisioned { Data::Provisioned } else { Data::New })
+}
+
+/// Applies the files in `/etc`, and generates the units.
+fn configure(host: &Host) -> Result<()> {
     if std::fs::remove_file(host.path(UNITS_PENDING)?).is_ok() {
         host.root.write(FIRST_BOOT_FLAG, b"", 0o644)?;
     }
-    let hostname = host.root.read("/etc/hostname")?;
-    if !hostname.trim().is_empty() && host.is_running()? {
-        rustix::system::sethostname(hostname.trim().as_bytes())
-            .context("cannot set the hostname")?;
-    }
+    // The key is created here, so that the copy on the ESP has it from the start.
+    let host_key = isopod_sshd::ensure_host_key(&host.path("/")?);
+    let logins = access::collect(host)?;
+    let is_provisioned = host.path(APPLIED_CONFIG)?.exists();
+
     // None of these may keep the units, and with them the SSH server, from starting.
     for outcome in [
+        host_key.context("cannot create the SSH host key"),
+        if is_provisioned { access::store(host, &logins) } else { Ok(()) },
+        host.set_hostname(),
         host.configure_kernel(),
         watchdog::configure(host),
         trust::refresh(&host.root),
@@ -59,8 +107,7 @@ fn boot(host: &Host) -> Result<()> {
             tracing::warn!("{error:#}");
         }
     }
-    host.generate_units()?;
-    Ok(host.init()?.send(&Request::Reload).map(drop)?)
+    host.generate_units().map(drop)
 }
 
 /// Provisions the host, and returns whether the kernel arguments need a reboot. After a failure it

@@ -1,41 +1,46 @@
 //! `build`: a release of the host OS, and its installer and box.
 
+use std::collections::BTreeMap;
 use std::fs;
 use std::io::Write;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
-use isopod_assemble::{
-    Cache, DEFAULT_MODULES, Format, KernelImage, OutputOptions, Outputs, System, canonical_name,
-};
-use isopod_boot_image::{Uki, squashfs};
+use isopod_assemble::{Cache, Format, KernelImage, OutputOptions, Outputs, System, canonical_name};
+use isopod_boot_image::{Node, Uki, squashfs};
 use isopod_command::{Operands, Parsed, boolean, list, text};
 use isopod_linuxkit::Config;
 use isopod_update::{Directory, Source};
 
+use crate::apt::{self, Apt, Deb};
+use crate::packages::{self, Role};
+use crate::recipe::Recipe;
 use crate::{Action, bios, image, preload, say, vagrant_box};
 
-/// The modules for the networks of the host, containers and pods, and for synced folders.
-const NETWORK_MODULES: &str = "nf_tables nft_* nf_log_syslog nf_nat nf_conntrack_netlink br_netfilter vxlan \
-    wireguard macvlan bonding 8021q virtiofs";
-/// The drivers of common disks, keyboards and network cards. Cloud kernels lack most of them.
-const HARDWARE_MODULES: &str = "ahci ata_piix megaraid_sas mpt3sas xhci_pci ehci_pci usb_storage \
-    uas usbhid hid_generic e1000 e1000e igb igc ixgbe i40e r8169 tg3 vmxnet3 xen_blkfront xen_netfront";
-/// The drivers of the power button, by ACPI or by a GPIO line, and the CPU frequency governors.
-const POWER_MODULES: &str = "button evdev gpio_keys cpufreq_*";
-/// The drivers of common watchdogs, and of the buses that Intel's is found through.
-const WATCHDOG_MODULES: &str =
-    "i6300esb iTCO_wdt i2c_i801 lpc_ich sbsa_gwdt softdog sp5100_tco wdat_wdt xen_wdt";
+/// The component whose version is the kernel's release, as `uname -r` prints it.
+pub(crate) const KERNEL_COMPONENT: &str = "kernel";
+const SBOM: &str = "sbom.spdx.json";
+
+/// All modules, except the drivers that a server has no use for. They are most of a generic kernel.
+const MODULES: [&str; 7] = [
+    "*",
+    "!drivers/comedi/",
+    "!drivers/gpu/",
+    "!drivers/media/",
+    "!drivers/net/wireless/",
+    "!drivers/staging/",
+    "!sound/",
+];
 
 pub(crate) static BUILD: Action = Action {
     names: &["build"],
     usage: "[OPTIONS] --version VERSION FILE DIRECTORY",
     summary: "Build a release of the host OS from a LinuxKit file",
-    details: "--image takes an image's name, an archive from isopod save, or a directory with a compose\nfile or a Dockerfile. Only a directory needs the engine.",
+    details: "A PACKAGE is a .deb file, or a name that this machine's apt downloads.\n\n--image takes an image's name, an archive from isopod save, or a directory with a compose\nfile or a Dockerfile. Only a directory needs the engine.",
     examples: &[
         (
             "Build a release and its installer",
-            "isopod host build --version 1.0 --kernel linux-image.deb --iso host.iso host.yml release",
+            "isopod host build --version 1.0 --kernel linux-image-cloud-amd64 --package bash,curl --iso host.iso host.yml release",
         ),
         (
             "Add an application's images, and write a box for isopod devbox",
@@ -46,9 +51,11 @@ pub(crate) static BUILD: Action = Action {
         text("version", ' ', "Version: numbers separated by dots"),
         text("kernel", ' ', "Make the file's kernel image from a Debian kernel package")
             .named("PACKAGE"),
-        list("module", 'm', "Additional modules for --kernel: names or patterns").named("NAME"),
+        list("module", 'm', "Required modules for --kernel, such as a GPU's driver").named("NAME"),
         list("firmware", ' ', "Debian package with firmware for the kernel's modules")
             .named("PACKAGE"),
+        list("microcode", ' ', "Debian package with CPU microcode").named("PACKAGE"),
+        list("package", 'p', "Debian package to add; a name brings its dependencies").named("PACKAGE"),
         boolean("bios", ' ', "Also boot without UEFI, by this machine's GRUB"),
         list("image", ' ', "Container image that hosts load at boot").named("SOURCE"),
         text("iso", ' ', "Also write an installer").named("FILE"),
@@ -62,74 +69,151 @@ pub(crate) static BUILD: Action = Action {
 };
 
 fn build(flags: &Parsed) -> Result<()> {
-    let version = flags.get("version").context("--version is required")?;
-    let file = &flags.operands[0];
-    let directory = Path::new(&flags.operands[1]);
-    let text = fs::read_to_string(file).with_context(|| format!("cannot read {file}"))?;
-    let mut config = Config::default();
-    config.append(file, &text)?;
-    let cache = Cache::new(cache_directory(flags)?);
-    prepare_kernel(flags, config.kernel.image(), &cache)?;
-    let mut system = System::assemble(&config, &cache)?;
-    for package in flags.list("firmware") {
-        let deb = fs::read(package).with_context(|| format!("cannot read {package}"))?;
-        let count = system.add_firmware(&deb).with_context(|| package.to_owned())?;
-        ensure!(
-            count > 0,
-            "no module of this kernel uses a file of {package}: add its driver with --module"
-        );
-    }
-    let bios_loader = flags.on("bios").then(|| bios::disk_loader(&system)).transpose()?;
-    let program = flags.get("program").map_or_else(std::env::current_exe, |it| Ok(it.into()))?;
-    image::add_programs(&mut system, &program, version)?;
-    let mut root = system.root.clone();
-    image::add_host(&mut root)?;
-    preload::add_images(&mut root, flags.list("image"), &cache)?;
-    let release = write_release(&system, &squashfs(&root)?, version, directory)?;
-    release.set_bios_loader(bios_loader.as_deref())?;
-    let mut outputs = Outputs::default();
-    if let Some(path) = flags.get("box") {
-        vagrant_box::write(&release, Path::new(path), &mut outputs)?;
-    }
-    if let Some(path) = flags.get("iso") {
-        image::add_installer(&mut system.root, directory)?;
-        if bios_loader.is_some() {
-            let iso = bios::installer(&system)?;
-            outputs.create(path.as_ref(), &|mut file| Ok(file.write_all(&iso)?))?;
-        } else {
-            Format::Iso.write_main(
-                &system,
-                &OutputOptions::default(),
-                path.as_ref(),
-                &mut outputs,
-            )?;
+    let recipe = Recipe::from_flags(flags)?;
+    Prepared::new(&recipe)?.write(recipe, Path::new(&flags.operands[1])).map(drop)
+}
+
+/// A system with its kernel and packages, before it becomes a host.
+pub(crate) struct Prepared {
+    system: System,
+    cache: Cache,
+    /// The version of each part that is updated from outside.
+    pub(crate) components: BTreeMap<String, String>,
+}
+
+impl Prepared {
+    pub(crate) fn new(recipe: &Recipe) -> Result<Self> {
+        let file = &recipe.file;
+        let text = fs::read_to_string(file).with_context(|| format!("cannot read {file}"))?;
+        let mut config = Config::default();
+        config.append(file, &text)?;
+
+        let cache_directory = cache_directory(recipe)?;
+        let mut apt = Apt::new(cache_directory.join("apt-lists"));
+        let cache = Cache::new(cache_directory);
+        let kernel = prepare_kernel(recipe, config.kernel.image(), &cache, &mut apt)?;
+        let system = System::assemble(&config, &cache)?;
+
+        let mut prepared = Self { system, cache, components: BTreeMap::new() };
+        if let Some(release) = prepared.system.root.list("lib/modules").first() {
+            let release = String::from_utf8_lossy(release).into_owned();
+            prepared.components.insert(KERNEL_COMPONENT.into(), release);
         }
+        if recipe.program.is_none() {
+            prepared.components.insert("isopod".into(), env!("CARGO_PKG_VERSION").into());
+        }
+        if let Some(deb) = kernel {
+            prepared.note(&deb);
+        }
+        prepared.add_firmware(recipe, &mut apt)?;
+        prepared.add_packages(recipe, &mut apt)?;
+        Ok(prepared)
     }
-    outputs.commit()?;
-    let size = release.release().files_size();
-    let size = isopod_base::units::human_size(size);
-    say(format_args!("Built version {version} ({size}) in {}.", directory.display()))
+
+    fn note(&mut self, deb: &Deb) {
+        self.components.insert(deb.package.name.clone(), deb.package.version.clone());
+    }
+
+    fn add_firmware(&mut self, recipe: &Recipe, apt: &mut Apt) -> Result<()> {
+        for source in &recipe.firmware {
+            let deb = apt.get(source)?;
+            let count = self.system.add_firmware(&deb.bytes).with_context(|| source.clone())?;
+            ensure!(
+                count > 0,
+                "no module of this kernel uses a file of {source}: add its driver with --module"
+            );
+            self.note(&deb);
+        }
+        for source in &recipe.microcode {
+            let deb = apt.get(source)?;
+            let has_any = self.system.add_microcode(&deb.bytes).with_context(|| source.clone())?;
+            ensure!(has_any, "{source} holds no CPU microcode");
+            self.note(&deb);
+        }
+        Ok(())
+    }
+
+    fn add_packages(&mut self, recipe: &Recipe, apt: &mut Apt) -> Result<()> {
+        let sources = recipe.packages.iter().map(String::as_str);
+        let (files, names): (Vec<_>, Vec<_>) = sources.partition(|it| apt::is_file(it));
+        let mut debs = Vec::new();
+        for file in files {
+            debs.push((apt.get(file)?, Role::Requested));
+        }
+        for deb in apt.get_with_dependencies(&names)? {
+            let is_named = names.contains(&deb.package.name.as_str());
+            debs.push((deb, if is_named { Role::Requested } else { Role::Dependency }));
+        }
+
+        for (deb, role) in debs {
+            if packages::install(&mut self.system.root, &deb, role)? {
+                self.note(&deb);
+            }
+        }
+        Ok(())
+    }
+
+    /// Writes the release, its installer and its box. Returns the recipe as it is recorded.
+    pub(crate) fn write(self, mut recipe: Recipe, directory: &Path) -> Result<Recipe> {
+        let Self { mut system, cache, components } = self;
+        let version = &recipe.version;
+        for (name, version) in &components {
+            system.add_to_sbom(name, version)?;
+        }
+        let bios_loader = recipe.bios.then(|| bios::disk_loader(&system)).transpose()?;
+        let program = recipe.program.as_ref().map_or_else(std::env::current_exe, |it| Ok(it.into()))?;
+        image::add_programs(&mut system, &program, version)?;
+
+        let mut root = system.root.clone();
+        image::add_host(&mut root)?;
+        preload::add_images(&mut root, &recipe.images, &cache)?;
+        // In the root, the release's signature covers it.
+        root.insert(format!("usr/share/isopod/{SBOM}"), Node::file(system.sbom.as_str(), 0o644))?;
+        let release = write_release(&system, &squashfs(&root)?, version, directory)?;
+        release.set_bios_loader(bios_loader.as_deref())?;
+
+        let mut outputs = Outputs::default();
+        outputs.add(&directory.join(SBOM), system.sbom.as_bytes())?;
+        if let Some(path) = &recipe.vagrant_box {
+            vagrant_box::write(&release, Path::new(path), &mut outputs)?;
+        }
+        if let Some(path) = &recipe.iso {
+            image::add_installer(&mut system.root, directory)?;
+            if recipe.bios {
+                let iso = bios::installer(&system)?;
+                outputs.create(path.as_ref(), &|mut file| Ok(file.write_all(&iso)?))?;
+            } else {
+                Format::Iso.write_main(&system, &OutputOptions::default(), path.as_ref(), &mut outputs)?;
+            }
+        }
+        outputs.commit()?;
+
+        let size = isopod_base::units::human_size(release.release().files_size());
+        say(format_args!("Built version {version} ({size}) in {}.", directory.display()))?;
+        recipe.components = components;
+        recipe.write(directory)?;
+        Ok(recipe)
+    }
 }
 
 /// Stores the kernel image that `--kernel` asks for, or checks that an earlier build has.
-fn prepare_kernel(flags: &Parsed, name: &str, cache: &Cache) -> Result<()> {
+fn prepare_kernel(recipe: &Recipe, name: &str, cache: &Cache, apt: &mut Apt) -> Result<Option<Deb>> {
     ensure!(!name.is_empty(), "the configuration needs kernel.image");
-    let Some(package) = flags.get("kernel") else {
-        ensure!(!flags.given("module"), "--module needs --kernel");
+    let Some(source) = &recipe.kernel else {
+        ensure!(recipe.modules.is_empty(), "--module needs --kernel");
         let is_local = canonical_name(name)?.starts_with("docker.io/isopod/");
         ensure!(
             !is_local || cache.ensure(name).is_ok(),
-            "the kernel image {name} is not in the cache: add --kernel PACKAGE.deb"
+            "the kernel image {name} is not in the cache: add --kernel PACKAGE"
         );
-        return Ok(());
+        return Ok(None);
     };
-    let deb = fs::read(package).with_context(|| format!("cannot read {package}"))?;
-    let required: Vec<_> = flags.list("module").iter().flat_map(|it| it.split(',')).collect();
-    let lists =
-        [DEFAULT_MODULES, NETWORK_MODULES, HARDWARE_MODULES, POWER_MODULES, WATCHDOG_MODULES];
-    let optional: Vec<_> = lists.iter().flat_map(|names| names.split(' ')).collect();
-    let kernel = KernelImage::from_deb(&deb, &required, &optional).context(package.to_owned())?;
-    Ok(kernel.store(cache, name)?)
+
+    let deb = apt.get_kernel(source)?;
+    let required: Vec<_> = recipe.modules.iter().map(String::as_str).collect();
+    let kernel = KernelImage::from_deb(&deb.bytes, &required, &MODULES).context(source.clone())?;
+    kernel.store(cache, name)?;
+    Ok(Some(deb))
 }
 
 fn write_release(system: &System, root: &[u8], version: &str, path: &Path) -> Result<Directory> {
@@ -151,11 +235,11 @@ fn write_release(system: &System, root: &[u8], version: &str, path: &Path) -> Re
     Ok(Directory::create(path, version, &cmdline, [root, &kernel.build()?, &loader])?)
 }
 
-fn cache_directory(flags: &Parsed) -> Result<PathBuf> {
+fn cache_directory(recipe: &Recipe) -> Result<PathBuf> {
     let variable =
         |name| std::env::var_os(name).filter(|value| !value.is_empty()).map(PathBuf::from);
     let caches = variable("XDG_CACHE_HOME").or(variable("HOME").map(|home| home.join(".cache")));
-    let named = flags.get("cache").map(PathBuf::from).or(variable("LINUXKIT_CACHE"));
+    let named = recipe.cache.as_ref().map(PathBuf::from).or(variable("LINUXKIT_CACHE"));
     named
         .or(caches.map(|caches| caches.join("isopod/assemble")))
         .context("HOME is not set: use --cache")

@@ -1,10 +1,10 @@
 //! `validate` and `translate`, which fetch nothing and change nothing.
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use isopod_command::{Operands, Parsed, boolean, text};
 
 use crate::input::{FILE_FLAGS, inspect, load};
-use crate::{Action, say};
+use crate::{Action, lint, say, timesync, warn};
 
 pub(crate) static VALIDATE: Action = Action {
     names: &["validate"],
@@ -42,7 +42,15 @@ fn validate(flags: &Parsed) -> Result<()> {
     } else {
         report.entries.iter().try_for_each(|entry| say(format_args!("{file}:{entry}")))?;
     }
-    ensure!(document.is_some(), "{file} is not valid");
+    let document = document.with_context(|| format!("{file} is not valid"))?;
+
+    // This is no finding, and passes `--strict`: the network or the image may name a server.
+    if !flags.on("spec-only") && !lint::settles_the_clock(&document.config())? {
+        warn(format_args!(
+            "{file} names no time server, so the clock drifts unless DHCP names one: set NTP= in {}",
+            timesync::SETTINGS
+        ));
+    }
     ensure!(!flags.on("strict") || report.entries.is_empty(), "{file} has warnings");
     Ok(())
 }

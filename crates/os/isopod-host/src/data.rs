@@ -2,64 +2,124 @@
 
 use std::ffi::CString;
 use std::fs::{self, File, Permissions};
-use std::os::unix::fs::{FileExt, PermissionsExt, symlink};
-use std::path::Path;
+use std::os::unix::fs::{MetadataExt, PermissionsExt, symlink};
+use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
+use isopod_base::files::sync_directory;
 use isopod_block::devices::Device;
-use isopod_block::partitions::Table;
+use isopod_block::partitions::{Part, Table};
 use isopod_block::{fsck, probe};
 use isopod_ignition_config::Filesystem;
 use isopod_sys::requests::{RESIZE_EXT4, exchange};
-use isopod_update::DATA_PARTITION;
-use rustix::mount::{MountFlags, mount};
+use isopod_update::{DATA_PARTITION, is_marked_unformatted};
+use rustix::mount::{MountFlags, UnmountFlags, mount, unmount};
 
 use crate::host::{ESP, Host};
 use crate::image::VAR_LINKS;
+use crate::reserve;
 
-fn partition(disk: &Path, number: usize) -> Result<std::path::PathBuf> {
+/// Exists while the data partition is being formatted, which erases the installation's mark first.
+const FORMATTING: &str = "/boot/isopod/formatting";
+
+fn partition(disk: &Path, number: usize) -> Result<PathBuf> {
     let partition = Device::at(disk).and_then(|disk| disk.partition(number));
     Ok(partition.with_context(|| format!("{} has no partition {number}", disk.display()))?.path())
 }
 
+/// Returns the device of the data partition.
+pub(crate) fn device(host: &Host) -> Result<PathBuf> {
+    partition(&host.disk()?, DATA_PARTITION)
+}
+
+fn is_mounted_on(device: &Path, directory: &Path) -> bool {
+    let number = fs::metadata(device).map(|it| it.rdev()).ok();
+    number.is_some() && number == fs::metadata(directory).map(|it| it.dev()).ok()
+}
+
 pub(crate) fn mount_esp(host: &Host) -> Result<()> {
+    let target = host.path(ESP)?;
+    if target.join("loader").exists() {
+        return Ok(());
+    }
     let flags = MountFlags::NOSUID | MountFlags::NODEV | MountFlags::NOEXEC;
     let options = c"umask=077";
-    mount(partition(&host.disk()?, 1)?, host.path(ESP)?, "vfat", flags, options)
+    mount(partition(&host.disk()?, 1)?, target, "vfat", flags, options)
         .context("cannot mount the ESP")
 }
 
 /// Grows the data partition into the free space behind it, formats it if it is new, and mounts it.
 pub(crate) fn mount_data(host: &Host) -> Result<()> {
     let disk = host.disk()?;
-    let bytes = grow_partition(&disk).with_context(|| format!("cannot grow {}", disk.display()))?;
-    let device = partition(&disk, DATA_PARTITION)?;
-    let var = host.path("/var")?;
-    if probe::file(device.as_os_str()).is_none() {
-        // A damaged file system may be repairable. Only the zeros that `install` wrote are new.
-        let mut head = [0; 1024];
-        File::open(&device)?.read_exact_at(&mut head, 1024)?;
-        ensure!(head == [0; 1024], "the data partition {} is damaged", device.display());
-        let device = device.display().to_string();
-        let label = Some("isopod-data".into());
-        let options = vec!["-b".into(), "4096".into()];
-        let data =
-            Filesystem { device, label, options, format: "ext4".into(), ..Filesystem::default() };
-        isopod_ignition::create_filesystems(&[data])?;
-    }
+    let (part, bytes) =
+        grow_partition(&disk).with_context(|| format!("cannot grow {}", disk.display()))?;
+    let device = device(host)?;
+    format_if_new(host, &device, &part)?;
+
+    let has_superblock = probe::file(device.as_os_str()).is_some();
+    ensure!(has_superblock, "the superblock of {} is damaged or missing", device.display());
     fsck::check(&host.path(fsck::E2FSCK)?, &host.cmdline()?, &device)?;
+    let var = host.path("/var")?;
     mount(&device, &var, "ext4", MountFlags::NOATIME, None)
-        .context("cannot mount the data partition")?;
+        .with_context(|| format!("cannot mount {}", device.display()))?;
+
     let block_bytes = rustix::fs::statvfs(&var)?.f_bsize;
     if let Err(error) = exchange(File::open(&var)?, &RESIZE_EXT4, bytes / block_bytes) {
         tracing::warn!("cannot grow the file system of the data partition: {error}");
     }
+    if let Err(error) = reserve::adjust(host) {
+        tracing::warn!("cannot keep a reserve on the data partition: {error:#}");
+    }
+    mount_etc(host)
+}
+
+/// Undoes as much of [`mount_data`] as has succeeded, so that the partition can be repaired.
+pub(crate) fn unmount_data(host: &Host) -> Result<()> {
+    let var = host.path("/var")?;
+    if device(host).is_ok_and(|device| is_mounted_on(&device, &var)) {
+        // The overlay is missing if the boot failed before it.
+        unmount(host.path("/etc")?, UnmountFlags::DETACH).ok();
+        unmount(&var, UnmountFlags::DETACH).context("cannot unmount the data partition")?;
+    }
+    Ok(())
+}
+
+/// Formats the partition only if the installation has marked it, or a power cut has interrupted
+/// that. In both cases it has never been mounted.
+fn format_if_new(host: &Host, device: &Path, part: &Part) -> Result<()> {
+    let flag = host.path(FORMATTING)?;
+    let is_empty = probe::file(device.as_os_str()).is_none();
+    if is_empty && is_marked_unformatted(&File::open(device)?, part)? {
+        host.root.write(FORMATTING, b"", 0o600)?;
+    }
+    if !flag.try_exists()? {
+        return Ok(());
+    }
+
+    if is_empty {
+        isopod_ignition::create_filesystems(&[Filesystem {
+            device: device.display().to_string(),
+            label: Some("isopod-data".into()),
+            options: vec!["-b".into(), "4096".into()],
+            format: "ext4".into(),
+            ..Filesystem::default()
+        }])?;
+    }
+    fs::remove_file(&flag).context(FORMATTING)?;
+    sync_directory(flag.parent().unwrap_or(&flag))?;
+    // FAT may still hold the removal back in its tables.
+    Ok(rustix::fs::syncfs(File::open(host.path(ESP)?)?)?)
+}
+
+/// Creates the directories of `/var`, and mounts the overlay whose changes they hold on `/etc`.
+pub(crate) fn mount_etc(host: &Host) -> Result<()> {
+    let var = host.path("/var")?;
     let linked = VAR_LINKS.map(|(_, directory)| directory);
     for name in ["cache", "log", "tmp", "lib/isopod-host/etc", "lib/isopod-host/work"]
         .into_iter()
         .chain(linked)
     {
-        fs::create_dir_all(var.join(name))?;
+        fs::create_dir_all(var.join(name)).with_context(|| format!("cannot create /var/{name}"))?;
     }
     fs::set_permissions(var.join("tmp"), Permissions::from_mode(0o1777))?;
     fs::set_permissions(var.join("roothome"), Permissions::from_mode(0o700))?;
@@ -77,8 +137,8 @@ pub(crate) fn mount_data(host: &Host) -> Result<()> {
         .context("cannot mount /etc")
 }
 
-/// Returns the partition's size in bytes.
-fn grow_partition(disk: &Path) -> Result<u64> {
+/// Returns the partition, and its size in bytes.
+fn grow_partition(disk: &Path) -> Result<(Part, u64)> {
     let file = File::options().read(true).write(true).open(disk)?;
     let mut table = Table::read(&file)?
         .filter(|table| table.parts.len() >= DATA_PARTITION)
@@ -93,5 +153,6 @@ fn grow_partition(disk: &Path) -> Result<u64> {
         table.write(&file)?;
     }
     Device::at(disk).context("it is not a block device")?.update_partitions(&file, &table)?;
-    Ok(sectors.max(data.sectors) * table.sector_bytes)
+    let bytes = sectors.max(data.sectors) * table.sector_bytes;
+    Ok((data, bytes))
 }

@@ -97,22 +97,41 @@ impl Host {
         Ok(self.root.write(path, format!("{:#}\n", document.json()).as_bytes(), 0o600)?)
     }
 
+    /// Gives the kernel the name in `/etc/hostname`.
+    pub(crate) fn set_hostname(&self) -> Result<()> {
+        let hostname = self.root.read("/etc/hostname")?;
+        if hostname.trim().is_empty() || !self.is_running()? {
+            return Ok(());
+        }
+        rustix::system::sethostname(hostname.trim().as_bytes()).context("cannot set the hostname")
+    }
+
     /// Translates the host's systemd units into init's runtime directory, and returns them.
     pub(crate) fn generate_units(&self) -> Result<Vec<UnitFile>> {
+        let units = self.translate_units()?;
+        self.install_units(&units)?;
+        Ok(units)
+    }
+
+    pub(crate) fn translate_units(&self) -> Result<Vec<UnitFile>> {
         let (units, notes) = isopod_systemd::translate_extended(&read_units(&self.root)?);
         notes.iter().for_each(|note| tracing::warn!("{note}"));
+        Ok(units)
+    }
+
+    /// Replaces the generated units in init's runtime directory.
+    pub(crate) fn install_units(&self, units: &[UnitFile]) -> Result<()> {
         let file = |name: &str| format!("{RUNTIME_UNITS}/{name}.json");
         for name in self.root.read(GENERATED_UNITS)?.lines() {
             if !units.iter().any(|unit| unit.name == name) {
                 fs::remove_file(self.path(&file(name))?).ok();
             }
         }
-        for unit in &units {
+        for unit in units {
             self.root.write(&file(&unit.name), unit.to_json().as_bytes(), 0o600)?;
         }
         let names: String = units.iter().map(|unit| format!("{}\n", unit.name)).collect();
-        self.root.write(GENERATED_UNITS, names.as_bytes(), 0o644)?;
-        Ok(units)
+        Ok(self.root.write(GENERATED_UNITS, names.as_bytes(), 0o644)?)
     }
 }
 

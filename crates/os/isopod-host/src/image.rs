@@ -36,13 +36,9 @@ pub(crate) const VAR_LINKS: [(&str, &str); 7] = [
 ];
 
 /// The image's own systemd units, which a configuration can mask or change with drop-ins.
-pub(crate) const SYSTEMD_UNITS: [(&str, &str); 10] = [
-    (
-        "docker.service",
-        "[Unit]\nDescription=Container engine\n[Service]\nExecStart=/usr/bin/isopod engine\n\
-         ExecStartPost=/bin/sh -c 'until test -S /run/isopod.sock; do sleep 0.1; done'\n\
-         KillMode=process\nRestart=always\n[Install]\nWantedBy=multi-user.target\n",
-    ),
+pub(crate) const SYSTEMD_UNITS: [(&str, &str); 11] = [
+    ("docker.service", include_str!("units/docker.service")),
+    ("console-getty.service", include_str!("units/console-getty.service")),
     (
         "sshd.service",
         "[Unit]\nDescription=SSH server\n[Service]\nExecStart=/usr/bin/isopod host sshd\n\
@@ -70,7 +66,8 @@ const DEFAULT_FILES: [(&str, &str, u32); 6] = [
         "etc/profile",
         "export PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin\n\
          for script in /etc/profile.d/*.sh; do [ ! -r \"$script\" ] || . \"$script\"; done\n\
-         unset script\n",
+         unset script\n\
+         [ ! -r /run/isopod/host/rescue ] || echo \"Warning: $(cat /run/isopod/host/rescue)\" >&2\n",
         0o644,
     ),
     ("usr/lib/tmpfiles.d/isopod.conf", "L /run/docker.sock - - - - isopod.sock\n", 0o644),
@@ -79,11 +76,11 @@ const DEFAULT_FILES: [(&str, &str, u32); 6] = [
     ("etc/shadow", "root:*:::::::\ncore:*:::::::\n", 0o600),
     (
         "usr/lib/systemd/system-preset/90-isopod.preset",
-        "enable docker.service\nenable sshd.service\nenable isopod-images.service\n\
+        "enable docker.service\nenable sshd.service\n\
          enable isopod-server.service\nenable isopod-agent.service\n\
          enable isopod-disks.service\nenable systemd-tmpfiles-setup.service\n\
          enable isopod-journal.service\nenable isopod-power-button.service\n\
-         enable systemd-timesyncd.service\n",
+         enable systemd-timesyncd.service\nenable console-getty.service\n",
         0o644,
     ),
 ];
@@ -141,6 +138,12 @@ pub(crate) fn add_host(root: &mut Tree) -> Result<()> {
     crate::sudo::install(root)?;
     add(root, "usr/bin/toolbox", Node::file(include_str!("units/toolbox.sh"), 0o755))?;
     add(root, "bin/toolbox", Node::symlink("/usr/bin/toolbox"))?;
+    for name in ["journalctl", "podman", "systemctl"] {
+        let separator = if name == "podman" { " --" } else { "" };
+        let script = format!("#!/bin/sh\nexec /usr/bin/isopod host {name}{separator} \"$@\"\n");
+        add(root, &format!("usr/bin/{name}"), Node::file(script, 0o755))?;
+        add(root, &format!("bin/{name}"), Node::symlink(format!("/usr/bin/{name}")))?;
+    }
     add(root, "etc/isopod/health.d/cluster", Node::file(CLUSTER_HEALTH, 0o755))?;
     let unit = |name: &str, kind, after: &str| Unit {
         start: vec![Command::new(["/usr/bin/isopod", "host", name])],
@@ -158,7 +161,12 @@ pub(crate) fn add_host(root: &mut Tree) -> Result<()> {
 pub(crate) fn add_installer(root: &mut Tree, release: &Path) -> Result<()> {
     for file in std::fs::read_dir(release)? {
         let file = file?;
-        let path = format!("{INSTALLER_RELEASE}/{}", file.file_name().display());
+        // The build's own records, and the files that it is still writing, are of no use there.
+        let name = file.file_name().display().to_string();
+        if name.starts_with('.') || name.contains("sbom") || name == "build.json" {
+            continue;
+        }
+        let path = format!("{INSTALLER_RELEASE}/{name}");
         root.insert(path, Node::file(std::fs::read(file.path())?, 0o644))?;
     }
     let script = "echo 'To install: isopod host install [--ignition FILE] DISK'; exec sh";

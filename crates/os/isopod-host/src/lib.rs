@@ -6,8 +6,11 @@
 //! assert_eq!(isopod_host::main(vec!["host".into(), "--help".into()]), 0);
 //! ```
 
+mod access;
 mod agent;
 mod apply;
+mod apt;
+mod baseline;
 mod bios;
 mod boot;
 mod build;
@@ -22,15 +25,24 @@ mod host;
 mod ignition;
 mod image;
 mod input;
+mod journalctl;
 mod lint;
 mod network;
+mod packages;
 mod platform;
+mod podman;
 mod preload;
+mod problems;
+mod rebuild;
+mod recipe;
 mod releases;
+mod repair;
 mod rescue;
+mod reserve;
 mod services;
 mod settings;
 mod sudo;
+mod systemctl;
 mod timer;
 mod timesync;
 mod tmpfiles;
@@ -38,6 +50,7 @@ mod trust;
 mod updates;
 mod vagrant_box;
 mod watchdog;
+mod workloads;
 
 use std::ffi::OsString;
 use std::io::Write;
@@ -51,6 +64,11 @@ type Action = Command<(), anyhow::Result<()>>;
 
 const USAGE_CODE: i32 = 2;
 
+/// An exit status that is a command's answer, and needs no message.
+#[derive(Debug, thiserror::Error)]
+#[error("exit status {0}")]
+struct Exit(i32);
+
 const COMMANDS: &[&Action] = &[
     &check::VALIDATE,
     &check::TRANSLATE,
@@ -59,10 +77,15 @@ const COMMANDS: &[&Action] = &[
     &updates::STATUS,
     &updates::UPDATE,
     &updates::ROLLBACK,
+    &repair::REPAIR,
     &releases::INSTALL,
     &build::BUILD,
+    &rebuild::REBUILD,
     &releases::KEYGEN,
     &releases::PUBLISH,
+    &systemctl::SYSTEMCTL,
+    &journalctl::JOURNALCTL,
+    &podman::PODMAN,
     &services::FLEETLOCK,
     &services::DISCOVER,
     &services::SSHD,
@@ -86,7 +109,7 @@ pub fn main(arguments: Vec<OsString>) -> i32 {
     match program.select(&words(arguments)) {
         Ok(Request::Command { index, flags }) => {
             // The squashfs library reports each of its steps as information.
-            let is_build = COMMANDS[index].names == build::BUILD.names;
+            let is_build = [build::BUILD.names, rebuild::REBUILD.names].contains(&COMMANDS[index].names);
             let level = if is_build { LevelFilter::WARN } else { LevelFilter::INFO };
             finish(level, || (COMMANDS[index].run)((), flags))
         }
@@ -103,6 +126,9 @@ fn words(arguments: Vec<OsString>) -> Vec<String> {
 fn finish(level: LevelFilter, command: impl FnOnce() -> anyhow::Result<()>) -> i32 {
     isopod_daemon::log::to_stderr(level, false);
     let Err(error) = command() else { return 0 };
+    if let Some(Exit(code)) = error.downcast_ref() {
+        return *code;
+    }
     if !isopod_command::output::is_broken_pipe(error.as_ref()) {
         writeln!(std::io::stderr(), "isopod: {}", isopod_base::chain(error.as_ref())).ok();
     }
@@ -112,4 +138,9 @@ fn finish(level: LevelFilter, command: impl FnOnce() -> anyhow::Result<()>) -> i
 /// Writes a line to standard output.
 fn say(line: impl std::fmt::Display) -> anyhow::Result<()> {
     Ok(writeln!(isopod_command::output::stdout(), "{line}")?)
+}
+
+/// Writes a warning to standard error.
+fn warn(message: impl std::fmt::Display) {
+    writeln!(std::io::stderr(), "Warning: {message}").ok();
 }

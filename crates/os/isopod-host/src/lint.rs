@@ -110,6 +110,20 @@ pub(crate) fn check(config: &Config, report: &mut Report) -> Result<()> {
     Ok(())
 }
 
+/// Tests whether a configuration names a time server, or turns the synchronization off.
+pub(crate) fn settles_the_clock(config: &Config) -> Result<bool> {
+    let scratch = tempfile::tempdir()?;
+    let root = Root::new(scratch.path());
+    write_root(config, &embedded_texts(config)?, &root);
+
+    let is_off = config.systemd.units.iter().any(|unit| {
+        unit.name == timesync::UNIT && (unit.mask == Some(true) || unit.enabled == Some(false))
+    });
+    let arguments = &config.kernel_arguments.should_exist;
+    let has_argument = arguments.iter().any(|it| it.starts_with("isopod.ntp="));
+    Ok(is_off || has_argument || !timesync::read(&root)?.0.is_empty())
+}
+
 fn embedded_texts(config: &Config) -> Result<Texts> {
     let mut texts = unit_files(&config.systemd.units);
     let fetcher = Fetcher::new(&Ignition::default())?;
@@ -171,7 +185,7 @@ fn place_of_unit(config: &Config, note: &Note) -> String {
     let template = isopod_systemd::split_instance(&note.unit).map(|(template, _)| template);
     let names = [Some(note.unit.clone()), template];
     let is_named = |name: &str| {
-        let name = name.replace(".container", ".service");
+        let name = isopod_systemd::quadlet_service(name).unwrap_or_else(|| name.into());
         names.contains(&Some(name))
     };
     if let Some(index) = config.systemd.units.iter().position(|unit| is_named(&unit.name)) {

@@ -35,6 +35,8 @@ pub(crate) fn add_images(root: &mut Tree, sources: &[String], cache: &Cache) -> 
          ExecStartPre=/bin/sh -c 'rm -rf {LOADED} && mkdir {LOADED}'\n{commands}\
          ExecStart=/bin/touch {stamp}\n[Install]\nWantedBy=multi-user.target\n"
     );
+    let preset = Node::file("enable isopod-images.service\n", 0o644);
+    root.insert("usr/lib/systemd/system-preset/90-isopod-images.preset", preset)?;
     Ok(root.insert("usr/lib/systemd/system/isopod-images.service", Node::file(unit, 0o644))?)
 }
 

@@ -1,14 +1,61 @@
-//! The ways into a host whose provisioning has failed: the console, and SSH with the configured keys.
+//! The ways into a host whose provisioning has failed, or whose data partition is unusable.
 
 use anyhow::Result;
 use isopod_ignition::{Existing, Fetcher, write_files};
 use isopod_ignition_config::Config;
-use isopod_init_config::{Command, Kind, Output, RUNTIME_UNITS, Request, Restart, Unit};
+use isopod_init_config::{
+    Command, ENGINE_UNIT, Kind, Output, RUNTIME_UNITS, Request, Restart, Unit,
+};
 
 use crate::host::Host;
+use crate::{access, data, firewall, network, timesync};
+
+/// Holds the reason why the host runs without its data partition.
+pub(crate) const RESCUE_REASON: &str = "/run/isopod/host/rescue";
+
+/// The units that run without the data partition.
+const RESCUE_UNITS: [&str; 6] = [
+    "console-getty.service",
+    "isopod-disks.service",
+    "isopod-power-button.service",
+    "sshd.service",
+    firewall::UNIT,
+    timesync::UNIT,
+];
 
 const GREETING: &str =
     "echo 'Provisioning failed: see /var/log/host-boot.log. reboot tries again.'; exec sh -l";
+
+/// Starts the console's login and the SSH server from the copy on the ESP, with `/var` in memory.
+pub(crate) fn start_without_data(host: &Host, cause: &anyhow::Error) -> Result<()> {
+    let reason = format!(
+        "the host runs without its data partition, and nothing was erased: {cause:#}. \
+         Run isopod host repair, and reboot.\n"
+    );
+    host.root.write(RESCUE_REASON, reason.as_bytes(), 0o644)?;
+
+    data::unmount_data(host)?;
+    data::mount_etc(host)?;
+    for outcome in [access::restore(host), host.set_hostname(), network::apply(host)] {
+        if let Err(error) = outcome {
+            tracing::warn!("{error:#}");
+        }
+    }
+
+    let mut units = host.translate_units()?;
+    units.retain(|unit| RESCUE_UNITS.contains(&unit.name.as_str()));
+    // The `docker` command starts an engine by itself unless init has the unit. This one fails.
+    let engine =
+        Unit { requires: vec!["var.mount".into()], ..Unit::new(ENGINE_UNIT, Kind::Oneshot) };
+    units.push(engine.into());
+    host.install_units(&units)?;
+    Ok(host.init()?.send(&Request::Reload).map(drop)?)
+}
+
+/// Tests whether the host runs without its data partition.
+pub(crate) fn is_active(host: &Host) -> Result<bool> {
+    Ok(host.path(RESCUE_REASON)?.exists())
+}
 
 /// Starts a root shell on the console, and the SSH server unless the configuration turns it off.
 pub(crate) fn start(host: &Host, config: &Config) -> Result<()> {

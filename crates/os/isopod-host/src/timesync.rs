@@ -16,7 +16,8 @@ use crate::lint::Finding;
 
 pub(crate) const UNIT: &str = "systemd-timesyncd.service";
 pub(crate) const SETTINGS: &str = "/etc/systemd/timesyncd.conf";
-const NO_SERVER: &str = "no time server is known: set NTP= in /etc/systemd/timesyncd.conf";
+pub(crate) const NO_SERVER: &str =
+    "no time server is known: set NTP= in /etc/systemd/timesyncd.conf";
 /// The time between looks for a server, which a later DHCP lease may name.
 const RETRY_INTERVAL: Duration = Duration::from_secs(30);
 
@@ -60,6 +61,11 @@ fn run(host: &Host, is_query: bool) -> Result<()> {
     Err(ntpd.exec()).context("cannot run ntpd")
 }
 
+/// Tests whether any source names a server.
+pub(crate) fn has_server(host: &Host) -> Result<bool> {
+    Ok(!choose(host, &read(&host.root)?.0)?.is_empty())
+}
+
 /// Returns the servers of the first source that has any.
 fn choose(host: &Host, configured: &Servers) -> Result<Vec<String>> {
     let cmdline = host.cmdline()?;
@@ -92,6 +98,10 @@ pub(crate) fn read(root: &Root) -> Result<(Servers, Vec<Finding>)> {
 }
 
 impl Servers {
+    pub(crate) fn is_empty(&self) -> bool {
+        self.preferred.is_empty() && self.fallback.is_empty()
+    }
+
     fn assign(&mut self, Assignment { section, key, value }: &Assignment) -> Result<(), String> {
         let list = match (section.as_str(), key.as_str()) {
             ("Time", "NTP") => &mut self.preferred,

@@ -6,10 +6,11 @@ use isopod_init_config::Request;
 use isopod_update::{Entry, Remote, Slot, Source};
 use serde_json::json;
 
+use crate::baseline::Baseline;
 use crate::check::wants_json;
 use crate::host::{DISK_FLAGS, Host, ROOT_FLAGS, kernel_arguments};
 use crate::settings::{SETTINGS, Settings};
-use crate::{Action, say};
+use crate::{Action, problems, reserve, say, warn};
 
 const KEYS: &str = "/etc/isopod/update-keys";
 /// The units that were unhealthy before the last update, which is not to blame for them.
@@ -31,7 +32,7 @@ pub(crate) enum Accept {
 pub(crate) static STATUS: Action = Action {
     names: &["status"],
     usage: "[OPTIONS]",
-    summary: "Show the releases in both slots",
+    summary: "Show the releases in both slots, and problems with disks and the clock",
     flags: &[ROOT_FLAGS, &[text("output", 'o', "Output format: json").named("FORMAT")]],
     operands: Operands::None,
     run: |(), flags| status(&flags),
@@ -70,6 +71,8 @@ pub(crate) static ROLLBACK: Action = Action {
 
 fn status(flags: &Parsed) -> Result<()> {
     let host = Host::new(flags);
+    problems::find(&host)?.iter().for_each(warn);
+
     let slots = isopod_update::Slots::read(&host.path(crate::host::ESP)?, &host.cmdline()?)?;
     let mut rows = Vec::new();
     let mut table = String::from("SLOT\tVERSION\tSTATE\tRUNNING\tNEXT\n");
@@ -137,7 +140,10 @@ pub(crate) fn stage(host: &Host, image: &str, accept: Accept) -> Result<Option<S
     let version = &release.version;
     let running = &slots.running().version;
     match slots.passive().filter(holds) {
-        Some(entry) if entry.slot == slots.next().slot => return Ok(Some(version.clone())),
+        Some(entry) if entry.slot == slots.next().slot => {
+            Baseline::record(host, &release.root_hash)?;
+            return Ok(Some(version.clone()));
+        }
         _ if accept == Accept::Any => {}
         // Replaying an old signed release must not bring back its vulnerabilities.
         _ if !release.is_newer_than(running) => {
@@ -148,6 +154,9 @@ pub(crate) fn stage(host: &Host, image: &str, accept: Accept) -> Result<Option<S
         }
         _ => {}
     }
+
+    reserve::release_if_full(host)?;
+    Baseline::record(host, &release.root_hash)?;
     let units = host.init()?.status().unwrap_or_default();
     let failed = units.iter().filter(|unit| !crate::agent::is_settled(unit.state));
     host.root.write(

@@ -26,3 +26,5 @@ pub use authorized_keys::check_key_options;
 #[doc(hidden)]
 pub use config::{Config, ConfigError};
 pub use server::Server;
+#[doc(hidden)]
+pub use server::ensure_host_key;

@@ -2,7 +2,7 @@
 
 use std::io;
 use std::net::IpAddr;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -99,12 +99,8 @@ impl Server {
         if names.is_empty() {
             names.extend(HOST_KEYS);
         }
-        let own = inside(&self.root, HOST_KEYS[0]);
-        if names.contains(&HOST_KEYS[0]) && !own.exists() {
-            let key = PrivateKey::from(Ed25519Keypair::from_seed(&isopod_base::id::random_bytes()));
-            let text = key.to_openssh(LineEnding::LF).map_err(io::Error::other)?;
-            std::fs::create_dir_all(self.root.join("etc/ssh"))?;
-            isopod_base::files::replace(&own, text.as_bytes(), 0o600).map_err(io::Error::other)?;
+        if names.contains(&HOST_KEYS[0]) {
+            ensure_host_key(&self.root)?;
         }
 
         let mut keys = Vec::new();
@@ -120,6 +116,19 @@ impl Server {
         }
         Ok(keys)
     }
+}
+
+/// Creates the default host key, unless it exists.
+pub fn ensure_host_key(root: &Path) -> io::Result<()> {
+    let path = inside(root, HOST_KEYS[0]);
+    if path.try_exists()? {
+        return Ok(());
+    }
+
+    let key = PrivateKey::from(Ed25519Keypair::from_seed(&isopod_base::id::random_bytes()));
+    let text = key.to_openssh(LineEnding::LF).map_err(io::Error::other)?;
+    std::fs::create_dir_all(root.join("etc/ssh"))?;
+    isopod_base::files::replace(&path, text.as_bytes(), 0o600).map_err(io::Error::other)
 }
 
 /// Keeps the algorithms that a keyword lists.

@@ -14,7 +14,7 @@ use isopod_boot_image::{Architecture, MIB, Node, Tree, Uuid, fat};
 use crate::entry::{Entry, KernelArguments, Slot};
 use crate::release::{Directory, Source};
 use crate::slots::ENTRIES;
-use crate::{Result, bios, refuse};
+use crate::{Result, bios, data_mark, refuse};
 
 /// The number of the data partition, which is the last on the disk.
 pub const DATA_PARTITION: usize = 6;
@@ -55,6 +55,7 @@ pub fn install(disk: &Path, source: &Directory, config: Option<&[u8]>, wipe: boo
     for part in &table.parts[3..DATA_PARTITION] {
         file.write_all_at(&vec![0; MIB as usize], part.start * 512).map_err(failed())?;
     }
+    data_mark::write(&file, &table, &table.parts[DATA_PARTITION - 1]).map_err(failed())?;
     for (index, blob) in Slot::A.partitions().into_iter().zip([&release.root, &release.verity]) {
         file.seek(SeekFrom::Start(table.parts[index].start * 512)).map_err(failed())?;
         source.copy(blob, &mut file)?;

@@ -12,6 +12,7 @@
 //! ```
 
 mod bios;
+mod data_mark;
 mod entry;
 mod install;
 mod registry;
@@ -21,6 +22,8 @@ mod slots;
 
 #[doc(hidden)]
 pub use bios::{BIOS_DIRECTORY, BIOS_MODULES};
+#[doc(hidden)]
+pub use data_mark::is_marked_unformatted;
 pub use entry::{Entry, KernelArguments, Slot};
 pub use install::{DATA_PARTITION, INSTALLED_CONFIG, install};
 pub use registry::{Remote, publish};

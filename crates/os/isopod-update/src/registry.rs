@@ -2,9 +2,11 @@
 
 use std::sync::Arc;
 
-use isopod_base::Digest;
+use isopod_base::{Digest, chain};
 use isopod_oci::image::{Descriptor, Manifest};
-use isopod_registry::{BlobSource, Client, Config, InsecureRegistry, Reference, Repository};
+use isopod_registry::{
+    BlobSource, Client, Config, DockerConfig, InsecureRegistry, Reference, Repository,
+};
 use tokio::runtime::Runtime;
 
 use crate::release::{Blob, Directory, Release, Source};
@@ -23,15 +25,20 @@ pub struct Remote {
     release: Release,
 }
 
+/// Opens an image's repository, with the login that `docker login` has stored for its registry.
 fn connect(image: &str, insecure: bool) -> Result<(Runtime, Reference, Repository)> {
     let runtime =
         tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(refuse)?;
     let reference = Reference::parse(image).map_err(refuse)?.with_default_tag();
+    let logins = DockerConfig::load_default().map_err(|error| refuse(chain(&error)))?;
+    let credentials = runtime.block_on(logins.credentials(reference.domain()));
+    let credentials = credentials.map_err(|error| refuse(chain(&error)))?;
+
     let _context = runtime.enter();
     let mut config = Config::from_environment().map_err(refuse)?;
     config.insecure.extend(insecure.then(|| InsecureRegistry::Host(reference.domain().into())));
     let client = Client::new(config).map_err(Box::new)?;
-    let repository = client.repository(&reference, None);
+    let repository = client.repository(&reference, credentials);
     Ok((runtime, reference, repository))
 }
 

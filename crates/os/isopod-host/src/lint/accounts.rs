@@ -1,10 +1,13 @@
-//! Finds the accounts that a configuration needs and the host lacks, and passwords, which it never asks for.
+//! Finds the accounts that a configuration needs and the host lacks, and passwords that it cannot check.
 
 use isopod_ignition_config::{Config, Report};
 use isopod_init_config::extended::UnitFile;
 use isopod_systemd::Note;
 
 use crate::image::{GROUPS, USERS};
+
+/// The starts of the password hashes that the toolbox knows.
+const HASHES: [&str; 4] = ["$y$j", "$6$", "$5$", "$1$"];
 
 /// The names of the users and groups of the image and the configuration.
 pub(super) struct Accounts<'a> {
@@ -58,7 +61,7 @@ impl<'a> Accounts<'a> {
     }
 }
 
-/// Warns of passwords, and of login shells that `has_program` does not know.
+/// Warns of password hashes that the console's login cannot check, and of login shells that `has_program` does not know.
 pub(super) fn check_logins(
     config: &Config,
     has_program: impl Fn(&str) -> bool,
@@ -66,8 +69,9 @@ pub(super) fn check_logins(
 ) {
     for (index, user) in config.passwd.users.iter().enumerate() {
         // A hash that does not start with `$` locks the account.
-        if user.password_hash.as_ref().is_some_and(|hash| hash.starts_with('$')) {
-            let message = "nothing on this host asks for a password: log in with an SSH key";
+        let is_unknown = |hash: &String| hash.starts_with('$') && !HASHES.iter().any(|it| hash.starts_with(it));
+        if user.password_hash.as_ref().is_some_and(is_unknown) {
+            let message = "the console's login cannot check this hash: use yescrypt or SHA-512";
             report.warning(format!("$.passwd.users.{index}.passwordHash"), message);
         }
         let denies_login = |shell: &str| shell.ends_with("/nologin") || shell.ends_with("/false");
@@ -75,7 +79,7 @@ pub(super) fn check_logins(
             && !has_program(shell)
         {
             let message =
-                format!("this host has no {shell}, so the user cannot log in: use /bin/sh");
+                format!("this host has no {shell}, so the user cannot log in: use /bin/sh, or add it with host build --package");
             report.warning(format!("$.passwd.users.{index}.shell"), message);
         }
     }

@@ -9,11 +9,19 @@ use isopod_init_config::sudoers::SUDOERS_DIRECTORY;
 use super::{Finding, Texts, real_path};
 
 /// The files that the host's own programs read.
-const READ: [&str; 34] = [
+const READ: [&str; 42] = [
     "/etc/NetworkManager/system-connections/*.nmconnection",
     "/etc/cni/*",
     "/etc/containers/systemd/*.container",
     "/etc/containers/systemd/*.container.d/*.conf",
+    "/etc/containers/systemd/*.image",
+    "/etc/containers/systemd/*.image.d/*.conf",
+    "/etc/containers/systemd/*.network",
+    "/etc/containers/systemd/*.network.d/*.conf",
+    "/etc/containers/systemd/*.pod",
+    "/etc/containers/systemd/*.pod.d/*.conf",
+    "/etc/containers/systemd/*.volume",
+    "/etc/containers/systemd/*.volume.d/*.conf",
     "/etc/docker/certs.d/*",
     "/etc/group",
     "/etc/hostname",

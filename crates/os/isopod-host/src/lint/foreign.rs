@@ -15,9 +15,8 @@ const PARTITIONS: [&str; 6] =
     ["label/boot", "label/oem", "label/root", "partlabel/boot", "partlabel/oem", "partlabel/root"];
 /// The starts of the names in `/dev/disk/by-id`. udev's have a digit after `scsi-`.
 const IDENTIFIERS: [&str; 7] = ["nvme-", "scsi-0", "scsi-1", "scsi-2", "scsi-3", "virtio-", "wwn-"];
-/// The types of file systems that have no module in the standard image.
-const FILE_SYSTEMS: [&str; 9] =
-    ["btrfs", "ceph", "cifs", "glusterfs", "nfs", "nfs4", "smb3", "xfs", "zfs"];
+/// The types of file systems that Debian's kernel has no module for.
+const FILE_SYSTEMS: [&str; 2] = ["glusterfs", "zfs"];
 
 /// Warns of kernel arguments, devices and links without effect.
 pub(super) fn check(config: &Config, report: &mut Report) {
@@ -54,6 +53,10 @@ pub(super) fn check_unit(config: &Config, unit: &UnitFile) -> Vec<Note> {
         messages.extend(device_problem(config, &mount.source));
         if FILE_SYSTEMS.contains(&mount.fs_type.as_str()) {
             messages.push(format!("the standard image cannot mount {}", mount.fs_type));
+        }
+        // That option is what mount.nfs adds, which the host lacks.
+        if mount.fs_type.starts_with("nfs") && !mount.options.iter().any(|it| it.starts_with("addr=")) {
+            messages.push("an NFS mount needs the server's IP address in Options=addr=ADDRESS".into());
         }
         if !WRITABLE.iter().any(|directory| mount.target.starts_with(directory)) {
             messages.push("the root is read-only: mount it below /var, /mnt or /media".into());

@@ -12,11 +12,14 @@ use super::{Texts, real_path};
 
 /// The toolbox's links. The image has each in `/usr` too.
 const APPLETS: &str = include_str!("applets.txt");
-const OWN_PROGRAMS: [&str; 8] = [
+const OWN_PROGRAMS: [&str; 11] = [
     "bin/docker",
     "bin/isobox",
     "bin/isopod",
+    "bin/journalctl",
+    "bin/podman",
     "bin/sudo",
+    "bin/systemctl",
     "bin/toolbox",
     "sbin/e2fsck",
     "sbin/fsck.ext4",
@@ -28,8 +31,8 @@ const SEARCH_PATH: [&str; 4] = ["/usr/local/sbin", "/usr/local/bin", "/usr/sbin"
 /// Programs of other container hosts. Shell scripts are searched for these only, since any other
 /// word might be a function or a variable's value.
 const WELL_KNOWN: &str = "bash bootc containerd crictl ctr curl dnf etcdctl git iptables jq \
-    journalctl loginctl networkctl nft nmcli openssl podman python3 restorecon rpm-ostree rsync \
-    semanage setsebool systemctl systemd-notify systemd-run systemd-sysext systemd-sysupdate timedatectl \
+    loginctl networkctl nft nmcli openssl python3 restorecon rpm-ostree rsync \
+    semanage setsebool systemd-notify systemd-run systemd-sysext systemd-sysupdate timedatectl \
     hostnamectl udevadm update_engine_client useradd usermod";
 
 /// Returns a note for each missing program of each unit.
@@ -40,7 +43,7 @@ pub(super) fn missing(image: &Image<'_>, units: &[UnitFile]) -> Vec<Note> {
         let commands = lists.into_iter().flatten().chain(&unit.extensions.exec_conditions);
         let called: BTreeSet<String> = commands.flat_map(|it| image.called_by(it)).collect();
         for program in called.iter().filter(|program| !image.has(program)) {
-            let message = format!("it calls {program}, which this host does not have");
+            let message = format!("it calls {program}, which this host has only if host build --package adds it");
             notes.push(Note { unit: unit.name.clone(), message });
         }
     }

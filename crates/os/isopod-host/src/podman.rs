@@ -1,0 +1,199 @@
+//! `podman`: the engine's command line, with the additions that scripts and Quadlet files use.
+
+mod secrets;
+
+use std::os::unix::process::CommandExt;
+use std::path::Path;
+use std::process::{Command, Stdio};
+use std::time::Duration;
+
+use anyhow::{Context, Result, bail, ensure};
+use isopod_command::{Operands, Parsed};
+
+use self::secrets::{Delivery, Secrets};
+use crate::host::{Host, ROOT_FLAGS};
+use crate::{Action, Exit};
+
+const DOCKER: &str = "/usr/bin/docker";
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+/// The long flags of `run` that take no value. It takes these to find the image among the words.
+const SWITCHES: [&str; 16] = [
+    "detach",
+    "disable-content-trust",
+    "help",
+    "init",
+    "interactive",
+    "no-healthcheck",
+    "oom-kill-disable",
+    "privileged",
+    "publish-all",
+    "quiet",
+    "read-only",
+    "replace",
+    "rm",
+    "sig-proxy",
+    "tty",
+    "use-api-socket",
+];
+const SHORT_SWITCHES: &str = "Pdiqt";
+
+pub(crate) static PODMAN: Action = Action {
+    names: &["podman"],
+    usage: "[OPTIONS] -- COMMAND [ARGUMENT]...",
+    summary: "Run a podman command on the engine (the host's podman runs this)",
+    details: "It runs docker, and adds: secret create, exists, ls and rm; container, image, network and volume\nexists; create --ignore; run --secret, --replace and --tz; and wait --condition=running or healthy.",
+    examples: &[("Store a secret", "printf %s \"$PASSWORD\" | podman secret create db -")],
+    flags: &[ROOT_FLAGS],
+    operands: Operands::AtLeast(0),
+    operand_ends_flags: true,
+    run: |(), flags| run(&flags),
+    ..Action::DEFAULT
+};
+
+fn run(flags: &Parsed) -> Result<()> {
+    let host = Host::new(flags);
+    let words: Vec<&str> = flags.operands.iter().map(String::as_str).collect();
+    let mut command = docker(&host)?;
+    match words[..] {
+        ["secret", ref rest @ ..] => return Secrets::new(&host).command(rest),
+        [kind @ ("container" | "image" | "network" | "volume"), "exists", name] => {
+            return if exists(&host, kind, name)? { Ok(()) } else { Err(Exit(1).into()) };
+        }
+        [kind @ ("network" | "volume"), "create", .., name] if words.contains(&"--ignore") => {
+            if exists(&host, kind, name)? {
+                return Ok(());
+            }
+            command.args(words.iter().filter(|word| **word != "--ignore"));
+        }
+        ["wait", "--condition=healthy", name] | ["wait", "--condition", "healthy", name] => {
+            return await_health(&host, name);
+        }
+        ["wait", "--condition=running", name] | ["wait", "--condition", "running", name] => {
+            while !state(&host, name)?.starts_with("running") {
+                std::thread::sleep(POLL_INTERVAL);
+            }
+            return Ok(());
+        }
+        [verb @ ("run" | "create"), ref rest @ ..]
+        | ["container", verb @ ("run" | "create"), ref rest @ ..] => {
+            add_run_arguments(&host, command.arg(verb), rest)?;
+        }
+        _ => drop(command.args(&words)),
+    }
+    Err(command.exec()).context("cannot run docker")
+}
+
+fn docker(host: &Host) -> Result<Command> {
+    // The link is not followed, because its name selects the command line.
+    Ok(Command::new(host.root.join(DOCKER)?))
+}
+
+fn exists(host: &Host, kind: &str, name: &str) -> Result<bool> {
+    let mut inspect = docker(host)?;
+    inspect.args([kind, "inspect", "--", name]).stdout(Stdio::null()).stderr(Stdio::null());
+    if inspect.status()?.success() {
+        return Ok(true);
+    }
+    // An engine that does not answer must not pass for one without the object.
+    let answers = docker(host)?.arg("version").stdout(Stdio::null()).status()?.success();
+    if answers { Ok(false) } else { Err(Exit(125).into()) }
+}
+
+/// Returns a container's status and health, or nothing if it does not exist.
+fn state(host: &Host, name: &str) -> Result<String> {
+    const FORMAT: &str = "{{.State.Status}} {{if .State.Health}}{{.State.Health.Status}}{{end}}";
+
+    let output = docker(host)?.args(["container", "inspect", "--format", FORMAT, "--", name]).output()?;
+    Ok(String::from_utf8_lossy(&output.stdout).trim().into())
+}
+
+/// Returns the zone that `/etc/localtime` links to.
+fn local_zone(host: &Host) -> Result<String> {
+    let target = std::fs::read_link(host.root.join("/etc/localtime")?).unwrap_or_default();
+    Ok(target.to_string_lossy().split_once("zoneinfo/").map_or("UTC", |(_, zone)| zone).into())
+}
+
+/// Waits until a container passes its health check.
+fn await_health(host: &Host, name: &str) -> Result<()> {
+    // In a unit, the main process may still be pulling the image.
+    let main = std::env::var("MAINPID").ok().map(|pid| Path::new("/proc").join(pid));
+    loop {
+        match state(host, name)?.as_str() {
+            "running healthy" => return Ok(()),
+            "running" => bail!("{name} has no health check"),
+            state if state.starts_with("running") || state.starts_with("created") => {}
+            "" if main.as_ref().is_some_and(|process| process.exists()) => {}
+            _ => bail!("{name} is not running"),
+        }
+        std::thread::sleep(POLL_INTERVAL);
+    }
+}
+
+/// Passes the arguments of `run` on, with podman's own flags replaced.
+fn add_run_arguments(host: &Host, command: &mut Command, words: &[&str]) -> Result<()> {
+    let (flags, operands) = split_flags(words)?;
+    for &(flag, value) in &flags {
+        match (flag, value) {
+            ("--secret", Some(secret)) => match Secrets::new(host).deliver(secret)? {
+                // The value stays out of the arguments, which every user can see.
+                Delivery::Variable { name, value } => {
+                    command.env(&name, value).arg(format!("--env={name}"));
+                }
+                Delivery::File { source, target } => {
+                    command.arg(format!("--volume={}:{target}:ro", source.display()));
+                }
+            },
+            ("--tz", Some("local")) => drop(command.arg(format!("--env=TZ={}", local_zone(host)?))),
+            ("--tz", Some(zone)) => drop(command.arg(format!("--env=TZ={zone}"))),
+            ("--replace", None | Some("true")) | ("--sdnotify", Some("conmon" | "ignore")) => {}
+            // These only say where podman's monitor runs, and the engine has its own.
+            ("--cgroups", Some("enabled" | "no-conmon" | "split")) => {}
+            (_, Some(value)) if flag.starts_with("--") => drop(command.arg(format!("{flag}={value}"))),
+            _ => drop(command.arg(flag).args(value)),
+        }
+    }
+    command.args(operands);
+
+    if flags.iter().any(|flag| matches!(flag, ("--replace", None | Some("true")))) {
+        let name = flags.iter().find(|(flag, _)| *flag == "--name").and_then(|(_, name)| *name);
+        remove_container(host, name.context("--replace needs --name")?)?;
+    }
+    Ok(())
+}
+
+/// Stops a container in its own way before it is removed.
+fn remove_container(host: &Host, name: &str) -> Result<()> {
+    if exists(host, "container", name)? {
+        docker(host)?.args(["stop", "--", name]).stdout(Stdio::null()).status()?;
+        let removed = docker(host)?.args(["rm", "--force", "--", name]).output()?;
+        ensure!(removed.status.success(), "{}", String::from_utf8_lossy(&removed.stderr).trim());
+    }
+    Ok(())
+}
+
+type Flag<'a> = (&'a str, Option<&'a str>);
+
+/// Splits the arguments of `run` into flags with their values, and the image with its command.
+fn split_flags<'a>(mut words: &'a [&'a str]) -> Result<(Vec<Flag<'a>>, &'a [&'a str])> {
+    let mut flags = Vec::new();
+    while let [word, rest @ ..] = words
+        && word.starts_with('-')
+        && *word != "--"
+    {
+        words = rest;
+        let takes_next = match word.strip_prefix("--") {
+            Some(long) => !long.contains('=') && !SWITCHES.contains(&long),
+            // In `-itv a:b` the last letter takes the next word, and in `-p80:80` none does.
+            None => word[1..].trim_start_matches(|it| SHORT_SWITCHES.contains(it)).len() == 1,
+        };
+        if takes_next {
+            let (value, rest) = words.split_first().with_context(|| format!("{word} needs a value"))?;
+            flags.push((*word, Some(*value)));
+            words = rest;
+        } else {
+            let joined = word.split_once('=').filter(|_| word.starts_with("--"));
+            flags.push(joined.map_or((*word, None), |(flag, value)| (flag, Some(value))));
+        }
+    }
+    Ok((flags, words))
+}

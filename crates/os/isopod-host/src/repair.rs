@@ -1,0 +1,60 @@
+//! `repair`: mends a damaged data partition, or makes room on a full one.
+
+use std::process::Command;
+
+use anyhow::{Context, Result, bail, ensure};
+use isopod_block::devices::Device;
+use isopod_block::fsck::E2FSCK;
+use isopod_command::Operands;
+
+use crate::host::{DISK_FLAGS, Host, ROOT_FLAGS};
+use crate::{Action, data, reserve, say};
+
+/// The runs of e2fsck. A repair can uncover more damage, so only a run without any is believed.
+const MAX_RUNS: usize = 4;
+/// The lowest exit status with which e2fsck says that it could not check at all.
+const OPERATIONAL_ERROR: i32 = 8;
+
+pub(crate) static REPAIR: Action = Action {
+    names: &["repair"],
+    usage: "[OPTIONS]",
+    summary: "Repair a damaged data partition, or free the reserve of a full one",
+    details: "A partition that is not mounted is checked with e2fsck, which may drop damaged files or move\nthem to lost+found. If the data matters, copy the partition first.",
+    examples: &[("Repair a host's disk from the installer", "isopod host repair --disk /dev/vda")],
+    flags: &[ROOT_FLAGS, DISK_FLAGS],
+    operands: Operands::None,
+    run: |(), flags| repair(&Host::with_disk(&flags)),
+    ..Action::DEFAULT
+};
+
+fn repair(host: &Host) -> Result<()> {
+    let device = data::device(host)?;
+    if Device::at(&device).is_some_and(|device| device.is_busy()) {
+        return make_room(host);
+    }
+
+    for _ in 0..MAX_RUNS {
+        let status = Command::new(host.path(E2FSCK)?).args(["-f", "-y"]).arg(&device).status();
+        let status = status.with_context(|| format!("cannot run {E2FSCK}"))?;
+        if status.success() {
+            return say("The data partition is consistent. Reboot to use it.");
+        }
+        if status.code().is_none_or(|code| code >= OPERATIONAL_ERROR) {
+            break;
+        }
+    }
+    bail!("e2fsck cannot repair {}: install again, and restore a backup", device.display())
+}
+
+fn make_room(host: &Host) -> Result<()> {
+    if reserve::release_if_full(host)? {
+        return say("The reserve is free. Remove files now, for example with: docker system prune");
+    }
+    ensure!(
+        !reserve::is_full(host)?,
+        "the data partition is full and has no reserve: remove files"
+    );
+    say(
+        "The data partition is mounted and has room. The kernel argument fsck.mode=force checks it.",
+    )
+}
