@@ -14,6 +14,7 @@ const SERVICES: &[(&str, &[&str])] = &[
     (
         "engine",
         &[
+            "isopod-app",
             "isopod-cgroups",
             "isopod-images",
             "isopod-registry",
@@ -22,6 +23,10 @@ const SERVICES: &[(&str, &[&str])] = &[
             "isopod-supervisor",
             "isopod-transfer",
         ],
+    ),
+    (
+        "apps",
+        &["isopod-client", "isopod-compose", "isopod-compose-executor", "isopod-docker-types"],
     ),
     // The base image has one binary for its shell and its package manager.
     ("toolbox", &["isopod-apk-cli"]),
@@ -46,6 +51,7 @@ const SERVICES: &[(&str, &[&str])] = &[
     (
         "cluster",
         &[
+            "isopod-app",
             "isopod-cgroups",
             "isopod-cli-extension",
             "isopod-client",

@@ -3,11 +3,14 @@
 //! Objects are addressed by name or id. [`ClientError::is_not_found`](crate::ClientError::is_not_found)
 //! tells a missing object from other failures.
 
+#[doc(hidden)]
+pub mod apps;
 mod containers;
 mod exec;
 mod images;
 mod networks;
-mod proxy;
+#[doc(hidden)]
+pub mod proxy;
 mod streams;
 mod volumes;
 
@@ -26,6 +29,12 @@ pub use volumes::Volumes;
 use crate::{Client, Payload, Result, query};
 
 impl Client {
+    /// Returns the calls on applications.
+    #[doc(hidden)]
+    pub fn apps(&self) -> apps::Apps<'_> {
+        apps::Apps(self)
+    }
+
     /// Returns the calls on containers.
     pub fn containers(&self) -> Containers<'_> {
         Containers(self)

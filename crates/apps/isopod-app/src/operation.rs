@@ -1,0 +1,120 @@
+//! The body of `POST /isopod/apps/NAME`, and the lines of its answer.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
+
+use serde::{Deserialize, Serialize};
+
+use crate::record::{Author, Inventory, Place};
+
+/// An operation with its sender.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Request {
+    /// A random ID, by which the client finds its release after a lost connection.
+    pub id: String,
+    /// The sender. The server fills in the time.
+    pub author: Author,
+    /// The operation.
+    pub operation: Operation,
+}
+
+/// An operation on an application. Those that change containers or the history wait for its lock.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case", deny_unknown_fields)]
+pub enum Operation {
+    /// Looks for everything on the server that would make a release fail, and changes nothing.
+    Check(Box<Submission>),
+    /// Makes a release.
+    Release(Box<Submission>),
+    /// Returns to an earlier release.
+    Rollback {
+        /// Its number. The default is the last good one.
+        to: Option<u64>,
+        /// `services` names those that return, or is empty for all.
+        options: Options,
+        /// The values of secrets, for a release that was adopted without them.
+        variables: BTreeMap<String, String>,
+        /// Whether the plan is only reported.
+        is_dry_run: bool,
+    },
+    /// Makes the release that is under way fail.
+    Cancel,
+    /// Holds the lock for as long as the client keeps the answer open.
+    Lock,
+    /// Brings the record up to date with containers that the client has changed itself.
+    Record(Option<Box<Submission>>),
+    /// Records that the client has taken the application down.
+    Down {
+        /// Whether its volumes were deleted.
+        has_deleted_volumes: bool,
+    },
+    /// Records the place. It does not wait for the lock, which its caller may hold.
+    SetPlace(Place),
+    /// Finishes a release that was interrupted.
+    Recover,
+}
+
+/// A project as a client has read it.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct Submission {
+    /// The resolved project, as `isopod-compose-executor` writes it. It holds secrets.
+    pub model: serde_json::Value,
+    /// Everything that it uses.
+    pub inventory: Inventory,
+    /// The bind mounts' sources that are regular files on the client's machine.
+    pub bound_files: BTreeSet<PathBuf>,
+    /// The flags of `up`.
+    pub options: Options,
+}
+
+/// The flags of `up` and `rollback`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct Options {
+    /// The selected services, or none for all.
+    pub services: Vec<String>,
+    /// `--scale`
+    pub scale: BTreeMap<String, u32>,
+    /// `--force-recreate`
+    pub force_recreate: bool,
+    /// `--always-recreate-deps`
+    pub recreate_dependencies: bool,
+    /// `--no-recreate`
+    pub no_recreate: bool,
+    /// `--no-deps`
+    pub no_deps: bool,
+    /// `--remove-orphans`
+    pub remove_orphans: bool,
+    /// `--renew-anon-volumes`
+    pub renew_volumes: bool,
+    /// The volumes whose data the user has agreed to lose, because their definitions have changed.
+    pub recreate_volumes: BTreeSet<String>,
+    /// `--wait`
+    pub wait: bool,
+    /// `--wait-timeout`
+    pub wait_timeout_s: Option<u64>,
+    /// `--timeout`
+    pub stop_timeout_s: Option<i64>,
+}
+
+/// One line of the answer.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Message {
+    /// Somebody else holds the lock.
+    Waiting(Author),
+    /// [`Operation::Lock`] has the lock.
+    Locked,
+    /// Text for standard error, with its line feed.
+    Progress(String),
+    /// A problem that does not stop the operation.
+    Warning(String),
+    /// Text for standard output.
+    Output(String),
+    /// The last line of an operation that has succeeded.
+    Done,
+    /// The last line of one that has failed, with the cause.
+    Failed(String),
+}

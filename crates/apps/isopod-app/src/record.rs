@@ -1,0 +1,225 @@
+//! The record that a server keeps of each application. It holds no variable and no secret.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use std::path::PathBuf;
+
+use serde::{Deserialize, Serialize};
+
+/// The version of the record's format.
+pub const VERSION: u32 = 1;
+/// The directory of the applications, in an engine's data root.
+pub const DIRECTORY: &str = "apps";
+/// The record's file, in an application's directory.
+pub const RECORD_FILE: &str = "record.json";
+
+/// A compose project that a server owns. The record stays while the project is down.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Application {
+    /// See [`VERSION`].
+    pub version: u32,
+    /// The project's name.
+    pub name: String,
+    /// The place where it runs.
+    pub place: Place,
+    /// Everything that it uses.
+    pub inventory: Inventory,
+    /// Its releases on the engine, the oldest first.
+    pub releases: Vec<Release>,
+    /// The number of the release that its containers have. `None` while it is down.
+    pub current: Option<u64>,
+    /// The release that is under way.
+    pub transaction: Option<Transaction>,
+}
+
+/// The place where an application runs.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Place {
+    /// The engine that keeps the record.
+    #[default]
+    Engine,
+    /// The cluster of which the engine's machine is a node.
+    Cluster {
+        /// The namespace.
+        namespace: String,
+    },
+    /// Another machine.
+    Elsewhere {
+        /// Its `ssh://` URL.
+        host: String,
+    },
+}
+
+/// The files, data and domains of an application, with those of inactive profiles.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Inventory {
+    /// The project's directory on the client's machine.
+    pub directory: PathBuf,
+    /// Whether that is another machine than the server, which then lacks [`Self::files`].
+    pub is_remote: bool,
+    /// The files that were read: compose, included and environment files, secrets and configs.
+    pub files: BTreeSet<PathBuf>,
+    /// The named volumes.
+    pub volumes: BTreeSet<Volume>,
+    /// The bind mounts, as paths on the server.
+    pub binds: BTreeSet<Bind>,
+    /// The domains.
+    pub domains: BTreeSet<String>,
+}
+
+/// A named volume.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Volume {
+    /// Its name on the engine.
+    pub name: String,
+    /// Whether somebody else creates and deletes it.
+    pub is_external: bool,
+}
+
+/// A bind mount.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Bind {
+    /// The path as it was given, with its symbolic links.
+    pub source: PathBuf,
+    /// The service that mounts it.
+    pub service: String,
+    /// Whether the service may write to it.
+    pub is_writable: bool,
+}
+
+/// One entry of an application's history.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Release {
+    /// Its number, from 1.
+    pub number: u64,
+    /// The ID that the client gave its request.
+    pub request_id: String,
+    /// Its author and time.
+    pub author: Author,
+    /// The command that made it.
+    pub origin: Origin,
+    /// Its result.
+    pub outcome: Outcome,
+    /// The cause of a failure, in one line.
+    pub cause: String,
+    /// Its services, by name.
+    pub services: BTreeMap<String, ServiceSummary>,
+    /// The volumes that hold its copies of the project's files.
+    pub copies: BTreeSet<String>,
+    /// Whether the server still has its model, images and files, which a rollback needs.
+    pub is_kept: bool,
+}
+
+/// The person who runs a command.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Author {
+    /// `USER@HOST`, as the client reports it.
+    pub name: String,
+    /// The command, such as `up`.
+    pub command: String,
+    /// The time by the server's clock, in RFC 3339.
+    pub time: String,
+}
+
+/// The way in which a release came about.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Origin {
+    /// `up`.
+    #[default]
+    Up,
+    /// A rollback to the release with this number.
+    Rollback(u64),
+    /// The server found the containers: `compose up` or an earlier isopod made them.
+    Adopted,
+}
+
+/// The result of a release.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Outcome {
+    /// It is under way.
+    #[default]
+    Pending,
+    /// Its containers were started, and nobody waited for them.
+    Unchecked,
+    /// Its services were seen to work.
+    Good,
+    /// It failed, or was canceled.
+    Failed,
+}
+
+/// One service of a release.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct ServiceSummary {
+    /// The image's name.
+    pub image: String,
+    /// The image's ID.
+    pub image_id: String,
+    /// The hash of the definition, which its containers have as a label.
+    pub config_hash: String,
+    /// The number of containers.
+    pub replicas: u32,
+    /// Whether other services wait for it to complete.
+    pub is_job: bool,
+}
+
+/// The journal of the release that is under way, which is the last of the history.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Transaction {
+    /// The step to do next.
+    pub phase: Phase,
+    /// The release to return to after a failure.
+    pub fallback: Option<u64>,
+    /// The number of times that the phase has begun.
+    pub attempts: u32,
+}
+
+/// A step of a transaction.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Phase {
+    /// Runs the jobs, and replaces the containers.
+    Apply,
+    /// Checks that the services stay up and their domains answer.
+    Verify,
+    /// Returns to the fallback.
+    Revert,
+}
+
+impl Application {
+    /// Creates the record of an application without releases.
+    #[must_use]
+    pub fn new(name: &str) -> Self {
+        Self { version: VERSION, name: name.to_owned(), ..Self::default() }
+    }
+
+    /// Returns the release with this number.
+    #[must_use]
+    pub fn release(&self, number: u64) -> Option<&Release> {
+        self.releases.iter().find(|release| release.number == number)
+    }
+
+    /// Returns the release that the containers have.
+    #[must_use]
+    pub fn current_release(&self) -> Option<&Release> {
+        self.release(self.current?)
+    }
+}
+
+impl fmt::Display for Outcome {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Pending => "under way",
+            Self::Unchecked => "unchecked",
+            Self::Good => "good",
+            Self::Failed => "failed",
+        })
+    }
+}

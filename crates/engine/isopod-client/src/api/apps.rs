@@ -1,0 +1,120 @@
+//! Calls on the applications that an engine owns.
+
+use http::Method;
+pub use isopod_app::*;
+
+use super::Documents;
+use crate::{ApiError, Client, ClientError, Payload, Result, query, segment};
+
+const PATH: &str = "/isopod/apps";
+
+/// Calls on applications.
+#[derive(Clone, Copy)]
+pub struct Apps<'a>(pub(super) &'a Client);
+
+/// An engine's knowledge of one application.
+#[derive(Clone, Debug)]
+pub enum Lookup {
+    /// The engine keeps no records: it is dockerd, an earlier isopod, or a limited socket.
+    Unsupported,
+    /// It has no record of that name.
+    Unknown,
+    /// The record.
+    Known(Box<Application>),
+}
+
+/// An application's lock. It is released when this is dropped or the connection is lost.
+pub struct Lock {
+    _answer: Documents<Message>,
+}
+
+impl Apps<'_> {
+    /// Returns all records. An engine that keeps no records has none.
+    pub async fn list(self) -> Result<Vec<Application>> {
+        match self.0.get(PATH).await {
+            Err(error) if is_unsupported(&error) => Ok(Vec::new()),
+            listed => listed,
+        }
+    }
+
+    /// Returns the record of one application.
+    pub async fn find(self, name: &str) -> Result<Lookup> {
+        let path = format!("{PATH}{}", query(&[("name", name)]));
+        match self.0.get::<Vec<Application>>(&path).await {
+            Err(error) if is_unsupported(&error) => Ok(Lookup::Unsupported),
+            listed => {
+                let found = listed?.into_iter().find(|application| application.name == name);
+                Ok(found.map_or(Lookup::Unknown, |it| Lookup::Known(it.into())))
+            }
+        }
+    }
+
+    /// Starts an operation, and returns its messages. Once it has the lock, it runs to its end
+    /// without the client.
+    pub async fn start(self, name: &str, request: &Request) -> Result<Documents<Message>> {
+        let path = format!("{PATH}/{}", segment(name));
+        let response = self.0.stream(Method::POST, &path, &[], Payload::json(request)?).await?;
+        Ok(Documents::new(response.into_body()))
+    }
+
+    /// Waits for the lock that releases take. `on_wait` receives each holder that it waits for.
+    /// Returns `None` if the engine keeps no records.
+    pub async fn lock(
+        self,
+        name: &str,
+        command: &str,
+        mut on_wait: impl FnMut(&Author),
+    ) -> Result<Option<Lock>> {
+        let mut answer = match self.start(name, &request(command, Operation::Lock)).await {
+            Err(error) if is_unsupported(&error) => return Ok(None),
+            started => started?,
+        };
+        loop {
+            match answer.next().await?.ok_or(ClientError::Cut)? {
+                Message::Locked => return Ok(Some(Lock { _answer: answer })),
+                Message::Waiting(holder) => on_wait(&holder),
+                Message::Failed(message) => return Err(ApiError { status: 500, message }.into()),
+                _ => {}
+            }
+        }
+    }
+
+    /// Records where an application runs. Returns `false` if the engine keeps no records.
+    pub async fn set_place(self, name: &str, place: Place) -> Result<bool> {
+        self.run(name, &request("move", Operation::SetPlace(place))).await
+    }
+
+    /// Runs an operation whose progress does not matter. Returns `false` if the engine keeps no
+    /// records.
+    pub async fn run(self, name: &str, request: &Request) -> Result<bool> {
+        let mut answer = match self.start(name, request).await {
+            Err(error) if is_unsupported(&error) => return Ok(false),
+            started => started?,
+        };
+        loop {
+            match answer.next().await?.ok_or(ClientError::Cut)? {
+                Message::Done => return Ok(true),
+                Message::Failed(message) => return Err(ApiError { status: 500, message }.into()),
+                _ => {}
+            }
+        }
+    }
+}
+
+/// Returns a request of this machine's user. `command` is the one that the user typed.
+#[must_use]
+pub fn request(command: &str, operation: Operation) -> Request {
+    let variable = |name: &str| std::env::var(name).ok().filter(|value| !value.is_empty());
+    let user = ["SUDO_USER", "USER", "LOGNAME"].into_iter().find_map(variable);
+    let user = user.unwrap_or_else(|| format!("uid {}", rustix::process::getuid().as_raw()));
+    let system = rustix::system::uname();
+    let name = format!("{user}@{}", system.nodename().to_string_lossy());
+
+    let author = Author { name, command: command.to_owned(), time: String::new() };
+    Request { id: isopod_base::id::full(), author, operation }
+}
+
+/// A limited socket answers 403, and an engine without the route 404.
+fn is_unsupported(error: &ClientError) -> bool {
+    matches!(error.status(), Some(403 | 404))
+}
