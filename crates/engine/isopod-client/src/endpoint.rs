@@ -9,7 +9,8 @@ use isopod_base::user_places;
 use crate::error::ClientError;
 use crate::{Transport, ssh};
 
-const SYSTEM_SOCKET: &str = "/run/isopod.sock";
+/// The socket of the system's engine.
+pub const SYSTEM_SOCKET: &str = "/run/isopod.sock";
 
 /// The port of engines that speak plainly.
 pub const PLAIN_PORT: u16 = 2375;

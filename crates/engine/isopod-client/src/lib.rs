@@ -24,13 +24,17 @@ mod body;
 mod endpoint;
 mod error;
 mod frames;
+#[doc(hidden)]
+pub mod install;
 mod keeper;
+#[doc(hidden)]
+pub mod multiplex;
 mod ssh;
 mod start;
 mod systemd;
 
 use std::io;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -46,7 +50,12 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpStream, UnixStream};
 use tokio_rustls::TlsConnector;
 
+use multiplex::{Multiplexer, Negotiated};
+use ssh::Sharing;
+
 pub use body::{JsonLines, Payload, next_piece};
+#[doc(hidden)]
+pub use endpoint::SYSTEM_SOCKET;
 pub use endpoint::{Endpoint, PLAIN_PORT, TLS_PORT};
 pub use error::{ApiError, ClientError, StartError};
 pub use frames::{FrameError, Frames};
@@ -60,6 +69,9 @@ const ANSWER_MAX: usize = 256 << 20;
 /// to the longest: a process that is killed closes its sockets within milliseconds.
 const RESEND_PAUSE: Duration = Duration::from_millis(1);
 const RESEND_MAX: Duration = Duration::from_millis(500);
+
+/// The connections over SSH that stay open for later requests.
+const IDLE_OVER_SSH_MAX: usize = 16;
 
 /// A connection that became a two-way stream.
 pub type Hijacked = TokioIo<hyper::upgrade::Upgraded>;
@@ -80,7 +92,8 @@ pub struct Client {
     pub start: bool,
     prefix: String,
     tls: Option<Arc<ClientConfig>>,
-    idle: Mutex<Option<SendRequest<Payload>>>,
+    idle: Mutex<Vec<SendRequest<Payload>>>,
+    ssh: ssh::Logins,
 }
 
 /// Headers to add to a request.
@@ -90,7 +103,22 @@ impl Client {
     /// A client that connects when it is first used.
     pub fn new(endpoint: Endpoint, start: bool, version: Option<&str>) -> Self {
         let prefix = version.map_or(String::new(), |version| format!("/v{version}"));
-        Self { endpoint, start, prefix, tls: None, idle: Mutex::new(None) }
+        Self {
+            endpoint,
+            start,
+            prefix,
+            tls: None,
+            idle: Mutex::default(),
+            ssh: ssh::Logins::default(),
+        }
+    }
+
+    /// Returns a client of the same engine, with connections of its own.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn duplicate(&self) -> Self {
+        let fresh = Self::new(self.endpoint.clone(), self.start, None);
+        Self { prefix: self.prefix.clone(), tls: self.tls.clone(), ..fresh }
     }
 
     /// The same, but under TLS if the engine is reached by TCP.
@@ -138,7 +166,7 @@ impl Client {
             .await
             .map_err(ClientError::Broken)?
             .to_bytes();
-        *self.idle() = Some(connection);
+        self.keep(connection);
         Ok(answer)
     }
 
@@ -198,7 +226,7 @@ impl Client {
                 .await
                 .map(|body| body.to_bytes())
                 .unwrap_or_default();
-            *self.idle() = Some(connection);
+            self.keep(connection);
             return Err(ApiError::from_body(status, &body).into());
         }
         Ok((response, connection))
@@ -244,14 +272,22 @@ impl Client {
         matches!(self.endpoint, Endpoint::Unix(_)) && (is_reset || error.is_canceled())
     }
 
-    fn idle(&self) -> MutexGuard<'_, Option<SendRequest<Payload>>> {
-        lock(&self.idle)
+    /// Keeps a connection for a later request. Only over SSH is a new one worth avoiding for long.
+    fn keep(&self, connection: SendRequest<Payload>) {
+        let limit = if self.endpoint.is_ssh() { IDLE_OVER_SSH_MAX } else { 1 };
+        let mut idle = lock(&self.idle);
+        idle.truncate(limit - 1);
+        idle.push(connection);
     }
 
-    /// The connection of the request before, if it still stands.
+    /// The connection of an earlier request, if one still stands.
     async fn reusable(&self) -> Option<SendRequest<Payload>> {
-        let mut idle = self.idle().take()?;
-        idle.ready().await.is_ok().then_some(idle)
+        loop {
+            let mut idle = lock(&self.idle).pop()?;
+            if idle.ready().await.is_ok() {
+                return Some(idle);
+            }
+        }
     }
 
     fn broken(&self, error: hyper::Error) -> ClientError {
@@ -269,12 +305,61 @@ impl Client {
     }
 
     async fn connect(&self) -> Result<SendRequest<Payload>> {
-        http1::handshake(self.dial().await?).await.map_err(ClientError::Handshake)
+        let stream = match self.negotiate().await? {
+            Some(Negotiated::Plain(mut connection)) => match connection.ready().await {
+                Ok(()) => return Ok(connection),
+                Err(_) => self.dial_directly().await?,
+            },
+            Some(Negotiated::Multiplexer(shared)) => {
+                shared.open().await.map_err(|error| self.unreachable(error))?
+            }
+            None => self.dial_directly().await?,
+        };
+        http1::handshake(stream).await.map_err(ClientError::Handshake)
+    }
+
+    /// Returns the login that carries all connections over SSH, and logs in if there is none. A
+    /// server that cannot share one gives a plain connection the first time, and then `None`.
+    async fn negotiate(&self) -> Result<Option<Negotiated>> {
+        if !self.endpoint.is_ssh() {
+            return Ok(None);
+        }
+        let mut sharing = self.ssh.sharing.lock().await;
+        match &*sharing {
+            Sharing::Unsupported => return Ok(None),
+            Sharing::Open(shared) if !shared.is_closed() => {
+                return Ok(Some(Negotiated::Multiplexer(shared.clone())));
+            }
+            Sharing::Open(_) | Sharing::Unknown => {}
+        }
+
+        let connection = http1::handshake(self.dial_directly().await?).await;
+        let negotiated = Multiplexer::negotiate(connection.map_err(ClientError::Handshake)?).await;
+        let negotiated = negotiated.map_err(|error| self.broken(error))?;
+        *sharing = match &negotiated {
+            Negotiated::Multiplexer(shared) => Sharing::Open(shared.clone()),
+            Negotiated::Plain(_) => Sharing::Unsupported,
+        };
+        Ok(Some(negotiated))
     }
 
     /// Opens a connection to the engine, on which nothing has been sent.
     #[doc(hidden)]
     pub async fn dial(&self) -> Result<Box<dyn Transport>> {
+        match self.negotiate().await? {
+            Some(Negotiated::Multiplexer(shared)) => {
+                shared.open().await.map_err(|error| self.unreachable(error))
+            }
+            Some(Negotiated::Plain(connection)) => {
+                self.keep(connection);
+                self.dial_directly().await
+            }
+            None => self.dial_directly().await,
+        }
+    }
+
+    /// Like [`Self::dial`], but over SSH with a login of its own.
+    async fn dial_directly(&self) -> Result<Box<dyn Transport>> {
         let unreachable = |error| self.unreachable(error);
         let address = match &self.endpoint {
             Endpoint::Tcp(address) => address,
@@ -292,9 +377,7 @@ impl Client {
         if let Some(destination) = address.strip_prefix(ssh::SCHEME) {
             let destination = ssh::Destination::parse(destination)
                 .map_err(|reason| ClientError::Host { host: address.clone(), reason })?;
-            return Ok(Box::new(
-                destination.connect(&destination.dial_script()).map_err(unreachable)?,
-            ));
+            return Ok(Box::new(self.ssh.dial(&destination).await.map_err(unreachable)?));
         }
 
         let stream = TcpStream::connect(address).await.map_err(unreachable)?;

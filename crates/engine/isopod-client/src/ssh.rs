@@ -5,12 +5,50 @@ use std::io;
 use std::os::fd::OwnedFd;
 use std::pin::Pin;
 use std::process::{Child, Command};
+use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::UnixStream;
+use tokio::sync::{Mutex, OwnedSemaphorePermit, Semaphore};
+
+use crate::multiplex::Multiplexer;
 
 pub(crate) const SCHEME: &str = "ssh://";
+
+/// The logins that may be under way at once. sshd drops new ones from ten on (`MaxStartups`), and
+/// other clients count too.
+const LOGINS_MAX: usize = 4;
+
+/// A client's logins to its server.
+pub(crate) struct Logins {
+    /// It is locked during the first login, for which all other requests wait.
+    pub(crate) sharing: Mutex<Sharing>,
+    under_way: Arc<Semaphore>,
+}
+
+/// The server's ability to carry all connections over one login.
+pub(crate) enum Sharing {
+    Unknown,
+    Unsupported,
+    Open(Multiplexer),
+}
+
+impl Default for Logins {
+    fn default() -> Self {
+        Self { sharing: Mutex::new(Sharing::Unknown), under_way: Semaphore::new(LOGINS_MAX).into() }
+    }
+}
+
+impl Logins {
+    /// Logs in, and connects to the server's engine.
+    pub(crate) async fn dial(&self, destination: &Destination<'_>) -> io::Result<Connection> {
+        let turn = Arc::clone(&self.under_way).acquire_owned().await.map_err(io::Error::other)?;
+        let mut connection = destination.connect(&destination.dial_script())?;
+        connection.login = Some(turn);
+        Ok(connection)
+    }
+}
 
 /// The parts of `ssh://[USER@]HOST[:PORT][/SOCKET]`.
 #[derive(Debug, PartialEq, Eq)]
@@ -86,6 +124,8 @@ impl<'a> Destination<'a> {
         if let Some(port) = self.port {
             words.extend(["-p".to_owned(), port.to_string()]);
         }
+        // Without this, a client whose link has died waits for the server for ever.
+        words.extend(["-o", "ServerAliveInterval=30"].map(str::to_owned));
         words.extend(["-o", "ConnectTimeout=30", "-T", "--", self.host].map(str::to_owned));
 
         // The login shell need not be a POSIX shell.
@@ -107,7 +147,7 @@ impl<'a> Destination<'a> {
             .stdin(OwnedFd::from(theirs.try_clone()?))
             .stdout(OwnedFd::from(theirs))
             .spawn()?;
-        Ok(Connection { stream, child })
+        Ok(Connection { stream, child, login: None })
     }
 }
 
@@ -115,6 +155,8 @@ impl<'a> Destination<'a> {
 pub(crate) struct Connection {
     stream: UnixStream,
     child: Child,
+    /// Held until the server's first bytes show that the login is over.
+    login: Option<OwnedSemaphorePermit>,
 }
 
 impl Drop for Connection {
@@ -131,7 +173,9 @@ impl AsyncRead for Connection {
         context: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_read(context, buffer)
+        let read = std::task::ready!(Pin::new(&mut self.stream).poll_read(context, buffer));
+        self.login = None;
+        Poll::Ready(read)
     }
 }
 
@@ -168,9 +212,12 @@ mod tests {
             ("box", "-o ConnectTimeout=30 -T -- box sh -c"),
             ("box/", "exec isopod system dial-stdio; exec docker system dial-stdio"),
             ("me@box:2222", "-l me -p 2222 -o"),
-            ("me@corp@[::1]", "-l me@corp -o ConnectTimeout=30 -T -- ::1 "),
+            (
+                "me@corp@[::1]",
+                "-l me@corp -o ServerAliveInterval=30 -o ConnectTimeout=30 -T -- ::1 ",
+            ),
             (r"corp\me@box", r"-l corp\me -o"),
-            ("[::1]:22", "-p 22 -o ConnectTimeout=30 -T -- ::1 "),
+            ("[::1]:22", "-p 22 -o ServerAliveInterval=30 -o ConnectTimeout=30 -T -- ::1 "),
             ("box/run/a.sock", "exec isopod --host unix:///run/a.sock system dial-stdio"),
         ] {
             let line = command_line(text).expect(text);

@@ -1,0 +1,198 @@
+//! Installs the running isopod, with its systemd units, on a machine behind `ssh://`.
+//!
+//! The files go where the Debian package puts them, so a later package replaces them.
+
+use std::io;
+use std::path::Path;
+
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
+
+use crate::{Endpoint, Transport};
+
+const ANSWER_MAX_BYTES: u64 = 64 << 10;
+const BLOCK_BYTES: u64 = 512;
+
+/// A login script may print anything, so the lines that count carry a mark.
+const PROBE: &str = r#"echo "isopod-probe machine $(uname -m)"
+for program in isopod docker; do command -v $program >/dev/null && echo "isopod-probe $program"; done
+[ "$(id -u)" = 0 ] || sudo -n true 2>/dev/null && echo "isopod-probe root"
+[ -d /run/systemd/system ] && echo "isopod-probe systemd"; exit 0"#;
+
+/// Nothing is installed before the whole archive has arrived.
+const UNPACK: &str = r#"set -e; work=$(mktemp -d); trap "rm -rf \"$work\"" EXIT
+tar -C "$work" -xf -; as_root=; [ "$(id -u)" = 0 ] || as_root="sudo -n"
+$as_root sh "$work/install" "$work" >&2; echo isopod-installed"#;
+
+const INSTALL: &str = r#"set -eu
+cd "$1"
+for program in bin/*; do
+    install -m 755 "$program" "/usr/$program.new"
+    mv "/usr/$program.new" "/usr/$program"
+done
+mkdir -p /usr/lib/systemd/system
+install -m 644 units/* /usr/lib/systemd/system/
+sh postinst configure
+# Without systemd, this starts the engine.
+/usr/bin/isopod version >/dev/null
+"#;
+
+macro_rules! packaged {
+    ($path:literal) => {
+        include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../../../packaging/", $path))
+    };
+}
+
+/// The script comes last, so an archive that is cut short installs nothing.
+const TEXTS: [(&str, &str); 6] = [
+    ("units/isopod.service", packaged!("systemd/system/isopod.service")),
+    ("units/isopod.socket", packaged!("systemd/system/isopod.socket")),
+    ("units/isopod-server.service", packaged!("systemd/system/isopod-server.service")),
+    ("units/isopod-agent.service", packaged!("systemd/system/isopod-agent.service")),
+    ("postinst", packaged!("deb/postinst")),
+    ("install", INSTALL),
+];
+
+/// The programs that are installed too, if they lie beside this one.
+const COMPANIONS: [&str; 1] = ["isobox"];
+
+/// The facts about a machine that decide about an installation.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Machine {
+    /// Its processor, as `uname -m` names it.
+    pub architecture: String,
+    /// Whether `isopod` is on its `PATH`.
+    pub has_isopod: bool,
+    /// Whether `docker` is.
+    pub has_docker: bool,
+    /// Whether systemd runs it.
+    pub has_systemd: bool,
+    /// Whether the account is root, or may use `sudo` without a password.
+    pub can_be_root: bool,
+}
+
+/// A failure to examine a machine, or to install on it.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum InstallError {
+    /// The transfer failed.
+    #[error("cannot reach {endpoint}")]
+    Io {
+        /// The machine.
+        endpoint: Endpoint,
+        /// The cause.
+        source: io::Error,
+    },
+    /// `ssh` or the script failed, and has printed why.
+    #[error("the command on {0} has failed")]
+    Script(Endpoint),
+    /// This binary does not run there.
+    #[error("the server is {0}, and this isopod is for {own}: install its package there", own = std::env::consts::ARCH)]
+    Architecture(String),
+    /// The account lacks the rights.
+    #[error("installing isopod needs root: log in as root, or as a user who may run `sudo -n`")]
+    NotRoot,
+}
+
+/// Examines the machine of an `ssh://` endpoint.
+pub async fn probe(endpoint: &Endpoint) -> Result<Machine, InstallError> {
+    let failed = |source| InstallError::Io { endpoint: endpoint.clone(), source };
+    let stream = endpoint.run_over_ssh(PROBE).map_err(failed)?;
+    let answer = read_answer(stream).await.map_err(failed)?;
+    parse(&answer).ok_or_else(|| InstallError::Script(endpoint.clone()))
+}
+
+/// Installs this isopod on a machine that [`probe`] has examined, and starts its engine.
+pub async fn install(endpoint: &Endpoint, machine: &Machine) -> Result<(), InstallError> {
+    if machine.architecture != std::env::consts::ARCH {
+        return Err(InstallError::Architecture(machine.architecture.clone()));
+    }
+    if !machine.can_be_root {
+        return Err(InstallError::NotRoot);
+    }
+
+    let failed = |source| InstallError::Io { endpoint: endpoint.clone(), source };
+    let mut stream = endpoint.run_over_ssh(UNPACK).map_err(failed)?;
+    send_archive(&mut stream).await.map_err(failed)?;
+    let answer = read_answer(stream).await.map_err(failed)?;
+    if !answer.lines().any(|line| line == "isopod-installed") {
+        return Err(InstallError::Script(endpoint.clone()));
+    }
+    Ok(())
+}
+
+fn parse(answer: &str) -> Option<Machine> {
+    let facts = Vec::from_iter(answer.lines().filter_map(|it| it.strip_prefix("isopod-probe ")));
+    Some(Machine {
+        architecture: facts.iter().find_map(|fact| fact.strip_prefix("machine "))?.to_owned(),
+        has_isopod: facts.contains(&"isopod"),
+        has_docker: facts.contains(&"docker"),
+        has_systemd: facts.contains(&"systemd"),
+        can_be_root: facts.contains(&"root"),
+    })
+}
+
+async fn read_answer(stream: Box<dyn Transport>) -> io::Result<String> {
+    let mut bytes = Vec::new();
+    stream.take(ANSWER_MAX_BYTES).read_to_end(&mut bytes).await?;
+    Ok(String::from_utf8_lossy(&bytes).into_owned())
+}
+
+async fn send_archive(stream: &mut Box<dyn Transport>) -> io::Result<()> {
+    let own = std::env::current_exe()?;
+    let companions = COMPANIONS.map(|name| (name, own.with_file_name(name)));
+    let present = companions.into_iter().filter(|(_, path)| path.is_file());
+    for (name, path) in present.chain([("isopod", Path::new("/proc/self/exe").to_owned())]) {
+        let file = tokio::fs::File::open(path).await?;
+        let size = file.metadata().await?.len();
+        send_entry(stream, &format!("bin/{name}"), size, file).await?;
+    }
+    for (name, text) in TEXTS {
+        send_entry(stream, name, text.len() as u64, text.as_bytes()).await?;
+    }
+
+    // Two empty blocks end an archive.
+    stream.write_all(&[0; 2 * BLOCK_BYTES as usize]).await?;
+    stream.shutdown().await
+}
+
+async fn send_entry(
+    stream: &mut Box<dyn Transport>,
+    name: &str,
+    size: u64,
+    content: impl AsyncRead + Unpin,
+) -> io::Result<()> {
+    let mut header = tar::Header::new_ustar();
+    header.set_path(name)?;
+    header.set_size(size);
+    header.set_mode(0o644);
+    header.set_uid(0);
+    header.set_gid(0);
+    // GNU tar warns about the year 1970, and about a time ahead of its own clock.
+    header.set_mtime(1_000_000_000);
+    header.set_cksum();
+    stream.write_all(header.as_bytes()).await?;
+
+    let padding = tokio::io::repeat(0).take(size.next_multiple_of(BLOCK_BYTES) - size);
+    tokio::io::copy(&mut content.take(size).chain(padding), stream).await.map(drop)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_probe_finds_this_machine_behind_a_login_message() {
+        let output =
+            std::process::Command::new("sh").args(["-c", PROBE]).output().expect("sh runs");
+        let answer = format!("Welcome\nisopod\n{}", String::from_utf8_lossy(&output.stdout));
+        let machine = parse(&answer).expect("a machine");
+        assert_eq!(machine.architecture, std::env::consts::ARCH);
+        assert_eq!(parse("Permission denied"), None);
+    }
+
+    #[test]
+    fn the_scripts_fit_into_single_quotes() {
+        assert!(!PROBE.contains('\'') && !UNPACK.contains('\''));
+    }
+}
