@@ -1,6 +1,6 @@
 //! Creates, starts and replaces the containers of services.
 
-use isopod_client::api::RemoveOptions;
+use isopod_client::api::{RemoveOptions, optional};
 use isopod_compose::Service;
 use isopod_docker_types::{ContainerCreateRequest, ContainerInspect, EndpointSettings, MountPoint};
 
@@ -32,7 +32,7 @@ pub async fn container_spec(
     previous: &[MountPoint],
 ) -> Result<ContainerSpec> {
     let (client, project) = (executor.client, executor.project);
-    let image = client.images().inspect(&project.image_of(service)).await?;
+    let image = client.images().inspect(&executor.image_reference(service)).await?;
     executor.uploads.provide(executor, service, &image.id).await?;
 
     let mut around = Surroundings {
@@ -51,6 +51,13 @@ pub async fn container_spec(
     }
     let more_networks = endpoints(project, service, number).into_iter().skip(1).collect();
     let mut request = request(project, service, number, &around)?;
+    if executor.supervision.image_ids.contains_key(&service.name) {
+        // The name reads better in lists, but may have moved on to another image.
+        let named = optional(client.images().inspect(&request.config.image).await)?;
+        if named.is_none_or(|image| image.id != around.image) {
+            request.config.image.clone_from(&around.image);
+        }
+    }
     let declared = |variable: &str| {
         let name = variable.split('=').next().unwrap_or_default();
         service.at("environment").is_some_and(|environment| environment.get(name).is_some())
@@ -126,7 +133,7 @@ pub async fn start_container(executor: &Executor<'_>, name: &str) -> Result<()> 
     hooks::post_start(executor, name).await
 }
 
-/// Replaces a container. The old one is kept until the new one exists, and restored on failure.
+/// Replaces a container. The old one runs until the new one exists.
 pub(crate) async fn recreate(
     executor: &Executor<'_>,
     service: &Service,
@@ -138,13 +145,16 @@ pub(crate) async fn recreate(
     let old = containers.inspect(id).await?;
     let old_name = old.name.trim_start_matches('/');
     let spec = successor_spec(executor, service, number, &old).await?;
-    executor.stop(old_name).await?;
     containers.rename(id, &format!("{}_{old_name}", id.get(..12).unwrap_or(id))).await?;
+
+    // While a successor exists, the proxy holds the service's requests and keeps its domains.
     if let Err(error) = create_container(executor, service, name, spec).await {
         containers.rename(id, old_name).await?;
-        if old.state.running {
-            containers.start(id).await?;
-        }
+        return Err(error);
+    }
+    if let Err(error) = executor.stop(id).await {
+        containers.remove(name, FORCE).await?;
+        containers.rename(id, old_name).await?;
         return Err(error);
     }
     Ok(containers.remove(id, FORCE).await?)

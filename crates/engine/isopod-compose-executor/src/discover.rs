@@ -53,6 +53,11 @@ pub struct FoundProject {
 
 /// Finds and loads a project. A directory with only a Dockerfile is a project of one service.
 pub fn find_project(lookup: &ProjectLookup) -> Result<FoundProject> {
+    Ok(find_project_with_files(lookup)?.0)
+}
+
+/// Like [`find_project`], and also returns the regular files that loading has read.
+pub fn find_project_with_files(lookup: &ProjectLookup) -> Result<(FoundProject, Vec<PathBuf>)> {
     let current = current_directory()?;
     let mut finder = Finder::new(lookup, &current, &current)?;
     let mut services = lookup.operands.clone();
@@ -65,7 +70,8 @@ pub fn find_project(lookup: &ProjectLookup) -> Result<FoundProject> {
         finder.options.services.clone_from(&services);
     }
     let project = finder.load()?;
-    Ok(FoundProject { project, services, warnings: finder.warnings })
+    let files = finder.disk.cache.into_inner().into_keys().filter(|path| path.is_file()).collect();
+    Ok((FoundProject { project, services, warnings: finder.warnings }, files))
 }
 
 struct Finder<'a> {

@@ -10,7 +10,7 @@ use isopod_docker_types::{
 use crate::error::{Error, Result};
 use crate::execute::Executor;
 use crate::network::{network_request, volume_request};
-use crate::observe::{Labeled, Snapshot, text};
+use crate::observe::{Labeled, Snapshot, label_filter, text};
 
 /// Compares what the selected services use with its definition.
 pub(crate) async fn detect(
@@ -67,6 +67,27 @@ pub(crate) async fn detect(
         }
     }
     Ok(drift)
+}
+
+/// Returns the volumes of the selected services that differ from their definitions. `up` recreates
+/// one only if its [`Reporter`](crate::Reporter) agrees.
+pub async fn changed_volumes(
+    executor: &Executor<'_>,
+    selected: &[&Service],
+) -> Result<Vec<String>> {
+    let project = executor.project;
+    let existing = executor.client.volumes().list(&label_filter(&project.name)).await?;
+
+    let mut changed = Vec::new();
+    for (key, node) in project.volumes.iter().filter(|(_, node)| node.get("external").is_none()) {
+        let volume = existing.iter().find(|volume| volume.name == text(node, "name"));
+        if volume.is_some_and(|volume| volume_differs(volume, &volume_request(project, key)))
+            && selected.iter().any(|service| service.uses("volumes", key))
+        {
+            changed.push(text(node, "name"));
+        }
+    }
+    Ok(changed)
 }
 
 fn network_differs(network: &NetworkInspect, request: &NetworkCreateRequest) -> bool {
@@ -138,6 +159,9 @@ async fn stale_reason(
     service: &Service,
     container: &ContainerSummary,
 ) -> Result<Option<&'static str>> {
+    if executor.supervision.renews_unstarted && container.state == "created" {
+        return Ok(Some("an interrupted release may have left it incomplete"));
+    }
     for (key, _) in service.references("volumes") {
         let name = executor.project.volumes.get(key).map(|volume| text(volume, "name"));
         if !container.mounts.iter().any(|mount| Some(&mount.name) == name.as_ref()) {

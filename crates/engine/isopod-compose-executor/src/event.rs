@@ -28,6 +28,29 @@ pub enum Event<'a> {
     Output(&'a [u8]),
 }
 
+impl Event<'_> {
+    /// Returns the event as docker compose prints it, with its line feed.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn text(self) -> Vec<u8> {
+        let line = match self {
+            Self::Warning(message) => format!("warning: {message}"),
+            Self::Status(object, name, status) => format!(" {object:?} {name}  {status:?}"),
+            Self::Waiting(name, condition) => {
+                let until = match condition {
+                    Condition::Started => "ready",
+                    Condition::Healthy => "healthy",
+                    Condition::Completed => "completed",
+                };
+                format!(" Container {name}  Waiting until {until}")
+            }
+            Self::Watch(message) => format!(" {message}"),
+            Self::Output(bytes) => return bytes.to_vec(),
+        };
+        (line + "\n").into_bytes()
+    }
+}
+
 /// A kind of engine object.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Object {

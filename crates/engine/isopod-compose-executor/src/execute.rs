@@ -7,7 +7,7 @@ use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use isopod_client::api::{RemoveOptions, optional};
 use isopod_client::{Client, ClientError};
-use isopod_compose::{Plan, Project, Step};
+use isopod_compose::{Plan, Project, SCALED_DOWN, Step};
 
 use crate::container::{container_spec, create_container, recreate, start_container};
 use crate::copies::{self, Uploads};
@@ -16,7 +16,8 @@ use crate::event::{Event, Object, Reporter, Status};
 use crate::hooks;
 use crate::network::{create_network, volume_request};
 use crate::pre_start::PreStart;
-use crate::rollout::{Replica, Rollouts};
+use crate::rollout::{Replica, Rollouts, drain_surplus};
+use crate::supervision::Supervision;
 use crate::wait::{Limits, wait};
 
 /// The number of steps that run concurrently. Waits do not count.
@@ -41,6 +42,9 @@ pub struct Executor<'a> {
     pub default_environment: Vec<String>,
     /// The time after the start of a plan at which its waits fail.
     pub wait_timeout: Option<Duration>,
+    /// The options of a server's release transaction.
+    #[doc(hidden)]
+    pub supervision: Supervision,
 }
 
 impl<'a> Executor<'a> {
@@ -59,6 +63,7 @@ impl<'a> Executor<'a> {
             renew_volumes: false,
             default_environment: Vec::new(),
             wait_timeout: None,
+            supervision: Supervision::default(),
         }
     }
 
@@ -72,8 +77,7 @@ impl<'a> Executor<'a> {
     /// Executes all steps. After a failure no new step starts, and the first error is returned.
     pub async fn execute(&self, plan: &Plan) -> Result<()> {
         self.canceled.store(false, Ordering::Relaxed);
-        let deadline = self.wait_timeout.and_then(|timeout| Instant::now().checked_add(timeout));
-        let limits = Limits { deadline, canceled: &self.canceled };
+        let limits = self.limits();
         let pre_start = &PreStart::new(self);
         let rollouts = &Rollouts::new(self);
         let is_change = |index: usize| !matches!(plan.steps[index].0, Step::Wait { .. });
@@ -110,11 +114,17 @@ impl<'a> Executor<'a> {
         }
 
         let removes = |step: &Step| matches!(step, Step::Recreate { .. } | Step::Remove { .. });
-        if plan.steps.iter().any(|(step, _)| removes(step)) {
+        if !self.supervision.is_on_server && plan.steps.iter().any(|(step, _)| removes(step)) {
             // A limited socket may not list volumes, and the next plan tries again.
             copies::remove_unused(self.client, &self.project.name).await.ok();
         }
         failure.or_else(|| done.contains(&false).then_some(Error::Canceled)).map_or(Ok(()), Err)
+    }
+
+    /// Returns the limits of waits that begin now.
+    pub(crate) fn limits(&self) -> Limits<'_> {
+        let deadline = self.wait_timeout.and_then(|timeout| Instant::now().checked_add(timeout));
+        Limits { deadline, canceled: &self.canceled }
     }
 
     async fn perform(
@@ -174,10 +184,12 @@ impl<'a> Executor<'a> {
             Step::Wait { service, containers, condition } => {
                 wait(self, service, containers, *condition, limits).await?
             }
-            Step::Remove { name, .. } => {
-                self.stop(name).await?;
+            Step::Remove { name, why } => {
+                let id = if *why == SCALED_DOWN { drain_surplus(self, name).await? } else { None };
+                let container = id.as_deref().unwrap_or(name);
+                self.stop(container).await?;
                 let options = RemoveOptions { force: true, volumes: self.remove_volumes };
-                match containers.remove(name, options).await {
+                match containers.remove(container, options).await {
                     // A container of `run --rm` removes itself once it is stopped.
                     Err(error) if !matches!(error.status(), Some(404 | 409)) => {
                         return Err(error.into());

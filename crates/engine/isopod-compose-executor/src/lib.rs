@@ -35,30 +35,47 @@ mod execute;
 pub mod git;
 mod hooks;
 mod images;
+mod model;
 mod mounts;
 mod network;
 mod observe;
 mod planning;
 mod pre_start;
+mod probe;
 mod release;
 mod request;
 mod rollout;
+#[doc(hidden)]
+pub mod routes;
 mod secrets;
+mod supervision;
 mod wait;
 mod watch;
 
 pub use container::{ContainerSpec, container_spec, create_container, start_container};
 #[doc(hidden)]
-pub use copies::mark_copies;
+pub use copies::{mark_copies, remove_copies};
+#[doc(hidden)]
+pub use discover::find_project_with_files;
 pub use discover::{FoundProject, ProjectLookup, find_project};
 pub use disk::{current_directory, read_env_files};
+#[doc(hidden)]
+pub use drift::changed_volumes;
 pub use error::{BoxError, Error};
 pub use event::{Event, Object, Reporter, Status};
 pub use execute::Executor;
 pub use images::{ImageAction, ImageOptions, ImageSource, ensure_images, plan_images};
 #[doc(hidden)]
+pub use model::{Model, ServiceModel};
+#[doc(hidden)]
 pub use observe::ClusterListing;
 pub use observe::{Labeled, adopt, all_containers, containers, label_filter, observe};
 pub use planning::{plan_down, plan_up};
+#[doc(hidden)]
+pub use release::{Recorded, read_recorded};
 pub use release::{Rollback, find_rollback};
+#[doc(hidden)]
+pub use rollout::is_standby;
+#[doc(hidden)]
+pub use supervision::{SETTLE_TIME, Supervision};
 pub use watch::Watcher;

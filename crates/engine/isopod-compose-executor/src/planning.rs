@@ -36,7 +36,7 @@ pub async fn plan_up(
     );
     let selected = ordered(project, &options.services, options.no_deps);
     for service in &selected {
-        let image = optional(client.images().inspect(&project.image_of(service)).await)?;
+        let image = optional(client.images().inspect(&executor.image_reference(service)).await)?;
         observed.images.extend(image.map(|image| (service.name.clone(), image.id)));
     }
     let orphans: Vec<&str> =

@@ -63,7 +63,7 @@ impl<'a> PreStart<'a> {
         is_successor: bool,
         limits: Limits<'_>,
     ) -> Result<()> {
-        if self.0.is_empty() {
+        if self.0.is_empty() || executor.supervision.skips_pre_start {
             return Ok(());
         }
         let all = all_containers(executor.client, &executor.project.name).await?;

@@ -14,6 +14,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::error::{Error, Result};
+use crate::model::{Model, ServiceModel};
 use crate::observe::{Labeled, containers};
 use crate::rollout::is_standby;
 
@@ -150,6 +151,45 @@ pub async fn find_rollback(
         scale.insert(service, history.replicas);
     }
     Ok(Rollback { project, services, scale })
+}
+
+/// The definitions in the annotations of a project's containers. No variable has a value.
+#[derive(Debug, Default)]
+pub struct Recorded {
+    /// The services as they are.
+    pub current: Model,
+    /// The services as they were before the last `up` that replaced a container.
+    pub previous: Option<Model>,
+}
+
+/// Reads the history that any client has left in a project's containers.
+pub async fn read_recorded(client: &Client, name: &str) -> Result<Recorded> {
+    let options = LoadOptions { name: Some(name.to_owned()), ..LoadOptions::default() };
+    let mut empty = Project::empty(&options);
+    let histories = read_histories(client, &mut empty).await?;
+    let last_change = histories.values().filter_map(|history| history.changed).max();
+
+    let describe = |service: &str, release: Release| -> Result<ServiceModel> {
+        let mut project = empty.clone();
+        let image_id = release.image_id.clone();
+        add(&mut project, service, release)?;
+        let mut model = ServiceModel::of(&project, &project.services[service]);
+        model.image_id = image_id;
+        Ok(model)
+    };
+
+    let mut current = Model::of(&empty);
+    let mut previous = current.clone();
+    for (service, history) in histories {
+        let now = describe(&service, history.current)?;
+        let before = match history.previous.filter(|_| history.changed == last_change) {
+            Some(release) => describe(&service, release)?,
+            None => now.clone(),
+        };
+        current.services.insert(service.clone(), now);
+        previous.services.insert(service, before);
+    }
+    Ok(Recorded { current, previous: last_change.map(|_| previous) })
 }
 
 async fn read_histories(

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use isopod_base::lock;
 use isopod_client::api::{LogOptions, RemoveOptions, optional};
 use isopod_client::{Payload, segment};
-use isopod_compose::{Condition, Node, Service};
+use isopod_compose::{Condition, Node, Service, service_of};
 use isopod_docker_types::{ContainerInspect, DeviceMapping, Filters, NetworkInspect, PortMap};
 use serde::Serialize;
 use tokio::sync::Semaphore;
@@ -22,6 +22,7 @@ use crate::event::Event;
 use crate::execute::Executor;
 use crate::hooks;
 use crate::pre_start::PreStart;
+use crate::probe::await_reachable;
 use crate::wait::{Limits, POLL_INTERVAL, judge, last_check};
 
 /// The end of a standby name. No service's container has it, unless by its `container_name`.
@@ -31,7 +32,7 @@ const SHARE_VOLUMES: &str = "deploy.update_config.x-share-volumes";
 const MONITOR: Duration = Duration::from_secs(5);
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
 /// The lines of a failed successor's output that its error repeats.
-const LOG_LINES: usize = 10;
+const LOG_LINES: usize = 20;
 const DISCARD: RemoveOptions = RemoveOptions { force: true, volumes: false };
 
 /// The body of `POST /containers/{name}/take-over`.
@@ -62,7 +63,8 @@ pub(crate) struct Replica<'a> {
 }
 
 /// Reports whether a container is the leftover of an interrupted rollout.
-pub(crate) fn is_standby(service: Option<&Service>, name: &str) -> bool {
+#[must_use]
+pub fn is_standby(service: Option<&Service>, name: &str) -> bool {
     name.ends_with(STANDBY_SUFFIX) && service.and_then(|it| it.text("container_name")) != Some(name)
 }
 
@@ -125,7 +127,15 @@ impl<'a> Rollouts<'a> {
             containers.start(&successor).await?;
             hooks::post_start(executor, &successor).await?;
             executor.reporter.report(Event::Waiting(name, service.readiness()));
-            await_health(executor, service, &successor, limits).await
+            let fault = match await_health(executor, service, &successor, limits).await? {
+                Some(fault) => Some(fault),
+                None => await_reachable(executor, service, &successor, Some(&old), limits).await?,
+            };
+            let Some(fault) = fault else { return Ok(()) };
+            let output = output_of(executor, &successor).await;
+            Err(Error::Failed(format!(
+                "the new container {fault}; the old one keeps running{output}"
+            )))
         };
         if let Err(error) = prepare.await {
             optional(containers.remove(&successor, DISCARD).await)?;
@@ -268,12 +278,13 @@ async fn take_over(executor: &Executor<'_>, successor: &str, request: &TakeOver)
 }
 
 /// Waits until the successor is healthy or, without a health check, has run for the monitor period.
+/// Returns the reason if it fails.
 async fn await_health(
     executor: &Executor<'_>,
     service: &Service,
     id: &str,
     limits: Limits<'_>,
-) -> Result<()> {
+) -> Result<Option<String>> {
     let began = Instant::now();
     let monitor = service.duration("deploy.update_config.monitor");
 
@@ -288,7 +299,7 @@ async fn await_health(
             // A restart policy would hide that it crashes.
             _ if state.restarting => break format!("exited ({})", state.exit_code),
             _ if container.restart_count > 0 => break "exited and was restarted".to_owned(),
-            Ok(Some(_)) if began.elapsed() >= period => return Ok(()),
+            Ok(Some(_)) if began.elapsed() >= period => return Ok(None),
             _ if limits.is_canceled() => return Err(Error::Canceled),
             _ if limits.deadline.is_some_and(|deadline| Instant::now() > deadline) => {
                 break format!("was not ready in time{}", last_check(state));
@@ -296,26 +307,58 @@ async fn await_health(
             _ => tokio::time::sleep(POLL_INTERVAL).await,
         }
     };
-
-    let output = last_output(executor, id).await.unwrap_or_default();
-    Err(Error::Failed(format!("the new container {reason}; the old one keeps running{output}")))
+    Ok(Some(reason))
 }
 
-/// Returns the end of a container's log, as the last part of an error message.
-async fn last_output(executor: &Executor<'_>, id: &str) -> Result<String> {
+/// Takes a replica that is scaled away out of the proxy and the DNS, and lets its requests finish.
+/// Returns its ID if it has another name by then.
+pub(crate) async fn drain_surplus(executor: &Executor<'_>, name: &str) -> Result<Option<String>> {
+    #[derive(Serialize)]
+    #[serde(rename_all = "PascalCase")]
+    struct Drain {
+        drain_seconds: u64,
+    }
+
+    let containers = executor.client.containers();
+    let Some(service) = service_of(executor.project, name) else { return Ok(None) };
+    let Some(container) = optional(containers.inspect(name).await)? else { return Ok(None) };
+    let is_routed = container.config.labels.keys().any(|it| it.starts_with("isopod.proxy."));
+    if !container.state.running || !(is_routed || service.starts_first()) {
+        return Ok(None);
+    }
+
+    // The proxy ignores a standby, and the next `up` removes one that is left behind.
+    match containers.rename(&container.id, &format!("{name}{STANDBY_SUFFIX}")).await {
+        Err(error) if error.status() == Some(403) => return Ok(None),
+        renamed => renamed?,
+    }
+    // Only isopod has a proxy, which answers once it has let go of the container.
+    executor.client.proxy().status().await.ok();
+
+    let path = format!("/containers/{}/drain", segment(&container.id));
+    let request = Drain { drain_seconds: drain_timeout(executor, service).as_secs() };
+    match executor.client.call(http::Method::POST, &path, Payload::json(&request)?).await {
+        Err(error) if !matches!(error.status(), Some(403 | 404)) => Err(error.into()),
+        _ => Ok(Some(container.id)),
+    }
+}
+
+/// Returns the end of a container's log as the last part of an error message, if it can be read.
+pub(crate) async fn output_of(executor: &Executor<'_>, id: &str) -> String {
+    match last_output(executor, id).await {
+        Ok(text) if !text.is_empty() => format!(". Its last output:\n{text}"),
+        _ => String::new(),
+    }
+}
+
+pub(crate) async fn last_output(executor: &Executor<'_>, id: &str) -> Result<String> {
     let options = LogOptions { tail: LOG_LINES.to_string(), ..LogOptions::default() };
     let mut log = executor.client.containers().logs(id, &options).await?;
     let mut bytes = Vec::new();
     while let Some((_, chunk)) = log.next().await? {
         bytes.extend_from_slice(&chunk);
     }
-
-    let text = String::from_utf8_lossy(&bytes);
-    Ok(if bytes.is_empty() {
-        String::new()
-    } else {
-        format!(". Its last output:\n{}", text.trim_end())
-    })
+    Ok(String::from_utf8_lossy(&bytes).trim_end().to_owned())
 }
 
 #[cfg(test)]

@@ -9,6 +9,7 @@ use isopod_docker_types::ContainerState;
 use crate::error::{Error, Result};
 use crate::event::{Event, Object, Status};
 use crate::execute::Executor;
+use crate::supervision::CrashLoop;
 
 pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// The wait after which its cause is printed. The first health checks of a program often fail.
@@ -44,8 +45,11 @@ pub(crate) async fn wait(
 ) -> Result<()> {
     for name in containers {
         let mut explain_at = Some(Instant::now() + EXPLAIN_AFTER);
+        let mut crash_loop = CrashLoop::new(executor);
         for attempt in 0_u64.. {
-            let state = executor.client.containers().inspect(name).await?.state;
+            let container = executor.client.containers().inspect(name).await?;
+            let is_crashing = crash_loop.is_hopeless(container.restart_count);
+            let state = container.state;
             match judge(&state, condition) {
                 Ok(Some(status)) => {
                     executor.status(Object::Container, name, status);
@@ -69,6 +73,10 @@ pub(crate) async fn wait(
                         "timeout waiting for container {name}{}",
                         last_check(&state)
                     )));
+                }
+                // A job may retry for as long as its restart policy allows.
+                Ok(None) if is_crashing && condition != Condition::Completed => {
+                    return Err(Error::Failed(format!("container {name} keeps restarting")));
                 }
                 Ok(None) if attempt == 0 => {
                     executor.reporter.report(Event::Waiting(name, condition))

@@ -63,6 +63,8 @@ pub use load::{
 };
 pub use node::{Kind, Node, Place, Tag};
 pub use paths::{is_remote_context, join_path};
+#[doc(hidden)]
+pub use plan::SCALED_DOWN;
 pub use plan::{
     Drift, Observed, ObservedContainer, Plan, Step, UpOptions, build_order, config_hash,
     container_name, down, down_services, labels, ordered, reconcile, restart, service_of, start,

@@ -18,6 +18,7 @@ use serde::Deserialize;
 use crate::error::{Error, Result};
 use crate::observe::text;
 use tree::Tree;
+pub use volume::remove_copies;
 pub(crate) use volume::{Uploads, remove_unused};
 
 /// The field of a bind mount, secret or config that names its copy.
@@ -133,7 +134,7 @@ impl Namer {
 pub(crate) fn mount(node: &Node, target: &str) -> Option<Mount> {
     Some(Mount {
         kind: "volume".to_owned(),
-        source: node.get(FIELD)?.as_str()?.to_owned(),
+        source: name_in(node)?.to_owned(),
         target: target.to_owned(),
         read_only: true,
         volume_options: Some(VolumeOptions {
@@ -143,6 +144,11 @@ pub(crate) fn mount(node: &Node, target: &str) -> Option<Mount> {
         }),
         ..Mount::default()
     })
+}
+
+/// Returns the volume of the copy that a bind mount, secret or config names.
+pub(crate) fn name_in(node: &Node) -> Option<&str> {
+    node.get(FIELD)?.as_str()
 }
 
 /// Reports whether a volume's name is that of a copy.

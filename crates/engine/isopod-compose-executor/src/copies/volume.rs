@@ -10,6 +10,7 @@ use std::path::Path;
 
 use http::Method;
 use isopod_base::units::human_size;
+use isopod_client::api::apps::Lookup;
 use isopod_client::api::{RemoveOptions, optional};
 use isopod_client::{Client, Payload, query, segment};
 use isopod_compose::{Service, labels};
@@ -155,7 +156,8 @@ fn pack(path: &Path, volume: &str) -> io::Result<(File, u64)> {
     Ok((file, size_bytes))
 }
 
-/// Removes a project's copies that neither a container nor its previous release names.
+/// Removes a project's copies that no container, no previous release of one, and no release that
+/// the engine keeps names.
 pub(crate) async fn remove_unused(client: &Client, project: &str) -> Result<()> {
     let mut filters = Filters::default();
     filters.add("label", format!("{LABEL}={project}"));
@@ -170,9 +172,17 @@ pub(crate) async fn remove_unused(client: &Client, project: &str) -> Result<()> 
         let records = &container.host_config.annotations;
         unused.retain(|volume| !records.values().any(|record| record.contains(&volume.name)));
     }
-    for volume in unused {
-        match optional(client.volumes().remove(&volume.name).await) {
-            // A container without a record has it.
+    if let Lookup::Known(application) = client.apps().find(project).await? {
+        let kept = Vec::from_iter(application.releases.iter().filter(|release| release.is_kept));
+        unused.retain(|volume| !kept.iter().any(|release| release.copies.contains(&volume.name)));
+    }
+    remove_copies(client, unused.into_iter().map(|volume| volume.name)).await
+}
+
+/// Removes the volumes of copies, except those that a container has.
+pub async fn remove_copies(client: &Client, names: impl IntoIterator<Item = String>) -> Result<()> {
+    for name in names {
+        match optional(client.volumes().remove(&name).await) {
             Err(error) if error.status() == Some(409) => {}
             removed => drop(removed?),
         }

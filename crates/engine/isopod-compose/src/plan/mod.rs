@@ -47,6 +47,9 @@ pub mod labels {
     pub const VERSION: &str = "com.docker.compose.version";
 }
 
+/// The reason of a [`Step::Remove`] for a surplus replica, whose requests may finish first.
+pub const SCALED_DOWN: &str = "the service is scaled down";
+
 /// A container of the project that is there.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ObservedContainer {

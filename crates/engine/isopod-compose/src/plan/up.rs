@@ -2,12 +2,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{Drift, Observed, ObservedContainer, Plan, Step, UpOptions};
+use super::{Drift, Observed, ObservedContainer, Plan, SCALED_DOWN, Step, UpOptions};
 use super::{config_hash, container_name, ordered, service_of};
 use crate::check::check_runnable;
 use crate::error::{ComposeError, Result};
 use crate::node::Node;
 use crate::project::{Condition, Project, Service};
+
+/// The field of a job that is not run again after a success, until it changes.
+const RUN_ONCE: &str = "x-isopod-run-once";
 
 /// Plans bringing a project up.
 ///
@@ -310,14 +313,15 @@ impl<'a> Planner<'a> {
         let mut after = after.to_vec();
         // A surplus container may hold a port or a name that a new one needs.
         for container in existing.split_off(existing.len().min(scale)) {
-            after.push(self.remove(container, "the service is scaled down"));
+            after.push(self.remove(container, SCALED_DOWN));
         }
         let restart = service
             .dependencies()
             .iter()
             .any(|dependency| dependency.restart && self.is_renewed(&dependency.service))
             || service.namespace_owners().any(|owner| !self.starts_of(owner).is_empty());
-        let is_job = self.project.is_job(&service.name);
+        // A job runs at every `up`, because its mounts or its database may have changed.
+        let runs_once = service.at(RUN_ONCE).and_then(Node::as_bool) == Some(true);
         let mut outcome = Outcome::default();
         let first = self.plan.steps.len();
         for container in &existing {
@@ -338,8 +342,7 @@ impl<'a> Planner<'a> {
             outcome.containers.push(name.clone());
             let step = match (container.running, self.stopped.contains_key(container.id.as_str())) {
                 (_, true) => Step::Start(name),
-                // A job runs once, until something about it changes.
-                _ if self.options.no_start || (is_job && container.completed) => continue,
+                _ if self.options.no_start || (runs_once && container.completed) => continue,
                 (false, _) => Step::Start(name),
                 (true, _) if restart => Step::Restart(name),
                 (true, _) => continue,

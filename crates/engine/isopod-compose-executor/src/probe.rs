@@ -1,0 +1,162 @@
+//! Checks that a container can be reached from outside it.
+//!
+//! A health check runs inside the container, so it passes for a server that listens on 127.0.0.1
+//! or on another port than its route names.
+
+use std::collections::BTreeSet;
+use std::time::{Duration, Instant};
+
+use isopod_compose::Service;
+use isopod_docker_types::ContainerInspect;
+
+use crate::error::{Error, Result};
+use crate::execute::Executor;
+use crate::wait::Limits;
+
+const RETRY_INTERVAL: Duration = Duration::from_millis(250);
+/// The time to answer for a container whose health check has passed, and for one that has none.
+const GRACE_WHEN_HEALTHY: Duration = Duration::from_secs(10);
+const GRACE_WITHOUT_CHECK: Duration = Duration::from_secs(60);
+
+/// Waits until a container answers the proxy on all its routes, and listens where its
+/// `predecessor` does. Returns the reason if it does not.
+pub(crate) async fn await_reachable(
+    executor: &Executor<'_>,
+    service: &Service,
+    id: &str,
+    predecessor: Option<&ContainerInspect>,
+    limits: Limits<'_>,
+) -> Result<Option<String>> {
+    let began = Instant::now();
+    loop {
+        let container = executor.client.containers().inspect(id).await?;
+        // Process IDs mean something only on the engine's machine.
+        let predecessor = predecessor.filter(|_| executor.supervision.is_on_server);
+        let fault = match predecessor.and_then(|old| port_fault(old, &container)) {
+            Some(fault) => Some(fault),
+            None => route_fault(executor, &container).await?,
+        };
+        let Some(fault) = fault else { return Ok(None) };
+
+        let has_check = container.state.health.as_ref().is_some_and(|it| it.status != "none");
+        let default = if has_check { GRACE_WHEN_HEALTHY } else { GRACE_WITHOUT_CHECK };
+        let grace = service.duration("deploy.update_config.monitor").unwrap_or_default();
+        let is_late = began.elapsed() > grace.max(default)
+            || limits.deadline.is_some_and(|deadline| Instant::now() > deadline);
+        if is_late || !container.state.running {
+            return Ok(Some(fault));
+        }
+        if limits.is_canceled() {
+            return Err(Error::Canceled);
+        }
+        tokio::time::sleep(RETRY_INTERVAL).await;
+    }
+}
+
+/// Lets the proxy send a request for each of the container's routes.
+async fn route_fault(
+    executor: &Executor<'_>,
+    container: &ContainerInspect,
+) -> Result<Option<String>> {
+    if !container.config.labels.keys().any(|label| label.starts_with("isopod.proxy.")) {
+        return Ok(None);
+    }
+
+    let probes = match executor.client.proxy().probe(&container.id).await {
+        // An earlier isopod refuses the field, a limited socket the route, and dockerd lacks it.
+        Err(error) if matches!(error.status(), Some(400 | 403 | 404)) => return Ok(None),
+        probes => probes?,
+    };
+    let mut probes = probes.into_iter();
+    Ok(probes.find_map(|probe| Some(format!("does not serve {}: {}", probe.url, probe.failure?))))
+}
+
+/// Finds a port that other services reach in the old container, and cannot in the new one.
+fn port_fault(old: &ContainerInspect, new: &ContainerInspect) -> Option<String> {
+    let read = |container: &ContainerInspect| {
+        let table = |name: &str| format!("/proc/{}/net/{name}", container.state.pid);
+        // A host without IPv6 has no second table.
+        let tables = ["tcp", "tcp6"].map(|name| std::fs::read_to_string(table(name)).ok());
+        Listeners::parse(&String::from_iter(tables.into_iter().flatten()))
+    };
+    let is_declared = |port: u16| new.config.exposed_ports.contains_key(&format!("{port}/tcp"));
+    read(new).fault(&read(old), is_declared)
+}
+
+/// The TCP ports on which a network namespace listens.
+#[derive(Debug, Default)]
+struct Listeners {
+    open: BTreeSet<u16>,
+    loopback: BTreeSet<u16>,
+}
+
+impl Listeners {
+    /// Reads the lines of `/proc/net/tcp` and `tcp6`, which print each 32 bits of an address as a
+    /// number in the host's byte order.
+    fn parse(table: &str) -> Self {
+        const LISTEN: &str = "0A";
+        let socket = |line: &str| {
+            let fields = Vec::from_iter(line.split_whitespace());
+            let [_, local, _, LISTEN, ..] = fields[..] else { return None };
+            let (address, port) = local.split_once(':')?;
+            let mut bytes = Vec::new();
+            for start in (0..address.len()).step_by(8) {
+                let word = u32::from_str_radix(address.get(start..start + 8)?, 16).ok()?;
+                bytes.extend(word.to_ne_bytes());
+            }
+            let address = match <[u8; 4]>::try_from(bytes) {
+                Ok(v4) => std::net::IpAddr::from(v4),
+                Err(v6) => std::net::IpAddr::from(<[u8; 16]>::try_from(v6).ok()?),
+            };
+            Some((address.to_canonical(), u16::from_str_radix(port, 16).ok()?))
+        };
+
+        let mut listeners = Self::default();
+        for (address, port) in table.lines().filter_map(socket) {
+            let ports =
+                if address.is_loopback() { &mut listeners.loopback } else { &mut listeners.open };
+            ports.insert(port);
+        }
+        listeners
+    }
+
+    /// A release may give up a port on purpose, so only a port that it still declares, or that it
+    /// has moved to the loopback address, counts.
+    fn fault(&self, old: &Self, is_declared: impl Fn(u16) -> bool) -> Option<String> {
+        old.open.difference(&self.open).find_map(|port| {
+            if self.loopback.contains(port) {
+                Some(format!(
+                    "listens on port {port} only at its loopback address, where no other \
+                     container reaches it: listen on 0.0.0.0"
+                ))
+            } else {
+                is_declared(*port).then(|| format!("does not listen on its port {port}"))
+            }
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    #[cfg(target_endian = "little")]
+    fn a_port_that_closes_is_a_fault_only_if_it_is_declared_or_local() {
+        let listening = |address: &str| Listeners::parse(&format!("0: {address} 0:0 0A 0"));
+        let old = listening("00000000:1F40");
+        for (new, is_declared, expected) in [
+            ("00000000:1F40", true, None),
+            ("00000000000000000000000000000000:1F40", true, None),
+            ("0100007F:1F40", false, Some("loopback")),
+            ("00000000000000000000000001000000:1F40", false, Some("loopback")),
+            ("0000000000000000FFFF00000100007F:1F40", false, Some("loopback")),
+            ("00000000:1F41", true, Some("does not listen on its port 8000")),
+            ("00000000:1F41", false, None),
+        ] {
+            let fault = listening(new).fault(&old, |_| is_declared);
+            assert_eq!(fault.is_some(), expected.is_some(), "{new}: {fault:?}");
+            assert!(fault.unwrap_or_default().contains(expected.unwrap_or_default()), "{new}");
+        }
+    }
+}
