@@ -1,0 +1,337 @@
+//! The rules of an application's history: which release is good, which one to return to, and which
+//! ones to keep. It does no IO.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use isopod_app::{Application, Origin, Outcome, Release, ServiceSummary};
+
+/// The number of different working releases whose images and files stay.
+const KEPT_RELEASES: usize = 5;
+/// The length of the history.
+const ENTRIES_MAX: usize = 100;
+
+/// The state of a service's containers. The worst one counts, which is the last here.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Health {
+    /// It has exited with code 0, and has no restart policy.
+    Completed,
+    Ready,
+    Starting,
+    /// Somebody has stopped it, or never started it.
+    Stopped,
+    Crashing,
+}
+
+/// A service that has containers.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Observed {
+    pub(crate) config_hash: String,
+    pub(crate) image_id: String,
+    pub(crate) replicas: u32,
+    pub(crate) health: Health,
+}
+
+/// An application's containers, by service.
+pub(crate) type Survey = BTreeMap<String, Observed>;
+
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum RollbackError {
+    #[error("project {0:?} has no previous release: see `isopod releases`")]
+    NoPrevious(String),
+    #[error("there is no release {0}: see `isopod releases`")]
+    Unknown(u64),
+    #[error("release {0} has failed: see `isopod releases` for the good ones")]
+    Failed(u64),
+    #[error("the images and files of release {0} are no longer kept: see `isopod releases`")]
+    Expired(u64),
+    #[error("release {0} has no service {1:?} to return to, and jobs are not rolled back")]
+    NoService(u64, String),
+}
+
+impl Observed {
+    pub(crate) fn runs(&self, config_hash: &str, image_id: &str) -> bool {
+        self.config_hash == config_hash && self.image_id == image_id
+    }
+}
+
+/// Appends a release under the next number.
+pub(crate) fn push(application: &mut Application, release: Release) -> u64 {
+    let number = next_number(application);
+    application.releases.push(Release { number, is_kept: true, ..release });
+    number
+}
+
+pub(crate) fn next_number(application: &Application) -> u64 {
+    application.releases.last().map_or(1, |last| last.number + 1)
+}
+
+/// Makes the last release the current one, and returns its number. One that has changed nothing
+/// merges with its predecessor, so that repeating `up` does not push releases out of the history.
+pub(crate) fn commit(application: &mut Application) -> u64 {
+    if let [.., before, last] = &mut application.releases[..]
+        && application.current == Some(before.number)
+        && before.outcome != Outcome::Failed
+        && content(before, &[]) == content(last, &[])
+    {
+        before.request_id = std::mem::take(&mut last.request_id);
+        before.services = std::mem::take(&mut last.services);
+        if last.outcome == Outcome::Good {
+            before.outcome = Outcome::Good;
+        }
+        application.releases.pop();
+    }
+
+    let number = application.releases.last().map_or(0, |last| last.number);
+    application.current = Some(number);
+    number
+}
+
+/// Returns what tells releases apart, for the named services or all. Replicas do not count.
+fn content<'a>(release: &'a Release, named: &[String]) -> Vec<[&'a str; 3]> {
+    let services = release.services.iter();
+    let selected = services.filter(|(name, _)| named.is_empty() || named.contains(name));
+    selected.map(|(name, it)| [name.as_str(), &it.config_hash, &it.image_id]).collect()
+}
+
+/// Reports whether a release explains all containers. A job's container says nothing, since no
+/// rollback replaces it. Containers that the release does not know are judged by the caller.
+pub(crate) fn describes(release: &Release, survey: &Survey) -> bool {
+    let matches = |summary: &ServiceSummary, observed: &Observed| {
+        summary.is_job || observed.runs(&summary.config_hash, &summary.image_id)
+    };
+    let mut services = survey.iter();
+    services.all(|(name, it)| release.services.get(name).is_none_or(|known| matches(known, it)))
+}
+
+/// Judges the current release by its containers, if nobody has waited for them.
+pub(crate) fn judge_current(application: &mut Application, survey: &Survey) {
+    let current = application.current;
+    let Some(release) = application.releases.iter_mut().find(|it| Some(it.number) == current)
+    else {
+        return;
+    };
+    for (name, summary) in &mut release.services {
+        summary.replicas = survey.get(name).map_or(summary.replicas, |it| it.replicas);
+    }
+    if release.outcome != Outcome::Unchecked {
+        return;
+    }
+
+    let crashing = serving(release, survey).find(|(_, health)| *health == Some(Health::Crashing));
+    if let Some(name) = crashing.map(|(name, _)| name.clone()) {
+        release.cause = format!("service {name} was found crashing or unhealthy");
+        release.outcome = Outcome::Failed;
+    } else if works(release, survey) {
+        release.outcome = Outcome::Good;
+        // A service that ends by itself beside running ones is a job that nobody waits for.
+        for (name, summary) in &mut release.services {
+            summary.is_job |= survey.get(name).is_some_and(|it| it.health == Health::Completed);
+        }
+    }
+}
+
+/// Returns the services of a release that should run, each with its state if it has containers.
+fn serving<'a>(
+    release: &'a Release,
+    survey: &'a Survey,
+) -> impl Iterator<Item = (&'a String, Option<Health>)> {
+    let services = release.services.iter().filter(|(_, it)| !it.is_job && it.replicas > 0);
+    services.map(|(name, _)| (name, survey.get(name).map(|it| it.health)))
+}
+
+fn works(release: &Release, survey: &Survey) -> bool {
+    let worst = serving(release, survey).map(|(_, it)| it.unwrap_or(Health::Stopped)).max();
+    worst == Some(Health::Ready)
+}
+
+fn is_usable(release: &Release) -> bool {
+    release.is_kept && matches!(release.outcome, Outcome::Good | Outcome::Unchecked)
+}
+
+/// Returns the release to go back to if the next one fails. Call it before that one begins.
+pub(crate) fn fallback(application: &Application, survey: &Survey) -> Option<u64> {
+    // An application that is down, or that others have replaced, has no state to return to.
+    let current = application.current_release()?;
+    let last_good = application.releases.iter().rfind(|release| is_usable(release));
+
+    // A first release that was only too slow for its `up` is better than none.
+    let recovered = Some(current).filter(|it| it.is_kept && works(it, survey));
+    Some(current).filter(|it| is_usable(it)).or(last_good).or(recovered).map(|it| it.number)
+}
+
+/// Returns the release that `rollback` goes to, for the `named` services or all.
+///
+/// After a failed `up`, that is the last good release even if the application runs it already:
+/// `up || rollback` must not go back two steps.
+pub(crate) fn rollback_target<'a>(
+    application: &'a Application,
+    to: Option<u64>,
+    named: &[String],
+) -> Result<&'a Release, RollbackError> {
+    let target = match to {
+        Some(number) => {
+            let release = application.release(number).ok_or(RollbackError::Unknown(number))?;
+            if release.outcome == Outcome::Failed {
+                return Err(RollbackError::Failed(number));
+            }
+            // A rollback repeats an earlier release, and only the later of the two is kept.
+            let mut usable = application.releases.iter().filter(|it| is_usable(it));
+            let twin = usable.rfind(|it| content(it, &[]) == content(release, &[]));
+            twin.ok_or(RollbackError::Expired(number))?
+        }
+        None => {
+            let has_failed =
+                application.releases.last().is_some_and(|last| last.outcome == Outcome::Failed);
+            let now = application.current_release().map(|current| content(current, named));
+            let mut usable = application.releases.iter().filter(|it| is_usable(it));
+            let found = usable.rfind(|it| has_failed || Some(content(it, named)) != now);
+            found.ok_or_else(|| RollbackError::NoPrevious(application.name.clone()))?
+        }
+    };
+
+    let lacks = |name: &&String| target.services.get(*name).is_none_or(|it| it.is_job);
+    match named.iter().find(lacks) {
+        Some(name) => Err(RollbackError::NoService(target.number, name.clone())),
+        None => Ok(target),
+    }
+}
+
+/// Returns the services whose containers go when the application returns from one release to another.
+pub(crate) fn added_since(from: &Release, to: &Release) -> BTreeSet<String> {
+    // An adopted release lacks the services that another tool had made.
+    let is_complete = to.origin != Origin::Adopted;
+    let added = from.services.keys().filter(|name| !to.services.contains_key(*name));
+    added.filter(|_| is_complete).cloned().collect()
+}
+
+/// Gives up the releases that no rollback needs, and returns the copies of files that only they had.
+pub(crate) fn expire(application: &mut Application) -> BTreeSet<String> {
+    let mut distinct = Vec::new();
+    let mut kept = BTreeSet::from_iter(application.current);
+    for release in application.releases.iter().rev().filter(|release| is_usable(release)) {
+        let content = content(release, &[]);
+        if distinct.len() < KEPT_RELEASES && !distinct.contains(&content) {
+            distinct.push(content);
+            kept.insert(release.number);
+        }
+    }
+
+    let mut unused = BTreeSet::new();
+    for release in application.releases.iter_mut().filter(|it| !kept.contains(&it.number)) {
+        release.is_kept = false;
+        unused.append(&mut release.copies);
+    }
+    unused.retain(|copy| !application.releases.iter().any(|it| it.copies.contains(copy)));
+
+    let mut surplus = application.releases.len().saturating_sub(ENTRIES_MAX);
+    application.releases.retain(|release| {
+        let goes = surplus > 0 && !release.is_kept;
+        surplus -= usize::from(goes);
+        !goes
+    });
+    unused
+}
+
+/// Gives up all releases of an application that was taken down, and returns their copies of files.
+pub(crate) fn expire_all(application: &mut Application) -> BTreeSet<String> {
+    application.current = None;
+    application.releases.iter_mut().for_each(|release| release.is_kept = false);
+    expire(application)
+}
+
+#[cfg(test)]
+pub(crate) mod tests {
+    use super::*;
+
+    /// Returns a release of one service whose definition is `version`.
+    pub(crate) fn release(version: &str, outcome: Outcome) -> Release {
+        let web = ServiceSummary { config_hash: version.into(), replicas: 1, ..Default::default() };
+        let copies = [format!("copy-{version}")].into();
+        Release {
+            outcome,
+            services: [("web".to_owned(), web)].into(),
+            copies,
+            ..Release::default()
+        }
+    }
+
+    /// Builds a history from words such as `a b! c?`: good, failed and reverted, and unchecked.
+    fn history(text: &str) -> Application {
+        let mut application = Application::new("shop");
+        for word in text.split_whitespace() {
+            let (version, mark) = word.split_at(1);
+            let outcome = match mark {
+                "!" => Outcome::Failed,
+                "?" => Outcome::Unchecked,
+                _ => Outcome::Good,
+            };
+            push(&mut application, release(version, outcome));
+            if outcome != Outcome::Failed {
+                commit(&mut application);
+            }
+            expire(&mut application);
+        }
+        application
+    }
+
+    fn survey(health: Health) -> Survey {
+        let web =
+            Observed { config_hash: String::new(), image_id: String::new(), replicas: 1, health };
+        [("web".to_owned(), web)].into()
+    }
+
+    #[test]
+    fn rollback_goes_to_the_last_good_release() {
+        let no_previous = || Err(RollbackError::NoPrevious("shop".to_owned()));
+        for (text, to, expected) in [
+            ("a", None, no_previous()),
+            ("a a a", None, no_previous()),
+            ("a!", None, no_previous()),
+            ("a b", None, Ok(1)),
+            ("a b! c!", None, Ok(1)),
+            ("a b c!", None, Ok(2)),
+            ("a b! c", None, Ok(1)),
+            ("a b a", None, Ok(2)),
+            ("a b a c", Some(1), Ok(3)),
+            ("a b! c", Some(2), Err(RollbackError::Failed(2))),
+            ("a b", Some(7), Err(RollbackError::Unknown(7))),
+            ("a b c d e f", Some(1), Err(RollbackError::Expired(1))),
+            ("a b c d e f", Some(2), Ok(2)),
+            ("a b! c! d! e! f! g! h", Some(1), Ok(1)),
+        ] {
+            let application = history(text);
+            let found = rollback_target(&application, to, &[]).map(|it| it.number);
+            assert_eq!(found, expected, "{text}, to {to:?}");
+        }
+    }
+
+    #[test]
+    fn a_release_that_nobody_waited_for_is_judged_before_the_next() {
+        for (health, outcome, expected) in [
+            (Health::Ready, Outcome::Good, 2),
+            (Health::Stopped, Outcome::Unchecked, 2),
+            (Health::Crashing, Outcome::Failed, 1),
+        ] {
+            let mut application = history("a b?");
+            judge_current(&mut application, &survey(health));
+            assert_eq!(application.releases[1].outcome, outcome, "{health:?}");
+            assert_eq!(fallback(&application, &survey(health)), Some(expected), "{health:?}");
+        }
+    }
+
+    #[test]
+    fn a_copy_goes_with_its_last_release() {
+        let mut application = history("a b a c d e");
+        push(&mut application, release("f", Outcome::Good));
+        commit(&mut application);
+        assert_eq!(Vec::from_iter(expire(&mut application)), ["copy-b"]);
+        assert_eq!(expire_all(&mut application).len(), KEPT_RELEASES);
+    }
+
+    #[test]
+    fn a_long_history_loses_only_releases_that_are_not_kept() {
+        let application = history(&format!("a {}", "b! ".repeat(2 * ENTRIES_MAX)));
+        assert_eq!(application.releases.len(), ENTRIES_MAX);
+        assert_eq!(application.current_release().map(|it| it.number), Some(1));
+    }
+}

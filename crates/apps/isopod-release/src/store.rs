@@ -1,0 +1,238 @@
+//! An application's files in the engine's data root. DESIGN.md has their formats and order.
+
+use std::collections::BTreeSet;
+use std::fs::{DirBuilder, File};
+use std::io::ErrorKind;
+use std::os::unix::fs::DirBuilderExt;
+use std::path::{Path, PathBuf};
+
+use isopod_app::{Application, DIRECTORY, Inventory, Options, Place, RECORD_FILE, VERSION};
+use isopod_base::files::{self, FileError};
+use isopod_compose_executor::Model;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+
+use crate::error::{Error, Result};
+
+const MODELS: &str = "models";
+const TASK_FILE: &str = "task.json";
+const HOLDS_FILE: &str = "holds.json";
+
+/// The work of the open transaction, which outlives its client.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Task {
+    pub(crate) goal: Goal,
+    /// The application's inventory after a success.
+    pub(crate) inventory: Option<Inventory>,
+    /// The services that had containers before, and those of them that were not running.
+    pub(crate) present: BTreeSet<String>,
+    pub(crate) idle: BTreeSet<String>,
+}
+
+/// A state to bring the containers to.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Goal {
+    pub(crate) model: Model,
+    pub(crate) options: Options,
+    /// The services whose containers are removed first.
+    pub(crate) removed: BTreeSet<String>,
+    /// Whether it returns to an earlier release, and so runs no job and no `pre_start` hook.
+    pub(crate) is_return: bool,
+}
+
+/// A file with its format's version.
+#[derive(Serialize, Deserialize)]
+struct Versioned<T> {
+    version: u32,
+    content: T,
+}
+
+/// The images and volumes that the engine must not prune.
+#[derive(Serialize)]
+struct Holds<'a> {
+    version: u32,
+    images: BTreeSet<&'a str>,
+    volumes: BTreeSet<&'a str>,
+}
+
+pub(crate) struct Store {
+    name: String,
+    directory: PathBuf,
+    /// The lock of single writes. The application's lock cannot serve, since `SetPlace` lacks it.
+    write_lock: PathBuf,
+}
+
+impl Store {
+    pub(crate) fn new(data_root: &Path, run_directory: &Path, name: &str) -> Self {
+        Self {
+            name: name.to_owned(),
+            directory: data_root.join(DIRECTORY).join(name),
+            write_lock: run_directory.join(format!("{name}.write")),
+        }
+    }
+
+    /// Returns the record, if there is one.
+    pub(crate) fn find(&self) -> Result<Option<Application>> {
+        read(&self.directory.join(RECORD_FILE))
+    }
+
+    /// Returns the record, or a new one.
+    pub(crate) fn load(&self) -> Result<Application> {
+        Ok(self.find()?.unwrap_or_else(|| Application::new(&self.name)))
+    }
+
+    /// Saves all of a record but its place, and deletes the files that it no longer names.
+    pub(crate) fn save(&self, application: &Application) -> Result<()> {
+        let _lock = self.lock()?;
+        let place = self.load()?.place;
+
+        // The holds come first, so that the record never names an image that may be pruned.
+        let kept = || application.releases.iter().filter(|release| release.is_kept);
+        let services = kept().flat_map(|release| release.services.values());
+        let holds = Holds {
+            version: VERSION,
+            images: services.map(|it| it.image_id.as_str()).filter(|id| !id.is_empty()).collect(),
+            volumes: kept().flat_map(|release| &release.copies).map(String::as_str).collect(),
+        };
+        self.write(&self.directory.join(HOLDS_FILE), &holds)?;
+        self.write(
+            &self.directory.join(RECORD_FILE),
+            &Application { place, ..application.clone() },
+        )?;
+
+        let needed = Vec::from_iter(kept().map(|release| self.model_path(release.number)));
+        let models = self.directory.join(MODELS).read_dir().into_iter().flatten().flatten();
+        let stale = models.map(|entry| entry.path()).filter(|path| !needed.contains(path));
+        let task = application.transaction.is_none().then(|| self.directory.join(TASK_FILE));
+        for path in stale.chain(task) {
+            match std::fs::remove_file(&path) {
+                Err(error) if error.kind() != ErrorKind::NotFound => {
+                    tracing::warn!(path = %path.display(), %error, "cannot delete an old release");
+                }
+                _ => {}
+            }
+        }
+        Ok(())
+    }
+
+    pub(crate) fn set_place(&self, place: Place) -> Result<()> {
+        let _lock = self.lock()?;
+        self.write(&self.directory.join(RECORD_FILE), &Application { place, ..self.load()? })
+    }
+
+    /// Deletes all files of the application.
+    pub(crate) fn forget(&self) -> Result<()> {
+        let _lock = self.lock()?;
+        let removed = std::fs::remove_dir_all(&self.directory);
+        Ok(removed.map_err(FileError::at("delete", &self.directory))?)
+    }
+
+    pub(crate) fn model(&self, number: u64) -> Result<Model> {
+        read_versioned(&self.model_path(number))
+    }
+
+    pub(crate) fn save_model(&self, number: u64, model: &Model) -> Result<()> {
+        self.write(&self.model_path(number), &Versioned { version: VERSION, content: model })
+    }
+
+    pub(crate) fn task(&self) -> Result<Task> {
+        read_versioned(&self.directory.join(TASK_FILE))
+    }
+
+    pub(crate) fn save_task(&self, task: &Task) -> Result<()> {
+        self.write(&self.directory.join(TASK_FILE), &Versioned { version: VERSION, content: task })
+    }
+
+    fn model_path(&self, number: u64) -> PathBuf {
+        self.directory.join(MODELS).join(format!("{number}.json"))
+    }
+
+    fn lock(&self) -> Result<File> {
+        let locked = File::create(&self.write_lock).and_then(|file| file.lock().map(|()| file));
+        Ok(locked.map_err(FileError::at("lock", &self.write_lock))?)
+    }
+
+    /// Replaces a file durably, unless it has that content.
+    fn write(&self, path: &Path, document: &impl Serialize) -> Result<()> {
+        let bytes = serde_json::to_vec(document).map_err(std::io::Error::other);
+        let bytes = bytes.map_err(FileError::at("encode", path))?;
+        if std::fs::read(path).is_ok_and(|present| present == bytes) {
+            return Ok(());
+        }
+
+        let models = self.directory.join(MODELS);
+        if !models.exists() {
+            let created = DirBuilder::new().recursive(true).mode(0o700).create(&models);
+            created.map_err(FileError::at("create", &models))?;
+            // The application's directory, that of all applications, and the data root.
+            self.directory.ancestors().take(3).try_for_each(files::sync_directory)?;
+        }
+        Ok(files::replace(path, &bytes, 0o600)?)
+    }
+}
+
+fn read_versioned<T: DeserializeOwned>(path: &Path) -> Result<T> {
+    let missing = || FileError::at("read", path)(ErrorKind::NotFound.into());
+    Ok(read::<Versioned<T>>(path)?.ok_or_else(missing)?.content)
+}
+
+fn read<T: DeserializeOwned>(path: &Path) -> Result<Option<T>> {
+    #[derive(Deserialize)]
+    struct Header {
+        version: u32,
+    }
+
+    let bytes = match std::fs::read(path) {
+        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
+        bytes => bytes.map_err(FileError::at("read", path))?,
+    };
+    let damaged = |source| Error::Damaged { path: path.to_owned(), source };
+    if serde_json::from_slice::<Header>(&bytes).map_err(damaged)?.version > VERSION {
+        return Err(Error::Newer { path: path.to_owned() });
+    }
+    serde_json::from_slice(&bytes).map(Some).map_err(damaged)
+}
+
+#[cfg(test)]
+mod tests {
+    use isopod_app::Outcome;
+
+    use super::*;
+    use crate::history::{self, tests::release};
+
+    #[test]
+    fn a_save_keeps_the_place_and_only_the_needed_models() {
+        let root = tempfile::tempdir().expect("a directory");
+        let store = Store::new(root.path(), root.path(), "shop");
+        let mut application = store.load().expect("a new record");
+        for (version, outcome) in [("a", Outcome::Good), ("b", Outcome::Failed)] {
+            let number = history::push(&mut application, release(version, outcome));
+            store.save_model(number, &Model::default()).expect("a model");
+        }
+        let place = Place::Cluster { namespace: "shop".to_owned() };
+        store.set_place(place.clone()).expect("a place");
+
+        history::expire(&mut application);
+        store.save(&application).expect("a record");
+
+        assert_eq!(store.load().expect("the record"), Application { place, ..application });
+        assert!(store.model(1).is_ok() && store.model(2).is_err());
+        let holds = std::fs::read_to_string(store.directory.join(HOLDS_FILE)).expect("the holds");
+        assert_eq!(holds, r#"{"version":1,"images":[],"volumes":["copy-a"]}"#);
+    }
+
+    #[test]
+    fn a_newer_or_damaged_record_is_refused_and_left_alone() {
+        let root = tempfile::tempdir().expect("a directory");
+        let store = Store::new(root.path(), root.path(), "shop");
+        store.save(&Application::new("shop")).expect("a record");
+
+        let path = store.directory.join(RECORD_FILE);
+        for (text, expected) in [(r#"{"version":2}"#, "newer isopod"), ("{", "is damaged")] {
+            std::fs::write(&path, text).expect("a file");
+            let error = store.save(&Application::new("shop")).expect_err("it is refused");
+            assert!(error.to_string().contains(expected), "{error}");
+            assert_eq!(std::fs::read_to_string(&path).expect("the file"), text);
+        }
+    }
+}
