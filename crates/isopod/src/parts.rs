@@ -54,6 +54,12 @@ pub(crate) const PARTS: &[Part] = &[
     #[cfg(feature = "cluster")]
     Part::internal("down", isopod_kube_cli::command_main).when(isopod_kube_cli::names_manifests),
     #[cfg(feature = "cluster")]
+    Part::new(
+        "move",
+        "Move an application and its data between the engine and the cluster",
+        isopod_kube_cli::command_main,
+    ),
+    #[cfg(feature = "cluster")]
     Part::new("kubectl", "Manage a Kubernetes cluster, as kubectl does", isopod_kubectl::main)
         .links(&["kubectl"]),
     #[cfg(feature = "engine")]
@@ -139,6 +145,8 @@ pub(crate) const PARTS: &[Part] = &[
     Part::new("box", "Run an applet of isobox, the BusyBox-compatible toolbox", toolbox),
     #[cfg(feature = "engine")]
     Part::internal("engine-keeper", isopod_client::keeper_main),
+    #[cfg(feature = "engine")]
+    Part::internal("release-worker", isopod_release::worker_main),
     #[cfg(feature = "engine")]
     Part::internal("supervisor", isopod_supervisor::main),
     #[cfg(feature = "engine")]

@@ -1,5 +1,6 @@
 //! From a request to its handler.
 
+use crate::apps::Workers;
 use crate::buildkit::BuildKit;
 use crate::call::{Call, Reply};
 use crate::delegate::{Delegate, Delegation};
@@ -25,6 +26,7 @@ pub(crate) struct Api {
     pub(crate) gates: Gates,
     pub(crate) buildkit: BuildKit,
     pub(crate) proxy: Launcher,
+    pub(crate) workers: Workers,
 }
 
 impl Api {
@@ -42,6 +44,7 @@ impl Api {
             gates: Gates::default(),
             buildkit: BuildKit::default(),
             proxy: Launcher::default(),
+            workers: Workers::default(),
         }
     }
 
@@ -107,6 +110,9 @@ impl Api {
             body,
             pass,
         };
+        if head.method == Method::POST {
+            call.read_form(path).await?;
+        }
         if let Err(refusal) = gate::admit(rule, &mut call).await {
             call.discard_body().await;
             return Err(refusal);

@@ -17,6 +17,7 @@
 //! ```
 
 mod api;
+mod apps;
 mod audit;
 mod body;
 mod buildkit;

@@ -1,5 +1,6 @@
 //! The table of routes.
 
+use crate::apps;
 use crate::buildkit;
 use crate::call::{Call, Reply};
 use crate::error::ApiResult;
@@ -74,6 +75,8 @@ const ROUTES: &[Route] = routes! {
     DELETE "/isopod/sockets/{name}" sockets::remove => Closed;
     GET "/isopod/proxy" proxy::status => Closed;
     POST "/isopod/proxy" proxy::update => Closed;
+    GET "/isopod/apps" apps::list => Closed;
+    POST "/isopod/apps/{name}" apps::operate => Closed;
     POST "/isopod/{name}" extension::start => Closed;
 
     GET "/containers/json" containers::list => Filtered(P::ContainersList);
@@ -96,6 +99,7 @@ const ROUTES: &[Route] = routes! {
     POST "/containers/{name}/rename" containers::rename => Container(P::ContainersUpdate);
     POST "/containers/{name}/update" containers::update => Container(P::ContainersUpdate);
     POST "/containers/{name}/take-over" crate::routes::take_over::take_over => Closed;
+    POST "/containers/{name}/drain" crate::routes::take_over::drain => Closed;
     POST "/containers/{name}/resize" containers::resize => Container(P::ContainersAttach);
     POST "/containers/{name}/wait" streams::wait => Container(P::ContainersRead);
     POST "/containers/{name}/attach" streams::attach => Container(P::ContainersAttach);

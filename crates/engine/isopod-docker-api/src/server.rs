@@ -54,6 +54,7 @@ pub(crate) async fn run(api: Api, listeners: Vec<Listener>, stop: impl Future<Ou
     for listener in listeners {
         api.doors.open(&api, listener, None);
     }
+    crate::apps::resume(&api);
     let proxy = tokio::spawn(crate::proxy::supervise(Arc::clone(&api)));
     stop.await;
     proxy.abort();

@@ -1,0 +1,194 @@
+//! Finds what would make a release fail on this machine, before anything has changed.
+
+use std::io::ErrorKind;
+use std::net::{IpAddr, Ipv4Addr, TcpListener, UdpSocket};
+use std::path::Path;
+
+use isopod_app::Submission;
+use isopod_base::units::binary_size;
+use isopod_compose::{Node, Project, Service, labels};
+use isopod_compose_executor::{Labeled, routes};
+use isopod_docker_types::Filters;
+
+use super::{Engine, running};
+use crate::error::{Error, Result};
+use crate::store::Goal;
+
+/// The room for new containers and for the journal, and for returning if they fail.
+const FREE_BYTES_MIN: u64 = 16 << 20;
+
+/// A port of the host that a service publishes.
+struct Publication<'a> {
+    service: &'a str,
+    node: &'a Node,
+    /// `None` for all addresses.
+    address: Option<IpAddr>,
+    port: u16,
+    protocol: &'a str,
+}
+
+impl Engine<'_> {
+    /// Checks the session, the disk, bind mounts, ports and domains.
+    pub(crate) async fn check_host(&self, goal: &Goal, submission: &Submission) -> Result<()> {
+        if submission.inventory.is_remote {
+            self.check_lingering().await?;
+        }
+        self.check_space()?;
+
+        let project = self.project(goal);
+        let services = Vec::from_iter(running(&project, goal));
+        for service in &services {
+            check_binds(service, submission)?;
+        }
+        self.check_ports(&project, &services).await?;
+        Ok(routes::check_domains(self.client, &project).await?)
+    }
+
+    /// systemd ends a user's processes some seconds after her last session, unless she lingers.
+    async fn check_lingering(&self) -> Result<()> {
+        let cgroups = std::fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
+        if !cgroups.contains("/user.slice/") {
+            return Ok(());
+        }
+        let options = self.client.info().await?.security_options;
+        let user = std::env::var("USER").unwrap_or_default();
+        let lingers = !user.is_empty() && Path::new("/var/lib/systemd/linger").join(&user).exists();
+        if lingers || !options.iter().any(|option| option == "name=rootless") {
+            return Ok(());
+        }
+
+        Err(Error::Failed(format!(
+            "the server's engine is a rootless one, which ends when {user} logs out: run `sudo \
+             loginctl enable-linger {user}` there, or deploy with an account that may use the \
+             system's engine"
+        )))
+    }
+
+    fn check_space(&self) -> Result<()> {
+        // A file system that cannot tell fails later, if it is full.
+        let Ok(stats) = rustix::fs::statvfs(self.data_root) else { return Ok(()) };
+        let free_bytes = stats.f_bavail.saturating_mul(stats.f_frsize);
+        if free_bytes >= FREE_BYTES_MIN || stats.f_blocks == 0 {
+            return Ok(());
+        }
+
+        Err(Error::Failed(format!(
+            "{} has {} free, and a release needs {}: see `isopod df` and `isopod prune`",
+            self.data_root.display(),
+            binary_size(free_bytes),
+            binary_size(FREE_BYTES_MIN)
+        )))
+    }
+
+    async fn check_ports(&self, project: &Project, services: &[&Service]) -> Result<()> {
+        // A job may have ended before the next service with its port starts.
+        let serving = services.iter().filter(|service| !project.is_job(&service.name));
+        let wanted = Vec::from_iter(serving.flat_map(|service| publications(service)));
+        if wanted.is_empty() {
+            return Ok(());
+        }
+        let containers = self.client.containers().list(false, &Filters::default()).await?;
+
+        for (index, publication) in wanted.iter().enumerate() {
+            let Publication { service, node, port, protocol, .. } = *publication;
+            let twin = wanted[..index].iter().find(|other| {
+                other.service != service
+                    && publication.meets(other.address, other.port, other.protocol)
+            });
+            let holder = containers.iter().find(|container| {
+                let mut ports = container.ports.iter();
+                ports.any(|it| publication.meets(it.ip.parse().ok(), it.public_port, &it.kind))
+            });
+
+            let taker = match (twin, holder) {
+                (Some(twin), _) => format!("the service {}", twin.service),
+                (_, Some(holder)) if holder.label(labels::PROJECT) == project.name => continue,
+                (_, Some(holder)) => format!("the container {}", holder.name()),
+                _ if publication.is_bound() && !self.has_host_network(&containers) => {
+                    "another program on the server".to_owned()
+                }
+                _ => continue,
+            };
+            return Err(Error::Failed(format!(
+                "{}: services.{service}.ports: port {port}/{protocol} is already allocated to \
+                 {taker}: stop that, or publish another port",
+                node.place
+            )));
+        }
+        Ok(())
+    }
+
+    /// Reports whether a container of the application may itself be the program on a port.
+    fn has_host_network(&self, containers: &[isopod_docker_types::ContainerSummary]) -> bool {
+        let mut own = containers.iter().filter(|it| it.label(labels::PROJECT) == self.name);
+        own.any(|container| container.host_config.network_mode == "host")
+    }
+}
+
+/// The engine would create a directory in place of a file that only the client has.
+fn check_binds(service: &Service, submission: &Submission) -> Result<()> {
+    for mount in service.items("volumes") {
+        let text = |field: &str| mount.get(field).and_then(Node::as_str).unwrap_or_default();
+        let source = Path::new(text("source"));
+        // A path that a rootless engine may not examine is left to the start.
+        let is_missing = matches!(source.try_exists(), Ok(false));
+        if text("type") != "bind" || mount.get("x-isopod-copy").is_some() || !is_missing {
+            continue;
+        }
+
+        let advice = if submission.bound_files.contains(source) {
+            "copy the file there, or keep it in the project and mount it with :ro, so that it is sent"
+        } else if mount.at("bind.create_host_path").and_then(Node::as_bool) != Some(true) {
+            "create it, or set bind.create_host_path"
+        } else {
+            continue;
+        };
+        return Err(Error::Failed(format!(
+            "{}: services.{}.volumes: bind source path does not exist on the server: {}: {advice}",
+            mount.place,
+            service.name,
+            source.display()
+        )));
+    }
+    Ok(())
+}
+
+/// Returns the fixed ports of a service. From a range, the engine picks a free one.
+fn publications(service: &Service) -> impl Iterator<Item = Publication<'_>> {
+    let is_attached = service.text("network_mode").is_none_or(|mode| mode == "bridge");
+    service.items("ports").iter().filter(move |_| is_attached).filter_map(|node| {
+        let text = |field: &str| node.get(field).and_then(Node::as_str);
+        Some(Publication {
+            service: &service.name,
+            node,
+            address: text("host_ip").and_then(|address| address.parse().ok()),
+            port: text("published")?.parse().ok().filter(|port| *port != 0)?,
+            protocol: text("protocol").unwrap_or("tcp"),
+        })
+    })
+}
+
+impl Publication<'_> {
+    fn meets(&self, address: Option<IpAddr>, port: u16, protocol: &str) -> bool {
+        let shares_address = self.address.zip(address).is_none_or(|(own, other)| {
+            own.is_ipv4() == other.is_ipv4()
+                && (own == other || own.is_unspecified() || other.is_unspecified())
+        });
+        shares_address && self.port == port && self.protocol == protocol
+    }
+
+    fn is_bound(&self) -> bool {
+        // A socket on [::] would also meet the IPv4 sockets, which the engine's does not.
+        let Some(address) = self.address.map_or(Some(Ipv4Addr::UNSPECIFIED.into()), |it| {
+            (it.is_ipv4() || !it.is_unspecified()).then_some(it)
+        }) else {
+            return false;
+        };
+        let failure = match self.protocol {
+            "tcp" => TcpListener::bind((address, self.port)).err(),
+            "udp" => UdpSocket::bind((address, self.port)).err(),
+            _ => None,
+        };
+        failure.is_some_and(|error| error.kind() == ErrorKind::AddrInUse)
+    }
+}

@@ -1,0 +1,281 @@
+//! The engine as the target of a transaction. Its plans are those of `compose up`.
+
+mod checks;
+mod survey;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
+use std::time::Duration;
+
+use isopod_app::ServiceSummary;
+use isopod_client::{Client, ClientError};
+use isopod_compose::{Plan, Project, Service, Step, UpOptions, ordered};
+use isopod_compose_executor::{self as executor, Executor, Labeled, Model, containers, plan_up};
+
+use crate::client::{Peer, Progress};
+use crate::error::{Error, Result};
+use crate::store::Goal;
+
+/// The limit of a phase without `--wait-timeout`. The lock must come free in the end.
+const PHASE_TIMEOUT: Duration = Duration::from_secs(60 * 60);
+/// The time for a crashing container to recover, while the last good release waits to return.
+const CRASH_LOOP_LIMIT: Duration = Duration::from_secs(20);
+const CANCEL_POLL: Duration = Duration::from_millis(100);
+
+pub(crate) struct Engine<'a> {
+    pub(crate) client: &'a Client,
+    /// The application's name.
+    pub(crate) name: &'a str,
+    pub(crate) data_root: &'a Path,
+    pub(crate) peer: &'a Peer,
+}
+
+impl<'a> Engine<'a> {
+    /// Returns the services that a goal brings up, with their numbers of containers.
+    pub(crate) fn replicas(&self, goal: &Goal) -> BTreeMap<String, u32> {
+        let project = self.project(goal);
+        let services = selected(&project, goal).into_iter();
+        services.map(|service| (service.name.clone(), scale(goal, service))).collect()
+    }
+
+    /// Fails if a goal lacks an image, a file or a secret, or cannot be planned.
+    pub(crate) async fn check_goal(&self, goal: &Goal) -> Result<()> {
+        let project = self.project(goal);
+        let progress = Progress { peer: None, ..self.progress(goal) };
+        let executor = self.executor(&project, goal, &progress);
+
+        for service in running(&project, goal) {
+            executor.provide(service).await?;
+            let mut needed = goal.model.services[&service.name].needed_variables();
+            if let Some(name) = needed.find(|name| !goal.model.variables.contains_key(name)) {
+                let service = &service.name;
+                return Err(Error::Failed(format!(
+                    "service {service}: the variable {name:?} is not set"
+                )));
+            }
+        }
+        plan(&executor, &project, goal).await.map(drop)
+    }
+
+    /// Returns the steps to a goal, for people.
+    pub(crate) async fn plan(&self, goal: &Goal) -> Result<String> {
+        let project = self.project(goal);
+        let progress = self.progress(goal);
+        let executor = self.executor(&project, goal, &progress);
+
+        let removals = self.removals(goal).await?.steps.into_iter();
+        let mut text = String::from_iter(removals.map(|(step, _)| format!("  -  {step}\n")));
+        text += &plan(&executor, &project, goal).await?.to_string();
+        Ok(text)
+    }
+
+    /// Brings the containers to a goal.
+    pub(crate) async fn apply(
+        &self,
+        goal: &Goal,
+        is_resumed: bool,
+        has_fallback: bool,
+        is_canceled: &dyn Fn() -> bool,
+    ) -> Result<()> {
+        let project = self.project(goal);
+        let progress = self.progress(goal);
+        let mut executor = self.executor(&project, goal, &progress);
+        executor.supervision.renews_unstarted = is_resumed;
+        // Without a fallback, giving up early gains nothing: a first start may wait long for its
+        // database by restarting.
+        executor.supervision.crash_loop_limit = has_fallback.then_some(CRASH_LOOP_LIMIT);
+
+        let work = async {
+            executor.undo_interrupted_replacements().await?;
+            // These go first: a renamed service has the ports and volumes of its former self.
+            executor.execute(&self.removals(goal).await?).await?;
+            Ok(executor.execute(&plan(&executor, &project, goal).await?).await?)
+        };
+        cancelable(&executor, work, is_canceled).await
+    }
+
+    /// Checks that the services of a goal stay up, and that they and their fronts answer.
+    pub(crate) async fn verify(&self, goal: &Goal, is_canceled: &dyn Fn() -> bool) -> Result<()> {
+        let project = self.project(goal);
+        let progress = self.progress(goal);
+        let mut executor = self.executor(&project, goal, &progress);
+        executor.supervision.crash_loop_limit = Some(CRASH_LOOP_LIMIT);
+
+        let mut names = BTreeSet::from_iter(running(&project, goal).map(|it| it.name.clone()));
+        let survey = self.survey().await?;
+        // Dependents come later in this order, so one pass finds the fronts of fronts too.
+        for service in ordered(&project, &[], false) {
+            let is_front = service.dependencies().iter().any(|it| names.contains(&it.service));
+            let health = survey.get(&service.name).map(|it| it.health);
+            if is_front && health == Some(crate::history::Health::Ready) {
+                names.insert(service.name.clone());
+            }
+        }
+
+        let mut services = Vec::from_iter(names.iter().filter_map(|name| project.service(name)));
+        services.retain(|service| !project.is_job(&service.name));
+        cancelable(&executor, async { Ok(executor.verify(&services).await?) }, is_canceled).await
+    }
+
+    /// Reports whether a failure comes from the loss of the engine, and says nothing of the release.
+    pub(crate) async fn was_lost(&self, error: &Error) -> bool {
+        let mut cause = match error {
+            Error::Client(error) => return is_transport(error),
+            Error::Executor(error) => error,
+            _ => return false,
+        };
+        while let executor::Error::Step { source, .. } = cause {
+            cause = source;
+        }
+        match cause {
+            executor::Error::Client(error) if is_transport(error) => true,
+            // An engine that is shutting down refuses work before it closes its socket.
+            _ => self.client.version().await.is_err(),
+        }
+    }
+
+    /// Describes a failure, with the output of the containers that were waited for in vain.
+    pub(crate) async fn explain(&self, goal: &Goal, error: &Error) -> String {
+        let mut text = isopod_base::chain(error).to_string();
+        let Error::Executor(executor::Error::Step { step, .. }) = error else { return text };
+        let Step::Wait { containers, .. } = &**step else { return text };
+
+        let project = self.project(goal);
+        let progress = self.progress(goal);
+        let executor = self.executor(&project, goal, &progress);
+        let named = containers.iter().find(|name| text.contains(&format!("container {name} ")));
+        // Without the log, the cause is still worth reporting.
+        if let Some(name) = named.or(containers.first())
+            && let Ok(output) = executor.last_output(name).await
+            && !output.is_empty()
+        {
+            text += &format!(". Its last output:\n{output}");
+        }
+        text
+    }
+
+    async fn removals(&self, goal: &Goal) -> Result<Plan> {
+        if goal.removed.is_empty() {
+            return Ok(Plan::default());
+        }
+        let mut all = containers(self.client, self.name).await?;
+        all.retain(|container| goal.removed.contains(container.service()));
+
+        let why = "the release to return to lacks its service";
+        let steps = all.iter().map(|it| (Step::Remove { name: it.name().to_owned(), why }, vec![]));
+        Ok(Plan { steps: steps.collect() })
+    }
+
+    fn project(&self, goal: &Goal) -> Project {
+        goal.model.project(self.name, &goal.options.services)
+    }
+
+    fn progress(&self, goal: &'a Goal) -> Progress<'a> {
+        Progress { peer: Some(self.peer), recreate_volumes: &goal.options.recreate_volumes }
+    }
+
+    fn executor(
+        &self,
+        project: &'a Project,
+        goal: &Goal,
+        progress: &'a Progress<'a>,
+    ) -> Executor<'a> {
+        let Goal { model, options, .. } = goal;
+        let mut executor = Executor::new(self.client, project, progress);
+        executor.stop_timeout_s = options.stop_timeout_s;
+        executor.renew_volumes = options.renew_volumes;
+        executor.default_environment.clone_from(&model.default_environment);
+        executor.wait_timeout =
+            Some(options.wait_timeout_s.map_or(PHASE_TIMEOUT, Duration::from_secs));
+
+        let pinned = model.services.iter().filter(|(_, service)| !service.image_id.is_empty());
+        executor.supervision.image_ids =
+            pinned.map(|(name, service)| (name.clone(), service.image_id.clone())).collect();
+        executor.supervision.is_on_server = true;
+        executor.supervision.skips_pre_start = goal.is_return;
+        executor
+    }
+}
+
+/// Returns the entries of a release's record for the services in `replicas`.
+pub(crate) fn summarize(
+    name: &str,
+    model: &Model,
+    replicas: &BTreeMap<String, u32>,
+) -> BTreeMap<String, ServiceSummary> {
+    let project = model.project(name, &[]);
+    let summaries = model.services.iter().filter_map(|(name, service)| {
+        let summary = ServiceSummary {
+            image: service.image.clone(),
+            image_id: service.image_id.clone(),
+            config_hash: service.config_hash.clone(),
+            replicas: *replicas.get(name)?,
+            is_job: project.is_job(name),
+        };
+        Some((name.clone(), summary))
+    });
+    summaries.collect()
+}
+
+/// Returns the services of a goal. For `up`, but not for a return, naming none means all.
+fn selected<'p>(project: &'p Project, goal: &Goal) -> Vec<&'p Service> {
+    if goal.is_return && goal.options.services.is_empty() {
+        return Vec::new();
+    }
+    ordered(project, &goal.options.services, goal.options.no_deps)
+}
+
+/// Returns those of them that get a container.
+fn running<'p>(project: &'p Project, goal: &Goal) -> impl Iterator<Item = &'p Service> {
+    selected(project, goal).into_iter().filter(move |service| scale(goal, service) > 0)
+}
+
+fn scale(goal: &Goal, service: &Service) -> u32 {
+    goal.options.scale.get(&service.name).copied().unwrap_or_else(|| service.scale())
+}
+
+async fn plan(executor: &Executor<'_>, project: &Project, goal: &Goal) -> Result<Plan> {
+    if selected(project, goal).is_empty() && goal.is_return {
+        return Ok(Plan::default());
+    }
+
+    let options = &goal.options;
+    let up = UpOptions {
+        services: options.services.clone(),
+        scale: options.scale.clone(),
+        force_recreate: options.force_recreate,
+        no_recreate: options.no_recreate,
+        remove_orphans: options.remove_orphans,
+        no_deps: options.no_deps,
+        no_start: false,
+        wait: options.wait,
+        prepare: false,
+    };
+    Ok(plan_up(executor, &up, options.recreate_dependencies).await?)
+}
+
+/// Runs work of an executor, and cancels that between two steps once `is_canceled` holds.
+async fn cancelable(
+    executor: &Executor<'_>,
+    work: impl Future<Output = Result<()>>,
+    is_canceled: &dyn Fn() -> bool,
+) -> Result<()> {
+    let watch = async {
+        // Each plan begins uncanceled, so once is not enough.
+        loop {
+            if is_canceled() {
+                executor.cancel();
+            }
+            tokio::time::sleep(CANCEL_POLL).await;
+        }
+    };
+    tokio::select! {
+        result = work => result,
+        never = watch => never,
+    }
+}
+
+fn is_transport(error: &ClientError) -> bool {
+    use ClientError::{Broken, Cut, Handshake, HungUp, Unreachable};
+    matches!(error, Unreachable { .. } | Handshake(_) | HungUp { .. } | Broken(_) | Cut)
+}

@@ -1,0 +1,25 @@
+//! The release transaction of an application, and the process that runs it on an engine.
+//!
+//! The engine starts one worker for each operation. The worker takes the application's lock, and
+//! from then on needs neither its client nor its own survival: the record is the journal, from
+//! which the next worker continues. `history` and `transaction` decide and do no IO.
+//!
+//! ```no_run
+//! let code = isopod_release::worker_main(std::env::args_os().skip(1).collect());
+//! std::process::exit(code);
+//! ```
+
+mod client;
+mod engine;
+mod error;
+mod history;
+mod lock;
+mod operations;
+#[cfg(test)]
+mod simulation;
+mod store;
+mod transaction;
+mod worker;
+
+#[doc(hidden)]
+pub use worker::main as worker_main;

@@ -1,0 +1,150 @@
+//! Brings the record up to date with containers that no transaction has made.
+//!
+//! `compose up` and earlier versions of isopod change containers themselves, and leave each one's
+//! definition, and that of its predecessor, in its annotations. Those become releases here.
+
+use std::collections::BTreeMap;
+
+use isopod_app::{Application, Author, Inventory, Origin, Outcome, Release};
+use isopod_compose_executor::{Model, read_recorded};
+
+use super::Worker;
+use crate::engine::summarize;
+use crate::error::Result;
+use crate::history::{self, Survey};
+
+impl Worker<'_> {
+    /// Returns the record, whose current release describes the containers as far as they can be
+    /// described, and their state. `hints` is the project as the client has it. Only models are saved.
+    pub(super) async fn adopt(
+        &self,
+        author: &Author,
+        hints: &Model,
+    ) -> Result<(Application, Survey)> {
+        let mut application = self.store.load()?;
+        let survey = self.engine.survey().await?;
+        let current = application.current_release().filter(|release| release.is_kept).cloned();
+
+        let is_known = current.as_ref().is_some_and(|release| {
+            history::describes(release, &survey)
+                && survey.keys().all(|name| release.services.contains_key(name))
+        });
+        if survey.is_empty() {
+            application.current = None;
+        } else if !is_known {
+            self.adopt_containers(&mut application, current, &survey, author, hints).await?;
+        }
+        Ok((application, survey))
+    }
+
+    /// Like [`Self::adopt`], before a change: the containers have had their time, and are judged.
+    pub(super) async fn assess(
+        &self,
+        author: &Author,
+        hints: &Model,
+    ) -> Result<(Application, Survey)> {
+        let (mut application, survey) = self.adopt(author, hints).await?;
+        history::judge_current(&mut application, &survey);
+        Ok((application, survey))
+    }
+
+    /// Judges a release that nobody has waited for, before a client replaces its containers.
+    pub(super) async fn assess_for_client(&self) -> Result<()> {
+        let Some(mut application) = self.store.find()? else { return Ok(()) };
+        let unchecked = application.current_release().filter(|it| it.outcome == Outcome::Unchecked);
+        let Some(release) = unchecked else { return Ok(()) };
+
+        let survey = self.engine.survey().await?;
+        if history::describes(release, &survey) {
+            history::judge_current(&mut application, &survey);
+            self.store.save(&application)?;
+        }
+        Ok(())
+    }
+
+    async fn adopt_containers(
+        &self,
+        application: &mut Application,
+        current: Option<Release>,
+        survey: &Survey,
+        author: &Author,
+        hints: &Model,
+    ) -> Result<()> {
+        let recorded = read_recorded(self.engine.client, &application.name).await?;
+        let known = current.as_ref().map(|it| self.store.model(it.number)).transpose()?;
+        let known = known.unwrap_or_default();
+
+        let base = if hints.services.is_empty() { &recorded.current } else { hints };
+        let mut model = Model { services: BTreeMap::new(), ..base.clone() };
+        for (name, observed) in survey {
+            // The annotation comes last: it lacks the order of the fields, on which the hash depends.
+            let mut definitions =
+                [&known, hints].into_iter().filter_map(|it| it.services.get(name));
+            let exact = definitions.find(|it| it.config_hash == observed.config_hash);
+            let Some(definition) = exact.or(recorded.current.services.get(name)) else { continue };
+
+            let mut definition = definition.clone();
+            definition.config_hash.clone_from(&observed.config_hash);
+            definition.image_id.clone_from(&observed.image_id);
+            definition.is_enabled = true;
+            model.services.insert(name.clone(), definition);
+        }
+
+        // Containers that another tool has made, or that are gone, make no release.
+        if model.services.is_empty() {
+            application.current = None;
+            return Ok(());
+        }
+        if current.is_some_and(|release| {
+            history::describes(&release, survey)
+                && model.services.keys().all(|name| release.services.contains_key(name))
+        }) {
+            return Ok(());
+        }
+
+        let previous = recorded.previous.filter(|_| application.releases.is_empty());
+        for mut model in previous.into_iter().chain([model]) {
+            add_missing_variables(&mut model, hints);
+            add_missing_variables(&mut model, &known);
+            let replicas = survey.iter().map(|(name, it)| (name.clone(), it.replicas)).collect();
+            let release = Release {
+                author: author.clone(),
+                origin: Origin::Adopted,
+                outcome: Outcome::Unchecked,
+                services: summarize(&application.name, &model, &replicas),
+                copies: model.copies(),
+                ..Release::default()
+            };
+
+            let number = history::push(application, release);
+            self.store.save_model(number, &model)?;
+            application.current = Some(number);
+            tracing::debug!(number, "adopted the containers as a release");
+        }
+        Ok(())
+    }
+}
+
+/// Gives a model the values of secrets that it needs and lacks, as far as `source` has them.
+pub(super) fn add_missing_variables(model: &mut Model, source: &Model) {
+    for name in model.needed_variables() {
+        if let Some(value) = source.variables.get(&name) {
+            model.variables.entry(name).or_insert_with(|| value.clone());
+        }
+    }
+}
+
+/// Adds the files, data and domains of a release whose outcome is open.
+pub(super) fn widen(inventory: &mut Inventory, new: &Inventory) {
+    let Inventory { directory, is_remote, files, volumes, binds, domains } = new.clone();
+    // Paths of two machines do not mix.
+    if inventory.is_remote != is_remote {
+        inventory.files.clear();
+    }
+    inventory.directory = directory;
+    inventory.is_remote = is_remote;
+    inventory.files.extend(files);
+    inventory.volumes.extend(volumes);
+    inventory.binds.extend(binds);
+    inventory.domains.extend(domains);
+}

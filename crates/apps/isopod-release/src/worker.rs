@@ -1,0 +1,69 @@
+//! `isopod release-worker DATA_ROOT RUN_DIRECTORY NAME`: one operation on one application.
+//!
+//! The engine listens on `RUN_DIRECTORY/engine.sock`. The exit code is 0 unless the transaction was
+//! interrupted, which asks the engine for another worker.
+
+use std::ffi::OsString;
+use std::path::{Path, PathBuf};
+
+use isopod_app::Message;
+use isopod_client::{Client, Endpoint};
+use isopod_daemon::log;
+use tracing::Instrument;
+
+use crate::client::Peer;
+use crate::engine::Engine;
+use crate::error::{Error, Result};
+use crate::lock::LockFiles;
+use crate::operations::Worker;
+use crate::store::Store;
+
+/// With the longest extension, a name must fit the 255 bytes of a file's.
+const NAME_MAX: usize = 240;
+/// `EX_TEMPFAIL` of sysexits.h.
+const INTERRUPTED: i32 = 75;
+
+/// Runs the worker. `arguments` begin with the part's name. Returns the exit code.
+pub fn main(arguments: Vec<OsString>) -> i32 {
+    let peer = Peer::default();
+    let result = match &arguments[..] {
+        [_, data_root, run_directory, name] => {
+            run(&peer, data_root.as_ref(), run_directory.as_ref(), &name.to_string_lossy())
+        }
+        _ => Err(Error::Failed("expected DATA_ROOT RUN_DIRECTORY NAME".to_owned())),
+    };
+
+    match result {
+        Ok(()) => peer.send(&Message::Done),
+        Err(Error::Interrupted) => return INTERRUPTED,
+        Err(error) => peer.send(&Message::Failed(isopod_base::chain(&error).to_string())),
+    }
+    0
+}
+
+fn run(peer: &Peer, data_root: &Path, run_directory: &Path, name: &str) -> Result<()> {
+    if name.is_empty() || name.len() > NAME_MAX || isopod_compose::normalize_name(name) != name {
+        return Err(Error::Failed(format!(
+            "invalid application name {name:?}: expected at most {NAME_MAX} lower-case letters, \
+             digits, hyphens and underscores"
+        )));
+    }
+    let mut request = peer.receive()?;
+    request.author.time = isopod_base::times::Timestamp::now().rfc3339();
+    log::to_stderr(tracing::level_filters::LevelFilter::INFO, false);
+
+    // The path of a socket ends at 107 bytes, which the run-time directory's may exceed.
+    let failed = |error| Error::Failed(format!("start in {}: {error}", run_directory.display()));
+    std::env::set_current_dir(run_directory).map_err(failed)?;
+    let client = Client::new(Endpoint::Unix(PathBuf::from("engine.sock")), false, None);
+
+    let worker = Worker {
+        engine: Engine { client: &client, name, data_root, peer },
+        store: Store::new(data_root, run_directory, name),
+        locks: LockFiles::new(run_directory, name),
+        peer,
+    };
+    let span = tracing::info_span!("release", application = name);
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    runtime.map_err(failed)?.block_on(worker.serve(request).instrument(span))
+}

@@ -1,0 +1,188 @@
+//! `/isopod/apps`: the records of applications, and the workers that operate on them.
+//!
+//! Each operation is a process, `isopod release-worker DATA_ROOT RUN_DIR NAME`, which reaches the
+//! engine on `RUN_DIR/engine.sock`. Its standard input is the request and ends when the client
+//! leaves. Its output is the answer. It never waits for the client, and this module knows neither
+//! the operations nor the messages.
+
+use std::fs::{DirBuilder, File};
+use std::io;
+use std::os::fd::AsRawFd;
+use std::os::unix::fs::DirBuilderExt;
+use std::os::unix::process::CommandExt;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use http::{Response, StatusCode};
+use isopod_app::{Application, Author, DIRECTORY, Operation, RECORD_FILE, Request};
+use isopod_base::lock;
+use serde_json::value::RawValue;
+use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
+use tokio::process::{Child, ChildStdin};
+use tokio::sync::mpsc;
+
+use crate::api::Api;
+use crate::body::{Body, Gone};
+use crate::call::{Call, Reply};
+use crate::error::{ApiError, ApiResult};
+use crate::listen::{Listener, Owner};
+
+/// The lines that may wait for a slow client. One that falls further behind is cut off, and reads
+/// the outcome from the record.
+const LINES_MAX: usize = 4096;
+/// An idle answer gets a line feed this often. TCP notices a client that is gone only by sending,
+/// and that client may hold a lock.
+const HEARTBEAT: Duration = Duration::from_secs(15);
+const RECOVERY_ATTEMPTS: u32 = 10;
+const RECOVERY_PAUSE: Duration = Duration::from_secs(1);
+
+/// The run-time directory, once the API is served in it. The socket's path leads through it.
+#[derive(Debug, Default)]
+pub(crate) struct Workers(Mutex<Option<File>>);
+
+/// `GET /isopod/apps`, with `name` for one application.
+pub(crate) async fn list(call: Call) -> ApiResult<Reply> {
+    let data_root = call.api.engine.config().data_root.clone();
+    let name = call.query.get("name").map(str::to_owned);
+    let read = move || {
+        let mut names = names(&data_root);
+        names.retain(|known| name.as_ref().is_none_or(|name| name == known));
+        let records = names.iter().filter_map(|name| record(&data_root, name).transpose());
+        records.collect::<io::Result<Vec<Application>>>()
+    };
+
+    let records = tokio::task::spawn_blocking(read).await.map_err(io::Error::other).flatten();
+    Reply::ok(&records.map_err(|error| internal("read the applications", &error))?)
+}
+
+/// `POST /isopod/apps/{name}`
+pub(crate) async fn operate(mut call: Call) -> ApiResult<Reply> {
+    let request = call.bytes().await?;
+    // A worker would wait for the rest of an incomplete document.
+    serde_json::from_slice::<&RawValue>(&request)
+        .ok()
+        .filter(|document| document.get().starts_with('{'))
+        .ok_or_else(|| ApiError::bad_request("the request is not a JSON object"))?;
+
+    let started = start(&call.api, &call.name, &request).await;
+    let (child, input) = started.map_err(|error| internal("start the release worker", &error))?;
+    let (sender, mut lines) = mpsc::channel(LINES_MAX);
+    tokio::spawn(async move {
+        if !follow(child, Some(sender)).await {
+            recover(call.api, call.name).await;
+        }
+    });
+
+    let body = Body::produced(move |output| async move {
+        let _input = input;
+        loop {
+            match tokio::time::timeout(HEARTBEAT, lines.recv()).await {
+                Ok(Some(line)) => output.send(line).await?,
+                Ok(None) => return Ok::<(), Gone>(()),
+                Err(_idle) => output.send("\n").await?,
+            }
+        }
+    });
+    Ok(Reply::Http(Response::new(body)))
+}
+
+/// Continues the releases that the last engine, or the last boot, has left unfinished.
+pub(crate) fn resume(api: &Arc<Api>) {
+    let data_root = &api.engine.config().data_root;
+    for name in names(data_root) {
+        match record(data_root, &name) {
+            Ok(Some(application)) if application.transaction.is_some() => {
+                tokio::spawn(recover(Arc::clone(api), name));
+            }
+            Ok(_) => {}
+            Err(error) => tracing::warn!(application = name, %error, "cannot read the record"),
+        }
+    }
+}
+
+async fn recover(api: Arc<Api>, name: String) {
+    let author = Author {
+        name: "the engine".to_owned(),
+        command: "an interrupted release".to_owned(),
+        time: String::new(),
+    };
+    let request = Request { id: String::new(), author, operation: Operation::Recover };
+    let request = serde_json::to_vec(&request).expect("a request is plain data");
+
+    for _ in 0..RECOVERY_ATTEMPTS {
+        match start(&api, &name, &request).await {
+            Ok((child, _input)) => {
+                if follow(child, None).await {
+                    return;
+                }
+            }
+            Err(error) => tracing::warn!(application = name, %error, "cannot start a worker"),
+        }
+        tokio::time::sleep(RECOVERY_PAUSE).await;
+    }
+    tracing::error!(application = name, "a release stays unfinished until the next command");
+}
+
+async fn start(api: &Arc<Api>, name: &str, request: &[u8]) -> io::Result<(Child, ChildStdin)> {
+    let config = api.engine.config();
+    let run_directory = serve_run_directory(api)?;
+    let mut command =
+        Command::new(config.program.as_deref().unwrap_or(Path::new("/proc/self/exe")));
+    command.arg0("isopod").arg("release-worker");
+    command.args([&config.data_root, &run_directory]).arg(name);
+    command.env_remove("NOTIFY_SOCKET").current_dir("/");
+    command.stdin(Stdio::piped()).stdout(Stdio::piped());
+    isopod_sys::session::detached(&mut command);
+
+    let mut child = tokio::process::Command::from(command).spawn()?;
+    let mut input = child.stdin.take().expect("it was piped");
+    // A worker that refuses the request reads no further, and says why in its output.
+    input.write_all(request).await.ok();
+    Ok((child, input))
+}
+
+/// Passes a worker's lines on until it ends. Returns `false` if it has left work undone.
+async fn follow(mut child: Child, mut client: Option<mpsc::Sender<String>>) -> bool {
+    let output = child.stdout.take().expect("it was piped");
+    let mut lines = BufReader::new(output).lines();
+    while let Ok(Some(line)) = lines.next_line().await {
+        client = client.filter(|client| client.try_send(line + "\n").is_ok());
+    }
+    child.wait().await.is_ok_and(|status| status.success())
+}
+
+fn serve_run_directory(api: &Arc<Api>) -> io::Result<PathBuf> {
+    let path = api.engine.config().exec_root.join(DIRECTORY);
+    let mut slot = lock(&api.workers.0);
+    if slot.is_none() {
+        DirBuilder::new().recursive(true).mode(0o700).create(&path)?;
+        let directory = File::open(&path)?;
+        let socket = format!("/proc/self/fd/{}/engine.sock", directory.as_raw_fd());
+        let listener = Listener::bind(socket.as_ref(), Owner::default());
+        api.doors.open(api, listener.map_err(io::Error::other)?, None);
+        *slot = Some(directory);
+    }
+    Ok(path)
+}
+
+fn names(data_root: &Path) -> Vec<String> {
+    let entries = data_root.join(DIRECTORY).read_dir().into_iter().flatten().flatten();
+    let mut names = Vec::from_iter(entries.filter_map(|it| it.file_name().into_string().ok()));
+    names.sort();
+    names
+}
+
+fn record(data_root: &Path, name: &str) -> io::Result<Option<Application>> {
+    let path = data_root.join(DIRECTORY).join(name).join(RECORD_FILE);
+    let at_path = |error: io::Error| io::Error::other(format!("{}: {error}", path.display()));
+    match std::fs::read(&path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        bytes => serde_json::from_slice(&bytes.map_err(at_path)?).map_err(|it| at_path(it.into())),
+    }
+}
+
+fn internal(action: &str, error: &io::Error) -> ApiError {
+    ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, format!("cannot {action}: {error}"))
+}
