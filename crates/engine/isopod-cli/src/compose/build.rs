@@ -1,5 +1,7 @@
 //! Images of services, built by `isopod build`.
 
+use std::cell::RefCell;
+use std::collections::BTreeMap;
 use std::io::Write;
 use std::rc::Rc;
 
@@ -115,6 +117,8 @@ pub(super) struct Images<'a> {
     quiet_pull: bool,
     /// Further flags of `build`.
     options: Vec<String>,
+    /// The IDs of the images that were sent to the server, by name.
+    shipped: RefCell<BTreeMap<String, String>>,
 }
 
 impl<'a> Images<'a> {
@@ -127,7 +131,13 @@ impl<'a> Images<'a> {
             flags.get("progress").filter(|mode| *mode != "json")
         };
         let options = progress.map(|mode| format!("--progress={mode}")).into_iter().collect();
-        Self { session, project, quiet_build, quiet_pull: quiet || flags.on("quiet-pull"), options }
+        let quiet_pull = quiet || flags.on("quiet-pull");
+        Self { session, project, quiet_build, quiet_pull, options, shipped: RefCell::default() }
+    }
+
+    /// Returns the ID of the image that was sent to the server under a name.
+    pub(super) fn shipped_id(&self, image: &str) -> Option<String> {
+        self.shipped.borrow().get(image).cloned()
     }
 
     /// Builds an image for the session's engine: on this machine, if that engine is behind SSH.
@@ -181,6 +191,11 @@ impl<'a> Images<'a> {
         let server = &self.session.client;
         let sent = ship(&local.client, server, &names).await;
         let sent = sent.with_context(|| format!("send {image} to {}", server.endpoint))?;
+        // dockerd may give the image another ID than it has here.
+        let id = local.client.images().inspect(&image).await?.id;
+        if server.images().inspect(&id).await.is_ok() {
+            self.shipped.borrow_mut().insert(image.clone(), id);
+        }
 
         let note = format!("Image {image}  Sent {}", isopod_base::units::human_size(sent));
         Console { quiet: self.quiet_build, ..Console::default() }.report(Event::Watch(&note));

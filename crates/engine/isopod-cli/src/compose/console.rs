@@ -3,7 +3,7 @@
 use std::io::{BufRead, Read, Write};
 
 use anyhow::Result;
-use isopod_compose::{Condition, Project};
+use isopod_compose::Project;
 use isopod_compose_executor::{Event, Executor, Object, Reporter, Status};
 use isopod_docker_types::ContainerCreateRequest;
 use tokio::sync::mpsc::UnboundedSender;
@@ -57,25 +57,11 @@ impl Reporter for Console {
         {
             let _ = started.send(name.to_owned());
         }
-        let text = match event {
-            Event::Warning(message) => format!("warning: {message}\n").into_bytes(),
-            _ if self.quiet => return,
-            Event::Status(object, name, status) => {
-                format!(" {object:?} {name}  {status:?}\n").into_bytes()
-            }
-            Event::Waiting(name, condition) => {
-                let until = match condition {
-                    Condition::Started => "ready",
-                    Condition::Healthy => "healthy",
-                    Condition::Completed => "completed",
-                };
-                format!(" Container {name}  Waiting until {until}\n").into_bytes()
-            }
-            Event::Watch(message) => format!(" {message}\n").into_bytes(),
-            Event::Output(bytes) => bytes.to_vec(),
-        };
+        if self.quiet && !matches!(event, Event::Warning(_)) {
+            return;
+        }
         // A closed standard error must not leave a plan half done.
-        let _ = stderr().write_all(&text);
+        let _ = stderr().write_all(&event.text());
     }
 
     fn confirm_volume_recreation(&self, name: &str) -> bool {

@@ -158,7 +158,8 @@ impl Checkout {
             warn("the repository's submodules are not fetched");
         }
         let flags = self.point_at(files, up::UP.flags, flags)?;
-        up::deploy(session.clone(), up::as_deployment(&flags)?, Some(files)).await
+        up::deploy(session.clone(), up::as_deployment(&flags)?, up::Mode::Release, Some(files))
+            .await
     }
 
     /// Returns a command's flags as they are for the files of the last deployment.

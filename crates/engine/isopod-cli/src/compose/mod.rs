@@ -3,6 +3,7 @@
 //! `isopod-compose` loads and plans, and `isopod-compose-executor` executes. The top-level `ps`,
 //! `logs` and so on are the engine's; those of a project are under `compose`, as in docker.
 
+mod application;
 mod build;
 mod cluster;
 mod config;
@@ -12,12 +13,15 @@ mod foreground;
 mod git;
 mod https;
 mod images;
+mod install;
 mod lifecycle;
 mod logs;
 mod once;
 mod one;
 mod project;
 mod ps;
+mod release;
+mod releases;
 mod rollback;
 mod ship;
 mod up;
@@ -31,9 +35,11 @@ pub(crate) use project::rewrite;
 /// All of them.
 pub(crate) const COMMANDS: &[&Command] = &[
     &up::UP,
+    &up::COMPOSE_UP,
     &up::CREATE,
     &lifecycle::DOWN,
     &rollback::ROLLBACK,
+    &releases::RELEASES,
     &watch::WATCH,
     &config::CONFIG,
     &config::LIST,
@@ -65,3 +71,8 @@ pub(crate) const COMMANDS: &[&Command] = &[
     &config::VERSION,
     &each::VOLUMES,
 ];
+
+/// Reports whether a command acts on a project, and so takes `--host` after its name.
+pub(crate) fn is_own(command: &Command) -> bool {
+    COMMANDS.iter().any(|own| own.names == command.names)
+}

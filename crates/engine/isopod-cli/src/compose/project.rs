@@ -1,11 +1,13 @@
 //! Finding and reading the project that a command is about.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use anyhow::{Result, bail};
 use isopod_client::Endpoint;
 use isopod_compose::{LoadOptions, Project, is_true};
-use isopod_compose_executor::{Error, Labeled, ProjectLookup, adopt, find_project, mark_copies};
+use isopod_compose_executor::{
+    Error, Labeled, ProjectLookup, adopt, find_project_with_files, mark_copies,
+};
 use isopod_docker_types::ContainerSummary;
 
 use super::console::warn;
@@ -94,9 +96,22 @@ pub(super) fn lookup(flags: &Parsed, operands: &[String]) -> ProjectLookup {
 
 /// Loads a project and prints its warnings. Returns it with the names of the selected services.
 pub(super) fn find(lookup: &ProjectLookup) -> Result<(Project, Vec<String>), Error> {
-    let found = find_project(lookup)?;
+    find_with_files(lookup).map(|loaded| (loaded.project, loaded.services))
+}
+
+/// A project as the command line selects it.
+pub(super) struct Loaded {
+    pub(super) project: Project,
+    /// The selected services.
+    pub(super) services: Vec<String>,
+    /// The files that were read.
+    pub(super) files: Vec<PathBuf>,
+}
+
+fn find_with_files(lookup: &ProjectLookup) -> Result<Loaded, Error> {
+    let (found, files) = find_project_with_files(lookup)?;
     found.warnings.iter().for_each(warn);
-    Ok((found.project, found.services))
+    Ok(Loaded { project: found.project, services: found.services, files })
 }
 
 /// Loads a project for a command that creates containers.
@@ -109,8 +124,22 @@ pub(super) async fn load(
     operands: &[String],
     checkout: Option<&Path>,
 ) -> Result<(Project, Vec<String>)> {
-    let (mut project, services) = find(&lookup(flags, operands))?;
+    let loaded = load_with_files(session, flags, operands, checkout).await?;
+    Ok((loaded.project, loaded.services))
+}
+
+/// Like [`load`], with the files that were read.
+pub(super) async fn load_with_files(
+    session: &Session,
+    flags: &Parsed,
+    operands: &[String],
+    checkout: Option<&Path>,
+) -> Result<Loaded> {
+    let Loaded { mut project, services, files } = find_with_files(&lookup(flags, operands))?;
     let endpoint = &session.client.endpoint;
+    if !matches!(endpoint, Endpoint::Unix(_)) {
+        super::release::inline_seccomp_profiles(&mut project)?;
+    }
     let is_off = project.environment.get("ISOPOD_REMOTE_FILES").is_some_and(|it| is_true(it));
 
     if (endpoint.is_ssh() || checkout.is_some()) && !is_off {
@@ -120,7 +149,7 @@ pub(super) async fn load(
             warnings.iter().for_each(warn);
         }
     }
-    Ok((project, services))
+    Ok(Loaded { project, services, files })
 }
 
 /// Loads a project for a command that does not need the environment files of its services.
@@ -131,15 +160,6 @@ pub(super) fn load_without_env(
     let mut lookup = lookup(flags, operands);
     lookup.skip.env_files = true;
     Ok(find(&lookup)?)
-}
-
-/// Loads a project for a command on the engine's existing containers.
-pub(super) async fn load_existing(
-    session: &Session,
-    flags: &Parsed,
-    operands: &[String],
-) -> Result<(Project, Vec<String>)> {
-    Existing::find(flags, operands)?.adopt(session).await
 }
 
 /// A project that may run already, as far as the flags and the files describe it.

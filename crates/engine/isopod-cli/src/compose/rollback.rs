@@ -4,32 +4,39 @@ use std::collections::BTreeMap;
 use std::io::Write;
 use std::rc::Rc;
 
-use anyhow::{Context, Result};
-use isopod_compose::UpOptions;
-use isopod_compose_executor::{find_rollback, plan_up};
+use anyhow::{Context, Result, ensure};
+use isopod_client::api::apps::Operation;
+use isopod_compose::{Project, UpOptions};
+use isopod_compose_executor::{Model, find_rollback, plan_up, read_recorded};
 
 use super::cluster::{self, CLUSTER_WITH_SHORT_FORMS, Location};
-use super::console::Console;
+use super::console::{Console, warn};
 use super::git::Checkout;
 use super::lifecycle::{TIMEOUT, WAITING};
-use super::project::{DRY_RUN, PROJECT_WITH_SHORT_FORMS};
-use super::ps;
-use crate::args::{Parsed, spell};
+use super::project::{DRY_RUN, Existing, PROJECT_WITH_SHORT_FORMS};
+use super::{application, ps, release};
+use crate::args::{Flag, Parsed, boolean, spell};
 use crate::commands::{Command, Operands};
 use crate::output::stdout;
 use crate::session::Session;
 
+static FLAGS: &[Flag] =
+    &[boolean("cancel", ' ', "Make the release that is under way fail, which undoes it")];
+
 pub(super) static ROLLBACK: Command = Command {
     names: &["compose rollback", "rollback"],
-    usage: "[OPTIONS] [DIR|GIT-URL] [SERVICE...]",
-    summary: "Return services to their previous images and configuration",
-    details: "Undoes the last `up` that replaced containers, or the last change of each named \
-              service. A second rollback undoes the first. Volumes keep their present data.",
+    usage: "[OPTIONS] [DIR|GIT-URL] [RELEASE] [SERVICE...]",
+    summary: "Return services to an earlier release",
+    details: "Goes to the last good release before the present one, or to RELEASE, a number from \
+              `releases`. After a failed `up` it goes to the last good one. No job runs, and \
+              volumes keep their present data. A second rollback undoes the first.",
     examples: &[
         ("rollback", "Undo the last release of the project in the current directory"),
+        ("rollback 7", "Return to release 7"),
         ("rollback -p shop web", "Return one service, without the compose file"),
+        ("rollback --cancel", "End a release that does not finish"),
     ],
-    flags: &[WAITING, TIMEOUT, PROJECT_WITH_SHORT_FORMS, DRY_RUN, CLUSTER_WITH_SHORT_FORMS],
+    flags: &[FLAGS, WAITING, TIMEOUT, PROJECT_WITH_SHORT_FORMS, DRY_RUN, CLUSTER_WITH_SHORT_FORMS],
     operands: Operands::AtLeast(0),
     run: |session, flags| Box::pin(run(session, flags)),
     ..Command::DEFAULT
@@ -40,22 +47,100 @@ async fn run(session: Rc<Session>, flags: Parsed) -> Result<i32> {
         Some(checkout) => checkout.last_deployed(ROLLBACK.flags, &flags)?,
         None => flags,
     };
-    let (present, named) = match cluster::locate(&session, &flags, &flags.operands).await? {
+    let (to, operands) = take_release(&flags);
+    let (present, named) = match cluster::locate(&session, &flags, &operands).await? {
         Location::Engine(project, named) => (project, named),
         Location::Cluster(found) => {
-            cluster::refuse(&flags, &["timeout"])?;
-            let words = spell(&flags, &[WAITING, DRY_RUN]);
+            cluster::refuse(&flags, &["cancel", "timeout"])?;
+            let mut words = spell(&flags, &[WAITING, DRY_RUN]);
+            words.extend(to.map(|number| format!("--release={number}")));
             return found.run(&session, "rollback", words, &found.services);
         }
     };
 
-    // Without a compose file, only the process has the variables that secrets are taken from.
+    let console = Console::new(&flags);
+    let name = &present.name;
+    if !application::is_supported(&session, name).await? {
+        let lacks = "this engine or socket keeps no history";
+        ensure!(to.is_none() && !flags.on("cancel"), "{lacks}: it can only undo the last `up`");
+        undo_last_up(&session, &flags, &present, &named).await?;
+    } else if flags.on("cancel") {
+        let is_alone = to.is_none() && named.is_empty() && !flags.on("dry-run");
+        ensure!(is_alone, "--cancel takes no release, no service and no --dry-run");
+        application::operate(&session, &console, name, "rollback", Operation::Cancel).await?;
+    } else {
+        let mut options = release::waiting_options(&flags);
+        options.services.clone_from(&named);
+        // As for `up`, a rollback on a server is checked unless the user says otherwise.
+        options.wait |= flags.given("host") && !flags.given("wait");
+        let variables = secret_variables(&session, &present).await?;
+        let operation =
+            Operation::Rollback { to, options, variables, is_dry_run: flags.on("dry-run") };
+        application::operate(&session, &console, name, "rollback", operation).await?;
+    }
+
+    if !flags.on("dry-run") && !console.quiet {
+        let table = ps::table(&session, name, &named).await?;
+        stdout().write_all(table.as_bytes()).context("write to standard output")?;
+        warn("data is not rolled back: volumes and databases are as the later release left them");
+    }
+    Ok(0)
+}
+
+/// Separates the number of a release from the other operands. A service of that name wins.
+fn take_release(flags: &Parsed) -> (Option<u64>, Vec<String>) {
+    let mut operands = flags.operands.clone();
+    let is_number = |word: &String| word.bytes().all(|byte| byte.is_ascii_digit());
+    let Some(index) = operands.iter().position(is_number) else { return (None, operands) };
+
+    let word = operands.remove(index);
+    let project = Existing::find(flags, &operands).map(|existing| existing.project);
+    match word.parse() {
+        Ok(number) if !project.is_ok_and(|it| it.service(&word).is_some()) => {
+            (Some(number), operands)
+        }
+        _ => (None, flags.operands.clone()),
+    }
+}
+
+/// Returns the variables of the project's files and of this process. Without a compose file, only
+/// the process has those that secrets are taken from.
+fn environment(project: &Project) -> BTreeMap<String, String> {
     let inherited = std::env::vars_os()
         .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)));
-    let mut environment: BTreeMap<String, String> = inherited.chain(present.environment).collect();
+    inherited.chain(project.environment.clone()).collect()
+}
+
+/// Returns the values of the secrets that the server may lack: it has only their names from the
+/// containers of an earlier isopod.
+async fn secret_variables(
+    session: &Session,
+    project: &Project,
+) -> Result<BTreeMap<String, String>> {
+    let recorded = read_recorded(&session.client, &project.name).await?;
+    let models = [recorded.current].into_iter().chain(recorded.previous);
+    let names = Vec::from_iter(models.flat_map(|model| Model::needed_variables(&model)));
+
+    let mut variables = environment(project);
+    variables.retain(|name, _| names.contains(name));
+    Ok(variables)
+}
+
+/// Rolls back from here, by the containers' annotations.
+async fn undo_last_up(
+    session: &Session,
+    flags: &Parsed,
+    present: &Project,
+    named: &[String],
+) -> Result<()> {
+    let mut environment = environment(present);
     // A service that has no record is none of this command's business.
     environment.insert("COMPOSE_IGNORE_ORPHANS".to_owned(), "true".to_owned());
-    let rollback = find_rollback(&session.client, &present.name, &named, environment).await?;
+    let mut rollback = find_rollback(&session.client, &present.name, named, environment).await?;
+
+    // An old migration may refuse the database that a newer one has left.
+    rollback.services.retain(|service| !rollback.project.is_job(service));
+    ensure!(!rollback.services.is_empty(), "only jobs have changed, and those are not rolled back");
 
     let options = UpOptions {
         services: rollback.services,
@@ -64,17 +149,12 @@ async fn run(session: Rc<Session>, flags: Parsed) -> Result<i32> {
         wait: flags.on("wait"),
         ..UpOptions::default()
     };
-    let console = Console::new(&flags);
-    let executor = console.executor(&session, &rollback.project, &flags)?;
+    let console = Console::new(flags);
+    let executor = console.executor(session, &rollback.project, flags)?;
     let plan = plan_up(&executor, &options, false).await?;
 
-    let text = if flags.on("dry-run") {
-        plan.to_string()
-    } else {
-        executor.execute(&plan).await?;
-        let table = ps::table(&session, &present.name, &options.services).await?;
-        if console.quiet { String::new() } else { table }
-    };
-    stdout().write_all(text.as_bytes()).context("write to standard output")?;
-    Ok(0)
+    if flags.on("dry-run") {
+        return write!(stdout(), "{plan}").context("write to standard output");
+    }
+    Ok(executor.execute(&plan).await?)
 }

@@ -8,17 +8,20 @@ use std::rc::Rc;
 use anyhow::{Context, Result, anyhow, bail};
 use isopod_compose::{MAX_SCALE, Project, Service, UpOptions, ordered};
 use isopod_compose_executor::{
-    Executor, ImageAction, Watcher, ensure_images, plan_images, plan_up,
+    Executor, ImageAction, Watcher, ensure_images, plan_images, plan_up, routes,
 };
 
 use super::build::{IMAGE_FLAGS, Images, image_options};
-use super::cluster::{self, CLUSTER_UP, CLUSTER_WITH_SHORT_FORMS};
+use super::cluster::{self, CLUSTER, CLUSTER_UP, CLUSTER_WITH_SHORT_FORMS};
 use super::console::Console;
 use super::foreground::Foreground;
 use super::git::{self, Checkout};
 use super::lifecycle::{ORPHANS, TIMEOUT, WAITING};
-use super::project::{DRY_RUN, PROJECT, PROJECT_WITH_SHORT_FORMS, load, removes_orphans};
-use super::{https, ps};
+use super::project::{
+    DRY_RUN, Loaded, PROJECT, PROJECT_WITH_SHORT_FORMS, load, load_with_files, removes_orphans,
+};
+use super::release::Draft;
+use super::{application, https, install, ps};
 use crate::args::{Flag, Parsed, boolean, list, reparse, spell, text};
 use crate::commands::{Command, Operands};
 use crate::output::stdout;
@@ -68,15 +71,34 @@ const CONFLICTS: [(&str, &[&str]); 5] = [
     ("no-start", &["watch"]),
 ];
 
+static UP_TABLES: &[&[Flag]] = &[
+    UP_FLAGS,
+    crate::proxy::ACME_FLAGS,
+    NO_DEPS,
+    WAITING,
+    CREATE_FLAGS,
+    IMAGE_FLAGS,
+    ORPHANS,
+    TIMEOUT,
+    PROJECT_WITH_SHORT_FORMS,
+    DRY_RUN,
+    git::FLAGS,
+    install::FLAGS,
+    CLUSTER_WITH_SHORT_FORMS,
+    CLUSTER_UP,
+];
+
 pub(super) static UP: Command = Command {
-    names: &["compose up", "up"],
+    names: &["up"],
     usage: "[OPTIONS] [DIR|GIT-URL] [SERVICE...]",
     summary: "Create and start the services of a compose file",
     details: "Reads compose.yaml (or docker-compose.yml, or a lone Dockerfile) in DIR or here, builds \
               and pulls what is missing, and starts services in the order of their dependencies. \
-              Unchanged containers are left alone. With --cluster, the project runs on the cluster \
-              instead: see `up --cluster --help`. With --host ssh://USER@HOST or a Git URL, \
-              --build and --wait are implied.",
+              Unchanged containers are left alone. With -d or --wait, the engine runs the release: \
+              it goes on if this command is interrupted, and returns to the last good release if \
+              it fails. With --cluster, the project runs on the cluster instead: see \
+              `up --cluster --help`. With --host ssh://USER@HOST or a Git URL, --build and --wait \
+              are implied.",
     examples: &[
         ("up -d", "Start the project in the current directory in the background"),
         ("up -d --wait shop", "Start the project in shop/ and wait until it is healthy"),
@@ -85,34 +107,44 @@ pub(super) static UP: Command = Command {
         ("up --dry-run", "Print the plan"),
         ("up -d --scale web=3", "Run three replicas of a service"),
     ],
-    flags: &[
-        UP_FLAGS,
-        crate::proxy::ACME_FLAGS,
-        NO_DEPS,
-        WAITING,
-        CREATE_FLAGS,
-        IMAGE_FLAGS,
-        ORPHANS,
-        TIMEOUT,
-        PROJECT_WITH_SHORT_FORMS,
-        DRY_RUN,
-        git::FLAGS,
-        CLUSTER_WITH_SHORT_FORMS,
-        CLUSTER_UP,
-    ],
+    flags: UP_TABLES,
     operands: Operands::AtLeast(0),
-    run: |session, flags| Box::pin(up(session, flags)),
+    run: |session, flags| Box::pin(up(session, flags, Mode::Release)),
     ..Command::DEFAULT
 };
+
+pub(super) static COMPOSE_UP: Command = Command {
+    names: &["compose up"],
+    usage: "[OPTIONS] [DIR|GIT-URL] [SERVICE...]",
+    summary: "Create and start the services of a compose file, as docker compose does",
+    details: "Takes the flags of `up`, but changes the containers from here, and leaves them as \
+              they are after a failure. With --host ssh://USER@HOST or a Git URL, it is `up`.",
+    examples: &[("compose up -d", "Start the project in the current directory in the background")],
+    flags: UP_TABLES,
+    operands: Operands::AtLeast(0),
+    run: |session, flags| Box::pin(up(session, flags, Mode::Compose)),
+    ..Command::DEFAULT
+};
+
+/// The command, which decides who changes the containers.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Mode {
+    /// `compose create`
+    Create,
+    /// `compose up`: this client.
+    Compose,
+    /// `up`: the engine, if it can and the command does not stay attached.
+    Release,
+}
 
 pub(super) static CREATE: Command = Command {
     names: &["compose create"],
     usage: "[OPTIONS] [SERVICE...]",
     summary: "Create the containers of services without starting them",
     examples: &[("compose create", "Create all containers of a project")],
-    flags: &[CREATE_FLAGS, IMAGE_FLAGS, ORPHANS, TIMEOUT, PROJECT, DRY_RUN],
+    flags: &[CREATE_FLAGS, IMAGE_FLAGS, ORPHANS, TIMEOUT, PROJECT, DRY_RUN, CLUSTER],
     operands: Operands::AtLeast(0),
-    run: |session, flags| Box::pin(run(session, flags, true, None)),
+    run: |session, flags| Box::pin(run(session, flags, Mode::Create, None)),
     ..Command::DEFAULT
 };
 
@@ -121,7 +153,7 @@ pub(super) static SCALE: Command = Command {
     usage: "[OPTIONS] SERVICE=COUNT...",
     summary: "Set the number of replicas of services",
     examples: &[("compose scale web=3", "Run three replicas of a service")],
-    flags: &[NO_DEPS, PROJECT],
+    flags: &[NO_DEPS, PROJECT, CLUSTER],
     operands: Operands::AtLeast(1),
     run: |session, flags| Box::pin(rescale(session, flags)),
     ..Command::DEFAULT
@@ -131,6 +163,9 @@ async fn rescale(session: Rc<Session>, flags: Parsed) -> Result<i32> {
     let names: Vec<String> =
         flags.operands.iter().filter_map(|text| Some(text.split_once('=')?.0.to_owned())).collect();
     let (project, services) = load(&session, &flags, &names, None).await?;
+    if let Some(code) = cluster::follow_scale(&session, &flags, &project).await? {
+        return Ok(code);
+    }
     let options = UpOptions {
         services,
         scale: scale(&project, &flags.operands)?,
@@ -142,24 +177,34 @@ async fn rescale(session: Rc<Session>, flags: Parsed) -> Result<i32> {
     let executor = console.executor(&session, &project, &flags)?;
     let images = Images::new(&session, &project, &flags);
     ensure_images(&executor, &to_run(&project, &options), &image_options(&flags)?, &images).await?;
+
+    let _lock = application::lock(&session, &project.name, "compose scale").await?;
     executor.execute(&plan_up(&executor, &options, false).await?).await?;
     Ok(0)
 }
 
-async fn up(session: Rc<Session>, flags: Parsed) -> Result<i32> {
-    if let Some(checkout) = Checkout::of(&session, &flags)? {
+async fn up(session: Rc<Session>, flags: Parsed, mode: Mode) -> Result<i32> {
+    let checkout = Checkout::of(&session, &flags)?;
+    install::ensure_engine(&session, &flags).await?;
+    let mut words = spell(&flags, UP.flags);
+    words.retain(|word| word.split('=').next() != Some("--install"));
+    let flags = reparse(UP.flags, &words, flags.operands.clone())?;
+
+    if let Some(checkout) = checkout {
         return checkout.up(&session, &flags).await;
     }
-
     // Docker has no --host after the command, so no script expects that form to stay attached.
-    let is_deployment = flags.given("host") && session.client.endpoint.is_ssh();
-    deploy(session, if is_deployment { as_deployment(&flags)? } else { flags }, None).await
+    if flags.given("host") && session.client.endpoint.is_ssh() {
+        return deploy(session, as_deployment(&flags)?, Mode::Release, None).await;
+    }
+    deploy(session, flags, mode, None).await
 }
 
 /// Brings a project up on the engine or the cluster. `checkout` is the top of its Git repository.
 pub(super) async fn deploy(
     session: Rc<Session>,
     flags: Parsed,
+    mode: Mode,
     checkout: Option<&Path>,
 ) -> Result<i32> {
     if cluster::is_requested(&flags)? {
@@ -170,7 +215,7 @@ pub(super) async fn deploy(
             None => cluster::exec(command),
         };
     }
-    run(session, flags, false, checkout).await
+    run(session, flags, mode, checkout).await
 }
 
 /// Adds `--build` and `--wait` to the flags of `up`, unless others contradict them.
@@ -203,14 +248,15 @@ pub(super) fn is_attached(flags: &Parsed) -> bool {
 async fn run(
     session: Rc<Session>,
     flags: Parsed,
-    no_start: bool,
+    mode: Mode,
     checkout: Option<&Path>,
 ) -> Result<i32> {
-    let (project, services) = load(&session, &flags, &flags.operands, checkout).await?;
+    let Loaded { project, services, files } =
+        load_with_files(&session, &flags, &flags.operands, checkout).await?;
     check_flags(&project, &flags)?;
-    // `compose create` has no --cluster.
-    if !no_start {
-        cluster::warn_of_second_copy(&session, &flags, &project).await?;
+    let no_start = mode == Mode::Create;
+    if let Some(code) = cluster::follow_up(&session, &flags, &project, no_start, checkout).await? {
+        return Ok(code);
     }
     let options = UpOptions {
         services,
@@ -225,7 +271,19 @@ async fn run(
     };
     let (sender, started) = tokio::sync::mpsc::unbounded_channel();
     let console = Console { started: Some(sender), ..Console::new(&flags) };
-    let executor = console.executor(&session, &project, &flags)?;
+    let mut executor = console.executor(&session, &project, &flags)?;
+    let is_attached = !options.no_start && !flags.on("detach") && !options.wait;
+    let is_owned = application::is_supported(&session, &project.name).await?;
+    let draft =
+        is_owned.then(|| Draft::new(&session, &project, &files, &executor, &options, &flags));
+    let is_release = mode == Mode::Release && !options.no_start;
+
+    // Everything that can be checked is, before the first build.
+    routes::check(&project)?;
+    match draft.as_ref().filter(|_| is_release) {
+        Some(draft) => draft.check(&console).await?,
+        None => routes::check_domains(&session.client, &project).await?,
+    }
     if flags.on("dry-run") {
         return dry_run(&executor, &project, &options, &flags).await;
     }
@@ -234,17 +292,41 @@ async fn run(
     }
     let watcher =
         flags.on("watch").then(|| Watcher::new(&project, &options.services)).transpose()?;
-    https::prepare(&session, &to_run(&project, &options), &flags).await?;
-    let images = Images::new(&session, &project, &flags);
-    ensure_images(&executor, &to_run(&project, &options), &image_options(&flags)?, &images).await?;
-    let plan = plan_up(&executor, &options, flags.on("always-recreate-deps")).await?;
-    if !options.no_start && !flags.on("detach") && !options.wait {
-        let foreground = Foreground::new(&session, &project, &options.services, &flags);
-        return foreground
-            .run(&executor, &plan, started, watcher.map(|watcher| (watcher, &images)))
-            .await;
+
+    let mut services = to_run(&project, &options);
+    if !no_start {
+        https::prepare_project(&session, &project, &services, &flags).await?;
     }
-    executor.execute(&plan).await?;
+    let images = Images::new(&session, &project, &flags);
+    ensure_images(&executor, &services, &image_options(&flags)?, &images).await?;
+
+    let renews_dependencies = flags.on("always-recreate-deps");
+    match draft {
+        // This one may run for days, so it cannot hold the lock. It only waits its turn.
+        draft if is_attached => {
+            if let Some(draft) = &draft {
+                draft.record().await?;
+            }
+            let plan = plan_up(&executor, &options, renews_dependencies).await?;
+            let foreground = Foreground::new(&session, &project, &options.services, &flags);
+            let watcher = watcher.map(|watcher| (watcher, &images));
+            return foreground.run(&executor, &plan, started, watcher).await;
+        }
+        Some(draft) if is_release => {
+            services.retain(|it| it.scale() > 0 || options.scale.contains_key(&it.name));
+            draft.release(&mut executor, &console, &images, &services).await?;
+        }
+        Some(draft) => {
+            let lock = application::lock(&session, &project.name, "compose up").await?;
+            let plan = plan_up(&executor, &options, renews_dependencies).await?;
+            let executed = executor.execute(&plan).await;
+            drop(lock);
+            draft.record().await?;
+            executed?;
+        }
+        None => executor.execute(&plan_up(&executor, &options, renews_dependencies).await?).await?,
+    }
+
     if !options.no_start && !console.quiet {
         let table = ps::table(&session, &project.name, &options.services).await?;
         stdout().write_all(table.as_bytes()).context("write to standard output")?;

@@ -1,0 +1,182 @@
+//! The client's side of an application that the engine owns: its submission, lock and record.
+
+use std::collections::BTreeSet;
+use std::io::Write;
+use std::path::PathBuf;
+
+use anyhow::{Context, Result, anyhow, bail};
+use isopod_base::times::Timestamp;
+use isopod_client::api::apps::{
+    self, Author, Bind, Inventory, Lock, Lookup, Message, Operation, Options, Outcome, Submission,
+    Volume,
+};
+use isopod_client::{ClientError, Endpoint};
+use isopod_command::output::sanitize;
+use isopod_compose::{Node, Project};
+use isopod_compose_executor::{Model, routes};
+
+use super::console::{Console, warn};
+use crate::output::{ago, stderr, stdout};
+use crate::session::Session;
+
+/// The attempts to reach the server again after it has begun a release, a second apart.
+const RECONNECTIONS: u32 = 10;
+
+/// Describes a project for the engine. `files` are those that loading it has read.
+pub(super) fn submission(
+    session: &Session,
+    project: &Project,
+    model: &Model,
+    files: &[PathBuf],
+    options: Options,
+) -> Result<Submission> {
+    let inventory = inventory(session, project, files)?;
+    let sources = inventory.binds.iter().map(|bind| bind.source.clone());
+    Ok(Submission {
+        model: serde_json::to_value(model).context("encode the project")?,
+        bound_files: sources.filter(|source| source.is_file()).collect(),
+        inventory,
+        options,
+    })
+}
+
+fn inventory(session: &Session, project: &Project, files: &[PathBuf]) -> Result<Inventory> {
+    let text = |node: &Node, field: &str| node.get(field)?.as_str().map(str::to_owned);
+
+    let grants = project.secrets.values().chain(project.configs.values());
+    let granted = grants.filter_map(|node| text(node, "file")).map(PathBuf::from);
+    let files = files.iter().cloned().chain(granted.filter(|path| path.is_file() || path.is_dir()));
+
+    let volumes = project.volumes.values().filter_map(|node| {
+        Some(Volume { name: text(node, "name")?, is_external: node.get("external").is_some() })
+    });
+
+    let mut binds = BTreeSet::new();
+    for service in project.services.values().chain(project.disabled.values()) {
+        let is_bind = |mount: &&Node| {
+            text(mount, "type").as_deref() == Some("bind") && mount.get("x-isopod-copy").is_none()
+        };
+        binds.extend(service.items("volumes").iter().filter(is_bind).filter_map(|mount| {
+            Some(Bind {
+                source: text(mount, "source")?.into(),
+                service: service.name.clone(),
+                is_writable: mount.get("read_only").and_then(Node::as_bool) != Some(true),
+            })
+        }));
+    }
+
+    Ok(Inventory {
+        directory: project.directory.clone(),
+        is_remote: !matches!(session.client.endpoint, Endpoint::Unix(_)),
+        files: files.collect(),
+        volumes: volumes.collect(),
+        binds,
+        domains: routes::domains(project)?,
+    })
+}
+
+/// Reports whether the engine keeps records of applications, and runs their releases.
+pub(super) async fn is_supported(session: &Session, name: &str) -> Result<bool> {
+    Ok(!matches!(session.client.apps().find(name).await?, Lookup::Unsupported))
+}
+
+/// Waits for the application's lock, if the engine has one, for a command that changes containers.
+pub(super) async fn lock(session: &Session, name: &str, command: &str) -> Result<Option<Lock>> {
+    Ok(session.client.apps().lock(name, command, |holder| announce(name, holder)).await?)
+}
+
+/// Records what a command has done to the containers. These stay as they are if that fails.
+pub(super) async fn record(session: &Session, name: &str, command: &str, operation: Operation) {
+    if let Err(error) = session.client.apps().run(name, &apps::request(command, operation)).await {
+        warn(format!("the record of {name} is out of date: {}", isopod_base::chain(&error)));
+    }
+}
+
+/// Records that `down` has run. Drop the lock first.
+pub(super) async fn record_down(
+    session: &Session,
+    name: &str,
+    has_deleted_volumes: bool,
+) -> Result<()> {
+    record(session, name, "down", Operation::Down { has_deleted_volumes }).await;
+    Ok(())
+}
+
+/// Lets the engine run an operation, and prints its progress.
+pub(super) async fn operate(
+    session: &Session,
+    console: &Console,
+    name: &str,
+    command: &str,
+    operation: Operation,
+) -> Result<()> {
+    let is_release =
+        matches!(operation, Operation::Release(_) | Operation::Rollback { is_dry_run: false, .. });
+    let request = apps::request(command, operation);
+    let mut messages = session.client.apps().start(name, &request).await?;
+
+    let loss = loop {
+        // A closed standard error must not hide the outcome.
+        match messages.next().await {
+            Ok(Some(Message::Done)) => return Ok(()),
+            Ok(Some(Message::Failed(cause))) => bail!("{cause}"),
+            Ok(Some(Message::Waiting(holder))) => announce(name, &holder),
+            Ok(Some(Message::Warning(text))) => warn(text),
+            Ok(Some(Message::Progress(text))) if !console.quiet => drop(write!(stderr(), "{text}")),
+            Ok(Some(Message::Progress(_) | Message::Locked)) => {}
+            Ok(Some(Message::Output(text))) => {
+                write!(stdout(), "{text}").context("write to standard output")?;
+            }
+            Ok(None) => break ClientError::Cut,
+            Err(error) => break error,
+        }
+    };
+    if !is_release {
+        return Err(loss.into());
+    }
+
+    warn("the connection was lost: waiting for the server to finish the release");
+    find_outcome(session, name, command, &request.id).await
+}
+
+/// Reads a release's outcome from the record. Taking the lock waits for the release, and continues
+/// it if its worker has died.
+async fn find_outcome(
+    session: &Session,
+    name: &str,
+    command: &str,
+    request_id: &str,
+) -> Result<()> {
+    let read = async || {
+        let _lock = lock(session, name, command).await?;
+        anyhow::Ok(session.client.apps().find(name).await?)
+    };
+    let mut found = read().await;
+    for _ in 0..RECONNECTIONS {
+        if found.is_ok() {
+            break;
+        }
+        tokio::time::sleep(std::time::Duration::from_secs(1)).await;
+        found = read().await;
+    }
+
+    let unknown = "the release's outcome is unknown: see `isopod releases`";
+    let releases = match found.context(unknown)? {
+        Lookup::Known(application) => application.releases,
+        Lookup::Unknown | Lookup::Unsupported => Vec::new(),
+    };
+    let own = releases.iter().find(|release| release.request_id == request_id);
+    let release = own.ok_or_else(|| anyhow!("the server has not begun the release: try again"))?;
+    match release.outcome {
+        Outcome::Good | Outcome::Unchecked => Ok(()),
+        Outcome::Failed => bail!("release {} has failed: {}", release.number, release.cause),
+        Outcome::Pending => bail!(unknown),
+    }
+}
+
+fn announce(name: &str, holder: &Author) {
+    let since = Timestamp::parse(&holder.time).map(|time| format!(", who began {}", ago(time)));
+    let since = since.unwrap_or_default().to_lowercase();
+    let text = format!("{name} is locked by {} ({}){since}", holder.name, holder.command);
+    warn(format!("{}: waiting. `isopod rollback --cancel` ends a release.", sanitize(&text)));
+}
