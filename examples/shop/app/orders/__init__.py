@@ -1,0 +1,1 @@
+"""Orders, each with an uploaded file."""
