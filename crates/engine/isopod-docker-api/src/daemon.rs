@@ -166,7 +166,7 @@ async fn daemon(
         "starting up"
     );
     host::log_warnings();
-    let engine = Engine::open_with_cdi(settings.engine, settings.cdi_directories).await;
+    let engine = Engine::open_with(settings.engine, settings.open_options).await;
     let engine = engine.map_err(DaemonError::Open)?;
     for start in additions.front_ends {
         start(engine.clone()).await;

@@ -51,25 +51,42 @@ pub struct Engine {
     pub(crate) cdi_directories: Vec<PathBuf>,
     /// Set when the host goes down.
     pub(crate) host_is_stopping: std::sync::atomic::AtomicBool,
+    /// Held for writing during recovery. Until that ends, the addresses of running containers count
+    /// as free, and a new interface as left over.
+    pub(crate) recovery: tokio::sync::RwLock<()>,
     /// An id that stays with the data directory.
     pub(crate) id: String,
     pub(crate) started_at: Timestamp,
+}
+
+/// The settings of an engine that are not part of [`Config`].
+#[derive(Clone, Debug, Default)]
+pub struct OpenOptions {
+    /// The directories of CDI specifications. None means the usual ones.
+    pub cdi_directories: Vec<PathBuf>,
+    /// Whether the administrator writes all firewall rules.
+    pub without_firewall_rules: bool,
 }
 
 impl Engine {
     /// Opens the data directory, making it when absent, takes up containers that run, and
     /// finishes or undoes what a crash cut in half.
     pub async fn open(config: Config) -> Result<Arc<Self>> {
-        Self::open_with_cdi(config, Vec::new()).await
+        Self::open_with(config, OpenOptions::default()).await
     }
 
-    /// Like [`Self::open`], with directories of CDI specifications. None means the usual ones.
+    /// Like [`Self::open`], with further settings.
     #[doc(hidden)]
-    pub async fn open_with_cdi(config: Config, directories: Vec<PathBuf>) -> Result<Arc<Self>> {
+    pub async fn open_with(config: Config, options: OpenOptions) -> Result<Arc<Self>> {
+        let OpenOptions { cdi_directories, without_firewall_rules } = options;
         let mut engine = blocking(move || Self::assemble(config)).await?;
-        if !directories.is_empty() {
-            engine.cdi_directories = directories;
+        if !cdi_directories.is_empty() {
+            engine.cdi_directories = cdi_directories;
         }
+        if without_firewall_rules {
+            engine.networks.fabric.turn_rules_off();
+        }
+
         let engine = Arc::new(engine);
         recovery::recover(&engine).await?;
         engine.watch_budgets();
@@ -86,6 +103,13 @@ impl Engine {
         let engine = Arc::new(engine);
         recovery::recover(&engine).await?;
         Ok(engine)
+    }
+
+    /// Returns the directories of CDI specifications.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn cdi_directories(&self) -> &[PathBuf] {
+        &self.cdi_directories
     }
 
     fn assemble(config: Config) -> Result<Self> {
@@ -129,6 +153,7 @@ impl Engine {
             host: Host::detect(config.rootless)?,
             cdi_directories: crate::spec::CDI_DIRECTORIES.map(PathBuf::from).into(),
             host_is_stopping: false.into(),
+            recovery: tokio::sync::RwLock::default(),
             id,
             started_at: Timestamp::now(),
             store: Arc::new(store),

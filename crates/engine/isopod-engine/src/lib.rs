@@ -22,6 +22,7 @@
 //! ```
 
 mod access;
+mod app_holds;
 mod budgets;
 mod builds;
 mod byte_stream;
@@ -60,10 +61,14 @@ mod volumes;
 
 pub use access::{CreateSocket, Permission, Scope, Socket};
 pub use builds::{BuildImage, BuildOptions, BuildProgress, BuildStream, CacheBounds, Keychain};
+#[doc(hidden)]
+pub use builds::{ClientContexts, ContextTransfer};
 pub use config::{Config, Proxies};
 pub use containers::ContainerWait;
 pub use data_root::{check_data_root, foreign_engine};
 pub use engine::Engine;
+#[doc(hidden)]
+pub use engine::OpenOptions;
 pub use error::{Error, ErrorKind, Result};
 pub use images::ImageFiles;
 pub use isopod_network::pools::Pool as AddressPool;

@@ -21,6 +21,7 @@ const HOST_SHUT_DOWN: &str = "the host shut down while the container was running
 
 /// Takes up and cleans up.
 pub(crate) async fn recover(engine: &Arc<Engine>) -> Result<()> {
+    let _restarts_wait = engine.recovery.write().await;
     remove_orphans(engine).await?;
     for container in engine.containers.all() {
         if let Err(error) = take_up(engine, &container).await {

@@ -86,6 +86,7 @@ pub struct Fabric {
     /// Locked before `state` where both are needed.
     host_firewall: Mutex<HostFirewall>,
     proxy: Mutex<Proxy>,
+    has_rules: bool,
     announcer: OnceLock<Announcer>,
     /// The bridge port of each announced address, by the bridge's index, until it is detached.
     holders: Mutex<BTreeMap<(u32, IpAddr), String>>,
@@ -142,6 +143,7 @@ impl Fabric {
             state_directory,
             host_firewall: Mutex::default(),
             proxy: Mutex::default(),
+            has_rules: true,
             announcer: OnceLock::new(),
             holders: Mutex::default(),
             home: None,
@@ -155,6 +157,19 @@ impl Fabric {
             self.forwarding.mode = mode;
         }
         self
+    }
+
+    /// Leaves all firewall rules to the administrator, as dockerd's `--iptables=false` does. Nothing
+    /// is masqueraded or isolated, and published ports are proxied, so that the host's input rules
+    /// apply to them. It has no effect in rootless mode.
+    #[doc(hidden)]
+    pub fn turn_rules_off(&mut self) {
+        if self.home.is_none() {
+            self.has_rules = false;
+            self.forwarding.is_router = true;
+            self.lock().firewall.is_off = true;
+            self.proxy().serves_all = true;
+        }
     }
 
     /// Makes these the networks of a cluster's pods. The host then forwards all packets, and those
@@ -274,7 +289,7 @@ impl Fabric {
 
     /// Exempts our bridges from the default policy of the host's firewall.
     fn update_host_firewall(&self) {
-        if self.home.is_none() {
+        if self.home.is_none() && self.has_rules {
             let mut host = lock(&self.host_firewall);
             let zones = self.lock().zone_list();
             let cluster = self.lock().firewall.cluster.clone();
@@ -320,7 +335,11 @@ impl Fabric {
         if let Some(mtu) = bridge.mtu.filter(|&mtu| mtu != link.mtu) {
             links.set_mtu(link.index, mtu)?;
         }
-        sysctl::set(&["ipv4", "conf", name, "route_localnet"], "1")?;
+        // Only our rules keep containers from using this to reach the host's loopback addresses.
+        sysctl::set(
+            &["ipv4", "conf", name, "route_localnet"],
+            if self.has_rules { "1" } else { "0" },
+        )?;
         let v6 = bridge.addresses.iter().any(Subnet::is_v6);
         if v6 {
             sysctl::set(&["ipv6", "conf", name, "disable_ipv6"], "0")?;

@@ -76,15 +76,21 @@ pub(crate) struct Firewall {
     pub(crate) guard: Guard,
     /// The pod CIDRs of the whole cluster, if the zones hold pods.
     pub(crate) cluster: Option<Vec<Subnet>>,
+    /// Whether the administrator writes all rules. Then there is no table.
+    pub(crate) is_off: bool,
 }
 
 impl Firewall {
     pub(crate) fn new(table: String) -> Self {
-        Self { table, guard: Guard::Off, cluster: None }
+        Self { table, guard: Guard::Off, cluster: None, is_off: false }
     }
 
     /// Puts everything in the place of whatever is there.
     pub(crate) fn rebuild(&self, zones: &[Zone], published: &[Publication]) -> Result<()> {
+        if self.is_off {
+            return self.remove();
+        }
+
         let mut batch = self.batch();
         batch.add_table();
         batch.delete_table();
@@ -111,7 +117,7 @@ impl Firewall {
 
     /// Whether our table exists and has not been flushed.
     pub(crate) fn exists(&self) -> Result<bool> {
-        Ok(!nft::ruleset::rules(INET, &self.table, Some(FORWARD))?.is_empty())
+        Ok(self.is_off || !nft::ruleset::rules(INET, &self.table, Some(FORWARD))?.is_empty())
     }
 
     /// Replaces the rules; what is published stays.
@@ -121,7 +127,7 @@ impl Firewall {
             batch.flush_chain(chain);
         }
         self.add_rules(&mut batch, zones);
-        Ok(batch.commit("update the firewall rules")?)
+        self.commit(batch, "update the firewall rules")
     }
 
     /// Publishes ports.
@@ -131,7 +137,7 @@ impl Firewall {
         }
         let mut batch = self.batch();
         add_publications(&mut batch, published);
-        Ok(batch.commit("publish ports")?)
+        self.commit(batch, "publish ports")
     }
 
     /// Withdraws ports that are published; `staying` are those of the same containers that are
@@ -146,7 +152,7 @@ impl Firewall {
         }
         let mut batch = self.batch();
         delete_publications(&mut batch, published, staying);
-        Ok(batch.commit("unpublish ports")?)
+        self.commit(batch, "unpublish ports")
     }
 
     /// Withdraws `from` and publishes `to` in one transaction.
@@ -154,7 +160,7 @@ impl Firewall {
         let mut batch = self.batch();
         delete_publications(&mut batch, from, &[]);
         add_publications(&mut batch, to);
-        Ok(batch.commit("move published ports")?)
+        self.commit(batch, "move published ports")
     }
 
     /// Removes everything, if there is anything.
@@ -165,6 +171,10 @@ impl Firewall {
             Err(error) if matches!(error.errno(), Some(libc::ENOENT | libc::EPERM)) => Ok(()),
             done => Ok(done?),
         }
+    }
+
+    fn commit(&self, batch: Batch, action: &str) -> Result<()> {
+        if self.is_off { Ok(()) } else { Ok(batch.commit(action)?) }
     }
 
     fn batch(&self) -> Batch {

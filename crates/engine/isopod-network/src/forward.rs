@@ -101,7 +101,7 @@ pub(crate) fn listen(socket: &OwnedFd, one: &Publication) -> Result<()> {
         Protocol::Udp => sockopt::set_socket_recv_buffer_size(socket, BUFFER * 4),
         Protocol::Sctp => {
             return Err(Error::invalid(format!(
-                "cannot publish port {host}/sctp: rootless mode supports only tcp and udp"
+                "cannot publish port {host}/sctp: rootless mode and iptables=false support only tcp and udp"
             )));
         }
     }

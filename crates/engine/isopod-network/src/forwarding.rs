@@ -40,7 +40,7 @@ pub(crate) struct Forwarding {
     /// It outlives the engine but not a reboot, like the switches.
     marker: PathBuf,
     state_directory: PathBuf,
-    /// Whether the host routes for a cluster, and so forwards between all its interfaces.
+    /// Whether the host forwards between all its interfaces: for a cluster, or by its own rules.
     pub(crate) is_router: bool,
 }
 

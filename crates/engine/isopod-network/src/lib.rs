@@ -40,6 +40,7 @@ mod outside;
 pub mod pools;
 pub mod ports;
 mod proxy;
+mod redirect;
 mod sysctl;
 #[doc(hidden)]
 pub mod teardown;

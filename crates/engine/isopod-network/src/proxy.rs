@@ -20,6 +20,8 @@ pub(crate) struct Proxy {
     /// The thread's runtime, and the sender whose drop ends the thread.
     runtime: Option<(Handle, oneshot::Sender<()>)>,
     listeners: BTreeMap<Publication, Listener>,
+    /// Whether there is no NAT at all.
+    pub(crate) serves_all: bool,
 }
 
 /// The task that serves one port. Dropping it waits until the socket is closed, so that the port
@@ -38,11 +40,12 @@ impl Drop for Listener {
 }
 
 impl Proxy {
-    /// Serves those of `published` that have an IPv6 address on the host which NAT does not cover.
+    /// Serves those of `published` that NAT does not cover.
     pub(crate) fn serve(&mut self, published: &[Publication], ports: &Ports) -> Result<()> {
         let wildcards = published.iter().filter(|port| port.host == Ipv4Addr::UNSPECIFIED);
         let ipv4: BTreeMap<_, _> = wildcards.map(|port| (key(port), port)).collect();
-        for port in published.iter().filter(|port| needs_proxy(port)) {
+        let serves_all = self.serves_all;
+        for port in published.iter().filter(|port| serves_all || needs_proxy(port)) {
             if self.listeners.contains_key(port) {
                 continue;
             }
@@ -53,7 +56,7 @@ impl Proxy {
             let task = self.runtime()?.spawn(async move {
                 let _running = running;
                 if let Err(error) = forward::serve(socket, protocol, targets).await {
-                    tracing::warn!(%error, "a published port is no longer served over IPv6");
+                    tracing::warn!(%error, "a published port is no longer proxied");
                 }
             });
             self.listeners.insert(*port, Listener { task: task.abort_handle(), ended });
@@ -72,7 +75,7 @@ impl Proxy {
         if let Some((handle, _)) = &self.runtime {
             return Ok(handle.clone());
         }
-        let failed = || Error::system("start the IPv6 port proxy");
+        let failed = || Error::system("start the port proxy");
         let runtime = Builder::new_current_thread().enable_all().build().map_err(failed())?;
         let handle = runtime.handle().clone();
         let (stop, stopped) = oneshot::channel();

@@ -77,7 +77,6 @@ use Kind::{Document, List, Switch, Text};
 const NO_CONTAINERD: &str = "there is no containerd";
 const NO_SWARM: &str = "isopod's swarm mode does not use it";
 const OWN_INIT: &str = "--init uses a built-in init";
-const RULES: &str = "bridge networks need firewall rules: use default-network=none";
 const RUNTIME: &str = "the OCI runtime is built in; --runtime accepts isopod and runc as its names";
 
 /// All of them, in the order of the help text.
@@ -349,8 +348,13 @@ pub(crate) const DIRECTIVES: &[Directive] = &[
     D::idle("deprecated-key-path", Text, "the engine needs no key of its own"),
     D::idle("rootless", Switch, "rootless mode is used when the engine is not started as root"),
     D::only("network-diagnostic-port", Text, &["0"], "there is no network diagnostic server"),
-    D::only("iptables", Switch, &["true"], RULES),
-    D::only("ip6tables", Switch, &["true"], RULES),
+    D::new(
+        "iptables",
+        "iptables",
+        Switch,
+        "Add firewall rules; without them, published ports are proxied and nothing is masqueraded or isolated (default true)",
+    ),
+    D::new("ip6tables", "ip6tables", Switch, "The same for IPv6; it must equal iptables"),
     D::only("ip-forward", Switch, &["true"], "networks need it: use default-network=none"),
     D::only("firewall-backend", Text, &["", "nftables"], "isopod always uses nftables"),
     D::only(

@@ -29,8 +29,7 @@ pub(crate) enum Host {
 #[derive(Debug)]
 pub(crate) struct Settings {
     pub(crate) engine: Config,
-    /// Directories of CDI specifications; empty for the usual ones.
-    pub(crate) cdi_directories: Vec<PathBuf>,
+    pub(crate) open_options: isopod_engine::OpenOptions,
     pub(crate) hosts: Vec<Host>,
     pub(crate) group: Option<u32>,
     pub(crate) pid_file: PathBuf,
@@ -81,12 +80,7 @@ impl Settings {
         };
         engine.live.debug = log_level >= LevelFilter::DEBUG;
         Ok(Self {
-            cdi_directories: values
-                .get("cdi-spec-dir")
-                .into_iter()
-                .flatten()
-                .map(PathBuf::from)
-                .collect(),
+            open_options: open_options(&values)?,
             hosts,
             group: group(one("group").map(String::as_str), engine.rootless)?,
             pid_file: one("pidfile")
@@ -102,6 +96,24 @@ impl Settings {
             engine,
         })
     }
+}
+
+fn open_options(values: &Values) -> Result<isopod_engine::OpenOptions, DaemonError> {
+    let is_on = |flag: &str| {
+        let last = values.get(flag).and_then(|texts| texts.last());
+        last.map(|text| switch(flag, text)).transpose()
+    };
+    let has_rules = is_on("iptables")?.unwrap_or(true);
+    if let Some(has_ipv6_rules) = is_on("ip6tables")?.filter(|on| *on != has_rules) {
+        let reason = "one table has the rules of both families: give iptables the same value";
+        return Err(invalid("ip6tables", &has_ipv6_rules.to_string(), reason));
+    }
+
+    let directories = values.get("cdi-spec-dir").into_iter().flatten();
+    Ok(isopod_engine::OpenOptions {
+        cdi_directories: directories.map(PathBuf::from).collect(),
+        without_firewall_rules: !has_rules,
+    })
 }
 
 /// Drops empty strings and lists, and the zeros with which dockerd means "use the default".
@@ -410,7 +422,7 @@ mod tests {
             ("log-opt", "=x"),
             ("init", "maybe"),
             ("storage-driver", "zfs"),
-            ("iptables", "false"),
+            ("ip-forward", "false"),
             ("authorization-plugin", "casbin"),
             ("seccomp-profile", "/nonexistent"),
             ("max-concurrent-downloads", "none"),

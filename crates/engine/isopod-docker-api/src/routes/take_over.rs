@@ -36,3 +36,16 @@ pub(crate) async fn take_over(mut call: Call) -> ApiResult<Reply> {
     call.api.engine.take_over(&call.name, request).await?;
     Reply::no_content()
 }
+
+#[derive(Default, Deserialize)]
+#[serde(default, deny_unknown_fields, rename_all = "PascalCase")]
+struct DrainRequest {
+    drain_seconds: u32,
+}
+
+/// `POST /containers/{name}/drain`.
+pub(crate) async fn drain(mut call: Call) -> ApiResult<Reply> {
+    let DrainRequest { drain_seconds } = call.json().await?;
+    call.api.engine.drain_container(&call.name, Duration::from_secs(drain_seconds.into())).await?;
+    Reply::no_content()
+}

@@ -85,6 +85,7 @@ impl Engine {
         let target = Arc::clone(container);
         let task = tokio::spawn(async move {
             tokio::time::sleep(wait).await;
+            drop(engine.recovery.read().await);
             engine.await_dependencies(&target).await;
             if target.status() != Status::Restarting || engine.is_host_stopping() {
                 return;

@@ -12,6 +12,7 @@ use isopod_journal::Journal;
 use serde::Deserialize;
 
 use super::{names, origin};
+use crate::app_holds::AppHolds;
 
 const DIRECTORY: &str = "image-holds";
 
@@ -31,12 +32,14 @@ pub(crate) struct Holds {
     ids: BTreeSet<String>,
     /// Whether every image with a name is held.
     all_named: bool,
+    applications: AppHolds,
 }
 
 impl Holds {
     /// Reads the files. One that is not understood holds every image with a name.
     pub(crate) fn read(data_root: &Path, store: &Images, journal: Arc<Journal>) -> Self {
-        let mut holds = Self { journal, ids: BTreeSet::new(), all_named: false };
+        let applications = AppHolds::read(data_root);
+        let mut holds = Self { journal, ids: BTreeSet::new(), all_named: false, applications };
         let entries = std::fs::read_dir(data_root.join(DIRECTORY)).into_iter().flatten().flatten();
         for path in entries.map(|entry| entry.path()) {
             if path.extension().is_none_or(|extension| extension != "json") {
@@ -58,6 +61,10 @@ impl Holds {
 
     pub(crate) fn contains(&self, image: &Image) -> bool {
         let id = image.id.to_string();
+        if self.applications.has_image(&id) {
+            return true;
+        }
+
         let is_local = |name: &String| {
             !names::parse(name).is_ok_and(|name| origin::was_pulled(&self.journal, &name, &id))
         };

@@ -67,6 +67,7 @@ impl Engine {
             Ok(namespace)
         })
         .await?;
+        self.networks.forget_redirects(&container.id);
         self.networks.sandboxes().insert(container.id.clone(), Arc::new(namespace));
         let engine = Arc::clone(self);
         tokio::task::spawn_blocking(move || {
@@ -89,6 +90,9 @@ impl Engine {
                 engine.make_interface(&namespace, &joined)?;
             }
             engine.networks.fabric.publish(&record.networks.published)?;
+            if record.networks.endpoints.keys().any(|name| name != "bridge") {
+                engine.update_services_now();
+            }
             engine.open_resolver(&record, &namespace)
         });
         match sockets.await? {
@@ -113,6 +117,7 @@ impl Engine {
             record.networks.published.clear();
             record.networks.endpoints.values_mut().for_each(|endpoint| endpoint.active = None);
         });
+        self.networks.forget_redirects(&container.id);
         let interfaces = self.release_endpoints(&before);
         let published = before.published.clone();
         let engine = Arc::clone(self);
@@ -183,15 +188,11 @@ impl Engine {
             let network =
                 self.networks.find(&endpoint.network_id).or_else(|_| self.networks.find(name))?;
             endpoint.network_id.clone_from(&network.id);
-            order.push((
-                Reverse(endpoint.settings.gateway_priority),
-                network.internal,
-                !network.ipv4,
-                name.clone(),
-            ));
+            order.push((gateway_rank(&network, endpoint), name.clone()));
         }
         order.sort();
-        let outcome = self.take_in_order(record, &mut networks, order.into_iter().map(|o| o.3));
+        let outcome =
+            self.take_in_order(record, &mut networks, order.into_iter().map(|(_, name)| name));
         if let Err(error) = outcome {
             self.release_endpoints(&networks);
             return Err(error);
@@ -214,7 +215,7 @@ impl Engine {
         for name in order {
             let endpoint = networks.endpoints.get_mut(&name).expect("a name of this map");
             let network = self.networks.find(&endpoint.network_id)?;
-            let mut active = self.networks.take(&network, endpoint)?;
+            let mut active = self.networks.take(&network, record, endpoint)?;
             let options = EndpointOptions::parse(&endpoint.settings.driver_options)?;
             active.interface = match options.interface {
                 Some(name) => name,
@@ -286,6 +287,12 @@ impl Engine {
     }
 }
 
+/// Ranks a network as the one with a container's default routes: the least wins, and then the name.
+pub(super) fn gateway_rank(network: &Network, endpoint: &Endpoint) -> impl Ord + use<> {
+    let is_swarms = network.name == super::overlay::GATEWAY_NETWORK;
+    (Reverse(endpoint.settings.gateway_priority), network.internal, is_swarms, !network.ipv4)
+}
+
 /// The gateways that a container's default routes go by, for this endpoint.
 pub(super) fn default_gateways(network: &Network, endpoint: &ActiveEndpoint) -> Vec<IpAddr> {
     if network.internal || !endpoint.is_default { Vec::new() } else { endpoint.gateways.clone() }
@@ -313,7 +320,12 @@ impl Numbers {
 
 impl Networks {
     /// Takes addresses for an endpoint. Its interface is not named yet.
-    pub(super) fn take(&self, network: &Network, endpoint: &Endpoint) -> Result<ActiveEndpoint> {
+    pub(super) fn take(
+        &self,
+        network: &Network,
+        record: &Record,
+        endpoint: &Endpoint,
+    ) -> Result<ActiveEndpoint> {
         if network.driver == NetworkDriver::Host || network.driver == NetworkDriver::Null {
             return Err(Error::invalid(format_args!(
                 "container cannot be connected to {} network together with others",
@@ -325,6 +337,7 @@ impl Networks {
             .by_id
             .get_mut(&network.id)
             .ok_or_else(|| Error::not_found(format_args!("network {} not found", network.id)))?;
+        let replica = super::services::replica_of(record, endpoint);
         let mut taken: Vec<Subnet> = Vec::new();
         for v6 in [false, true] {
             if v6 && !network.ipv6 {
@@ -335,7 +348,7 @@ impl Networks {
             } else {
                 endpoint.settings.ipv4.map(IpAddr::from)
             };
-            match take_address(entry, v6, wanted) {
+            match take_address(entry, v6, wanted, replica.as_deref()) {
                 Ok(address) => taken.extend(address),
                 Err(error) => {
                     taken.iter().for_each(|address| entry.release(address.address()));
@@ -343,6 +356,10 @@ impl Networks {
                 }
             }
         }
+        for address in &taken {
+            entry.reservations.cede(address.address(), replica.as_deref());
+        }
+
         // Updaters copy a container's MAC address from `inspect` to its successor. One that followed
         // from the IP address would then collide with that address's next holder.
         let mac = endpoint.settings.mac.unwrap_or_else(Mac::random);
@@ -387,7 +404,12 @@ impl Networks {
 }
 
 /// Takes an address of a family; `None` if the network has no subnet of it.
-fn take_address(entry: &mut Entry, v6: bool, wanted: Option<IpAddr>) -> Result<Option<Subnet>> {
+fn take_address(
+    entry: &mut Entry,
+    v6: bool,
+    wanted: Option<IpAddr>,
+    replica: Option<&str>,
+) -> Result<Option<Subnet>> {
     let mut pools: Vec<_> =
         entry.addresses.iter_mut().filter(|pool| pool.subnet().is_v6() == v6).collect();
     if let Some(wanted) = wanted {
@@ -401,7 +423,7 @@ fn take_address(entry: &mut Entry, v6: bool, wanted: Option<IpAddr>) -> Result<O
     }
     let mut failure = None;
     for pool in pools {
-        match pool.take_any() {
+        match entry.reservations.take_from(pool, replica) {
             Ok(address) => return Ok(Some(pool.subnet().with_address(address))),
             Err(error) => failure = Some(error),
         }

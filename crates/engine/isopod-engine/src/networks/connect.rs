@@ -1,7 +1,7 @@
 //! Putting containers into networks and taking them out: at their creation, and later, while they
 //! run or not.
 
-use super::attach::{Joined, default_gateways, interface_prefix};
+use super::attach::{Joined, default_gateways, gateway_rank, interface_prefix};
 use super::{Networks, OverlayNetwork, split_link};
 use crate::containers::{Container, Record};
 use crate::engine::blocking;
@@ -9,7 +9,7 @@ use crate::error::{Error, ErrorKind, Result};
 use crate::{
     ContainerNetworks, Endpoint, EndpointSettings, Engine, Network, NetworkDriver, NetworkMode,
 };
-use isopod_network::{EndpointOptions, Namespace};
+use isopod_network::{EndpointOptions, Namespace, Publication};
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -125,6 +125,7 @@ impl Engine {
         let joined = network.clone();
         blocking(move || engine.connect_running(&target, &joined, endpoint)).await?;
         self.commit_record(&container.record()).await?;
+        self.update_services().await;
         self.refresh_names(&container).await;
         if let Err(error) = self.resume_names_of(&container).await {
             tracing::warn!(container = %container.id, error = %error.full_message(), "cannot start the container's DNS server");
@@ -141,7 +142,7 @@ impl Engine {
     ) -> Result<()> {
         let record = container.record();
         let namespace = Namespace::of_process(record.state.pid)?;
-        let mut active = self.networks.take(network, &endpoint)?;
+        let mut active = self.networks.take(network, &record, &endpoint)?;
         let prefix = interface_prefix(network)?;
         let present = namespace.interfaces()?;
         let options = EndpointOptions::parse(&endpoint.settings.driver_options)?;
@@ -237,6 +238,7 @@ impl Engine {
         self.commit_record(&container.record()).await?;
         settled?;
         if active {
+            self.update_services().await;
             self.refresh_names(&container).await;
             self.network_event(&network, "disconnect", &[("container", container.id.clone())]);
         }
@@ -253,21 +255,21 @@ impl Engine {
         let mut networks = record.networks.clone();
         let endpoint = networks.endpoints.remove(&network.name).expect("the caller looked");
         let active = endpoint.active.clone().expect("the caller looked");
-        if active.is_default {
-            self.unpublish(&mut networks)?;
-        }
         namespace.remove_interface(&active.interface)?;
+
+        let chosen = self.choose_default(&namespace, &record, &mut networks);
+        // No port may lead to an address that another container can get.
+        let is_left =
+            |port: &Publication| active.addresses.iter().any(|it| it.address() == port.container);
+        let stranded = Vec::from_iter(networks.published.extract_if(.., |port| is_left(port)));
+        let chosen = chosen.and(self.withdraw_ports(&stranded));
+
         self.release_endpoints(&ContainerNetworks {
             endpoints: BTreeMap::from([(network.name.clone(), endpoint)]),
             published: Vec::new(),
         });
-        let chosen = self.choose_default(&namespace, &record, &mut networks);
         container.change(|record| record.networks = networks);
         chosen
-    }
-
-    fn unpublish(&self, networks: &mut ContainerNetworks) -> Result<()> {
-        self.withdraw_ports(&std::mem::take(&mut networks.published))
     }
 
     /// Lets the default routes go by the network that they should go by, and publishes there.
@@ -277,46 +279,43 @@ impl Engine {
         record: &Record,
         networks: &mut ContainerNetworks,
     ) -> Result<()> {
-        let current = networks
-            .endpoints
-            .iter()
-            .find(|(_, e)| e.active.as_ref().is_some_and(|a| a.is_default));
-        let mut best = current.map(|(name, e)| (name.clone(), e.settings.gateway_priority));
-        for (name, endpoint) in &networks.endpoints {
-            let internal = self.networks.find(&endpoint.network_id)?.internal;
-            let priority = endpoint.settings.gateway_priority;
-            if endpoint.active.is_some()
-                && !internal
-                && best.as_ref().is_none_or(|(_, other)| priority > *other)
-            {
-                best = Some((name.clone(), priority));
+        let mut candidates = Vec::new();
+        for (name, endpoint) in networks.endpoints.iter().filter(|(_, it)| it.active.is_some()) {
+            let network = self.networks.find(&endpoint.network_id)?;
+            if !network.internal {
+                candidates.push((gateway_rank(&network, endpoint), name.clone(), network));
             }
         }
-        let current = current.map(|(name, _)| name.clone());
-        let best = best.map(|(name, _)| name);
-        if best == current {
+        let best = candidates.into_iter().min_by(|a, b| (&a.0, &a.1).cmp(&(&b.0, &b.1)));
+        let Some((_, best, network)) = best else { return Ok(()) };
+        if networks.endpoints[&best].active.as_ref().is_some_and(|active| active.is_default) {
             return Ok(());
         }
-        self.unpublish(networks)?;
+
+        let before = Record { networks: networks.clone(), ..record.clone() };
         for (name, endpoint) in &mut networks.endpoints {
             if let Some(active) = &mut endpoint.active {
-                active.is_default = Some(name) == best.as_ref();
+                active.is_default = *name == best;
             }
         }
-        let Some(endpoint) = best.and_then(|name| networks.endpoints.get(&name)) else {
-            return Ok(());
-        };
-        let network = self.networks.find(&endpoint.network_id)?;
-        let active = endpoint.active.as_ref().expect("only such ones are chosen");
-        namespace.set_gateways(&active.interface, &default_gateways(&network, active))?;
-        networks.published = self.publish_ports(self.take_ports(record, networks)?)?;
-        Ok(())
+
+        // The ports keep their numbers on the host, also those that the engine chose.
+        let after = Record { networks: networks.clone(), ..record.clone() };
+        networks.published = self.move_ports(&before, &after)?;
+        let active = networks.endpoints[&best].active.as_ref().expect("only such ones are chosen");
+        Ok(namespace.set_gateways(&active.interface, &default_gateways(&network, active))?)
     }
 }
 
 /// Whether a container of such a network mode can be in a network besides.
 fn check_mode(record: &Record, network: &Network) -> Result<()> {
     let forbidden = |text: &str| Err(Error::new(ErrorKind::Forbidden, text));
+    if record.pod.is_some() {
+        return forbidden(
+            "a task or a pod's container cannot join further networks: use docker service update --network-add",
+        );
+    }
+
     match (&record.host.network_mode, network.driver) {
         (NetworkMode::Host, _) | (_, NetworkDriver::Host) => forbidden(
             "cannot connect container to host network - container must be created in host network mode",

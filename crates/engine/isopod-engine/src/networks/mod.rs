@@ -17,6 +17,7 @@ mod recover;
 mod remove;
 mod republish;
 mod resolve;
+mod services;
 mod step;
 mod take_over;
 
@@ -37,7 +38,7 @@ use isopod_journal::{Batch, Journal};
 use isopod_network::dns::Resolver;
 use isopod_network::{Addresses, Bridge, BridgeOptions, Fabric, Namespace, Zone};
 use std::collections::{BTreeMap, HashMap};
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv4Addr};
 use std::sync::{Arc, Mutex, MutexGuard};
 
 const PREFIX: &str = "network/";
@@ -55,6 +56,9 @@ pub(crate) struct Networks {
     sandboxes: Mutex<HashMap<String, Arc<Namespace>>>,
     /// Name services of running containers.
     resolvers: Mutex<HashMap<String, Resolver>>,
+    /// Held while the services' addresses are updated.
+    service_turn: Mutex<()>,
+    installed: Mutex<services::Installed>,
     pub(crate) options: NetworkOptions,
     overlay_driver: std::sync::OnceLock<std::sync::Weak<dyn OverlayDriver>>,
     /// Seed of the engine's own range of IPv6 addresses.
@@ -74,6 +78,9 @@ struct Entry {
     addresses: Vec<Addresses>,
     /// Whether there is a record of it in the journal.
     recorded: bool,
+    reservations: services::Reservations,
+    /// The reserved addresses whose replicas run at another, with that other.
+    redirects: BTreeMap<Ipv4Addr, Ipv4Addr>,
 }
 
 impl Entry {
@@ -90,7 +97,8 @@ impl Entry {
                 addresses
             })
             .collect();
-        Self { network, addresses, recorded }
+        let reservations = services::Reservations::default();
+        Self { network, addresses, recorded, reservations, redirects: BTreeMap::new() }
     }
 
     fn release(&mut self, address: IpAddr) {
@@ -127,7 +135,10 @@ impl Networks {
                 Error::internal(format_args!("the journal's record {key} is damaged"))
                     .because(source)
             })?;
-            index.by_id.insert(network.id.clone(), Entry::new(network, true));
+            let reservations = services::Reservations::load(journal, &network);
+            index
+                .by_id
+                .insert(network.id.clone(), Entry { reservations, ..Entry::new(network, true) });
         }
         let mut fabric = Fabric::new(&plain, &table, config.exec_root.join("network"))
             .with_firewall_mode(config.network.firewall_mode);
@@ -140,6 +151,8 @@ impl Networks {
             fabric,
             sandboxes: Mutex::default(),
             resolvers: Mutex::default(),
+            service_turn: Mutex::default(),
+            installed: Mutex::default(),
             options: config.network.clone(),
             overlay_driver: std::sync::OnceLock::new(),
             seed,

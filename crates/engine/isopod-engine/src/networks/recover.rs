@@ -80,6 +80,7 @@ impl Engine {
             }
             known.push(bridge);
         }
+        self.resume_services();
         Ok(self.networks.fabric.reconcile(&wanted, &known, &ports, &published)?)
     }
 

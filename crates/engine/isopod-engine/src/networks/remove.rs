@@ -46,7 +46,8 @@ impl Engine {
         // From here on nobody can join it.
         let entry = self.networks.lock().by_id.remove(&network.id);
         let outcome = (|| {
-            self.journal.commit(Batch::new().delete(key(network)))?;
+            self.journal
+                .commit(Batch::new().delete(key(network)).delete(super::services::key(network)))?;
             crate::failpoint::reach("network.unrecorded");
             if network.driver == NetworkDriver::Bridge {
                 self.networks.fabric.remove(&bridge_of(network)?)?;

@@ -54,14 +54,27 @@ impl View {
         seen.into_iter().map(one).collect()
     }
 
-    fn in_network(&self, engine: &Engine, network: &Seen, name: &str) -> Vec<IpAddr> {
+    fn in_network(
+        &self,
+        engine: &Engine,
+        network: &Seen,
+        name: &str,
+        is_stable: bool,
+    ) -> Vec<IpAddr> {
         let linked = network.links.iter().map(|link| split_link(link));
         let linked = linked.filter(|(_, alias)| alias.eq_ignore_ascii_case(name));
         let targets: Vec<_> = linked
             .filter_map(|(target, _)| engine.containers.find(target).ok().map(|c| c.id.clone()))
             .collect();
+        // A build's step has no redirects.
+        let asker = self.container.upgrade();
+        let is_stable = is_stable && asker.is_some_and(|it| engine.containers.find(&it.id).is_ok());
+
+        // Each address, and whether its service's reserved one stands for it.
         let mut found = Vec::new();
         for container in engine.containers.all() {
+            // A program may bind to what its own name resolves to.
+            let is_other = !std::ptr::eq(Arc::as_ptr(&container), self.container.as_ptr());
             container.look(|record| {
                 let Some(endpoint) = record.networks.endpoints.get(&network.name) else { return };
                 let Some(active) = endpoint.active.as_ref() else { return };
@@ -74,11 +87,16 @@ impl View {
                 };
                 if endpoint.network_id == network.id && (targets.contains(&record.id) || is_named())
                 {
-                    found.extend(active.addresses.iter().map(|address| address.address()));
+                    let is_stable = is_stable && is_other;
+                    found.extend(active.addresses.iter().map(|it| (it.address(), is_stable)));
                 }
             });
         }
-        found
+
+        let shown = |(address, is_stable)| {
+            if is_stable { engine.networks.service_address(&network.id, address) } else { address }
+        };
+        found.into_iter().map(shown).collect()
     }
 }
 
@@ -86,12 +104,13 @@ impl Names for View {
     fn addresses(&self, name: &str) -> Option<Vec<IpAddr>> {
         let engine = self.engine.upgrade()?;
         for network in self.networks() {
-            let mut found = self.in_network(&engine, &network, name);
+            let mut found = self.in_network(&engine, &network, name, true);
             if found.is_empty()
                 && let Some(short) =
                     name.strip_suffix(&network.name).and_then(|rest| rest.strip_suffix('.'))
             {
-                found = self.in_network(&engine, &network, short);
+                // A reverse lookup gives this form, which must lead back to the same address.
+                found = self.in_network(&engine, &network, short, false);
             }
             if found.len() > 1 {
                 // Each of them is first as often as the others.

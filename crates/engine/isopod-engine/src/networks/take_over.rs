@@ -55,6 +55,25 @@ impl Engine {
         Ok(())
     }
 
+    /// Takes a container's aliases away, and waits for its connections to end. It keeps running.
+    #[doc(hidden)]
+    pub async fn drain_container(self: &Arc<Self>, name: &str, timeout: Duration) -> Result<()> {
+        let container = self.containers.find(name)?;
+        let operation = container.operation.lock().await;
+        if !container.status().is_alive() {
+            return Ok(());
+        }
+
+        let record = container.change(|record| {
+            record.networks.endpoints.values_mut().for_each(|it| it.settings.aliases.clear());
+        });
+        self.commit_record(&record).await?;
+        drop(operation);
+
+        drain(&container, timeout).await;
+        Ok(())
+    }
+
     async fn switch(
         self: &Arc<Self>,
         old: &Arc<Container>,
@@ -96,6 +115,7 @@ impl Engine {
             batch = batch.put(record.key(), record.to_bytes());
         }
         self.commit(batch).await?;
+        self.update_services().await;
 
         self.container_event(old, "rename", &[("oldName", format!("/{}", new_record.name))]);
         self.container_event(new, "rename", &[("oldName", format!("/{}", old_record.name))]);
@@ -104,7 +124,7 @@ impl Engine {
 
     /// Publishes the ports of `new` and withdraws those of `old`, wholly or not at all. A port of the
     /// host that both have is never without a container.
-    fn move_ports(&self, old: &Record, new: &Record) -> Result<Vec<Publication>> {
+    pub(super) fn move_ports(&self, old: &Record, new: &Record) -> Result<Vec<Publication>> {
         let fabric = &self.networks.fabric;
         let mut gone = old.networks.published.clone();
         let (mut from, mut to, mut missing) = (Vec::new(), Vec::new(), Vec::new());

@@ -1,0 +1,61 @@
+//! Images and volumes that an application needs for a rollback, although no container uses them.
+//!
+//! Each application keeps a file `DATA-ROOT/apps/NAME/holds.json`.
+
+use serde::Deserialize;
+use std::collections::BTreeSet;
+use std::io::ErrorKind;
+use std::path::Path;
+
+#[derive(Deserialize)]
+struct HoldFile {
+    version: u32,
+    #[serde(default)]
+    images: Vec<String>,
+    #[serde(default)]
+    volumes: Vec<String>,
+}
+
+/// The images and volumes that pruning and the disk budget leave alone.
+#[derive(Default)]
+pub(crate) struct AppHolds {
+    image_ids: BTreeSet<String>,
+    volumes: BTreeSet<String>,
+    /// Whether a file was not understood. Then everything is held.
+    holds_all: bool,
+}
+
+impl AppHolds {
+    pub(crate) fn read(data_root: &Path) -> Self {
+        let mut holds = Self::default();
+        for application in std::fs::read_dir(data_root.join("apps")).into_iter().flatten().flatten()
+        {
+            let path = application.path().join("holds.json");
+            let bytes = match std::fs::read(&path) {
+                Err(error)
+                    if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) =>
+                {
+                    continue;
+                }
+                read => read.unwrap_or_default(),
+            };
+
+            if let Ok(HoldFile { version: 1, images, volumes }) = serde_json::from_slice(&bytes) {
+                holds.image_ids.extend(images);
+                holds.volumes.extend(volumes);
+            } else {
+                tracing::warn!(path = %path.display(), "the file is damaged or from a newer isopod, so no image or volume is pruned");
+                holds.holds_all = true;
+            }
+        }
+        holds
+    }
+
+    pub(crate) fn has_image(&self, id: &str) -> bool {
+        self.holds_all || self.image_ids.contains(id)
+    }
+
+    pub(crate) fn has_volume(&self, name: &str) -> bool {
+        self.holds_all || self.volumes.contains(name)
+    }
+}
