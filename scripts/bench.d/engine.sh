@@ -118,6 +118,33 @@ compare "the same by isopod's own command" 0.15 "$isopod build --quiet $area/cac
 RUNS=3 compare "docker build, three independent stages" 0.5 \
     "$ours build --quiet --no-cache $area/stages" "$theirs build --quiet --no-cache $area/stages"
 
+# A rebuild after a one-line change, in a context of 50,000 files and 1 GB. dockerd's side needs buildx.
+if docker buildx version >/dev/null 2>&1; then
+    large=$area/large
+    for directory in $(seq 50); do
+        mkdir -p "$large/assets/$directory"
+        head -c 20000000 /dev/urandom | split -a 3 -b 20000 - "$large/assets/$directory/"
+    done
+    printf 'FROM box\nCOPY assets /assets\nCOPY main /main\n' >"$large/Dockerfile"
+    # rebuild CLIENT changes the line and builds.
+    cat >"$area/rebuild" <<END
+#!/bin/sh
+date +%s%N >"$large/main"
+DOCKER_BUILDKIT=1 exec "\$@" build --progress plain "$large"
+END
+    chmod +x "$area/rebuild"
+    WARMUP=1 RUNS=3 compare "docker build after a one-line change, 1 GB" 0.5 "$area/rebuild $ours" "$area/rebuild $theirs"
+    WARMUP=1 RUNS=3 compare "the same by isopod's own command" 0.5 "$area/rebuild $isopod" "$area/rebuild $theirs"
+    # The clients count differently: isopod reports only content to buildx, and the others the list of files too.
+    for client in "$ours" "$isopod" "$theirs"; do
+        # shellcheck disable=SC2086
+        note "$client: $("$area/rebuild" $client 2>&1 | grep -o 'transferring context: .*' | tail -n 1)"
+    done
+    rm -rf "$large"
+else
+    note "the rebuild of a large context is skipped: docker has no buildx plugin"
+fi
+
 # nginx behind a published port.
 if [ ! -f "$target/bench-nginx.tar" ]; then
     note "making an image with nginx (once, kept in $target/bench-nginx.tar)"

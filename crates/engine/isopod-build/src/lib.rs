@@ -46,6 +46,8 @@ pub use execute::{
 pub use export::{CacheExport, Export, OptionError, Origin, Provenance, Sbom, boolean_option};
 pub use git::{Fetch, GitError, Repository};
 pub use lint::{Finding, LintInput, LintReport, Rule, lint};
+#[doc(hidden)]
+pub use plan::is_dockerfile_frontend;
 pub use plan::{
     BaseImage, Bases, CopyStep, Input, Op, Plan, PlanError, PlanStage, Planned, RunStep, Step,
     Wanted, plan,

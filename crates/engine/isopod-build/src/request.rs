@@ -46,6 +46,20 @@ pub struct Request {
     pub names: Vec<String>,
 }
 
+impl Request {
+    /// Returns the host name of `RUN`'s containers, if the build chooses one.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn sandbox_hostname(&self) -> Option<&str> {
+        self.argument("BUILDKIT_SANDBOX_HOSTNAME")
+    }
+
+    /// Returns the value of a build argument, unless it is empty.
+    pub(crate) fn argument(&self, name: &str) -> Option<&str> {
+        self.build_args.get(name)?.as_deref().filter(|value| !value.is_empty())
+    }
+}
+
 impl Default for Request {
     fn default() -> Self {
         Self {

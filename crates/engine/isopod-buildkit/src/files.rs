@@ -97,6 +97,18 @@ impl Files {
         })
     }
 
+    /// Returns the files that [`Self::next`] has yet to give.
+    #[doc(hidden)]
+    pub fn listed(&self) -> impl Iterator<Item = &File> {
+        self.waiting.iter().map(|(_, file)| file)
+    }
+
+    /// Skips all files but those at these ascending positions. Call it before [`Self::next`].
+    #[doc(hidden)]
+    pub fn keep_only(&mut self, positions: &[usize]) {
+        self.waiting.retain(|(number, _)| positions.binary_search(&(*number as usize)).is_ok());
+    }
+
     /// The next file. Directories come before what is in them.
     pub async fn next(&mut self) -> Result<Option<File>, SessionError> {
         while self.data().await?.is_some() {}

@@ -31,6 +31,7 @@ const REQUESTS: usize = 16;
 pub struct Session {
     pub(crate) caller: Caller,
     methods: Arc<HashSet<String>>,
+    shared_key: Arc<str>,
 }
 
 /// A selection of a directory's files. Patterns are those of `.dockerignore`.
@@ -55,8 +56,14 @@ impl Selection {
 }
 
 impl Session {
-    pub(crate) fn new(caller: Caller, methods: HashSet<String>) -> Self {
-        Self { caller, methods: Arc::new(methods) }
+    pub(crate) fn new(caller: Caller, methods: HashSet<String>, shared_key: &str) -> Self {
+        Self { caller, methods: Arc::new(methods), shared_key: shared_key.into() }
+    }
+
+    /// Returns the name that the client gives to all sessions of one directory.
+    #[doc(hidden)]
+    pub fn shared_key(&self) -> &str {
+        &self.shared_key
     }
 
     /// Lists files, and makes ready to fetch them.

@@ -46,6 +46,7 @@ impl Shared {
 pub struct Place {
     sessions: Sessions,
     offer: Offer,
+    shared_key: String,
 }
 
 impl Sessions {
@@ -59,7 +60,7 @@ impl Sessions {
             return Err(SessionError::Exists(offer.id));
         }
         by_id.insert(offer.id.clone(), None);
-        Ok(Place { sessions: self.clone(), offer })
+        Ok(Place { sessions: self.clone(), offer, shared_key: String::new() })
     }
 
     /// A session, which may still be on its way.
@@ -79,6 +80,14 @@ impl Sessions {
 }
 
 impl Place {
+    /// Sets [`Session::shared_key`].
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_shared_key(mut self, key: String) -> Self {
+        self.shared_key = key;
+        self
+    }
+
     /// Holds the session until the client leaves.
     pub async fn hold<S>(self, stream: S) -> Result<(), hyper::Error>
     where
@@ -87,7 +96,7 @@ impl Place {
         let (caller, connection) = Caller::begin(stream).await?;
         let methods: HashSet<String> =
             self.offer.methods.iter().map(|method| method.to_ascii_lowercase()).collect();
-        let session = Session::new(caller, methods);
+        let session = Session::new(caller, methods, &self.shared_key);
         self.sessions.0.lock().insert(self.offer.id.clone(), Some(session));
         let _ = self.sessions.0.changed.send(());
         connection.await

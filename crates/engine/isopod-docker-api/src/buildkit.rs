@@ -61,7 +61,8 @@ pub(crate) async fn session(call: Call) -> ApiResult<Reply> {
         .buildkit
         .sessions
         .reserve(offer)
-        .map_err(|error| ApiError::conflict(error.to_string()))?;
+        .map_err(|error| ApiError::conflict(error.to_string()))?
+        .with_shared_key(shared_key(&call.headers));
     let upgrade = Upgrade::new(&call.headers, move |stream| async move {
         if let Err(error) = place.hold(stream).await {
             tracing::debug!(error = %isopod_base::chain(&error), "a BuildKit session was interrupted");
@@ -80,4 +81,9 @@ fn offer(headers: &HeaderMap) -> ApiResult<Offer> {
         ApiError::bad_request("expected the session's id in X-Docker-Expose-Session-Uuid")
     })?;
     Ok(Offer { id, methods: all("x-docker-expose-session-grpc-method") })
+}
+
+fn shared_key(headers: &HeaderMap) -> String {
+    let key = headers.get("x-docker-expose-session-sharedkey");
+    key.map(|key| String::from_utf8_lossy(key.as_bytes()).into_owned()).unwrap_or_default()
 }

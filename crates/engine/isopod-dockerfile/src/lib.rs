@@ -24,6 +24,8 @@ mod mount;
 mod parse;
 mod pattern;
 mod source;
+#[doc(hidden)]
+pub mod transfer;
 mod values;
 
 pub use error::{ParseError, Place};

@@ -135,7 +135,7 @@ impl Engine {
     pub(crate) async fn limit_build_cache(&self, limit: Option<u64>) -> Result<()> {
         let Some(limit) = limit else { return Ok(()) };
         let cache = Arc::clone(&self.builds.cache);
-        if blocking(move || Ok(cache.step_bytes())).await? > limit {
+        if blocking(move || Ok(cache.step_bytes())).await? + self.kept_context_bytes() > limit {
             // Nothing kept at all is another request to the cache than one without a limit.
             let what = PruneCache { keep_bytes: limit.max(1), ..PruneCache::default() };
             self.prune_cache(what).await?;

@@ -15,6 +15,9 @@ pub(super) fn add_to_key(run: &RunStep, work: &Work<'_>, key: &mut Key) -> Resul
     key.list(&run.args).list(&run.env).text(&run.user).text(&run.cwd);
     key.text(&format!("{:?}{:?}", run.network, run.security));
     key.optional(run.script.as_ref().map(|(_, content)| content.as_str()));
+    if let Some(hostname) = work.request().sandbox_hostname() {
+        key.text("hostname").text(hostname);
+    }
     mounts::add_to_key(run, work, key)
 }
 

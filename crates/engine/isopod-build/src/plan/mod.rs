@@ -13,7 +13,7 @@ mod select;
 mod stage;
 
 pub use error::PlanError;
-pub use planner::plan;
+pub use planner::{is_dockerfile_frontend, plan};
 pub(crate) use scope::PREDEFINED;
 
 use crate::git::Repository;

@@ -82,17 +82,23 @@ fn attempt(
 /// Front ends in images cannot be run; docker's own language is ours.
 fn check_syntax(file: &Dockerfile) -> Result<(), PlanError> {
     let Some(syntax) = &file.syntax else { return Ok(()) };
-    // The image may come from any mirror.
-    let (repository, name) = syntax.rsplit_once('/').unwrap_or_default();
-    let name = name.split([':', '@']).next().unwrap_or_default();
-    let is_dockers = repository.rsplit('/').next() == Some("docker");
-    if is_dockers && matches!(name, "dockerfile" | "dockerfile-upstream") {
+    if is_dockerfile_frontend(syntax) {
         return Ok(());
     }
     Err(PlanError::Request(format!(
         "{}: syntax {syntax:?} is not supported: docker/dockerfile is the only frontend",
         file.name
     )))
+}
+
+/// Returns whether an image is Docker's own frontend, from any mirror.
+#[doc(hidden)]
+#[must_use]
+pub fn is_dockerfile_frontend(image: &str) -> bool {
+    let (repository, name) = image.rsplit_once('/').unwrap_or_default();
+    let name = name.split([':', '@']).next().unwrap_or_default();
+    let is_dockers = repository.rsplit('/').next() == Some("docker");
+    is_dockers && matches!(name, "dockerfile" | "dockerfile-upstream")
 }
 
 /// The arguments before the first `FROM`.

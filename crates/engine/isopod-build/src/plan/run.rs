@@ -34,6 +34,11 @@ pub(super) fn plan(
             let message = "invalid mount target \"/\": set target=, or a WORKDIR to mount at";
             return Err(context.error(instruction, message));
         }
+        if let (MountKind::Cache, Some(namespace)) =
+            (mount.kind, context.arguments.cache_namespace())
+        {
+            mount.id = Some(format!("{namespace}/{}", mount.id.as_ref().unwrap_or(&mount.target)));
+        }
         let from = match (&mount.from, mount.kind) {
             (Some(name), _) => Some(resolve(name, instruction)?),
             (None, MountKind::Bind) => Some(Input::Context(None)),

@@ -12,7 +12,9 @@ pub(crate) const PREDEFINED: [&str; 5] =
     ["http_proxy", "https_proxy", "ftp_proxy", "no_proxy", "all_proxy"];
 
 /// Arguments that say something to the builder and need no `ARG` to count as used.
-const OF_BUILDER: [&str; 5] = [
+const OF_BUILDER: [&str; 7] = [
+    "BUILDKIT_CACHE_MOUNT_NS",
+    "BUILDKIT_SANDBOX_HOSTNAME",
     "SOURCE_DATE_EPOCH",
     "BUILDKIT_DOCKERFILE_CHECK",
     "BUILDKIT_MULTI_PLATFORM",
@@ -51,6 +53,11 @@ impl<'a> Arguments<'a> {
         let value = self.request.build_args.get(name)?;
         self.used.insert(name.to_owned());
         value.clone()
+    }
+
+    /// Returns the prefix that keeps this build's cache mounts apart from those of other builds.
+    pub(super) fn cache_namespace(&self) -> Option<&str> {
+        self.request.argument("BUILDKIT_CACHE_MOUNT_NS")
     }
 
     /// A variable of the platform, for `FROM`.

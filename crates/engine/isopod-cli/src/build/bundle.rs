@@ -1,4 +1,5 @@
-//! The body of a build: one archive with the context and what else goes along.
+//! The body of a build: one archive with the Dockerfile and the secrets. For an engine that cannot
+//! ask for files, it has the whole contexts too.
 
 use std::fs::File;
 use std::io::{self, Read, Write};
@@ -26,6 +27,9 @@ pub(super) fn pack(inputs: &Inputs) -> Result<Payload> {
         Source::Directory(directory) => Some(directory.clone()),
         Source::Nothing => None,
     };
+    if let Some(name) = inputs.contexts.keys().find(|name| name.contains('/')) {
+        anyhow::bail!("the context name {name:?} has a slash, which needs a newer engine");
+    }
     let ignore = match &context {
         Some(directory) => ignore_list(directory, inputs.dockerfile.as_deref())?,
         None => IgnoreList::default(),
@@ -60,8 +64,33 @@ pub(super) fn pack(inputs: &Inputs) -> Result<Payload> {
     Ok(Payload::Stream(receiver))
 }
 
+/// Packs what the engine needs to plan a build: the Dockerfile, its ignore files and the secrets.
+pub(super) fn pack_definition(inputs: &Inputs) -> Result<Vec<u8>> {
+    let mut packer = Packer { builder: tar::Builder::new(Vec::new()) };
+    packer.file("dockerfile", inputs.text.as_deref(), 0o644)?;
+    for (id, value) in &inputs.secrets {
+        packer.file(&format!("secrets/{id}"), Some(value), 0o600)?;
+    }
+
+    if let Source::Directory(directory) = &inputs.source {
+        let own = inputs
+            .dockerfile
+            .iter()
+            .flat_map(|name| [name.clone(), format!("{name}.dockerignore")]);
+        for name in own.chain([".dockerignore".to_owned()]) {
+            let path = directory.join(&name);
+            if path.is_file() {
+                let text =
+                    std::fs::read(&path).with_context(|| format!("read {}", path.display()))?;
+                packer.file(&format!("context/{name}"), Some(&text), 0o644)?;
+            }
+        }
+    }
+    Ok(packer.builder.into_inner()?)
+}
+
 /// The rules of `.dockerignore`; one of the Dockerfile's own goes before the context's.
-fn ignore_list(directory: &Path, dockerfile: Option<&str>) -> Result<IgnoreList> {
+pub(super) fn ignore_list(directory: &Path, dockerfile: Option<&str>) -> Result<IgnoreList> {
     let own = dockerfile.map(|file| directory.join(format!("{file}.dockerignore")));
     let path = own.filter(|path| path.is_file()).unwrap_or_else(|| directory.join(".dockerignore"));
     match std::fs::read_to_string(&path) {
@@ -71,11 +100,11 @@ fn ignore_list(directory: &Path, dockerfile: Option<&str>) -> Result<IgnoreList>
     }
 }
 
-struct Packer {
-    builder: tar::Builder<Pieces>,
+struct Packer<W: Write> {
+    builder: tar::Builder<W>,
 }
 
-impl Packer {
+impl<W: Write> Packer<W> {
     fn file(&mut self, name: &str, content: Option<&[u8]>, mode: u32) -> io::Result<()> {
         let Some(content) = content else { return Ok(()) };
         let mut header = tar::Header::new_gnu();

@@ -209,6 +209,11 @@ impl Display {
         Ok(())
     }
 
+    /// Shows a line about the preparation.
+    pub(super) fn note(&mut self, text: &str) -> Result<()> {
+        self.pull(&JsonMessage { status: text.to_owned(), ..JsonMessage::default() })
+    }
+
     /// Shows a step of a pull.
     pub(super) fn pull(&mut self, message: &JsonMessage) -> Result<()> {
         let text = if message.id.is_empty() {

@@ -162,11 +162,7 @@ impl Inputs {
         let Some((name, value)) = text.split_once('=') else {
             bail!("invalid context value: {text}, expected key=value");
         };
-        if name.is_empty()
-            || name.contains('/') && !value.contains("://")
-            || name == ".."
-            || name == "."
-        {
+        if matches!(name, "" | "." | "..") {
             bail!("invalid context name {name:?}");
         }
         if let Some(image) = value.strip_prefix("docker-image://") {

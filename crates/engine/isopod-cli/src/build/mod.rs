@@ -4,10 +4,12 @@ mod bundle;
 mod cache;
 mod display;
 mod inputs;
+mod listing;
 mod output;
 mod prune;
 mod request;
 mod run;
+mod transfer;
 
 use crate::args::{Flag, boolean, list, text, typed};
 use crate::commands::{Command, Names, Operands};

@@ -6,6 +6,7 @@ use std::rc::Rc;
 use anyhow::{Context, Result, bail};
 use http::Method;
 use isopod_docker_types::{BUILD_EVENT_ID, BuildEvent, ImageInspect, JsonMessage};
+use isopod_dockerfile::transfer::{CALL_ID, Call};
 
 use super::bundle;
 use super::cache::{self, Place};
@@ -13,6 +14,7 @@ use super::display::{Display, Mode};
 use super::inputs::{Inputs, Source};
 use super::output::{self, Kind, Output};
 use super::request;
+use super::transfer::{self, Uploader};
 use crate::args::Parsed;
 use crate::container::Unpack;
 use crate::image::{all_credentials, load_directory, push_image};
@@ -57,13 +59,19 @@ pub(super) async fn build(session: Rc<Session>, flags: Parsed) -> Result<i32> {
     }
     cache_from.extend(loaded.iter().cloned());
     let kept: Vec<Kept> = to.into_iter().enumerate().map(Kept::new).collect();
-    let path = request::path(&flags, &inputs, &cache_from, &kept, session.proxy_variables()?)?;
+    let mut path = request::path(&flags, &inputs, &cache_from, &kept, session.proxy_variables()?)?;
     let mut headers = vec![("X-Registry-Config", all_credentials(&session).await?)];
     if matches!(inputs.source, Source::Directory(_) | Source::Nothing) {
         headers.push(("Content-Type", bundle::CONTENT_TYPE.to_owned()));
     }
-    let body = bundle::pack(&inputs)?;
-    let Some(mut built) = follow(&session, &path, &headers, body, mode).await? else {
+    let (body, uploader) = if transfer::is_possible(&session, &inputs).await {
+        path += &transfer::parameters(&inputs)?;
+        let (body, uploader) = transfer::start(&inputs)?;
+        (body, Some(uploader))
+    } else {
+        (bundle::pack(&inputs)?, None)
+    };
+    let Some(mut built) = follow(&session, &path, &headers, body, uploader, mode).await? else {
         if !flags.on("check") {
             bail!("the engine aborted the build; see its log");
         }
@@ -128,6 +136,7 @@ async fn follow(
     path: &str,
     headers: &[(&str, String)],
     body: Payload,
+    mut uploader: Option<Uploader>,
     mode: Mode,
 ) -> Result<Option<Built>> {
     let response = session.client.stream(Method::POST, path, headers, body).await?;
@@ -137,6 +146,11 @@ async fn follow(
     let tick = std::time::Duration::from_millis(250);
     loop {
         let document = tokio::select! {
+            biased;
+            Some(report) = async { uploader.as_mut()?.reports.recv().await } => {
+                display.note(&report.context("ERROR: cannot transfer the build context")?)?;
+                continue;
+            }
             document = documents.next() => document?,
             // Clocks go on while nothing happens.
             () = tokio::time::sleep(tick), if mode == Mode::Terminal => {
@@ -152,6 +166,11 @@ async fn follow(
                 write!(stderr(), "{}", display.failure()).context("write progress")?;
             }
             bail!("ERROR: failed to solve: {}", message.error);
+        }
+        if let Some(uploader) = uploader.as_mut().filter(|_| message.id == CALL_ID) {
+            let call = message.aux.and_then(Call::from_json);
+            uploader.answer(call.context("invalid request for files from the engine")?).await;
+            continue;
         }
         if message.id != BUILD_EVENT_ID {
             display.pull(&message)?;

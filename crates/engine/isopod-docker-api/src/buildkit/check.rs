@@ -27,7 +27,7 @@ impl Solve<'_> {
         let mut temporaries = Temporaries::new(&self.api.engine);
         self.receive_layouts(&mut options, &session, &mut temporaries).await?;
 
-        let (file, _agents, mut stream) = self.begin(options, Some(&session)).await?;
+        let (file, _client, mut stream) = self.begin(options, Some(&session)).await?;
         let mut failure = None;
         while let Some(progress) = stream.recv().await {
             failure = progress.err().map(|error| error.full_message());

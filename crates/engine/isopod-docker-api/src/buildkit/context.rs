@@ -1,115 +1,142 @@
-//! Contexts on their way: the client's files as the archive with several trees that the engine
-//! takes in.
+//! Serves the engine's requests for files from the directories of a BuildKit client.
 
+use super::dockerfile::ignore_patterns;
 use super::report::Report;
 use bytes::Bytes;
 use isopod_buildkit::proto::control::Vertex;
-use isopod_buildkit::{File, FileKind, Files, SessionError};
-use isopod_tar::{BLOCK, Entry, Kind, Writer};
+use isopod_buildkit::{File, FileKind, Files, Selection, Session};
+use isopod_dockerfile::transfer::{Entry, EntryKind};
+use isopod_engine::ContextTransfer;
+use std::collections::BTreeMap;
 use std::io;
 use std::time::{Duration, Instant};
 use tokio::sync::mpsc;
 
 /// The interval between progress reports to the client about its files.
-const TOLD: Duration = Duration::from_millis(200);
+const REPORT_INTERVAL: Duration = Duration::from_millis(200);
 
-/// The reason for abandoning an archive.
+const PROGRESS: &str = "transferring context:";
+
+/// A client's directories.
 #[derive(Debug)]
-pub(super) enum Stop {
-    /// The engine does not want it any more.
-    Refused,
-    /// The client does not send it.
-    Client(SessionError),
+pub(super) struct Directories {
+    /// Each context's session and directory, by the context's name.
+    pub(super) contexts: BTreeMap<Option<String>, (Session, Selection)>,
+    pub(super) transfers: mpsc::Receiver<ContextTransfer>,
 }
 
-impl From<SessionError> for Stop {
-    fn from(error: SessionError) -> Self {
-        Self::Client(error)
-    }
-}
-
-/// An archive that the engine reads while it is made.
-#[derive(Debug)]
-pub(super) struct Archive(pub(super) mpsc::Sender<io::Result<Bytes>>);
-
-impl Archive {
-    /// Adds a file that is here.
-    pub(super) async fn text(&self, path: &str, text: &str) -> Result<(), Stop> {
-        let mut bytes = Vec::new();
-        let written = Writer::new(&mut bytes).file(path, 0, text.as_bytes());
-        written.expect("the format has words for a plain file");
-        self.send(bytes).await
+impl Directories {
+    /// Serves transfers until the engine needs no more.
+    pub(super) async fn serve(&mut self, report: Report<'_>) {
+        while let Some(transfer) = self.transfers.recv().await {
+            let step = match &transfer.name {
+                None => report.begin("[internal] load build context").await,
+                Some(name) => report.begin(&format!("[context {name}] load from client")).await,
+            };
+            let failure = self.transfer(transfer, report, &step).await;
+            report.end(step, failure.as_deref()).await;
+        }
     }
 
-    /// Adds all files of a directory, below another.
-    pub(super) async fn tree(
+    /// Returns the text of a failure, which the engine has been given too.
+    async fn transfer(
         &self,
-        below: &str,
-        mut files: Files,
+        transfer: ContextTransfer,
         report: Report<'_>,
         step: &Vertex,
-    ) -> Result<(), Stop> {
-        let mut told = Instant::now();
-        let mut bytes = 0;
-        let what = format!("transferring {below}:");
-        while let Some(file) = files.next().await? {
-            let Some(entry) = entry(below, &file) else { continue };
-            let mut header = Vec::new();
-            let written = Writer::new(&mut header).header(&entry);
-            written.expect("the format has words for every file");
-            self.send(header).await?;
-            while let Some(piece) = files.data().await? {
-                bytes += piece.len() as u64;
-                self.send(piece).await?;
-                if told.elapsed() > TOLD {
-                    report.count(step, &what, bytes, false).await;
-                    told = Instant::now();
-                }
+    ) -> Option<String> {
+        let ContextTransfer { name, paths, listing, needed, content } = transfer;
+        let mut files = match self.list(&name, &paths).await {
+            Ok(files) => files,
+            Err(error) => {
+                let text = error.to_string();
+                let _ = listing.send(Err(error));
+                return Some(text);
             }
-            let block = BLOCK as u64;
-            let padding = usize::try_from(file.size.next_multiple_of(block) - file.size);
-            self.send(vec![0u8; padding.expect("less than a block")]).await?;
-        }
-        report.count(step, &what, bytes, true).await;
-        Ok(())
+        };
+
+        let listed = files.listed().enumerate().filter_map(|(at, file)| Some((at, entry(file)?)));
+        let (positions, entries): (Vec<usize>, Vec<Entry>) = listed.unzip();
+        listing.send(Ok(entries)).ok()?;
+        let needed = needed.await.ok()?;
+        files.keep_only(&Vec::from_iter(needed.into_iter().map(|at| positions[at])));
+
+        let error = relay(files, &content, report, step).await.err()?;
+        let text = error.to_string();
+        let _ = content.send(Err(error)).await;
+        Some(text)
     }
 
-    /// Ends it, well or not.
-    pub(super) async fn end(&self, outcome: Result<(), Stop>) {
-        match outcome {
-            Ok(()) => drop(self.send(vec![0u8; 2 * BLOCK]).await),
-            Err(Stop::Refused) => {}
-            Err(Stop::Client(error)) => drop(self.0.send(Err(io::Error::other(error))).await),
+    async fn list(&self, name: &Option<String>, paths: &[String]) -> io::Result<Files> {
+        let (session, selection) = self.contexts.get(name).ok_or(io::ErrorKind::NotFound)?;
+        let mut selection = selection.clone();
+        selection.follow = paths.iter().map(|path| follow_path(path)).collect();
+        if name.is_some() {
+            selection.exclude = ignore_patterns(session, &selection.directory).await?;
         }
-    }
-
-    async fn send(&self, bytes: impl Into<Bytes>) -> Result<(), Stop> {
-        let bytes = bytes.into();
-        if bytes.is_empty() {
-            return Ok(());
-        }
-        self.0.send(Ok(bytes)).await.map_err(|_| Stop::Refused)
+        session.files(&selection).await.map_err(io::Error::other)
     }
 }
 
-/// A file's header. Everything in a context belongs to root.
-fn entry(below: &str, file: &File) -> Option<Entry> {
-    let path = format!("{below}/{}", file.path);
-    let (kind, link) = match &file.kind {
-        FileKind::Regular => (Kind::File, String::new()),
-        FileKind::HardLink(first) => (Kind::HardLink, format!("{below}/{first}")),
-        FileKind::Symlink(target) => (Kind::Symlink, target.clone()),
-        FileKind::Directory => (Kind::Directory, String::new()),
-        FileKind::Pipe => (Kind::Fifo, String::new()),
+/// Passes the files' content on.
+async fn relay(
+    mut files: Files,
+    content: &mpsc::Sender<io::Result<Bytes>>,
+    report: Report<'_>,
+    step: &Vertex,
+) -> io::Result<()> {
+    let mut reported_at = Instant::now();
+    let mut bytes = 0;
+    while files.next().await.map_err(io::Error::other)?.is_some() {
+        while let Some(piece) = files.data().await.map_err(io::Error::other)? {
+            bytes += piece.len() as u64;
+            if content.send(Ok(piece)).await.is_err() {
+                // The engine has failed, and says why.
+                return Ok(());
+            }
+            if reported_at.elapsed() > REPORT_INTERVAL {
+                report.count(step, PROGRESS, bytes, false).await;
+                reported_at = Instant::now();
+            }
+        }
+    }
+    report.count(step, PROGRESS, bytes, true).await;
+    Ok(())
+}
+
+/// Returns a pattern for which the client lists at least what `COPY` finds for `path`. The client
+/// reads it like a line of `.dockerignore`: it trims it, and a leading `!` negates it.
+fn follow_path(path: &str) -> String {
+    let last = path.chars().count().saturating_sub(1);
+    let safe = |(at, character): (usize, char)| {
+        let is_trimmed = character.is_whitespace() && (at == 0 || at == last);
+        if is_trimmed || (at == 0 && character == '!') { '?' } else { character }
+    };
+    path.chars().enumerate().map(safe).collect::<String>().replace("[!", "[^")
+}
+
+/// Converts a file, unless it is a device or a socket.
+fn entry(file: &File) -> Option<Entry> {
+    let kind = match &file.kind {
+        FileKind::Regular => {
+            // The protocol has only the size and the time to tell a change by. A time in whole
+            // seconds was most likely set by a tool, and stays when the content changes.
+            let is_precise = file.modified % 1_000_000_000 != 0;
+            EntryKind::File {
+                size: file.size,
+                version: is_precise.then_some(file.modified.cast_unsigned()),
+            }
+        }
+        FileKind::HardLink(first) => EntryKind::HardLink(first.clone().into()),
+        FileKind::Symlink(target) => EntryKind::Symlink(target.clone().into()),
+        FileKind::Directory => EntryKind::Directory,
+        FileKind::Pipe => EntryKind::Fifo,
         FileKind::Special => return None,
     };
-    let nanos = file.modified.rem_euclid(1_000_000_000);
-    let nanos = u32::try_from(nanos).expect("less than a second");
     Some(Entry {
-        link: link.into_bytes(),
-        size: file.size,
-        stored: file.size,
-        mtime: (file.modified.div_euclid(1_000_000_000), nanos),
-        ..Entry::plain(path.as_bytes(), kind, file.mode)
+        path: file.path.clone().into(),
+        kind,
+        mode: file.mode,
+        modified_ns: file.modified,
     })
 }

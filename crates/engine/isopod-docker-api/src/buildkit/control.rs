@@ -83,7 +83,7 @@ impl Control for Server {
         let place = self.0.buildkit.sessions.reserve(offer);
         let place = place.map_err(|error| Status::already_exists(error.to_string()))?;
         let (stream, answers) = isopod_buildkit::tunnel(request.into_inner());
-        tokio::spawn(place.hold(stream));
+        tokio::spawn(place.with_shared_key(super::shared_key(&headers)).hold(stream));
         let answers: Self::SessionStream = Box::pin(answers);
         Ok(Response::new(answers))
     }

@@ -79,6 +79,17 @@ impl Definition {
     }
 }
 
+/// Returns the patterns of a directory's `.dockerignore`.
+pub(super) async fn ignore_patterns(
+    session: &Session,
+    directory: &str,
+) -> std::io::Result<Vec<String>> {
+    let texts = Texts::fetch(session, directory, &[".dockerignore".to_owned()]).await;
+    let texts = texts.map_err(std::io::Error::other)?;
+    let ignore = IgnoreList::parse(texts.get(".dockerignore").unwrap_or_default());
+    Ok(ignore.map_err(std::io::Error::other)?.patterns())
+}
+
 /// Returns the IDs that one kind of mount needs. An unparsable Dockerfile has none, and the build
 /// reports its error.
 fn mounts(name: &str, text: &str, kind: MountKind) -> BTreeSet<String> {

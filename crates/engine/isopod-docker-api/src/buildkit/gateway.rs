@@ -37,6 +37,22 @@ const OTHERS: &[&str] = &[
     "cache.s3",
 ];
 
+/// What buildx requires before it looks for a policy in a context that is a URL.
+const REMOTE_CONTEXTS: &[&str] = &[
+    "source.git",
+    "source.git.fullurl",
+    "source.git.keepgitdir",
+    "source.git.httpauth",
+    "source.git.knownsshhosts",
+    "source.git.mountsshsock",
+    "source.git.subdir",
+    "source.http",
+    "file.base",
+    "constraints",
+    "platform",
+    "meta.description",
+];
+
 /// Answers the calls of one connection.
 #[derive(Clone)]
 pub(super) struct Server(pub(super) Arc<Api>);
@@ -54,7 +70,7 @@ impl LlbBridge for Server {
         let capability = |id: &&str| Capability { id: (*id).to_owned(), enabled: true };
         Ok(Response::new(PongResponse {
             frontend: CAPABILITIES.iter().map(capability).collect(),
-            definitions: OTHERS.iter().map(capability).collect(),
+            definitions: OTHERS.iter().chain(REMOTE_CONTEXTS).map(capability).collect(),
             workers: vec![worker(&self.0.engine)],
         }))
     }
@@ -67,8 +83,10 @@ impl LlbBridge for Server {
         let name = build_of(&request)?.to_owned();
         let SolveRequest { frontend, attributes, inputs, .. } = request.into_inner();
         if frontend.is_empty() {
+            // buildx looks for a source policy in a remote context this way, and takes "not found"
+            // for its absence. The build then fails if the context does have one.
             return Err(Status::unimplemented(
-                "LLB definitions are not supported: expected a Dockerfile",
+                "LLB definitions are not supported: expected a Dockerfile (frontend not found)",
             ));
         }
         let request_id = attributes.get("requestid").cloned();

@@ -1,7 +1,7 @@
 //! Where a build's files come from: directories of the client, or one archive.
 
 use super::agents::Agents;
-use super::context::{Archive, Stop};
+use super::context::Directories;
 use super::dockerfile::Definition;
 use super::options::Options;
 use super::outputs::no_session;
@@ -9,7 +9,9 @@ use super::progress::Steps;
 use super::report::Report;
 use super::solve::Solve;
 use isopod_buildkit::{Selection, Session, SessionError};
-use isopod_engine::{BuildStream, ByteStream};
+use isopod_engine::{BuildStream, ByteStream, ClientContexts};
+use std::collections::BTreeMap;
+use std::convert::Infallible;
 use tokio::sync::mpsc;
 use tokio_stream::StreamExt;
 use tonic::Status;
@@ -23,13 +25,30 @@ const PIECES: usize = 16;
 /// URL prefix that a client puts before the name of its archive.
 const UPLOAD: &str = "http://buildkit-session/";
 
+/// The services of the client that a build uses while it runs.
+#[derive(Default)]
+pub(super) struct Client {
+    _agents: Option<Agents>,
+    directories: Option<Directories>,
+}
+
+impl Client {
+    /// Serves the engine's requests for files.
+    pub(super) async fn serve(&mut self, report: Report<'_>) -> Infallible {
+        if let Some(directories) = &mut self.directories {
+            directories.serve(report).await;
+        }
+        std::future::pending().await
+    }
+}
+
 impl Solve<'_> {
-    /// Gives the engine what it needs, and has it begin. The agents are for the steps.
+    /// Gives the engine the Dockerfile, and has it begin.
     pub(super) async fn begin(
         &self,
         mut options: Options,
         session: Option<&Session>,
-    ) -> Result<(Definition, Option<Agents>, BuildStream), Status> {
+    ) -> Result<(Definition, Client, BuildStream), Status> {
         let archive = options.archive.take();
         let begun = match (archive, session) {
             (Some(archive), _) => self.build_archive(options, archive).await?,
@@ -39,7 +58,7 @@ impl Solve<'_> {
             (None, Some(session)) => return self.build_directories(options, session).await,
             (None, None) => return Err(no_session()),
         };
-        Ok((begun.0, None, begun.1))
+        Ok((begun.0, Client::default(), begun.1))
     }
 
     /// An archive that has the Dockerfile, too.
@@ -107,7 +126,7 @@ impl Solve<'_> {
         &self,
         mut options: Options,
         session: &Session,
-    ) -> Result<(Definition, Option<Agents>, BuildStream), Status> {
+    ) -> Result<(Definition, Client, BuildStream), Status> {
         let report = Report(self.build);
         let files = self.owner(&options, &options.dockerfile_directory, session).await?;
         let context = self.owner(&options, &options.context_directory, session).await?;
@@ -132,35 +151,32 @@ impl Solve<'_> {
             }
             options.request.build.secrets.insert(id.clone(), secret.into());
         }
-        let mut trees = vec![(
-            context,
-            "context".to_owned(),
-            Selection {
-                exclude: file.exclude.clone(),
-                ..Selection::of(&options.context_directory)
-            },
-        )];
+
+        let key = format!("buildkit {} {}", context.shared_key(), options.context_directory);
+        let main = Selection {
+            exclude: file.exclude.clone(),
+            ..Selection::of(&options.context_directory)
+        };
+        let mut contexts = BTreeMap::from([(None, (context, main))]);
         for (name, directory) in &options.contexts {
-            if name.contains('/') {
-                return Err(Status::unimplemented(format!(
-                    "the context {name} is a directory: expected a name without a slash"
-                )));
-            }
             let owner = self.owner(&options, directory, session).await?;
-            trees.push((owner, format!("contexts/{name}"), Selection::of(directory)));
+            contexts.insert(Some(name.clone()), (owner, Selection::of(directory)));
         }
+        let (sender, transfers) = mpsc::channel(1);
+        let names = options.contexts.into_keys().collect();
+        options.extra.client_contexts = Some(ClientContexts { names, key, transfers: sender });
+
         options.request.bundle = true;
         options.request.filtered = true;
-        let (sender, body) = mpsc::channel(PIECES);
-        let request = std::mem::take(&mut options.request);
-        let sent = async {
-            let archive = Archive(sender);
-            archive.end(send(&archive, &file, trees, report).await).await;
-        };
-        let begun = self.api.engine.build_image_with(request, options.extra, body);
-        let (stream, ()) = tokio::join!(begun, sent);
-        match stream {
-            Ok(stream) => Ok((file, agents, stream)),
+        let client =
+            Client { _agents: agents, directories: Some(Directories { contexts, transfers }) };
+        match self
+            .api
+            .engine
+            .build_image_with(options.request, options.extra, bundle(&file.text))
+            .await
+        {
+            Ok(stream) => Ok((file, client, stream)),
             Err(error) => Err(Steps::default().fail(&error, &file).1),
         }
     }
@@ -175,21 +191,16 @@ impl Solve<'_> {
     }
 }
 
-/// Sends everything that the engine needs.
-async fn send(
-    archive: &Archive,
-    file: &Definition,
-    trees: Vec<(Session, String, Selection)>,
-    report: Report<'_>,
-) -> Result<(), Stop> {
-    archive.text("dockerfile", &file.text).await?;
-    for (session, below, selection) in trees {
-        let step = report.begin(&format!("[internal] load build {below}")).await;
-        let files = session.files(&selection).await?;
-        archive.tree(&below, files, report, &step).await?;
-        report.end(step, None).await;
-    }
-    Ok(())
+/// Returns a bundle with nothing but a Dockerfile.
+fn bundle(dockerfile: &str) -> ByteStream {
+    let mut bytes = Vec::new();
+    let written = isopod_tar::Writer::new(&mut bytes).file("dockerfile", 0, dockerfile.as_bytes());
+    written.expect("the format has words for a plain file");
+    bytes.extend([0; 2 * isopod_tar::BLOCK]);
+
+    let (sender, body) = mpsc::channel(1);
+    sender.try_send(Ok(bytes.into())).expect("the channel has room for one piece");
+    body
 }
 
 fn failed(error: &SessionError) -> Status {

@@ -64,7 +64,7 @@ impl Options {
     pub(super) fn read(recipe: &Recipe) -> ApiResult<Self> {
         let source = recipe.attributes.get("source").map(String::as_str).unwrap_or_default();
         let ours = recipe.frontend == "dockerfile.v0"
-            || recipe.frontend == "gateway.v0" && source.starts_with("docker/dockerfile");
+            || recipe.frontend == "gateway.v0" && isopod_build::is_dockerfile_frontend(source);
         if !ours {
             return Err(ApiError::not_implemented(format!(
                 "the frontend {} {source} is not supported: expected docker/dockerfile",

@@ -41,7 +41,7 @@ impl Solve<'_> {
     /// Builds an image, and puts it where it is wanted.
     pub(super) async fn carry_out(
         &self,
-        options: Options,
+        mut options: Options,
         outputs: &Outputs,
     ) -> Result<Response, Status> {
         let session = match self.session {
@@ -50,7 +50,9 @@ impl Solve<'_> {
         };
         // For a remote context or an archive, buildx offers to check sources even without a policy.
         let is_directory = options.request.remote.is_empty();
-        if is_directory && session.as_ref().is_some_and(Session::has_source_policy) {
+        let checks_sources = session.as_ref().is_some_and(Session::has_source_policy);
+        options.extra.refuses_policy_file = checks_sources && !is_directory;
+        if is_directory && checks_sources {
             return Err(Status::unimplemented(
                 "source policies are not supported: build with --policy disabled=true to go without",
             ));
@@ -82,9 +84,14 @@ impl Solve<'_> {
         let platforms = options.extra.platforms.clone();
         // Otherwise the build reports the digest of a manifest or an index.
         let reports_config = platforms.len() <= 1 && !options.extra.export.changes_image();
-        let (file, agents, mut stream) = self.begin(options, session).await?;
-        let (image, names) = self.follow(&mut stream, &file, outputs).await?;
-        drop(agents);
+        let (file, mut client, mut stream) = self.begin(options, session).await?;
+        let (image, names) = tokio::select! {
+            // The end of a transfer is reported before the steps that follow it.
+            biased;
+            never = client.serve(Report(self.build)) => match never {},
+            built = self.follow(&mut stream, &file, outputs) => built?,
+        };
+        drop(client);
 
         let mut response = Response::new();
         self.hand_over(&image, &names, &platforms, outputs, session, &mut response).await?;

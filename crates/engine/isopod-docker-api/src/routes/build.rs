@@ -3,6 +3,7 @@
 mod events;
 mod request;
 mod text;
+mod transfer;
 
 pub(crate) use request::special_arguments;
 
@@ -55,14 +56,31 @@ pub(crate) async fn build(mut call: Call) -> ApiResult<Reply> {
         Box::new(text::Text::new(query.switch("q"), removes))
     };
     let api = call.api.clone();
-    let stream = api.engine.build_image_with(request, options, call.stream_body()).await?;
-    Reply::stream("application/json", |output| narrate(stream, narrator, output))
+    let Some((contexts, transfers)) = request::client_contexts(&call)? else {
+        let stream = api.engine.build_image_with(request, options, call.stream_body()).await?;
+        return Reply::stream("application/json", |output| async move {
+            narrate(stream, narrator, &output).await
+        });
+    };
+
+    options.client_contexts = Some(contexts);
+    let mut parts = transfer::Parts::new(call.stream_body());
+    let (sender, bundle) = tokio::sync::mpsc::channel(1);
+    let begun = api.engine.build_image_with(request, options, bundle);
+    let (stream, ()) = tokio::join!(begun, parts.relay(sender));
+    let stream = stream?;
+    Reply::stream("application/json", |output| async move {
+        tokio::select! {
+            ended = narrate(stream, narrator, &output) => ended,
+            Err(gone) = transfer::serve(transfers, parts, &output) => Err(gone),
+        }
+    })
 }
 
 async fn narrate(
     mut stream: BuildStream,
     mut narrator: Box<dyn Narrator>,
-    output: Output,
+    output: &Output,
 ) -> Result<(), Gone> {
     let mut code = 0;
     while let Some(progress) = stream.recv().await {

@@ -44,7 +44,13 @@ impl Engine {
     /// Lists the build cache.
     pub async fn build_cache(&self) -> Result<Vec<CacheUsage>> {
         let cache = Arc::clone(&self.builds.cache);
-        blocking(move || Ok(cache.list())).await
+        let mirrors = self.builds.mirrors.list();
+        blocking(move || Ok([cache.list(), mirrors].concat())).await
+    }
+
+    /// Returns the size of the contexts that are kept for later builds.
+    pub(crate) fn kept_context_bytes(&self) -> u64 {
+        self.builds.mirrors.list().iter().map(|usage| usage.size).sum()
     }
 
     /// Gives parts of the build cache up.
@@ -57,13 +63,19 @@ impl Engine {
 
     pub(crate) async fn prune_cache(&self, what: PruneCache) -> Result<Pruned> {
         let cache = Arc::clone(&self.builds.cache);
+        let mirrors = Arc::clone(&self.builds.mirrors);
         let images = Images::clone(self.images_store());
         blocking(move || {
             let failed = |source| Error::internal("prune the build cache").because(source);
-            let pruned = cache.prune(&images, &what).map_err(failed)?;
+            let mut pruned = cache.prune(&images, &what).map_err(failed)?;
             if !pruned.ids.is_empty() {
                 images.collect(&CollectPolicy::default())?;
             }
+
+            // Steps are dearer than contexts, which get the room that is left.
+            let contexts = mirrors.prune(&what, what.keep_bytes.saturating_sub(cache.step_bytes()));
+            pruned.ids.extend(contexts.ids);
+            pruned.bytes += contexts.bytes;
             Ok(pruned)
         })
         .await

@@ -82,7 +82,11 @@ impl Job {
             self.lint(&builds).await?;
         }
         self.add_scanner(&mut builds).await?;
-        let contexts = self.fetch_contexts(&builds).await?;
+        let mut contexts = self.fetch_contexts(&builds).await?;
+        let mirrors = match self.options.client_contexts.take() {
+            Some(client) => client.receive(&self.engine, &builds, &mut contexts).await?,
+            None => Vec::new(),
+        };
 
         let builder = self.builder();
         let sender = self.sender.clone();
@@ -99,6 +103,7 @@ impl Job {
                 }
                 several => builder.build_index(several, &contexts, &teller, &cancel),
             };
+            drop(mirrors);
             if let Err(BuildError::Command { code, .. }) = &outcome {
                 let _ = sender.blocking_send(Ok(BuildProgress::ExitCode(*code)));
             }
@@ -203,6 +208,8 @@ impl Job {
         let border = sandbox::Border {
             engine: Arc::clone(&self.engine),
             host: self.request.host.clone(),
+            // Fixed, as in BuildKit, so that programs that record it build reproducibly.
+            hostname: self.request.build.sandbox_hostname().unwrap_or("buildkitsandbox").to_owned(),
             runtime: tokio::runtime::Handle::current(),
         };
         let images = Images::clone(self.engine.images_store());

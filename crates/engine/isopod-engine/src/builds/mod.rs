@@ -3,14 +3,18 @@
 mod bases;
 mod cache;
 mod cache_import;
+mod client;
 mod context;
 mod emulation;
 mod job;
 mod keychain;
+mod mirror;
+mod mirrors;
 mod remote;
 mod sandbox;
 
 pub use cache::CacheBounds;
+pub use client::{ClientContexts, ContextTransfer};
 pub use keychain::Keychain;
 
 use crate::engine::blocking;
@@ -84,6 +88,12 @@ pub struct BuildOptions {
     /// Whether the client is on a limited socket.
     #[doc(hidden)]
     pub is_limited: bool,
+    /// Whether the client would apply a source policy that lies beside the Dockerfile.
+    #[doc(hidden)]
+    pub refuses_policy_file: bool,
+    /// The contexts that stay with the client until the plan says which of their files are read.
+    #[doc(hidden)]
+    pub client_contexts: Option<ClientContexts>,
 }
 
 impl BuildOptions {
@@ -148,6 +158,7 @@ impl Drop for BuildStream {
 pub(crate) struct Service {
     pub(crate) cache: Arc<Cache>,
     scratch: PathBuf,
+    mirrors: Arc<mirrors::Mirrors>,
 }
 
 impl Service {
@@ -159,7 +170,8 @@ impl Service {
         let cache = Cache::open(&root)
             .map_err(|source| Error::internal("open the build cache").because(source))?;
         crate::engine::make_directory(&scratch, 0o700)?;
-        Ok(Self { cache: Arc::new(cache), scratch })
+        let mirrors = Arc::new(mirrors::Mirrors::new(scratch.clone()));
+        Ok(Self { cache: Arc::new(cache), scratch, mirrors })
     }
 }
 
@@ -214,7 +226,19 @@ impl Engine {
         self.check_step_network(&request.host)?;
         let cancel = Cancel::new().map_err(Error::io("begin a build"))?;
         let prepared = self.prepare_context(&mut request, context, &cancel).await?;
+        let policy = format!("{}.rego", prepared.file.name);
+        if options.refuses_policy_file
+            && prepared.contexts.main.iter().any(|it| it.join(&policy).symlink_metadata().is_ok())
+        {
+            return Err(Error::invalid(format_args!(
+                "{policy}: source policies are not supported: build with --policy disabled=true to go without"
+            )));
+        }
         request.build.contexts.extend(options.remote_contexts.keys().cloned());
+        request
+            .build
+            .contexts
+            .extend(options.client_contexts.iter().flat_map(|it| it.names.clone()));
         // Mistakes that need no image to be seen.
         isopod_build::plan(&prepared.file, &request.build, &Default::default()).map_err(refused)?;
         let (sender, events) = mpsc::channel(QUEUED);

@@ -23,6 +23,7 @@ pub(super) struct Border {
     pub(super) engine: Arc<Engine>,
     /// The host configuration for every container of the build.
     pub(super) host: HostConfig,
+    pub(super) hostname: String,
     pub(super) runtime: tokio::runtime::Handle,
 }
 
@@ -113,8 +114,7 @@ impl Border {
             memo: String::new(),
             overlay: crate::Overlay::default(),
             config: ContainerConfig {
-                // Fixed, as in BuildKit, so that programs that record it build reproducibly.
-                hostname: "buildkitsandbox".to_owned(),
+                hostname: self.hostname.clone(),
                 user: sandbox.user.clone(),
                 env: sandbox.env.clone(),
                 cmd: Some(sandbox.args.clone()),

@@ -6,9 +6,10 @@ use crate::error::{ApiError, ApiResult};
 use base64::Engine as _;
 use base64::engine::general_purpose::{STANDARD, URL_SAFE};
 use isopod_docker_types as wire;
-use isopod_engine::{self as domain, BuildImage, HostConfig};
+use isopod_engine::{self as domain, BuildImage, ClientContexts, ContextTransfer, HostConfig};
 use serde::de::DeserializeOwned;
 use std::collections::BTreeMap;
+use tokio::sync::mpsc;
 
 /// Content type of a body with several trees, which isopod's own command line sends.
 const BUNDLE: &str = "application/x-isopod-build";
@@ -61,6 +62,19 @@ pub(super) fn options(call: &Call) -> ApiResult<domain::BuildOptions> {
     }
     options.warnings = options.export.warnings(call.query.switch("willpush"));
     Ok(options)
+}
+
+/// Reads the offer of isopod's own command line to send files on request.
+pub(super) fn client_contexts(
+    call: &Call,
+) -> ApiResult<Option<(ClientContexts, mpsc::Receiver<ContextTransfer>)>> {
+    let Some(key) = call.query.text("contextkey") else { return Ok(None) };
+    // The client of a limited socket must neither read nor plant the files of another's builds.
+    let key = format!("isopod {:?} {key:?}", call.scope());
+    let names = json(call, "clientcontexts")?;
+
+    let (transfers, receiver) = mpsc::channel(1);
+    Ok(Some((ClientContexts { names, key, transfers }, receiver)))
 }
 
 fn builder(call: &Call) -> ApiResult<isopod_build::Request> {
