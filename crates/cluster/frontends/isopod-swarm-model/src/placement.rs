@@ -1,11 +1,12 @@
 //! Constraints and preferences, on the labels that the reconciler gives each Node.
 
+use isopod_kube_schema::Object as _;
 use isopod_kube_workload::{Constraint, Placement, label_value};
 
 use crate::document::Home;
 use crate::labels::{ATTRIBUTE_PREFIX, ENGINE_PREFIX};
 use crate::spec::{self, Platform, Preference, Spread, TaskSpec};
-use crate::{Error, Result};
+use crate::{Error, Node, Result};
 
 /// The attribute of the nodes that encrypt their traffic.
 pub(crate) const WIREGUARD_ATTRIBUTE: &str = "node.wireguard";
@@ -62,6 +63,19 @@ pub(crate) fn of(task: &TaskSpec) -> Result<Placement> {
         spread: preferences.iter().filter_map(spread_label).collect(),
         max_per_node: i32::try_from(*max_replicas).map_or(0, i32::unsigned_abs),
     })
+}
+
+/// Returns whether an update of a node has made it break one of a task's constraints.
+pub(crate) fn is_violated(task: &TaskSpec, node: &Node) -> bool {
+    let is_broken = |constraint: Constraint| {
+        let value = node.object.label(&constraint.label);
+        let matches = value.is_some_and(|value| constraint.values.iter().any(|it| it == value));
+        constraint.label.starts_with(ATTRIBUTE_PREFIX) && matches == constraint.negated
+    };
+    let mut constraints = task.placement.constraints.iter().flat_map(|text| constraint(text));
+
+    // A Node that has registered again lacks its labels for a moment.
+    constraints.any(is_broken) && node.record.version() > 1 && node.patch().is_none()
 }
 
 /// Returns the label that a preference spreads over. Like Docker, it knows only labels.

@@ -10,11 +10,11 @@ use isopod_base::times::Timestamp;
 use isopod_kube_types::{Json, Meta};
 use serde_json::{Value, json};
 
-use crate::json::read_object;
+use crate::json::{read_object, view};
 use crate::pod::{PodPatch, TaskPod};
-use crate::spec::{RestartCondition, RestartPolicy, UpdateOrder, duration};
+use crate::spec::{RestartCondition, RestartPolicy, TaskSpec, UpdateOrder, duration};
 use crate::status::State;
-use crate::{Mode, Observed, Task, derive_id, labels};
+use crate::{Mode, Observed, Task, derive_id, labels, placement};
 
 /// A ReplicaSet removes the pods with the lowest cost first.
 const DELETION_COST: &str = "controller.kubernetes.io/pod-deletion-cost";
@@ -85,7 +85,29 @@ pub fn plan(observed: &Observed<'_>, history_limit: usize, now: Timestamp) -> Pl
         }
     }
     plan.steps.extend(forgotten.into_iter().map(Step::Forget));
+    plan.steps.extend(misplaced(observed, &pods));
     plan
+}
+
+/// Returns the steps that stop the replicas whose nodes no longer meet their constraints, as Docker's
+/// constraint enforcer does. Kubernetes checks those only when it places a pod.
+fn misplaced(observed: &Observed<'_>, pods: &[TaskPod]) -> Vec<Step> {
+    if !matches!(observed.service.mode(), Mode::Replicated(_)) {
+        return Vec::new();
+    }
+
+    let mut specs = BTreeMap::new();
+    let mut steps = Vec::new();
+    for task in &observed.live {
+        let spec: &TaskSpec = specs.entry(&task.revision).or_insert_with(|| view(&task.spec));
+        let node = observed.nodes.iter().find(|node| node.name() == task.node);
+        if node.is_some_and(|node| placement::is_violated(spec, node))
+            && pods.iter().any(|pod| pod.name() == task.pod && !pod.is_terminating())
+        {
+            steps.push(Step::DeletePod(task.pod.clone()));
+        }
+    }
+    steps
 }
 
 struct Planner<'a> {
