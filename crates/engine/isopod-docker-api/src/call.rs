@@ -77,6 +77,24 @@ impl Call {
         (&mut self.body).take_all().await
     }
 
+    /// Takes the parameters in the form body of a `POST`, as Go's `ParseForm` does. curl gives that
+    /// type to any body, so the routes that expect another one are left out.
+    pub(crate) async fn read_form(&mut self, path: &str) -> ApiResult<()> {
+        const ROUTES: [&str; 9] = [
+            "/stop", "/restart", "/kill", "/rename", "/resize", "/wait", "/tag", "/push", "/prune",
+        ];
+
+        let is_pull = path == "/images/create" && self.query.get("fromSrc").is_none();
+        let content_type = self.headers.get(header::CONTENT_TYPE).map(|value| value.as_bytes());
+        let is_form =
+            content_type.is_some_and(|it| it.starts_with(b"application/x-www-form-urlencoded"));
+        if is_form && (is_pull || ROUTES.iter().any(|route| path.ends_with(route))) {
+            let body = self.bytes().await?;
+            self.query.add_form(&String::from_utf8_lossy(&body))?;
+        }
+        Ok(())
+    }
+
     /// The JSON body, if there is one.
     pub(crate) async fn optional_json<T: DeserializeOwned>(&mut self) -> ApiResult<Option<T>> {
         let body = (&mut self.body).take_all().await?;

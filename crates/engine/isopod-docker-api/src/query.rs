@@ -21,6 +21,12 @@ impl Query {
             .map(Self)
     }
 
+    /// Adds the pairs of a form, which take precedence.
+    pub(crate) fn add_form(&mut self, text: &str) -> ApiResult<()> {
+        self.0.splice(..0, Self::parse(text)?.0);
+        Ok(())
+    }
+
     /// The first value of a key.
     pub(crate) fn get(&self, key: &str) -> Option<&str> {
         self.0.iter().find(|(name, _)| name == key).map(|(_, value)| value.as_str())

@@ -84,12 +84,17 @@ impl Volumes {
 
     /// A volume that is still to be made.
     fn describe(&self, name: String, anonymous: bool, request: &CreateVolume) -> Volume {
+        let mut labels = request.labels.clone();
+        if anonymous {
+            labels.insert("com.docker.volume.anonymous".to_owned(), String::new());
+        }
+
         Volume {
             mountpoint: self.directory(&name).join("_data"),
             name,
             driver: "local".into(),
             created: Some(Timestamp::now()),
-            labels: request.labels.clone(),
+            labels,
             options: request.options.clone(),
             anonymous,
             scope: "local".into(),
@@ -364,10 +369,14 @@ impl Engine {
     pub async fn prune_volumes(&self, filters: &Filters) -> Result<Pruned> {
         check_filters(filters, &["label", "label!", "all"])?;
         let all = filters.get("all").is_some_and(|values| values.iter().any(|v| is_true(v)));
+        let data_root = self.config.data_root.clone();
+        let holds = blocking(move || Ok(crate::app_holds::AppHolds::read(&data_root))).await?;
+
         let mut pruned = Pruned::default();
         let volumes: Vec<_> = self.volumes.lock().values().cloned().collect();
         for volume in volumes {
             let wanted = (all || volume.anonymous)
+                && !holds.has_volume(&volume.name)
                 && !volume.is_of_plugin()
                 && labels_match(&volume.labels, filters)
                 && self.volume_users(&volume.name).is_empty();

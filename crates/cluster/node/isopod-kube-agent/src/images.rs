@@ -105,7 +105,10 @@ pub(crate) async fn ensure(
     };
     let is_current_copy = is_current_copy.map_err(|error| search.fail(failures, &error, true))?;
     if let Some(image) = search.present(is_current_copy).await? {
-        if policy == PullPolicy::IfNotPresent && is_swarm_task(sandbox) && !text.contains('@') {
+        // Docker Hub may have a stranger's image under the name of one that a node has built.
+        let is_own = is_current_copy && repository(text).starts_with("docker.io/");
+        let is_tag = !text.contains('@');
+        if policy == PullPolicy::IfNotPresent && is_swarm_task(sandbox) && is_tag && !is_own {
             return Ok(search.refresh(sandbox).await.unwrap_or(image));
         }
         return Ok(image);

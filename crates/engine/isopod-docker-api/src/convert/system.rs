@@ -57,7 +57,9 @@ pub(crate) fn version(version: domain::Version) -> wire::Version {
 
 /// `GET /info`.
 pub(crate) fn info(info: domain::Info, version: domain::Version, api: ApiVersion) -> wire::Info {
-    let runtimes = BTreeMap::from([(RUNTIME.to_owned(), wire::RuntimeInfo::default())]);
+    let names = [RUNTIME, "runc", "io.containerd.runc.v2"];
+    let runtimes =
+        BTreeMap::from(names.map(|name| (name.to_owned(), wire::RuntimeInfo::default())));
     wire::Info {
         id: info.id,
         experimental_build: version.experimental,

@@ -20,6 +20,8 @@ pub(crate) async fn ping(_call: Call) -> ApiResult<Reply> {
     );
     headers.insert(header::PRAGMA, HeaderValue::from_static("no-cache"));
     headers.insert("builder-version", HeaderValue::from_static("1"));
+    let (transfer, version) = isopod_dockerfile::transfer::HEADER;
+    headers.insert(transfer, HeaderValue::from_static(version));
     headers.insert("swarm", HeaderValue::from_static("inactive"));
     Ok(Reply::Http(response))
 }
@@ -32,7 +34,10 @@ pub(crate) async fn version(call: Call) -> ApiResult<Reply> {
 /// `GET /info`.
 pub(crate) async fn info(call: Call) -> ApiResult<Reply> {
     let engine = &call.api.engine;
-    Reply::ok(&system::info(engine.info().await?, engine.version(), call.version))
+    let mut info = system::info(engine.info().await?, engine.version(), call.version);
+    info.cdi_spec_dirs =
+        engine.cdi_directories().iter().map(|it| it.display().to_string()).collect();
+    Reply::ok(&info)
 }
 
 /// `GET /events`.

@@ -232,6 +232,7 @@ impl Engine {
             // The node has deleted an ended pod's volumes, and some of them were files.
             if record.pod.is_none() {
                 let _ = super::mounts::make_bind_sources(&record.host);
+                engine.provide_before_start(&record, &path);
             }
             let root = crate::spec::view(&engine, &record, &engine.root(&record)?)?;
             Ok(Place { root, path, _volumes: Some(volumes) })

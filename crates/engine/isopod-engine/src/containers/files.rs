@@ -64,6 +64,16 @@ impl Engine {
         }
     }
 
+    /// Writes those files for a container that has never run, if `path` is one of them.
+    pub(super) fn provide_before_start(&self, record: &Record, path: &str) {
+        let name = path.strip_prefix("/etc/").filter(|name| NAMES.contains(name));
+        if name.is_some_and(|name| !self.data_dir(&record.id).join(name).exists())
+            && let Err(error) = self.write_files(record)
+        {
+            tracing::debug!(container = %record.id, error = %error.full_message(), "{path} must wait for the start");
+        }
+    }
+
     /// Writes the files that would not be as `before`; what the container added to `hosts` stays.
     fn write_changes(&self, record: &Record, before: Option<&[String; 3]>) -> Result<()> {
         // Build steps, and containers from before this check, have not been through it.

@@ -19,6 +19,11 @@ impl Engine {
         let container = self.containers.find(name)?;
         let mut details = self.details(&container);
         details.driver_data = self.driver_data(&container.id);
+        if details.state.status.is_alive() {
+            // The root file system is mounted only in the container's own namespace.
+            let merged = format!("/proc/{}/root", details.state.pid);
+            details.driver_data.insert("MergedDir".to_owned(), merged);
+        }
         if size {
             details.size = Some(self.size_of(&container.id).await?);
         }
@@ -86,7 +91,7 @@ impl Engine {
 
     /// Returns whether a mount's source is a file that the node made for a pod, such as its
     /// `/etc/hosts` or a secret. Docker does not list those of a task.
-    fn is_pod_file(&self, source: &str) -> bool {
+    pub(super) fn is_pod_file(&self, source: &str) -> bool {
         let source = std::path::Path::new(source);
         source.starts_with(self.config.exec_root.join("pods"))
             || source.starts_with(self.config.data_root.join("cluster/agent/kubelet/pods"))

@@ -43,6 +43,11 @@ impl Engine {
                 return Err(Error::invalid(format_args!("Duplicate mount point: {target}")));
             }
         }
+        for Wanted { point, .. } in own.values_mut() {
+            if self.follows_host_by_default(record, point) {
+                point.propagation = "rslave".to_owned();
+            }
+        }
         wanted.extend(own);
         for target in &record.config.volumes {
             let target = clean(target)?;
@@ -66,6 +71,26 @@ impl Engine {
             points.push(self.realize(wanted).await?);
         }
         Ok(points)
+    }
+
+    /// Returns whether a bind mount is `rslave` without being asked to. As in Docker, that holds if it
+    /// overlaps the data root, as `/` does: a private copy would keep unmounted file systems busy.
+    pub(crate) fn follows_host_by_default(&self, record: &Record, point: &MountPoint) -> bool {
+        let (source, root) = (std::path::Path::new(&point.source), &self.config.data_root);
+        let is_in_options = ["private", "shared", "slave"].iter().any(|it| point.mode.contains(it));
+        let is_in_mount = record.host.mounts.iter().any(|mount| {
+            !mount.propagation.is_empty()
+                && clean(&mount.target).is_ok_and(|it| it == point.destination)
+        });
+
+        point.kind == MountKind::Bind
+            && record
+                .pod
+                .as_ref()
+                .is_none_or(|member| member.is_task && !self.is_pod_file(&point.source))
+            && (source.starts_with(root) || root.starts_with(source))
+            && !is_in_options
+            && !is_in_mount
     }
 
     async fn realize(&self, wanted: Wanted) -> Result<MountPoint> {

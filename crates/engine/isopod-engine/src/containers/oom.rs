@@ -47,6 +47,9 @@ impl Engine {
             container.is_oom_reported.store(reported > 0, Ordering::Relaxed);
 
             signal.readable().await.map_err(Error::io("watch for OOM kills"))?.clear_ready();
+            if count()? < reported {
+                return Err(Error::internal("the cgroup is gone"));
+            }
             container.is_oom_reported.store(false, Ordering::Relaxed);
             waits = &WAITS;
         }

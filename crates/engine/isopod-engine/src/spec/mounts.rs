@@ -81,7 +81,7 @@ pub(crate) fn view(engine: &Engine, record: &Record, root: &OwnedFd) -> Result<O
     }
     for point in record.mounts.iter().filter(has_files) {
         let mut prepared = Prepared::new();
-        let mount = user_mount(engine, point, &mut prepared)?;
+        let mount = user_mount(engine, record, point, &mut prepared)?;
         mounts.push((mount, prepared.pop().map(|(_, tree)| tree)));
     }
     mounts.sort_by_key(|(mount, _)| Path::new(&mount.destination).components().count());
@@ -186,10 +186,15 @@ fn engine_files(engine: &Engine, record: &Record) -> Vec<Mount> {
 }
 
 fn user_mounts(engine: &Engine, record: &Record, prepared: &mut Prepared) -> Result<Vec<Mount>> {
-    record.mounts.iter().map(|point| user_mount(engine, point, prepared)).collect()
+    record.mounts.iter().map(|point| user_mount(engine, record, point, prepared)).collect()
 }
 
-fn user_mount(engine: &Engine, point: &MountPoint, prepared: &mut Prepared) -> Result<Mount> {
+fn user_mount(
+    engine: &Engine,
+    record: &Record,
+    point: &MountPoint,
+    prepared: &mut Prepared,
+) -> Result<Mount> {
     let mut options = Vec::new();
     let mut recursive = !point.non_recursive;
     if point.kind == MountKind::Tmpfs {
@@ -221,18 +226,19 @@ fn user_mount(engine: &Engine, point: &MountPoint, prepared: &mut Prepared) -> R
             point.source
         )));
     }
-    check_propagation(point)?;
+    let propagation = match check_propagation(point) {
+        Ok(()) if !point.propagation.is_empty() => point.propagation.as_str(),
+        Err(error) if !engine.follows_host_by_default(record, point) => return Err(error),
+        // A default must not fail on a host whose mounts are private.
+        Ok(()) | Err(_) => "rprivate",
+    };
     let source = point.source.clone();
     if !point.subpath.is_empty() {
         let tree = prepared::below(Path::new(&source), &point.subpath)?;
         prepared.push((point.destination.clone(), tree));
     }
     options.push(if recursive { "rbind" } else { "bind" }.to_owned());
-    options.push(if point.propagation.is_empty() {
-        "rprivate".into()
-    } else {
-        point.propagation.clone()
-    });
+    options.push(propagation.to_owned());
     if !point.writable {
         // The mounts below as well, unless somebody wants it otherwise.
         let top_only =
