@@ -107,7 +107,8 @@ fn addresses(given: &ProxySettings) -> Result<BTreeMap<Port, SocketAddr>> {
     };
     let http_port = given.http_port.unwrap_or(DEFAULT_HTTP_PORT);
     let https_port = given.https_port.unwrap_or(DEFAULT_HTTPS_PORT);
-    ensure!(http_port != https_port, "--http-port and --https-port are both {http_port}");
+    let is_shared = http_port == https_port && http_port != 0;
+    ensure!(!is_shared, "--http-port and --https-port are both {http_port}");
 
     let mut addresses = BTreeMap::from([
         (Port::Http, SocketAddr::new(address, http_port)),
@@ -163,5 +164,7 @@ mod tests {
             assert!(error.contains(expected), "{error}");
         }
         assert_eq!(Settings::new(parse("{}"), run.path()).expect("the defaults").acme, None);
+        let closed = Settings::new(parse(r#"{"http-port":0,"https-port":0}"#), run.path());
+        assert!(closed.expect("both ports may be off").addresses.is_empty());
     }
 }

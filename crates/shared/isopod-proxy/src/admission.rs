@@ -60,11 +60,21 @@ pub(crate) struct OpenRequest {
     route: Option<Arc<RouteState>>,
 }
 
-/// Returns the limit that fits the process's descriptors. A client may need one for its backend.
-pub(crate) fn default_limit() -> usize {
-    let descriptors = getrlimit(Resource::Nofile).current.and_then(|it| usize::try_from(it).ok());
-    let room = descriptors.unwrap_or(usize::MAX).saturating_sub(SPARE_DESCRIPTORS) / 2;
-    room.clamp(BATCH_DIVISOR, CONNECTIONS_MAX)
+/// Returns the limit that fits this process's descriptors.
+pub(crate) fn own_limit() -> usize {
+    limit_for(getrlimit(Resource::Nofile).current)
+}
+
+/// Returns the limit of a worker process that this one starts. The worker raises its limit of
+/// descriptors to the hard one, and once it is confined it may not ask for that.
+pub(crate) fn worker_limit() -> usize {
+    limit_for(getrlimit(Resource::Nofile).maximum)
+}
+
+/// Each client may need a second descriptor for its backend.
+fn limit_for(descriptors: Option<u64>) -> usize {
+    let descriptors = descriptors.and_then(|it| usize::try_from(it).ok()).unwrap_or(usize::MAX);
+    (descriptors.saturating_sub(SPARE_DESCRIPTORS) / 2).clamp(BATCH_DIVISOR, CONNECTIONS_MAX)
 }
 
 impl Default for Admissions {

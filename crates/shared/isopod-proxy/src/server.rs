@@ -116,7 +116,7 @@ impl Proxy {
     /// Replaces the configuration. Requests in progress continue.
     pub fn configure(&self, mut config: Config) {
         *lock(&self.dialer.sources) = std::mem::take(&mut config.sources);
-        let connections_max = config.connections_max.unwrap_or_else(admission::default_limit);
+        let connections_max = config.connections_max.unwrap_or_else(admission::own_limit);
         self.admissions.set_limit(connections_max);
         let table = Table::new(config, connections_max, &self.table());
         let endpoints = table.endpoints();

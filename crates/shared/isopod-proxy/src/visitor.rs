@@ -42,8 +42,8 @@ impl Origin {
         Visitor { address: self.peer, is_tls: self.is_tls }
     }
 
-    /// Returns the nearest sender that a route does not trust, or `None` if a trusted one names no
-    /// address. Taking that proxy for the visitor could pass a guard that admits its network.
+    /// Returns the nearest sender that a route does not trust, or `None` if a trusted one names
+    /// something that is no address. As in nginx, one that names nothing is the visitor itself.
     pub(crate) fn visitor(&self, headers: &HeaderMap, route: &Route) -> Option<Visitor> {
         let mut visitor = self.direct();
         if let Some(announced) = self.announced {

@@ -21,7 +21,7 @@ use tokio::net::UnixStream;
 use tokio::task::JoinSet;
 
 use crate::health::{Fault, Health, Limit, RouteHealth};
-use crate::{Config, Probe, Proxy};
+use crate::{Config, Probe, Proxy, admission};
 
 /// The time that downloads and WebSockets get once the parent has gone.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(3600);
@@ -77,7 +77,10 @@ impl Supervisor {
     }
 
     /// Puts a configuration into effect.
-    pub async fn configure(&mut self, config: Config) -> io::Result<()> {
+    pub async fn configure(&mut self, mut config: Config) -> io::Result<()> {
+        if self.launch != Launch::Task {
+            config.connections_max.get_or_insert_with(admission::worker_limit);
+        }
         let mut running = match self.running.take() {
             Some(running) => running,
             None => Running {

@@ -42,7 +42,12 @@ pub(super) fn add_routes(
         return;
     }
 
-    let (specs, errors) = settings::service_routes(keys, https_port != 0);
+    // The keys are read as `up` has checked them, which does not know the proxy's ports.
+    let (mut specs, errors) = settings::service_routes(keys, true);
+    for spec in specs.iter_mut().filter(|spec| https_port == 0 && !spec.values.contains_key("tls"))
+    {
+        spec.options.has_automatic_tls = false;
+    }
     for error in errors {
         plan.report(service, format!("it is not served: x-isopod: {error}"));
     }

@@ -66,7 +66,7 @@ fn own_labels() {
 #[test]
 fn without_https_nothing_is_redirected_or_ordered() {
     let settings = Options { reads_traefik_labels: false, https_port: 0 };
-    let plan = plan(&[container("p/web", 2, "x.domain=a.test")], settings, &[]);
+    let plan = plan(&[container("p/web", 2, "x.domain=a.test; x.acme_profile=a")], settings, &[]);
     assert!(plan.routes[0].middlewares.is_empty() && plan.certificates.is_empty());
 }
 
