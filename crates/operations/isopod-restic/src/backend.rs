@@ -1,41 +1,23 @@
-//! `rustic_core`'s backend on a [`Store`], with the guards that the library lacks.
-//!
-//! The library logs a file that it cannot read, and saves the snapshot without it. So snapshots
-//! stay in memory here until [`Backend::publish`].
+//! `rustic_core`'s view of a [`Store`]. The library only creates and opens the keys and the config.
 
-use std::collections::BTreeMap;
-use std::io::{self, ErrorKind};
-use std::ops::Range;
+use std::io::ErrorKind;
 use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
 use isopod_base::lock;
 use rustic_core::{BytesList, FileType, Id, ReadBackend, RusticError, RusticResult, WriteBackend};
 
-use crate::lock::Lease;
+use crate::Error;
 use crate::store::Store;
-use crate::{Error, Result};
 
 pub(crate) struct Backend {
     pub(crate) store: Arc<dyn Store>,
     pub(crate) name: String,
-    state: Mutex<State>,
-}
-
-#[derive(Default)]
-struct State {
-    /// The validity of the lock under which files are written. Only `init` has none.
-    lease: Option<Lease>,
-    drafts: BTreeMap<Id, Bytes>,
-    /// The packs that no index can mention yet.
-    unindexed: Vec<String>,
     /// The first failure of the storage, which the library would bury under its consequences.
-    failure: Option<Error>,
-    /// Set once a write has failed. Threads of the library may still be trying.
-    is_closed: bool,
+    failure: Mutex<Option<Error>>,
 }
 
-fn path_of(kind: FileType, id: &Id) -> String {
+pub(crate) fn path_of(kind: FileType, id: &Id) -> String {
     let hex = id.to_hex();
     let hex = hex.as_str();
     match kind {
@@ -52,100 +34,19 @@ pub(crate) fn id_of(path: &str) -> Option<Id> {
 
 impl Backend {
     pub(crate) fn new(store: Arc<dyn Store>, name: String) -> Self {
-        Self { store, name, state: Mutex::default() }
-    }
-
-    /// Starts an operation that writes under a lock.
-    pub(crate) fn begin(&self, lease: Lease) {
-        *lock(&self.state) = State { lease: Some(lease), ..State::default() };
-    }
-
-    pub(crate) fn is_closed(&self) -> bool {
-        lock(&self.state).is_closed
-    }
-
-    /// Refuses further writes and removes the unindexed packs, which gives a full disk some room.
-    pub(crate) fn abandon(&self) {
-        let unindexed = {
-            let mut state = lock(&self.state);
-            state.is_closed = true;
-            state.drafts.clear();
-            std::mem::take(&mut state.unindexed)
-        };
-        // What stays behind is removed by the next prune.
-        unindexed.iter().try_for_each(|path| self.store.remove(path)).ok();
-    }
-
-    pub(crate) fn discard_drafts(&self) {
-        lock(&self.state).drafts.clear();
-    }
-
-    /// Writes the one snapshot that was saved since the drafts were discarded.
-    pub(crate) fn publish(&self) -> Result<Id> {
-        let draft = lock(&self.state).drafts.pop_first();
-        let (id, content) = draft.expect("the caller has saved a snapshot");
-        let path = path_of(FileType::Snapshot, &id);
-        self.change("write", &path, || self.store.write(&path, &[content]))
-            .map_err(|error| self.explain(&error))?;
-        Ok(id)
+        Self { store, name, failure: Mutex::default() }
     }
 
     /// Returns the failure of the storage that lies behind an error of the library, if any.
     pub(crate) fn explain(&self, error: &RusticError) -> Error {
-        lock(&self.state).failure.take().unwrap_or_else(|| Error::library(error))
+        lock(&self.failure).take().unwrap_or_else(|| Error::library(error))
     }
 
-    pub(crate) fn storage_error(
-        &self,
-        action: &'static str,
-        path: &str,
-    ) -> impl FnOnce(io::Error) -> Error + use<> {
-        let place = format!("{}/{path}", self.name.trim_end_matches('/'));
-        move |source| Error::Storage { action, place, source }
-    }
-
-    fn record(&self, error: Error) -> Box<RusticError> {
+    fn record(&self, action: &'static str, path: &str, source: std::io::Error) -> Box<RusticError> {
+        let error = Error::storage(action, &self.name, path)(source);
         let message = isopod_base::chain(&error).to_string();
-        lock(&self.state).failure.get_or_insert(error);
+        lock(&self.failure).get_or_insert(error);
         RusticError::new(rustic_core::ErrorKind::Backend, message)
-    }
-
-    /// Writes or removes a file, while the lock is valid and no earlier change has failed.
-    fn change(
-        &self,
-        action: &'static str,
-        path: &str,
-        change: impl FnOnce() -> io::Result<()>,
-    ) -> RusticResult<()> {
-        let refusal = {
-            let mut state = lock(&self.state);
-            if state.is_closed {
-                Some(self.storage_error(action, path)(io::Error::other("an earlier step failed")))
-            } else if state.lease.as_ref().is_some_and(|lease| !lease.is_valid()) {
-                Some(Error::LockLost)
-            } else {
-                // Even an index whose write fails may have arrived, and may name these packs.
-                if path.starts_with("index/") {
-                    state.unindexed.clear();
-                }
-                None
-            }
-        };
-
-        let result = match refusal {
-            Some(error) => Err(error),
-            None => change().map_err(self.storage_error(action, path)),
-        };
-        result.map_err(|error| {
-            let error = self.record(error);
-            lock(&self.state).is_closed = true;
-            error
-        })
-    }
-
-    fn read(&self, path: &str, range: Option<Range<u64>>) -> RusticResult<Bytes> {
-        let read = self.store.read(path, range);
-        read.map_err(|error| self.record(self.storage_error("read", path)(error)))
     }
 }
 
@@ -155,7 +56,7 @@ impl ReadBackend for Backend {
     }
 
     fn list_with_size(&self, kind: FileType) -> RusticResult<Vec<(Id, u32)>> {
-        let failed = |error| self.record(self.storage_error("read", kind.dirname())(error));
+        let failed = |error| self.record("read", kind.dirname(), error);
         if kind == FileType::Config {
             return match self.store.read("config", None) {
                 Ok(config) => Ok(vec![(Id::default(), config.len() as u32)]),
@@ -172,8 +73,8 @@ impl ReadBackend for Backend {
     }
 
     fn read_full(&self, kind: FileType, id: &Id) -> RusticResult<Bytes> {
-        let draft = lock(&self.state).drafts.get(id).cloned();
-        draft.map_or_else(|| self.read(&path_of(kind, id), None), Ok)
+        let path = path_of(kind, id);
+        self.store.read(&path, None).map_err(|error| self.record("read", &path, error))
     }
 
     fn read_partial(
@@ -184,8 +85,9 @@ impl ReadBackend for Backend {
         offset: u32,
         length: u32,
     ) -> RusticResult<Bytes> {
-        let start = u64::from(offset);
-        self.read(&path_of(kind, id), Some(start..start + u64::from(length)))
+        let path = path_of(kind, id);
+        let range = u64::from(offset)..u64::from(offset) + u64::from(length);
+        self.store.read(&path, Some(range)).map_err(|error| self.record("read", &path, error))
     }
 
     fn warmup_path(&self, kind: FileType, id: &Id) -> String {
@@ -195,7 +97,7 @@ impl ReadBackend for Backend {
 
 impl WriteBackend for Backend {
     fn create(&self) -> RusticResult<()> {
-        self.change("create", "", || self.store.create())
+        self.store.create().map_err(|error| self.record("create", "", error))
     }
 
     fn write_bytes(
@@ -205,21 +107,12 @@ impl WriteBackend for Backend {
         _cacheable: bool,
         content: BytesList,
     ) -> RusticResult<()> {
-        if kind == FileType::Snapshot {
-            lock(&self.state).drafts.insert(*id, content.slice().concat().into());
-            return Ok(());
-        }
-
         let path = path_of(kind, id);
-        self.change("write", &path, || self.store.write(&path, content.slice()))?;
-        if kind == FileType::Pack {
-            lock(&self.state).unindexed.push(path);
-        }
-        Ok(())
+        self.store.write(&path, content.slice()).map_err(|error| self.record("write", &path, error))
     }
 
     fn remove(&self, kind: FileType, id: &Id, _cacheable: bool) -> RusticResult<()> {
         let path = path_of(kind, id);
-        self.change("remove", &path, || self.store.remove(&path))
+        self.store.remove(&path).map_err(|error| self.record("remove", &path, error))
     }
 }

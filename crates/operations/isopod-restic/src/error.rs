@@ -55,6 +55,15 @@ pub enum Error {
     /// The snapshot has nothing at the path.
     #[error("the backup holds no {}", .0.display())]
     NotInSnapshot(PathBuf),
+    /// The repository has lost the snapshot's file or directory at the path.
+    #[error("the backup's copy of {} is damaged", .0.display())]
+    Damaged(PathBuf),
+    /// A prune has found damage in what it would keep.
+    #[error("nothing was deleted, because {0}")]
+    Unsound(String),
+    /// The server refuses deletions.
+    #[error("the server of {0} is append-only")]
+    AppendOnly(String),
     /// The repository's content is damaged or not understood.
     #[error("{0}")]
     Format(String),
@@ -66,6 +75,15 @@ impl Error {
         path: &Path,
     ) -> impl FnOnce(E) -> Self {
         move |source| Self::File { action, path: path.to_owned(), source: source.into() }
+    }
+
+    pub(crate) fn storage(
+        action: &'static str,
+        repository: &str,
+        path: &str,
+    ) -> impl FnOnce(io::Error) -> Self + use<> {
+        let place = format!("{}/{path}", repository.trim_end_matches('/'));
+        move |source| Self::Storage { action, place, source }
     }
 
     /// Keeps the message and the cause of a library error, without its kind and code.

@@ -1,8 +1,8 @@
-//! restic repositories in a folder, on SFTP or on S3: locks, snapshots and file trees.
+//! restic repositories in a folder, on SFTP, S3 or a REST server: locks, snapshots and file trees.
 //!
-//! `rustic_core` does the chunking, encryption, indexing and pruning. This crate adds the storage,
-//! restic's locks, and snapshots that exist only if every file was read. It knows nothing of
-//! containers. `crates/operations/DESIGN.md` gives the order of writes.
+//! This crate writes and reads packs, indexes and locks, and prunes and repairs. `rustic_core`
+//! supplies the keys, the types of trees and snapshots, and the retention rules. Nothing here knows
+//! of containers. `crates/operations/DESIGN.md` gives the order of writes.
 //!
 //! ```no_run
 //! use isopod_restic::{Access, Content, Part, Repository};
@@ -17,33 +17,36 @@
 //! ```
 
 mod backend;
-mod cipher;
-mod compare;
+mod blobs;
+mod cache;
 mod error;
-mod extract;
+mod files;
+mod format;
+mod index;
+mod local;
 mod location;
 mod lock;
-mod node;
-mod reader;
-mod replace;
+mod maintenance;
+mod packer;
+mod parallel;
+mod read;
 mod repository;
-mod sizes;
-mod source;
+mod spool;
 mod store;
 #[cfg(test)]
 mod tests;
-mod walk;
-mod writer;
+mod trees;
+mod write;
 
-pub use compare::Difference;
 pub use error::Error;
 pub use location::Location;
 pub use lock::{Access, Lock};
-pub use reader::Reader;
-pub use replace::remove_stage;
-pub use repository::{Repository, Retention, Snapshot};
-pub use source::{Content, Opener, Part};
+pub use maintenance::{Damage, DamagedSnapshot};
+pub use read::{Difference, Entry, Reader, Stage, keep_previous, remove_stage};
+pub use repository::{Listing, Repository, Retention, Snapshot};
 pub use store::Relay;
-pub use writer::Writer;
+#[doc(hidden)]
+pub use store::ssh_options;
+pub use write::{Content, Opener, Part, Report, Writer};
 
 type Result<T> = std::result::Result<T, Error>;

@@ -7,9 +7,10 @@ use std::str::FromStr;
 use crate::Error;
 
 /// Kinds of storage that restic has and this crate has not.
-const UNSUPPORTED: [&str; 6] = ["azure", "b2", "gs", "rclone", "rest", "swift"];
+const UNSUPPORTED: [&str; 5] = ["azure", "b2", "gs", "rclone", "swift"];
 
-/// The address of a repository: `/PATH`, `sftp:[USER@]HOST:PATH` or `s3:HOST/BUCKET[/PREFIX]`.
+/// The address of a repository: `/PATH`, `sftp:[USER@]HOST:PATH`, `s3:HOST/BUCKET[/PREFIX]` or
+/// `rest:URL`. It is displayed without a password.
 #[derive(Debug, Clone)]
 pub struct Location {
     text: String,
@@ -21,6 +22,19 @@ pub(crate) enum Kind {
     Folder(PathBuf),
     Sftp { destination: String, port: Option<u16>, path: String },
     S3 { endpoint: String, bucket: String, prefix: String },
+    Rest { url: String, login: Option<Login> },
+}
+
+#[derive(Clone, PartialEq, Eq)]
+pub(crate) struct Login {
+    pub(crate) user: String,
+    pub(crate) password: String,
+}
+
+impl fmt::Debug for Login {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str(&self.user)
+    }
 }
 
 impl Location {
@@ -44,14 +58,19 @@ impl FromStr for Location {
                 "expected sftp:[USER@]HOST:PATH, or sftp://[USER@]HOST[:PORT]//ABSOLUTE-PATH",
             ),
             Some(("s3", rest)) => s3(rest).ok_or("expected s3:[http://]HOST/BUCKET[/PREFIX]"),
-            Some((scheme, _)) if UNSUPPORTED.contains(&scheme) => {
-                Err("only a folder, sftp: and s3: are supported")
+            Some(("rest", url)) => {
+                rest(url).ok_or("expected rest:https://[USER:PASSWORD@]HOST/[PATH]")
             }
-            Some(_) => Err("expected a folder, sftp: or s3:; write ./ before a path with a colon"),
+            Some((scheme, _)) if UNSUPPORTED.contains(&scheme) => {
+                Err("only a folder, sftp:, s3: and rest: are supported")
+            }
+            Some(_) => {
+                Err("expected a folder, sftp:, s3: or rest:; write ./ before a path with a colon")
+            }
         };
         match kind {
-            Ok(kind) => Ok(Self { text: text.to_owned(), kind }),
-            Err(reason) => Err(Error::Location { text: text.to_owned(), reason }),
+            Ok(kind) => Ok(Self { text: without_login(text), kind }),
+            Err(reason) => Err(Error::Location { text: without_login(text), reason }),
         }
     }
 }
@@ -103,9 +122,31 @@ fn s3(text: &str) -> Option<Kind> {
     })
 }
 
+fn rest(text: &str) -> Option<Kind> {
+    let (url, login) = isopod_http::Url::parse_with_login(text).ok()?;
+    let url = format!("{}/", url.without_query().trim_end_matches('/'));
+    Some(Kind::Rest { url, login: login.map(|(user, password)| Login { user, password }) })
+}
+
+fn without_login(text: &str) -> String {
+    let Some((login, host)) = text.rsplit_once('@').filter(|_| text.starts_with("rest:")) else {
+        return text.to_owned();
+    };
+    let scheme = login.split_once("://").map_or("rest:", |(scheme, _)| scheme);
+    format!("{scheme}://{host}")
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_password_is_never_shown() {
+        for text in ["rest:https://me:secret@h/a", "rest:ftp://me:secret@h", "rest:me:secret@h"] {
+            let shown = format!("{:?}", text.parse::<Location>().map(|it| (it.to_string(), it)));
+            assert!(!shown.contains("secret"), "{shown}");
+        }
+    }
 
     #[test]
     fn locations() {
@@ -129,7 +170,12 @@ mod tests {
             ("sftp://h:port/r", None),
             ("s3:host", None),
             ("s3:ftp://host/b", None),
-            ("rest:https://h/", None),
+            (
+                "rest:http://h:8000/a",
+                Some(Kind::Rest { url: "http://h:8000/a/".into(), login: None }),
+            ),
+            ("rest:h/a", None),
+            ("b2:bucket", None),
             ("stfp:h:/r", None),
         ] {
             assert_eq!(text.parse::<Location>().ok().map(|found| found.kind), expected, "{text}");

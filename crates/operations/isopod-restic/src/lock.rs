@@ -1,7 +1,7 @@
 //! restic's locks: encrypted files in `locks/`, which keep a prune from running beside a backup.
 //!
-//! `rustic_core` neither takes nor reads them. The protocol is in restic's `doc/design.rst`: look
-//! for conflicts, write a lock, wait, and look again.
+//! The protocol is in restic's `doc/design.rst`: look for conflicts, write a lock, wait, and look
+//! again. Every change to a repository goes through a lock's [`Guard`].
 
 use std::io::ErrorKind;
 use std::os::unix::fs::MetadataExt;
@@ -11,15 +11,17 @@ use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
+use bytes::Bytes;
 use isopod_base::Digest;
 use isopod_base::lock;
 use isopod_base::times::Timestamp;
-use rustic_core::repofile::MasterKey;
+use rustic_core::{FileType, Id};
 use rustix::process::{Pid, test_kill_process};
 use serde::{Deserialize, Serialize};
 
-use crate::backend::{Backend, id_of};
-use crate::cipher::Cipher;
+use crate::backend::{id_of, path_of};
+use crate::files::Files;
+use crate::format::hash;
 use crate::{Error, Result};
 
 /// Others ignore a lock of this age.
@@ -29,9 +31,7 @@ const TRUSTED_SECONDS: i64 = 20 * 60;
 const REFRESH_INTERVAL: Duration = Duration::from_secs(5 * 60);
 /// The time for a rival's lock to show in a listing.
 const SETTLE_TIME: Duration = Duration::from_millis(if cfg!(test) { 0 } else { 200 });
-/// The first byte of a file that is compressed with zstd.
-const COMPRESSED: u8 = 2;
-const MAX_RECORD_BYTES: usize = 1 << 20;
+const BOOT_ID_FILE: &str = "/proc/sys/kernel/random/boot_id";
 
 /// The kind of a lock.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -49,16 +49,16 @@ pub struct Lock {
     refresher: Option<(Sender<()>, JoinHandle<()>)>,
 }
 
-/// The time until which a lock can be trusted. It follows the wall clock, which counts a suspend.
-#[derive(Clone, Default)]
-pub(crate) struct Lease(Arc<AtomicI64>);
+/// The right to change a repository, for as long as its lock holds.
+#[derive(Clone)]
+pub(crate) struct Guard(Arc<Holder>);
 
 struct Holder {
-    backend: Arc<Backend>,
-    cipher: Cipher,
+    files: Files,
     access: Access,
     path: Mutex<String>,
-    lease: Lease,
+    /// The second until which the lock can be trusted, by the wall clock, which counts a suspend.
+    trusted_until: AtomicI64,
 }
 
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -71,21 +71,14 @@ struct Record {
     pid: i32,
     uid: u32,
     gid: u32,
-    /// Not in restic's locks. A process ID means nothing in another namespace.
+    /// Not in restic's locks. A process ID means something only in one namespace of one kernel.
     pid_namespace: Option<u64>,
-}
-
-impl Lease {
-    pub(crate) fn is_valid(&self) -> bool {
-        Timestamp::now().seconds() < self.0.load(Ordering::Relaxed)
-    }
+    boot_id: Option<String>,
 }
 
 impl Lock {
-    pub(crate) fn acquire(backend: Arc<Backend>, key: &MasterKey, access: Access) -> Result<Self> {
-        let cipher = Cipher::new(key);
-        let holder =
-            Holder { backend, cipher, access, path: Mutex::default(), lease: Lease::default() };
+    pub(crate) fn acquire(files: Files, access: Access) -> Result<Self> {
+        let holder = Holder { files, access, path: Mutex::default(), trusted_until: 0.into() };
 
         holder.refuse_conflicts()?;
         holder.write()?;
@@ -109,13 +102,45 @@ impl Lock {
         self.holder.access
     }
 
-    pub(crate) fn lease(&self) -> Lease {
-        self.holder.lease.clone()
+    pub(crate) fn guard(&self) -> Guard {
+        Guard(self.holder.clone())
+    }
+}
+
+impl Guard {
+    pub(crate) fn files(&self) -> &Files {
+        &self.0.files
     }
 
     /// Fails unless the lock has been held without a break.
     pub(crate) fn verify(&self) -> Result<()> {
-        self.holder.verify()
+        self.0.verify()
+    }
+
+    pub(crate) fn write(&self, kind: FileType, id: &Id, content: Bytes) -> Result<()> {
+        self.0.check_trust()?;
+        let path = path_of(kind, id);
+        self.files().store.write(&path, &[content]).map_err(self.files().error("write", &path))
+    }
+
+    /// Writes an index or a snapshot. Those name other files, which a prune may have deleted if the
+    /// lock was lost, so the lock is read back first.
+    pub(crate) fn write_json(&self, kind: FileType, value: &impl Serialize) -> Result<Id> {
+        let content = Bytes::from(self.files().codec.encode_json(value));
+        let id = hash(&content);
+        self.verify()?;
+        self.write(kind, &id, content.clone())?;
+
+        if let Some(cache) = &self.files().cache {
+            cache.write(kind, &id, &content);
+        }
+        Ok(id)
+    }
+
+    pub(crate) fn remove(&self, kind: FileType, id: &Id) -> Result<()> {
+        self.0.check_trust()?;
+        let path = path_of(kind, id);
+        self.files().store.remove(&path).map_err(self.files().error("remove", &path))
     }
 }
 
@@ -126,7 +151,7 @@ impl Drop for Lock {
             refresher.join().ok();
         }
         // A lock that cannot be removed becomes stale.
-        self.holder.backend.store.remove(&lock(&self.holder.path)).ok();
+        self.holder.files.store.remove(&lock(&self.holder.path)).ok();
     }
 }
 
@@ -135,18 +160,17 @@ impl Holder {
     fn write(&self) -> Result<()> {
         let now = Timestamp::now();
         let record = Record::own(now, self.access);
-        let json = serde_json::to_vec(&record).expect("a record has only plain fields");
-        let content = self.cipher.encrypt(&json);
+        let content = self.files.codec.encode_json(&record);
 
         let path = format!("locks/{}", Digest::sha256(&content).hex());
         let mut current = lock(&self.path);
-        let written = self.backend.store.write(&path, &[content.into()]);
-        written.map_err(self.backend.storage_error("write", &path))?;
-        self.lease.0.store(now.seconds() + TRUSTED_SECONDS, Ordering::Relaxed);
+        let written = self.files.store.write(&path, &[content.into()]);
+        written.map_err(self.files.error("write", &path))?;
+        self.trusted_until.store(now.seconds() + TRUSTED_SECONDS, Ordering::Relaxed);
 
         let previous = std::mem::replace(&mut *current, path);
         if !previous.is_empty() {
-            self.backend.store.remove(&previous).ok();
+            self.files.store.remove(&previous).ok();
         }
         Ok(())
     }
@@ -154,20 +178,25 @@ impl Holder {
     fn verify(&self) -> Result<()> {
         let path = lock(&self.path);
         if self.read(&path)?.is_none() {
-            self.lease.0.store(0, Ordering::Relaxed);
+            self.trusted_until.store(0, Ordering::Relaxed);
         }
-        if self.lease.is_valid() { Ok(()) } else { Err(Error::LockLost) }
+        self.check_trust()
+    }
+
+    fn check_trust(&self) -> Result<()> {
+        let is_trusted = Timestamp::now().seconds() < self.trusted_until.load(Ordering::Relaxed);
+        if is_trusted { Ok(()) } else { Err(Error::LockLost) }
     }
 
     /// Fails if a live lock conflicts with this one. Stale locks are removed.
     fn refuse_conflicts(&self) -> Result<()> {
-        let store = &self.backend.store;
+        let store = &self.files.store;
         let own = Record::own(Timestamp::now(), self.access);
         let own_path = lock(&self.path).clone();
 
         // A lock that vanishes may have been refreshed under a name that the listing lacks.
         'listing: for _ in 0..100 {
-            let files = store.list("locks").map_err(self.backend.storage_error("list", "locks"))?;
+            let files = store.list("locks").map_err(self.files.error("list", "locks"))?;
             // restic ignores an empty file too, which an interrupted upload can leave.
             let is_other = |(path, size): &(String, u64)| {
                 *path != own_path && *size > 0 && id_of(path).is_some()
@@ -187,18 +216,11 @@ impl Holder {
     }
 
     fn read(&self, path: &str) -> Result<Option<Record>> {
-        let content = match self.backend.store.read(path, None) {
+        let content = match self.files.store.read(path, None) {
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
-            content => content.map_err(self.backend.storage_error("read", path))?,
+            content => content.map_err(self.files.error("read", path))?,
         };
-        let decode = || {
-            let plain = self.cipher.decrypt(&content)?;
-            let json = match plain.split_first()? {
-                (&COMPRESSED, packed) => zstd::bulk::decompress(packed, MAX_RECORD_BYTES).ok()?,
-                _ => plain,
-            };
-            serde_json::from_slice(&json).ok()
-        };
+        let decode = || serde_json::from_slice(&self.files.codec.decode_json(&content)?).ok();
         decode().map(Some).ok_or_else(|| {
             Error::Format(format!(
                 "the repository's {path} is damaged; delete it if nothing else uses the repository"
@@ -218,6 +240,7 @@ impl Record {
             uid: rustix::process::getuid().as_raw(),
             gid: rustix::process::getgid().as_raw(),
             pid_namespace: std::fs::metadata("/proc/self/ns/pid").ok().map(|file| file.ino()),
+            boot_id: std::fs::read_to_string(BOOT_ID_FILE).ok().map(|id| id.trim().to_owned()),
         }
     }
 
@@ -228,8 +251,12 @@ impl Record {
             return true;
         }
 
+        // A host's name proves nothing: containers and other machines may share it.
         let is_neighbour = self.hostname == own.hostname
-            && self.pid_namespace.is_none_or(|namespace| Some(namespace) == own.pid_namespace);
+            && own.boot_id.is_some()
+            && self.boot_id == own.boot_id
+            && own.pid_namespace.is_some()
+            && self.pid_namespace == own.pid_namespace;
         let pid = Pid::from_raw(self.pid.max(0)).filter(|_| is_neighbour);
         pid.is_some_and(|pid| test_kill_process(pid) == Err(rustix::io::Errno::SRCH))
     }
@@ -252,7 +279,9 @@ mod tests {
             (other(69), true),
             (other(200), false),
             (dead(), true),
-            (Record { pid_namespace: None, ..dead() }, true),
+            (Record { pid_namespace: None, boot_id: None, ..dead() }, false),
+            (Record { boot_id: None, ..dead() }, false),
+            (Record { boot_id: Some("another machine".into()), ..dead() }, false),
             (Record { pid_namespace: Some(1), ..dead() }, false),
             (Record { hostname: "elsewhere.invalid".into(), ..dead() }, false),
             (Record { time: "unreadable".into(), ..other(0) }, false),

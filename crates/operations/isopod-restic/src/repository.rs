@@ -1,6 +1,7 @@
-//! An open repository: its snapshots, their retention, and checks.
+//! An open repository: its snapshots, and their retention.
 
-use std::num::NonZeroU16;
+use std::num::{NonZeroU16, NonZeroU64};
+use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
@@ -8,22 +9,35 @@ use isopod_base::times::Timestamp;
 use rustic_core::jiff::Zoned;
 use rustic_core::repofile::SnapshotFile;
 use rustic_core::{
-    CheckOptions, ConfigOptions, Credentials, FileType, KeepOptions, KeyOptions, OpenStatus,
-    PruneOptions, ReadBackend, RepositoryBackends, RepositoryOptions, RusticResult, WriteBackend,
+    ConfigOptions, Credentials, FileType, KeepOptions, KeyOptions, OpenStatus, ReadBackend,
+    RepositoryBackends, RepositoryOptions, RusticResult, WriteBackend,
 };
 
 use crate::backend::Backend;
-use crate::store::{self, Store, TEMPORARY_MARK};
-use crate::{Access, Error, Location, Lock, Reader, Result, Writer};
+use crate::cache::Cache;
+use crate::files::{Files, Loaded};
+use crate::format::Codec;
+use crate::store::{self, Pace, Store, Throttled};
+use crate::{Access, Error, Location, Lock, Reader, Result, Writer, parallel};
 
-/// restic's size. The library's default grows with the repository, and five packs can be in memory.
+/// restic's size, for earlier releases: they take it from the config, and keep five packs in memory.
 const PACK_SIZE: &str = "16MiB";
 
 /// An open repository.
 pub struct Repository {
     pub(crate) inner: rustic_core::Repository<OpenStatus>,
-    pub(crate) backend: Arc<Backend>,
+    pub(crate) files: Files,
     pub(crate) transferred: Arc<AtomicU64>,
+}
+
+/// The snapshots of a repository.
+#[derive(Debug, Default)]
+#[non_exhaustive]
+pub struct Listing {
+    /// The snapshots, the oldest first.
+    pub snapshots: Vec<Snapshot>,
+    /// The IDs of the snapshots whose own file is damaged.
+    pub unreadable: Vec<String>,
 }
 
 /// A snapshot in a repository.
@@ -90,7 +104,7 @@ impl Repository {
             unopened(&backend)?.init(credentials, &KeyOptions::default(), &options)
         };
         let inner = create().map_err(|error| backend.explain(&error))?;
-        Ok(Self { inner, backend, transferred: Arc::default() })
+        Self::new(inner, &backend)
     }
 
     pub(crate) fn open_on(
@@ -99,17 +113,42 @@ impl Repository {
         credentials: &Credentials,
     ) -> Result<Self> {
         let backend = Arc::new(Backend::new(store, name));
-        if backend.list(FileType::Config).map_err(|error| backend.explain(&error))?.is_empty() {
-            return Err(Error::Missing(backend.name.clone()));
-        }
-
         match unopened(&backend).and_then(|repository| repository.open(credentials)) {
-            Ok(inner) => Ok(Self { inner, backend, transferred: Arc::default() }),
+            Ok(inner) => Self::new(inner, &backend),
             Err(error) if error.is_incorrect_password() => {
                 Err(Error::Password(backend.name.clone()))
             }
+            Err(_) if backend.list(FileType::Config).is_ok_and(|files| files.is_empty()) => {
+                Err(Error::Missing(backend.name.clone()))
+            }
             Err(error) => Err(backend.explain(&error)),
         }
+    }
+
+    fn new(inner: rustic_core::Repository<OpenStatus>, backend: &Backend) -> Result<Self> {
+        let level = inner.config().zstd().map_err(|error| Error::library(&error))?;
+        let files = Files {
+            store: backend.store.clone(),
+            name: backend.name.clone(),
+            codec: Arc::new(Codec::new(&inner.key(), level)),
+            cache: None,
+        };
+        Ok(Self { inner, files, transferred: Arc::default() })
+    }
+
+    /// Keeps encrypted copies of snapshots, indexes and trees below a directory, and spools there.
+    /// Checks, prunes and repairs do not use them. Call it before [`Repository::lock`].
+    pub fn use_cache(&mut self, directory: &Path) {
+        self.files.cache = Cache::open(directory.join(self.inner.config().id.to_hex()));
+    }
+
+    /// Limits the average rates, in bytes a second. Call it before [`Repository::lock`].
+    pub fn limit_bandwidth(&mut self, upload: Option<NonZeroU64>, download: Option<NonZeroU64>) {
+        self.files.store = Arc::new(Throttled {
+            inner: self.files.store.clone(),
+            upload: upload.map(Pace::new),
+            download: download.map(Pace::new),
+        });
     }
 
     /// Returns the count of bytes that were read from or written to files, for progress reports.
@@ -119,14 +158,21 @@ impl Repository {
 
     /// Takes a lock, or fails at once with [`Error::Locked`].
     pub fn lock(&self, access: Access) -> Result<Lock> {
-        Lock::acquire(self.backend.clone(), &self.inner.key(), access)
+        Lock::acquire(self.files.clone(), access)
     }
 
-    /// Returns all snapshots, the oldest first.
+    /// Returns all snapshots, the oldest first. Fails if the file of one is damaged.
     pub fn snapshots(&self) -> Result<Vec<Snapshot>> {
-        let mut files = self.explained(self.inner.get_all_snapshots())?;
-        files.sort_by_key(|file| file.time.timestamp());
-        Ok(files.into_iter().map(Snapshot).collect())
+        let listing = self.listing()?;
+        match listing.unreadable.first() {
+            Some(id) => Err(Error::Format(format!("the repository's snapshots/{id} is damaged"))),
+            None => Ok(listing.snapshots),
+        }
+    }
+
+    /// Returns the snapshots that can be read, and names the others.
+    pub fn listing(&self) -> Result<Listing> {
+        list_snapshots(&self.files)
     }
 
     /// Starts a snapshot. Files that are as in `parent` are not read again.
@@ -138,54 +184,25 @@ impl Repository {
     pub fn reader(&self, snapshot: &Snapshot) -> Result<Reader<'_>> {
         Reader::new(self, snapshot)
     }
+}
 
-    /// Removes snapshots, and then the data that no snapshot needs. The lock must be exclusive.
-    pub fn prune(&self, lock: &Lock, forget: &[Snapshot]) -> Result<()> {
-        assert_eq!(lock.access(), Access::Exclusive, "a backup may be using the data");
-        lock.verify()?;
-        self.backend.begin(lock.lease());
+pub(crate) fn list_snapshots(files: &Files) -> Result<Listing> {
+    let ids = Vec::from_iter(files.list(FileType::Snapshot)?.into_keys());
+    let loaded = parallel::map(&ids, |id| files.read_json(FileType::Snapshot, id))?;
 
-        let ids: Vec<_> = forget.iter().map(|snapshot| snapshot.0.id).collect();
-        self.explained(self.inner.delete_snapshots(&ids))?;
-        self.remove_temporary_files()?;
-
-        // The library delays deletions by a day because it has no locks.
-        let options = PruneOptions::default().instant_delete(true);
-        let plan = self.explained(self.inner.prune_plan(&options))?;
-        lock.verify()?;
-        self.explained(self.inner.prune(&options, plan)).inspect_err(|_| self.backend.abandon())
-    }
-
-    /// Checks the structure, and with `read_data` all content. Returns the damage that it finds.
-    pub fn check(&self, read_data: bool) -> Result<Vec<String>> {
-        let options = CheckOptions::default().read_data(read_data);
-        let findings = self.explained(self.inner.check(options))?.0;
-
-        // The type of the level is not exported. Warnings are leftovers of interrupted runs.
-        let errors = findings.into_iter().filter(|(level, _)| format!("{level:?}") != "Warn");
-        Ok(errors.map(|(_, error)| error.to_string().replace('\n', " ")).collect())
-    }
-
-    fn remove_temporary_files(&self) -> Result<()> {
-        let store = &self.backend.store;
-        for directory in ["data", "index", "snapshots"] {
-            let failed = |path| self.backend.storage_error("clean", path);
-            let files = store.list(directory).map_err(failed(directory))?;
-            for (path, _) in files.iter().filter(|(path, _)| path.contains(TEMPORARY_MARK)) {
-                store.remove(path).map_err(failed(directory))?;
+    let mut listing = Listing::default();
+    for (id, file) in ids.into_iter().zip(loaded) {
+        match file {
+            Loaded::Intact(file) => {
+                listing.snapshots.push(Snapshot(SnapshotFile { id: id.into(), ..file }));
             }
+            // A listing takes no lock, so a prune may run meanwhile.
+            Loaded::Missing => {}
+            Loaded::Damaged => listing.unreadable.push(id.to_hex().to_string()),
         }
-        Ok(())
     }
-
-    /// Returns another handle, because loading the index consumes one.
-    pub(crate) fn reopen(&self) -> RusticResult<rustic_core::Repository<OpenStatus>> {
-        unopened(&self.backend)?.open(&Credentials::Masterkey(self.inner.key()))
-    }
-
-    pub(crate) fn explained<T>(&self, result: RusticResult<T>) -> Result<T> {
-        result.map_err(|error| self.backend.explain(&error))
-    }
+    listing.snapshots.sort_by_key(|snapshot| snapshot.0.time.timestamp());
+    Ok(listing)
 }
 
 fn unopened(backend: &Arc<Backend>) -> RusticResult<rustic_core::Repository<()>> {
@@ -207,6 +224,11 @@ impl Snapshot {
     /// Returns the time at which the backup began.
     pub fn time(&self) -> Timestamp {
         Timestamp::from_nanos(self.0.time.timestamp().as_nanosecond())
+    }
+
+    /// Returns the ID that it had before a repair or a change of its tags, or else its own.
+    pub fn original_id(&self) -> String {
+        self.0.original.unwrap_or(self.0.id).to_hex().to_string()
     }
 
     /// Returns the name of the host that took it.

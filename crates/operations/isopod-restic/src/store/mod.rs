@@ -2,8 +2,10 @@
 
 mod folder;
 mod relay;
+mod rest;
 mod s3;
 mod sftp;
+mod throttle;
 
 use std::io;
 use std::ops::Range;
@@ -15,6 +17,8 @@ pub(crate) use self::folder::Folder;
 pub use self::relay::Relay;
 #[cfg(test)]
 pub(crate) use self::sftp::Sftp;
+pub use self::sftp::ssh_options;
+pub(crate) use self::throttle::{Pace, Throttled};
 use crate::location::Kind;
 use crate::{Error, Location, Result};
 
@@ -37,6 +41,11 @@ pub(crate) trait Store: Send + Sync {
 
     /// Removes a file, which need not exist.
     fn remove(&self, path: &str) -> io::Result<()>;
+
+    /// Returns whether the server is known to refuse every deletion but that of a lock.
+    fn is_append_only(&self) -> io::Result<bool> {
+        Ok(false)
+    }
 }
 
 pub(crate) fn open(location: &Location) -> Result<Arc<dyn Store>> {
@@ -47,6 +56,9 @@ pub(crate) fn open(location: &Location) -> Result<Arc<dyn Store>> {
         Kind::Folder(path) => Arc::new(Folder::new(path)),
         Kind::Sftp { destination, port, path } => {
             Arc::new(sftp::Sftp::connect(sftp::ssh(destination, *port), path).map_err(failed)?)
+        }
+        Kind::Rest { url, login } => {
+            Arc::new(rest::Rest::new(url, login.as_ref()).map_err(failed)?)
         }
         Kind::S3 { endpoint, bucket, prefix } => {
             Arc::new(s3::S3::new(endpoint, bucket, prefix).map_err(failed)?)

@@ -76,10 +76,10 @@ impl Repository {
     /// Returns the IDs of the snapshots that it has saved.
     pub fn lend(&self, input: impl BufRead, output: impl Write) -> io::Result<Vec<String>> {
         let mut channel = Channel { input, output };
-        let name = self.backend.name.clone();
+        let name = self.files.name.clone();
         channel.send(&Greeting { version: VERSION, name, key: self.inner.key() }, &[])?;
 
-        let mut loan = Loan { store: &*self.backend.store, created: BTreeSet::new() };
+        let mut loan = Loan { store: &*self.files.store, created: BTreeSet::new() };
         let served = loan.serve(&mut channel);
 
         // The lock of a borrower that was killed would keep a prune out until it is stale.

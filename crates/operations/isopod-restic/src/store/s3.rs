@@ -1,28 +1,43 @@
 //! A repository in an S3 bucket, addressed by path. An object appears only once it is complete.
 
-use std::io;
+use std::io::{self, ErrorKind};
 use std::ops::Range;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use isopod_aws::{Arguments, Aws, Bucket, variable};
+use isopod_aws::http::Answer;
+use isopod_aws::{Arguments, Aws, Bucket, Call, variable, xml_texts};
 use isopod_http::encode;
 
 use super::Store;
 
 /// The region that servers without regions expect in a signature.
 const DEFAULT_REGION: &str = "us-east-1";
+/// About five minutes of retries, once the server has been reached.
+const RETRIES: u32 = 20;
+/// A request that fails after this time has used up its retries.
+const OUTAGE: Duration = Duration::from_secs(120);
 
-pub(super) struct S3(Bucket);
+pub(super) struct S3 {
+    bucket: Bucket,
+    /// Set after an outage, so that the requests of the clean-up do not each wait as long again.
+    is_down: AtomicBool,
+}
 
 /// The `AWS_*` variables, and the region that the endpoint's name implies.
 struct Environment {
     region: String,
+    retries: Option<u32>,
 }
 
 impl Arguments for Environment {
     fn text(&mut self, name: &str, variables: &[&str]) -> Option<String> {
-        let set = variables.iter().find_map(|name| variable(name));
-        set.or_else(|| (name == "region").then(|| self.region.clone()))
+        variables.iter().find_map(|name| variable(name)).or_else(|| match name {
+            "region" => Some(self.region.clone()),
+            "max_retries" => self.retries.map(|count| count.to_string()),
+            _ => None,
+        })
     }
 }
 
@@ -35,11 +50,52 @@ fn region_of(endpoint: &str) -> &str {
     }
 }
 
+/// Returns the region that a refusal names as the bucket's.
+fn region_in(answer: &Answer) -> Option<String> {
+    let named = answer.header("x-amz-bucket-region").map(str::to_owned);
+    let region =
+        named.or_else(|| xml_texts(&String::from_utf8_lossy(&answer.body), "Region").pop());
+    // It may become a part of a host's name.
+    let is_plain = |name: &String| name.bytes().all(|it| it.is_ascii_alphanumeric() || it == b'-');
+    region.filter(|name| [301, 400].contains(&answer.status) && !name.is_empty() && is_plain(name))
+}
+
 impl S3 {
     pub(super) fn new(endpoint: &str, bucket: &str, prefix: &str) -> io::Result<Self> {
-        let mut environment = Environment { region: region_of(endpoint).to_owned() };
-        let aws = Aws::new(&mut environment).map_err(io::Error::other)?;
-        Ok(Self(Bucket::new(aws, format!("{endpoint}/{}", encode(bucket)), prefix)))
+        let connect = |retries| {
+            let mut environment = Environment { region: region_of(endpoint).to_owned(), retries };
+            Aws::new(&mut environment).map_err(io::Error::other)
+        };
+        let bucket = encode(bucket);
+
+        // The region is a guess. A server that cares names the right one when it refuses.
+        let url = format!("{endpoint}/{bucket}?list-type=2&max-keys=1&prefix=config");
+        let probe = Call { service: "s3", method: "GET", url: &url, headers: &[], body: &[] };
+        let answer = connect(None)?.send(probe).map_err(io::Error::other)?;
+
+        let mut aws = connect(Some(RETRIES))?;
+        let mut endpoint = endpoint.to_owned();
+        if let Some(region) = region_in(&answer) {
+            let is_public_aws = endpoint == "https://s3.amazonaws.com"
+                || endpoint == format!("https://s3.{}.amazonaws.com", region_of(&endpoint));
+            if is_public_aws {
+                endpoint = format!("https://s3.{region}.amazonaws.com");
+            }
+            aws.services.region = region;
+        }
+        let bucket = Bucket::new(aws, format!("{endpoint}/{bucket}"), prefix);
+        Ok(Self { bucket, is_down: AtomicBool::new(false) })
+    }
+
+    fn request<T>(&self, request: impl FnOnce(&Bucket) -> io::Result<T>) -> io::Result<T> {
+        if self.is_down.load(Ordering::Relaxed) {
+            return Err(io::Error::other("the server has been failing for minutes"));
+        }
+        let began = Instant::now();
+        request(&self.bucket).inspect_err(|error| {
+            let is_outage = error.kind() != ErrorKind::NotFound && began.elapsed() > OUTAGE;
+            self.is_down.fetch_or(is_outage, Ordering::Relaxed);
+        })
     }
 }
 
@@ -49,25 +105,41 @@ impl Store for S3 {
     }
 
     fn list(&self, directory: &str) -> io::Result<Vec<(String, u64)>> {
-        self.0.list(&format!("{directory}/"))
+        self.request(|bucket| bucket.list(&format!("{directory}/")))
     }
 
     fn read(&self, path: &str, range: Option<Range<u64>>) -> io::Result<Bytes> {
-        self.0.read(path, range).map(Bytes::from)
+        self.request(|bucket| bucket.read(path, range)).map(Bytes::from)
     }
 
     fn write(&self, path: &str, content: &[Bytes]) -> io::Result<()> {
-        self.0.write(path, &content.concat())
+        self.request(|bucket| match content {
+            [whole] => bucket.write(path, whole),
+            pieces => bucket.write(path, &pieces.concat()),
+        })
     }
 
     fn remove(&self, path: &str) -> io::Result<()> {
-        self.0.remove(path)
+        self.request(|bucket| bucket.remove(path))
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_refusal_corrects_the_region() {
+        for (status, body, expected) in [
+            (400, "<Error><Region>eu-west-1</Region></Error>", Some("eu-west-1")),
+            (400, "<Error><Region>example.org/</Region></Error>", None),
+            (403, "<Error><Region>eu-west-1</Region></Error>", None),
+            (400, "<Error></Error>", None),
+        ] {
+            let answer = Answer { status, headers: Default::default(), body: body.into() };
+            assert_eq!(region_in(&answer).as_deref(), expected, "{status} {body}");
+        }
+    }
 
     #[test]
     fn regions() {

@@ -1,7 +1,9 @@
 //! A repository on an SFTP server, reached through the user's own `ssh`, with its settings and keys.
 
+use std::ffi::OsString;
 use std::io::{self, ErrorKind, SeekFrom};
 use std::ops::Range;
+use std::os::unix::fs::MetadataExt;
 use std::process::Stdio;
 
 use bytes::Bytes;
@@ -13,11 +15,18 @@ use tokio::process::{Child, Command};
 use tokio::runtime::Runtime;
 
 use super::{Store, parents, temporary_name};
+use crate::parallel;
 
 /// The longest wait for one answer. The first includes the login, which may ask for a passphrase.
 const TIMEOUT_SECONDS: u64 = 300;
 /// The longest transfer of one file, which ends a write that the server never acknowledges.
 const TRANSFER_LIMIT: std::time::Duration = std::time::Duration::from_secs(1200);
+/// The owner that the kernel shows for a file of an unmapped ID.
+const OVERFLOW_UID: u32 = 65534;
+/// The client waits for each answer, so a range is read in pieces of this size, side by side.
+const PIECE_BYTES: u64 = 4 << 20;
+/// The number of pieces or directories that are read at a time.
+const STREAMS: usize = 16;
 
 pub(crate) struct Sftp {
     session: SftpSession,
@@ -26,10 +35,26 @@ pub(crate) struct Sftp {
     runtime: Runtime,
 }
 
+/// Returns the options for an `ssh` that carries a repository.
+pub fn ssh_options() -> Vec<OsString> {
+    let keepalive = ["-o", "ServerAliveInterval=30", "-o", "ServerAliveCountMax=4"];
+    let mut options = Vec::from(keepalive.map(OsString::from));
+
+    // In a user namespace root's files seem to belong to nobody, and ssh refuses to run if the
+    // system's configuration includes such a file. Naming the user's own skips the system's.
+    let includes = std::fs::read_dir("/etc/ssh/ssh_config.d").into_iter().flatten().flatten();
+    if includes.flat_map(|entry| entry.metadata()).any(|file| file.uid() == OVERFLOW_UID) {
+        let own = std::env::home_dir().map(|home| home.join(".ssh/config"));
+        let own = own.filter(|file| file.exists()).unwrap_or_else(|| "/dev/null".into());
+        options.extend(["-F".into(), own.into()]);
+    }
+    options
+}
+
 /// Returns the command whose standard streams are the server's SFTP subsystem.
 pub(super) fn ssh(destination: &str, port: Option<u16>) -> Command {
     let mut command = Command::new("ssh");
-    command.args(["-o", "ServerAliveInterval=30", "-o", "ServerAliveCountMax=4", "-s"]);
+    command.args(ssh_options()).arg("-s");
     if let Some(port) = port {
         command.args(["-p", &port.to_string()]);
     }
@@ -86,6 +111,15 @@ impl Sftp {
         }
     }
 
+    async fn download(&self, path: &str, range: Range<u64>) -> io::Result<Vec<u8>> {
+        let mut file = self.session.open(self.full(path)).await.map_err(convert)?;
+        let mut bytes = vec![0; (range.end - range.start) as usize];
+        file.seek(SeekFrom::Start(range.start)).await?;
+        file.read_exact(&mut bytes).await?;
+        file.close().await?;
+        Ok(bytes)
+    }
+
     async fn upload(&self, path: &str, content: &[Bytes]) -> io::Result<()> {
         let flags = OpenFlags::CREATE | OpenFlags::EXCLUDE | OpenFlags::WRITE;
         let attributes = FileAttributes { permissions: Some(0o600), ..FileAttributes::empty() };
@@ -119,31 +153,34 @@ impl Store for Sftp {
         };
 
         let mut files = Vec::new();
+        let mut directories = Vec::new();
         for entry in entries {
             let path = format!("{directory}/{}", entry.file_name());
             if entry.file_type().is_dir() {
-                files.extend(self.list(&path)?);
+                directories.push(path);
             } else {
                 files.push((path, entry.metadata().len()));
             }
         }
+
+        files.extend(parallel::map_on(STREAMS, &directories, |path| self.list(path))?.concat());
         Ok(files)
     }
 
     fn read(&self, path: &str, range: Option<Range<u64>>) -> io::Result<Bytes> {
-        self.run(async {
-            let mut file = self.session.open(self.full(path)).await.map_err(convert)?;
-            let mut bytes = Vec::new();
-            if let Some(range) = range {
-                bytes.resize((range.end - range.start) as usize, 0);
-                file.seek(SeekFrom::Start(range.start)).await?;
-                file.read_exact(&mut bytes).await?;
-            } else {
-                file.read_to_end(&mut bytes).await?;
+        let range = match range {
+            Some(range) => range,
+            None => {
+                let stat = async { self.session.metadata(self.full(path)).await.map_err(convert) };
+                0..self.run(stat)?.len()
             }
-            file.close().await?;
-            Ok(bytes.into())
-        })
+        };
+
+        let starts = Vec::from_iter(range.clone().step_by(PIECE_BYTES as usize));
+        let pieces = parallel::map_on(STREAMS, &starts, |start| {
+            self.run(self.download(path, *start..range.end.min(start + PIECE_BYTES)))
+        })?;
+        Ok(pieces.concat().into())
     }
 
     fn write(&self, path: &str, content: &[Bytes]) -> io::Result<()> {

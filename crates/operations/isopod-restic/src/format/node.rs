@@ -1,8 +1,12 @@
 //! File metadata as restic stores it. Modes are Go's `os.FileMode`.
 
+use std::ffi::OsStr;
+
 use rustic_core::jiff::Timestamp;
 use rustic_core::repofile::{Metadata, Node, NodeType};
-use rustix::fs::Stat;
+use rustix::fs::{FileType, Stat};
+
+use super::Handle;
 
 /// The set-user-ID, set-group-ID and sticky bits, in Unix and in Go.
 const SPECIAL_BITS: [(u32, u32); 3] = [(0o4000, 1 << 23), (0o2000, 1 << 22), (0o1000, 1 << 20)];
@@ -52,4 +56,28 @@ pub(crate) fn permissions(node: &Node) -> u32 {
     let mode = node.meta.mode.unwrap_or(0o600);
     let special = SPECIAL_BITS.iter().filter(|(_, go)| mode & go != 0);
     special.fold(mode & 0o777, |bits, (unix, _)| bits | unix)
+}
+
+/// Returns the blobs of a file, in order.
+pub(crate) fn content(node: &Node) -> impl Iterator<Item = Handle> {
+    node.content.iter().flatten().map(|id| Handle::data(**id))
+}
+
+/// Returns the node of a file or a directory that exists only in the snapshot.
+pub(crate) fn synthetic(name: &OsStr, kind: NodeType) -> Node {
+    let permissions = if kind == NodeType::Dir { 0o755 } else { 0o600 };
+    let metadata = Metadata { mode: Some(go_mode(permissions, &kind)), ..Metadata::default() };
+    Node::new_node(name, kind, metadata)
+}
+
+pub(crate) fn file_type(node: &Node) -> FileType {
+    match node.node_type {
+        NodeType::File => FileType::RegularFile,
+        NodeType::Dir => FileType::Directory,
+        NodeType::Symlink { .. } => FileType::Symlink,
+        NodeType::Dev { .. } => FileType::BlockDevice,
+        NodeType::Chardev { .. } => FileType::CharacterDevice,
+        NodeType::Fifo => FileType::Fifo,
+        NodeType::Socket => FileType::Socket,
+    }
 }

@@ -1,10 +1,12 @@
-//! restic's encryption, for the files that `rustic_core` cannot write or read.
+//! restic's encryption: AES-256 in counter mode, authenticated with Poly1305-AES.
 
 use aes256ctr_poly1305aes::Aes256CtrPoly1305Aes;
 use aes256ctr_poly1305aes::aead::Aead;
 use rustic_core::repofile::MasterKey;
 
 const NONCE_BYTES: usize = 16;
+/// The size of the nonce and the authentication code.
+pub(crate) const OVERHEAD_BYTES: u32 = 32;
 
 /// The key of a repository.
 pub(crate) struct Cipher(Aes256CtrPoly1305Aes);

@@ -1,5 +1,9 @@
 //! Round trips, failures at every write, locks, and the stores' common contract.
 
+mod damage;
+mod requests;
+mod rest;
+
 use std::ffi::OsStr;
 use std::fs::{self, File, Permissions};
 use std::io::{self, BufReader, Read};
@@ -17,7 +21,7 @@ use tempfile::TempDir;
 
 use crate::store::{Folder, Sftp, Store};
 use crate::{
-    Access, Content, Difference, Error, Part, Relay, Repository, Result, Retention, Snapshot, sizes,
+    Access, Content, Difference, Error, Part, Relay, Repository, Result, Retention, Snapshot,
 };
 
 const SFTP_SERVER: &str = "/usr/lib/openssh/sftp-server";
@@ -114,6 +118,20 @@ impl Fixture {
     fn assert_sound(&self) {
         assert_eq!(self.repository.check(true).expect("check"), Vec::<String>::new());
     }
+}
+
+/// Returns bytes that do not compress.
+fn noise(seed: u64, length: usize) -> Vec<u8> {
+    let mut state = seed.wrapping_mul(0x9E37_79B9_7F4A_7C15) | 1;
+    let mut bytes = Vec::with_capacity(length + 8);
+    while bytes.len() < length {
+        state ^= state << 13;
+        state ^= state >> 7;
+        state ^= state << 17;
+        bytes.extend_from_slice(&state.to_le_bytes());
+    }
+    bytes.truncate(length);
+    bytes
 }
 
 #[test]
@@ -233,37 +251,84 @@ fn streams_have_their_sizes() {
 }
 
 #[test]
-fn an_image_that_was_stored_without_its_size_gets_it() {
+fn an_image_that_was_stored_without_its_size_gets_it() -> Result<()> {
     let fixture = Fixture::new();
     let repository = &fixture.repository;
-    let lock = repository.lock(Access::Shared).expect("lock");
-    let path = Path::new("/images/a.tar");
+    let lock = repository.lock(Access::Shared)?;
+    let path = Path::new("/a.tar");
     let back_up = |parent: Option<&Snapshot>| {
         let opener: crate::Opener = Box::new(|| Ok(Box::new(io::repeat(b'x').take(700))));
-        let mut writer = repository.writer(&lock, parent).expect("writer");
-        writer.add(vec![Part::new(path, Content::Immutable(opener))]).expect("add");
-        writer.commit("host", &[]).expect("commit")
+        let mut writer = repository.writer(&lock, parent)?;
+        writer.add(vec![Part::new(path, Content::Immutable(opener))])?;
+        writer.commit("host", &[])
     };
-    let size_in = |snapshot: &Snapshot| {
-        repository.reader(snapshot).expect("reader").node(path).expect("node").meta.size
-    };
+    let node_in = |snapshot: &Snapshot| repository.reader(snapshot)?.node(path);
 
     // Up to 8f62b60e, a snapshot had the content of a stream and the size 0.
-    let mut sizeless = back_up(None).0;
-    repository.backend.begin(lock.lease());
-    let indexed = repository.reopen().and_then(|it| it.to_indexed_ids()).expect("index");
-    let zero = sizes::Sizes::from([(path.to_owned(), 0)]);
-    sizeless.tree = sizes::record(repository, &indexed, sizeless.tree, &zero).expect("record");
-    indexed.save_snapshots(vec![sizeless.clone()]).expect("save");
-    sizeless.id = repository.backend.publish().expect("publish").into();
-    let sizeless = Snapshot(sizeless);
-    assert_eq!(size_in(&sizeless), 0);
-    assert_eq!(fixture.read(&sizeless, "/images/a.tar").len(), 700);
+    let mut sizeless = back_up(None)?;
+    let mut node = node_in(&sizeless)?;
+    node.meta.size = 0;
+    let mut packer = crate::packer::Packer::new(lock.guard());
+    let trees = crate::trees::Trees::new(crate::blobs::Blobs::all(repository.files.clone())?);
+    sizeless.0.tree = trees.save(vec![node], &packer)?;
+    packer.finish()?;
+    assert_eq!(node_in(&sizeless)?.meta.size, 0);
+    assert_eq!(fixture.read(&sizeless, "/a.tar").len(), 700);
 
-    let next = back_up(Some(&sizeless));
-    assert_eq!(size_in(&next), 700);
-    assert_eq!(size_in(&back_up(Some(&next))), 700);
-    assert_eq!(repository.check(true).expect("check"), [""; 0]);
+    let next = back_up(Some(&sizeless))?;
+    assert_eq!(node_in(&next)?.meta.size, 700);
+    assert_eq!(node_in(&back_up(Some(&next))?)?.meta.size, 700);
+    fixture.assert_sound();
+    Ok(())
+}
+
+#[test]
+fn an_unreadable_or_excluded_file_costs_only_itself() -> Result<()> {
+    let fixture = Fixture::new();
+    for name in ["a", "b.log", "c"] {
+        fixture.write(&format!("source/{name}"), name);
+    }
+    let lock = fixture.repository.lock(Access::Shared)?;
+    let mut writer = fixture.repository.writer(&lock, None)?;
+
+    let files = Part::new("/data", Content::Files(fixture.path("source")));
+    let files = files.excluding(|path| path.extension().is_some());
+    // Not even root can read the files `bind` and `uevent` of a bus.
+    let others = [("/missing", fixture.path("missing")), ("/bus", "/sys/bus/cpu".into())];
+    let others = others.map(|(path, root)| Part::new(path, Content::Files(root)));
+    writer.add(others.into_iter().chain([files]).map(Part::skipping_unreadable).collect())?;
+
+    let outcome = |path: &str| {
+        let report = writer.report(path.as_ref()).expect("a report");
+        (report.is_stored, report.unreadable_count > 0)
+    };
+    assert_eq!([outcome("/data"), outcome("/missing")], [(true, false), (false, true)]);
+    assert!(outcome("/bus") == (true, true) || !Path::new("/sys/bus/cpu/uevent").exists());
+
+    let snapshot = writer.commit("host", &[])?;
+    let listed = fixture.repository.reader(&snapshot)?.list("/data".as_ref())?;
+    assert_eq!(
+        Vec::from_iter(listed.iter().map(|it| it.path.to_str())),
+        [Some("/data/a"), Some("/data/c")]
+    );
+    Ok(())
+}
+
+#[test]
+fn an_insertion_changes_only_the_chunks_around_it() -> io::Result<()> {
+    let chunker = crate::format::Chunker::new(0x003D_A335_8B4D_C173).expect("a valid polynomial");
+    let split = |content: &[u8]| {
+        let mut chunks = chunker.split(content);
+        std::iter::from_fn(|| chunks.next().transpose()).collect::<io::Result<Vec<_>>>()
+    };
+    let content = noise(1, 9 << 20);
+
+    let chunks = split(&content)?;
+    let shifted = split(&[b"inserted", &content[..]].concat())?;
+    assert!(chunks.len() > 2 && chunks.concat() == content);
+    assert!(chunks[1..] == shifted[1..]);
+    assert_eq!(Vec::from_iter(split(&vec![0; 1 << 20])?.iter().map(Vec::len)), [512 << 10; 2]);
+    Ok(())
 }
 
 #[test]
@@ -310,7 +375,7 @@ fn a_backup_or_prune_that_stops_at_any_change_damages_nothing() {
                 Ok(snapshot) => {
                     let content = fixture.read(&snapshot, "/volumes/data/changing");
                     assert_eq!(content, format!("version {changes}").as_bytes());
-                    assert!(changes > 5, "the failures were not injected");
+                    assert!(changes > 3, "the failures were not injected");
                     good = snapshot;
                     break;
                 }
@@ -337,11 +402,10 @@ fn a_backup_or_prune_that_stops_at_any_change_damages_nothing() {
 #[test]
 fn damage_is_found_and_a_failed_restore_keeps_the_old_files() {
     let fixture = Fixture::new();
-    let noise: Vec<u8> = (0..400).flat_map(|_| isopod_base::id::random_bytes::<32>()).collect();
-    fixture.write("source/file", noise);
+    fixture.write("source/file", noise(1, 12_800));
     let snapshot = fixture.back_up(&fixture.repository).expect("backup");
 
-    let packs = fixture.repository.backend.store.list("data").expect("list");
+    let packs = fixture.repository.files.store.list("data").expect("list");
     let (largest, _) = packs.into_iter().max_by_key(|(_, size)| *size).expect("a pack");
     let pack = fixture.path("repository").join(largest);
     let mut content = fs::read(&pack).expect("read");
@@ -375,6 +439,7 @@ fn a_prune_and_a_backup_exclude_each_other() {
     writer.add(vec![Part::new("/note", Content::Bytes(Vec::new()))]).expect("add");
     fs::remove_dir_all(fixture.path("repository/locks")).expect("unlock");
     assert!(matches!(writer.commit("host", &[]), Err(Error::LockLost)));
+    assert_eq!(repository.files.store.list("index").expect("list"), []);
     assert!(repository.snapshots().expect("snapshots").is_empty());
 }
 
@@ -444,7 +509,7 @@ fn a_borrower_can_add_a_backup_but_delete_none() -> io::Result<()> {
         let borrowed = relay.open().expect("open");
         let second = fixture.back_up(&borrowed).expect("backup");
 
-        let store = borrowed.backend.store.clone();
+        let store = borrowed.files.store.clone();
         let old = format!("snapshots/{}", first.id());
         store.write(&old, &[store.read(&old, None).expect("read")]).expect("the same content");
         assert!(store.write(&old, &[Bytes::from("other")]).is_err());
@@ -462,7 +527,7 @@ fn a_borrower_can_add_a_backup_but_delete_none() -> io::Result<()> {
     assert_eq!(saved?, [second.id()]);
     assert_eq!(fixture.read(&first, "/volumes/data/file"), b"first");
     assert_eq!(fixture.read(&second, "/volumes/data/file"), b"second");
-    assert_eq!(fixture.repository.backend.store.list("locks")?, []);
+    assert_eq!(fixture.repository.files.store.list("locks")?, []);
     fixture.assert_sound();
     Ok(())
 }

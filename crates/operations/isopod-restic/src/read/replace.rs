@@ -1,0 +1,220 @@
+//! Replaces a local file or tree with a snapshot's, only once the new one is on disk.
+
+use std::collections::BTreeSet;
+use std::ffi::OsStr;
+use std::fs::{self, DirBuilder};
+use std::io::{self, ErrorKind};
+use std::os::fd::AsFd;
+use std::os::unix::ffi::OsStrExt;
+use std::os::unix::fs::DirBuilderExt;
+use std::path::{Path, PathBuf};
+
+use isopod_archive::{is_mount_point, list};
+use isopod_base::Digest;
+use rustic_core::repofile::Node;
+use rustix::fs::{CWD, RenameFlags, renameat, renameat_with, syncfs};
+use rustix::io::Errno;
+
+use super::extract::{Extraction, set_attributes};
+use crate::{Error, Reader, Result, local};
+
+const STAGE_PREFIX: &str = ".isopod-restore-";
+const PREVIOUS_PREFIX: &str = "isopod-before-restore-";
+
+/// A tree of a snapshot that is on disk beside its target. Dropping it deletes it.
+pub struct Stage {
+    target: PathBuf,
+    /// Its place, until it is installed.
+    path: Option<PathBuf>,
+    /// Whether the target is a mount point, which cannot be renamed. The stage is then inside it.
+    is_mounted: bool,
+    node: Node,
+    damaged: Vec<PathBuf>,
+    warnings: BTreeSet<String>,
+}
+
+impl Reader<'_> {
+    /// Makes `target` equal to the snapshot's `path`, and deletes what it held. Returns warnings.
+    /// If any file is damaged, nothing is changed; [`Reader::stage`] can restore the rest.
+    ///
+    /// The disk needs room for both. After a crash `target` is the old or the new tree, unless it
+    /// is a mount point or its file system cannot exchange two names. Another call completes it.
+    pub fn restore(&self, path: &Path, target: &Path) -> Result<Vec<String>> {
+        let mut stage = self.stage(path, target)?;
+        if let Some(first) = stage.damaged.first() {
+            return Err(Error::Damaged(path.join(first)));
+        }
+
+        stage.install(false)?;
+        remove_stage(target)?;
+        Ok(stage.warnings().map(str::to_owned).collect())
+    }
+
+    /// Writes the snapshot's `path` beside `target`, which stays as it is and may be in use.
+    /// Damaged files are left out. If `path` itself is damaged, it fails with [`Error::Damaged`].
+    pub fn stage(&self, path: &Path, target: &Path) -> Result<Stage> {
+        let node = self.node(path)?;
+        target
+            .parent()
+            .map_or(Ok(()), fs::create_dir_all)
+            .map_err(Error::file("create", target))?;
+
+        let is_mounted = node.is_dir() && is_mount_point(CWD, target);
+        let name = stage_name(target);
+        let place = if is_mounted { target.join(&name) } else { target.with_file_name(&name) };
+        remove(&place).map_err(Error::file("remove", &place))?;
+        let mut stage = Stage {
+            target: target.to_owned(),
+            path: Some(place.clone()),
+            is_mounted,
+            node,
+            damaged: Vec::new(),
+            warnings: BTreeSet::new(),
+        };
+
+        let (parent, c_name) = local::open_parent(&place).map_err(Error::file("create", &place))?;
+        let parent_path = place.parent().unwrap_or(&place);
+        let extraction = Extraction::run(self, parent.as_fd(), parent_path, &c_name, &stage.node)?;
+        syncfs(&parent).map_err(Error::file("sync", &place))?;
+
+        let found = extraction.damaged.iter().filter_map(|it| it.strip_prefix(&name).ok());
+        let repaired = self.losses()?;
+        let removed = repaired.iter().filter_map(|it| it.strip_prefix(path).ok());
+        stage.damaged = found.chain(removed).map(Path::to_owned).collect();
+        stage.warnings = extraction.warnings;
+        if stage.damaged.iter().any(|it| it.as_os_str().is_empty()) {
+            return Err(Error::Damaged(path.to_owned()));
+        }
+        Ok(stage)
+    }
+}
+
+impl Stage {
+    /// Returns the files that are left out and the directories that are left empty, relative to
+    /// the target.
+    pub fn damaged(&self) -> &[PathBuf] {
+        &self.damaged
+    }
+
+    /// Returns messages about attributes that could not be set.
+    pub fn warnings(&self) -> impl Iterator<Item = &str> {
+        self.warnings.iter().map(String::as_str)
+    }
+
+    /// Puts the tree in its target's place, and returns where the previous one is now, if anywhere.
+    ///
+    /// With `keeps_previous`, that place is permanent. Otherwise [`remove_stage`] frees it.
+    pub fn install(&mut self, keeps_previous: bool) -> Result<Option<PathBuf>> {
+        let Some(place) = self.path.take() else { return Ok(None) };
+        let target = &self.target;
+        let (parent, name) = local::open_parent(target).map_err(Error::file("replace", target))?;
+
+        let previous = if self.is_mounted {
+            let previous = keeps_previous.then(|| target.join(previous_name()));
+            move_contents(&place, target, previous.as_deref())
+                .map_err(Error::file("replace", target))?;
+            set_attributes(parent.as_fd(), &name, target, &self.node, &mut self.warnings)?;
+            previous
+        } else {
+            let had_previous = exchange(&place, target).map_err(Error::file("replace", target))?;
+            match had_previous.then_some(place) {
+                Some(place) if keeps_previous => Some(keep_previous(&place)?),
+                previous => previous,
+            }
+        };
+
+        // Some network file systems cannot sync one directory.
+        let changed = if self.is_mounted { fs::File::open(target) } else { Ok(parent.into()) };
+        let sync = |directory: fs::File| directory.sync_all().or_else(|_| syncfs(&directory));
+        changed.and_then(|it| Ok(sync(it)?)).map_err(Error::file("sync", target))?;
+        Ok(previous)
+    }
+}
+
+impl Drop for Stage {
+    fn drop(&mut self) {
+        // A full disk must get its space back.
+        self.path.iter().for_each(|path| drop(remove(path)));
+    }
+}
+
+/// Gives the previous tree of a [`Stage::install`] a name that no later restore deletes.
+pub fn keep_previous(previous: &Path) -> Result<PathBuf> {
+    let kept = previous.with_file_name(previous_name());
+    fs::rename(previous, &kept).map_err(Error::file("rename", previous))?;
+    Ok(kept)
+}
+
+/// Deletes what a restore has left beside a target, if anything.
+pub fn remove_stage(target: &Path) -> Result<()> {
+    let name = stage_name(target);
+    let is_mounted = is_mount_point(CWD, target) && target.is_dir();
+    let stage = if is_mounted { target.join(name) } else { target.with_file_name(name) };
+    remove(&stage).map_err(Error::file("remove", &stage))
+}
+
+/// Returns whether a name is that of an interrupted restore's remains.
+pub(super) fn is_stage(name: &OsStr) -> bool {
+    name.as_bytes().starts_with(STAGE_PREFIX.as_bytes())
+}
+
+/// The name is the same each time, so that the remains of an interrupted run are found.
+fn stage_name(target: &Path) -> String {
+    let digest = Digest::sha256(target.file_name().unwrap_or_default().as_bytes());
+    format!("{STAGE_PREFIX}{}", digest.short())
+}
+
+fn previous_name() -> String {
+    format!("{PREVIOUS_PREFIX}{}", &isopod_base::id::full()[..8])
+}
+
+/// Exchanges two neighbours' names. Returns whether the target existed.
+fn exchange(stage: &Path, target: &Path) -> io::Result<bool> {
+    match renameat_with(CWD, stage, CWD, target, RenameFlags::EXCHANGE) {
+        Ok(()) => return Ok(true),
+        // NFS, for one, cannot exchange.
+        Err(Errno::NOENT | Errno::INVAL | Errno::NOSYS) => {}
+        Err(error) => return Err(error.into()),
+    }
+
+    let exists = fs::symlink_metadata(target).is_ok();
+    let aside = target.with_file_name(previous_name());
+    if exists {
+        fs::rename(target, &aside)?;
+    }
+    fs::rename(stage, target)?;
+    if exists {
+        fs::rename(aside, stage)?;
+    }
+    Ok(exists)
+}
+
+/// Replaces the entries of a mount point with those of the stage inside it. The old entries move to
+/// `previous`, or are deleted.
+fn move_contents(stage: &Path, target: &Path, previous: Option<&Path>) -> io::Result<()> {
+    let (mount, stage_name) = local::open_parent(stage)?;
+    let staged = local::open_directory(mount.as_fd(), &stage_name)?;
+
+    let old_names = list(&mount)?;
+    previous.map_or(Ok(()), |it| DirBuilder::new().mode(0o700).create(it))?;
+    for name in old_names.iter().filter(|name| **name != stage_name).map(|it| local::os_str(it)) {
+        match previous {
+            Some(previous) => fs::rename(target.join(name), previous.join(name))?,
+            None => remove(&target.join(name))?,
+        }
+    }
+
+    for name in list(&staged)? {
+        renameat(&staged, &name, &mount, &name)?;
+    }
+    fs::remove_dir(stage)
+}
+
+fn remove(path: &Path) -> io::Result<()> {
+    match fs::symlink_metadata(path) {
+        Ok(metadata) if metadata.is_dir() => fs::remove_dir_all(path),
+        Ok(_) => fs::remove_file(path),
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
+        Err(error) => Err(error),
+    }
+}

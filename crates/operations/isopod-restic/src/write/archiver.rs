@@ -1,0 +1,290 @@
+//! Turns local files and streams into blobs and trees. A file that is as in an earlier reading is
+//! not read again.
+
+use std::collections::{BTreeSet, HashMap, HashSet};
+use std::ffi::CStr;
+use std::io::{self, Cursor, ErrorKind, Read};
+use std::os::fd::{AsFd, BorrowedFd};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use isopod_archive::{is_mount_point, list};
+use rustic_core::jiff::{SignedDuration, Timestamp};
+use rustic_core::repofile::{Node, NodeType};
+use rustic_core::{Id, TreeId};
+use rustix::fs::OFlags;
+
+use super::part::{Content, Filter, Opener, Part, Report};
+use crate::format::{Chunker, Handle, hash, node};
+use crate::packer::Packer;
+use crate::trees::Trees;
+use crate::{Error, Result, local};
+
+/// A write within this time of the last one may leave the file's times as they are.
+const CLOCK_RESOLUTION: SignedDuration = SignedDuration::from_secs(2);
+/// The time after which the kernel has written a dirty page back, with a wide margin.
+const WRITEBACK_TIME: SignedDuration = SignedDuration::from_secs(300);
+/// Bounds the stack and the open descriptors.
+const MAX_DEPTH: usize = 900;
+const MAX_MESSAGES: usize = 20;
+
+pub(super) struct Archiver {
+    pub(super) trees: Trees,
+    pub(super) packer: Packer,
+    pub(super) chunker: Chunker,
+    pub(super) transferred: Arc<AtomicU64>,
+    /// Whether writers wait for the archiver, so that it must not sync their files.
+    pub(super) is_hurried: bool,
+    /// The data blobs that went to the packer.
+    pub(super) added: HashSet<Id>,
+    pub(super) added_bytes: u64,
+    pub(super) warnings: BTreeSet<String>,
+}
+
+/// The state of reading one part.
+struct Scan {
+    root: PathBuf,
+    is_excluded: Option<Filter>,
+    skips_unreadable: bool,
+    report: Report,
+}
+
+/// An entry of a local directory.
+#[derive(Clone, Copy)]
+struct Entry<'a> {
+    parent: BorrowedFd<'a>,
+    name: &'a CStr,
+    /// Its path below the root of the part.
+    relative: &'a Path,
+}
+
+impl Archiver {
+    /// Stores a part, and returns its node unless it is unreadable and may be skipped.
+    pub(super) fn store(
+        &mut self,
+        part: Part,
+        previous: Option<&Node>,
+    ) -> Result<(Option<Node>, Report)> {
+        let Part { path, content, is_excluded, skips_unreadable } = part;
+        let root = if let Content::Files(root) = &content { root.clone() } else { path.clone() };
+        let mut scan = Scan { root, is_excluded, skips_unreadable, report: Report::default() };
+
+        let stored = match content {
+            Content::Files(_) => self.store_root(&mut scan, previous),
+            Content::Bytes(bytes) => {
+                self.store_stream(&path, Box::new(|| Ok(Box::new(Cursor::new(bytes)))))
+            }
+            Content::Stream(opener) => self.store_stream(&path, opener),
+            Content::Immutable(opener) => match previous.and_then(|it| self.reuse_stream(it)) {
+                Some(node) => Ok(node),
+                None => self.store_stream(&path, opener),
+            },
+        };
+
+        // The root of a part has another name in the snapshot.
+        let name = node::synthetic(path.file_name().unwrap_or_default(), NodeType::File).name;
+        let node = scan.tolerate(stored)?.map(|node| Node { name, ..node });
+        node.iter().for_each(|node| scan.count(node));
+        scan.report.is_stored = node.is_some();
+        Ok((node, scan.report))
+    }
+
+    fn store_root(&mut self, scan: &mut Scan, previous: Option<&Node>) -> Result<Node> {
+        let (parent, name) = local::open_parent(&scan.root).map_err(scan.failure(Path::new("")))?;
+        let entry = Entry { parent: parent.as_fd(), name: &name, relative: Path::new("") };
+
+        let node = local::inspect(entry.parent, entry.name)
+            .and_then(|node| node.ok_or_else(|| io::Error::other("it is a socket")))
+            .map_err(scan.failure(entry.relative))?;
+        self.store_entry(scan, entry, node, previous)
+    }
+
+    /// Completes the node of an entry with its attributes and its content.
+    fn store_entry(
+        &mut self,
+        scan: &mut Scan,
+        entry: Entry<'_>,
+        mut node: Node,
+        previous: Option<&Node>,
+    ) -> Result<Node> {
+        if let Some(previous) = previous.filter(|previous| self.is_unchanged(&node, previous)) {
+            node.content.clone_from(&previous.content);
+            node.meta.extended_attributes.clone_from(&previous.meta.extended_attributes);
+            return Ok(node);
+        }
+
+        match node.node_type {
+            NodeType::File => self.store_file(scan, entry, &mut node)?,
+            NodeType::Dir => node.subtree = Some(self.store_directory(scan, entry, previous)?),
+            _ => {}
+        }
+
+        let has_all = local::read_xattrs(entry.parent, entry.name, &mut node);
+        if !has_all.map_err(scan.failure(entry.relative))? {
+            let problem = "an extended attribute whose name is not UTF-8, which is left out";
+            self.warnings.insert(format!("{} has {problem}", scan.path(entry.relative).display()));
+        }
+        Ok(node)
+    }
+
+    fn store_directory(
+        &mut self,
+        scan: &mut Scan,
+        entry: Entry<'_>,
+        previous: Option<&Node>,
+    ) -> Result<TreeId> {
+        let depth = entry.relative.components().count();
+        if depth > MAX_DEPTH {
+            return Err(scan.failure(entry.relative)(io::Error::other("it is nested too deeply")));
+        }
+        if depth > 0 && is_mount_point(entry.parent, entry.name) {
+            scan.report.mount_points.push(scan.path(entry.relative));
+            return self.trees.save(Vec::new(), &self.packer);
+        }
+
+        let directory = local::open_directory(entry.parent, entry.name);
+        let directory = directory.map_err(scan.failure(entry.relative))?;
+        let names = list(&directory).map_err(scan.failure(entry.relative))?;
+        let earlier = previous.map(|it| self.trees.descend(it)).transpose()?.flatten();
+        let by_name: HashMap<_, _> = earlier.iter().flatten().map(|it| (&it.name, it)).collect();
+
+        let mut nodes = Vec::with_capacity(names.len());
+        for name in &names {
+            let relative = entry.relative.join(local::os_str(name));
+            if scan.is_excluded.as_ref().is_some_and(|is_excluded| is_excluded(&relative)) {
+                continue;
+            }
+
+            let child = Entry { parent: directory.as_fd(), name, relative: &relative };
+            let stored = match local::inspect(child.parent, name) {
+                Ok(None) => continue,
+                Ok(Some(node)) => {
+                    let previous = by_name.get(&node.name).copied();
+                    self.store_entry(scan, child, node, previous)
+                }
+                Err(error) => Err(scan.failure(&relative)(error)),
+            };
+            if !has_vanished(&stored) {
+                nodes.extend(scan.tolerate(stored)?.inspect(|node| scan.count(node)));
+            }
+        }
+
+        match previous.and_then(|previous| previous.subtree) {
+            Some(id) if earlier.as_ref() == Some(&nodes) => Ok(id),
+            _ => self.trees.save(nodes, &self.packer),
+        }
+    }
+
+    /// Reads a file. A later backup skips it if its times are the same, so they must reveal every
+    /// later write. Where they might not, the node gets a `ctime` that the file never has.
+    fn store_file(&mut self, scan: &Scan, entry: Entry<'_>, node: &mut Node) -> Result<()> {
+        let age = |node: &Node| {
+            node.meta.ctime.map_or(SignedDuration::ZERO, |it| Timestamp::now().duration_since(it))
+        };
+        let file = local::open_file(entry.parent, entry.name, OFlags::RDONLY);
+        let file = file.map_err(scan.failure(entry.relative))?;
+
+        // A write to a mapped page changes the file's times only if the page was clean.
+        if !self.is_hurried && age(node) < WRITEBACK_TIME {
+            file.sync_data().ok();
+        }
+        let stat = rustix::fs::fstat(&file).map_err(io::Error::from);
+        node.meta = node::metadata(&stat.map_err(scan.failure(entry.relative))?, &NodeType::File);
+        if age(node) < if self.is_hurried { WRITEBACK_TIME } else { CLOCK_RESOLUTION } {
+            node.meta.ctime = Some(Timestamp::now());
+        }
+
+        // A file that grows as fast as it is read would never end.
+        let content = file.take(node.meta.size);
+        self.store_content(content, &scan.path(entry.relative), node)
+    }
+
+    fn store_stream(&mut self, path: &Path, opener: Opener) -> Result<Node> {
+        let mut node = node::synthetic("".as_ref(), NodeType::File);
+        node.meta.mtime = Some(Timestamp::now());
+        node.meta.atime = node.meta.mtime;
+
+        let stream = opener().map_err(Error::file("read", path))?;
+        self.store_content(stream, path, &mut node)?;
+        Ok(node)
+    }
+
+    /// Returns an earlier node if the repository has its content. Its size is taken from the index,
+    /// because early releases recorded 0, which restic 0.14 restores as an empty file.
+    fn reuse_stream(&self, previous: &Node) -> Option<Node> {
+        let index = &self.trees.blobs.index;
+        let size_of = |handle| Some(index.copies(handle).next()?.blob.plain_bytes());
+
+        let mut node = previous.is_file().then(|| previous.clone())?;
+        node.meta.size = node::content(previous).map(size_of).sum::<Option<u64>>()?;
+        Some(node)
+    }
+
+    fn store_content(&mut self, input: impl Read, path: &Path, node: &mut Node) -> Result<()> {
+        let mut content = Vec::new();
+        let mut size = 0;
+        let mut chunks = self.chunker.split(input);
+        while let Some(chunk) = chunks.next().map_err(Error::file("read", path))? {
+            let id = hash(&chunk);
+            let length = chunk.len() as u64;
+            content.push(id.into());
+            size += length;
+            self.transferred.fetch_add(length, Ordering::Relaxed);
+
+            if !self.trees.blobs.index.contains(Handle::data(id)) && self.added.insert(id) {
+                self.added_bytes += length;
+                self.packer.add(Handle::data(id), chunk)?;
+            }
+        }
+
+        node.content = Some(content);
+        node.meta.size = size;
+        Ok(())
+    }
+
+    /// A change of the owner, the mode or an extended attribute changes the `ctime` too.
+    fn is_unchanged(&self, node: &Node, previous: &Node) -> bool {
+        let facts = |it: &Node| (it.meta.size, it.meta.mtime, it.meta.ctime, it.meta.inode);
+        let is_stored =
+            |blob: Handle| self.added.contains(&blob.id) || self.trees.blobs.index.contains(blob);
+        node.is_file()
+            && previous.is_file()
+            && previous.content.is_some()
+            && facts(node) == facts(previous)
+            && node::content(previous).all(is_stored)
+    }
+}
+
+impl Scan {
+    fn path(&self, relative: &Path) -> PathBuf {
+        self.root.join(relative).components().collect()
+    }
+
+    fn failure<'a>(&'a self, relative: &'a Path) -> impl FnOnce(io::Error) -> Error + 'a {
+        move |source| Error::File { action: "read", path: self.path(relative), source }
+    }
+
+    /// Notes a file that cannot be read, if the part allows it. A failure of the repository stays one.
+    fn tolerate(&mut self, stored: Result<Node>) -> Result<Option<Node>> {
+        match stored {
+            Err(error @ Error::File { .. }) if self.skips_unreadable => {
+                self.report.unreadable_count += 1;
+                if self.report.unreadable.len() < MAX_MESSAGES {
+                    self.report.unreadable.push(isopod_base::chain(&error).to_string());
+                }
+                Ok(None)
+            }
+            stored => stored.map(Some),
+        }
+    }
+
+    fn count(&mut self, node: &Node) {
+        self.report.file_count += u64::from(!node.is_dir());
+        self.report.size_bytes += node.meta.size;
+    }
+}
+
+fn has_vanished(stored: &Result<Node>) -> bool {
+    matches!(stored, Err(Error::File { source, .. }) if source.kind() == ErrorKind::NotFound)
+}

@@ -1,0 +1,67 @@
+//! The parts that a snapshot is made of, and the report on each.
+
+use std::io::{self, Read};
+use std::path::{Path, PathBuf};
+
+/// Starts a stream. A failure of its producer must be an error of `read`, not an early end.
+pub type Opener = Box<dyn FnOnce() -> io::Result<Box<dyn Read + Send>> + Send>;
+
+pub(super) type Filter = Box<dyn Fn(&Path) -> bool + Send>;
+
+/// The content of a [`Part`].
+#[non_exhaustive]
+pub enum Content {
+    /// A local file or tree.
+    Files(PathBuf),
+    /// One file with these bytes.
+    Bytes(Vec<u8>),
+    /// One file of unknown size.
+    Stream(Opener),
+    /// A stream that its path identifies. It is not opened if the parent snapshot has that path.
+    Immutable(Opener),
+}
+
+/// A file or tree of a snapshot. No part may lie inside another.
+pub struct Part {
+    pub(super) path: PathBuf,
+    pub(super) content: Content,
+    pub(super) is_excluded: Option<Filter>,
+    pub(super) skips_unreadable: bool,
+}
+
+/// The outcome of reading a [`Part`].
+#[derive(Debug, Clone, Default)]
+#[non_exhaustive]
+pub struct Report {
+    /// Whether anything of the part is in the snapshot.
+    pub is_stored: bool,
+    /// The number of its files.
+    pub file_count: u64,
+    /// Their size.
+    pub size_bytes: u64,
+    /// The number of files and directories that could not be read.
+    pub unreadable_count: u64,
+    /// A message for each of the first of them.
+    pub unreadable: Vec<String>,
+    /// The mount points inside the part. Each is stored as an empty directory.
+    pub mount_points: Vec<PathBuf>,
+}
+
+impl Part {
+    /// Places content at an absolute path in the snapshot.
+    pub fn new(path: impl Into<PathBuf>, content: Content) -> Self {
+        Self { path: path.into(), content, is_excluded: None, skips_unreadable: false }
+    }
+
+    /// Leaves out the entries that a function selects by their paths relative to the part.
+    #[must_use]
+    pub fn excluding(self, is_excluded: impl Fn(&Path) -> bool + Send + 'static) -> Self {
+        Self { is_excluded: Some(Box::new(is_excluded)), ..self }
+    }
+
+    /// Stores the rest if a file cannot be read. The caller must then look at the [`Report`].
+    #[must_use]
+    pub fn skipping_unreadable(self) -> Self {
+        Self { skips_unreadable: true, ..self }
+    }
+}
