@@ -34,6 +34,20 @@ pub fn enter(exec_root: &Path) -> Result<()> {
     clone::unshare(NEW_MOUNT).map_err(forbidden)
 }
 
+/// Gives the caller root's rights over the files of the user's subordinate IDs. Unlike in
+/// [`enter`], every ID keeps its number. To be called before any thread exists.
+#[doc(hidden)]
+pub fn enter_with_host_ids() -> Result<()> {
+    let (mut uids, mut gids) = subordinate::mappings()
+        .map_err(|missing| Error::new(ErrorKind::Forbidden, missing.to_string()))?;
+    for range in uids.iter_mut().chain(&mut gids) {
+        range.container_id = range.host_id;
+    }
+
+    let entered = isopod_runtime::user_namespace(&uids, &gids).map_err(forbidden)?;
+    clone::enter_namespaces(entered.as_fd(), NEW_USER).map_err(forbidden)
+}
+
 /// Enters namespaces of a process; `false` if it is gone.
 fn join(pid: i32, kinds: u64) -> bool {
     let process = Pid::from_raw(pid).and_then(|pid| pidfd_open(pid, PidfdFlags::empty()).ok());

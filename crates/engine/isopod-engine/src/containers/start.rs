@@ -4,6 +4,8 @@
 //! between leaves a supervisor that has not started anything (it is ended) or one whose container
 //! runs (it is taken up as running).
 
+mod hold;
+
 use super::{Container, Record};
 use crate::engine::{blocking, make_directory};
 use crate::error::{Error, ErrorKind, Result};
@@ -39,6 +41,10 @@ impl Engine {
         container: &Arc<Container>,
         by_user: bool,
     ) -> Result<()> {
+        // This comes first, because the restore must be able to stop or remove the container.
+        let mounts = container.look(|record| record.mounts.clone());
+        let _permit = hold::permit(&self.config.data_root, mounts).await?;
+
         let _operation = container.operation.lock().await;
         if by_user && !container.status().is_alive() {
             // A restart policy does not wait: the interface follows once the node is ready.
