@@ -242,6 +242,8 @@ fn container_status(container: &PodContainer) -> v1::ContainerStatus {
         (ContainerState::ContainerExited, 0) => ("Completed", 0),
         (ContainerState::ContainerExited, code) if state.oom_killed => ("OOMKilled", code),
         (ContainerState::ContainerExited, code) => ("Error", code),
+        // The CRI has no such state. The node agent reads this, and suspends its probes.
+        _ if state.status == State::Paused => ("Paused", 0),
         _ => ("", 0),
     };
     let user = member.user.as_ref().map(|user| v1::LinuxContainerUser {

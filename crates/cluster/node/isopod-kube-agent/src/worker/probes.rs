@@ -16,6 +16,9 @@ use crate::handlers::{self, Outcome};
 
 /// The first pause between early tries, which then doubles.
 const EARLY_PAUSE: Duration = Duration::from_millis(25);
+/// The reason that isopod's engine gives in the status of a paused container.
+const PAUSED_REASON: &str = "Paused";
+const PAUSED_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The number of a pod's probes by container, kind and result.
 #[derive(Default)]
@@ -115,6 +118,13 @@ impl Probes {
                 continue;
             }
 
+            // A backup pauses containers, and a paused one can answer no probe.
+            if !passed && self.wait_while_paused().await {
+                due = Instant::now() + period;
+                early = due;
+                continue;
+            }
+
             due = Instant::now().max(if counts { due + period } else { Instant::now() + period });
             early = due;
             self.report(kind, &outcome);
@@ -143,6 +153,19 @@ impl Probes {
                 }
             }
             is_passing = passed;
+        }
+    }
+
+    /// Returns whether the container was paused.
+    async fn wait_while_paused(&self) -> bool {
+        let mut was_paused = false;
+        loop {
+            let status = Box::pin(self.worker.agent.runtime.container_status(&self.id)).await;
+            if !status.is_ok_and(|status| status.reason == PAUSED_REASON) {
+                return was_paused;
+            }
+            was_paused = true;
+            tokio::time::sleep(PAUSED_POLL_INTERVAL).await;
         }
     }
 
