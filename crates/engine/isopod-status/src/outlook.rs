@@ -72,8 +72,10 @@ fn certificate_fault(certificate: &Certificate, now: Timestamp) -> Option<Fault>
             // A certificate that lasts a few days is renewed with a third of its life left.
             let lifetime_s =
                 seconds(&certificate.not_before).map_or(i64::MAX, |start_s| end_s - start_s);
-            let left_s = Some(end_s - now.seconds())
-                .filter(|left_s| *left_s < EXPIRY_NOTICE_S.min(lifetime_s / 4))?;
+            let left_s = end_s - now.seconds();
+            if left_s >= EXPIRY_NOTICE_S.min(lifetime_s / 4) && certificate.error.is_none() {
+                return None;
+            }
             format!("expires in {}", count(usize::try_from(left_s / DAY_S).ok()?, "day"))
         }
     };
@@ -91,6 +93,7 @@ struct BackupRecord {
     last_success: Option<Run>,
     last_failure: Option<Run>,
     running: Option<Run>,
+    last_verification: Option<Run>,
 }
 
 #[derive(Debug, Default, Deserialize)]
@@ -99,6 +102,7 @@ struct Run {
     time: String,
     message: String,
     pid: u32,
+    passed: bool,
 }
 
 /// Returns the directory of the calling user's engine, where isopod keeps its own records.
@@ -128,7 +132,7 @@ fn backup_report(bytes: &[u8], is_alive: impl Fn(u32) -> bool) -> anyhow::Result
     anyhow::ensure!(record.version <= BACKUP_FORMAT, "it was written by a newer isopod");
 
     let when = |run: &Run| Timestamp::parse(&run.time).map_or_else(|_| run.time.clone(), ago);
-    let summary = match &record.last_success {
+    let mut summary = match &record.last_success {
         Some(run) => format!("last success {}, to {}", when(run), record.repository),
         None => "no success yet".to_owned(),
     };
@@ -138,12 +142,17 @@ fn backup_report(bytes: &[u8], is_alive: impl Fn(u32) -> bool) -> anyhow::Result
             let run = record.last_failure.as_ref()?;
             Some(format!("the last backup failed {}: {}", when(run), run.message))
         });
-    Ok(Report::running(
-        "backup",
-        summary,
-        Vec::from_iter(line.map(|it| Fault::new("last", it))),
-        details,
-    ))
+    let mut faults = Vec::from_iter(line.map(|it| Fault::new("last", it)));
+
+    match &record.last_verification {
+        Some(run) if run.passed => summary += &format!("; verified {}", when(run)),
+        Some(run) => {
+            let line = format!("the last verification failed {}: {}", when(run), run.message);
+            faults.push(Fault::new("verification", line));
+        }
+        None => {}
+    }
+    Ok(Report::running("backup", summary, faults, details))
 }
 
 #[cfg(test)]
@@ -189,6 +198,21 @@ mod tests {
     }
 
     #[test]
+    fn a_failed_renewal_is_reported_at_once_with_its_reason() {
+        let certificate = Certificate {
+            source: "proxy".into(),
+            domains: vec!["a.test".into()],
+            not_after: Some("2026-04-08T00:00:00Z".into()),
+            error: Some("port 80 is closed".into()),
+            ..Certificate::default()
+        };
+        let now = Timestamp::parse("2026-03-10T00:00:00Z").expect("a time");
+
+        let line = certificate_fault(&certificate, now).map(|it| it.line);
+        assert_eq!(line.as_deref(), Some("a.test (proxy) expires in 29 days: port 80 is closed"));
+    }
+
+    #[test]
     fn a_failed_or_killed_backup_is_degraded() {
         for (record, expected) in [
             (
@@ -200,6 +224,8 @@ mod tests {
                 Some(State::Degraded),
             ),
             (r#"{"version": 1, "running": {"pid": 2}}"#, Some(State::Degraded)),
+            (r#"{"version": 1, "lastVerification": {"passed": true}}"#, Some(State::Running)),
+            (r#"{"version": 1, "lastVerification": {"passed": false}}"#, Some(State::Degraded)),
             (r#"{"version": 2}"#, None),
             ("{", None),
         ] {

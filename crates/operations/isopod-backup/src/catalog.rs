@@ -1,12 +1,19 @@
 //! isopod's backups among a repository's snapshots: their tags, and the choice of one.
 
+use std::collections::BTreeSet;
+
 use anyhow::{Result, bail, ensure};
 use isopod_restic::{Repository, Retention, Snapshot};
 
+use crate::manifest::Manifest;
+use crate::output::warn;
+
 const TAG: &str = "isopod";
-const INCOMPLETE_TAG: &str = "isopod-incomplete";
+pub(crate) const INCOMPLETE_TAG: &str = "isopod-incomplete";
 const RELAYED_TAG: &str = "isopod-relayed";
 const ENGINE_TAG: &str = "isopod-engine=";
+/// Names an earlier backup that holds the last copy of something.
+const KEEPS_TAG: &str = "isopod-keeps=";
 
 /// The origin of a series of backups. A reinstalled host starts a new series, so that backups of
 /// its empty disk never push out those that it is about to be restored from.
@@ -31,9 +38,10 @@ pub(crate) fn host_name() -> String {
 }
 
 impl Machine {
-    pub(crate) fn tags(&self, is_complete: bool, is_relayed: bool) -> Vec<String> {
+    pub(crate) fn tags(&self, manifest: &Manifest, is_relayed: bool) -> Vec<String> {
         let mut tags = vec![TAG.to_owned(), format!("{ENGINE_TAG}{}", self.engine_id)];
-        tags.extend((!is_complete).then(|| INCOMPLETE_TAG.to_owned()));
+        tags.extend((!manifest.gaps.is_empty()).then(|| INCOMPLETE_TAG.to_owned()));
+        tags.extend(manifest.last_copies.iter().map(|copy| format!("{KEEPS_TAG}{}", copy.backup)));
         tags.extend(is_relayed.then(|| RELAYED_TAG.to_owned()));
         tags
     }
@@ -47,22 +55,36 @@ impl<S> Backup<S> {
 
 /// Returns the backups, the oldest first. Other programs' snapshots are left out.
 pub(crate) fn list(repository: &Repository) -> Result<Vec<Backup>> {
-    let snapshots = repository.snapshots()?.into_iter();
-    let backups =
-        snapshots.filter(|snapshot| snapshot.tags().any(|tag| tag == TAG)).map(|snapshot| {
-            let engine_id = snapshot.tags().find_map(|tag| tag.strip_prefix(ENGINE_TAG));
-            let engine_id = engine_id.unwrap_or_default().to_owned();
-            let is_complete = !snapshot.tags().any(|tag| tag == INCOMPLETE_TAG);
-            let is_relayed = snapshot.tags().any(|tag| tag == RELAYED_TAG);
-            let machine = Machine { host: snapshot.host().to_owned(), engine_id };
-            Backup { id: snapshot.id(), machine, is_complete, is_relayed, snapshot }
-        });
+    let listing = repository.listing()?;
+    for id in &listing.unreadable {
+        warn(format!("backup {} is damaged, and left out; see `isopod backup repair`", &id[..8]));
+    }
+
+    let backups = listing.snapshots.into_iter().filter(is_backup).map(|snapshot| {
+        let engine_id = snapshot.tags().find_map(|tag| tag.strip_prefix(ENGINE_TAG));
+        let engine_id = engine_id.unwrap_or_default().to_owned();
+        let is_complete = !snapshot.tags().any(|tag| tag == INCOMPLETE_TAG);
+        let is_relayed = snapshot.tags().any(|tag| tag == RELAYED_TAG);
+        let machine = Machine { host: snapshot.host().to_owned(), engine_id };
+        Backup { id: snapshot.id(), machine, is_complete, is_relayed, snapshot }
+    });
     Ok(backups.collect())
 }
 
+pub(crate) fn is_backup(snapshot: &Snapshot) -> bool {
+    snapshot.tags().any(|tag| tag == TAG)
+}
+
+/// Returns the original IDs of the backups that hold a last copy, by the newest backup of a machine.
+pub(crate) fn last_copies<'a>(backups: &'a [Backup], machine: &Machine) -> BTreeSet<&'a str> {
+    let newest = backups.iter().rfind(|backup| backup.machine == *machine);
+    let tags = newest.into_iter().flat_map(|backup| backup.snapshot.tags());
+    tags.filter_map(|tag| tag.strip_prefix(KEEPS_TAG)).collect()
+}
+
 /// Returns the ID that an operand names. restic's `latest` is the same as none.
-pub(crate) fn named_id(operand: Option<&String>) -> Option<&str> {
-    operand.map(String::as_str).filter(|id| *id != "latest")
+pub(crate) fn named_id(operand: Option<&str>) -> Option<&str> {
+    operand.filter(|id| *id != "latest")
 }
 
 /// Returns the backup whose ID starts with `prefix`.
@@ -146,6 +168,9 @@ pub(crate) fn expired(
         });
         expired.extend(retention.expired(series.map(|it| it.snapshot.clone()).collect())?);
     }
+
+    let kept = last_copies(backups, machine);
+    expired.retain(|snapshot| !kept.contains(snapshot.original_id().as_str()));
     Ok(expired)
 }
 

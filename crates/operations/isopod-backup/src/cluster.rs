@@ -1,6 +1,6 @@
 //! A blocking client of this machine's cluster, with the few fields of its objects that matter here.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -216,6 +216,32 @@ impl Cluster {
         let context = || format!("cannot read {} {key}", resource.kind);
         let object = self.run(self.client.find(resource, key)).with_context(context)?;
         object.map(serde_json::from_value).transpose().with_context(context)
+    }
+
+    /// Returns the names of the ClusterRoleBindings that name each namespace's service accounts.
+    pub(crate) fn service_account_bindings(&self) -> Result<BTreeMap<String, BTreeSet<String>>> {
+        #[derive(Deserialize)]
+        struct List {
+            items: Vec<Binding>,
+        }
+        #[derive(Deserialize)]
+        struct Binding {
+            metadata: Metadata,
+            subjects: Option<Vec<Metadata>>,
+        }
+
+        let path = "/apis/rbac.authorization.k8s.io/v1/clusterrolebindings";
+        let answer = self.run(self.client.send(Method::GET, path, &Value::Null));
+        let list = List::deserialize(answer.context("cannot list the ClusterRoleBindings")?)?;
+
+        let mut bindings: BTreeMap<_, BTreeSet<_>> = BTreeMap::new();
+        for Binding { metadata, subjects } in list.items {
+            // Only a service account has a namespace.
+            for subject in subjects.into_iter().flatten().filter(|it| !it.namespace.is_empty()) {
+                bindings.entry(subject.namespace).or_default().insert(metadata.name.clone());
+            }
+        }
+        Ok(bindings)
     }
 
     /// Returns this machine's node, whose name the server reads from the node's certificate.

@@ -1,23 +1,25 @@
 //! The commands of `isopod backup`, and those of them that need only the repository.
 
-use std::io::Write;
-
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Result, ensure};
 use isopod_base::units::human_size;
-use isopod_command::output::{align, local_time, print_json, sanitize, stdout};
+use isopod_command::output::{align, local_time, print_json, sanitize};
 use isopod_command::{Flag, Operands, Parsed, boolean, text, typed};
-use isopod_restic::{Access, Repository, Snapshot};
+use isopod_restic::Repository;
 use serde::Serialize;
 
-use crate::catalog::{self, Machine};
-use crate::engine::Engine;
-use crate::manifest::Manifest;
-use crate::output::{note, say};
-use crate::settings::{MACHINE_FLAGS, REPOSITORY_FLAGS, RETENTION_FLAGS, SAVE_FLAGS, Settings};
+use crate::catalog::{self, Backup};
+use crate::output::say;
+use crate::settings::{
+    MACHINE_FLAGS, REPOSITORY_FLAGS, RETENTION_FLAGS, SAVE_FLAGS, Settings, VERIFY_TIMEOUT,
+};
 use crate::state::State;
-use crate::{Action, pause, save};
+use crate::{Action, browse, maintain, pause, restore, save};
 
-pub(crate) static ALL: &[&Action] = &[&CREATE, &INIT, &LIST, &CHECK, &PRUNE, &DUMP, &RESUME];
+pub(crate) static ALL: &[&Action] =
+    &[&CREATE, &INIT, &LIST, &FILES, &EXTRACT, &DUMP, &VERIFY, &CHECK, &REPAIR, &PRUNE, &RESUME];
+
+const BACKUP: Flag = text("backup", ' ', "Use this backup (default: the newest)");
+const FORMAT: Flag = text("format", 'o', "Output format: table or json");
 
 pub(crate) const FROM_HOST: Flag = text(
     "from-host",
@@ -65,9 +67,68 @@ static LIST: Action = Action {
     usage: "[OPTIONS]",
     summary: "List the backups",
     examples: &[("list --format json", "Print them as JSON")],
-    flags: &[REPOSITORY_FLAGS, &[text("format", ' ', "Output format: table or json")]],
+    flags: &[REPOSITORY_FLAGS, &[FORMAT]],
     operands: Operands::None,
     run: |_, flags| list(&flags),
+    ..Action::DEFAULT
+};
+
+static FILES: Action = Action {
+    names: &["files"],
+    usage: "[OPTIONS] [PATH]",
+    summary: "List the data of a backup, or the files in a part of it",
+    details: "PATH is volume/NAME, claim/NAMESPACE/NAME or an absolute path of the host, and may go on into a directory.",
+    examples: &[("files volume/shop_uploads/2026", "List one directory of a volume")],
+    flags: &[
+        REPOSITORY_FLAGS,
+        &[
+            BACKUP,
+            FORMAT,
+            FROM_HOST,
+            boolean("recursive", 'R', "List the directories below it too"),
+        ],
+    ],
+    operands: Operands::AtMost(1),
+    run: |_, flags| browse::files(&flags),
+    ..Action::DEFAULT
+};
+
+static EXTRACT: Action = Action {
+    names: &["extract"],
+    usage: "[OPTIONS] PATH DESTINATION|-",
+    summary: "Restore one file or directory to a place of your choice",
+    details: "PATH is as for `files`. An existing directory as DESTINATION gets it inside, and - prints a file. No directory is replaced, and no container is stopped.",
+    examples: &[("extract volume/shop_uploads/logo.png .", "Get one file back")],
+    flags: &[
+        REPOSITORY_FLAGS,
+        &[BACKUP, FROM_HOST, boolean("yes", 'y', "Replace a file without asking")],
+    ],
+    operands: Operands::Between(2, 2),
+    run: |_, flags| browse::extract(&flags),
+    ..Action::DEFAULT
+};
+
+static VERIFY: Action = Action {
+    names: &["verify"],
+    usage: "[OPTIONS] [PROJECT...]",
+    summary: "Restore compose projects as a trial, wait for their health checks, and remove them",
+    details: "A trial has another name, no route out, no published port and no domain. Without a project, each one that was running is tried. `isopod status` shows the last result.",
+    examples: &[("verify shop", "Show that the newest backup brings one project back")],
+    flags: &[REPOSITORY_FLAGS, MACHINE_FLAGS.split_at(1).1, &[BACKUP, FROM_HOST, VERIFY_TIMEOUT]],
+    operands: Operands::AtLeast(0),
+    run: |_, flags| restore::verify::command(&flags),
+    ..Action::DEFAULT
+};
+
+static REPAIR: Action = Action {
+    names: &["repair"],
+    usage: "[OPTIONS]",
+    summary: "Save what can be read of a damaged repository, and make it usable again",
+    details: "It reads all data, and rebuilds the index. If backups then lack files, it names those, and asks before it takes them out. Such a backup becomes incomplete.",
+    examples: &[("repair", "Repair the index, and see what is lost")],
+    flags: &[REPOSITORY_FLAGS, &[boolean("yes", 'y', "Give up the lost files without asking")]],
+    operands: Operands::None,
+    run: |_, flags| maintain::repair(&flags),
     ..Action::DEFAULT
 };
 
@@ -78,7 +139,7 @@ static CHECK: Action = Action {
     examples: &[("check --read-data", "Read and verify every byte")],
     flags: &[REPOSITORY_FLAGS, &[boolean("read-data", ' ', "Also read and verify all data")]],
     operands: Operands::None,
-    run: |_, flags| check(&flags),
+    run: |_, flags| maintain::check(&flags),
     ..Action::DEFAULT
 };
 
@@ -95,7 +156,7 @@ static PRUNE: Action = Action {
         &[boolean("dry-run", ' ', "List what would be deleted, and change nothing")],
     ],
     operands: Operands::AtLeast(0),
-    run: |_, flags| prune(&flags),
+    run: |_, flags| maintain::prune(&flags),
     ..Action::DEFAULT
 };
 
@@ -106,7 +167,7 @@ static DUMP: Action = Action {
     examples: &[("dump shop-db-1 | isopod exec -i shop-db-1 psql", "Load a database's dump")],
     flags: &[REPOSITORY_FLAGS, &[FROM_HOST]],
     operands: Operands::Between(1, 2),
-    run: |_, flags| dump(&flags),
+    run: |_, flags| browse::dump(&flags),
     ..Action::DEFAULT
 };
 
@@ -127,6 +188,8 @@ struct Row<'a> {
     time: String,
     host: &'a str,
     complete: bool,
+    /// Whether retention spares it.
+    holds_last_copy: bool,
     size_bytes: u64,
     added_bytes: u64,
 }
@@ -141,17 +204,27 @@ fn init(flags: &Parsed) -> Result<()> {
     Ok(())
 }
 
-fn list(flags: &Parsed) -> Result<()> {
+pub(crate) fn wants_json(flags: &Parsed) -> Result<bool> {
     let format = flags.get("format").unwrap_or("table");
     ensure!(["table", "json"].contains(&format), "invalid --format {format:?}: use table or json");
-    let backups = catalog::list(&Settings::load(flags)?.open()?)?;
+    Ok(format == "json")
+}
 
-    if format == "json" {
+fn list(flags: &Parsed) -> Result<()> {
+    let is_json = wants_json(flags)?;
+    let backups = catalog::list(&Settings::load(flags)?.open()?)?;
+    let holds_last_copy = |backup: &Backup| {
+        let kept = catalog::last_copies(&backups, &backup.machine);
+        kept.contains(backup.snapshot.original_id().as_str())
+    };
+
+    if is_json {
         let rows = backups.iter().map(|backup| Row {
             id: &backup.id,
             time: backup.snapshot.time().rfc3339(),
             host: &backup.machine.host,
             complete: backup.is_complete,
+            holds_last_copy: holds_last_copy(backup),
             size_bytes: backup.snapshot.size_bytes(),
             added_bytes: backup.snapshot.added_bytes(),
         });
@@ -160,95 +233,16 @@ fn list(flags: &Parsed) -> Result<()> {
 
     let mut table = String::from("ID\tTIME\tHOST\tSTATUS\tADDED\n");
     for backup in &backups {
+        let status = if backup.is_complete { "complete" } else { "incomplete" };
         let cells = [
             backup.short_id().to_owned(),
             local_time(backup.snapshot.time().seconds()),
             sanitize(&backup.machine.host),
-            if backup.is_complete { "complete" } else { "incomplete" }.to_owned(),
+            format!("{status}{}", if holds_last_copy(backup) { ", last copy" } else { "" }),
             human_size(backup.snapshot.added_bytes()),
         ];
         table += &(cells.join("\t") + "\n");
     }
     align(&table).lines().for_each(say);
     Ok(())
-}
-
-fn check(flags: &Parsed) -> Result<()> {
-    let settings = Settings::load(flags)?;
-    let repository = settings.open()?;
-    let _lock = settings.lock_to_read(&repository)?;
-    let backups = catalog::list(&repository)?;
-
-    note("Checking the repository");
-    let damage = repository.check(flags.on("read-data"))?;
-    damage.iter().for_each(note);
-    ensure!(
-        damage.is_empty(),
-        "the repository is damaged; back up to a new one, then try `restic repair` on this one"
-    );
-
-    let depth = if flags.on("read-data") { "all data" } else { "the structure" };
-    say(format!("No damage in {depth} of {} backups", backups.len()));
-    Ok(())
-}
-
-fn prune(flags: &Parsed) -> Result<()> {
-    let settings = Settings::load(flags)?;
-    let repository = settings.open()?;
-    let is_dry_run = flags.on("dry-run");
-    let lock = (!is_dry_run).then(|| settings.lock(&repository, Access::Exclusive)).transpose()?;
-    let backups = catalog::list(&repository)?;
-
-    let doomed: Vec<Snapshot> = if flags.operands.is_empty() {
-        let engine_id = Engine::connect(&settings)?.info()?.id;
-        let machine = Machine { host: catalog::host_name(), engine_id };
-        catalog::expired(&backups, &machine, false, &settings.retention)?
-    } else if RETENTION_FLAGS.iter().any(|flag| flags.given(flag.long)) {
-        bail!("name backups or pass --keep-*, but not both");
-    } else {
-        let named =
-            flags.operands.iter().map(|id| Ok(catalog::find(&backups, id)?.snapshot.clone()));
-        named.collect::<Result<_>>()?
-    };
-
-    if let Some(lock) = &lock {
-        repository.prune(lock, &doomed)?;
-    }
-    if doomed.is_empty() {
-        say(if is_dry_run { "Would delete only unused data" } else { "Deleted only unused data" });
-    }
-    print_deleted(&doomed, if is_dry_run { "Would delete" } else { "Deleted" });
-    Ok(())
-}
-
-pub(crate) fn print_deleted(snapshots: &[Snapshot], verb: &str) {
-    for snapshot in snapshots {
-        let time = local_time(snapshot.time().seconds());
-        say(format!("{verb} backup {} of {time}", snapshot.short_id()));
-    }
-}
-
-fn dump(flags: &Parsed) -> Result<()> {
-    let settings = Settings::load(flags)?;
-    let repository = settings.open()?;
-    let _lock = settings.lock_to_read(&repository)?;
-    let backups = catalog::list(&repository)?;
-    let id = catalog::named_id(flags.operands.get(1));
-    let backup = catalog::choose(&backups, id, flags.get("from-host"), &catalog::host_name())?;
-
-    let reader = repository.reader(&backup.snapshot)?;
-    let dumps = Manifest::read(&reader)?.dumps;
-    let wanted = flags.operands[0].as_str();
-    let dump = dumps.iter().find(|dump| dump.name == wanted).with_context(|| {
-        let names: Vec<_> = dumps.iter().map(|dump| dump.name.as_str()).collect();
-        format!(
-            "backup {} has no dump of {wanted}; it has: [{}]",
-            backup.short_id(),
-            names.join(", ")
-        )
-    })?;
-
-    let mut out = stdout();
-    reader.copy(&dump.saved_path(), &mut out)?;
-    Ok(out.flush()?)
 }

@@ -1,5 +1,6 @@
 //! A blocking client of the local engine, and the facts about its objects that both directions need.
 
+use std::collections::BTreeMap;
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -19,6 +20,30 @@ use crate::manifest::Image;
 use crate::settings::{Settings, variable};
 
 pub(crate) const PROJECT_LABEL: &str = "com.docker.compose.project";
+pub(crate) const CONFIG_FILES_LABEL: &str = "com.docker.compose.project.config_files";
+pub(crate) const CONFIG_HASH_LABEL: &str = "com.docker.compose.config-hash";
+pub(crate) const WORKING_DIR_LABEL: &str = "com.docker.compose.project.working_dir";
+const ONE_OFF_LABEL: &str = "com.docker.compose.oneoff";
+pub(crate) const TASK_LABEL: &str = "com.docker.swarm.task";
+/// Marks a volume that holds one release's copy of its project's files. The value is the project.
+pub(crate) const COPY_LABEL: &str = "io.isopod.compose.files";
+/// Marks the objects of `isopod backup verify`.
+pub(crate) const TRIAL_LABEL: &str = "isopod.io/backup-trial";
+/// The paths that every machine has, or fills itself at each boot.
+const SYSTEM_PATHS: [&str; 12] = [
+    "/dev",
+    "/etc/localtime",
+    "/etc/timezone",
+    "/lib/modules",
+    "/proc",
+    "/run",
+    "/sys",
+    "/tmp/.X11-unix",
+    "/usr/lib/modules",
+    "/usr/share/zoneinfo",
+    "/var/lock",
+    "/var/run",
+];
 pub(crate) const SOCKETS: &str = "/isopod/sockets";
 /// A backup command that prints nothing for this long is taken to hang.
 const SILENCE_LIMIT: Duration = Duration::from_secs(3600);
@@ -81,6 +106,10 @@ impl Engine {
 
     pub(crate) fn info(&self) -> Result<Info> {
         Ok(self.run(self.client.info())?)
+    }
+
+    pub(crate) fn data_root(&self) -> Result<PathBuf> {
+        Ok(resolved(self.info()?.docker_root_dir))
     }
 
     pub(crate) fn find_container(&self, name: &str) -> Result<Option<ContainerInspect>> {
@@ -193,13 +222,24 @@ pub(crate) fn name_of(container: &ContainerInspect) -> &str {
     container.name.trim_start_matches('/')
 }
 
+/// Returns whether labels are those of a container of `compose run`.
+pub(crate) fn is_one_off(labels: &BTreeMap<String, String>) -> bool {
+    labels.get(ONE_OFF_LABEL).is_some_and(|it| it.eq_ignore_ascii_case("true"))
+}
+
+pub(crate) fn is_system_path(path: &Path) -> bool {
+    // Disks are mounted there.
+    !path.starts_with("/run/media") && SYSTEM_PATHS.iter().any(|system| path.starts_with(system))
+}
+
 pub(crate) fn storage_of(volume: &Volume) -> Storage {
     let option = |name| volume.options.get(name).map_or("", String::as_str);
     let is_bind = option("o").split(',').any(|option| option == "bind" || option == "rbind");
 
     match option("device") {
         _ if volume.driver != "local" => Storage::External,
-        "" => Storage::Directory(volume.mountpoint.clone().into()),
+        // Its directory may have been moved to a larger disk, and replaced by a link.
+        "" => Storage::Directory(resolved(&volume.mountpoint)),
         device if is_bind => Storage::Directory(resolved(device)),
         _ if option("type") == "tmpfs" => Storage::Memory,
         _ => Storage::External,

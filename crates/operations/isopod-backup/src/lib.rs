@@ -3,17 +3,22 @@
 //! This crate decides what to save and how to bring it back, as a client of the engine and of the
 //! cluster. `isopod-restic` stores it. `crates/operations/DESIGN.md` describes a backup's layout.
 
+mod browse;
 mod catalog;
 mod cluster;
 mod commands;
 mod copied;
 mod engine;
+mod links;
+mod maintain;
 mod manifest;
+mod mounts;
 mod output;
 mod pause;
 mod places;
 mod remote;
 mod restore;
+mod rootless;
 mod save;
 mod settings;
 mod state;

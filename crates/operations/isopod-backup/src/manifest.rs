@@ -9,6 +9,7 @@ use isopod_restic::Reader;
 use serde::{Deserialize, Serialize};
 
 use crate::copied::CopiedFile;
+use crate::links::Link;
 
 pub(crate) const VERSION: u32 = 1;
 pub(crate) const MANIFEST: &str = "/manifest.json";
@@ -24,6 +25,18 @@ pub(crate) struct Manifest {
     pub(crate) data: Vec<Data>,
     /// Paths of the host inside those of `data`, so that a project can be restored without the rest.
     pub(crate) nested: Vec<Data>,
+    /// The bind mounts whose data is excluded, or is a gap.
+    pub(crate) unsaved: Vec<Data>,
+    /// The symbolic links on the way to the data.
+    pub(crate) links: Vec<Link>,
+    /// The compose projects of which the engine has a record.
+    pub(crate) projects: BTreeMap<String, Project>,
+    /// The earlier backups that retention must keep.
+    pub(crate) last_copies: Vec<LastCopy>,
+    /// The IDs of the images that used each volume. A restore derives them before it narrows the
+    /// list of containers.
+    #[serde(skip)]
+    pub(crate) volume_images: BTreeMap<String, BTreeSet<String>>,
     /// The directories above the host's saved files.
     pub(crate) parents: BTreeMap<PathBuf, Ownership>,
     pub(crate) volumes: Vec<Volume>,
@@ -55,6 +68,45 @@ pub(crate) struct Data {
     /// Its path on the machine that was backed up.
     pub(crate) path: PathBuf,
     pub(crate) outcome: Outcome,
+    /// The size of its files. Earlier releases did not record it.
+    #[serde(default)]
+    pub(crate) size_bytes: Option<u64>,
+    /// Whether it is saved without some files, which the gaps name.
+    #[serde(default)]
+    pub(crate) is_partial: bool,
+    /// Its path in the backup, if a restore has given it another name.
+    #[serde(skip)]
+    pub(crate) source: Option<PathBuf>,
+}
+
+/// The things that a project needs even if it has no containers.
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Project {
+    pub(crate) directory: Option<PathBuf>,
+    pub(crate) volumes: BTreeSet<String>,
+    /// The image IDs of its latest release.
+    pub(crate) images: BTreeSet<String>,
+}
+
+/// Data that only an earlier backup has.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct LastCopy {
+    pub(crate) name: String,
+    pub(crate) loss: Loss,
+    /// The full ID of that backup.
+    pub(crate) backup: String,
+    pub(crate) size_bytes: u64,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) enum Loss {
+    /// It is not saved any more.
+    Left,
+    /// It has at most half its size, or some of its files cannot be read.
+    Shrunk,
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -128,11 +180,24 @@ pub(crate) struct Cluster {
     pub(crate) servers: Vec<String>,
     /// The images that this node's pods name, by namespace.
     pub(crate) pod_images: BTreeMap<String, BTreeSet<String>>,
+    /// The ClusterRoleBindings that name a namespace's service accounts, by namespace.
+    pub(crate) role_bindings: BTreeMap<String, BTreeSet<String>>,
 }
 
 impl Manifest {
     pub(crate) fn read(reader: &Reader<'_>) -> Result<Self> {
         Self::parse(&reader.read(Path::new(MANIFEST))?)
+    }
+
+    pub(crate) fn has_image(&self, id: &str) -> bool {
+        self.images.iter().any(|image| image.id == id)
+    }
+
+    /// Returns whether data is the engine's record of an application.
+    pub(crate) fn is_application_record(&self, data: &Data) -> bool {
+        let records =
+            self.data_roots.first().map(|root| root.join(isopod_client::api::apps::DIRECTORY));
+        records.is_some_and(|records| data.path.parent() == Some(&records))
     }
 
     fn parse(json: &[u8]) -> Result<Self> {
@@ -152,6 +217,14 @@ impl Manifest {
 }
 
 impl Data {
+    pub(crate) fn new(owner: Owner, path: PathBuf, outcome: Outcome) -> Self {
+        Self { owner, path, outcome, size_bytes: None, is_partial: false, source: None }
+    }
+
+    pub(crate) fn volume_name(&self) -> Option<&str> {
+        if let Owner::Volume { name } = &self.owner { Some(name) } else { None }
+    }
+
     /// Returns the name that messages and `--exclude` use.
     pub(crate) fn name(&self) -> String {
         match &self.owner {
@@ -163,14 +236,31 @@ impl Data {
 
     /// Returns its path in the backup.
     pub(crate) fn saved_path(&self) -> PathBuf {
-        match &self.owner {
+        self.source.clone().unwrap_or_else(|| match &self.owner {
             Owner::Volume { name } => Path::new("/volumes").join(name),
             Owner::Claim(claim) => Path::new("/claims").join(&claim.volume_name),
-            Owner::Host { .. } => {
-                Path::new("/files").join(self.path.strip_prefix("/").unwrap_or(&self.path))
-            }
-        }
+            Owner::Host { .. } => host_path(&self.path),
+        })
     }
+}
+
+impl LastCopy {
+    pub(crate) fn advice(&self) -> String {
+        let Self { name, loss, backup, size_bytes } = self;
+        let event = match loss {
+            Loss::Left => "has left the backups".to_owned(),
+            Loss::Shrunk => {
+                format!("has shrunk from {}", isopod_base::units::human_size(*size_bytes))
+            }
+        };
+        let id = backup.get(..8).unwrap_or(backup);
+        format!("{name} {event}; its last copy is kept until you run `isopod backup prune {id}`")
+    }
+}
+
+/// Returns the place in a backup of a path of the host.
+pub(crate) fn host_path(path: &Path) -> PathBuf {
+    Path::new("/files").join(path.strip_prefix("/").unwrap_or(path))
 }
 
 pub(crate) fn claim_name(namespace: &str, name: &str, volume_name: &str) -> String {

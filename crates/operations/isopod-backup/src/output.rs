@@ -27,6 +27,18 @@ pub(crate) fn warn(line: impl AsRef<str>) {
     note(format!("warning: {}", line.as_ref()));
 }
 
+/// Asks a question on the terminal. Without one, it fails with `advice`.
+pub(crate) fn confirm(question: &str, advice: &str) -> anyhow::Result<()> {
+    anyhow::ensure!(std::io::stdin().is_terminal(), "{advice}");
+    write!(std::io::stderr(), "{} [y/N] ", sanitize(question))?;
+
+    let mut answer = String::new();
+    std::io::stdin().read_line(&mut answer)?;
+    let is_yes = ["y", "yes"].contains(&answer.trim().to_lowercase().as_str());
+    anyhow::ensure!(is_yes, "nothing was changed");
+    Ok(())
+}
+
 /// Announces a step, and reports the bytes that it moves while it runs.
 pub(crate) fn with_progress<T>(repository: &Repository, step: &str, work: impl FnOnce() -> T) -> T {
     note(ellipsis(step, 200));

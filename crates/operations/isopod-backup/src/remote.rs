@@ -61,7 +61,8 @@ fn lend(
 ) -> Result<()> {
     let line = serde_json::to_string(invocation)?;
     let mut ssh = Command::new("ssh")
-        .args(["-T", "-o", "ServerAliveInterval=30", "-o", "ServerAliveCountMax=4"])
+        .arg("-T")
+        .args(isopod_restic::ssh_options())
         .args(["--", destination, "isopod", "backup", RELAY_COMMAND])
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())

@@ -1,6 +1,6 @@
 //! The settings: flags first, then `backup.yaml`, then restic's environment variables.
 
-use std::num::NonZeroU16;
+use std::num::{NonZeroU16, NonZeroU64};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
@@ -16,8 +16,14 @@ use crate::remote::Starter;
 
 pub(crate) const REPOSITORY_FLAGS: &[Flag] = &[
     text("config", ' ', "File with these settings (default: /etc/isopod/backup.yaml for root)"),
+    text("limit-download", ' ', "Greatest average rate of downloads, in KiB/s"),
+    text("limit-upload", ' ', "Greatest average rate of uploads, in KiB/s"),
     text("password-file", 'p', "File with the repository's password"),
-    text("repo", 'r', "Repository: a folder, sftp:[USER@]HOST:PATH or s3:HOST/BUCKET[/PREFIX]"),
+    text(
+        "repo",
+        'r',
+        "Repository: a folder, sftp:[USER@]HOST:PATH, s3:HOST/BUCKET[/PREFIX] or rest:URL",
+    ),
     typed("retry-lock", ' ', "duration", "Time to wait for a locked repository (default 30m)"),
 ];
 
@@ -30,7 +36,12 @@ pub(crate) const SAVE_FLAGS: &[Flag] = &[
     list(
         "exclude",
         ' ',
-        "Leave out volume/NAME, claim/NAMESPACE/NAME, image/NAME, dump/NAME, /PATH or cluster; * matches any text",
+        "Leave out volume/NAME, claim/NAMESPACE/NAME, image/NAME, dump/NAME, kind/NAME, /PATH or cluster; * matches any text",
+    ),
+    list(
+        "exclude-files",
+        ' ',
+        "Leave out files inside saved data, such as 'volume/web/cache' or '*.log'",
     ),
     typed(
         "max-node-age",
@@ -41,7 +52,16 @@ pub(crate) const SAVE_FLAGS: &[Flag] = &[
     typed("max-pause", ' ', "duration", "Longest time that a container stays paused (default 5m)"),
     list("path", ' ', "Also save this file or directory"),
     list("remote", ' ', "Also back up this SSH destination, to the same repository"),
+    list("verify", ' ', "Afterwards verify this compose project; '*' is all that run"),
+    VERIFY_TIMEOUT,
 ];
+
+pub(crate) const VERIFY_TIMEOUT: Flag = typed(
+    "verify-timeout",
+    ' ',
+    "duration",
+    "Time for a trial's health checks to pass (default 5m)",
+);
 
 pub(crate) const RETENTION_FLAGS: &[Flag] = &[
     typed("keep-last", ' ', "uint16", "Keep this many of the newest backups"),
@@ -59,13 +79,18 @@ struct File {
     repo: Option<String>,
     password_file: Option<String>,
     retry_lock: Option<String>,
+    limit_download: Option<u64>,
+    limit_upload: Option<u64>,
     data_dir: Option<String>,
     host: Option<String>,
     exclude: Vec<String>,
+    exclude_files: Vec<String>,
     max_node_age: Option<String>,
     max_pause: Option<String>,
     path: Vec<String>,
     remote: Vec<String>,
+    verify: Vec<String>,
+    verify_timeout: Option<String>,
     keep_last: Option<u16>,
     keep_hourly: Option<u16>,
     keep_daily: Option<u16>,
@@ -78,6 +103,9 @@ pub(crate) struct Settings {
     repo: Option<String>,
     password_file: Option<String>,
     retry_lock: Duration,
+    /// In bytes a second.
+    limit_download: Option<NonZeroU64>,
+    limit_upload: Option<NonZeroU64>,
     /// The machine that has started this command. Its repository replaces `repo`.
     pub(crate) starter: Option<Starter>,
     /// The flags that apply to the machines of `--remote` too.
@@ -85,11 +113,15 @@ pub(crate) struct Settings {
     pub(crate) data_dir: Option<PathBuf>,
     pub(crate) host: Option<String>,
     pub(crate) exclude: Vec<String>,
+    pub(crate) exclude_files: Vec<String>,
     pub(crate) max_node_age: Duration,
     pub(crate) max_pause: Duration,
     pub(crate) paths: Vec<String>,
     pub(crate) remotes: Vec<String>,
     pub(crate) retention: Retention,
+    /// The projects to verify after a backup.
+    pub(crate) verify: Vec<String>,
+    pub(crate) verify_timeout: Duration,
 }
 
 pub(crate) fn variable(name: &str) -> Option<String> {
@@ -126,6 +158,13 @@ impl Settings {
             let given = flags.int(name).and_then(|count| u16::try_from(count).ok());
             given.or(configured).and_then(NonZeroU16::new)
         };
+        // As for restic, 0 is no limit.
+        let rate = |name, configured: Option<u64>| {
+            let given = flags.get(name).map(str::parse::<u64>).transpose();
+            let kibibytes =
+                given.with_context(|| format!("invalid {name}: expected KiB/s"))?.or(configured);
+            anyhow::Ok(kibibytes.and_then(|it| NonZeroU64::new(it.saturating_mul(1024))))
+        };
 
         let mut retention = Retention::default();
         retention.last = count("keep-last", file.keep_last);
@@ -143,16 +182,21 @@ impl Settings {
             password_file: text("password-file", file.password_file)
                 .or_else(|| variable("RESTIC_PASSWORD_FILE")),
             retry_lock: duration("retry-lock", file.retry_lock, "30m")?,
+            limit_download: rate("limit-download", file.limit_download)?,
+            limit_upload: rate("limit-upload", file.limit_upload)?,
             starter: None,
             remote_flags,
             data_dir: text("data-dir", file.data_dir).map(std::path::absolute).transpose()?,
             host: text("host", file.host),
             exclude: list("exclude", file.exclude),
+            exclude_files: list("exclude-files", file.exclude_files),
             max_node_age: duration("max-node-age", file.max_node_age, "26h")?,
             max_pause: duration("max-pause", file.max_pause, "5m")?,
             paths: list("path", file.path),
             remotes: list("remote", file.remote),
             retention,
+            verify: list("verify", file.verify),
+            verify_timeout: duration("verify-timeout", file.verify_timeout, "5m")?,
         })
     }
 
@@ -202,6 +246,12 @@ impl Settings {
     }
 
     pub(crate) fn open(&self) -> Result<Repository> {
+        let mut repository = self.connect()?;
+        repository.limit_bandwidth(self.limit_upload, self.limit_download);
+        Ok(repository)
+    }
+
+    fn connect(&self) -> Result<Repository> {
         if let Some(Starter { relay, .. }) = &self.starter {
             return Ok(relay.open()?);
         }

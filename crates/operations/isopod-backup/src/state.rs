@@ -39,6 +39,15 @@ struct Status {
     last_failure: Option<Failure>,
     /// The attempt that is running, or that was killed.
     running: Option<Running>,
+    last_verification: Option<Verification>,
+}
+
+#[derive(Serialize, Deserialize)]
+struct Verification {
+    time: Timestamp,
+    passed: bool,
+    /// The projects that have passed, or the cause of the failure.
+    message: String,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -102,6 +111,10 @@ impl State {
         self.directory.join("paused.json")
     }
 
+    pub(crate) fn cache_directory(&self) -> PathBuf {
+        self.directory.join("cache")
+    }
+
     /// Marks parts of the machine as half restored, so that its backups count as incomplete.
     pub(crate) fn begin_restore(&self, parts: &BTreeSet<String>) {
         self.mark_unfinished(&self.unfinished_parts() | parts);
@@ -150,12 +163,20 @@ impl State {
 
     pub(crate) fn record_success(&self, repository: String, time: Timestamp, id: String) {
         let last_success = Some(Success { time, id });
-        self.update(|status| *status = Status { repository, last_success, ..Status::default() });
+        self.update(|status| {
+            let last_verification = status.last_verification.take();
+            *status = Status { repository, last_success, last_verification, ..Status::default() };
+        });
+    }
+
+    pub(crate) fn record_verification(&self, result: &Result<Vec<String>>) {
+        let message = result.as_ref().map_or_else(one_line, |projects| projects.join(", "));
+        let verification = Verification { time: Timestamp::now(), passed: result.is_ok(), message };
+        self.update(|status| status.last_verification = Some(verification));
     }
 
     pub(crate) fn record_failure(&self, error: &anyhow::Error) {
-        let message = isopod_base::chain(error.as_ref()).to_string();
-        let message = message.split_whitespace().collect::<Vec<_>>().join(" ");
+        let message = one_line(error);
         self.update(|status| {
             status.running = None;
             status.last_failure = Some(Failure { time: Timestamp::now(), message });
@@ -175,6 +196,11 @@ impl State {
             warn(format!("`isopod status` will be out of date: {}", isopod_base::chain(&error)));
         }
     }
+}
+
+fn one_line(error: &anyhow::Error) -> String {
+    let message = isopod_base::chain(error.as_ref()).to_string();
+    message.split_whitespace().collect::<Vec<_>>().join(" ")
 }
 
 #[cfg(test)]

@@ -16,7 +16,8 @@ use crate::installation::{ENGINE_LOCK, EXEC_ROOT_OWNER, Installation};
 use crate::phase::Step;
 use crate::{mounts, say};
 
-const EXEC_ROOT: [&str; 12] = [
+const EXEC_ROOT: [&str; 13] = [
+    "apps",
     "containers",
     "cri.sock",
     "engine.pid",
@@ -30,15 +31,20 @@ const EXEC_ROOT: [&str; 12] = [
     "volumes",
     EXEC_ROOT_OWNER,
 ];
-const DATA_ROOT: [&str; 18] = [
+const DATA_ROOT: [&str; 23] = [
     "alerts",
     "applications",
+    "apps",
     "audit",
     // The user may well keep a repository in a directory of this name.
+    "backup/cache",
+    "backup/hold.json",
+    "backup/hold.new",
     "backup/lock",
     "backup/paused.json",
     "backup/restoring",
     "backup/status.json",
+    "backup/verify",
     "build",
     "containers",
     "images",

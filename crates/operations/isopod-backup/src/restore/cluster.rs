@@ -13,6 +13,7 @@ use isopod_images::Disk;
 use super::files::refuse_if_in_use;
 use super::namespaces::NamespacePlan;
 use super::selection::{Selection, ServerMode};
+use super::transfer::Transfer;
 use super::{Outline, Session};
 use crate::cluster::volume_directory;
 use crate::engine::{is_mounted, resolved};
@@ -103,18 +104,31 @@ impl<'a> ClusterPlan<'a> {
         Ok(Self::Whole { cluster, claims, rejoins })
     }
 
-    /// Carries the plan out, and returns the objects that could not be created.
-    pub(super) fn run(&self, session: &Session<'_>) -> Result<Vec<String>> {
-        let (cluster, claims, rejoins) = match self {
+    /// Creates the claims' volumes, and returns the data to write.
+    pub(super) fn prepare(&self) -> Result<Vec<Transfer<'a>>> {
+        let claims = match self {
             Self::Nothing => return Ok(Vec::new()),
-            Self::Namespaces(plan) => return plan.run(session),
-            Self::Whole { cluster, claims, rejoins } => (cluster, claims, *rejoins),
+            Self::Namespaces(plan) => &plan.claims,
+            Self::Whole { claims, .. } => claims,
         };
-
-        if rejoins {
+        if let Self::Whole { cluster, rejoins: true, .. } = self {
             require_joining(&cluster.data_dir).context("cannot mark the server for joining")?;
         }
-        claims.iter().try_for_each(|claim| claim.run(session))?;
+        claims.iter().filter_map(|claim| claim.prepare().transpose()).collect()
+    }
+
+    /// Restores the objects once the data is in place. Returns those that could not be created.
+    pub(super) fn finish(
+        &self,
+        session: &Session<'_>,
+        flawed: &[Transfer<'_>],
+    ) -> Result<Vec<String>> {
+        let (cluster, rejoins) = match self {
+            Self::Nothing => return Ok(Vec::new()),
+            Self::Namespaces(plan) => return plan.run(session, flawed),
+            Self::Whole { cluster, rejoins, .. } => (cluster, *rejoins),
+        };
+
         if cluster.has_snapshot && !rejoins {
             note("Restoring the cluster's objects and keys");
             restore_snapshot(session, &cluster.data_dir, "--yes")
@@ -184,6 +198,7 @@ impl<'a> ClaimStep<'a> {
 
         let is_needed = if is_hidden && data.outcome == Outcome::Saved {
             outline.replace(data.name());
+            outline.occupied.insert(step.target.clone());
             true
         } else {
             session.plan_files(data, Some(&step.target), outline)?
@@ -202,15 +217,16 @@ impl<'a> ClaimStep<'a> {
         directory.join("disk.img").exists().then(|| directory.join("mount"))
     }
 
-    pub(super) fn run(&self, session: &Session<'_>) -> Result<()> {
+    fn prepare(&self) -> Result<Option<Transfer<'a>>> {
         let context = || format!("cannot create the volume of {}", self.data.name());
         self.create_volume().with_context(context)?;
         if self.data.outcome == Outcome::Saved {
-            return session.restore_files(self.data, &self.target);
+            return Ok(Some(Transfer { data: self.data, target: self.target.clone() }));
         }
 
         fs::create_dir_all(&self.target).with_context(context)?;
-        fs::set_permissions(&self.target, Permissions::from_mode(0o777)).with_context(context)
+        fs::set_permissions(&self.target, Permissions::from_mode(0o777)).with_context(context)?;
+        Ok(None)
     }
 
     /// Prepares a volume's directory as the provisioner does, but without `data`: until that is

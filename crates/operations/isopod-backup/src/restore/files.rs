@@ -1,16 +1,16 @@
-//! The restore of one directory or file: a volume's, a claim's or the host's.
+//! The plan for one directory or file: a volume's, a claim's or the host's.
 
 use std::fs::{self, Permissions};
 use std::os::unix::fs::{PermissionsExt, chown};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail};
-use isopod_restic::Difference;
+use isopod_restic::{Difference, Error};
 
-use super::{Outline, Session, mounts};
+use super::{Outline, Session};
 use crate::engine::resolved;
 use crate::manifest::{Data, Manifest, Outcome};
-use crate::output::{warn, with_progress};
+use crate::mounts;
 use crate::settings::config_directory;
 
 /// The directory of the data root with the proxy's keys and certificates.
@@ -36,6 +36,7 @@ impl Session<'_> {
         }
         let Some(target) = target else {
             outline.step("restore", name);
+            self.plan_space(data, &self.engine_root, outline)?;
             return Ok(true);
         };
 
@@ -45,27 +46,59 @@ impl Session<'_> {
             return Ok(false);
         }
 
-        match self.reader.compare(&data.saved_path(), target)? {
+        // A restore that was killed may have left a tree beside the target, which takes room.
+        if !self.options.is_dry_run {
+            isopod_restic::remove_stage(target)?;
+        }
+        let difference = match self.reader.compare(&data.saved_path(), target) {
+            Err(Error::Damaged(_)) => {
+                outline.step("skip", format!("{name}: its copy is damaged"));
+                return Ok(true);
+            }
+            difference => difference?,
+        };
+
+        // The record of an application describes its containers, and follows them.
+        let is_record = self.manifest.is_application_record(data);
+        match difference {
             Difference::Identical => {
                 outline.step("keep", format!("{name}: it equals the backup"));
-                outline.kept.push(target.to_owned());
                 return Ok(false);
             }
             Difference::Vacant => outline.step("restore", &name),
-            _ => outline.replace(&name),
+            _ if is_record && self.options.keeps_containers => return Ok(false),
+            _ if is_record => outline.step("restore", format!("{name}: the saved releases")),
+            _ => {
+                outline.replace(&name);
+                outline.occupied.insert(target.to_owned());
+            }
         }
-        outline.obstacles.extend(self.collateral(target)?.map(|other| {
+        self.plan_space(data, target, outline)?;
+        outline.obstacles.extend(self.collateral(target).map(|other| {
             format!("{name}: replacing it would also delete {}; move that away", other.display())
         }));
         Ok(true)
     }
 
-    /// Returns the place for a saved path of the host. The proxy's follows the engine's data root.
-    pub(super) fn host_target(&self, data: &Data) -> Result<PathBuf> {
-        if self.manifest.data_roots.first().is_some_and(|old| data.path == old.join(PROXY)) {
-            return Ok(resolved(self.engine.info()?.docker_root_dir).join(PROXY));
+    fn plan_space(&self, data: &Data, place: &Path, outline: &mut Outline) -> Result<()> {
+        match self.reader.disk_bytes(&data.saved_path()) {
+            Err(Error::Damaged(_)) => {}
+            bytes => outline.needs.add(place, bytes?),
         }
-        Ok(resolved(&data.path))
+        Ok(())
+    }
+
+    /// Returns the place for a saved path of the host. The proxy's keys and the records of
+    /// applications follow the engine's data root.
+    pub(super) fn host_target(&self, data: &Data) -> PathBuf {
+        let inside =
+            self.manifest.data_roots.first().and_then(|old| data.path.strip_prefix(old).ok());
+        match inside {
+            Some(rest) if rest == Path::new(PROXY) || self.manifest.is_application_record(data) => {
+                self.engine_root.join(rest)
+            }
+            _ => resolved(&data.path),
+        }
     }
 
     /// Returns whether the data is a `daemon.json` with which the engine, at its next start, would
@@ -76,39 +109,28 @@ impl Session<'_> {
         }
         let saved = data_root_in(&self.reader.read(&data.saved_path())?);
         let configured = data_root_in(&fs::read(target).unwrap_or_default());
-        Ok(saved != configured && saved != resolved(self.engine.info()?.docker_root_dir))
+        Ok(saved != configured && saved != self.engine_root)
     }
 
     /// Returns something below a target that is not part of its data.
-    fn collateral(&self, target: &Path) -> Result<Option<PathBuf>> {
-        let repository = self.settings.repository_folder();
-        let data_root = resolved(self.engine.info()?.docker_root_dir);
-        let contained = repository.into_iter().chain([data_root]).find(|it| it.starts_with(target));
-        Ok(contained.or_else(|| mounts::mount_below(target)))
+    fn collateral(&self, target: &Path) -> Option<PathBuf> {
+        let mut own =
+            self.settings.repository_folder().into_iter().chain([self.engine_root.clone()]);
+        own.find(|it| it.starts_with(target)).or_else(|| mounts::mount_below(target))
     }
 
     /// Creates the missing directories above a target with their saved owners and modes.
-    fn create_parents(&self, target: &Path) -> std::io::Result<()> {
+    pub(super) fn create_parents(&self, target: &Path) -> Result<()> {
         // The map has each directory before those inside it.
         for (parent, saved) in &self.manifest.parents {
             if target.starts_with(parent) && target != parent && !parent.exists() {
-                fs::create_dir_all(parent)?;
-                chown(parent, Some(saved.uid), Some(saved.gid))?;
-                fs::set_permissions(parent, Permissions::from_mode(saved.mode))?;
+                let create = || {
+                    fs::create_dir_all(parent)?;
+                    chown(parent, Some(saved.uid), Some(saved.gid))?;
+                    fs::set_permissions(parent, Permissions::from_mode(saved.mode))
+                };
+                create().with_context(|| format!("cannot create {}", parent.display()))?;
             }
-        }
-        Ok(())
-    }
-
-    pub(super) fn restore_files(&self, data: &Data, target: &Path) -> Result<()> {
-        refuse_if_in_use(data, target)?;
-        self.create_parents(target)
-            .with_context(|| format!("cannot create {}", target.display()))?;
-
-        let step = format!("Restoring {}", data.name());
-        let restore = || self.reader.restore(&data.saved_path(), target);
-        for warning in with_progress(self.repository, &step, restore)? {
-            warn(format!("{}: {warning}", data.name()));
         }
         Ok(())
     }
@@ -154,8 +176,8 @@ fn data_root_in(daemon_json: &[u8]) -> PathBuf {
 
 /// A container would go on with the deleted files, and its later writes would be lost.
 pub(super) fn refuse_if_in_use(data: &Data, target: &Path) -> Result<()> {
-    if let Some(pid) = mounts::user_of(target) {
-        bail!("{}: process {pid} has it mounted; stop its pod or container first", data.name());
+    if let Some(user) = mounts::describe_user(target) {
+        bail!("{}: {user} has it mounted; stop its pod or container first", data.name());
     }
     Ok(())
 }

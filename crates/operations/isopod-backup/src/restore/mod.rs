@@ -2,44 +2,66 @@
 
 mod cluster;
 mod containers;
+mod copy;
 mod engine;
 mod files;
-mod mounts;
+mod hold;
+mod images;
+mod links;
 mod moved;
 mod namespaces;
 mod objects;
+mod plan;
+mod release;
 mod selection;
+mod space;
+mod transfer;
+pub(crate) mod verify;
 
-use std::io::{IsTerminal, Write};
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Result, bail, ensure};
+use isopod_client::api::apps;
 use isopod_command::output::local_time;
 use isopod_command::{Flag, Operands, Parsed, boolean, list, text};
 use isopod_restic::{Reader, Repository};
 
-use self::cluster::ClusterPlan;
-use self::engine::EnginePlan;
+use self::copy::Renaming;
+use self::plan::{Outline, Plan};
 use self::selection::Selection;
 use crate::commands::FROM_HOST;
-use crate::engine::{Engine, resolved};
+use crate::engine::{Engine, PROJECT_LABEL, resolved};
 use crate::manifest::Manifest;
-use crate::output::{note, say, warn};
+use crate::output::{confirm, note, say, warn};
 use crate::remote::Starter;
 use crate::settings::{MACHINE_FLAGS, REPOSITORY_FLAGS, Settings};
-use crate::state::{State, data_root};
-use crate::{Action, catalog, remote};
+use crate::state::State;
+use crate::{Action, catalog, remote, rootless};
 
 const FLAGS: &[Flag] = &[
+    boolean(
+        "accept-damage",
+        ' ',
+        "Start containers and create objects even if their data lacks files",
+    ),
+    text("as", ' ', "Restore the project or the volume under this name, beside the original"),
     list("claim", ' ', "Restore only this claim, as NAMESPACE/NAME"),
     boolean("cluster-reset", ' ', "Of several servers, begin the cluster again with this one"),
     boolean("dry-run", ' ', "Print the plan, and change nothing"),
     FROM_HOST,
+    boolean("ignore-space", ' ', "Go on even if a disk seems too full"),
+    boolean(
+        "keep-containers",
+        ' ',
+        "Keep containers that are of another release than the saved ones",
+    ),
     text("kubeconfig", ' ', "Kubeconfig for --namespace and --claim (default: the server's)"),
     list("namespace", 'n', "Restore only this namespace, with its claims"),
     list("project", ' ', "Restore only this compose project of the engine"),
     boolean("rejoin", ' ', "Of several servers, restore this one without the cluster's state"),
     text("remote", ' ', "Restore on this SSH destination instead of this machine"),
+    text("to", ' ', "With --as, the directory for the project's files and bind mounts"),
     list("volume", ' ', "Restore only this volume"),
     boolean("yes", 'y', "Replace data without asking"),
 ];
@@ -48,11 +70,12 @@ pub(crate) static COMMAND: Action = Action {
     names: &["restore"],
     usage: "[OPTIONS] [BACKUP]",
     summary: "Restore a backup, or a part of one",
-    details: "It restores the newest backup unless one is named. It prints its plan, and asks before it replaces any data. Containers and Kubernetes objects that exist are left as they are. Restoring a whole cluster needs its server stopped; restoring a namespace or a claim needs it running.",
+    details: "It restores the newest backup unless one is named. It prints its plan, and asks before it replaces any data. Containers of another release are replaced by the saved ones, and Kubernetes objects that exist are left as they are. Restoring a whole cluster needs its server stopped; restoring a namespace or a claim needs it running.",
     examples: &[
         ("restore -r /mnt/backups -p password", "Restore everything on a new machine"),
         ("restore --project shop --dry-run", "See what restoring one compose project would do"),
         ("restore --volume shop_db 1a2b3c4d", "Bring one volume back to an earlier backup"),
+        ("restore --project shop --as old --to /srv/old", "Run a copy beside the original"),
     ],
     flags: &[REPOSITORY_FLAGS, MACHINE_FLAGS, FLAGS],
     operands: Operands::AtMost(1),
@@ -67,29 +90,19 @@ struct Session<'a> {
     reader: &'a Reader<'a>,
     engine: &'a Engine,
     manifest: &'a Manifest,
+    /// The engine's data root.
+    engine_root: PathBuf,
+    options: Options,
 }
 
-/// The plan, in words.
 #[derive(Default)]
-struct Outline {
-    steps: Vec<String>,
-    /// Whether a step loses something that exists now.
-    is_destructive: bool,
-    /// The reasons for which the plan cannot be carried out.
-    obstacles: Vec<String>,
-    /// The data that equals the backup. A restore that was killed may have left the old beside it.
-    kept: Vec<PathBuf>,
-}
-
-impl Outline {
-    fn step(&mut self, verb: &str, what: impl AsRef<str>) {
-        self.steps.push(format!("{verb:<8} {}", what.as_ref()));
-    }
-
-    fn replace(&mut self, what: impl AsRef<str>) {
-        self.is_destructive = true;
-        self.step("REPLACE", what);
-    }
+struct Options {
+    is_dry_run: bool,
+    /// Whether the manifest was renamed, to be restored beside the original.
+    is_copy: bool,
+    keeps_containers: bool,
+    accepts_damage: bool,
+    ignores_space: bool,
 }
 
 fn run(flags: &Parsed, starter: Option<Starter>) -> Result<()> {
@@ -99,6 +112,7 @@ fn run(flags: &Parsed, starter: Option<Starter>) -> Result<()> {
         return remote::run(destination, &remote_words(flags), None, &settings.open()?).result;
     }
 
+    rootless::enter_for_engine(&settings);
     let is_dry_run = flags.on("dry-run");
     // A scheduled backup must not save a machine that is half restored.
     let state = (!is_dry_run).then(State::lock).transpose()?;
@@ -106,7 +120,7 @@ fn run(flags: &Parsed, starter: Option<Starter>) -> Result<()> {
     let repository = settings.open()?;
     let _lock = settings.lock_to_read(&repository)?;
     let backups = catalog::list(&repository)?;
-    let id = catalog::named_id(flags.operands.first());
+    let id = catalog::named_id(flags.operands.first().map(String::as_str));
     let backup = catalog::choose(&backups, id, flags.get("from-host"), &catalog::host_name())?;
     let engine = Engine::connect(&settings)?;
     if id.is_none() && selection.is_everything() {
@@ -118,52 +132,116 @@ fn run(flags: &Parsed, starter: Option<Starter>) -> Result<()> {
     let reader = repository.reader(&backup.snapshot)?;
     let manifest = Manifest::read(&reader)?;
     moved::check(&reader, &manifest, flags.list("project"))?;
-    let manifest = selection.apply(manifest)?;
+    let manifest = rename(selection.apply(manifest)?, &selection, flags)?;
     manifest.gaps.iter().for_each(|gap| warn(format!("the backup is incomplete: {gap}")));
 
+    let _release_locks =
+        if is_dry_run { Vec::new() } else { lock_applications(&engine, &manifest)? };
     let session = Session {
         settings: &settings,
         repository: &repository,
         reader: &reader,
         engine: &engine,
         manifest: &manifest,
+        engine_root: engine.data_root()?,
+        options: Options {
+            is_dry_run,
+            is_copy: flags.given("as"),
+            keeps_containers: flags.on("keep-containers"),
+            accepts_damage: flags.on("accept-damage"),
+            ignores_space: flags.on("ignore-space"),
+        },
     };
 
-    let mut outline = Outline::default();
-    let engine_plan = EnginePlan::new(&session, &selection, &mut outline)?;
-    let cluster_plan =
-        ClusterPlan::new(&session, &selection, flags.get("kubeconfig"), &mut outline)?;
-    let engine_root = resolved(engine.info()?.docker_root_dir);
-    files::check_data_roots(&manifest, &engine_root, &resolved(data_root()), &mut outline);
-    manifest.distant.iter().for_each(|distant| outline.step("note", distant.advice()));
-    outline.steps.iter().for_each(say);
-    ensure!(
-        outline.obstacles.is_empty(),
-        "nothing was changed:\n  {}",
-        outline.obstacles.join("\n  ")
-    );
+    let plan = Plan::new(&session, &selection, flags.get("kubeconfig"))?;
+    plan.outline.steps.iter().for_each(say);
+    plan.refuse_obstacles()?;
     let Some(state) = state else { return Ok(()) };
-    if outline.is_destructive && !flags.on("yes") {
-        confirm()?;
+    if plan.outline.is_destructive && !flags.on("yes") {
+        confirm(
+            "The current state of what is marked REPLACE will be lost. Go on?",
+            "nothing was changed; pass --yes to lose the current state of what is marked REPLACE",
+        )?;
     }
 
-    // Nothing starts before all data is in place, or it might begin with an empty database.
-    let parts = selection.parts();
+    // A copy must not clear the mark of the original's unfinished restore.
+    let parts =
+        flags.get("as").map_or_else(|| selection.parts(), |it| [format!("copy/{it}")].into());
     state.begin_restore(&parts);
-    outline.kept.iter().try_for_each(|target| isopod_restic::remove_stage(target))?;
-    engine_plan.restore_data(&session)?;
-    let mut failures = cluster_plan.run(&session).with_context(|| engine_plan.unfinished())?;
-    state.end_restore(&parts);
-    state.unfinished_restore().into_iter().for_each(warn);
-    failures.extend(engine_plan.start_containers(&session));
+    let failures = plan.run(&session, |is_whole| {
+        if is_whole {
+            state.end_restore(&parts);
+        }
+        state.unfinished_restore().into_iter().for_each(warn);
+    })?;
 
     for dump in &manifest.dumps {
         let command = format!("isopod backup dump {} {}", dump.name, backup.short_id());
         say(format!("A dump was not loaded; if it is needed, `{command}` prints it."));
     }
-    ensure!(failures.is_empty(), "the data is restored, but:\n  {}", failures.join("\n  "));
+    ensure!(failures.is_empty(), "the rest is restored, but:\n  {}", failures.join("\n  "));
     say(format!("Restored backup {}", backup.short_id()));
     Ok(())
+}
+
+/// Applies `--as` and `--to`.
+fn rename(manifest: Manifest, selection: &Selection, flags: &Parsed) -> Result<Manifest> {
+    let directory = flags.get("to").map(std::path::absolute).transpose()?.map(resolved);
+    let Some(new_name) = flags.get("as") else {
+        ensure!(
+            directory.is_none(),
+            "--to needs --as; `isopod backup extract` restores files elsewhere"
+        );
+        return Ok(manifest);
+    };
+    let renaming = |old_name| Renaming {
+        old_name,
+        new_name,
+        directory: directory.as_deref(),
+        is_trial: false,
+    };
+
+    match (&selection.projects[..], &selection.volumes[..], selection.has_cluster_part()) {
+        ([project], [], false) => {
+            let is_valid =
+                |it: u8| it.is_ascii_lowercase() || it.is_ascii_digit() || b"-_".contains(&it);
+            ensure!(
+                new_name.starts_with(char::is_alphanumeric) && new_name.bytes().all(is_valid),
+                "invalid project name {new_name:?}: use lowercase letters, digits, - and _"
+            );
+            ensure!(project != new_name, "--as must name another project than {project}");
+            note("The copy has no published ports and no domains.");
+            renaming(project).of_project(manifest)
+        }
+        ([], [volume], false) if directory.is_none() => Ok(renaming(volume).of_volume(manifest)),
+        _ => bail!("--as takes one --project, or one --volume without --to"),
+    }
+}
+
+/// Keeps `up` and `rollback` away from the projects that the restore changes.
+fn lock_applications(engine: &Engine, manifest: &Manifest) -> Result<Vec<apps::Lock>> {
+    let containers = manifest.containers.iter().map(|container| &container.config.labels);
+    let labels = containers.chain(manifest.volumes.iter().map(|volume| &volume.labels));
+    let mut projects = BTreeSet::from_iter(labels.filter_map(|labels| labels.get(PROJECT_LABEL)));
+    projects.extend(manifest.projects.keys());
+
+    let mut locks = Vec::new();
+    let known = engine.run(engine.client.apps().list()).unwrap_or_else(|error| {
+        // The restore may be the cure for a damaged record.
+        warn(format!("cannot list the applications: {error}"));
+        Vec::new()
+    });
+    for application in known.iter().filter(|it| projects.contains(&it.name)) {
+        let on_wait = |holder: &apps::Author| {
+            note(format!("Waiting for `{}` of {}", holder.command, holder.name))
+        };
+        locks.extend(engine.run(engine.client.apps().lock(
+            &application.name,
+            "restore",
+            on_wait,
+        ))?);
+    }
+    Ok(locks)
 }
 
 /// Returns the command line for the machine of `--remote`.
@@ -176,21 +254,4 @@ fn remote_words(flags: &Parsed) -> Vec<String> {
     words.push("--".to_owned());
     words.extend(flags.operands.iter().cloned());
     words
-}
-
-fn confirm() -> Result<()> {
-    if !std::io::stdin().is_terminal() {
-        bail!(
-            "nothing was changed; pass --yes to lose the current state of what is marked REPLACE"
-        );
-    }
-    write!(
-        std::io::stderr(),
-        "The current state of what is marked REPLACE will be lost. Go on? [y/N] "
-    )?;
-
-    let mut answer = String::new();
-    std::io::stdin().read_line(&mut answer)?;
-    ensure!(["y", "yes"].contains(&answer.trim().to_lowercase().as_str()), "nothing was changed");
-    Ok(())
 }

@@ -24,7 +24,10 @@ pub(super) fn check(reader: &Reader<'_>, manifest: &Manifest, projects: &[String
     }
 
     for namespace in manifest.cluster.iter().flat_map(|cluster| &cluster.namespaces) {
-        let saved = objects::saved(reader, namespace)?;
+        let saved = objects::saved(reader, namespace).unwrap_or_else(|error| {
+            warn(format!("namespace {namespace}: {error:#}"));
+            Vec::new()
+        });
         for project in projects.iter().filter(|project| has_workload(&saved, project)) {
             ensure!(
                 has_containers(manifest, project),

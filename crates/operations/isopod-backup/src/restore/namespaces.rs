@@ -8,11 +8,12 @@ use serde_json::{Value, json};
 
 use super::cluster::{ClaimStep, saved_claims};
 use super::selection::Selection;
+use super::transfer::Transfer;
 use super::{Outline, Session, objects};
 use crate::cluster::{
     self, Cluster, HOSTNAME_LABEL, Node, PersistentVolume, PersistentVolumeClaim, VOLUME_DATA,
 };
-use crate::manifest::{Claim, Data, Outcome};
+use crate::manifest::{Claim, Data, Outcome, Owner};
 use crate::output::{note, warn};
 
 const NODE_ANNOTATION: &str = "local.path.provisioner/selected-node";
@@ -21,7 +22,7 @@ const CREATE_ATTEMPTS: u32 = 5;
 
 pub(super) struct NamespacePlan<'a> {
     cluster: Cluster,
-    claims: Vec<ClaimStep<'a>>,
+    pub(super) claims: Vec<ClaimStep<'a>>,
     /// The retained volumes that still point at a deleted claim.
     to_rebind: Vec<Key>,
     /// The volumes of nodes that have left the cluster. A volume's node cannot change, so each is
@@ -65,7 +66,30 @@ impl<'a> NamespacePlan<'a> {
             }
         }
         plan.plan_objects(session, selection, outline)?;
+        plan.note_role_bindings(session, selection, outline);
         Ok(plan)
+    }
+
+    /// Rights in the whole cluster are not granted by the restore of one namespace.
+    fn note_role_bindings(
+        &self,
+        session: &Session<'_>,
+        selection: &Selection,
+        outline: &mut Outline,
+    ) {
+        let current = self.cluster.service_account_bindings().unwrap_or_default();
+        let saved = session.manifest.cluster.iter().flat_map(|cluster| &cluster.role_bindings);
+        for (namespace, names) in saved.filter(|(name, _)| selection.namespaces.contains(name)) {
+            for name in names
+                .iter()
+                .filter(|name| current.get(namespace).is_none_or(|it| !it.contains(*name)))
+            {
+                let reason = format!(
+                    "it gave rights to a service account of {namespace}; apply it yourself"
+                );
+                outline.step("note", format!("clusterrolebinding/{name}: {reason}"));
+            }
+        }
     }
 
     /// Returns the directory for a claim's data, and plans a PersistentVolume if it needs one.
@@ -209,9 +233,23 @@ impl<'a> NamespacePlan<'a> {
         Ok(())
     }
 
-    /// Writes the data, and then creates the objects. Returns those that the server refuses.
-    pub(super) fn run(&self, session: &Session<'_>) -> Result<Vec<String>> {
-        self.claims.iter().try_for_each(|claim| claim.run(session))?;
+    /// Creates the objects. Returns those that the server refuses.
+    pub(super) fn run(
+        &self,
+        session: &Session<'_>,
+        flawed: &[Transfer<'_>],
+    ) -> Result<Vec<String>> {
+        // The pods would start at once.
+        let is_claim = |it: &&Transfer<'_>| matches!(it.data.owner, Owner::Claim(_));
+        if let Some(Transfer { data, .. }) = flawed.iter().find(is_claim)
+            && !session.options.accepts_damage
+        {
+            let advice = "pass --accept-damage if its pods can do without them";
+            return Ok(vec![format!(
+                "the objects are not created: {} lacks files; {advice}",
+                data.name()
+            )]);
+        }
 
         let patch = json!({"spec": {"claimRef": {"uid": null, "resourceVersion": null}}});
         for key in &self.to_rebind {

@@ -5,14 +5,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use anyhow::{Context, Result, bail, ensure};
 use isopod_command::Parsed;
 
-use crate::engine::{PROJECT_LABEL, name_of};
+use crate::engine::{COPY_LABEL, PROJECT_LABEL, name_of};
 use crate::manifest::{Claim, Data, Manifest, Owner};
 use crate::state::EVERYTHING;
 
 #[derive(Debug, Default)]
 pub(super) struct Selection {
-    projects: Vec<String>,
-    volumes: Vec<String>,
+    pub(super) projects: Vec<String>,
+    pub(super) volumes: Vec<String>,
     pub(super) namespaces: Vec<String>,
     /// Namespaces and names.
     pub(super) claims: Vec<(String, String)>,
@@ -58,6 +58,10 @@ impl Selection {
         Ok(selection)
     }
 
+    pub(super) fn of_project(name: &str) -> Self {
+        Self { projects: vec![name.to_owned()], ..Self::default() }
+    }
+
     pub(super) fn is_everything(&self) -> bool {
         self.projects.is_empty() && self.volumes.is_empty() && !self.has_cluster_part()
     }
@@ -93,13 +97,24 @@ impl Selection {
         }
         self.check(&manifest)?;
         let is_selected = |labels: &BTreeMap<String, String>| {
-            labels.get(PROJECT_LABEL).is_some_and(|project| self.projects.contains(project))
+            let project = labels.get(PROJECT_LABEL).or(labels.get(COPY_LABEL));
+            project.is_some_and(|project| self.projects.contains(project))
         };
 
+        for container in &manifest.containers {
+            for mount in container.mounts.iter().filter(|mount| self.volumes.contains(&mount.name))
+            {
+                let images = manifest.volume_images.entry(mount.name.clone()).or_default();
+                images.insert(container.image.clone());
+            }
+        }
+        manifest.projects.retain(|name, _| self.projects.contains(name));
         manifest.containers.retain(|container| is_selected(&container.config.labels));
         let containers = &manifest.containers;
         let mounts = containers.iter().flat_map(|container| &container.mounts);
-        let used: BTreeSet<_> = mounts.map(|mount| &mount.name).chain(&self.volumes).collect();
+        let declared = manifest.projects.values().flat_map(|project| &project.volumes);
+        let used: BTreeSet<_> =
+            mounts.map(|mount| &mount.name).chain(declared).chain(&self.volumes).collect();
         manifest
             .volumes
             .retain(|volume| used.contains(&volume.name) || is_selected(&volume.labels));
@@ -129,10 +144,19 @@ impl Selection {
             if let (None, Some(outer)) =
                 (chosen.iter().find(contains), others.iter().find(contains))
             {
-                chosen.push(Data { outcome: outer.outcome, ..nested });
+                chosen.push(Data {
+                    outcome: outer.outcome,
+                    is_partial: outer.is_partial,
+                    ..nested
+                });
             }
         }
         manifest.data = chosen;
+        manifest.unsaved.retain(includes);
+        manifest.links.retain(|link| {
+            let mut named = manifest.data.iter().chain(&manifest.unsaved);
+            named.any(|data| data.volume_name().is_none() && link.leads_to(&data.path))
+        });
 
         manifest.distant.retain(|distant| {
             self.namespaces.iter().any(|it| distant.name.starts_with(&format!("claim/{it}/")))
@@ -169,7 +193,13 @@ impl Selection {
             }
         }
 
-        require("project", &self.projects, labels.filter_map(|it| it.get(PROJECT_LABEL).cloned()))?;
+        let owners =
+            manifest.data.iter().chain(&manifest.nested).flat_map(|data| match &data.owner {
+                Owner::Host { projects } => projects.clone(),
+                _ => Vec::new(),
+            });
+        let labelled = labels.filter_map(|it| it.get(PROJECT_LABEL).cloned());
+        require("project", &self.projects, labelled.chain(owners))?;
         require("volume", &self.volumes, manifest.volumes.iter().map(|it| it.name.clone()))?;
         require(
             "namespace",

@@ -10,11 +10,13 @@ use isopod_restic::{Content, Part};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::inventory::{COMMAND_KEY, CONTAINER_KEY, Inventory};
+use super::inventory::{COMMAND_KEY, CONTAINER_KEY, Inventory, KIND_PREFIX, matches};
 use super::nodes::Elsewhere;
 use crate::cluster::{self, Cluster, Node, PersistentVolume, PersistentVolumeClaim, Pod};
 use crate::engine::{Engine, resolved};
-use crate::manifest::{self, CLUSTER_SNAPSHOT, CLUSTER_TOKEN, Claim, Data, Outcome, Owner};
+use crate::manifest::{
+    self, CLUSTER_SNAPSHOT, CLUSTER_TOKEN, Claim, Data, Manifest, Outcome, Owner,
+};
 use crate::output::warn;
 
 const MEMBERS: &str = "/v1-isopod/members";
@@ -40,7 +42,13 @@ struct Member {
 }
 
 impl Inventory {
-    pub(super) fn add_cluster(&mut self, data_dir: &Path, is_expected: bool, engine: &Engine) {
+    pub(super) fn add_cluster(
+        &mut self,
+        data_dir: &Path,
+        is_expected: bool,
+        engine: &Engine,
+        previous: Option<&Manifest>,
+    ) {
         if self.is_excluded("cluster") {
             return;
         }
@@ -50,19 +58,81 @@ impl Inventory {
             if is_expected || storage.is_ok_and(|mut volumes| volumes.next().is_some()) {
                 let reason = "holds no server or agent, which would name its claims; start one";
                 self.add_gap("cluster", format!("{} {reason}", data_dir.display()));
+                self.add_claims_offline(data_dir, previous);
             }
             return;
         }
 
         for name in MACHINE_FILES {
-            self.add_existing_path(&data_dir.join(name), None);
+            self.add_existing_path(&resolved(data_dir).join(name), None);
         }
         let connected = Cluster::connect(data_dir, None, engine.runtime.clone());
         match connected.and_then(|cluster| self.add_workloads(&cluster).map(|()| cluster)) {
             Ok(cluster) => self.cluster = Some(cluster),
             Err(error) => {
-                self.add_gap("cluster", format!("its objects and claims need a server: {error:#}"));
+                self.add_gap("cluster", format!("its objects need a server: {error:#}"));
+                self.add_claims_offline(data_dir, previous);
             }
+        }
+    }
+
+    /// Adds the claims without asking a server: those of the last backup, and all that are on disk.
+    fn add_claims_offline(&mut self, data_dir: &Path, previous: Option<&Manifest>) {
+        let mut known = self.volume_names();
+        for data in previous.iter().flat_map(|previous| &previous.data) {
+            let Owner::Claim(claim) = &data.owner else { continue };
+            let has_disk = cluster::volume_directory(&data.path).is_some_and(Path::exists);
+            if (has_disk || data.path.exists()) && known.insert(claim.volume_name.clone()) {
+                let is_left_out =
+                    self.is_excluded(&data.name()) || data.outcome == Outcome::Excluded;
+                let outcome = if is_left_out { Outcome::Excluded } else { Outcome::Saved };
+                self.add_data(Data::new(data.owner.clone(), data.path.clone(), outcome));
+            }
+        }
+        self.add_unknown_volumes(data_dir, &known);
+
+        let earlier = previous.and_then(|previous| previous.cluster.as_ref());
+        self.manifest.cluster = Some(manifest::Cluster {
+            data_dir: data_dir.to_owned(),
+            node: earlier.and_then(|earlier| earlier.node.clone()),
+            servers: earlier.map(|earlier| earlier.servers.clone()).unwrap_or_default(),
+            ..manifest::Cluster::default()
+        });
+    }
+
+    fn volume_names(&self) -> BTreeSet<String> {
+        let name = |data: &Data| match &data.owner {
+            Owner::Claim(claim) => Some(claim.volume_name.clone()),
+            _ => None,
+        };
+        self.manifest.data.iter().filter_map(name).collect()
+    }
+
+    /// Adds the provisioned directories that no PersistentVolume names, as after the restore of an
+    /// older snapshot.
+    fn add_unknown_volumes(&mut self, data_dir: &Path, known: &BTreeSet<String>) {
+        for entry in data_dir.join("storage").read_dir().into_iter().flatten().flatten() {
+            let volume_name = entry.file_name().to_string_lossy().into_owned();
+            let path = resolved(entry.path().join(cluster::VOLUME_DATA));
+            let disk_bytes = entry.path().join("disk.img").metadata().ok().map(|disk| disk.len());
+            let is_saved = self.manifest.data.iter().any(|data| data.path == path);
+            // The provisioner builds and deletes a directory under a name with an extension.
+            let is_volume = !volume_name.contains('.') && (path.is_dir() || disk_bytes.is_some());
+            if !is_volume || is_saved || known.contains(&volume_name) {
+                continue;
+            }
+
+            let name = manifest::claim_name("", "", &volume_name);
+            let outcome = if self.is_excluded(&name) { Outcome::Excluded } else { Outcome::Saved };
+            if outcome == Outcome::Saved {
+                warn(format!(
+                    "no known PersistentVolume names {}; it is saved as {name}",
+                    path.display()
+                ));
+            }
+            let (namespace, name) = Default::default();
+            let claim = Claim { namespace, name, volume_name, volume: Value::Null, disk_bytes };
+            self.add_data(Data::new(Owner::Claim(claim), path, outcome));
         }
     }
 
@@ -77,9 +147,12 @@ impl Inventory {
 
         let is_server = cluster::is_server(&cluster.data_dir);
         let place = Place { own_node: own_node.as_ref(), nodes: &nodes, is_server };
+        let known = volumes.iter().map(|volume| volume.name().to_owned()).collect();
         for volume in volumes {
             self.add_claim(volume, &claims, &place)?;
         }
+        self.add_unknown_volumes(&cluster.data_dir, &known);
+
         let mut pod_images: BTreeMap<_, BTreeSet<_>> = BTreeMap::new();
         for pod in &pods {
             self.add_pod(pod, &place);
@@ -95,9 +168,9 @@ impl Inventory {
             data_dir: cluster.data_dir.clone(),
             node: own_node.map(|node| node.metadata.name),
             has_snapshot: is_server,
-            namespaces: Vec::new(),
             servers: if is_server { servers(cluster)? } else { Vec::new() },
             pod_images,
+            ..manifest::Cluster::default()
         });
         Ok(())
     }
@@ -138,7 +211,8 @@ impl Inventory {
         let disk_bytes = disk.and_then(|disk| Some(disk.metadata().ok()?.len()));
         let claim = Claim { namespace, name, volume_name, volume: object, disk_bytes };
         let outcome = if is_left_out { Outcome::Excluded } else { Outcome::Saved };
-        self.add_data(Data { owner: Owner::Claim(claim), path: resolved(path), outcome });
+        self.add_links(path);
+        self.add_data(Data::new(Owner::Claim(claim), resolved(path), outcome));
         Ok(())
     }
 
@@ -164,7 +238,7 @@ impl Inventory {
         for volume in &pod.spec.volumes {
             let is_written = mounts().any(|mount| mount.name == volume.name && !mount.read_only);
             if let Some(source) = volume.host_path.as_ref().filter(|_| is_written) {
-                self.add_writable_bind(resolved(&source.path), &name);
+                self.add_bind(&source.path, Some(&name), None, None);
             }
         }
     }
@@ -212,25 +286,45 @@ fn servers(cluster: &Cluster) -> Result<Vec<String>> {
     Ok(members.servers.into_iter().map(|server| server.name).collect())
 }
 
-/// Returns a server's snapshot and token, each namespace's objects, and the namespaces' names.
-pub(super) fn export(cluster: &Cluster) -> Result<(Vec<Part>, Vec<String>)> {
+/// Returns a server's snapshot and token, and each namespace's objects. Whatever fails is one gap.
+pub(super) fn export(
+    cluster: &Cluster,
+    excluded: &[String],
+    saved: &mut manifest::Cluster,
+    gaps: &mut Vec<String>,
+) -> Vec<Part> {
+    let mut parts = export_state(cluster).unwrap_or_else(|error| {
+        saved.has_snapshot = false;
+        gaps.push(format!("cluster: {error:#}"));
+        Vec::new()
+    });
+
+    let objects = namespaces(cluster, excluded, gaps).unwrap_or_else(|error| {
+        gaps.push(format!("cluster: {error:#}"));
+        BTreeMap::new()
+    });
+    for (namespace, items) in objects {
+        let list = json!({"apiVersion": "v1", "kind": "List", "items": items}).to_string();
+        parts.push(Part::new(manifest::namespace_path(&namespace), Content::Bytes(list.into())));
+        saved.namespaces.push(namespace);
+    }
+
+    match cluster.service_account_bindings() {
+        Ok(bindings) => saved.role_bindings = bindings,
+        Err(error) => warn(format!("{error:#}")),
+    }
+    parts
+}
+
+fn export_state(cluster: &Cluster) -> Result<Vec<Part>> {
     let token = cluster.data_dir.join("server/token");
     let token =
         std::fs::read(&token).with_context(|| format!("cannot read {}", token.display()))?;
     let snapshot = snapshot(cluster).context("cannot take a snapshot")?;
-    let mut parts = vec![
+    Ok(vec![
         Part::new(CLUSTER_SNAPSHOT, Content::Bytes(snapshot)),
         Part::new(CLUSTER_TOKEN, Content::Bytes(token)),
-    ];
-
-    let mut names = Vec::new();
-    for (namespace, items) in namespaces(cluster)? {
-        let list =
-            serde_json::to_vec(&json!({"apiVersion": "v1", "kind": "List", "items": items}))?;
-        parts.push(Part::new(manifest::namespace_path(&namespace), Content::Bytes(list)));
-        names.push(namespace);
-    }
-    Ok((parts, names))
+    ])
 }
 
 fn snapshot(cluster: &Cluster) -> Result<Vec<u8>> {
@@ -261,7 +355,11 @@ fn snapshot(cluster: &Cluster) -> Result<Vec<u8>> {
 }
 
 /// Returns the objects of each namespace, the Namespace first.
-fn namespaces(cluster: &Cluster) -> Result<BTreeMap<String, Vec<Value>>> {
+fn namespaces(
+    cluster: &Cluster,
+    excluded: &[String],
+    gaps: &mut Vec<String>,
+) -> Result<BTreeMap<String, Vec<Value>>> {
     let all = Query::default();
     let namespaces: Vec<Value> = cluster.list(&Resource::NAMESPACES, &all)?;
     let mut objects: BTreeMap<_, _> =
@@ -276,7 +374,21 @@ fn namespaces(cluster: &Cluster) -> Result<BTreeMap<String, Vec<Value>>> {
         if !has_verb("list") || !has_verb("create") || found.resource.kind == "Event" {
             continue;
         }
-        for object in cluster.list::<Value>(&found.resource, &all)? {
+        let plural = &found.resource.plural;
+        let group = found.resource.group();
+        let name = format!("{KIND_PREFIX}{plural}.{group}").trim_end_matches('.').to_owned();
+        if excluded
+            .iter()
+            .any(|pattern| pattern.starts_with(KIND_PREFIX) && matches(pattern, &name))
+        {
+            continue;
+        }
+
+        let listed = cluster.list::<Value>(&found.resource, &all).unwrap_or_else(|error| {
+            gaps.push(format!("{name}: {error:#}"));
+            Vec::new()
+        });
+        for object in listed {
             objects
                 .entry(object.namespace().to_owned())
                 .and_modify(|list| list.push(object.clone()));

@@ -1,22 +1,17 @@
-//! The engine's share of the inventory: containers, compose files, volumes, networks and images.
+//! The engine's share of the inventory: containers, volumes, networks and images.
 
 use std::collections::BTreeSet;
-use std::path::Path;
 
 use anyhow::{Context, Result, anyhow};
 use isopod_docker_types::{ContainerInspect, Filters, Volume};
 
-use super::inventory::{COMMAND_KEY, Inventory, holds_data};
+use super::inventory::{COMMAND_KEY, Inventory};
 use crate::engine::{
-    Engine, PROJECT_LABEL, SOCKETS, Storage, is_mounted, name_of, resolved, storage_of,
+    Engine, SOCKETS, Storage, TASK_LABEL, TRIAL_LABEL, is_mounted, is_one_off, name_of, storage_of,
     unnamed_volumes,
 };
 use crate::manifest::{Data, Image, Outcome, Owner};
 
-const CONFIG_FILES_LABEL: &str = "com.docker.compose.project.config_files";
-const WORKING_DIR_LABEL: &str = "com.docker.compose.project.working_dir";
-const ONE_OFF_LABEL: &str = "com.docker.compose.oneoff";
-const TASK_LABEL: &str = "com.docker.swarm.task";
 const BUILT_IN_NETWORKS: [&str; 4] = ["bridge", "host", "none", "docker_gwbridge"];
 
 impl Inventory {
@@ -31,7 +26,9 @@ impl Inventory {
                 transient_volumes
                     .extend(unnamed_volumes(&container).map(|mount| mount.name.clone()));
             }
-            self.add_container(engine, container);
+            if !container.config.labels.contains_key(TRIAL_LABEL) {
+                self.add_container(engine, container);
+            }
         }
         self.manifest.containers.sort_by(|one, other| one.name.cmp(&other.name));
         for mount in self.manifest.containers.iter().flat_map(|container| &container.mounts) {
@@ -39,13 +36,15 @@ impl Inventory {
         }
 
         for volume in engine.run(client.volumes().list(&all))? {
-            if !transient_volumes.contains(&volume.name) {
+            if !transient_volumes.contains(&volume.name) && !volume.labels.contains_key(TRIAL_LABEL)
+            {
                 self.add_volume(volume);
             }
         }
 
         let mut networks = engine.run(client.networks().list(&all))?;
         networks.retain(|it| it.scope != "swarm" && !BUILT_IN_NETWORKS.contains(&it.name.as_str()));
+        networks.retain(|network| !network.labels.contains_key(TRIAL_LABEL));
         self.manifest.networks = networks;
 
         // Docker's own engine has no such route.
@@ -56,8 +55,7 @@ impl Inventory {
 
     fn add_container(&mut self, engine: &Engine, container: ContainerInspect) {
         let labels = &container.config.labels;
-        let is_one_off =
-            labels.get(ONE_OFF_LABEL).is_some_and(|it| it.eq_ignore_ascii_case("true"));
+        let is_one_off = is_one_off(labels);
         let is_task = labels.contains_key(TASK_LABEL);
 
         let is_finished = !container.state.running && (is_one_off || is_task);
@@ -67,12 +65,11 @@ impl Inventory {
             self.add_command(name_of(&container).to_owned(), command, id);
         }
 
-        if is_one_off || container.host_config.auto_remove {
-            return;
+        if !is_finished {
+            self.add_files_of(&container);
         }
-        self.add_files_of(&container);
         // The cluster's objects bring a swarm's tasks back.
-        if is_task {
+        if is_one_off || is_task || container.host_config.auto_remove {
             return;
         }
         match crate::copied::download(engine, &container) {
@@ -83,41 +80,6 @@ impl Inventory {
             }
         }
         self.manifest.containers.push(container);
-    }
-
-    /// Adds a project's compose and `.env` files, and the bind mounts inside its directory.
-    fn add_files_of(&mut self, container: &ContainerInspect) {
-        let label = |name| container.config.labels.get(name).map(String::as_str);
-        let project = label(PROJECT_LABEL);
-        let directory = label(WORKING_DIR_LABEL).filter(|it| it.starts_with('/')).map(resolved);
-
-        let files = label(CONFIG_FILES_LABEL).into_iter().flat_map(|files| files.split(','));
-        for file in files.filter(|file| file.starts_with('/')).map(Path::new) {
-            if !file.exists() {
-                self.missing_files.insert(file.to_owned());
-            }
-            self.add_existing_path(file, project);
-        }
-        let entries = directory.iter().flat_map(|it| it.read_dir().into_iter().flatten().flatten());
-        for path in entries.map(|entry| entry.path()).filter(|path| path.is_file()) {
-            let name = path.file_name().unwrap_or_default().to_string_lossy();
-            if name.ends_with(".env") || name.starts_with(".env.") {
-                self.add_existing_path(&path, project);
-            }
-        }
-
-        for mount in container.mounts.iter().filter(|mount| mount.kind == "bind") {
-            let source = resolved(&mount.source);
-
-            // A project in `/` does not own the whole machine.
-            let owns =
-                |directory: &Path| directory.parent().is_some() && source.starts_with(directory);
-            if directory.as_deref().is_some_and(owns) && holds_data(&source) {
-                self.add_path(source, project);
-            } else if mount.rw {
-                self.add_writable_bind(source, name_of(container));
-            }
-        }
     }
 
     fn add_volume(&mut self, volume: Volume) {
@@ -136,11 +98,17 @@ impl Inventory {
                 } else if volume.options.contains_key("size") && !is_mounted(&path) {
                     self.add_gap(&name, "its disk is not mounted; see the engine's log");
                     Outcome::Failed
+                } else if !path.is_dir() {
+                    self.add_gap(
+                        &name,
+                        format!("{} is no directory; is its disk mounted?", path.display()),
+                    );
+                    Outcome::Failed
                 } else {
                     Outcome::Saved
                 };
                 let owner = Owner::Volume { name: volume.name.clone() };
-                self.add_data(Data { owner, path, outcome });
+                self.add_data(Data::new(owner, path, outcome));
             }
         }
         self.manifest.volumes.push(volume);

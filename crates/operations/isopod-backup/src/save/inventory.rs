@@ -8,7 +8,8 @@ use anyhow::{Context, Result, bail};
 
 use super::nodes::Elsewhere;
 use crate::cluster::Cluster;
-use crate::engine::{Engine, resolved};
+use crate::engine::{Engine, is_system_path, resolved};
+use crate::links::{self, Link};
 use crate::manifest::{self, Data, Dump, Manifest, Outcome, Owner, Ownership};
 use crate::output::warn;
 use crate::settings::{Settings, config_directory};
@@ -22,7 +23,8 @@ pub(super) const CONTAINER_KEY: &str = "isopod.io/backup-container";
 /// `false` keeps a container or a pod running while its volumes are read.
 pub(super) const PAUSE_KEY: &str = "isopod.io/backup-pause";
 
-const SYSTEM_DIRECTORIES: [&str; 5] = ["/dev", "/proc", "/run", "/sys", "/tmp/.X11-unix"];
+/// The start of the names of kinds of objects. Only the export knows which there are.
+pub(super) const KIND_PREFIX: &str = "kind/";
 
 #[derive(Default)]
 pub(super) struct Inventory {
@@ -33,12 +35,23 @@ pub(super) struct Inventory {
     pub(super) cluster: Option<Cluster>,
     /// The repository and isopod's data, which no saved directory may contain.
     own_directories: Vec<PathBuf>,
-    /// The bind mounts that containers write to, with a container's name.
-    writable_binds: BTreeMap<PathBuf, String>,
-    /// The compose files that labels name, and that do not exist.
+    /// The bind mounts, by their real paths.
+    pub(super) binds: BTreeMap<PathBuf, Bind>,
+    links: BTreeSet<Link>,
+    /// The files that projects have read, and that do not exist.
     pub(super) missing_files: BTreeSet<PathBuf>,
     patterns: Vec<String>,
     used_patterns: BTreeSet<String>,
+}
+
+/// A directory or a file of the host that containers or pods mount.
+#[derive(Default)]
+pub(super) struct Bind {
+    /// The paths by which they name it.
+    pub(super) names: BTreeSet<String>,
+    pub(super) projects: BTreeSet<String>,
+    /// One of those that can write to it.
+    pub(super) writer: Option<String>,
 }
 
 pub(super) struct DumpCommand {
@@ -48,17 +61,25 @@ pub(super) struct DumpCommand {
 }
 
 impl Inventory {
-    pub(super) fn take(settings: &Settings, engine: &Engine) -> Result<Self> {
+    pub(super) fn take(
+        settings: &Settings,
+        engine: &Engine,
+        previous: Option<&Manifest>,
+    ) -> Result<Self> {
         let mut inventory = Self { patterns: settings.exclude.clone(), ..Self::default() };
         inventory.manifest.version = manifest::VERSION;
-        let data_root = resolved(engine.info()?.docker_root_dir);
+        let data_root = engine.data_root()?;
         let data_dir = crate::places::cluster_directory(settings, engine)?;
 
         inventory.own_directories = vec![data_root.clone(), resolved(&data_dir)];
         inventory.own_directories.extend(settings.repository_folder());
 
         inventory.add_engine(engine)?;
-        inventory.add_cluster(&data_dir, settings.data_dir.is_some(), engine);
+        if let Err(error) = inventory.add_applications(engine, &data_root) {
+            inventory.add_gap("applications", format!("{error:#}"));
+        }
+        previous.iter().for_each(|previous| inventory.add_forgotten_projects(previous));
+        inventory.add_cluster(&data_dir, settings.data_dir.is_some(), engine, previous);
         inventory.add_own_files(&data_root);
         if engine.is_default() {
             // The dashboard does not follow a data root that daemon.json has moved.
@@ -69,8 +90,10 @@ impl Inventory {
             inventory.add_given_path(path);
         }
 
+        inventory.account_for_binds();
         inventory.merge_nested_paths();
-        inventory.warn_of_omissions();
+        inventory.record_links();
+        inventory.warn_of_missing_files();
         // A relayed backup has the patterns of all machines.
         if !settings.is_relayed() {
             inventory.warn_of_unused_patterns();
@@ -134,15 +157,31 @@ impl Inventory {
 
     pub(super) fn add_existing_path(&mut self, path: &Path, project: Option<&str>) {
         let is_empty = path.read_dir().is_ok_and(|mut entries| entries.next().is_none());
-        if let Some(path) = path.canonicalize().ok().filter(|_| !is_empty) {
-            self.add_path(path, project);
+        if let Some(real) = path.canonicalize().ok().filter(|_| !is_empty) {
+            self.add_links(path);
+            self.add_path(real, project);
         }
+    }
+
+    /// Notes the links in a path. Those that lead to saved data are recorded.
+    pub(super) fn add_links(&mut self, path: &Path) {
+        // A restore follows the new machine's data root, wherever that leads.
+        let is_wanted = |link: &Link| {
+            let is_text =
+                [&link.path, &link.target, &link.resolved].iter().all(|it| it.to_str().is_some());
+            is_text && !self.own_directories.contains(&link.resolved)
+        };
+        let found = Vec::from_iter(links::trace(path).into_iter().filter(is_wanted));
+        self.links.extend(found);
     }
 
     /// Adds the value of a `--path`. A missing one is a gap, unless it is excluded.
     fn add_given_path(&mut self, path: &str) {
         match Path::new(path).canonicalize() {
-            Ok(path) => self.add_path(path, None),
+            Ok(real) => {
+                self.add_links(&std::path::absolute(path).unwrap_or_default());
+                self.add_path(real, None);
+            }
             Err(_) if self.is_excluded(path) => {}
             Err(error) => self.add_gap(path, error),
         }
@@ -159,7 +198,7 @@ impl Inventory {
         }
 
         let owner = Owner::Host { projects: project.map(str::to_owned).into_iter().collect() };
-        self.add_data(Data { owner, path, outcome: Outcome::Saved });
+        self.add_data(Data::new(owner, path, Outcome::Saved));
     }
 
     pub(super) fn add_data(&mut self, mut data: Data) {
@@ -176,21 +215,20 @@ impl Inventory {
         // The directories above isopod's own volumes and claims are created with them.
         let needs_parents = matches!(data.owner, Owner::Host { .. })
             || !self.own_directories.iter().any(|own| data.path.starts_with(own));
-        for parent in data.path.ancestors().skip(1).filter(|_| needs_parents) {
+        if needs_parents {
+            self.add_parents(&data.path);
+        }
+        self.manifest.data.push(data);
+    }
+
+    fn add_parents(&mut self, path: &Path) {
+        for parent in path.ancestors().skip(1) {
             let ownership = parent.metadata().ok().map(|it| Ownership {
                 uid: it.uid(),
                 gid: it.gid(),
                 mode: it.mode() & 0o7777,
             });
             self.manifest.parents.extend(ownership.map(|it| (parent.to_owned(), it)));
-        }
-        self.manifest.data.push(data);
-    }
-
-    /// Notes a directory or a file of the host that a container or a pod can write to.
-    pub(super) fn add_writable_bind(&mut self, source: PathBuf, writer: &str) {
-        if holds_data(&source) {
-            self.writable_binds.insert(source, writer.to_owned());
         }
     }
 
@@ -214,7 +252,7 @@ impl Inventory {
 
     /// Adds isopod's settings, but not the backup's own: a new machine needs those before a restore.
     fn add_configuration(&mut self) {
-        for entry in config_directory().read_dir().into_iter().flatten().flatten() {
+        for entry in resolved(config_directory()).read_dir().into_iter().flatten().flatten() {
             if !entry.file_name().to_string_lossy().starts_with("backup.") {
                 self.add_existing_path(&entry.path(), None);
             }
@@ -235,7 +273,7 @@ impl Inventory {
         let mut outermost: Option<PathBuf> = None;
         for (path, projects) in paths {
             let owner = Owner::Host { projects: projects.into_iter().collect() };
-            let data = Data { owner, path, outcome: Outcome::Saved };
+            let data = Data::new(owner, path, Outcome::Saved);
             match outermost.as_ref().filter(|outer| data.path.starts_with(outer)) {
                 None => {
                     outermost = Some(data.path.clone());
@@ -253,26 +291,66 @@ impl Inventory {
         }
     }
 
-    fn warn_of_omissions(&mut self) {
-        for (path, container) in std::mem::take(&mut self.writable_binds) {
-            let is_covered = self.manifest.data.iter().any(|data| path.starts_with(&data.path));
+    /// Makes each writable bind mount that is neither saved nor excluded a gap.
+    fn account_for_binds(&mut self) {
+        for (path, Bind { mut names, projects, writer }) in std::mem::take(&mut self.binds) {
+            let mut saved =
+                self.manifest.data.iter().filter(|data| data.outcome != Outcome::Failed);
+            if let Some(outer) = saved.find(|data| path.starts_with(&data.path)) {
+                // A restore of the project then includes what `--path` has saved for it.
+                if matches!(outer.owner, Owner::Host { .. }) {
+                    projects.iter().for_each(|project| self.add_path(path.clone(), Some(project)));
+                }
+                continue;
+            }
+
             let name = path.display().to_string();
-            if !is_covered && !self.is_excluded(&name) {
-                warn(format!(
-                    "{name} is not saved, though {container} can write to it; pass --path or --exclude"
-                ));
+            names.insert(name.clone());
+            let is_excluded = names.iter().fold(false, |any, name| any | self.is_excluded(name));
+            let mut sockets = self.manifest.sockets.iter();
+            let holds_socket = sockets.any(|it| resolved(&it.path).parent() == Some(&path));
+            let outcome = match writer {
+                _ if is_excluded => Outcome::Excluded,
+                Some(writer) if !holds_socket => {
+                    let reason =
+                        format!("{writer} can write to it, but it is not saved; pass --path");
+                    self.add_gap(&name, reason);
+                    Outcome::Failed
+                }
+                _ => continue,
+            };
+
+            let is_empty = path.read_dir().is_ok_and(|mut entries| entries.next().is_none());
+            let owner = Owner::Host { projects: projects.into_iter().collect() };
+            let data = Data::new(owner, name.into(), outcome);
+            self.manifest.unsaved.push(Data { size_bytes: is_empty.then_some(0), ..data });
+        }
+    }
+
+    fn record_links(&mut self) {
+        for link in std::mem::take(&mut self.links) {
+            let mut known = self.manifest.data.iter().chain(&self.manifest.unsaved);
+            if known.any(|data| link.leads_to(&data.path)) {
+                self.add_parents(&link.path);
+                self.manifest.links.push(link);
             }
         }
+    }
 
+    fn warn_of_missing_files(&mut self) {
         for path in std::mem::take(&mut self.missing_files) {
             if !self.is_excluded(&path.display().to_string()) {
-                warn(format!("the compose file {} is not on this machine", path.display()));
+                warn(format!("the project's file {} is not on this machine", path.display()));
             }
         }
     }
 
     fn warn_of_unused_patterns(&self) {
-        for pattern in self.patterns.iter().filter(|it| !self.used_patterns.contains(*it)) {
+        for pattern in self
+            .patterns
+            .iter()
+            .filter(|it| !self.used_patterns.contains(*it) && !it.starts_with(KIND_PREFIX))
+        {
             warn(format!("--exclude {pattern} matches nothing on this machine"));
         }
     }
@@ -280,8 +358,7 @@ impl Inventory {
 
 /// Returns whether the source of a bind mount is a file or a directory that outlasts a reboot.
 pub(super) fn holds_data(source: &Path) -> bool {
-    let is_system = SYSTEM_DIRECTORIES.iter().any(|system| source.starts_with(system));
-    !is_system && (source.is_dir() || source.is_file())
+    !is_system_path(source) && (source.is_dir() || source.is_file())
 }
 
 /// Reads a label that is `true` unless it says `false`.
@@ -307,7 +384,7 @@ fn parse_command(text: &str) -> Result<Vec<String>> {
 }
 
 /// Returns whether a name fits a pattern in which `*` stands for any text.
-fn matches(pattern: &str, name: &str) -> bool {
+pub(super) fn matches(pattern: &str, name: &str) -> bool {
     let Some((head, rest)) = pattern.split_once('*') else { return pattern == name };
     let (middle, tail) = rest.rsplit_once('*').unwrap_or(("", rest));
 

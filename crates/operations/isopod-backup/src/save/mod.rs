@@ -3,7 +3,9 @@
 mod cluster;
 mod engine;
 mod inventory;
+mod losses;
 mod nodes;
+mod projects;
 mod store;
 mod writers;
 
@@ -16,16 +18,20 @@ use isopod_command::Parsed;
 use isopod_restic::{Access, Error, Repository};
 
 use self::inventory::Inventory;
-use crate::catalog::{self, Machine};
+use self::losses::Previous;
+use crate::catalog::{self, Backup, Machine};
 use crate::engine::Engine;
+use crate::manifest::Manifest;
 use crate::output::{note, say, warn};
 use crate::remote::Starter;
+use crate::restore::verify;
 use crate::settings::Settings;
 use crate::state::State;
-use crate::{commands, pause};
+use crate::{maintain, pause, rootless};
 
 pub(crate) fn command(flags: &Parsed, starter: Option<Starter>) -> Result<()> {
-    let settings = || Ok(Settings::load(flags)?.with_starter(starter.clone()));
+    let settings = || anyhow::Ok(Settings::load(flags)?.with_starter(starter.clone()));
+    settings().iter().for_each(rootless::enter_for_engine);
     if flags.on("dry-run") {
         return dry_run(&settings()?);
     }
@@ -48,15 +54,18 @@ pub(crate) fn command(flags: &Parsed, starter: Option<Starter>) -> Result<()> {
 fn dry_run(settings: &Settings) -> Result<()> {
     let engine = Engine::connect(settings)?;
     let mut gaps = Vec::new();
+    let mut previous = None;
     match settings.open() {
         Ok(repository) => {
-            gaps = nodes::back_up(settings, &engine, &repository, &["--dry-run"])?.gaps
+            gaps = nodes::back_up(settings, &engine, &repository, &["--dry-run"])?.gaps;
+            let machine = Machine { host: catalog::host_name(), engine_id: engine.info()?.id };
+            previous = previous_backup(&repository, &catalog::list(&repository)?, &machine)?;
         }
         Err(error) if settings.remotes.is_empty() => warn(format!("{error:#}")),
         Err(error) => return Err(error),
     }
 
-    let inventory = Inventory::take(settings, &engine)?;
+    let inventory = Inventory::take(settings, &engine, previous.as_ref().map(|it| &it.manifest))?;
     inventory.names().iter().for_each(|name| say(format!("Would save {name}")));
     for item in &inventory.elsewhere {
         say(format!("Would need another node's backup of {}", item.name));
@@ -69,27 +78,46 @@ fn dry_run(settings: &Settings) -> Result<()> {
 fn run_and_record(settings: impl Fn() -> Result<Settings>) -> Result<()> {
     let state = State::lock()?;
     state.record_start();
-    settings().and_then(|it| run(&it, &state)).inspect_err(|error| state.record_failure(error))
+    let saved = settings().and_then(|settings| Ok((run(&settings, &state)?, settings)));
+    let (id, settings) = saved.inspect_err(|error| state.record_failure(error))?;
+    if settings.verify.is_empty() {
+        return Ok(());
+    }
+
+    let request =
+        verify::Request { backup: Some(&id), from_host: None, projects: &settings.verify };
+    verify::run(&settings, &state, &request)
 }
 
-fn run(settings: &Settings, state: &State) -> Result<()> {
+/// Returns the ID of the new backup.
+fn run(settings: &Settings, state: &State) -> Result<String> {
     let engine = Engine::connect(settings)?;
     let machine = Machine { host: catalog::host_name(), engine_id: engine.info()?.id };
     pause::resume(&state.pause_journal())?;
 
-    let repository = settings.open()?;
+    let mut repository = settings.open()?;
+    repository.use_cache(&state.cache_directory());
     let remotes = nodes::back_up(settings, &engine, &repository, &[])?;
     let lock = settings.lock(&repository, Access::Shared)?;
     let backups = catalog::list(&repository)?;
 
-    let mut inventory = Inventory::take(settings, &engine)?;
+    let previous = previous_backup(&repository, &backups, &machine)?;
+    let mut inventory =
+        Inventory::take(settings, &engine, previous.as_ref().map(|it| &it.manifest))?;
     inventory.manifest.gaps.extend(remotes.gaps);
     inventory.manifest.gaps.extend(state.unfinished_restore());
     nodes::account_for(&mut inventory, settings, &repository, &backups, &machine)?;
 
     let parent = backups.iter().rfind(|backup| backup.machine == machine);
     let writer = repository.writer(&lock, parent.map(|backup| &backup.snapshot))?;
-    let job = store::Job { settings, engine: &engine, repository: &repository, state };
+    let job = store::Job {
+        settings,
+        engine: &engine,
+        repository: &repository,
+        state,
+        previous: previous.as_ref(),
+        backups: &backups,
+    };
     let (snapshot, gaps) = job.store(writer, inventory, &machine)?;
     drop(lock);
 
@@ -100,7 +128,34 @@ fn run(settings: &Settings, state: &State) -> Result<()> {
     }
     let pruned = apply_retention(settings, &repository, &snapshot.id(), &remotes.saved);
     fail_on_gaps(&format!("backup {id} is"), &gaps)?;
-    pruned.with_context(|| format!("backup {id} is saved, but older ones cannot be deleted"))
+    pruned.with_context(|| format!("backup {id} is saved, but older ones cannot be deleted"))?;
+    Ok(snapshot.id())
+}
+
+/// Returns the machine's newest backup whose manifest can be read.
+fn previous_backup(
+    repository: &Repository,
+    backups: &[Backup],
+    machine: &Machine,
+) -> Result<Option<Previous>> {
+    let mut newest_first = backups.iter().rev().filter(|it| it.machine == *machine).peekable();
+    let Some(newest) = newest_first.peek() else { return Ok(None) };
+
+    let mut reader = repository.reader(&newest.snapshot)?;
+    for backup in newest_first {
+        reader.select(&backup.snapshot);
+        match Manifest::read(&reader) {
+            Ok(manifest) => {
+                return Ok(Some(Previous { id: backup.snapshot.original_id(), manifest }));
+            }
+            // Without the comparison, retention might delete a last copy.
+            Err(error) if matches!(error.downcast_ref(), Some(Error::Storage { .. })) => {
+                return Err(error);
+            }
+            Err(error) => warn(format!("backup {}: {error:#}", backup.short_id())),
+        }
+    }
+    Ok(None)
 }
 
 fn fail_on_gaps(subject: &str, gaps: &[String]) -> Result<()> {
@@ -139,10 +194,12 @@ fn apply_retention(
         Err(error @ Error::Locked(_)) => {
             warn(format!("old backups stay until the next run: {error}"))
         }
-        lock => {
-            repository.prune(&lock?, &expired)?;
-            commands::print_deleted(&expired, "Deleted");
-        }
+        lock => match maintain::delete(repository, &lock?, &expired) {
+            Err(error) if matches!(error.downcast_ref(), Some(Error::AppendOnly(_))) => {
+                warn(format!("old backups stay: {error}; prune them on the server"));
+            }
+            deleted => deleted?,
+        },
     }
     Ok(())
 }

@@ -45,6 +45,7 @@ pub(super) fn back_up(
     words.extend(flags.iter().copied().map(str::to_owned));
     words.extend(settings.remote_flags.iter().cloned());
     words.extend(settings.exclude.iter().map(|pattern| format!("--exclude={pattern}")));
+    words.extend(settings.exclude_files.iter().map(|pattern| format!("--exclude-files={pattern}")));
 
     let mut remotes = Remotes::default();
     for destination in &settings.remotes {
@@ -127,7 +128,7 @@ impl Elsewhere {
         let mut all = manifest.data.iter();
         let data =
             all.find(|it| matches!(&it.owner, Owner::Claim(claim) if claim.volume_name == *name));
-        data.map(|data| data.outcome)
+        data.map(|data| if data.is_partial { Outcome::Failed } else { data.outcome })
     }
 
     /// Returns the manifest's entry, if this is a claim.

@@ -2,22 +2,27 @@
 
 use std::collections::BTreeSet;
 use std::io;
+use std::path::Path;
 
 use anyhow::Result;
+use isopod_base::times::Timestamp;
 use isopod_base::units::go_duration;
 use isopod_restic::{Content, Error, Part, Repository, Snapshot, Writer};
 
-use super::inventory::{DumpCommand, Inventory};
+use super::inventory::{DumpCommand, Inventory, matches};
+use super::losses::{self, Previous};
 use super::writers::{Survey, groups};
-use crate::catalog::Machine;
+use crate::catalog::{Backup, Machine};
 use crate::cluster::Cluster;
 use crate::engine::Engine;
-use crate::manifest::{Data, Image, MANIFEST, Manifest, Outcome};
+use crate::manifest::{Data, LastCopy, MANIFEST, Manifest, Outcome};
 use crate::output::{note, warn, with_progress};
 use crate::pause::Pause;
 use crate::settings::Settings;
 use crate::state::State;
 
+/// The types of file systems that hold nothing to save: tmpfs, proc, sysfs, devpts and cgroup2.
+const VOLATILE_FILE_SYSTEMS: [i128; 5] = [0x0102_1994, 0x9fa0, 0x6265_6572, 0x1cd1, 0x6367_7270];
 /// The number of times that data is read while new writers keep starting.
 const ATTEMPTS: u32 = 3;
 
@@ -26,6 +31,8 @@ pub(super) struct Job<'a> {
     pub(super) engine: &'a Engine,
     pub(super) repository: &'a Repository,
     pub(super) state: &'a State,
+    pub(super) previous: Option<&'a Previous>,
+    pub(super) backups: &'a [Backup],
 }
 
 /// The result of reading some data once.
@@ -35,7 +42,8 @@ enum Reading {
     Disturbed(String),
     /// The pause reached its limit, as it would again.
     TooSlow,
-    Unreadable(String),
+    /// The engine could not pause the writers, for this reason.
+    Unpaused(String),
 }
 
 impl Job<'_> {
@@ -57,12 +65,14 @@ impl Job<'_> {
         let node = manifest.cluster.as_ref().and_then(|cluster| cluster.node.clone());
         let survey = Survey { engine: self.engine, node: cluster.as_ref().zip(node.as_deref()) };
         self.store_data(&mut writer, &survey, &mut manifest)?;
+        self.record_outcomes(&writer, &mut manifest);
         self.store_images(&mut writer, &mut manifest)?;
+        self.record_losses(&mut manifest);
 
         let json = serde_json::to_vec_pretty(&manifest)?;
         writer.add(vec![Part::new(MANIFEST, Content::Bytes(json))])?;
         writer.warnings().for_each(warn);
-        let tags = machine.tags(manifest.gaps.is_empty(), self.settings.is_relayed());
+        let tags = machine.tags(&manifest, self.settings.is_relayed());
         let snapshot = writer.commit(&machine.host, &tags)?;
         Ok((snapshot, manifest.gaps))
     }
@@ -77,17 +87,9 @@ impl Job<'_> {
             return Ok(());
         };
         note("Saving the cluster's objects and keys");
-        match super::cluster::export(cluster) {
-            Ok((parts, namespaces)) => {
-                saved.namespaces = namespaces;
-                writer.add(parts)?;
-            }
-            Err(error) => {
-                saved.has_snapshot = false;
-                manifest.gaps.push(format!("cluster: {error:#}"));
-            }
-        }
-        Ok(())
+        let parts =
+            super::cluster::export(cluster, &self.settings.exclude, saved, &mut manifest.gaps);
+        Ok(writer.add(parts)?)
     }
 
     fn store_dump(
@@ -110,27 +112,23 @@ impl Job<'_> {
     }
 
     fn store_images(&self, writer: &mut Writer<'_>, manifest: &mut Manifest) -> Result<()> {
-        let part = |image: &Image| {
-            let engine = self.engine.clone();
-            let wanted = image.clone();
-            Part::new(
-                image.saved_path(),
-                Content::Immutable(Box::new(move || engine.save_image(&wanted))),
-            )
-        };
-        let step = format!("Saving the images ({})", manifest.images.len());
-        let all: Vec<_> = manifest.images.iter().map(part).collect();
-        if all.is_empty() || self.add(writer, &step, all)?.is_none() {
+        if manifest.images.is_empty() {
             return Ok(());
         }
 
-        for image in std::mem::take(&mut manifest.images) {
-            match self.add(writer, &format!("Saving {}", image.name()), vec![part(&image)])? {
-                None => manifest.images.push(image),
-                Some(reason) => manifest.gaps.push(format!("{}: {reason}", image.name())),
+        let step = format!("Saving the images ({})", manifest.images.len());
+        with_progress(self.repository, &step, || {
+            for image in std::mem::take(&mut manifest.images) {
+                let engine = self.engine.clone();
+                let wanted = image.clone();
+                let content = Content::Immutable(Box::new(move || engine.save_image(&wanted)));
+                match unreadable(writer.add(vec![Part::new(image.saved_path(), content)]))? {
+                    None => manifest.images.push(image),
+                    Some(reason) => manifest.gaps.push(format!("{}: {reason}", image.name())),
+                }
             }
-        }
-        Ok(())
+            Ok(())
+        })
     }
 
     fn store_data(
@@ -144,23 +142,18 @@ impl Job<'_> {
         let busy = groups(&survey.writers(&manifest.data, &wanted)?);
         let idle = &wanted - &busy.iter().flatten().copied().collect();
 
-        // Each group is first read live, so that its pause covers only the changes since then.
         for group in busy {
-            let step = format!("Reading {}", names(&manifest.data, &group));
-            let parts = parts(&manifest.data, &group);
-            unreadable(with_progress(self.repository, &step, || writer.preload(parts)))?;
             self.store_group(writer, survey, manifest, &group)?;
         }
 
-        // One step takes all idle data. If any of it is unreadable or in use, each goes alone.
+        // One step takes all idle data. If a writer starts meanwhile, each goes alone.
         if idle.is_empty() {
             return Ok(());
         }
         if survey.writers(&manifest.data, &idle)?.is_empty() {
             match self.read(writer, survey, &manifest.data, &idle)? {
                 Reading::Consistent => return Ok(()),
-                Reading::Unreadable(_) => {}
-                Reading::Disturbed(_) | Reading::TooSlow => writer.retract()?,
+                _ => writer.retract()?,
             }
         }
         let late = groups(&survey.writers(&manifest.data, &idle)?);
@@ -193,9 +186,11 @@ impl Job<'_> {
                         go_duration(self.settings.max_pause)
                     );
                 }
-                Reading::Unreadable(reason) => {
-                    group.iter().for_each(|index| manifest.data[*index].outcome = Outcome::Failed);
-                    break reason;
+                Reading::Unpaused(reason) => {
+                    break format!(
+                        "the copy may be inconsistent: {reason}; stop its containers for the backup, \
+                         or label them isopod.io/backup-pause=false"
+                    );
                 }
             }
             attempt += 1;
@@ -212,7 +207,15 @@ impl Job<'_> {
         data: &[Data],
         group: &BTreeSet<usize>,
     ) -> Result<Reading> {
-        let writers = survey.writers(data, group)?;
+        // The data is first read live, so that the pause covers only the changes since then.
+        let mut writers = survey.writers(data, group)?;
+        if !writers.is_empty() {
+            let step = format!("Reading {}", names(data, group));
+            with_progress(self.repository, &step, || writer.preload(self.parts(data, group)))?;
+            writer.go_offline()?;
+            writers = survey.writers(data, group)?;
+        }
+
         let ids: Vec<_> = writers.iter().map(|writer| writer.id.as_str()).collect();
         let paused: BTreeSet<_> = writers.iter().map(|writer| writer.name.as_str()).collect();
         let mut step = format!("Saving {}", names(data, group));
@@ -222,17 +225,81 @@ impl Job<'_> {
 
         let journal = self.state.pause_journal();
         let begin = || Pause::begin(self.engine, &ids, &journal, self.settings.max_pause);
-        let pause = (!ids.is_empty()).then(begin).transpose()?;
-        let failure = self.add(writer, &step, parts(data, group))?;
+        let began = Timestamp::now();
+        let pause = (!ids.is_empty()).then(begin).transpose();
+        with_progress(self.repository, &step, || writer.add(self.parts(data, group)))?;
         let running = survey.writers(data, group)?;
-        let was_paused = pause.map_or(Ok(true), |pause| pause.release(&journal))?;
+        let ended = Timestamp::now();
 
-        Ok(match (failure, running.first()) {
-            (Some(reason), _) => Reading::Unreadable(reason),
-            _ if !was_paused => Reading::TooSlow,
-            (_, Some(writer)) => Reading::Disturbed(format!("{} kept starting", writer.name)),
-            (None, None) => Reading::Consistent,
-        })
+        let reading = match pause.map(|pause| pause.map(|pause| pause.release(&journal))) {
+            Err(error) => Reading::Unpaused(format!("{error:#}")),
+            Ok(Some(Err(error))) => return Err(error),
+            Ok(Some(Ok(false))) => Reading::TooSlow,
+            Ok(_) => match running.into_iter().next().map(|it| it.name) {
+                Some(name) => Reading::Disturbed(format!("{name} kept starting")),
+                None => match survey.ended_writer(data, group, began..ended)? {
+                    Some(name) => Reading::Disturbed(format!("{name} kept running briefly")),
+                    None => Reading::Consistent,
+                },
+            },
+        };
+        writer.go_online()?;
+        Ok(reading)
+    }
+
+    fn parts(&self, data: &[Data], group: &BTreeSet<usize>) -> Vec<Part> {
+        let part = |data: &Data| {
+            let part = Part::new(data.saved_path(), Content::Files(data.path.clone()))
+                .skipping_unreadable();
+            let patterns = self.settings.exclude_files.clone();
+            if patterns.is_empty() {
+                return part;
+            }
+
+            let name = data.name();
+            part.excluding(move |relative| {
+                let path = format!("{name}/{}", relative.display());
+                patterns.iter().any(|pattern| matches(pattern, &path))
+            })
+        };
+        group.iter().map(|index| part(&data[*index])).collect()
+    }
+
+    /// Records each data's size. An unreadable file or a file system inside it is a gap.
+    fn record_outcomes(&self, writer: &Writer<'_>, manifest: &mut Manifest) {
+        for data in manifest.data.iter_mut().filter(|data| data.outcome == Outcome::Saved) {
+            let name = data.name();
+            let report = writer.report(&data.saved_path()).cloned().unwrap_or_default();
+            let mut gaps = report.unreadable;
+            let more = report.unreadable_count.saturating_sub(gaps.len() as u64);
+            gaps.extend((more > 0).then(|| format!("cannot read {more} more files")));
+
+            for point in report.mount_points.iter().filter(|point| !is_volatile(point)) {
+                let point = point.display().to_string();
+                if !self.settings.exclude.iter().any(|pattern| matches(pattern, &point)) {
+                    gaps.push(format!(
+                        "{point} is another file system; leave it out with --exclude-files"
+                    ));
+                }
+            }
+
+            data.size_bytes = Some(report.size_bytes);
+            data.is_partial = report.is_stored && !gaps.is_empty();
+            if !report.is_stored {
+                data.outcome = Outcome::Failed;
+            }
+            manifest.gaps.extend(gaps.iter().map(|gap| format!("{name}: {gap}")));
+        }
+    }
+
+    fn record_losses(&self, manifest: &mut Manifest) {
+        let Some(previous) = self.previous else { return };
+        let is_released = |copy: &LastCopy| {
+            self.settings.exclude.iter().any(|pattern| matches(pattern, &copy.name))
+                || self.backups.iter().all(|backup| backup.snapshot.original_id() != copy.backup)
+        };
+        manifest.last_copies = losses::last_copies(previous, manifest, is_released);
+        manifest.last_copies.iter().for_each(|copy| warn(copy.advice()));
     }
 
     /// Adds parts, or returns why they cannot be read. A failure of the repository is an error.
@@ -249,9 +316,9 @@ fn unreadable(result: Result<(), Error>) -> Result<Option<String>> {
     }
 }
 
-fn parts(data: &[Data], group: &BTreeSet<usize>) -> Vec<Part> {
-    let part = |data: &Data| Part::new(data.saved_path(), Content::Files(data.path.clone()));
-    group.iter().map(|index| part(&data[*index])).collect()
+fn is_volatile(mount_point: &Path) -> bool {
+    rustix::fs::statfs(mount_point)
+        .is_ok_and(|it| VOLATILE_FILE_SYSTEMS.contains(&it.f_type.into()))
 }
 
 fn names(data: &[Data], group: &BTreeSet<usize>) -> String {

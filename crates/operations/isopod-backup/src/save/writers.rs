@@ -1,8 +1,10 @@
 //! Finds the running containers that can write to saved data, and groups the data by them.
 
 use std::collections::BTreeSet;
+use std::ops::Range;
 
 use anyhow::{Context, Result};
+use isopod_base::times::Timestamp;
 use isopod_docker_types::{Filters, MountPoint};
 use isopod_kube_client::{Query, Resource};
 
@@ -51,7 +53,59 @@ impl Survey<'_> {
                 self.add_pod(&pod, among.iter().copied().filter(writes).collect(), &mut writers)?;
             }
         }
+
+        // Pods outlive their server. Without it, only the mount tables show them.
+        let is_claim = |index: &&usize| matches!(data[**index].owner, Owner::Claim(_));
+        for index in among.iter().filter(is_claim).filter(|_| self.node.is_none()) {
+            for id in crate::mounts::containers_using(&data[*index].path) {
+                self.add_container(&id, &id[..12], &BTreeSet::from([*index]), &mut writers)?;
+            }
+        }
         Ok(writers)
+    }
+
+    /// Returns the name of a writer that has started and ended within a time. The looks at the
+    /// running ones, before and after it, miss such a one.
+    pub(super) fn ended_writer(
+        &self,
+        data: &[Data],
+        among: &BTreeSet<usize>,
+        time: Range<Timestamp>,
+    ) -> Result<Option<String>> {
+        let containers = self.engine.client.containers();
+        for container in self.engine.run(containers.list(true, &Filters::default()))? {
+            let is_writer = container
+                .mounts
+                .iter()
+                .any(|it| among.iter().any(|index| writes(it, data, *index)));
+            if !is_writer || !switch(&container.labels, PAUSE_KEY).unwrap_or(true) {
+                continue;
+            }
+
+            let Some(details) = self.engine.find_container(&container.id)? else { continue };
+            if Timestamp::parse(&details.state.started_at).is_ok_and(|it| time.contains(&it)) {
+                return Ok(Some(crate::engine::name_of(&details).to_owned()));
+            }
+        }
+        Ok(None)
+    }
+
+    fn add_container(
+        &self,
+        id: &str,
+        name: &str,
+        written: &BTreeSet<usize>,
+        writers: &mut Vec<Writer>,
+    ) -> Result<()> {
+        let state = self.engine.find_container(id)?.map(|container| container.state);
+        if state.is_some_and(|state| state.running && !state.paused) {
+            writers.push(Writer {
+                id: id.to_owned(),
+                name: name.to_owned(),
+                data: written.clone(),
+            });
+        }
+        Ok(())
     }
 
     fn add_pod(
@@ -68,14 +122,7 @@ impl Survey<'_> {
         for status in pod.status.containers() {
             let advice = || format!("cannot pause pod {name}; annotate it with {PAUSE_KEY}=false");
             let Some(id) = status.engine_id().with_context(advice)? else { continue };
-            let state = self.engine.find_container(id)?.map(|container| container.state);
-            if state.is_some_and(|state| state.running && !state.paused) {
-                writers.push(Writer {
-                    id: id.to_owned(),
-                    name: name.clone(),
-                    data: written.clone(),
-                });
-            }
+            self.add_container(id, &name, &written, writers)?;
         }
         Ok(())
     }

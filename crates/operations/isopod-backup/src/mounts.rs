@@ -1,4 +1,4 @@
-//! Reads mount tables, to tell whether a directory can be replaced.
+//! Reads mount tables, to find out who uses a directory.
 
 use std::collections::BTreeSet;
 use std::ffi::OsString;
@@ -14,25 +14,48 @@ struct Mount {
 }
 
 /// Returns a mount point below `path`, whose files a replacement of `path` would delete.
-pub(super) fn mount_below(path: &Path) -> Option<PathBuf> {
+pub(crate) fn mount_below(path: &Path) -> Option<PathBuf> {
     let mut points = table(Path::new("/proc/self")).into_iter().map(|mount| mount.point);
     points.find(|point| point.starts_with(path) && point != path)
 }
 
-/// Returns the ID of a process that has `path`, or a part of it, mounted elsewhere.
-pub(super) fn user_of(path: &Path) -> Option<String> {
+/// Returns a process of each mount namespace that has `path`, or a part of it, mounted elsewhere.
+fn users_of(path: &Path) -> Vec<PathBuf> {
     let own = table(Path::new("/proc/self"));
     let mut namespaces = BTreeSet::new();
     namespaces.extend(std::fs::read_link("/proc/self/ns/mnt"));
 
-    for entry in std::fs::read_dir("/proc").ok()?.flatten() {
-        let is_new =
-            std::fs::read_link(entry.path().join("ns/mnt")).is_ok_and(|it| namespaces.insert(it));
-        if is_new && is_mounted_elsewhere(path, &own, &table(&entry.path())) {
-            return Some(entry.file_name().to_string_lossy().into_owned());
-        }
-    }
-    None
+    let entries = std::fs::read_dir("/proc").into_iter().flatten().flatten();
+    let mut processes = Vec::from_iter(entries.map(|entry| entry.path()));
+    processes.retain(|process| {
+        // The namespace of a rootless container is hidden from us, but its mount table is not.
+        let is_seen =
+            std::fs::read_link(process.join("ns/mnt")).is_ok_and(|it| !namespaces.insert(it));
+        !is_seen && is_mounted_elsewhere(path, &own, &table(process))
+    });
+    processes
+}
+
+/// Names a process that has `path` mounted, with its container if it has one.
+pub(crate) fn describe_user(path: &Path) -> Option<String> {
+    let process = users_of(path).into_iter().next()?;
+    let pid = process.file_name()?.to_string_lossy();
+    Some(match container_of(&process) {
+        Some(id) => format!("process {pid} of container {}", &id[..12]),
+        None => format!("process {pid}"),
+    })
+}
+
+/// Returns the IDs of the containers that have `path` mounted. The engine lists no pod's.
+pub(crate) fn containers_using(path: &Path) -> BTreeSet<String> {
+    users_of(path).iter().filter_map(|process| container_of(process)).collect()
+}
+
+/// A container's cgroup is named after its ID.
+fn container_of(process: &Path) -> Option<String> {
+    let groups = std::fs::read_to_string(process.join("cgroup")).ok()?;
+    let mut words = groups.split(|character: char| !character.is_ascii_hexdigit());
+    words.rfind(|word| word.len() == 64).map(str::to_owned)
 }
 
 fn is_mounted_elsewhere(path: &Path, own: &[Mount], other: &[Mount]) -> bool {

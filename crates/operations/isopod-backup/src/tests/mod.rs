@@ -1,5 +1,9 @@
 //! The commands on real engines: a round trip, refusals, gaps, and a backup that is killed.
 
+mod completeness;
+mod histories;
+mod restores;
+
 use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
@@ -35,7 +39,7 @@ struct World {
 /// An engine in a network of its own.
 struct Machine<'a> {
     world: &'a World,
-    name: &'static str,
+    name: String,
     network: NetworkSandbox,
 }
 
@@ -62,8 +66,47 @@ impl World {
         self.directory.path().join(name)
     }
 
-    fn machine(&self, name: &'static str) -> Machine<'_> {
-        Machine { world: self, name, network: NetworkSandbox::new().expect("a network") }
+    /// Writes a file, with its directories.
+    fn write(&self, name: &str, content: impl AsRef<[u8]>) {
+        let path = self.path(name);
+        fs::create_dir_all(path.parent().expect("a parent")).expect("the directories");
+        fs::write(path, content).expect("the file");
+    }
+
+    fn link(&self, name: &str, target: &str) {
+        std::os::unix::fs::symlink(target, self.path(name)).expect("the link");
+    }
+
+    fn remove(&self, directories: &[&str]) {
+        for name in directories {
+            fs::remove_dir_all(self.path(name)).expect("the directory");
+        }
+    }
+
+    /// Returns the repository's files below a directory, the smallest first.
+    fn repository_files(&self, directory: &str) -> Vec<PathBuf> {
+        let entries =
+            |path: PathBuf| fs::read_dir(path).into_iter().flatten().flatten().map(|it| it.path());
+        let top = entries(self.path("repository").join(directory));
+        let mut files = Vec::from_iter(top.flat_map(|it| entries(it.clone()).chain([it])));
+        files.retain(|it| it.is_file() && it.file_name().is_some_and(|name| name.len() == 64));
+        files.sort_by_key(|file| file.metadata().map(|it| it.len()).ok());
+        files
+    }
+
+    /// Returns a machine that has the image `demo`.
+    fn machine_with_image(&self, name: &str) -> Machine<'_> {
+        let machine = self.machine(name);
+        machine.ok("import rootfs.tar demo", "");
+        machine
+    }
+
+    fn machine(&self, name: &str) -> Machine<'_> {
+        Machine {
+            world: self,
+            name: name.to_owned(),
+            network: NetworkSandbox::new().expect("a network"),
+        }
     }
 }
 
@@ -106,6 +149,16 @@ impl Machine<'_> {
         assert!(expected.iter().all(|text| errors.contains(text)), "{line}: {errors}");
     }
 
+    /// Returns the directory of a volume, which it creates.
+    fn volume(&self, name: &str) -> PathBuf {
+        self.ok("volume create", name);
+        self.ok("volume inspect -f {{.Mountpoint}}", name).trim().into()
+    }
+
+    fn backups(&self) -> Vec<serde_json::Value> {
+        serde_json::from_str(&self.ok("backup list --format json", "")).expect("JSON")
+    }
+
     fn status(&self) -> serde_json::Value {
         let path = self.world.path(&format!("{}-data/backup/status.json", self.name));
         serde_json::from_slice(&fs::read(path).expect("a status file")).expect("JSON")
@@ -120,6 +173,20 @@ impl Drop for Machine<'_> {
         self.output("network prune -f", "");
         self.output("system shutdown", "");
     }
+}
+
+/// Returns a service that sleeps, with further keys in YAML's flow style.
+fn service(keys: &str) -> String {
+    format!(
+        "{{image: demo, network_mode: none, stop_signal: SIGKILL, command: [sleep, '100000'], {keys}}}"
+    )
+}
+
+fn flip_bit(file: &std::path::Path, offset: usize) {
+    let mut content = fs::read(file).expect("read");
+    let position = offset % content.len();
+    content[position] ^= 1;
+    fs::remove_file(file).and_then(|()| fs::write(file, content)).expect("write");
 }
 
 #[test]

@@ -1,0 +1,214 @@
+//! The commands that read single files of a backup: `files`, `extract` and `dump`.
+
+use std::io::Write;
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, Result, bail, ensure};
+use isopod_base::units::human_size;
+use isopod_command::Parsed;
+use isopod_command::output::{align, local_time, print_json, sanitize, stdout};
+use isopod_restic::{Difference, Entry, Reader};
+use rustix::fs::FileType;
+use serde::Serialize;
+
+use crate::catalog::{self, Backup};
+use crate::commands::wants_json;
+use crate::manifest::{Manifest, Outcome, host_path};
+use crate::output::{confirm, note, say, warn};
+use crate::settings::Settings;
+use crate::{links, mounts, rootless};
+
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct Row {
+    /// A path that `files` and `extract` take.
+    path: String,
+    #[serde(rename = "type")]
+    kind: &'static str,
+    mode: String,
+    uid: u32,
+    gid: u32,
+    size_bytes: u64,
+    modified: Option<String>,
+    #[serde(skip)]
+    modified_seconds: Option<i64>,
+}
+
+pub(crate) fn files(flags: &Parsed) -> Result<()> {
+    let is_json = wants_json(flags)?;
+    let rows = with_backup(flags, flags.get("backup"), |reader, _| match flags.operands.first() {
+        Some(name) => list(reader, name, flags.on("recursive")),
+        None => {
+            let manifest = Manifest::read(reader)?;
+            let saved = manifest.data.iter().filter(|data| data.outcome == Outcome::Saved);
+            let row = |data: &crate::manifest::Data| {
+                let row = Row::new(data.name(), &reader.entry(&data.saved_path())?);
+                Ok(Row { size_bytes: data.size_bytes.unwrap_or(row.size_bytes), ..row })
+            };
+            saved.map(row).collect()
+        }
+    })?;
+    if is_json {
+        return Ok(print_json(&rows)?);
+    }
+
+    let mut table = String::from("TYPE\tMODE\tOWNER\tSIZE\tMODIFIED\tPATH\n");
+    for row in rows {
+        let cells = [
+            row.kind.to_owned(),
+            row.mode,
+            format!("{}:{}", row.uid, row.gid),
+            human_size(row.size_bytes),
+            row.modified_seconds.map(local_time).unwrap_or_default(),
+            sanitize(&row.path).replace(['\t', '\n'], " "),
+        ];
+        table += &(cells.join("\t") + "\n");
+    }
+    align(&table).lines().for_each(say);
+    Ok(())
+}
+
+fn list(reader: &Reader<'_>, name: &str, is_recursive: bool) -> Result<Vec<Row>> {
+    let top = reader.entry(&locate(reader, name)?)?;
+    if !is_directory(&top) {
+        return Ok(vec![Row::new(name.to_owned(), &top)]);
+    }
+
+    let mut rows = Vec::new();
+    let mut pending = reader.list(&top.path)?;
+    pending.reverse();
+    while let Some(entry) = pending.pop() {
+        let relative = entry.path.strip_prefix(&top.path).unwrap_or(&entry.path);
+        rows.push(Row::new(Path::new(name).join(relative).display().to_string(), &entry));
+        if is_recursive && is_directory(&entry) {
+            match reader.list(&entry.path) {
+                Err(error @ isopod_restic::Error::Damaged(_)) => warn(error.to_string()),
+                children => pending.extend(children?.into_iter().rev()),
+            }
+        }
+    }
+    Ok(rows)
+}
+
+pub(crate) fn extract(flags: &Parsed) -> Result<()> {
+    let [name, destination] = &flags.operands[..] else { bail!("name a path and a destination") };
+    if destination != "-" {
+        rootless::enter();
+    }
+
+    with_backup(flags, flags.get("backup"), |reader, _| {
+        let path = locate(reader, name)?;
+        if destination == "-" {
+            return print(reader, &path);
+        }
+
+        // As for `cp`, an existing directory gets the entry inside it. So none is ever replaced by
+        // a slip.
+        let mut target = std::path::absolute(destination)?;
+        if target.is_dir() {
+            target.push(Path::new(name).file_name().unwrap_or_default());
+        }
+        let difference = reader.compare(&path, &target)?;
+        let shown = target.display();
+        if difference == Difference::Identical {
+            say(format!("{shown} equals the backup"));
+            return Ok(());
+        }
+        // It would go on with the deleted file.
+        if let Some(user) = target.canonicalize().ok().and_then(|it| mounts::describe_user(&it)) {
+            bail!("{user} has {shown} mounted; stop it first");
+        }
+        if difference == Difference::Differs {
+            ensure!(!target.is_dir(), "the directory {shown} exists; choose another destination");
+            if !flags.on("yes") {
+                confirm(&format!("Replace {shown}?"), &format!("pass --yes to replace {shown}"))?;
+            }
+        }
+
+        let mut stage = reader.stage(&path, &target)?;
+        stage.install(false)?;
+        isopod_restic::remove_stage(&target)?;
+        stage.warnings().for_each(warn);
+        stage.damaged().iter().for_each(|it| note(format!("damaged: {name}/{}", it.display())));
+        ensure!(stage.damaged().is_empty(), "{} lacks the damaged files", target.display());
+        say(format!("Extracted {name} to {}", target.display()));
+        Ok(())
+    })
+}
+
+pub(crate) fn dump(flags: &Parsed) -> Result<()> {
+    with_backup(flags, flags.operands.get(1).map(String::as_str), |reader, backup| {
+        let dumps = Manifest::read(reader)?.dumps;
+        let wanted = flags.operands[0].as_str();
+        let dump = dumps.iter().find(|dump| dump.name == wanted).with_context(|| {
+            let names = Vec::from_iter(dumps.iter().map(|dump| dump.name.as_str())).join(", ");
+            format!("backup {} has no dump of {wanted}; it has: [{names}]", backup.short_id())
+        })?;
+        print(reader, &dump.saved_path())
+    })
+}
+
+fn with_backup<T>(
+    flags: &Parsed,
+    id: Option<&str>,
+    work: impl FnOnce(&Reader<'_>, &Backup) -> Result<T>,
+) -> Result<T> {
+    let settings = Settings::load(flags)?;
+    let repository = settings.open()?;
+    let _lock = settings.lock_to_read(&repository)?;
+    let backups = catalog::list(&repository)?;
+    let id = catalog::named_id(id);
+    let backup = catalog::choose(&backups, id, flags.get("from-host"), &catalog::host_name())?;
+    work(&repository.reader(&backup.snapshot)?, backup)
+}
+
+fn print(reader: &Reader<'_>, path: &Path) -> Result<()> {
+    let mut out = stdout();
+    reader.copy(path, &mut out)?;
+    Ok(out.flush()?)
+}
+
+/// Returns the place in the backup of a name such as `volume/db/base`. Volumes and the host's files
+/// are found even if the manifest is damaged.
+fn locate(reader: &Reader<'_>, name: &str) -> Result<PathBuf> {
+    if let Some(rest) = name.strip_prefix("volume/") {
+        return Ok(Path::new("/volumes").join(rest));
+    }
+    let manifest = Manifest::read(reader);
+    if name.starts_with('/') {
+        let links = manifest.map(|manifest| manifest.links).unwrap_or_default();
+        return Ok(host_path(&links::follow(&links, Path::new(name))));
+    }
+
+    let inside = |data: &crate::manifest::Data| {
+        Some(data.saved_path().join(Path::new(name).strip_prefix(data.name()).ok()?))
+    };
+    manifest?.data.iter().find_map(inside).with_context(|| {
+        format!("the backup has no {name}; `isopod backup files` lists what it has")
+    })
+}
+
+fn is_directory(entry: &Entry) -> bool {
+    FileType::from_raw_mode(entry.mode) == FileType::Directory
+}
+
+impl Row {
+    fn new(path: String, entry: &Entry) -> Self {
+        let kind = match FileType::from_raw_mode(entry.mode) {
+            FileType::RegularFile => "file",
+            FileType::Directory => "directory",
+            FileType::Symlink => "link",
+            _ => "special",
+        };
+        Self {
+            path,
+            kind,
+            mode: format!("{:04o}", entry.mode & 0o7777),
+            uid: entry.uid,
+            gid: entry.gid,
+            size_bytes: entry.size_bytes,
+            modified: entry.modified.map(|time| time.rfc3339()),
+            modified_seconds: entry.modified.map(|time| time.seconds()),
+        }
+    }
+}

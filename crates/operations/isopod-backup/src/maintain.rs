@@ -1,0 +1,117 @@
+//! The commands that look after a repository: `check`, `prune` and `repair`.
+
+use anyhow::{Result, anyhow, bail, ensure};
+use isopod_command::Parsed;
+use isopod_command::output::local_time;
+use isopod_restic::{Access, Error, Lock, Repository, Snapshot};
+
+use crate::catalog::{self, Machine};
+use crate::engine::Engine;
+use crate::output::{confirm, note, say};
+use crate::settings::{RETENTION_FLAGS, Settings};
+
+pub(crate) fn check(flags: &Parsed) -> Result<()> {
+    let settings = Settings::load(flags)?;
+    let repository = settings.open()?;
+    let _lock = settings.lock_to_read(&repository)?;
+    let backups = catalog::list(&repository)?;
+
+    note("Checking the repository");
+    let damage = repository.check(flags.on("read-data"))?;
+    damage.iter().for_each(note);
+    ensure!(damage.is_empty(), "the repository is damaged; run `isopod backup repair`");
+
+    let depth = if flags.on("read-data") { "all data" } else { "the structure" };
+    say(format!("No damage in {depth} of {} backups", backups.len()));
+    Ok(())
+}
+
+pub(crate) fn prune(flags: &Parsed) -> Result<()> {
+    let settings = Settings::load(flags)?;
+    let repository = settings.open()?;
+    let is_dry_run = flags.on("dry-run");
+    let lock = (!is_dry_run).then(|| settings.lock(&repository, Access::Exclusive)).transpose()?;
+    let backups = catalog::list(&repository)?;
+
+    let doomed: Vec<Snapshot> = if flags.operands.is_empty() {
+        let engine_id = Engine::connect(&settings)?.info()?.id;
+        let machine = Machine { host: catalog::host_name(), engine_id };
+        catalog::expired(&backups, &machine, false, &settings.retention)?
+    } else if RETENTION_FLAGS.iter().any(|flag| flags.given(flag.long)) {
+        bail!("name backups or pass --keep-*, but not both");
+    } else {
+        let named =
+            flags.operands.iter().map(|id| Ok(catalog::find(&backups, id)?.snapshot.clone()));
+        named.collect::<Result<_>>()?
+    };
+
+    if doomed.is_empty() {
+        lock.iter().try_for_each(|lock| delete(&repository, lock, &[]))?;
+        say(if is_dry_run { "Would delete only unused data" } else { "Deleted only unused data" });
+    } else if let Some(lock) = &lock {
+        delete(&repository, lock, &doomed)?;
+    } else {
+        print_deleted(&doomed, "Would delete");
+    }
+    Ok(())
+}
+
+/// Deletes backups and unused data, and says which.
+pub(crate) fn delete(repository: &Repository, lock: &Lock, doomed: &[Snapshot]) -> Result<()> {
+    repository.prune(lock, doomed).map_err(|error| match error {
+        Error::Unsound(_) => anyhow!("{error}; run `isopod backup repair`"),
+        other => other.into(),
+    })?;
+    print_deleted(doomed, "Deleted");
+    Ok(())
+}
+
+fn print_deleted(snapshots: &[Snapshot], verb: &str) {
+    for snapshot in snapshots {
+        let time = local_time(snapshot.time().seconds());
+        say(format!("{verb} backup {} of {time}", snapshot.short_id()));
+    }
+}
+
+pub(crate) fn repair(flags: &Parsed) -> Result<()> {
+    let settings = Settings::load(flags)?;
+    let repository = settings.open()?;
+    let lock = settings.lock(&repository, Access::Exclusive)?;
+
+    note("Reading all data");
+    for finding in repository.repair_packs(&lock)? {
+        say(format!("Repaired the index: {finding}"));
+    }
+
+    let damage = repository.find_damage(false)?;
+    let messages = damage.messages();
+    if messages.is_empty() {
+        say("Every backup is whole");
+        return Ok(());
+    }
+    messages.iter().for_each(note);
+
+    let (own, foreign): (Vec<_>, Vec<_>) =
+        damage.snapshots.iter().map(|it| &it.snapshot).partition(|it| catalog::is_backup(it));
+    if !flags.on("yes") && !(own.is_empty() && damage.unreadable_snapshots.is_empty()) {
+        note("A new backup brings back the files that this machine still has, for older ones too.");
+        confirm(
+            "Give up what is named above, and mark those backups incomplete?",
+            "the backups are unchanged; back up again, or pass --yes to give up what is named above",
+        )?;
+    }
+
+    repository.remove_unreadable_snapshots(&lock, &damage.unreadable_snapshots)?;
+    damage.unreadable_snapshots.iter().for_each(|id| say(format!("Deleted snapshots/{id}")));
+    for old in own {
+        let new = repository.repair_snapshot(&lock, old, catalog::INCOMPLETE_TAG)?;
+        say(format!("Backup {} is now {}, and incomplete", old.short_id(), new.short_id()));
+    }
+
+    let foreign = Vec::from_iter(foreign.iter().map(|snapshot| snapshot.short_id())).join(" ");
+    ensure!(
+        foreign.is_empty(),
+        "snapshots of another program are damaged; run `restic repair snapshots --forget {foreign}`"
+    );
+    Ok(())
+}

@@ -1,0 +1,140 @@
+//! The plan of a restore, and the order in which it is carried out.
+
+use std::collections::BTreeSet;
+use std::path::PathBuf;
+
+use anyhow::{Context, Result, ensure};
+
+use super::cluster::ClusterPlan;
+use super::engine::EnginePlan;
+use super::hold::Hold;
+use super::selection::Selection;
+use super::space::Needs;
+use super::transfer::Staged;
+use super::{Session, files, links};
+use crate::engine::resolved;
+use crate::links::Link;
+use crate::manifest::LastCopy;
+use crate::output::warn;
+use crate::state::data_root;
+
+pub(super) struct Plan<'a> {
+    pub(super) outline: Outline,
+    engine: EnginePlan<'a>,
+    cluster: ClusterPlan<'a>,
+    links: Vec<&'a Link>,
+}
+
+/// The plan, in words.
+#[derive(Default)]
+pub(super) struct Outline {
+    pub(super) steps: Vec<String>,
+    /// Whether a step loses something that exists now.
+    pub(super) is_destructive: bool,
+    /// The reasons for which the plan cannot be carried out.
+    pub(super) obstacles: Vec<String>,
+    /// The targets that hold other files than the backup's.
+    pub(super) occupied: BTreeSet<PathBuf>,
+    pub(super) needs: Needs,
+}
+
+impl Outline {
+    pub(super) fn step(&mut self, verb: &str, what: impl AsRef<str>) {
+        self.steps.push(format!("{verb:<8} {}", what.as_ref()));
+    }
+
+    pub(super) fn replace(&mut self, what: impl AsRef<str>) {
+        self.is_destructive = true;
+        self.step("REPLACE", what);
+    }
+}
+
+impl<'a> Plan<'a> {
+    pub(super) fn new(
+        session: &Session<'a>,
+        selection: &Selection,
+        kubeconfig: Option<&str>,
+    ) -> Result<Self> {
+        let manifest = session.manifest;
+        let mut outline = Outline::default();
+        let links = links::plan(session, &mut outline);
+        let engine = EnginePlan::new(session, selection, &mut outline)?;
+        let cluster = ClusterPlan::new(session, selection, kubeconfig, &mut outline)?;
+
+        files::check_data_roots(
+            manifest,
+            &session.engine_root,
+            &resolved(data_root()),
+            &mut outline,
+        );
+        manifest.distant.iter().for_each(|distant| outline.step("note", distant.advice()));
+        for LastCopy { name, backup, .. } in &manifest.last_copies {
+            outline
+                .step("note", format!("{name}: backup {backup:.8} has data that this one lacks"));
+        }
+        if !session.options.ignores_space {
+            outline.obstacles.extend(outline.needs.shortages(session.options.is_copy));
+        }
+        Ok(Self { outline, engine, cluster, links })
+    }
+
+    pub(super) fn refuse_obstacles(&self) -> Result<()> {
+        let obstacles = &self.outline.obstacles;
+        ensure!(obstacles.is_empty(), "nothing was changed:\n  {}", obstacles.join("\n  "));
+        Ok(())
+    }
+
+    /// Carries the plan out, and returns what did not come back. `on_data` is called once the data
+    /// is in place, with whether that is all of it.
+    pub(super) fn run(
+        mut self,
+        session: &Session<'a>,
+        on_data: impl FnOnce(bool),
+    ) -> Result<Vec<String>> {
+        let stage = || {
+            let mut transfers = self.engine.prepare(session)?;
+            transfers.extend(self.cluster.prepare()?);
+            Staged::new(session, transfers)
+        };
+        let mut staged =
+            stage().context("nothing was replaced or stopped; fix this and run it again")?;
+        let mut failures = self.engine.load_images(session);
+
+        // Nothing starts before all data is in place, or it might begin with an empty database.
+        self.exchange(session, &mut staged).with_context(|| self.engine.unfinished())?;
+
+        // A damaged snapshot of the cluster must not keep the engine's containers down.
+        let objects = self.cluster.finish(session, &staged.flawed);
+        on_data(objects.is_ok() && (staged.damaged_count == 0 || session.options.accepts_damage));
+        failures.extend(objects.unwrap_or_else(|error| vec![format!("{error:#}")]));
+
+        failures.extend(self.engine.create_containers(session));
+        failures.extend(self.engine.start_containers(session, &staged.flawed));
+        if let Err(error) = staged.remove_previous() {
+            warn(format!("{error:#}"));
+        }
+
+        if let count @ 1.. = staged.damaged_count {
+            failures.insert(
+                0,
+                format!("the repository has lost the files that are named above ({count})"),
+            );
+        }
+        Ok(failures)
+    }
+
+    /// The only step during which the application is down.
+    fn exchange(&mut self, session: &Session<'_>, staged: &mut Staged<'_>) -> Result<()> {
+        let hold = Hold::take(&session.engine_root, &staged.transfers())?;
+        let stopped = self.engine.stop_users(session, &staged.transfers());
+        if let Err(error) = stopped.and_then(|()| staged.check_unused()) {
+            drop(hold);
+            self.engine.resume(session);
+            return Err(error);
+        }
+
+        staged.install(&self.outline.occupied)?;
+        self.links.iter().try_for_each(|link| links::create(session, link))?;
+        self.engine.remove_outdated(session)
+    }
+}

@@ -1,0 +1,108 @@
+//! Moves saved data into place in two steps. All of it is first written beside its targets, while
+//! the containers run. Only the exchange of the names needs them stopped.
+
+use std::collections::BTreeSet;
+use std::path::PathBuf;
+
+use anyhow::{Context, Result, bail};
+use isopod_restic::{Error, Stage};
+
+use super::Session;
+use super::files::refuse_if_in_use;
+use crate::manifest::Data;
+use crate::mounts;
+use crate::output::{note, say, warn, with_progress};
+
+/// Saved data, and the place that gets it.
+pub(super) struct Transfer<'a> {
+    pub(super) data: &'a Data,
+    pub(super) target: PathBuf,
+}
+
+#[derive(Default)]
+pub(super) struct Staged<'a> {
+    stages: Vec<(Transfer<'a>, Stage)>,
+    /// The data that comes back with files missing, or not at all.
+    pub(super) flawed: Vec<Transfer<'a>>,
+    /// The number of files and directories that the repository has lost.
+    pub(super) damaged_count: usize,
+}
+
+impl<'a> Staged<'a> {
+    pub(super) fn new(session: &Session<'_>, mut transfers: Vec<Transfer<'a>>) -> Result<Self> {
+        // Two volumes can bind one directory. And one that lies inside another target goes first,
+        // because its stage would move away with the outer one's old tree.
+        transfers.sort_by(|one, other| other.target.cmp(&one.target));
+        transfers.dedup_by(|one, other| one.target == other.target);
+
+        let mut staged = Self::default();
+        transfers.into_iter().try_for_each(|transfer| staged.add(session, transfer))?;
+        Ok(staged)
+    }
+
+    fn add(&mut self, session: &Session<'_>, transfer: Transfer<'a>) -> Result<()> {
+        let Transfer { data, target } = &transfer;
+        let name = data.name();
+        session.create_parents(target)?;
+
+        let step = format!("Restoring {name}");
+        let write = || session.reader.stage(&data.saved_path(), target);
+        let stage = match with_progress(session.repository, &step, write) {
+            Err(Error::Damaged(_)) => {
+                note(format!("damaged: {name}"));
+                self.damaged_count += 1;
+                self.flawed.push(transfer);
+                return Ok(());
+            }
+            stage => stage?,
+        };
+
+        stage.warnings().for_each(|warning| warn(format!("{name}: {warning}")));
+        stage.damaged().iter().for_each(|path| note(format!("damaged: {name}/{}", path.display())));
+        self.damaged_count += stage.damaged().len();
+        if data.is_partial || !stage.damaged().is_empty() {
+            self.flawed.push(Transfer { data, target: target.clone() });
+        }
+        self.stages.push((transfer, stage));
+        Ok(())
+    }
+
+    pub(super) fn transfers(&self) -> Vec<&Transfer<'a>> {
+        self.stages.iter().map(|(transfer, _)| transfer).collect()
+    }
+
+    /// Fails if anything still has a target mounted.
+    pub(super) fn check_unused(&self) -> Result<()> {
+        self.stages.iter().try_for_each(|(it, _)| refuse_if_in_use(it.data, &it.target))
+    }
+
+    /// Exchanges the trees. `occupied` are the targets that hold something.
+    pub(super) fn install(&mut self, occupied: &BTreeSet<PathBuf>) -> Result<()> {
+        for (Transfer { data, target }, stage) in &mut self.stages {
+            let name = data.name();
+            // The files that the backup lacks may exist only in the previous tree.
+            let is_flawed = data.is_partial || !stage.damaged().is_empty();
+            let keeps_previous = is_flawed && occupied.contains(target);
+
+            let previous = stage.install(keeps_previous).with_context(|| name.clone())?;
+            let Some(previous) = previous else { continue };
+            if keeps_previous {
+                say(format!("The previous files of {name} are kept in {}", previous.display()));
+            } else if let Some(user) = mounts::describe_user(&previous) {
+                // An engine that knows no holds has let something start.
+                let kept = isopod_restic::keep_previous(&previous)?;
+                bail!(
+                    "{name}: {user} has the previous files mounted, now {}; restart it",
+                    kept.display()
+                );
+            }
+        }
+        Ok(())
+    }
+
+    /// Deletes the previous trees. That takes time, so the containers start first.
+    pub(super) fn remove_previous(&self) -> Result<()> {
+        let mut targets = self.stages.iter().map(|(transfer, _)| &transfer.target);
+        Ok(targets.try_for_each(|target| isopod_restic::remove_stage(target))?)
+    }
+}

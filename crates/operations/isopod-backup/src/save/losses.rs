@@ -1,0 +1,132 @@
+//! Compares a backup with the one before it, to find data that has left or shrunk.
+//!
+//! Such a backup is complete, since it holds all that the machine has. But retention would soon
+//! delete the last copy of what is gone, so the backup that holds it is kept until somebody decides.
+
+use crate::engine::COPY_LABEL;
+use crate::manifest::{Data, LastCopy, Loss, Manifest, Outcome, Owner};
+
+/// Data counts as back once it has so many tenths of its earlier size.
+const RECOVERED_TENTHS: u64 = 9;
+/// An edit may halve a smaller single file, such as `.env`. An SQLite database has this size at least.
+const MIN_WATCHED_FILE_BYTES: u64 = 8192;
+
+/// The previous backup of the machine.
+pub(super) struct Previous {
+    pub(super) id: String,
+    pub(super) manifest: Manifest,
+}
+
+/// Returns the copies that retention must keep. `is_released` selects those that the user has given
+/// up, by excluding the data or by deleting the backup.
+pub(super) fn last_copies(
+    previous: &Previous,
+    current: &Manifest,
+    is_released: impl Fn(&LastCopy) -> bool,
+) -> Vec<LastCopy> {
+    let mut copies = previous.manifest.last_copies.clone();
+    copies.retain(|copy| !is_released(copy) && !is_recovered(copy, current));
+
+    for old in previous.manifest.data.iter().filter(|old| is_precious(old, &previous.manifest)) {
+        let Some(loss) = loss_of(old, current) else { continue };
+        let copy = LastCopy {
+            name: old.name(),
+            loss,
+            backup: previous.id.clone(),
+            size_bytes: old.size_bytes.unwrap_or(0),
+        };
+        // An older copy of shrunken data is the larger one.
+        let is_known = copies.iter().any(|it| it.name == copy.name && it.loss == loss);
+        if !is_known && !is_released(&copy) {
+            copies.push(copy);
+        }
+    }
+    copies
+}
+
+/// Leaves out what comes and goes with every release, and would keep every backup.
+fn is_precious(data: &Data, manifest: &Manifest) -> bool {
+    let is_transient = match &data.owner {
+        Owner::Volume { name } => {
+            let volume = manifest.volumes.iter().find(|volume| volume.name == *name);
+            let is_anonymous = name.len() == 64 && name.bytes().all(|it| it.is_ascii_hexdigit());
+            is_anonymous || volume.is_some_and(|volume| volume.labels.contains_key(COPY_LABEL))
+        }
+        Owner::Host { .. } => manifest.is_application_record(data),
+        Owner::Claim(_) => false,
+    };
+    data.outcome == Outcome::Saved && data.size_bytes != Some(0) && !is_transient
+}
+
+fn loss_of(old: &Data, current: &Manifest) -> Option<Loss> {
+    let Some(new) = find(current, &old.name()) else { return Some(Loss::Left) };
+    if new.outcome != Outcome::Saved {
+        return (new.outcome == Outcome::Failed).then_some(Loss::Left);
+    }
+
+    let (before, after) = old.size_bytes.zip(new.size_bytes)?;
+    let is_watched = before >= MIN_WATCHED_FILE_BYTES || !new.path.is_file();
+    let has_shrunk = new.name() == old.name() && after <= before / 2 && is_watched;
+    (has_shrunk || new.is_partial && !old.is_partial).then_some(Loss::Shrunk)
+}
+
+fn is_recovered(copy: &LastCopy, current: &Manifest) -> bool {
+    find(current, &copy.name).is_some_and(|data| match data.outcome {
+        Outcome::Saved => {
+            !data.is_partial
+                && data.size_bytes.unwrap_or(0) * 10 >= copy.size_bytes * RECOVERED_TENTHS
+        }
+        Outcome::Excluded => true,
+        Outcome::Failed => false,
+    })
+}
+
+/// Returns the data of a name, or the saved directory that now contains that path.
+fn find<'a>(manifest: &'a Manifest, name: &str) -> Option<&'a Data> {
+    let path = std::path::Path::new(name);
+    let contains = |data: &&Data| {
+        matches!(data.owner, Owner::Host { .. }) && path.starts_with(&data.path) && path.exists()
+    };
+    let mut all = manifest.data.iter();
+    all.clone().find(|data| data.name() == name).or_else(|| all.find(contains))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Runs backups of one volume with these sizes, and returns the copies that the last one keeps.
+    fn kept_after(sizes: &[Option<u64>]) -> String {
+        let manifest = |size: &Option<u64>| {
+            let owner = Owner::Volume { name: "db".into() };
+            let data = Data::new(owner, "/no/such".into(), Outcome::Saved);
+            let data = size.map(|size| Data { size_bytes: Some(size), ..data });
+            Manifest { data: Vec::from_iter(data), ..Manifest::default() }
+        };
+
+        let mut previous = Previous { id: "0".into(), manifest: manifest(&sizes[0]) };
+        for (number, size) in sizes.iter().enumerate().skip(1) {
+            let mut current = manifest(size);
+            current.last_copies = last_copies(&previous, &current, |_| false);
+            previous = Previous { id: number.to_string(), manifest: current };
+        }
+        let copies = previous.manifest.last_copies.iter();
+        Vec::from_iter(copies.map(|copy| format!("{:?} {}", copy.loss, copy.backup))).join(", ")
+    }
+
+    #[test]
+    fn the_last_copy_is_kept_until_the_data_is_back() {
+        for (sizes, expected) in [
+            (&[Some(100), Some(51)][..], ""),
+            (&[Some(100), Some(50)], "Shrunk 0"),
+            (&[Some(100), Some(100), None, None], "Left 1"),
+            (&[Some(100), Some(40), Some(10), Some(60)], "Shrunk 0"),
+            (&[Some(100), Some(40), None], "Shrunk 0, Left 1"),
+            (&[Some(100), None, Some(5)], "Left 0"),
+            (&[Some(100), None, Some(95)], ""),
+            (&[Some(0), None], ""),
+        ] {
+            assert_eq!(kept_after(sizes), expected, "{sizes:?}");
+        }
+    }
+}

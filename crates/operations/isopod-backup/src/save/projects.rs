@@ -1,0 +1,144 @@
+//! The compose projects' share of the inventory: their files and bind mounts.
+//!
+//! The engine's record of an application is the best source, and also covers one that is down. A
+//! project that has no record is known from its containers, and after `down` from the last backup.
+
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, Result};
+use isopod_client::api::apps::{self, Application, Place};
+use isopod_docker_types::ContainerInspect;
+
+use super::inventory::{Inventory, holds_data};
+use crate::engine::{
+    CONFIG_FILES_LABEL, Engine, PROJECT_LABEL, WORKING_DIR_LABEL, name_of, resolved,
+};
+use crate::manifest::{Manifest, Outcome, Owner, Project};
+
+impl Inventory {
+    pub(super) fn add_applications(&mut self, engine: &Engine, data_root: &Path) -> Result<()> {
+        let applications = engine.run(engine.client.apps().list());
+        for application in applications.context("cannot list the applications")? {
+            let record = data_root.join(apps::DIRECTORY).join(&application.name);
+            self.add_existing_path(&record, Some(&application.name));
+            self.add_application(&application);
+        }
+        Ok(())
+    }
+
+    fn add_application(&mut self, application: &Application) {
+        let project = Some(application.name.as_str());
+        let inventory = &application.inventory;
+        let directory = Some(inventory.directory.as_path()).filter(|it| it.is_absolute());
+
+        if !inventory.is_remote {
+            inventory.files.iter().for_each(|file| self.add_project_file(file, project));
+            directory.iter().for_each(|directory| self.add_environment_files(directory, project));
+        }
+        if !matches!(application.place, Place::Elsewhere { .. }) {
+            for bind in &inventory.binds {
+                let writer = format!("service {} of {}", bind.service, application.name);
+                self.add_bind(
+                    &bind.source,
+                    bind.is_writable.then_some(&writer),
+                    project,
+                    directory,
+                );
+            }
+        }
+
+        let release = application.current_release().or(application.releases.last());
+        let services = release.iter().flat_map(|release| release.services.values());
+        let saved = Project {
+            directory: directory.map(Path::to_owned),
+            volumes: inventory.volumes.iter().map(|volume| volume.name.clone()).collect(),
+            images: services.map(|service| service.image_id.clone()).collect(),
+        };
+        self.manifest.projects.insert(application.name.clone(), saved);
+    }
+
+    /// Adds the files that a container's labels name, and its bind mounts.
+    pub(super) fn add_files_of(&mut self, container: &ContainerInspect) {
+        let label = |name| container.config.labels.get(name).map(String::as_str);
+        let project = label(PROJECT_LABEL);
+        let directory = label(WORKING_DIR_LABEL).map(Path::new).filter(|it| it.is_absolute());
+
+        let files = label(CONFIG_FILES_LABEL).into_iter().flat_map(|files| files.split(','));
+        for file in files.map(Path::new).filter(|file| file.is_absolute()) {
+            self.add_project_file(file, project);
+        }
+        directory.iter().for_each(|directory| self.add_environment_files(directory, project));
+
+        for mount in container.mounts.iter().filter(|mount| mount.kind == "bind") {
+            let writer = mount.rw.then(|| name_of(container));
+            self.add_bind(Path::new(&mount.source), writer, project, directory);
+        }
+    }
+
+    /// Goes on saving the files of projects that have neither containers nor a record any more.
+    pub(super) fn add_forgotten_projects(&mut self, previous: &Manifest) {
+        let containers = self.manifest.containers.iter();
+        let labelled = containers.filter_map(|it| it.config.labels.get(PROJECT_LABEL));
+        let known: BTreeSet<_> = labelled.chain(self.manifest.projects.keys()).cloned().collect();
+
+        for data in previous.data.iter().chain(&previous.nested) {
+            let Owner::Host { projects } = &data.owner else { continue };
+            // A path that has become a link now leads to something that was never the project's.
+            if data.outcome != Outcome::Saved
+                || data.path.canonicalize().ok().as_ref() != Some(&data.path)
+            {
+                continue;
+            }
+            for project in projects.iter().filter(|project| !known.contains(*project)) {
+                self.add_path(data.path.clone(), Some(project));
+                let links = previous.links.iter().filter(|link| link.leads_to(&data.path));
+                links.for_each(|link| self.add_links(&link.path));
+            }
+        }
+    }
+
+    fn add_project_file(&mut self, file: &Path, project: Option<&str>) {
+        if !file.exists() {
+            self.missing_files.insert(file.to_owned());
+        } else if holds_data(&resolved(file)) {
+            self.add_existing_path(file, project);
+        }
+    }
+
+    fn add_environment_files(&mut self, directory: &Path, project: Option<&str>) {
+        let entries = directory.read_dir().into_iter().flatten().flatten();
+        for path in entries.map(|entry| entry.path()).filter(|path| path.is_file()) {
+            let name = path.file_name().unwrap_or_default().to_string_lossy();
+            if name.ends_with(".env") || name.starts_with(".env.") {
+                self.add_existing_path(&path, project);
+            }
+        }
+    }
+
+    /// Saves a bind mount inside its project's directory. Another is only noted, for the gaps.
+    pub(super) fn add_bind(
+        &mut self,
+        source: &Path,
+        writer: Option<&str>,
+        project: Option<&str>,
+        directory: Option<&Path>,
+    ) {
+        let real = resolved(source);
+        if !holds_data(&real) {
+            return;
+        }
+        self.add_links(source);
+
+        // A project in `/` does not own the whole machine.
+        let owns = |directory: PathBuf| directory.parent().is_some() && real.starts_with(directory);
+        if directory.map(resolved).is_some_and(owns) {
+            self.add_path(real.clone(), project);
+        }
+
+        let bind = self.binds.entry(real).or_default();
+        bind.names.insert(source.display().to_string());
+        bind.projects.extend(project.map(str::to_owned));
+        bind.writer = bind.writer.take().or(writer.map(str::to_owned));
+    }
+}

@@ -1,0 +1,149 @@
+//! Restores over a running application, from a damaged repository, and under another name.
+
+use std::fs::{self, File};
+use std::io;
+use std::process::Stdio;
+
+use isopod_testkit::{Limited, ProcessGuard, eventually};
+
+use super::{World, flip_bit, service};
+
+#[test]
+fn data_comes_back_with_the_release_that_wrote_it() {
+    let Some(world) = World::new("restore of a release") else { return };
+    let machine = world.machine_with_image("a");
+    machine.ok("import --change=USER=root rootfs.tar demo:2", "");
+    let release = |services: String| {
+        world.write(
+            "shop/compose.yaml",
+            format!("{{services: {{{services}}}, volumes: {{data: }}}}"),
+        );
+        machine.ok("up --detach shop", "");
+    };
+    let db = service("volumes: ['data:/data']");
+
+    release(format!("db: {db}"));
+    machine.ok("exec shop-db-1 sh -c", "echo row >/data/table");
+    machine.ok("backup --exclude image/demo:2", "");
+    release(format!("db: {}, worker: {db}", db.replace("demo", "'demo:2'")));
+    machine.ok("exec shop-db-1 sh -c", "echo migrated >/data/table");
+
+    machine.fails("restore --volume shop_data --yes", &["nothing was changed", "another image"]);
+    let plan = machine.ok("restore --project shop --yes", "");
+    assert!(plan.contains("REPLACE  container/shop-db-1"), "{plan}");
+    assert_eq!(machine.ok("ps -a --format {{.Names}}={{.Image}}", ""), "shop-db-1=demo\n");
+    assert_eq!(machine.ok("exec shop-db-1 cat /data/table", ""), "row\n");
+}
+
+#[test]
+fn damage_costs_only_its_files_and_a_repair_makes_prunes_work_again() -> io::Result<()> {
+    let Some(world) = World::new("restore with damage") else { return Ok(()) };
+    let machine = world.machine_with_image("a");
+    let noise = Vec::from_iter((0..2000).flat_map(|_| isopod_base::id::random_bytes::<32>()));
+    for name in ["first", "second"] {
+        fs::write(machine.volume(name).join("small"), "saved")?;
+        let mount = format!("-v {name}:/data --stop-timeout 0");
+        machine.ok(&format!("run -d --name {name} --network none {mount} demo sleep 100000"), "");
+    }
+    fs::write(machine.volume("first").join("large"), noise)?;
+    machine.ok("backup --exclude image/*", "");
+    flip_bit(world.repository_files("data").last().expect("a pack"), 30_000);
+
+    for name in ["first", "second"] {
+        fs::write(machine.volume(name).join("small"), "later")?;
+    }
+    machine
+        .fails("restore --yes", &["damaged: volume/first/large", "container/first is not started"]);
+    assert_eq!(machine.ok("exec second cat /data/small", ""), "saved");
+    assert_eq!(machine.ok("ps --format {{.Names}}", ""), "second\n");
+    let first = machine.volume("first");
+    assert_eq!(fs::read_to_string(first.join("small"))?, "saved");
+    assert!(!first.join("large").exists());
+
+    // The only good copy of the damaged file was in the replaced tree.
+    let mut neighbours = fs::read_dir(first.join(".."))?.flatten();
+    assert!(neighbours.any(|entry| entry.path().join("large").exists()));
+
+    machine.fails("backup check --read-data", &["lacks /volumes/first/large"]);
+    machine.fails("backup repair", &["lacks /volumes/first/large", "--yes"]);
+    machine.fails("backup prune", &["nothing was deleted"]);
+    machine.ok("backup repair --yes", "");
+    machine.ok("backup prune", "");
+    machine.ok("backup check --read-data", "");
+    assert_eq!(machine.backups()[0]["complete"], false);
+    Ok(())
+}
+
+#[test]
+fn no_container_starts_on_held_data() -> io::Result<()> {
+    let Some(world) = World::new("restore's hold") else { return Ok(()) };
+    let machine = world.machine_with_image("a");
+    let directory = machine.volume("held");
+    fs::write(directory.join("table"), "old")?;
+
+    let hold = serde_json::json!({"version": 1, "volumes": ["held"], "paths": [directory]});
+    world.write("a-data/backup/hold.json", hold.to_string());
+    let hold = File::open(world.path("a-data/backup/hold.json"))?;
+    hold.lock()?;
+
+    let mut starters = Vec::new();
+    for source in ["held".to_owned(), directory.display().to_string()] {
+        let line = format!("run --network none -v {source}:/data demo grep -q new /data/table");
+        let starter = ProcessGuard::spawn(machine.command(&line, "").stdout(Stdio::null()));
+        starters.push(starter.expect("it runs"));
+    }
+    eventually("both are created", || machine.ok("ps -aq", "").lines().count() == 2);
+    machine.ok("run --rm --network none -v other:/data demo true", "");
+
+    fs::write(directory.join("table"), "new")?;
+    hold.unlock()?;
+    for starter in &mut starters {
+        assert!(Limited::HANG.wait(starter).expect("it ends").success());
+    }
+    Ok(())
+}
+
+const CHECKED_PROJECT: &str = "
+services:
+  db:
+    image: demo
+    command: [sleep, '100000']
+    stop_signal: SIGKILL
+    ports: ['127.0.0.1:8080:80']
+    volumes: [data:/data, ./files:/files]
+    healthcheck: {test: 'echo >>/files/checks; grep row /data/table || { echo no rows; exit 1; }', interval: 200ms}
+volumes:
+  data:
+";
+
+#[test]
+fn a_copy_and_a_trial_share_nothing_with_the_original() -> io::Result<()> {
+    let Some(world) = World::new("restore under another name") else { return Ok(()) };
+    let machine = world.machine_with_image("a");
+    world.write("shop/compose.yaml", CHECKED_PROJECT);
+    world.write("shop/files/note", "saved\n");
+    machine.ok("compose --project-directory shop up --detach", "");
+    machine.ok("backup", "");
+    machine.fails("backup verify --verify-timeout 1s", &["shop: container/shop-verify-"]);
+    assert_eq!(machine.status()["lastVerification"]["passed"], false);
+
+    machine.ok("exec shop-db-1 sh -c", "echo row >/data/table");
+    assert!(machine.ok("backup --verify shop", "").contains("Verified shop"));
+    assert_eq!(machine.status()["lastVerification"]["passed"], true);
+    for listing in ["ps -a", "volume ls", "network ls"] {
+        assert!(!machine.ok(listing, "").contains("verify"), "{listing}");
+    }
+
+    let read = "cat /data/table /files/note";
+    machine.ok("exec shop-db-1 sh -c", "echo later row | tee /data/table >/files/note");
+    machine.fails("restore --project shop --as old", &["--to"]);
+    machine.ok("restore --project shop --as old --to copy", "");
+    assert_eq!(machine.ok("exec old-db-1 sh -c", read), "row\nsaved\n");
+    assert_eq!(machine.ok("exec shop-db-1 sh -c", read), "later row\nlater row\n");
+    assert_eq!(machine.ok("port old-db-1", ""), "");
+    assert_eq!(fs::read_to_string(world.path("copy/compose.yaml"))?, CHECKED_PROJECT);
+
+    machine.ok("restore --volume shop_data --as spare", "");
+    assert_eq!(fs::read_to_string(machine.volume("spare").join("table"))?, "row\n");
+    Ok(())
+}
