@@ -19,7 +19,7 @@ use crate::node::Machine;
 use crate::peers::Peers;
 use crate::runtime::Runtime;
 use crate::sources::Sources;
-use crate::volumes::Drivers;
+use crate::volumes::{Drivers, VolumeLocks};
 use crate::worker::Worker;
 use crate::{Error, Options, api};
 
@@ -36,6 +36,7 @@ pub(crate) struct Agent {
     pub(crate) peers: Option<Peers>,
     pub(crate) sources: Sources,
     pub(crate) drivers: Drivers,
+    pub(crate) volume_locks: VolumeLocks,
     pub(crate) devices: Devices,
     pub(crate) host_ips: Vec<String>,
     /// The port of the node's API.
@@ -85,6 +86,7 @@ impl Agent {
             peers: options.peer_kubeconfig.as_deref().map(Peers::start).transpose()?,
             sources: Sources::default(),
             drivers: Drivers::default(),
+            volume_locks: VolumeLocks::default(),
             devices: Devices::open(&options.root_directory),
             host_ips: options.node_ips.iter().map(ToString::to_string).collect(),
             pods: TypedInformer::start(&client, &Resource::PODS, on_node, |it| Pod::decode(&it)),

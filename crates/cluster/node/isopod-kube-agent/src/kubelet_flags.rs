@@ -8,10 +8,10 @@ use isopod_kube_types::{Json, Quantity};
 
 use crate::Options;
 
-const KNOWN: &str = "address, allowed-unsafe-sysctls, cgroup-driver, cgroup-root, container-log-max-files, \
-    container-log-max-size, eviction-hard, image-gc-high-threshold, image-gc-low-threshold, kube-reserved, max-pods, \
-    node-labels, pod-logs-dir, pod-manifest-path, pod-max-pids, protect-kernel-defaults, register-with-taints, \
-    resolv-conf, root-dir, seccomp-default, shutdown-grace-period, system-reserved";
+const KNOWN: &str = "address, allowed-unsafe-sysctls, cgroup-driver, cgroup-root, cloud-provider, \
+    container-log-max-files, container-log-max-size, eviction-hard, image-gc-high-threshold, image-gc-low-threshold, \
+    kube-reserved, max-pods, node-labels, pod-logs-dir, pod-manifest-path, pod-max-pids, protect-kernel-defaults, \
+    provider-id, register-with-taints, resolv-conf, root-dir, seccomp-default, shutdown-grace-period, system-reserved";
 
 /// A flag that cannot be applied. The caller names the flag.
 #[derive(Debug, thiserror::Error)]
@@ -47,6 +47,10 @@ impl Options {
             }
             "cgroup-driver" => return Err(FlagError::Expected("systemd or cgroupfs")),
             "cgroup-root" => value.clone_into(&mut self.cgroup_root),
+            "cloud-provider" if matches!(value, "" | "external") => {
+                self.has_cloud_controller = value == "external"
+            }
+            "cloud-provider" => return Err(FlagError::Expected("external, or no value")),
             "container-log-max-files" => self.log_max_files = parse::<usize>(value)?.max(2),
             "container-log-max-size" => {
                 self.log_max_bytes = parse(&parse::<Quantity>(value)?.units().to_string())?
@@ -73,6 +77,7 @@ impl Options {
                 self.pod_pids_max = u64::try_from(parse::<i64>(value)?).ok().filter(|it| *it > 0)
             }
             "protect-kernel-defaults" => self.protect_kernel_defaults = parse(value)?,
+            "provider-id" => self.provider_id = Some(value.to_owned()).filter(|id| !id.is_empty()),
             "resolv-conf" => self.resolv_conf = Some(value.into()),
             "seccomp-default" => self.seccomp_default = parse(value)?,
             "register-with-taints" => {

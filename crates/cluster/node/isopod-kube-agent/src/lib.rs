@@ -32,6 +32,7 @@ mod server;
 mod sources;
 mod static_pods;
 mod stats;
+mod stock_paths;
 mod volumes;
 mod worker;
 

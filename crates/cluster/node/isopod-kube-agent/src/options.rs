@@ -101,6 +101,10 @@ pub struct Options {
     pub registries_file: Option<PathBuf>,
     /// Whether a registry that has mirrors in that file is never asked itself.
     pub disable_default_endpoint: bool,
+    /// Whether a cloud controller initialises the Node, and maintains its addresses.
+    pub has_cloud_controller: bool,
+    /// The machine's ID at its cloud provider, for the Node's `spec.providerID`.
+    pub provider_id: Option<String>,
 }
 
 impl Options {
@@ -150,6 +154,8 @@ impl Options {
             protect_kernel_defaults: false,
             registries_file: None,
             disable_default_endpoint: false,
+            has_cloud_controller: false,
+            provider_id: None,
         }
     }
 

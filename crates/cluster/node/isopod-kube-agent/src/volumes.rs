@@ -4,6 +4,8 @@ mod csi;
 mod drivers;
 mod error;
 mod expansion;
+mod local;
+mod locks;
 mod persistent;
 mod projection;
 mod tokens;
@@ -23,16 +25,20 @@ use isopod_kube_types::core::{
     self, EmptyDirVolumeSource, FsGroupChangePolicy, HostPathVolumeSource,
 };
 use isopod_kube_volumes::{Medium, check_host_path, create_volume};
+pub(crate) use locks::VolumeLocks;
 use tokio::time::Instant;
 
 use self::persistent::ClaimUse;
 use self::projection::Projection;
 use crate::stats::{Gauge, measure_volume};
+use crate::stock_paths::StockPaths;
 use crate::worker::Worker;
 use crate::{blocking, describe};
 
 const RETRY_FIRST: Duration = Duration::from_millis(250);
 const RETRY_MAX: Duration = Duration::from_secs(16);
+/// The interval of the kubelet's sync of a pod, at which a CSI volume is published again.
+const REPUBLISH_INTERVAL: Duration = Duration::from_secs(60);
 /// Pods of one namespace with the same value here share their `emptyDir` named [`GROUP_VOLUME`].
 const GROUP_ANNOTATION: &str = "isopod.io/pod-group";
 pub(crate) const GROUP_VOLUME: &str = "group";
@@ -58,12 +64,26 @@ pub(crate) struct Volume {
     pub(crate) is_owned: bool,
     /// It is a raw block device.
     pub(crate) is_block: bool,
+    /// Its CSI driver may ask for `requiresRepublish`, so each set-up of the pod's volumes repeats it.
+    may_need_republish: bool,
+}
+
+/// The occasion on which a volume is set up.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Occasion {
+    /// The pod does not run yet.
+    Start,
+    /// The pod has the volume from an earlier agent, so its files are in use.
+    Adoption,
+    /// This agent has set the volume up before.
+    Republish,
 }
 
 /// The pod for which volumes are set up.
 struct Consumer<'a> {
     worker: &'a Worker,
     pod: &'a Pod,
+    occasion: Occasion,
 }
 
 impl Volumes {
@@ -79,7 +99,10 @@ impl Volumes {
 
     /// Sets up what is missing, and updates projected content. Failures become Events.
     pub(crate) async fn set_up(&mut self, worker: &Worker, pod: &Pod) {
-        let consumer = Consumer { worker, pod };
+        // A sandbox runs only after all volumes are set up.
+        let is_running = worker.observation().ready_sandbox().is_some();
+        let occasion = if is_running { Occasion::Adoption } else { Occasion::Start };
+        let consumer = Consumer { worker, pod, occasion };
         let used = Vec::from_iter(pod.spec().volumes.iter().filter(|it| consumer.uses(&it.name)));
 
         // A member that does not mount the group's volume still keeps it for later members.
@@ -106,7 +129,9 @@ impl Volumes {
             self.refresh_at = Some(Instant::now() + pause);
             self.failures += 1;
         } else {
-            self.refresh_at = self.tokens.next_refresh();
+            let is_republished = self.ready.values().any(|volume| volume.may_need_republish);
+            let republish_at = is_republished.then(|| Instant::now() + REPUBLISH_INTERVAL);
+            self.refresh_at = self.tokens.next_refresh().into_iter().chain(republish_at).min();
             self.failures = 0;
         }
     }
@@ -127,9 +152,13 @@ impl Volumes {
             return written;
         }
 
-        if !self.ready.contains_key(name) {
-            self.ready.insert(name.clone(), consumer.mount(spec).await?);
-        }
+        let occasion = match self.ready.get(name) {
+            None => consumer.occasion,
+            Some(volume) if volume.may_need_republish => Occasion::Republish,
+            Some(_) => return Ok(()),
+        };
+        let volume = Consumer { occasion, ..*consumer }.mount(spec).await?;
+        self.ready.insert(name.clone(), volume);
         Ok(())
     }
 }
@@ -169,7 +198,7 @@ impl Consumer<'_> {
         if let Some(source) = empty_dir {
             self.empty_dir(name, source).await
         } else if let Some(source) = on_host {
-            host_path(source).await
+            self.host_path(source).await
         } else if let Some(share) = nfs {
             persistent::nfs(self, name, share, Vec::new()).await
         } else if let Some(source) = inline {
@@ -238,16 +267,16 @@ impl Consumer<'_> {
         let path = volume.path.clone();
         Ok(blocking(move || isopod_kube_volumes::apply_fs_group(&path, group, is_lazy)).await?)
     }
-}
 
-async fn host_path(source: &HostPathVolumeSource) -> Result<Volume, Error> {
-    let HostPathVolumeSource { path, r#type, other: _ } = source;
-    let path = PathBuf::from(path);
-    let kind = r#type.as_ref().map(ToString::to_string).unwrap_or_default();
-    Ok(blocking(move || {
-        check_host_path(&path, &kind).map(|()| Volume { path, ..Volume::default() })
-    })
-    .await?)
+    async fn host_path(&self, source: &HostPathVolumeSource) -> Result<Volume, Error> {
+        let HostPathVolumeSource { path, r#type, other: _ } = source;
+        let path = StockPaths::new(&self.worker.agent.options).resolve(path.as_ref());
+        let kind = r#type.as_ref().map(ToString::to_string).unwrap_or_default();
+        Ok(blocking(move || {
+            check_host_path(&path, &kind).map(|()| Volume { path, ..Volume::default() })
+        })
+        .await?)
+    }
 }
 
 /// Unmounts and deletes the volumes of a pod that has stopped.

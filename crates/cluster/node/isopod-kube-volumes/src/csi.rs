@@ -9,7 +9,7 @@ use std::time::Duration;
 use http::uri::PathAndQuery;
 use prost::Message;
 use tonic::transport::{Channel, Endpoint};
-use tonic::{Request, Status};
+use tonic::{Code, Request, Status};
 
 use crate::Error;
 use messages::{NodeCapabilities, NodeInfo, PluginInfo, RegistrationStatus};
@@ -133,6 +133,31 @@ impl Plugin {
         let codec = tonic_prost::ProstCodec::default();
         let response = grpc.unary(Request::new(request), path, codec).await;
         Ok(response.map_err(|status| Error::Csi(status.into()))?.into_inner())
+    }
+}
+
+impl Error {
+    /// Returns whether a driver has answered that a call failed. After a time-out or a broken
+    /// connection, and with the codes by which CSI reports work in progress, it may have an effect.
+    #[doc(hidden)]
+    pub fn is_final_refusal(&self) -> bool {
+        let Self::Csi(status) = self else { return false };
+        let is_pending = matches!(
+            status.code(),
+            Code::Cancelled
+                | Code::DeadlineExceeded
+                | Code::Unavailable
+                | Code::ResourceExhausted
+                | Code::Aborted
+        );
+        // Only a status that the transport made up has a source.
+        !is_pending && std::error::Error::source(&**status).is_none()
+    }
+
+    /// Returns whether a driver has answered that it does not know the volume.
+    #[doc(hidden)]
+    pub fn is_unknown_volume(&self) -> bool {
+        matches!(self, Self::Csi(status) if status.code() == Code::NotFound)
     }
 }
 

@@ -5,7 +5,7 @@ use std::io::ErrorKind;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
-use crate::{Error, at, mounts};
+use crate::{Error, at, local, mounts};
 
 /// `ROOT/pods/UID`.
 #[derive(Debug, Clone)]
@@ -45,6 +45,21 @@ impl PodDirectory {
         self.0.join(format!("volumes/kubernetes.io~{plugin}")).join(name)
     }
 
+    /// Links a raw block volume into `volumeDevices`, where backup tools look for it.
+    #[doc(hidden)]
+    pub fn link_device(&self, plugin: &str, name: &str, device: &Path) -> Result<(), Error> {
+        let folder = self.0.join(format!("volumeDevices/kubernetes.io~{plugin}"));
+        let link = folder.join(name);
+        if fs::read_link(&link).is_ok_and(|target| target == device) {
+            return Ok(());
+        }
+
+        fs::remove_file(&link).ok();
+        fs::create_dir_all(&folder)
+            .and_then(|()| std::os::unix::fs::symlink(device, &link))
+            .map_err(at("create", &link))
+    }
+
     /// Returns the mount point for the `subPath` of a container's `index`th volume mount.
     pub fn subpath(&self, volume: &str, container: &str, index: usize) -> PathBuf {
         self.0.join(format!("volume-subpaths/{volume}/{container}/{index}"))
@@ -63,8 +78,24 @@ impl PodDirectory {
         if self.0.join("volumes").exists() {
             mounts::unmount_below(&self.0)?;
         }
+        self.remove_mount_points()?;
         self.leave_group()?;
-        ["volume-subpaths", "volumes"].iter().try_for_each(|name| remove_tree(&self.0.join(name)))
+
+        let folders = ["volume-subpaths", "volumeDevices", "volumes"];
+        folders.iter().try_for_each(|name| remove_tree(&self.0.join(name)))
+    }
+
+    /// Removes the mount points of persistent data without entering them. The kernel refuses that
+    /// for one that was mounted after all, as by a `mount.nfs` that outlasted its pod.
+    fn remove_mount_points(&self) -> Result<(), Error> {
+        let folders = [local::PLUGIN, "nfs"].map(|plugin| fs::read_dir(self.volume(plugin, "")));
+        for entry in folders.into_iter().flatten().flatten().flatten() {
+            let removed = fs::remove_dir(entry.path());
+            if removed.is_err_and(|error| error.kind() == ErrorKind::ResourceBusy) {
+                return Err(Error::StillMounted(entry.path()));
+            }
+        }
+        Ok(())
     }
 
     /// Deletes the volumes and the directory.

@@ -17,6 +17,7 @@ pub mod csi;
 mod directory;
 mod group;
 mod host_path;
+mod local;
 mod mounts;
 mod subpath;
 mod tree;
@@ -29,6 +30,8 @@ pub use atomic_writer::create_mount_point;
 pub use atomic_writer::{File, Payload, write_payload};
 pub use directory::{Medium, PodDirectory, create_volume};
 pub use host_path::check_host_path;
+#[doc(hidden)]
+pub use local::LocalVolume;
 pub use mounts::{is_mount_point, mount_with_helper};
 pub use subpath::bind_subpath;
 pub use tree::{Usage, apply_fs_group, disk_usage};

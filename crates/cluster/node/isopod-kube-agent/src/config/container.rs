@@ -20,6 +20,7 @@ use super::{
     Error, annotations, container_resources, log_path, pod_labels, security, termination_log,
 };
 use crate::devices::ContainerEdits;
+use crate::stock_paths::StockPaths;
 use crate::volumes::Volumes;
 use crate::worker::Worker;
 use crate::{blocking, sources};
@@ -89,6 +90,7 @@ impl ContainerRequest<'_> {
         for (index, request) in volume_mounts.iter().enumerate() {
             mounts.push(self.volume_mount(name, index, request, &environment).await?);
         }
+        self.add_stock_paths(&mut mounts)?;
         let has_own_hosts = volume_mounts.iter().any(|it| it.mount_path == "/etc/hosts");
         mounts.extend(self.managed_mounts(name, has_own_hosts, termination_message_path)?);
         self.create_nested_mount_points(&mounts)?;
@@ -268,6 +270,33 @@ impl ContainerRequest<'_> {
             recursive_read_only,
             ..mount(&source, mount_path)
         })
+    }
+
+    /// Adds what a stock manifest needs on a node whose directories are elsewhere. `mounts` has one
+    /// entry for each of the container's `volumeMounts`.
+    fn add_stock_paths(&self, mounts: &mut Vec<v1::Mount>) -> Result<(), FileError> {
+        let paths = StockPaths::new(&self.worker.agent.options);
+        let mut companions = Vec::new();
+        for (request, mount) in self.spec.volume_mounts.iter().zip(&*mounts) {
+            let volume = self.pod.spec().volumes.iter().find(|it| it.name == request.name);
+            let Some(source) = volume.and_then(|volume| volume.host_path.as_deref()) else {
+                continue;
+            };
+            // A container that has only a part of the volume must not get the whole.
+            if request.sub_path.is_empty() && request.sub_path_expr.is_empty() {
+                let named = Path::new(&source.path);
+                paths.create_folders(named).map_err(FileError::at("create folders in", named))?;
+                companions.extend(paths.companions(named, mount));
+            }
+        }
+
+        for companion in companions {
+            let target = Path::new(&companion.container_path);
+            if mounts.iter().all(|mount| Path::new(&mount.container_path) != target) {
+                mounts.push(companion);
+            }
+        }
+        Ok(())
     }
 
     /// Creates the mount points that lie in projected volumes. The runtime cannot, because it

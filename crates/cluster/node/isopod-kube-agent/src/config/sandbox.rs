@@ -8,14 +8,19 @@ use isopod_kube_pods::names::Resolver;
 use isopod_kube_pods::resources::{CgroupLimits, to_amounts};
 use isopod_kube_pods::typed::{Pod, sysctl_name};
 use isopod_kube_types::Meta;
-use isopod_kube_types::core::{ContainerPort, Protocol, Sysctl};
+use isopod_kube_types::core::{ContainerPort, DnsPolicy, Protocol, Sysctl};
 
 use super::{Error, linux_resources, pod_labels, security};
 use crate::Options;
 use crate::worker::Worker;
 
-/// The file in which systemd-resolved lists the servers behind its loopback stub.
-const RESOLVED_UPSTREAMS: &str = "/run/systemd/resolve/resolv.conf";
+/// The files in which systemd-resolved, NetworkManager and Debian's dnsmasq list the servers behind
+/// their loopback stubs.
+const UPSTREAM_FILES: [&str; 3] = [
+    "/run/systemd/resolve/resolv.conf",
+    "/run/NetworkManager/no-stub-resolv.conf",
+    "/run/dnsmasq/resolv.conf",
+];
 
 pub(crate) fn sandbox(
     worker: &Worker,
@@ -27,8 +32,15 @@ pub(crate) fn sandbox(
     let spec = pod.spec();
     let domain = &agent.options.cluster_domain;
     let cluster_dns: Vec<_> = agent.options.cluster_dns.iter().map(ToString::to_string).collect();
-    let Resolver { servers, searches, options } =
+    let resolver =
         pod.resolver(host_resolver(&agent.options, spec.host_network), &cluster_dns, domain);
+    let is_inherited = spec.dns_policy != Some(DnsPolicy::None) && !spec.host_network;
+    if is_inherited && !resolver.servers.is_empty() && is_stub(&resolver) {
+        let message = "The node's name server is on its loopback interface, which this pod cannot \
+            reach. Name a file with other servers in --resolv-conf";
+        worker.warning("", "UnreachableNameserver", message);
+    }
+    let Resolver { servers, searches, options } = resolver;
 
     let mut labels = BTreeMap::from_iter(pod.meta().labels.clone());
     labels.extend(pod_labels(pod));
@@ -89,7 +101,14 @@ fn host_resolver(options: &Options, on_host: bool) -> Resolver {
         return read(path);
     }
     let host = read(Path::new("/etc/resolv.conf"));
-    let is_stub = host.servers.iter().all(|server| server.starts_with("127.") || server == "::1");
-    let upstreams = Path::new(RESOLVED_UPSTREAMS);
-    if is_stub && !on_host && upstreams.exists() { read(upstreams) } else { host }
+    if on_host || !is_stub(&host) {
+        return host;
+    }
+    let mut upstreams = UPSTREAM_FILES.iter().map(|path| read(Path::new(path)));
+    upstreams.find(|resolver| !is_stub(resolver)).unwrap_or(host)
+}
+
+/// Returns whether all of a resolver's servers are on the loopback interface.
+fn is_stub(resolver: &Resolver) -> bool {
+    resolver.servers.iter().all(|server| server.starts_with("127.") || server == "::1")
 }

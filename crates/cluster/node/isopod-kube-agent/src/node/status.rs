@@ -225,7 +225,10 @@ fn set_facts(agent: &Agent, status: &mut NodeStatus) {
 
     status.capacity = list(&agent.machine.capacity);
     status.allocatable = list(&agent.machine.allocatable);
-    status.addresses = addresses(agent);
+    // A cloud controller owns the addresses. The node's own serve until it has written any.
+    if !agent.options.has_cloud_controller || status.addresses.is_empty() {
+        status.addresses = addresses(agent);
+    }
     status.daemon_endpoints.kubelet_endpoint.port = agent.port.into();
     status.node_info = machine::node_info(&agent.runtime.version);
     status.volumes_in_use = Vec::from_iter(Drivers::volumes_in_use(&agent.options.root_directory));

@@ -1,6 +1,7 @@
 //! Stages and publishes CSI volumes, and undoes both.
 
 use std::collections::BTreeMap;
+use std::path::Path;
 use std::time::Duration;
 
 use isopod_base::Digest;
@@ -14,11 +15,11 @@ use isopod_kube_types::{Json, Map, Meta, Time, message};
 use isopod_kube_volumes::csi::messages::{
     MountVolume, NodePublishVolume, NodeStageVolume, VolumeCapability,
 };
-use isopod_kube_volumes::csi::{Capabilities, Record};
+use isopod_kube_volumes::csi::{Capabilities, Plugin, Record};
 use isopod_kube_volumes::is_mount_point;
 
 use super::drivers::records;
-use super::{Consumer, Error, Volume, tokens};
+use super::{Consumer, Error, Occasion, Volume, tokens};
 use crate::agent::Agent;
 use crate::api;
 use crate::worker::Worker;
@@ -70,9 +71,6 @@ pub(super) async fn publish_persistent(
         controller_expand_secret_ref: _,
         other: _,
     } = source;
-    if volume.spec.volume_mode == Some(VolumeMode::Block) {
-        return Err(Error::RawBlock);
-    }
 
     let key = |secret: &SecretReference| Key::new(&secret.namespace, &secret.name);
     let request = Request {
@@ -89,7 +87,12 @@ pub(super) async fn publish_persistent(
         publish_secret: node_publish_secret_ref.as_deref().map(key),
         is_read_only: is_read_only || *read_only,
     };
-    Ok((request.publish(consumer).await?, request.record))
+    let published = request.publish(consumer).await?;
+
+    if published.is_block {
+        consumer.worker.directory.link_device("csi", volume.name(), &published.path)?;
+    }
+    Ok((published, request.record))
 }
 
 pub(super) async fn publish_inline(
@@ -131,59 +134,112 @@ impl Request<'_> {
     async fn publish(&self, consumer: &Consumer<'_>) -> Result<Volume, Error> {
         let record = &self.record;
         let agent = &consumer.worker.agent;
-        let volume =
-            Volume { path: record.target(), is_read_only: self.is_read_only, ..Volume::default() };
         // An adopted pod goes on even while its driver is down.
-        if consumer.worker.observation().ready_sandbox().is_some() && is_mount_point(&volume.path) {
-            return Ok(volume);
+        if consumer.occasion == Occasion::Adoption && is_mount_point(&record.target()) {
+            return Ok(Volume { may_need_republish: true, ..self.volume() });
+        }
+
+        let driver = driver_spec(consumer.worker, record).await?;
+        let may_need_republish = driver.requires_republish == Some(true);
+        if consumer.occasion == Occasion::Republish && !may_need_republish {
+            return Ok(self.volume());
         }
 
         let plugin = agent.drivers.get(&record.driver_name)?;
-        let driver = driver_spec(consumer.worker, record).await?;
         let capabilities = plugin.capabilities().await?;
-        let _exclusive = agent.drivers.lock_volume(record).await;
-        record.write()?;
+        let _exclusive = agent.volume_locks.lock(record.unique_name()).await;
+        record.create(is_block(self.persistent))?;
+        let volume = Volume { may_need_republish, ..self.volume() };
 
         let mut publish_context = Strings::new();
         if record.is_persistent() && driver.attach_required != Some(false) {
             publish_context = attachment(agent, record).await?;
         }
         let group = consumer.fs_group().filter(|_| capabilities.applies_group);
-        let volume_capability =
-            Some(mount_capability(capabilities, self.persistent, self.fs_type, group));
-
-        let mut staging_target_path = String::new();
-        if record.is_persistent() && capabilities.stages {
-            let staging = record.staging(&agent.options.root_directory);
-            std::fs::create_dir_all(&staging)?;
-            staging_target_path = staging.display().to_string();
-            let stage = NodeStageVolume {
-                volume_id: record.volume_handle.clone(),
-                publish_context: publish_context.clone(),
-                staging_target_path: staging_target_path.clone(),
-                volume_capability: volume_capability.clone(),
-                secrets: secrets(agent, self.stage_secret.clone()).await?,
-                volume_context: self.attributes.clone().into_iter().collect(),
-            };
-            plugin.stage(stage).await?;
-        }
-
-        let publish = NodePublishVolume {
+        let mut request = NodePublishVolume {
             volume_id: record.volume_handle.clone(),
             publish_context,
-            staging_target_path,
+            staging_target_path: String::new(),
             target_path: volume.path.display().to_string(),
-            volume_capability,
+            volume_capability: Some(mount_capability(
+                capabilities,
+                self.persistent,
+                self.fs_type,
+                group,
+            )),
             readonly: self.is_read_only,
             secrets: secrets(agent, self.publish_secret.clone()).await?,
             volume_context: self.volume_context(consumer, &driver).await?,
         };
-        plugin.publish(publish).await?;
 
-        if !capabilities.applies_group && self.takes_fs_group(&driver) {
+        if record.is_persistent() && capabilities.stages {
+            let staging = record.staging(&agent.options.root_directory);
+            request.staging_target_path = staging.display().to_string();
+            if consumer.occasion != Occasion::Republish {
+                self.stage(agent, &plugin, &request, &staging).await?;
+            }
+        }
+        self.call_publish(&plugin, request).await?;
+
+        // A driver writes an inline volume's files anew at each call. A claim's are the pod's.
+        let has_new_files = consumer.occasion == Occasion::Start || !record.is_persistent();
+        if has_new_files && !capabilities.applies_group && self.takes_fs_group(&driver) {
             consumer.apply_fs_group(&volume).await?;
         }
         Ok(volume)
+    }
+
+    fn volume(&self) -> Volume {
+        Volume {
+            path: self.record.target(),
+            is_read_only: self.is_read_only,
+            is_block: is_block(self.persistent),
+            ..Volume::default()
+        }
+    }
+
+    /// Calls `NodeStageVolume`. The directory exists for as long as the volume may be staged.
+    async fn stage(
+        &self,
+        agent: &Agent,
+        plugin: &Plugin,
+        publish: &NodePublishVolume,
+        staging: &Path,
+    ) -> Result<(), Error> {
+        let request = NodeStageVolume {
+            volume_id: publish.volume_id.clone(),
+            publish_context: publish.publish_context.clone(),
+            staging_target_path: publish.staging_target_path.clone(),
+            volume_capability: publish.volume_capability.clone(),
+            secrets: secrets(agent, self.stage_secret.clone()).await?,
+            volume_context: self.attributes.clone().into_iter().collect(),
+        };
+        let is_first_call = !staging.exists();
+        std::fs::create_dir_all(staging)?;
+
+        let outcome = plugin.stage(request).await;
+        if is_first_call && outcome.as_ref().is_err_and(|error| error.is_final_refusal()) {
+            remove_staging(staging);
+        }
+        Ok(outcome?)
+    }
+
+    /// Calls `NodePublishVolume`, and records whether that may have to be undone.
+    async fn call_publish(&self, plugin: &Plugin, request: NodePublishVolume) -> Result<(), Error> {
+        let record = &self.record;
+        if let Some(parent) = record.target().parent() {
+            std::fs::create_dir_all(parent)?;
+        }
+        let is_first_call = !record.may_be_published();
+        record.mark_published()?;
+
+        let outcome = plugin.publish(request).await;
+        let is_refused = outcome.as_ref().is_err_and(|error| error.is_final_refusal());
+        // Whatever a driver has left at the target, it must remove itself.
+        if is_first_call && is_refused && record.remove_target().is_ok() {
+            record.mark_unpublished()?;
+        }
+        Ok(outcome?)
     }
 
     async fn volume_context(
@@ -226,6 +282,7 @@ impl Request<'_> {
             matches!(mode, AccessMode::ReadWriteOnce | AccessMode::ReadWriteOncePod)
         };
         match driver.fs_group_policy {
+            _ if is_block(self.persistent) => false,
             Some(FsGroupPolicy::None) => false,
             Some(FsGroupPolicy::File) => true,
             _ => !self.fs_type.is_empty() && (modes.is_empty() || modes.iter().any(has_one_node)),
@@ -250,14 +307,19 @@ fn mount_capability(
     group: Option<u32>,
 ) -> VolumeCapability {
     let mode = persistent.and_then(|spec| spec.access_modes.first());
+    let mount = MountVolume {
+        fs_type: fs_type.to_owned(),
+        mount_flags: persistent.map(|spec| spec.mount_options.clone()).unwrap_or_default(),
+        volume_mount_group: group.map(|group| group.to_string()).unwrap_or_default(),
+    };
     VolumeCapability {
-        mount: Some(MountVolume {
-            fs_type: fs_type.to_owned(),
-            mount_flags: persistent.map(|spec| spec.mount_options.clone()).unwrap_or_default(),
-            volume_mount_group: group.map(|group| group.to_string()).unwrap_or_default(),
-        }),
+        mount: (!is_block(persistent)).then_some(mount),
         access_mode: Some(capabilities.access_mode(mode.map_or("", AccessMode::as_str))),
     }
+}
+
+fn is_block(persistent: Option<&PersistentVolumeSpec>) -> bool {
+    persistent.is_some_and(|spec| spec.volume_mode == Some(VolumeMode::Block))
 }
 
 /// Returns the spec of the driver's CSIDriver object, which persistent volumes can do without.
@@ -267,17 +329,11 @@ async fn driver_spec(worker: &Worker, record: &Record) -> Result<CSIDriverSpec, 
     let found: Option<CSIDriver> =
         api::find(&worker.agent.client, &Resource::CSI_DRIVERS, &Key::new("", name)).await?;
 
-    let spec = match found.map(|driver| driver.spec) {
-        None if record.is_persistent() => CSIDriverSpec::default(),
-        Some(spec) if spec.volume_lifecycle_modes.iter().any(|it| it.as_str() == mode) => spec,
-        _ => return Err(Error::LifecycleMode { mode: mode.clone(), driver: name.clone() }),
-    };
-    if spec.requires_republish == Some(true) {
-        let message =
-            format!("Driver {name} sets requiresRepublish, but this node publishes a volume once");
-        worker.warning("", "IgnoredFields", &message);
+    match found.map(|driver| driver.spec) {
+        None if record.is_persistent() => Ok(CSIDriverSpec::default()),
+        Some(spec) if spec.volume_lifecycle_modes.iter().any(|it| it.as_str() == mode) => Ok(spec),
+        _ => Err(Error::LifecycleMode { mode: mode.clone(), driver: name.clone() }),
     }
-    Ok(spec)
 }
 
 /// Returns the attachment's metadata, once the Node's status protects the volume from a detach.
@@ -321,25 +377,48 @@ pub(super) async fn secrets(agent: &Agent, secret: Option<Key>) -> Result<String
     Ok(data.map(|(key, bytes)| (key, String::from_utf8_lossy(&bytes.0).into_owned())).collect())
 }
 
-/// Unpublishes a pod's volumes, and unstages those that no other pod has.
+/// Unpublishes a pod's volumes, and unstages those that no other pod has. As in the kubelet, only
+/// a call that succeeded or whose result is unknown is undone.
 pub(super) async fn unpublish_all(worker: &Worker) -> Result<(), Error> {
     let agent = &worker.agent;
     let root = &agent.options.root_directory;
     for record in Record::list(&worker.directory) {
-        let plugin = agent.drivers.get(&record.driver_name)?;
-        let _exclusive = agent.drivers.lock_volume(&record).await;
-        plugin.unpublish(&record.volume_handle, &record.target()).await?;
+        let plugin = || agent.drivers.get(&record.driver_name);
+        let _exclusive = agent.volume_locks.lock(record.unique_name()).await;
+        if record.may_be_published() {
+            let target = record.target();
+            let outcome = plugin()?.unpublish(&record.volume_handle, &target).await;
+            unless_gone(outcome, &target)?;
+        }
 
         let staging = record.staging(root);
-        let users =
-            records(root).filter(|other| other.unique_name() == record.unique_name()).count();
+        let users = records(root).filter(|other| other.staging(root) == staging).count();
         if users == 1 && staging.exists() {
-            plugin.unstage(&record.volume_handle, &staging).await?;
-            staging.ancestors().take(2).for_each(|directory| drop(std::fs::remove_dir(directory)));
+            let outcome = plugin()?.unstage(&record.volume_handle, &staging).await;
+            unless_gone(outcome, &staging)?;
+            remove_staging(&staging);
         }
 
         record.remove()?;
         agent.node_changed.notify_one();
     }
     Ok(())
+}
+
+/// Accepts the answer that a volume does not exist, if nothing is mounted at its path. A volume may
+/// be deleted under its pod, and the records of older agents do not say which calls were made.
+fn unless_gone(outcome: Result<(), isopod_kube_volumes::Error>, path: &Path) -> Result<(), Error> {
+    match outcome {
+        Err(error) if error.is_unknown_volume() && !is_mount_point(path) => {
+            tracing::debug!(path = %path.display(), "the driver does not know the volume");
+            Ok(())
+        }
+        outcome => Ok(outcome?),
+    }
+}
+
+/// Removes a staging directory if it is empty, with the folder that holds only `globalmount`.
+fn remove_staging(staging: &Path) {
+    let levels = if staging.ends_with("globalmount") { 2 } else { 1 };
+    staging.ancestors().take(levels).for_each(|directory| drop(std::fs::remove_dir(directory)));
 }

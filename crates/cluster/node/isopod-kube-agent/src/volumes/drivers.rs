@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::os::unix::fs::{FileTypeExt, MetadataExt};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use isopod_base::{Backoff, lock};
@@ -13,11 +13,11 @@ use isopod_kube_types::{Json, Map, Meta, message};
 use isopod_kube_volumes::PodDirectory;
 use isopod_kube_volumes::csi::messages::{NodeInfo, PluginInfo};
 use isopod_kube_volumes::csi::{Plugin, Record};
-use tokio::sync::OwnedMutexGuard;
 
 use super::Error;
 use crate::agent::Agent;
 use crate::directory_watch::DirectoryWatch;
+use crate::stock_paths::StockPaths;
 use crate::{api, describe, node};
 
 const NODE_ID_ANNOTATION: &str = "csi.volume.kubernetes.io/nodeid";
@@ -32,7 +32,6 @@ type Socket = (PathBuf, u64, i64);
 #[derive(Default)]
 pub(crate) struct Drivers {
     registered: Mutex<HashMap<Socket, Driver>>,
-    busy_volumes: Mutex<HashMap<String, Weak<tokio::sync::Mutex<()>>>>,
 }
 
 #[derive(Clone)]
@@ -59,6 +58,17 @@ enum RegistrationError {
     Api(#[from] isopod_kube_client::Error),
 }
 
+impl RegistrationError {
+    /// Returns whether the cause is on our side and passes, as while the server restarts.
+    fn is_temporary(&self) -> bool {
+        match self {
+            Self::NoNode => true,
+            Self::Api(error) => matches!(error.code(), 0 | 401 | 404 | 409 | 429 | 500..),
+            _ => false,
+        }
+    }
+}
+
 message! {
     /// A merge patch of an object's metadata.
     struct MetadataPatch {
@@ -81,18 +91,6 @@ impl Drivers {
         plugin.ok_or_else(|| Error::NoDriver(name.to_owned()))
     }
 
-    /// Waits until no other call is in flight for the volume, as CSI demands.
-    pub(super) async fn lock_volume(&self, record: &Record) -> OwnedMutexGuard<()> {
-        let mutex = {
-            let mut busy = lock(&self.busy_volumes);
-            busy.retain(|_, mutex| mutex.strong_count() > 0);
-            let mutex = busy.get(&record.unique_name()).and_then(Weak::upgrade).unwrap_or_default();
-            busy.insert(record.unique_name(), Arc::downgrade(&mutex));
-            mutex
-        };
-        mutex.lock_owned().await
-    }
-
     /// Returns the Node's `volumesInUse`.
     pub(crate) fn volumes_in_use(root: &Path) -> BTreeSet<String> {
         records(root).filter(Record::is_persistent).map(|record| record.unique_name()).collect()
@@ -113,6 +111,10 @@ pub(crate) async fn register_plugins(agent: Arc<Agent>) {
     let mut is_published = false;
     let mut backoff = Backoff::without_jitter(RETRY_FIRST, RETRY_MAX);
     loop {
+        while agent.node().is_none() {
+            tokio::time::sleep(RETRY_FIRST).await;
+        }
+
         let present = sockets(&directory);
         let mut known = lock(&agent.drivers.registered).clone();
         is_published &= known.extract_if(|socket, _| !present.contains(socket)).count() == 0;
@@ -152,16 +154,24 @@ async fn register(agent: &Agent, socket: &Socket) -> Result<(), RegistrationErro
     let registrar = Plugin::new(&socket.0)?;
     let info = registrar.info().await?;
     let result = async {
-        let driver = connect(&socket.0, info).await?;
+        let driver = connect(agent, &socket.0, info).await?;
         lock(&agent.drivers.registered).insert(socket.clone(), driver);
         publish(agent).await.inspect_err(|_| drop(lock(&agent.drivers.registered).remove(socket)))
     };
     let result = result.await;
-    registrar.notify(result.as_ref().err().map(describe)).await.ok();
+
+    // node-driver-registrar exits when it is told of a failure.
+    if !result.as_ref().is_err_and(RegistrationError::is_temporary) {
+        registrar.notify(result.as_ref().err().map(describe)).await.ok();
+    }
     result.inspect(|()| agent.all_workers().iter().for_each(|worker| worker.refresh_inputs()))
 }
 
-async fn connect(socket: &Path, info: PluginInfo) -> Result<Driver, RegistrationError> {
+async fn connect(
+    agent: &Agent,
+    socket: &Path,
+    info: PluginInfo,
+) -> Result<Driver, RegistrationError> {
     if info.kind != "CSIPlugin" {
         return Err(RegistrationError::UnsupportedType(info.kind));
     }
@@ -173,7 +183,7 @@ async fn connect(socket: &Path, info: PluginInfo) -> Result<Driver, Registration
         return Err(RegistrationError::UnsupportedVersion);
     }
     let endpoint = if info.endpoint.is_empty() { socket } else { Path::new(&info.endpoint) };
-    let plugin = Plugin::new(endpoint)?;
+    let plugin = Plugin::new(&StockPaths::new(&agent.options).resolve(endpoint))?;
     Ok(Driver { name: info.name, node: plugin.node_info().await?, plugin })
 }
 

@@ -41,8 +41,6 @@ pub(crate) enum Error {
 
     #[error("driver name {0} not found in the list of registered CSI drivers")]
     NoDriver(String),
-    #[error("raw block volumes of CSI drivers are not supported by this node")]
-    RawBlock,
     #[error("volume mode {mode:?} not supported by driver {driver}")]
     LifecycleMode { mode: String, driver: String },
     #[error("the volume is not yet in the node's volumesInUse")]

@@ -158,7 +158,7 @@ impl PublishedClaim {
         let need = need(&claim, volume.spec.capacity.get(STORAGE).copied(), known);
         let (Need::Expansion(size) | Need::Repetition(size)) = need else { return Ok(None) };
 
-        let _exclusive = agent.drivers.lock_volume(&self.record).await;
+        let _exclusive = agent.volume_locks.lock(self.record.unique_name()).await;
         // The pod may have been torn down meanwhile.
         if !self.record.directory.exists() {
             return Ok(None);

@@ -1,16 +1,12 @@
 //! PersistentVolumeClaims and the volumes behind them.
 
-use std::os::unix::fs::FileTypeExt;
-use std::path::PathBuf;
-
 use isopod_kube_client::{Key, Resource};
 use isopod_kube_types::Meta;
 use isopod_kube_types::core::{
-    ClaimPhase, LocalVolumeSource, NFSVolumeSource, PersistentVolume, PersistentVolumeClaim,
-    PersistentVolumeSpec, VolumeMode,
+    ClaimPhase, NFSVolumeSource, PersistentVolume, PersistentVolumeClaim, PersistentVolumeSpec,
 };
 
-use super::{Consumer, Error, Volume, csi, expansion, host_path};
+use super::{Consumer, Error, Occasion, Volume, csi, expansion, local};
 use crate::stats::{Gauge, measure_volume};
 use crate::{api, blocking, node};
 
@@ -54,23 +50,19 @@ pub(super) async fn mount(consumer: &Consumer<'_>, used: ClaimUse<'_>) -> Result
         let (volume, record) =
             csi::publish_persistent(consumer, &persistent, source, used.is_read_only).await?;
         measure(Gauge::Csi(record.clone()));
-        expansion::follow_claim(
-            worker,
-            used.volume,
-            used.claim.clone(),
-            record,
-            volume.is_read_only,
-        )
-        .await;
+        if consumer.occasion != Occasion::Republish {
+            let claim = used.claim.clone();
+            expansion::follow_claim(worker, used.volume, claim, record, volume.is_read_only).await;
+        }
         volume
     } else if let Some(source) = local {
-        let volume = mount_local(consumer, &persistent.spec, source, used.is_read_only).await?;
+        let volume = local::mount(consumer, &persistent, source, &used).await?;
         if !volume.is_block {
             measure(Gauge::Path(volume.path.clone()));
         }
         volume
     } else if let Some(source) = on_host {
-        host_path(source).await?
+        consumer.host_path(source).await?
     } else if let Some(share) = share {
         let volume = nfs(consumer, persistent.name(), share, mount_options.clone()).await?;
         measure(Gauge::Path(volume.path.clone()));
@@ -84,38 +76,11 @@ pub(super) async fn mount(consumer: &Consumer<'_>, used: ClaimUse<'_>) -> Result
     Ok(volume)
 }
 
-async fn mount_local(
-    consumer: &Consumer<'_>,
-    persistent: &PersistentVolumeSpec,
-    source: &LocalVolumeSource,
-    is_read_only: bool,
-) -> Result<Volume, Error> {
-    // `fsType` is for a device that is to be formatted, which the check below refuses.
-    let LocalVolumeSource { path, fs_type: _, other: _ } = source;
-    let path = PathBuf::from(path);
-    let is_block = persistent.volume_mode == Some(VolumeMode::Block);
-
-    let metadata = std::fs::metadata(&path).map_err(|_| Error::NoPath(path.clone()))?;
-    if metadata.file_type().is_block_device() != is_block {
-        return Err(Error::WrongFileType(path));
-    }
-    if !persistent.mount_options.is_empty() {
-        let message = format!("The mountOptions of the local volume at {path:?} are not applied");
-        consumer.worker.warning("", "IgnoredFields", &message);
-    }
-
-    let volume = Volume { path, is_read_only, is_block, is_owned: false };
-    if !is_block {
-        consumer.apply_fs_group(&volume).await?;
-    }
-    Ok(volume)
-}
-
 async fn bound_volume(
     consumer: &Consumer<'_>,
     used: &ClaimUse<'_>,
 ) -> Result<PersistentVolume, Error> {
-    let Consumer { worker, pod } = consumer;
+    let Consumer { worker, pod, .. } = consumer;
     let key = &used.claim;
     let claim: PersistentVolumeClaim =
         api::get(&worker.agent.client, &Resource::PERSISTENT_VOLUME_CLAIMS, key).await?;

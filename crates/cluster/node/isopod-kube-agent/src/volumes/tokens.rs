@@ -55,7 +55,7 @@ pub(super) async fn issue(
     audience: &str,
     lifetime_s: Option<i64>,
 ) -> Result<(TokenRequestStatus, i64), Error> {
-    let Consumer { worker, pod } = consumer;
+    let Consumer { worker, pod, .. } = consumer;
     let lifetime_s = lifetime_s.unwrap_or(LIFETIME_DEFAULT_S);
 
     let mut request = TokenRequest::default();

@@ -1,14 +1,21 @@
 //! `vol_data.json`, the record from which a CSI volume is unpublished after a restart.
 
 use std::fs;
+use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
-use isopod_base::Digest;
+use isopod_base::{Digest, files};
 use serde::{Deserialize, Serialize};
 
 use crate::{Error, PodDirectory, at};
 
 const FILE: &str = "vol_data.json";
+/// An empty file beside the record of a raw block volume.
+const BLOCK_MARK: &str = "block-v1";
+/// An empty file beside the record, while no `NodePublishVolume` can have had an effect.
+const UNPUBLISHED_MARK: &str = "unpublished-v1";
+/// The folder below the agent's root in which drivers stage volumes, and publish block devices.
+const PLUGIN_FOLDER: &str = "plugins/kubernetes.io/csi";
 
 /// A volume that is, or is about to be, published for a pod. The format is the kubelet's.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -40,16 +47,80 @@ impl Record {
     pub fn write(&self) -> Result<(), Error> {
         fs::create_dir_all(&self.directory).map_err(at("create", &self.directory))?;
         let bytes = serde_json::to_vec(self).map_err(at("encode", &self.directory))?;
-        Ok(isopod_base::files::replace(&self.directory.join(FILE), &bytes, 0o600)?)
+        Ok(files::replace(&self.directory.join(FILE), &bytes, 0o600)?)
+    }
+
+    /// Writes the record of a volume that is not published yet, unless the pod has one already.
+    #[doc(hidden)]
+    pub fn create(&self, is_block: bool) -> Result<(), Error> {
+        if self.directory.join(FILE).exists() {
+            return Ok(());
+        }
+
+        fs::create_dir_all(&self.directory).map_err(at("create", &self.directory))?;
+        if is_block {
+            files::replace(&self.directory.join(BLOCK_MARK), b"", 0o600)?;
+        }
+        self.mark_unpublished()?;
+        self.write()
+    }
+
+    /// Returns whether the volume must be unpublished before the record goes.
+    #[doc(hidden)]
+    pub fn may_be_published(&self) -> bool {
+        !self.directory.join(UNPUBLISHED_MARK).exists()
+    }
+
+    /// Notes durably that `NodePublishVolume` is about to be called.
+    #[doc(hidden)]
+    pub fn mark_published(&self) -> Result<(), Error> {
+        if self.may_be_published() {
+            return Ok(());
+        }
+        let mark = self.directory.join(UNPUBLISHED_MARK);
+        fs::remove_file(&mark).map_err(at("remove", &mark))?;
+        Ok(files::sync_directory(&self.directory)?)
+    }
+
+    /// Notes that nothing is published.
+    #[doc(hidden)]
+    pub fn mark_unpublished(&self) -> Result<(), Error> {
+        Ok(files::replace(&self.directory.join(UNPUBLISHED_MARK), b"", 0o600)?)
+    }
+
+    /// Removes the target, unless the driver has left files or a mount there.
+    #[doc(hidden)]
+    pub fn remove_target(&self) -> Result<(), Error> {
+        let target = self.target();
+        let removed = match fs::symlink_metadata(&target) {
+            Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
+            Ok(metadata) if !metadata.is_dir() && self.is_block() => fs::remove_file(&target),
+            _ => fs::remove_dir(&target),
+        };
+        removed.map_err(at("remove", &target))
     }
 
     /// Deletes the record, unless the driver has left files or a mount at the target.
     pub fn remove(&self) -> Result<(), Error> {
-        let target = self.target();
-        if target.exists() {
-            fs::remove_dir(&target).map_err(at("remove", &target))?;
+        self.remove_target()?;
+        if let Some(shared) = self.target().parent().filter(|_| self.is_block()) {
+            // This fails while another pod has the device.
+            fs::remove_dir(shared).ok();
         }
+
+        // Without its marks, a record that a crash left would name other paths.
+        fs::remove_file(self.directory.join(FILE)).ok();
         crate::directory::remove_tree(&self.directory)
+    }
+
+    fn is_block(&self) -> bool {
+        self.directory.join(BLOCK_MARK).exists()
+    }
+
+    /// Returns the kubelet's folder for a step, `staging` or `publish`, of a raw block volume.
+    fn block_folder(&self, root: &Path, step: &str) -> PathBuf {
+        let volume = self.directory.file_name().unwrap_or_default();
+        root.join(PLUGIN_FOLDER).join("volumeDevices").join(step).join(volume)
     }
 
     /// Returns whether it is a PersistentVolume, not an inline volume.
@@ -59,17 +130,21 @@ impl Record {
 
     /// Returns the path at which the driver publishes the volume.
     pub fn target(&self) -> PathBuf {
-        self.directory.join("mount")
+        // The directory is ROOT/pods/UID/volumes/PLUGIN/NAME.
+        let pod = self.directory.ancestors().nth(3).and_then(Path::file_name);
+        match pod.zip(self.directory.ancestors().nth(5)) {
+            Some((uid, root)) if self.is_block() => self.block_folder(root, "publish").join(uid),
+            _ => self.directory.join("mount"),
+        }
     }
 
     /// Returns the path at which the driver stages the volume, once for all pods.
     pub fn staging(&self, root: &Path) -> PathBuf {
+        if self.is_block() {
+            return self.block_folder(root, "staging");
+        }
         let handle = Digest::sha256(self.volume_handle.as_bytes());
-        root.join(format!(
-            "plugins/kubernetes.io/csi/{}/{}/globalmount",
-            self.driver_name,
-            handle.hex()
-        ))
+        root.join(PLUGIN_FOLDER).join(format!("{}/{}/globalmount", self.driver_name, handle.hex()))
     }
 
     /// Returns the volume's name in a Node's `volumesInUse`.
