@@ -79,6 +79,8 @@ impl<'a> Cycle<'a> {
             Rejection::Resources,
         )?;
         if !self.volumes.is_empty() {
+            let is_full = self.volumes.full_nodes.contains(&id);
+            require(!is_full, Rejection::Volumes(VolumeConflict::AttachLimit))?;
             self.volumes.assign(&node.traits.metadata).map_err(Rejection::Volumes)?;
         }
 

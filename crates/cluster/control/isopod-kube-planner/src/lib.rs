@@ -17,6 +17,7 @@ mod class;
 mod cluster;
 mod compat;
 mod constraints;
+mod csi;
 mod filter;
 #[doc(hidden)]
 pub mod matching;

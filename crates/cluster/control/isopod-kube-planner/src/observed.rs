@@ -5,11 +5,12 @@ use isopod_kube_types::core::{Namespace, Node, PersistentVolume, PersistentVolum
 use isopod_kube_types::lean::Pod;
 use isopod_kube_types::meta::ObjectMeta;
 use isopod_kube_types::policy::PodDisruptionBudget;
-use isopod_kube_types::storage::StorageClass;
+use isopod_kube_types::storage::{CSIDriver, CSINode, StorageClass};
 use isopod_kube_types::{ConditionType, DecodeError, Json, Key, Kind, Meta, Time, message};
 use serde_json::Value;
 
 use crate::POD_GROUP_LABEL;
+use crate::csi::StorageCapacity;
 
 message! {
     /// A gang, as the coscheduling plugin defines it.
@@ -42,6 +43,9 @@ pub(crate) enum ObjectState {
     Claim(Option<Box<PersistentVolumeClaim>>),
     Volume(Option<Box<PersistentVolume>>),
     StorageClass(Option<Box<StorageClass>>),
+    CsiNode(Option<Box<CSINode>>),
+    CsiDriver(Option<Box<CSIDriver>>),
+    Capacity(Option<Box<StorageCapacity>>),
     Budget(Option<Box<PodDisruptionBudget>>),
     PodGroup(Option<Box<PodGroup>>),
 }
@@ -94,6 +98,9 @@ impl ObjectState {
             PersistentVolumeClaim::KIND => Self::Claim(Json::from_json(object)?),
             PersistentVolume::KIND => Self::Volume(Json::from_json(object)?),
             StorageClass::KIND => Self::StorageClass(Json::from_json(object)?),
+            CSINode::KIND => Self::CsiNode(Json::from_json(object)?),
+            CSIDriver::KIND => Self::CsiDriver(Json::from_json(object)?),
+            StorageCapacity::KIND => Self::Capacity(Json::from_json(object)?),
             PodDisruptionBudget::KIND => Self::Budget(Json::from_json(object)?),
             PodGroup::KIND => Self::PodGroup(Json::from_json(object)?),
             _ => return Ok(None),

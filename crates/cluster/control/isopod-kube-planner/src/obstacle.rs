@@ -41,6 +41,10 @@ pub(crate) enum VolumeConflict {
     NoVolume,
     #[error("node(s) didn't match PersistentVolume's node affinity")]
     NodeAffinity,
+    #[error("node(s) exceed max volume count")]
+    AttachLimit,
+    #[error("node(s) did not have enough free storage")]
+    NoSpace,
 }
 
 /// A reason why no pod is preempted.

@@ -8,11 +8,12 @@ use std::time::Duration;
 use isopod_base::Backoff;
 use isopod_kube_types::core::{Namespace, Node, PersistentVolume, PersistentVolumeClaim};
 use isopod_kube_types::policy::PodDisruptionBudget;
-use isopod_kube_types::storage::StorageClass;
+use isopod_kube_types::storage::{CSIDriver, CSINode, StorageClass};
 use isopod_kube_types::{Key, Kind, Meta, lean};
 
 use crate::Decision;
 use crate::cluster::Cluster;
+use crate::csi::{StorageCapacity, attach_limits};
 use crate::observed::{ObjectState, Observed, PodGroup};
 use crate::pod::{Pod, State};
 use crate::shares::Queue;
@@ -83,6 +84,20 @@ impl Planner {
                 store(&mut self.volumes.classes, key.name, class.map(Rc::from));
                 self.has_new_volumes = true;
             }
+            ObjectState::CsiNode(node) => {
+                let limits = node.as_deref().and_then(attach_limits);
+                store(&mut self.volumes.drivers.attach_limits, key.name, limits);
+                self.has_new_volumes = true;
+            }
+            ObjectState::CsiDriver(driver) => {
+                let tracks = driver.map(|own| own.spec.storage_capacity == Some(true));
+                store(&mut self.volumes.drivers.tracks_capacity, key.name, tracks);
+                self.has_new_volumes = true;
+            }
+            ObjectState::Capacity(capacity) => {
+                store(&mut self.volumes.drivers.capacities, key, capacity.map(Rc::from));
+                self.has_new_volumes = true;
+            }
             ObjectState::Budget(budget) => store(&mut self.budgets, key, budget),
             ObjectState::PodGroup(group) => {
                 let size = group.map(|own| own.spec.min_member.max(0) as usize);
@@ -108,6 +123,9 @@ impl Planner {
             PersistentVolumeClaim::KIND => self.volumes.claims.keys().cloned().collect(),
             PersistentVolume::KIND => self.volumes.volumes.keys().map(named).collect(),
             StorageClass::KIND => self.volumes.classes.keys().map(named).collect(),
+            CSINode::KIND => self.volumes.drivers.attach_limits.keys().map(named).collect(),
+            CSIDriver::KIND => self.volumes.drivers.tracks_capacity.keys().map(named).collect(),
+            StorageCapacity::KIND => self.volumes.drivers.capacities.keys().cloned().collect(),
             PodDisruptionBudget::KIND => self.budgets.keys().cloned().collect(),
             PodGroup::KIND => self.group_sizes.keys().cloned().collect(),
             _ => BTreeSet::new(),
@@ -290,6 +308,7 @@ impl Planner {
             }
             for claim in &pod.claims {
                 let claim = Key::new(&pod.key.namespace, &claim.name);
+                self.volumes.drivers.count_use(node, claim.clone(), is_entered);
                 let users = self.claim_users.remove(&claim).unwrap_or(0);
                 let users = if is_entered { users + 1 } else { users - 1 };
                 self.claim_users.extend((users > 0).then_some((claim, users)));

@@ -141,7 +141,10 @@ impl Planner {
                 return Err(Obstacle::ClaimInUse);
             }
         }
-        self.volumes.needs(key, &pod.uid, &pod.claims)
+
+        let mut needs = self.volumes.needs(key, &pod.uid, &pod.claims)?;
+        needs.full_nodes = self.volumes.full_nodes(&self.cluster, &key.namespace, &pod.claims);
+        Ok(needs)
     }
 
     fn find_node(&mut self, key: &Key) -> Result<(NodeId, Needs), Refusal> {

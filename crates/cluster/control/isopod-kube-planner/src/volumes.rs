@@ -1,6 +1,6 @@
 //! The nodes that a pod's claims allow, and the volumes that its unbound claims get there.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 use isopod_kube_schema::Object as _;
@@ -12,6 +12,8 @@ use isopod_kube_types::storage::{StorageClass, VolumeBindingMode};
 use isopod_kube_types::{ClaimUse, Key, Kind, Meta, merge_patch};
 use serde_json::Value;
 
+use crate::cluster::NodeId;
+use crate::csi::{Drivers, StorageCapacity};
 use crate::matching::{capacity, class_of_claim, is_available_for, is_reserved_for};
 use crate::obstacle::{Obstacle, VolumeConflict};
 
@@ -44,6 +46,7 @@ pub(crate) struct Volumes {
     pub(crate) claims: BTreeMap<Key, Rc<PersistentVolumeClaim>>,
     pub(crate) volumes: BTreeMap<String, Rc<PersistentVolume>>,
     pub(crate) classes: BTreeMap<String, Rc<StorageClass>>,
+    pub(crate) drivers: Drivers,
 }
 
 /// A claim that waits for its first consumer.
@@ -53,6 +56,8 @@ struct Unbound {
     class: Rc<StorageClass>,
     /// The volumes that suit it, smallest first.
     candidates: Vec<Rc<PersistentVolume>>,
+    /// The places with room for a new volume, if its driver reports them.
+    room: Option<Vec<Rc<StorageCapacity>>>,
 }
 
 /// The demands of one pod's claims on a node.
@@ -60,6 +65,8 @@ struct Unbound {
 pub(crate) struct Needs {
     bound: Vec<Rc<PersistentVolume>>,
     unbound: Vec<Unbound>,
+    /// The nodes that can attach no further volume.
+    pub(crate) full_nodes: BTreeSet<NodeId>,
 }
 
 impl Volumes {
@@ -123,7 +130,8 @@ impl Volumes {
             None => volumes.filter(|own| is_available_for(own, claim)).cloned().collect(),
         };
         candidates.sort_by_key(|own| capacity(own));
-        Some(Unbound { claim: claim.clone(), class: class.clone(), candidates })
+        let room = self.drivers.room_for(claim, class);
+        Some(Unbound { claim: claim.clone(), class: class.clone(), candidates, room })
     }
 
     /// Takes the volumes and marks the claims for a node, here and by the returned writes.
@@ -228,6 +236,12 @@ impl Needs {
             let is_elsewhere = selected.is_some_and(|name| name != node.name);
             if is_elsewhere || (volume.is_none() && !can_provision(&need.class, node)) {
                 return Err(VolumeConflict::NoVolume);
+            }
+
+            let has_room =
+                need.room.as_ref().is_none_or(|room| room.iter().any(|own| own.serves(node)));
+            if volume.is_none() && selected.is_none() && !has_room {
+                return Err(VolumeConflict::NoSpace);
             }
             chosen.push(volume);
         }

@@ -17,13 +17,18 @@ use crate::requests::{Executor, Failed};
 const RUNNING_MAX: usize = 32;
 const POD_GROUPS: Resource =
     Resource::fixed("scheduling.x-k8s.io/v1alpha1", "PodGroup", "podgroups", true);
-const WATCHED: [Resource; 7] = [
+const STORAGE_CAPACITIES: Resource =
+    Resource::fixed("storage.k8s.io/v1", "CSIStorageCapacity", "csistoragecapacities", true);
+const WATCHED: [Resource; 10] = [
     Resource::NODES,
     Resource::PODS,
     Resource::NAMESPACES,
     Resource::PERSISTENT_VOLUME_CLAIMS,
     Resource::PERSISTENT_VOLUMES,
     Resource::STORAGE_CLASSES,
+    Resource::CSI_NODES,
+    Resource::CSI_DRIVERS,
+    STORAGE_CAPACITIES,
     Resource::POD_DISRUPTION_BUDGETS,
 ];
 
