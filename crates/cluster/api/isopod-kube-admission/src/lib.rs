@@ -68,6 +68,12 @@ pub trait Context {
         ""
     }
 
+    /// Returns the seconds for which a pod tolerates a node that is not ready, and one that is
+    /// unreachable. `None` stands for the default.
+    fn tolerations_s(&self) -> [Option<i64>; 2] {
+        [None; 2]
+    }
+
     /// Returns the configuration of the PodSecurity plugin.
     fn pod_security(&self) -> &PodSecurityConfig {
         static PERMISSIVE: PodSecurityConfig = PodSecurityConfig::PERMISSIVE;

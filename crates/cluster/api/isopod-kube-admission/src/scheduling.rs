@@ -20,18 +20,20 @@ pub(crate) fn taint_new_node(request: &Request<'_>, node: &mut Value) -> Verdict
     Ok(())
 }
 
-/// DefaultTolerationSeconds: lets a pod stay on a failed node for five minutes.
+/// DefaultTolerationSeconds: lets a pod stay on a failed node for a time, by default five minutes.
 pub(crate) fn add_tolerations(request: &Request<'_>, pod: &mut Value) -> Verdict {
     if !request.writes("Pod") {
         return Ok(());
     }
-    for key in [NOT_READY, UNREACHABLE] {
+    for (key, seconds) in [NOT_READY, UNREACHABLE].into_iter().zip(request.context.tolerations_s())
+    {
+        let seconds = seconds.unwrap_or(TOLERATION_S);
         let tolerates = |toleration: &Value| {
             [key, ""].contains(&text(&toleration["key"]))
                 && matches!(text(&toleration["effect"]), "NoExecute" | "")
         };
         if !items(&pod["spec"]["tolerations"]).iter().any(tolerates) {
-            let toleration = json!({"key": key, "operator": "Exists", "effect": "NoExecute", "tolerationSeconds": TOLERATION_S});
+            let toleration = json!({"key": key, "operator": "Exists", "effect": "NoExecute", "tolerationSeconds": seconds});
             push(&mut pod["spec"]["tolerations"], toleration);
         }
     }

@@ -27,6 +27,8 @@ pub(crate) struct Admission {
     /// The built-in plugins, and the names of all that are enabled.
     pub(crate) chain: Chain,
     pub(crate) pod_security: PodSecurityConfig,
+    /// The settings of DefaultTolerationSeconds: for a node that is not ready, and an unreachable one.
+    pub(crate) tolerations_s: [Option<i64>; 2],
     pub(crate) event_limiter: EventLimiter,
     pub(crate) policies: Policies,
     pub(crate) webhooks: Webhooks,
@@ -244,6 +246,10 @@ impl Context for Scope<'_> {
 
     fn user_name(&self) -> &str {
         &self.call.user.name
+    }
+
+    fn tolerations_s(&self) -> [Option<i64>; 2] {
+        self.admission.tolerations_s
     }
 
     fn pod_security(&self) -> &PodSecurityConfig {

@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use http::request::Parts;
-use http_body_util::{BodyExt, Full};
+use http_body_util::{BodyExt, StreamBody};
 use hyper::body::Body;
 use isopod_base::uuid;
 use isopod_kube_auth::{AuditDecision, AuditLevel, AuditPolicy, AuditStage, User};
@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 
 use crate::call::Warnings;
 use crate::decode::{Input, set_metadata};
-use crate::encode::{Response, header};
+use crate::encode::{Response, complete_body, header};
 use crate::request::RequestInfo;
 
 /// The destination of audit events.
@@ -101,7 +101,13 @@ impl Trail {
             return Response::from_parts(head, body.boxed_unsync());
         }
 
-        let Ok(bytes) = body.collect().await.map(|collected| collected.to_bytes());
+        let bytes = match body.collect().await {
+            Ok(collected) => collected.to_bytes(),
+            Err(error) => {
+                let broken = StreamBody::new(futures_util::stream::iter([Err(error)]));
+                return Response::from_parts(head, broken.boxed_unsync());
+            }
+        };
         let is_failure = head.status.as_u16() >= 400;
         if is_failure || self.decision.level == AuditLevel::RequestResponse {
             let input = Input {
@@ -118,7 +124,7 @@ impl Trail {
             }
             self.set_object("responseObject", AuditLevel::RequestResponse, object);
         }
-        Response::from_parts(head, Full::new(bytes).boxed_unsync())
+        Response::from_parts(head, complete_body(bytes))
     }
 
     fn set_object(&mut self, field: &str, level: AuditLevel, mut object: Value) {

@@ -93,7 +93,7 @@ impl Default for Config {
     }
 }
 
-/// The settings that make a server stricter than Kubernetes' defaults.
+/// The settings that came after [`Config`]. Most make a server stricter than Kubernetes' defaults.
 #[derive(Debug, Clone, Default)]
 #[non_exhaustive]
 pub struct Hardening {
@@ -107,6 +107,12 @@ pub struct Hardening {
     pub pod_security: crate::PodSecurityConfig,
     /// The limits of the EventRateLimit plugin, which must be enabled too.
     pub event_limits: Vec<crate::EventLimit>,
+    /// Further issuers whose service account tokens are accepted, such as an earlier one.
+    pub other_issuers: Vec<String>,
+    /// The seconds for which a pod stays on a node that is not ready, in place of 300.
+    pub not_ready_toleration_s: Option<i64>,
+    /// The same for a node that is unreachable.
+    pub unreachable_toleration_s: Option<i64>,
 }
 
 /// The settings of OpenID Connect authentication.

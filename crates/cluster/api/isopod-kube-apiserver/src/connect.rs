@@ -3,6 +3,7 @@
 //! Upgraded connections are spliced, so the client and the container runtime agree on the protocol.
 //! If a runtime refuses WebSocket, kubectl falls back to SPDY.
 
+mod links;
 mod pods;
 mod proxy;
 

@@ -1,7 +1,6 @@
 //! Responses: content negotiation, and the encodings of objects, lists and watch events.
 
 use std::cell::RefCell;
-use std::convert::Infallible;
 use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
@@ -15,17 +14,23 @@ use isopod_kube_storage::Object;
 use serde_json::{Value, json};
 
 use crate::registry::Served;
-use crate::request::Query;
+use crate::request::RequestInfo;
 use crate::{ApiError, Result};
 
-pub(crate) type Response = http::Response<UnsyncBoxBody<Bytes, Infallible>>;
+/// A response's body. Only one that another server sends can fail, which breaks the client's stream.
+pub(crate) type Body = UnsyncBoxBody<Bytes, hyper::Error>;
+pub(crate) type Response = http::Response<Body>;
 
 pub(crate) const JSON: &str = "application/json";
 const YAML: &str = "application/yaml";
 
+pub(crate) fn complete_body(bytes: impl Into<Bytes>) -> Body {
+    Full::new(bytes.into()).map_err(|never| match never {}).boxed_unsync()
+}
+
 /// Returns a response with a complete body.
 pub(crate) fn respond(code: u16, content_type: &'static str, body: impl Into<Bytes>) -> Response {
-    let mut response = Response::new(Full::new(body.into()).boxed_unsync());
+    let mut response = Response::new(complete_body(body));
     *response.status_mut() =
         StatusCode::from_u16(code).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
     response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(content_type));
@@ -89,7 +94,11 @@ struct SharedFrame {
 
 impl Encoder {
     /// Picks the first of the best media types in `accept` that can be served.
-    pub(crate) fn negotiate(served: Arc<Served>, accept: &str, query: &Query) -> Result<Self> {
+    pub(crate) fn negotiate(served: Arc<Served>, accept: &str, info: &RequestInfo) -> Result<Self> {
+        // Reviews, tokens, bindings and evictions are not stored, and have no columns.
+        let is_stored = served.verbs.contains(&"watch") && info.subresource.is_empty();
+        let has_table = is_stored || info.verb != "create";
+
         let mut offers: Vec<Vec<&str>> =
             accept.split(',').map(|offer| offer.split(';').map(str::trim).collect()).collect();
         fn parameter<'a>(offer: &[&'a str], prefix: &str) -> &'a str {
@@ -102,7 +111,7 @@ impl Encoder {
             let view =
                 match (parameter(offer, "as="), parameter(offer, "g="), parameter(offer, "v=")) {
                     ("", ..) => View::Object,
-                    ("Table", "meta.k8s.io", "v1" | "v1beta1") => View::Table,
+                    ("Table", "meta.k8s.io", "v1" | "v1beta1") if has_table => View::Table,
                     (
                         "PartialObjectMetadata" | "PartialObjectMetadataList",
                         "meta.k8s.io",
@@ -133,7 +142,7 @@ impl Encoder {
             format,
             view,
             meta_version,
-            include: query.get("includeObject").into(),
+            include: info.query.get("includeObject").into(),
             is_direct,
         })
     }

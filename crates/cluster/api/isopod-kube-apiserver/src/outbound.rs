@@ -62,6 +62,8 @@ pub(crate) enum OutboundError {
     Http(#[from] hyper::Error),
     #[error("context deadline exceeded")]
     Timeout(#[from] tokio::time::error::Elapsed),
+    #[error("Post \"{0}\": context deadline exceeded")]
+    WebhookTimeout(Url),
     #[error("the server answered {0}")]
     Status(http::StatusCode),
     #[error(transparent)]
@@ -184,14 +186,17 @@ impl ServiceResolver {
             None => self.service_target(&config["service"], tls)?,
         };
 
-        let path = format!("{}?timeout={}s", target.url.path(), limit.as_secs());
+        let mut url = target.url.clone();
+        url.set_query(Some(&format!("timeout={}s", limit.as_secs())));
+        let path = &url[Position::BeforePath..Position::AfterQuery];
         let request = json_request(http::Request::post(path), body.to_string().into())?;
         let destination = Destination {
             address: target.address.clone(),
             server_name: bare_host(&target.url),
             ca_bundle: text(&config["caBundle"]).to_owned(),
         };
-        tokio::time::timeout(limit, self.call(&target, destination, request)).await?
+        let answer = tokio::time::timeout(limit, self.call(&target, destination, request)).await;
+        answer.map_err(|_| OutboundError::WebhookTimeout(url))?
     }
 
     /// Sends a request on an idle connection, or else on a new one, and keeps that for the next.

@@ -279,7 +279,7 @@ impl Pipeline {
         }
 
         let encoder =
-            Encoder::negotiate(Arc::clone(&served), header(&parts.headers, "accept"), &info.query)?;
+            Encoder::negotiate(Arc::clone(&served), header(&parts.headers, "accept"), info)?;
         let call = Call::new(user, served, info, header(&parts.headers, "user-agent"))?;
         let call = Call { warnings: warnings.clone(), ..call };
         call.served.strategy.deprecation_warning().into_iter().for_each(|text| warnings.add(text));

@@ -1,9 +1,8 @@
 //! The parts of a reverse proxy that aggregation and the streaming subresources share.
 
-use futures_util::StreamExt;
 use http::request::Parts;
 use http::{HeaderName, StatusCode};
-use http_body_util::{BodyExt, BodyStream, StreamBody};
+use http_body_util::BodyExt;
 use hyper::upgrade::OnUpgrade;
 use hyper_util::rt::TokioIo;
 
@@ -35,11 +34,7 @@ pub(crate) fn pass_on(
         }
     }
 
-    Ok(response.map(|body| {
-        let frames =
-            BodyStream::new(body).scan((), |(), frame| std::future::ready(frame.ok().map(Ok)));
-        StreamBody::new(frames).boxed_unsync()
-    }))
+    Ok(response.map(BodyExt::boxed_unsync))
 }
 
 async fn splice(client: OnUpgrade, server: OnUpgrade) {

@@ -5,10 +5,9 @@ use std::sync::{Arc, PoisonError, RwLock};
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
-use http_body_util::{BodyExt, Full};
 use isopod_kube_auth::User;
 
-use crate::encode::Response;
+use crate::encode::{Response, complete_body};
 use crate::{ApiError, Result, Server};
 
 /// The prefix of all added routes.
@@ -78,7 +77,7 @@ impl AddedRoutes {
     ) -> Result<Response> {
         for routes in open.map_or_else(|| self.all(), |routes| vec![routes]) {
             if let Some(result) = routes.respond(server, request).await {
-                return Ok(result?.map(|body| Full::new(body).boxed_unsync()));
+                return Ok(result?.map(complete_body));
             }
         }
         Err(ApiError::no_route())

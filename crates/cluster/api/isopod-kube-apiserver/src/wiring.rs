@@ -147,6 +147,10 @@ impl Wiring {
         Ok(Admission {
             chain: chain.map_err(ApiError::bad_setting)?,
             pod_security: self.hardening.pod_security.clone(),
+            tolerations_s: [
+                self.hardening.not_ready_toleration_s,
+                self.hardening.unreachable_toleration_s,
+            ],
             event_limiter: EventLimiter::new(&self.hardening.event_limits),
             policies,
             webhooks,

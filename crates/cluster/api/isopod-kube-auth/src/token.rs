@@ -88,13 +88,25 @@ impl Issuer {
         audiences: &[String],
         now_s: i64,
     ) -> Result<(User, Vec<String>), TokenError> {
+        self.authenticate_as(std::slice::from_ref(&self.name), cluster, token, audiences, now_s)
+    }
+
+    /// Like [`Self::authenticate`], for an API server that goes by all of the names in `own`.
+    #[doc(hidden)]
+    pub fn authenticate_as(
+        &self,
+        own: &[String],
+        cluster: &dyn Cluster,
+        token: &str,
+        audiences: &[String],
+        now_s: i64,
+    ) -> Result<(User, Vec<String>), TokenError> {
         let claims = self.keys.verify(token).ok_or(TokenError::Invalid)?;
-        let own = std::slice::from_ref(&self.name);
         let (user, granted) = match text(&claims["iss"]) {
             LEGACY_ISSUER => {
                 (legacy_user(cluster, &claims, token).ok_or(TokenError::Invalidated)?, own.to_vec())
             }
-            issuer if issuer == self.name => (
+            issuer if own.iter().any(|name| name == issuer) => (
                 bound_user(cluster, &claims, token, now_s)?,
                 texts(&claims["aud"]).map(str::to_owned).collect(),
             ),

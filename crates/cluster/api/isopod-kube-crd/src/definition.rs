@@ -168,6 +168,7 @@ fn versions(spec: &Value, errors: &mut Vec<FieldError>) {
         if let Some(scale) = version["subresources"].get("scale") {
             scale_paths(scale, &path.child("subresources.scale"), errors);
         }
+        deprecation_warning(version, &path.child("deprecationWarning"), errors);
         columns(version, &path, errors);
         selectable_fields(version, &path, errors);
     }
@@ -179,6 +180,27 @@ fn versions(spec: &Value, errors: &mut Vec<FieldError>) {
     if versions.iter().filter(|version| version["storage"] == true).count() != 1 {
         let shown = if versions.is_empty() { Value::Null } else { names.into() };
         errors.push(list_path.invalid(shown, ONE_STORAGE_VERSION));
+    }
+}
+
+fn deprecation_warning(version: &Value, path: &FieldPath, errors: &mut Vec<FieldError>) {
+    let Some(warning) = version["deprecationWarning"].as_str() else { return };
+    let mut refuse = |detail: &str| errors.push(path.invalid(warning, detail));
+    if version["deprecated"] != true {
+        return refuse("can only be set for deprecated versions");
+    }
+
+    if warning.len() > 256 {
+        refuse("must be <= 256 characters long");
+    }
+    if warning.is_empty() {
+        refuse("must not be an empty string");
+    }
+    // The text goes into a header of each response.
+    if let Some(index) = warning.find(char::is_control) {
+        refuse(&format!(
+            "must only contain printable UTF-8 characters; non-printable character found at index {index}"
+        ));
     }
 }
 

@@ -22,6 +22,7 @@ pub(crate) fn drop_disabled(kind: &str, object: &mut Value) {
         | "Job"
         | "ReplicationController" => ("/spec/template/spec", POD),
         "Lease" => ("/spec", "preferredHolder strategy"),
+        "CSIDriver" => ("/spec", "nodeAllocatableUpdatePeriodSeconds"),
         "Node" => ("/spec", "configSource"),
         "EndpointSlice" => ("", "endpoints.*.deprecatedTopology"),
         "DeviceClass" => ("/spec", "extendedResourceName"),

@@ -51,7 +51,14 @@ impl Resource {
             Value::String(text) => (name, text.clone()),
             other => (name, other.to_string()),
         };
-        self.selectable().map(value).collect()
+        let mut fields = Vec::from_iter(self.selectable().map(value));
+
+        // An Event of `events.k8s.io` has no source, and its reporting controller stands in.
+        if let Some((_, source)) = fields.iter_mut().find(|it| it.0 == "source" && it.1.is_empty())
+        {
+            source.push_str(stored["reportingComponent"].as_str().unwrap_or_default());
+        }
+        fields
     }
 
     /// Returns the name that [`Self::selectable_fields`] has for a selector's field, or `None` if

@@ -3,7 +3,7 @@
 use serde_json::{Map, Value, json};
 
 use crate::definitions::Definitions;
-use crate::{Dialect, KIND_EXTENSION, Resource, group_version_kind};
+use crate::{Dialect, KIND_EXTENSION, Resource, descriptions, group_version_kind};
 
 const PRESERVE: &str = "x-kubernetes-preserve-unknown-fields";
 
@@ -14,7 +14,12 @@ pub(crate) fn add(
     definitions: &mut Definitions,
 ) -> (Value, Value) {
     let mut schema = schema.clone();
-    publish(&mut schema, true, definitions);
+    if definitions.dialect == Dialect::V2 && schema[PRESERVE] == true {
+        // With any property, a client that validates by version 2 would refuse all others.
+        schema = json!({"type": "object"});
+    } else {
+        publish(&mut schema, true, definitions);
+    }
     let object = add_kind(resource.api_version, resource.kind, schema, definitions);
     let list = json!({"type": "object", "required": ["items"], "properties": {
         "apiVersion": {"type": "string"}, "kind": {"type": "string"},
@@ -57,6 +62,9 @@ fn publish(schema: &mut Value, is_root: bool, definitions: &mut Definitions) {
             if is_v2 { metadata } else { json!({"allOf": [metadata]}) };
         for name in ["apiVersion", "kind"] {
             schema["properties"][name]["type"] = "string".into();
+        }
+        for name in ["apiVersion", "kind", "metadata"] {
+            schema["properties"][name]["description"] = descriptions::of_common_field(name).into();
         }
     }
 }

@@ -29,15 +29,20 @@ pub(crate) fn of_type(message: &Message) -> Option<&'static str> {
 
 pub(crate) fn of_field(message: &Message, field: &'static str) -> Option<&'static str> {
     let own = DESCRIPTIONS.get(&(message.package, message.name, field)).copied();
-    own.or(match field {
-        _ if !message.is_kind => None,
-        "apiVersion" => Some("The API group and version of this object's schema."),
+    own.or(of_common_field(field).filter(|_| message.is_kind))
+}
+
+/// Describes a field that most kinds have. Kubernetes' conformance tests look for the first words
+/// of `apiVersion` and `metadata`, and of `creationTimestamp` in the list.
+pub(crate) fn of_common_field(field: &str) -> Option<&'static str> {
+    match field {
+        "apiVersion" => Some("APIVersion defines the group and version of this object's schema."),
         "kind" => Some("The name of this object's type."),
-        "metadata" => Some("The name, labels and other standard metadata."),
+        "metadata" => Some("Standard object's metadata, such as its name and labels."),
         "spec" => Some("The desired state."),
         "status" => Some("The state that was last observed."),
         _ => None,
-    })
+    }
 }
 
 #[cfg(test)]

@@ -84,11 +84,15 @@ impl Default for Settings {
 pub struct Limits {
     /// The most ended pods that are kept. Zero keeps all.
     pub terminated_pods_max: usize,
+    /// The prefix length of a node's range of IPv4 pod addresses.
+    pub node_prefix_v4: u32,
+    /// The same for IPv6.
+    pub node_prefix_v6: u32,
 }
 
 impl Default for Limits {
     fn default() -> Self {
-        Self { terminated_pods_max: 12_500 }
+        Self { terminated_pods_max: 12_500, node_prefix_v4: 24, node_prefix_v6: 64 }
     }
 }
 

@@ -17,6 +17,9 @@ use crate::{admission_config, k3s};
 const ANONYMOUS: &str = "anonymous-auth";
 const EXTEND_TOKENS: &str = "service-account-extend-token-expiration";
 const BOOTSTRAP_TOKENS: &str = "enable-bootstrap-token-auth";
+const NOT_READY_TOLERATION: &str = "default-not-ready-toleration-seconds";
+const UNREACHABLE_TOLERATION: &str = "default-unreachable-toleration-seconds";
+const ISSUER: &str = "service-account-issuer";
 pub(crate) const PROXY_NAME: &str = "system:auth-proxy";
 
 pub(crate) const FLAGS: &[Flag] = &[
@@ -32,6 +35,12 @@ pub(crate) const FLAGS: &[Flag] = &[
         .default("100"),
     list("audit-log-path", ' ', "File of the audit log, or - for standard output").named("file"),
     list("audit-policy-file", ' ', "Policy that selects the audit log's events").named("file"),
+    list(NOT_READY_TOLERATION, ' ', "Seconds for which a pod stays on a node that is not ready")
+        .named("int")
+        .default("300"),
+    list(UNREACHABLE_TOLERATION, ' ', "Seconds for which a pod stays on an unreachable node")
+        .named("int")
+        .default("300"),
     list("disable-admission-plugins", ' ', "Default admission plugins to leave out"),
     list("enable-admission-plugins", ' ', "Admission plugins to run besides the default ones"),
     boolean(BOOTSTRAP_TOKENS, ' ', "Accept the bootstrap tokens in kube-system"),
@@ -64,6 +73,8 @@ pub(crate) const FLAGS: &[Flag] = &[
     list("requestheader-username-headers", ' ', "Headers with a user's name")
         .default("X-Remote-User"),
     switch_on(EXTEND_TOKENS, ' ', "Let a pod's token outlast its stated expiry by up to a year"),
+    list(ISSUER, ' ', "Issuer of service account tokens; those of further ones are accepted too")
+        .named("string"),
     list(
         "service-account-max-token-expiration",
         ' ',
@@ -142,6 +153,11 @@ impl AccessFlags {
             "--{name} must be between 1 hour and 2^32 seconds"
         );
 
+        hardening.not_ready_toleration_s = self.seconds(NOT_READY_TOLERATION)?;
+        hardening.unreachable_toleration_s = self.seconds(UNREACHABLE_TOLERATION)?;
+        ensure!(self.all(ISSUER).all(|name| !name.is_empty()), "--{ISSUER} must not be empty");
+        hardening.other_issuers = self.all(ISSUER).skip(1).map(String::from).collect();
+
         if let Some(file) = self.get("admission-control-config-file") {
             admission_config::apply(file.as_ref(), &mut hardening)
                 .with_context(|| format!("--admission-control-config-file {file}"))?;
@@ -152,6 +168,13 @@ impl AccessFlags {
             bail!("EventRateLimit needs limits; give them in --admission-control-config-file");
         }
         Ok(hardening)
+    }
+
+    fn seconds(&self, name: &str) -> Result<Option<i64>> {
+        let seconds = self.get(name).map(str::parse::<u32>).transpose();
+        Ok(seconds
+            .with_context(|| format!("--{name}: expected a number of seconds"))?
+            .map(i64::from))
     }
 
     /// Reads a boolean as Go does. A misspelt one must not leave a guard off.
@@ -166,6 +189,9 @@ impl AccessFlags {
 
     /// Reads the named files, and opens the audit log.
     pub(crate) fn apply(&self, config: &mut Config) -> Result<()> {
+        if let Some(issuer) = self.all(ISSUER).next() {
+            issuer.clone_into(&mut config.service_account_issuer);
+        }
         config.accepts_bootstrap_tokens = self.switch(BOOTSTRAP_TOKENS)? == Some(true);
         config.enabled_admission_plugins = self.list("enable-admission-plugins", "");
         config.disabled_admission_plugins = self.list("disable-admission-plugins", "");

@@ -8,7 +8,7 @@ use std::time::Duration;
 use anyhow::Result;
 use isopod_command::{Flag, Operands, Parsed, boolean, list, text};
 use isopod_kube_client::{Client, Config};
-use isopod_kube_controllers::{Extensions, HelmOptions};
+use isopod_kube_controllers::{Extensions, HelmOptions, Limits};
 use isopod_tls::Followed;
 
 use self::endpoint::PortOptions;
@@ -227,13 +227,16 @@ fn apply(
             extensions.limits.terminated_pods_max = usize::try_from(count).unwrap_or(0);
             return Ok(());
         }
+        "node-cidr-mask-size" | "node-cidr-mask-size-ipv4" | "node-cidr-mask-size-ipv6" => {
+            return set_mask_size(&mut extensions.limits, name, value);
+        }
         // Nodes send a heartbeat every 10 seconds.
         "node-monitor-grace-period" => (&mut periods.node_grace_period_ms, 15),
         "horizontal-pod-autoscaler-sync-period" => (&mut periods.autoscaler_period_ms, 1),
         _ => {
             return Err(InvalidArgument::Unsupported(
                 "node-monitor-grace-period, horizontal-pod-autoscaler-sync-period, \
-                 terminated-pod-gc-threshold, ",
+                 node-cidr-mask-size, terminated-pod-gc-threshold, ",
             ));
         }
     };
@@ -241,6 +244,20 @@ fn apply(
     let period = period.filter(|period| (least_s..=86_400).contains(&period.as_secs()));
     *period_ms =
         period.ok_or_else(|| InvalidArgument::Period(name.into(), least_s))?.as_millis() as i64;
+    Ok(())
+}
+
+/// Sets the size of nodes' pod ranges. Without a family in its name, a flag's value tells which.
+fn set_mask_size(limits: &mut Limits, name: &str, value: &str) -> Result<(), InvalidArgument> {
+    // A range needs addresses for the tunnel, the bridge and a pod.
+    match value.parse() {
+        Ok(prefix @ 8..=29) if !name.ends_with("ipv6") => limits.node_prefix_v4 = prefix,
+        Ok(prefix @ 48..=120) if !name.ends_with("ipv4") => limits.node_prefix_v6 = prefix,
+        _ => {
+            let expected = "from 8 to 29 for IPv4, or from 48 to 120 for IPv6";
+            return Err(InvalidArgument::Value(name.into(), expected));
+        }
+    }
     Ok(())
 }
 

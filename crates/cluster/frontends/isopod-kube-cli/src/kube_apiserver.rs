@@ -35,7 +35,6 @@ const FLAGS: &[Flag] = &[
     list("etcd-servers", ' ', "URLs of the etcd cluster"),
     typed("event-ttl", ' ', "duration", "Time for which Events are kept").default("1h"),
     typed("secure-port", ' ', "uint16", "Port to listen on").default("6443"),
-    text("service-account-issuer", ' ', "Issuer of service account tokens"),
     list(
         "service-account-key-file",
         ' ',
@@ -121,10 +120,6 @@ fn config(flags: &Parsed, bind: std::net::IpAddr) -> Result<Config> {
             modes
         },
 
-        service_account_issuer: flags
-            .get("service-account-issuer")
-            .unwrap_or(&defaults.service_account_issuer)
-            .to_owned(),
         service_account_signing_key: flags
             .get("service-account-signing-key-file")
             .map(PathBuf::from),

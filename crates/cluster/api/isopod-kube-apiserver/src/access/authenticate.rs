@@ -23,6 +23,8 @@ pub(crate) struct Authenticator {
     epochs: NodeEpochs,
     authorizer: Arc<Authorizer>,
     issuer: Arc<Issuer>,
+    /// The issuer's name, and the others whose tokens are accepted.
+    issuer_names: Vec<String>,
     oidc: Option<Provider>,
     front_proxy: Option<FrontProxy>,
     accepts_bootstrap_tokens: bool,
@@ -51,6 +53,11 @@ impl Authenticator {
             objects,
             epochs,
             authorizer,
+            issuer_names: [&issuer.name]
+                .into_iter()
+                .chain(&hardening.other_issuers)
+                .cloned()
+                .collect(),
             issuer,
             oidc: config.oidc.clone().map(Provider::new),
             front_proxy: config.front_proxy.clone(),
@@ -122,7 +129,13 @@ impl Authenticator {
     ) -> std::result::Result<(User, Vec<String>), TokenRefusal> {
         let issuer = &self.issuer;
         let now_s = Timestamp::now().seconds();
-        let refusal = match issuer.authenticate(&self.objects, token, audiences, now_s) {
+        let refusal = match issuer.authenticate_as(
+            &self.issuer_names,
+            &self.objects,
+            token,
+            audiences,
+            now_s,
+        ) {
             Ok(found) => return Ok(found),
             Err(error) => TokenRefusal::from(error),
         };

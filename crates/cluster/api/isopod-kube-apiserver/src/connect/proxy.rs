@@ -6,6 +6,7 @@ use bytes::Bytes;
 use http::request::Parts;
 use isopod_yaml::lenient::{items, text};
 
+use super::links::Links;
 use super::{Connector, kubelet_port, node_address, origin};
 use crate::call::Call;
 use crate::encode::{Response, respond};
@@ -36,21 +37,15 @@ impl Connector {
         let mut parts = parts.clone();
         let original = parts.uri.path().parse().map_err(ApiError::bad_request)?;
         parts.headers.insert("x-forwarded-uri", original);
-        let mut response = self.repeat(&target, &path, &parts, body).await.map_err(|error| {
-            ApiError::new(
-                503,
-                "ServiceUnavailable",
-                format!("error trying to reach service: {error}"),
-            )
-        })?;
-        if let Some(location) = response.headers_mut().get_mut("location")
-            && let Some(path) =
-                location.to_str().ok().filter(|to| to.starts_with('/') && !to.starts_with("//"))
-            && let Ok(rewritten) = format!("{}{path}", prefix.trim_end_matches('/')).parse()
-        {
-            *location = rewritten;
-        }
-        Ok(response)
+        let unreachable = |error: &dyn std::error::Error| {
+            let message = format!("error trying to reach service: {error}");
+            ApiError::new(503, "ServiceUnavailable", message)
+        };
+        let response = self.repeat(&target, &path, &parts, body).await;
+        let response = response.map_err(|error| unreachable(&error))?;
+
+        let links = Links { prefix: prefix.trim_end_matches('/'), backend: target.url.authority() };
+        links.rewrite(response, &parts.method).await.map_err(|error| unreachable(&error))
     }
 
     /// Resolves a name of the form `[SCHEME:]NAME[:PORT]`.

@@ -40,6 +40,11 @@ impl Writer {
         SYSTEM_METADATA.iter().for_each(|name| set_metadata(&mut object, name, Value::Null));
         set_metadata(&mut object, "uid", uuid::random());
         set_metadata(&mut object, "creationTimestamp", call.now.as_str());
+        let is_unnamed =
+            ["name", "generateName"].iter().all(|it| metadata_text(&object, it).is_empty());
+        if is_unnamed && call.served.is("LimitRange") {
+            set_metadata(&mut object, "name", uuid::random());
+        }
         if call.served.group == "certificates.k8s.io" {
             set_requester(call, &mut object);
         }

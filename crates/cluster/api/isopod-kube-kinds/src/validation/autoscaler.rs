@@ -1,5 +1,7 @@
 //! Horizontal pod autoscalers, in both versions.
 
+use isopod_kube_schema::Quantity;
+
 use super::cursor::Cursor;
 
 pub(super) fn validate(spec: &Cursor<'_>) {
@@ -55,14 +57,54 @@ fn metric(metric: &Cursor<'_>) {
         target.get("type").invalid("must be either Utilization, Value, or AverageValue");
     }
     target.find("averageUtilization").inspect(|own| own.within(1.., "must be greater than 0"));
-    if !kind.text().ends_with("Resource") {
-        source.get("metric.name").need("must specify a metric name");
-        return;
+    for amount in ["value", "averageValue"].iter().filter_map(|name| target.find(name)) {
+        if amount.quantity().is_some_and(|amount| amount <= Quantity::default()) {
+            amount.invalid("must be positive");
+        }
     }
+
+    if kind.text().ends_with("Resource") {
+        resource_source(kind.text(), &source);
+    } else {
+        named_source(kind.text(), &source);
+    }
+}
+
+fn resource_source(kind: &str, source: &Cursor<'_>) {
     source.get("name").need("must specify a resource name");
-    if !target.get("averageValue").is_set() {
-        target
-            .get("averageUtilization")
-            .need("must set either a target raw value or a target utilization");
+    if kind == "ContainerResource" {
+        source.get("container").need("must specify a container");
+    }
+
+    let utilization = source.get("target.averageUtilization");
+    let average = source.get("target.averageValue");
+    if !average.is_set() {
+        utilization.need("must set either a target raw value or a target utilization");
+    } else if utilization.is_set() {
+        average.forbidden("may not set both a target raw value and a target utilization");
+    }
+}
+
+/// Checks a metric that another API serves under a name.
+fn named_source(kind: &str, source: &Cursor<'_>) {
+    source.get("metric.name").need("must specify a metric name");
+    if kind == "Object" {
+        source.get("describedObject").require_all(&["kind", "name"]);
+    }
+
+    let value = source.get("target.value");
+    let average = source.get("target.averageValue");
+    match (kind, value.is_set(), average.is_set()) {
+        ("Pods", _, false) => average.missing("must specify a positive target averageValue"),
+        ("Object", false, false) => {
+            average.missing("must set either a target value or averageValue")
+        }
+        ("External", false, false) => {
+            average.missing("must set either a target value for metric or a per-pod target")
+        }
+        ("External", true, true) => {
+            value.forbidden("may not set both a target value for metric and a per-pod target")
+        }
+        _ => {}
     }
 }

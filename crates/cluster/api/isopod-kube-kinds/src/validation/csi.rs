@@ -19,8 +19,6 @@ pub(super) fn driver(spec: &Cursor<'_>, old: Option<&Value>) {
     {
         lifetime.within(600.., "may not specify a duration less than 10 minutes");
     }
-    spec.find("nodeAllocatableUpdatePeriodSeconds")
-        .inspect(|period| period.within(10.., "must be greater than or equal to 10 seconds"));
     let modes = spec.get("volumeLifecycleModes");
     modes.items().for_each(|mode| mode.moved(modes.path.clone()).one_of("Persistent Ephemeral"));
     let Some(old) = old.map(|old| &old["spec"]) else { return };

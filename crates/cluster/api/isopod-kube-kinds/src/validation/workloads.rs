@@ -187,6 +187,7 @@ pub(super) fn stateful_set(spec: &Cursor<'_>, old: Option<&Value>) {
 
 pub(super) fn replication_controller(spec: &Cursor<'_>) {
     spec.get("replicas").non_negative();
+    spec.get("minReadySeconds").non_negative();
     spec.require_all(&["selector"]);
     if spec.get("template").required().is_some() {
         let labels = spec.get("template.metadata.labels").value;

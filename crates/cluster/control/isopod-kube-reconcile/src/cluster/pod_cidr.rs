@@ -6,10 +6,10 @@ use isopod_kube_types::Meta;
 use isopod_kube_types::core::Node;
 use isopod_kube_types::networking::ServiceCIDR;
 
-use crate::Cache;
 use crate::change::keys;
 use crate::controller::Controller;
 use crate::plan::Plan;
+use crate::{Cache, Limits};
 
 /// Every run allocates for the first node without a range only, on condition that the node is
 /// unchanged. The next node's turn comes when the cache shows that write, so no range is given twice.
@@ -56,9 +56,10 @@ impl Block {
         self.first | self.host_mask()
     }
 
-    /// Returns the first /24 or /64 of this block that overlaps none of `taken`.
-    fn first_free(self, taken: &[Self]) -> Option<String> {
-        let mut free = Self { prefix: self.prefix.max(if self.is_v6 { 64 } else { 24 }), ..self };
+    /// Returns the first range for a node in this block that overlaps none of `taken`.
+    fn first_free(self, taken: &[Self], limits: &Limits) -> Option<String> {
+        let prefix = if self.is_v6 { limits.node_prefix_v6 } else { limits.node_prefix_v4 };
+        let mut free = Self { prefix: self.prefix.max(prefix), ..self };
         for other in taken.iter().filter(|other| other.is_v6 == self.is_v6) {
             if other.first <= free.last() && free.first <= other.last() {
                 free.first = (other.last() | free.host_mask()).checked_add(1)?;
@@ -96,7 +97,7 @@ fn reconcile<'a>(plan: &mut Plan<'a>, node: &'a Node) {
         assigned.chain(services).filter_map(|own| Block::parse(own)).collect();
     taken.sort_by_key(|block| block.first);
 
-    let allocate = |cidr: &String| Block::parse(cidr)?.first_free(&taken);
+    let allocate = |cidr: &String| Block::parse(cidr)?.first_free(&taken, plan.limits);
     let Some(ranges) = plan.settings.cluster_cidrs.iter().map(allocate).collect::<Option<Vec<_>>>()
     else {
         let message = format!("Node {} status is now: CIDRNotAvailable", node.name());
@@ -106,4 +107,26 @@ fn reconcile<'a>(plan: &mut Plan<'a>, node: &'a Node) {
         new.spec.pod_cidr = ranges[0].clone();
         new.spec.pod_cidrs = ranges;
     });
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_range_of_another_size_avoids_the_existing_ones() {
+        let taken =
+            ["10.42.0.0/24", "10.42.1.0/24", "fd42::/64"].map(|it| Block::parse(it).unwrap());
+        for (cluster, prefix, expected) in [
+            ("10.42.0.0/16", 22, Some("10.42.4.0/22")),
+            ("10.42.0.0/16", 26, Some("10.42.2.0/26")),
+            ("10.42.0.0/16", 16, None),
+            ("fd42::/56", 80, Some("fd42:0:0:1::/80")),
+        ] {
+            let limits =
+                Limits { node_prefix_v4: prefix, node_prefix_v6: prefix, ..Limits::default() };
+            let free = Block::parse(cluster).unwrap().first_free(&taken, &limits);
+            assert_eq!(free.as_deref(), expected);
+        }
+    }
 }

@@ -32,6 +32,19 @@ pub(super) const COMPONENTS: &[Component] = &[
 
 const VERBOSITY: Rule = Rule::new("v", Any, "--debug adds detail to the log");
 const PROFILING: Rule = Rule::new("profiling", Any, "there is no Go profiler");
+const FEATURE_GATES: Rule = Rule::new(
+    "feature-gates",
+    When(agrees_with_features),
+    "features cannot be switched; docs/from-k3s.md lists the gates that are always on or off",
+);
+/// Gates of Kubernetes, past and present, whose features isopod always has.
+const FEATURES_ON: &str = "CSIStorageCapacity EphemeralContainers InPlacePodVerticalScaling \
+    IPv6DualStack MixedProtocolLBService PodLevelResources PodSecurity RecursiveReadOnlyMounts \
+    RotateKubeletServerCertificate ServerSideApply SidecarContainers TTLAfterFinished \
+    UserNamespacesSupport ValidatingAdmissionPolicy WatchList";
+/// Gates whose features it never has.
+const FEATURES_OFF: &str =
+    "AllAlpha ClusterTrustBundle ImageVolume MutatingAdmissionPolicy NodeSwap";
 const TLS_VERSION: Rule = Rule::new(
     "tls-min-version",
     Only(&["VersionTLS10", "VersionTLS11", "VersionTLS12"]),
@@ -45,7 +58,7 @@ const TLS_SUITES: Rule = Rule::new(
 
 #[rustfmt::skip]
 pub(crate) const API_SERVER: &[Rule] = &[
-    VERBOSITY, PROFILING, TLS_VERSION, TLS_SUITES,
+    VERBOSITY, FEATURE_GATES, PROFILING, TLS_VERSION, TLS_SUITES,
     Rule::new("allow-privileged", Only(&["true"]), "privileged pods are refused only by the PodSecurity plugin"),
     Rule::new("audit-log-format", Only(&["json"]), "the audit log is JSON"),
     Rule::new("audit-log-mode", Only(&["batch", "blocking"]), "each event is written at once, and a failure does not fail its request"),
@@ -60,7 +73,8 @@ pub(crate) const API_SERVER: &[Rule] = &[
 
 #[rustfmt::skip]
 pub(crate) const CONTROLLER_MANAGER: &[Rule] = &[
-    VERBOSITY, PROFILING,
+    VERBOSITY, FEATURE_GATES, PROFILING,
+    Rule::new("cloud-provider", Only(&["", "external"]), "no controller talks to a cloud"),
     Rule::new("leader-elect", Any, "a leader is always elected"),
     Rule::new("use-service-account-credentials", Only(&["false"]), "all controllers share one certificate"),
 ];
@@ -78,7 +92,7 @@ const CLOUD_CONTROLLER: &[Rule] = &[
 
 #[rustfmt::skip]
 pub(crate) const KUBELET: &[Rule] = &[
-    VERBOSITY, TLS_VERSION, TLS_SUITES,
+    VERBOSITY, FEATURE_GATES, TLS_VERSION, TLS_SUITES,
     Rule::new("anonymous-auth", Any, "the node's API always needs credentials"),
     Rule::new("authentication-token-webhook", Only(&["true"]), "the node's API always accepts tokens"),
     Rule::new("authorization-mode", Any, "the API server always authorizes requests to the node"),
@@ -95,7 +109,7 @@ pub(crate) const KUBELET: &[Rule] = &[
 
 #[rustfmt::skip]
 const PROXY: &[Rule] = &[
-    VERBOSITY,
+    VERBOSITY, FEATURE_GATES,
     Rule::new("healthz-bind-address", Any, "Services are routed without a port for health or metrics"),
     Rule::new("metrics-bind-address", Any, "Services are routed without a port for health or metrics"),
     Rule::new("proxy-mode", Any, "Services are routed with nftables"),
@@ -107,6 +121,19 @@ const PROXY: &[Rule] = &[
 pub(crate) fn split_argument(argument: &str) -> (&str, &str) {
     let argument = argument.trim_start_matches('-');
     argument.split_once('=').unwrap_or((argument, "true"))
+}
+
+/// Returns whether each gate of a list such as `A=true,B=false` has the value that isopod implements.
+fn agrees_with_features(list: &str) -> bool {
+    list.split(',').map(str::trim).filter(|gate| !gate.is_empty()).all(|gate| {
+        let (name, value) = gate.split_once('=').unwrap_or((gate, ""));
+        let known = match value.to_ascii_lowercase().as_str() {
+            "true" => FEATURES_ON,
+            "false" => FEATURES_OFF,
+            _ => "",
+        };
+        known.split_whitespace().any(|own| own == name)
+    })
 }
 
 /// Returns whether a list allows each suite that is served, so that nothing outside it is used.
