@@ -140,7 +140,8 @@ pub(crate) struct NodeProcesses<'a> {
 
 impl NodeProcesses<'_> {
     pub(crate) fn child(&self, name: &'static str, arguments: Option<Vec<OsString>>) -> Child {
-        Child { name, pid_file: self.directory.join(format!("{name}.pid")), arguments }
+        let serves_pods = name == "kube-network" && has_node(self.flags);
+        Child { name, pid_file: self.directory.join(format!("{name}.pid")), arguments, serves_pods }
     }
 
     pub(crate) fn kubeconfig(&self, file: &str) -> PathBuf {

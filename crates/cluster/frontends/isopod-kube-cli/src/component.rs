@@ -33,7 +33,7 @@ pub(crate) const NODE_FLAGS: &[Flag] = &[
     text("resolv-conf", ' ', "Resolver configuration to use in place of the host's"),
 ];
 
-/// Runs a component until it fails, or until SIGTERM or SIGINT.
+/// Runs a component until it fails or loses its pid file, or until SIGTERM or SIGINT.
 pub(crate) fn run<F: Future<Output = Outcome>>(
     flags: &Parsed,
     agent: &str,
@@ -44,9 +44,18 @@ pub(crate) fn run<F: Future<Output = Outcome>>(
         server.trim_end_matches('/').clone_into(&mut config.server);
     }
     let component = start(Client::new(&config, agent)?, &config)?;
-    let _lock = path(flags, "pid-file").map(|file| supervisor::lock_pid_file(&file)).transpose()?;
+    let pid_file = path(flags, "pid-file");
+    let lock = pid_file.as_deref().map(supervisor::lock_pid_file).transpose()?;
+    let orphaned = async {
+        match pid_file.as_deref().zip(lock.as_ref()) {
+            Some((path, locked)) => supervisor::await_loss(path, locked).await,
+            None => std::future::pending().await,
+        }
+    };
+
     process::run(flags.on("debug"), async {
         tokio::select! {
+            () = orphaned => Err(anyhow!("stopping, since the pid file was deleted or replaced")),
             outcome = component => outcome.map_err(|error| anyhow!("{}", isopod_base::chain(error.as_ref()))),
             _ = signals::stop()? => Ok(()),
         }

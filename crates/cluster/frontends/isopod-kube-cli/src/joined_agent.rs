@@ -30,7 +30,7 @@ use crate::supervisor::{self, Supervisor};
 use crate::{agent, component, join, pki, process};
 
 const CREDENTIALS: &str = "agent/credentials.json";
-const PID_FILE: &str = "agent/supervisor.pid";
+pub(crate) const PID_FILE: &str = "agent/supervisor.pid";
 const RENEWAL_RETRY_S: i64 = 2;
 const FUTURE_RETRY_S: i64 = 30;
 const TRUST_DELAY: Duration = Duration::from_millis(200);
@@ -129,7 +129,7 @@ pub(crate) async fn run(flags: &Parsed) -> Result<()> {
             error = machine.run() => error,
         }
     })?;
-    let supervisor = Supervisor::start(children);
+    let supervisor = Supervisor::start(children)?;
     tracing::info!(node = node.name, server = node.url, "joined the cluster");
     let outcome = work.await;
     supervisor.stop().await;

@@ -18,10 +18,13 @@ use crate::membership::{self, Membership};
 use crate::operations::service;
 use crate::pki::{self, Pki};
 use crate::process::{self, addresses, split};
-use crate::supervisor::Supervisor;
+use crate::supervisor::{self, Supervisor};
 use crate::{
     Action, agent, children, component, control, host, join, joined_agent, k3s, kubeconfig, network,
 };
+
+/// The file in the data directory that a server locks while it supervises its children.
+pub(crate) const PID_FILE: &str = "server/supervisor.pid";
 
 pub(crate) const FLAGS: &[&[Flag]] = &[
     OWN_FLAGS,
@@ -88,7 +91,7 @@ pub(crate) static COMMAND: Action = Action {
     names: &["server"],
     usage: "[OPTIONS]",
     summary: "Run a Kubernetes cluster on this machine",
-    details: "It creates its CA, embeds its store and writes a kubeconfig. It runs the controllers, the scheduler and, as root, a node. Pods keep running when it stops.",
+    details: "It creates its CA, embeds its store and writes a kubeconfig. It runs the controllers, the scheduler and, as root, a node. Pods keep running when it stops, and after SIGTERM so do cluster DNS and Ingress.",
     examples: &[
         ("server", "Start with the defaults"),
         ("server -d ./cluster -o ./kubeconfig --bind-address 127.0.0.1", "Keep everything local"),
@@ -111,7 +114,7 @@ async fn start(flags: &Parsed) -> Result<()> {
     k3s::check(flags)?;
     addresses(flags, "node-external-ip")?;
     let group = flags.get("write-kubeconfig-group").map(kubeconfig::group_id).transpose()?;
-    let hardening = AccessFlags::from_arguments(flags)?.hardening()?;
+    let mut hardening = AccessFlags::from_arguments(flags)?.hardening()?;
     if children::has_node(flags) && !flags.on("witness") {
         agent::check_flags(flags)?;
     }
@@ -155,6 +158,8 @@ async fn start(flags: &Parsed) -> Result<()> {
     // Joining servers and snapshots get all CAs, also where an external datastore leaves this one unused.
     Pki::open(&directory.join("pki/peer"))?;
     let authorities = ca.current();
+    // Running pods keep their tokens when `service-account-issuer` names another issuer.
+    hardening.other_issuers.push(config.service_account_issuer.clone());
     let tls = credentials.configure(&mut config, &authorities)?;
     let server = Server::start_hardened(config, hardening, storage)
         .await
@@ -185,7 +190,8 @@ async fn start(flags: &Parsed) -> Result<()> {
             error = machine.run() => error,
         }
     })?;
-    let supervisor = Supervisor::start(children);
+    let _lock = supervisor::lock_pid_file(&data.join(PID_FILE))?;
+    let supervisor = Supervisor::start(children)?;
     let served = process::serve(Arc::clone(&server), listener, tls, end).await;
     if let Some(member) = &member {
         member.stop().await;

@@ -1,7 +1,8 @@
 //! Keeps a server's or an agent's child processes running.
 //!
-//! A child locks its pid file for as long as it lives. It outlives a killed server, so that DNS and
-//! Ingress keep answering. The next server adopts it if its binary and arguments are the same.
+//! A child locks its pid file for as long as it lives. All outlive a killed server, and the one with
+//! DNS and Ingress also a terminated one. The next server adopts a child if its binary and arguments
+//! are the same.
 
 use std::ffi::OsString;
 use std::fs::{File, TryLockError};
@@ -19,11 +20,13 @@ use rustix::process::{
     Pid, PidfdFlags, Signal, WaitOptions, pidfd_open, pidfd_send_signal, waitpid,
 };
 use tokio::io::unix::AsyncFd;
+use tokio::signal::unix::{self, SignalKind};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 const RESTART_MIN: Duration = Duration::from_millis(100);
 const RESTART_MAX: Duration = Duration::from_secs(30);
+const PID_FILE_POLL: Duration = Duration::from_secs(5);
 const STOP_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A process of this binary.
@@ -33,26 +36,43 @@ pub(crate) struct Child {
     pub(crate) pid_file: PathBuf,
     /// Its flags, or `None` if it must not run.
     pub(crate) arguments: Option<Vec<OsString>>,
+    /// Whether pods or their clients depend on it, so that it stays as the pods do.
+    pub(crate) serves_pods: bool,
 }
 
 /// The tasks that watch the children.
 pub(crate) struct Supervisor {
     tasks: JoinSet<()>,
-    is_stopping: watch::Sender<bool>,
+    stop: watch::Sender<Stop>,
+    interrupts: unix::Signal,
+}
+
+/// The extent of a stop.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Stop {
+    /// Sites and names stay available, as they do when k3s stops.
+    KeepServing,
+    /// After Ctrl-C, nothing is left to write to the terminal or to hold the ports.
+    Everything,
 }
 
 impl Supervisor {
-    pub(crate) fn start(children: Vec<Child>) -> Self {
-        let (mut tasks, is_stopping) = (JoinSet::new(), watch::Sender::new(false));
+    pub(crate) fn start(children: Vec<Child>) -> Result<Self> {
+        let interrupts = unix::signal(SignalKind::interrupt())?;
+        let stop = watch::Sender::new(Stop::KeepServing);
+        let mut tasks = JoinSet::new();
         for child in children {
-            tasks.spawn(keep_running(child, is_stopping.subscribe()));
+            tasks.spawn(keep_running(child, stop.subscribe()));
         }
-        Self { tasks, is_stopping }
+        Ok(Self { tasks, stop, interrupts })
     }
 
-    /// Stops the children. Pods keep running.
-    pub(crate) async fn stop(self) {
-        self.is_stopping.send_replace(true);
+    /// Stops the children. Pods keep running, and so does the child that serves them, unless this
+    /// process got SIGINT.
+    pub(crate) async fn stop(mut self) {
+        let was_interrupted =
+            tokio::time::timeout(Duration::ZERO, self.interrupts.recv()).await.is_ok();
+        self.stop.send_replace(if was_interrupted { Stop::Everything } else { Stop::KeepServing });
         self.tasks.join_all().await;
     }
 }
@@ -71,7 +91,70 @@ pub(crate) fn lock_pid_file(path: &Path) -> Result<File> {
     Ok(file)
 }
 
-async fn keep_running(child: Child, mut is_stopping: watch::Receiver<bool>) {
+/// Pends until a locked pid file is deleted or replaced, as with its data directory. No supervisor
+/// can find the process after that.
+pub(crate) async fn await_loss(path: &Path, locked: &File) {
+    let inode = locked.metadata().map(|file| file.ino()).ok();
+    loop {
+        tokio::time::sleep(PID_FILE_POLL).await;
+        match std::fs::metadata(path) {
+            Ok(found) if Some(found.ino()) != inode => return,
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound => return,
+            _ => {}
+        }
+    }
+}
+
+/// Stops the add-ons whose pid file is in a folder, and returns whether they ran.
+pub(crate) async fn stop_addons(folder: &Path) -> bool {
+    let Some(mut process) = Process::holding(&folder.join("kube-network.pid")) else {
+        return false;
+    };
+    process.stop().await;
+    true
+}
+
+/// Stops the add-ons that a stopped server or agent has left in another folder, as when an agent
+/// becomes a server. Two of them would overwrite each other's rules.
+async fn stop_abandoned_addons(own_pid_file: &Path) {
+    let processes = std::fs::read_dir("/proc").into_iter().flatten().flatten();
+    let pid_files = Vec::from_iter(processes.filter_map(|entry| addons_pid_file(&entry.path())));
+
+    for pid_file in pid_files.iter().filter(|file| *file != own_pid_file) {
+        let Some(folder) = pid_file.parent() else { continue };
+        if !is_held(&folder.join("supervisor.pid")) && stop_addons(folder).await {
+            tracing::info!(folder = %folder.display(), "stopped the add-ons of an earlier node");
+        }
+    }
+}
+
+/// Returns the pid file of the process at `/proc/PID`, if it runs a node's add-ons on this host.
+fn addons_pid_file(process: &Path) -> Option<PathBuf> {
+    let line = std::fs::read_to_string(process.join("cmdline")).ok()?;
+    let words = Vec::from_iter(line.split('\0'));
+    let ["isopod", "kube-network", pid_flag, ..] = words[..] else { return None };
+
+    let is_shared = |kind: &str| {
+        let namespace = |process: &Path| std::fs::read_link(process.join("ns").join(kind)).ok();
+        namespace(process) == namespace(Path::new("/proc/self"))
+    };
+    let is_root = std::fs::metadata(process).ok()?.uid() == 0;
+    let is_here = is_root && is_shared("net") && is_shared("mnt");
+    let has_node = words.contains(&"--disable-agent=false");
+    pid_flag.strip_prefix("--pid-file=").filter(|_| is_here && has_node).map(PathBuf::from)
+}
+
+/// Returns whether a process holds a pid file.
+pub(crate) fn is_held(pid_file: &Path) -> bool {
+    let is_locked = |file: File| matches!(file.try_lock_shared(), Err(TryLockError::WouldBlock));
+    File::open(pid_file).is_ok_and(is_locked)
+}
+
+async fn keep_running(child: Child, mut is_stopping: watch::Receiver<Stop>) {
+    if child.serves_pods {
+        stop_abandoned_addons(&child.pid_file).await;
+    }
+
     let mut backoff = Backoff::new(RESTART_MIN, RESTART_MAX, 0);
     loop {
         let began = Instant::now();
@@ -79,7 +162,14 @@ async fn keep_running(child: Child, mut is_stopping: watch::Receiver<bool>) {
             Ok(None) => return,
             Ok(Some(mut process)) => tokio::select! {
                 () = process.ended() => tracing::warn!("{} ended; starting it again", child.name),
-                _ = is_stopping.changed() => return process.stop().await,
+                _ = is_stopping.changed() => {
+                    if child.serves_pods && *is_stopping.borrow() == Stop::KeepServing {
+                        return tracing::info!(
+                            "cluster DNS and Ingress keep running; `isopod cluster stop-addons` stops them"
+                        );
+                    }
+                    return process.stop().await;
+                }
             },
             Err(error) => tracing::error!("cannot start {}: {error:#}", child.name),
         }
@@ -100,7 +190,7 @@ impl Child {
             .arguments
             .as_ref()
             .map(|flags| [&["isopod".into(), self.name.into(), pid_flag], &flags[..]].concat());
-        if let Some(mut running) = self.running() {
+        if let Some(mut running) = Process::holding(&self.pid_file) {
             if words.as_deref().is_some_and(|words| running.is_running(words)) {
                 return Ok(Some(running));
             }
@@ -118,15 +208,6 @@ impl Child {
             command.stdin(Stdio::null()).stdout(Stdio::null()).process_group(0).spawn()?;
         Ok(Some(Process::open(Pid::from_child(&spawned))?))
     }
-
-    /// Returns the process that holds the pid file.
-    fn running(&self) -> Option<Process> {
-        let file = File::open(&self.pid_file).ok()?;
-        let pid = std::io::read_to_string(&file).ok()?.trim().parse().ok()?;
-        let process = Process::open(Pid::from_raw(pid)?).ok()?;
-        // The lock is tested after the pidfd is open, so the ID cannot have been reused.
-        matches!(file.try_lock_shared(), Err(TryLockError::WouldBlock)).then_some(process)
-    }
 }
 
 struct Process {
@@ -141,6 +222,14 @@ impl Process {
     )]
     fn open(pid: Pid) -> std::io::Result<Self> {
         Ok(Self { pid, pidfd: AsyncFd::new(pidfd_open(pid, PidfdFlags::empty())?)? })
+    }
+
+    /// Returns the process that holds a pid file.
+    fn holding(pid_file: &Path) -> Option<Self> {
+        let pid = std::fs::read_to_string(pid_file).ok()?.trim().parse().ok()?;
+        let process = Self::open(Pid::from_raw(pid)?).ok()?;
+        // The lock is tested after the pidfd is open, so the ID cannot have been reused.
+        is_held(pid_file).then_some(process)
     }
 
     /// Returns whether it runs this binary with these arguments.

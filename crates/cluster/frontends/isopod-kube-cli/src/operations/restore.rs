@@ -78,6 +78,8 @@ fn restore(flags: &Parsed) -> Result<()> {
     if !is_confirmed(flags, restore.replaces_store())? {
         return Ok(());
     }
+    // Their caches and credentials belong to the cluster that is being replaced.
+    block_on(async { Ok(crate::supervisor::stop_addons(&directory).await) })?;
     print_next_steps("Restored", restore.commit()?)
 }
 

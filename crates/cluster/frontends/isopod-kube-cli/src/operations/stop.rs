@@ -1,0 +1,48 @@
+//! `isopod cluster stop-addons`: ends the DNS and Ingress that a stopped server or agent has left.
+
+use std::io::Write;
+
+use anyhow::{Context, Result, ensure};
+use isopod_command::output::stdout;
+use isopod_command::{Operands, Parsed, text};
+
+use crate::{Action, joined_agent, process, server, supervisor};
+
+pub(crate) static COMMAND: Action = Action {
+    names: &["stop-addons"],
+    usage: "[OPTIONS]",
+    summary: "Stop cluster DNS and Ingress on a machine whose server or agent is stopped",
+    details: "They keep running after SIGTERM, as the pods do. This frees ports 80 and 443. The next start of the server or agent brings them back.",
+    examples: &[("stop-addons", "Stop them after `systemctl stop isopod-server`")],
+    flags: &[&[text("data-dir", 'd', "Directory for state (default: /var/lib/isopod/cluster)")]],
+    operands: Operands::None,
+    run: |(), flags| process::run(false, run(&flags)),
+    ..Action::DEFAULT
+};
+
+async fn run(flags: &Parsed) -> Result<()> {
+    let data = process::data_directory(flags)?;
+    let mut folders = ["server", "agent"].map(|name| data.join(name)).to_vec();
+    folders.retain(|folder| folder.exists());
+    ensure!(
+        !folders.is_empty(),
+        "{} is not the data directory of a server or an agent; name it with --data-dir",
+        data.display()
+    );
+    for folder in &folders {
+        folder.read_dir().with_context(|| format!("cannot read {}; use sudo", folder.display()))?;
+    }
+
+    let supervisors = [server::PID_FILE, joined_agent::PID_FILE];
+    ensure!(
+        !supervisors.iter().any(|file| supervisor::is_held(&data.join(file))),
+        "the server or agent is running, and would start the add-ons again; stop it first"
+    );
+
+    let mut was_running = false;
+    for folder in &folders {
+        was_running |= supervisor::stop_addons(folder).await;
+    }
+    let outcome = if was_running { "Stopped the add-ons." } else { "The add-ons are not running." };
+    Ok(writeln!(stdout(), "{outcome}")?)
+}
