@@ -1,12 +1,14 @@
 //! The objects that the add-ons need once for the whole cluster. Only servers write them.
 
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use isopod_kube_client::{Client, Key, Resource};
-use isopod_kube_network::decode;
+use isopod_kube_network::{SERVICE_NAME_LABEL, decode};
 use isopod_kube_types::core::{Protocol, ServicePort};
-use isopod_kube_types::discovery::EndpointPort;
+use isopod_kube_types::discovery::{AddressType, Endpoint, EndpointPort, EndpointSlice};
+use isopod_kube_types::meta::ObjectMeta;
 use isopod_kube_types::{IntOrString, Json, Kind, Meta, PartialObject};
 use serde_json::Value;
 
@@ -14,10 +16,11 @@ use crate::context::{Context, delete_options, settle, started_queue};
 use crate::error::{Error, Result};
 use crate::{dns, ingress, storage};
 
-const MANAGED_BY: &str = "app.kubernetes.io/managed-by";
-const MANAGER: &str = "isopod-addons";
+pub(crate) const MANAGED_BY: &str = "app.kubernetes.io/managed-by";
+pub(crate) const MANAGER: &str = "isopod-addons";
+const SLICE_MANAGED_BY: &str = "endpointslice.kubernetes.io/managed-by";
 /// The annotation of a Node whose machine has joined with `isopod server` or `isopod agent`.
-const ROLE_ANNOTATION: &str = "isopod.io/role";
+pub(crate) const ROLE_ANNOTATION: &str = "isopod.io/role";
 
 /// The treatment of a built-in object that exists already.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -42,12 +45,15 @@ pub(crate) async fn run(context: Arc<Context>) -> Result<()> {
 
     let dns = dns::service(&context.options.cluster_dns);
     let storage_class = |class| BuiltIn::new(Resource::STORAGE_CLASSES, class, Existing::Keep);
-    let objects = [
+    let mut objects = vec![
         ("coredns", BuiltIn::new(Resource::SERVICES, dns, Existing::Update)),
         ("traefik", BuiltIn::new(Resource::INGRESS_CLASSES, ingress::class(), Existing::Keep)),
         ("local-storage", storage_class(storage::default_class())),
         ("local-storage", storage_class(storage::sized_class())),
     ];
+    for slice in dns::published_slices(&context) {
+        objects.push(("coredns", BuiltIn::new(Resource::ENDPOINT_SLICES, slice, Existing::Update)));
+    }
 
     let mut tasks = tokio::task::JoinSet::new();
     for (addon, object) in objects {
@@ -133,6 +139,26 @@ pub(crate) fn service_port(name: &str, protocol: Protocol, number: u16) -> Servi
         target_port: IntOrString::Int(number.into()),
         ..ServicePort::default()
     }
+}
+
+/// Returns the empty slice of a built-in Service for one address family.
+pub(crate) fn slice(service: &Key, is_v6: bool, ports: Vec<EndpointPort>) -> EndpointSlice {
+    let (suffix, family) =
+        if is_v6 { ("ipv6", AddressType::Ipv6) } else { ("ipv4", AddressType::Ipv4) };
+    let mut metadata = ObjectMeta::named(&service.namespace, &format!("{}-{suffix}", service.name));
+    metadata.labels.extend([
+        (SERVICE_NAME_LABEL, service.name.as_str()),
+        (SLICE_MANAGED_BY, MANAGER),
+        (MANAGED_BY, MANAGER),
+    ]);
+    EndpointSlice { metadata, address_type: Some(family), ports, ..EndpointSlice::default() }
+}
+
+/// Returns a ready endpoint.
+pub(crate) fn endpoint(address: IpAddr) -> Endpoint {
+    let mut endpoint = Endpoint { addresses: vec![address.to_string()], ..Endpoint::default() };
+    endpoint.conditions.ready = Some(true);
+    endpoint
 }
 
 /// Returns the port of a slice that belongs to a [`service_port`].

@@ -176,6 +176,7 @@ pub async fn run_with(client: Client, options: Options, edge: EdgeOptions) -> Re
         ("servicelb", Box::pin(balancer::run(context.clone()))),
         ("traefik", Box::pin(certificates::run(context.clone(), edge.acme.clone()))),
         ("traefik", Box::pin(ingress::run(context.clone(), edge, policies))),
+        ("traefik", Box::pin(ingress::publish_service(context.clone()))),
         ("metrics-server", Box::pin(metrics::run(context.clone()))),
         ("local-storage", Box::pin(storage::run(context.clone()))),
         ("manifests", Box::pin(manifests::run(context.clone()))),

@@ -75,7 +75,7 @@ pub(crate) async fn run(context: Arc<Context>, latest: watch::Sender<Latest>) ->
         snapshot.node = context.node();
         snapshot.proxies = proxies(&context);
         if context.is_enabled("coredns") {
-            snapshot.dns.clone_from(&context.options.cluster_dns);
+            snapshot.dns = crate::dns::addresses(&context);
         }
         let snapshot = Arc::new(snapshot);
         latest.send_replace(Some(Arc::clone(&snapshot)));

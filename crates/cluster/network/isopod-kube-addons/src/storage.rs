@@ -29,6 +29,10 @@ const PROVISIONED_BY: &str = "pv.kubernetes.io/provisioned-by";
 const NODE_ANNOTATION: &str = "local.path.provisioner/selected-node";
 /// The parameter of a class whose volumes are file systems of the claimed size.
 const ENFORCE_SIZE: &str = "enforceSize";
+/// The parameter of a class whose volumes are in another directory, as on a second disk.
+const NODE_PATH: &str = "nodePath";
+/// The annotation that keeps that directory for a volume, which may outlive its class.
+const NODE_PATH_ANNOTATION: &str = "isopod.io/node-path";
 /// The name of the size among resources.
 const STORAGE: &str = "storage";
 /// Measuring a directory reads all of its inodes, so it is rare.
@@ -49,6 +53,8 @@ enum StorageError {
     InvalidSize,
     #[error("The class's {ENFORCE_SIZE} is {0:?}, not true or false")]
     InvalidParameter(String),
+    #[error("The class's {NODE_PATH} is {0:?}, not an absolute path without `..`")]
+    InvalidNodePath(String),
     #[error("Cannot create the volume: {cause}. {hint}")]
     Create { cause: io::Error, hint: &'static str },
     #[error("Cannot grow the volume {name}: {cause}{hint}")]
@@ -59,8 +65,8 @@ enum StorageError {
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 enum Job {
-    /// Mounts the volumes that exist, as after a reboot.
-    Mount,
+    /// Mounts the volumes that exist in a directory, as after a reboot.
+    Mount(PathBuf),
     Provision(Key),
     Grow(Key),
     Reclaim(Key),
@@ -71,7 +77,7 @@ pub(crate) async fn run(context: Arc<Context>) -> error::Result<()> {
         return Ok(());
     }
     let queue = WorkQueue::new();
-    queue.add(Job::Mount);
+    queue.add(Job::Mount(context.options.storage_directory.clone()));
     if context.is_enabled("local-storage") {
         watch(&context, &queue);
     }
@@ -89,8 +95,8 @@ async fn work(context: &Context, queue: &WorkQueue<Job>) -> error::Result<()> {
     loop {
         let job = queue.next().await;
         let result = match &job {
-            Job::Mount => {
-                let directory = context.options.storage_directory.clone();
+            Job::Mount(directory) => {
+                let directory = directory.clone();
                 spawn_blocking(move || mount_all(&directory)).await?
             }
             Job::Provision(key) => provision::provision(context, key).instrument(job.span()).await,
@@ -104,7 +110,7 @@ async fn work(context: &Context, queue: &WorkQueue<Job>) -> error::Result<()> {
 impl Job {
     fn span(&self) -> tracing::Span {
         match self {
-            Self::Mount => tracing::Span::none(),
+            Self::Mount(_) => tracing::Span::none(),
             Self::Provision(key) | Self::Grow(key) => tracing::info_span!("claim", %key),
             Self::Reclaim(key) => tracing::info_span!("volume", %key),
         }
@@ -119,7 +125,13 @@ fn watch(context: &Context, queue: &WorkQueue<Job>) {
     });
 
     let on_volume = queue.clone();
+    let node = context.node_name().to_owned();
     context.informers.volumes().on_change(move |change| {
+        let volume = change.object();
+        let is_new_here = change.old.is_none() && volume.annotation(NODE_ANNOTATION) == Some(&node);
+        if let Some(directory) = volume.annotation(NODE_PATH_ANNOTATION).filter(|_| is_new_here) {
+            on_volume.add(Job::Mount(directory.into()));
+        }
         if change.object().status.phase == Some(VolumePhase::Released) {
             on_volume.add(Job::Reclaim(change.object().key()));
         }
@@ -159,6 +171,12 @@ fn is_own(context: &Context, volume: &PersistentVolume) -> bool {
         && volume.annotation(NODE_ANNOTATION) == Some(context.node_name())
 }
 
+/// Returns the directory in which this node has made a volume.
+fn directory_of(context: &Context, volume: &PersistentVolume) -> PathBuf {
+    let parent = volume.annotation(NODE_PATH_ANNOTATION).map(Path::new);
+    parent.unwrap_or(&context.options.storage_directory).join(volume.name())
+}
+
 async fn reclaim(context: &Context, key: &Key) -> Result<()> {
     // The cache may predate a change of the reclaim policy, and deleted data does not come back.
     let found = context.client.find(&Resource::PERSISTENT_VOLUMES, key).await?;
@@ -169,13 +187,11 @@ async fn reclaim(context: &Context, key: &Key) -> Result<()> {
         return Ok(());
     }
 
-    let directory = context.options.storage_directory.join(&key.name);
+    let directory = directory_of(context, &volume);
     let path = volume.spec.local.as_ref().map(|local| Path::new(&local.path));
     if !key.name.starts_with("pvc-") || path != Some(&directory.join(DATA)) {
-        let message = format!(
-            "The volume is not in {}; delete its data yourself",
-            context.options.storage_directory.display()
-        );
+        let message =
+            format!("The volume is not in {}; delete its data yourself", directory.display());
         context.events.warning(&volume.reference(), "VolumeFailedDelete", &message);
         return Ok(());
     }

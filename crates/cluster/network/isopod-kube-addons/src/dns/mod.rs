@@ -9,6 +9,7 @@ mod scoped;
 mod wire;
 mod worker;
 
+use std::collections::BTreeSet;
 use std::io;
 use std::net::{IpAddr, SocketAddr, TcpListener, UdpSocket};
 use std::sync::Arc;
@@ -21,7 +22,7 @@ use isopod_kube_types::meta::ObjectMeta;
 use rustix::net::{AddressFamily, SocketFlags, SocketType, sockopt};
 
 pub(crate) use self::worker::run_worker;
-use crate::builtin::{service_port, slice_port};
+use crate::builtin::{self, service_port, slice_port};
 use crate::context::{Context, settle, started_queue};
 use crate::error::Result;
 use crate::host::Route;
@@ -44,8 +45,53 @@ pub(crate) fn service_key() -> Key {
 /// them, so the host may run a server of its own on port 53. Without our Services, the port is 53.
 pub(crate) fn bind(context: &Context) -> io::Result<Vec<Sockets>> {
     let port = if context.is_enabled("kube-proxy") { 0 } else { PORT };
-    let addresses = context.options.cluster_dns.iter().filter(|_| context.is_enabled("coredns"));
-    addresses.map(|&address| Sockets::bind([SocketAddr::new(address, port); 2])).collect()
+    let addresses = addresses(context).into_iter().filter(|_| context.is_enabled("coredns"));
+    addresses.map(|address| Sockets::bind([SocketAddr::new(address, port); 2])).collect()
+}
+
+/// Returns all addresses at which this node's server answers.
+pub(crate) fn addresses(context: &Context) -> Vec<IpAddr> {
+    let own = context.options.cluster_dns.iter().copied();
+    let all = own.flat_map(|address| [address, endpoint_address(context, address)]);
+    BTreeSet::from_iter(all).into_iter().collect()
+}
+
+/// Returns the address that the Service lists as its endpoint. It is local on every node.
+///
+/// Another Service proxy needs one that is not a cluster IP, because kube-proxy refuses the host's
+/// connections that still have such a destination after their translation.
+fn endpoint_address(context: &Context, cluster_ip: IpAddr) -> IpAddr {
+    let alias = alias(context, cluster_ip).filter(|_| context.is_disabled("kube-proxy"));
+    alias.unwrap_or(cluster_ip)
+}
+
+/// Returns the last address of the pod range. It belongs to the cluster, and no pod gets it.
+fn alias(context: &Context, cluster_ip: IpAddr) -> Option<IpAddr> {
+    let mut ranges = context.options.cluster_cidrs.iter();
+    let range = ranges.find(|range| range.is_v6() == cluster_ip.is_ipv6())?;
+    Some(range.with_bits(range.last()))
+}
+
+/// Returns the slices of the Service, for other Service proxies.
+pub(crate) fn published_slices(context: &Context) -> Vec<EndpointSlice> {
+    let slice = |&cluster_ip: &IpAddr| {
+        let ports = vec![
+            slice_port(UDP_PORT_NAME, Protocol::Udp, PORT),
+            slice_port(TCP_PORT_NAME, Protocol::Tcp, PORT),
+        ];
+        let endpoints = vec![builtin::endpoint(endpoint_address(context, cluster_ip))];
+        EndpointSlice { endpoints, ..builtin::slice(&service_key(), cluster_ip.is_ipv6(), ports) }
+    };
+    context.options.cluster_dns.iter().map(slice).collect()
+}
+
+/// Removes the local routes that a start with other flags has left.
+fn remove_unused_routes(context: &Context) {
+    let used = if context.is_enabled("coredns") { addresses(context) } else { Vec::new() };
+    let own = context.options.cluster_dns.iter().copied();
+    let all = own.flat_map(|address| [Some(address), alias(context, address)]).flatten();
+    all.filter(|address| !used.contains(address))
+        .for_each(|address| Route::Local(address).remove());
 }
 
 impl Sockets {
@@ -91,11 +137,10 @@ pub(crate) async fn run(
     sockets: io::Result<Vec<Sockets>>,
     launch: Launch,
 ) -> Result<()> {
-    let addresses = &context.options.cluster_dns;
+    if context.options.node_name.is_some() {
+        remove_unused_routes(&context);
+    }
     if !context.is_enabled("coredns") {
-        if context.options.node_name.is_some() {
-            addresses.iter().for_each(|&address| Route::Local(address).remove());
-        }
         return Ok(());
     }
     let sockets = match sockets {

@@ -1,7 +1,9 @@
 //! The Ingress controller (`traefik`): feeds the proxy's worker, opens its ports, and writes the
 //! status. The worker gets routes and keys, and no access to the API.
 
+mod chart_config;
 mod placement;
+mod service;
 mod sources;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -22,6 +24,7 @@ use isopod_proxy::{Config, Port, Supervisor};
 use tokio::sync::watch;
 
 pub(crate) use self::placement::{class, on_placement_change, served, serves_here, serving_nodes};
+pub(crate) use self::service::publish_service;
 use self::sources::Sources;
 use crate::context::{Context, Task, settle, started_queue};
 use crate::error::{Error, Result};
@@ -54,6 +57,12 @@ pub(crate) async fn run(
     placement::report_ignored_fields(&context);
     let on_node = queue.clone();
     context.on_node_change(move || on_node.add(()));
+    let on_settings = queue.clone();
+    context.informers.services().on_change(move |change| {
+        if change.object().key() == service::key() {
+            on_settings.add(());
+        }
+    });
     let sources = Sources::start(&context, &queue).await;
     // No request may pass before the NetworkPolicies are known.
     policies.wait_for(Option::is_some).await.map_err(|_| Error::PoliciesUnknown)?;
@@ -98,6 +107,7 @@ impl Controller {
 
         config.sources = source_addresses(&self.context, &config);
         config.logs_requests = self.edge.logs_requests;
+        service::settings(&self.context).apply(&mut config);
         self.proxy.configure(config).await?;
         // An Event that a route is closed must not come before that is so.
         self.report(&ingresses, problems);
@@ -144,7 +154,7 @@ fn source_addresses(context: &Context, config: &Config) -> BTreeMap<IpAddr, IpAd
         let is_routed = context.options.backend != Backend::None;
         (is_routed && is_pod && !own.contains(endpoint)).then(|| (endpoint, gateway(own)))
     };
-    let endpoints = config.routes.iter().flat_map(|route| &route.endpoints);
+    let endpoints = config.routes.iter().flat_map(|route| route.all_endpoints());
     endpoints.filter_map(|endpoint| source_for(endpoint.ip())).collect()
 }
 

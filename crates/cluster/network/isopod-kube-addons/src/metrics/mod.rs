@@ -31,6 +31,7 @@ use crate::informers::decode;
 const NAMESPACE: &str = "kube-system";
 const SERVICE: &str = "metrics-server";
 const API_SERVICE: &str = "v1beta1.metrics.k8s.io";
+const READER_ROLE: &str = "system:aggregated-metrics-reader";
 const PORT_NAME: &str = "https";
 const PORT: u16 = 443;
 
@@ -73,6 +74,21 @@ message! {
     }
 }
 
+message! {
+    struct ClusterRole is "rbac.authorization.k8s.io/v1" "ClusterRole" {
+        metadata: ObjectMeta = always("metadata"),
+        rules: Vec<PolicyRule> = always("rules"),
+    }
+}
+
+message! {
+    struct PolicyRule {
+        api_groups: Vec<String> = always("apiGroups"),
+        resources: Vec<String> = always("resources"),
+        verbs: Vec<String> = always("verbs"),
+    }
+}
+
 /// Each server runs an instance, which its own API server uses.
 pub(crate) async fn run(context: Arc<Context>) -> Result<()> {
     let (Some(server), Some(&address)) =
@@ -89,8 +105,15 @@ pub(crate) async fn run(context: Arc<Context>) -> Result<()> {
         uninstall(client, &Resource::API_SERVICES, &Key::new("", API_SERVICE)).await;
         uninstall(client, &Resource::ENDPOINT_SLICES, &Key::new(NAMESPACE, &slice_name)).await;
         uninstall(client, &Resource::SERVICES, &Key::new(NAMESPACE, SERVICE)).await;
+        uninstall(&server.manifests_client, &Resource::CLUSTER_ROLES, &Key::new("", READER_ROLE))
+            .await;
         return Ok(());
     }
+
+    // Other implementations bring a role of this name, so it exists only with this one. Granting
+    // it takes the rights of the manifests' client.
+    let role = BuiltIn::new(Resource::CLUSTER_ROLES, reader_role(), Existing::Keep);
+    role.install(&server.manifests_client).await;
 
     let own_ca = Config::load(Some(&server.kubeconfig), None)?.ca.ok_or(Error::NoCa)?;
     let key = Key::new(NAMESPACE, "extension-apiserver-authentication");
@@ -134,6 +157,18 @@ pub(crate) async fn run(context: Arc<Context>) -> Result<()> {
         };
         settle(&queue, &(), "serve the metrics API", result.await);
     }
+}
+
+/// Returns the role by which `view`, and so `edit` and `admin`, may read metrics.
+fn reader_role() -> ClusterRole {
+    let mut metadata = ObjectMeta::named("", READER_ROLE);
+    metadata.labels.insert("rbac.authorization.k8s.io/aggregate-to-view", "true");
+    let rule = PolicyRule {
+        api_groups: vec![wire::GROUP.into()],
+        resources: ["nodes", "pods"].map(String::from).into(),
+        verbs: ["get", "list", "watch"].map(String::from).into(),
+    };
+    ClusterRole { metadata, rules: vec![rule] }
 }
 
 /// Builds TLS settings that demand the front proxy's client certificate.

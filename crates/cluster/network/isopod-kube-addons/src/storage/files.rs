@@ -66,7 +66,12 @@ pub(super) fn mount_all(storage: &Path) -> Result<()> {
     let volumes: Vec<PathBuf> =
         fs::read_dir(storage).into_iter().flatten().flatten().map(|e| e.path()).collect();
     let mut result = Ok(());
-    for path in volumes.into_iter().filter(|volume| volume.extension().is_none()) {
+    // A class's `nodePath` may hold other directories too.
+    let is_volume = |path: &PathBuf| {
+        let name = path.file_name().unwrap_or_default();
+        name.as_encoded_bytes().starts_with(b"pvc-") && path.extension().is_none()
+    };
+    for path in volumes.into_iter().filter(is_volume) {
         let mounted = mount(&path);
         result = result.and(mounted.map_err(|source| StorageError::File {
             action: "mount",

@@ -1,6 +1,6 @@
 //! Creates the volume of a claim that waits on this node.
 
-use std::path::Path;
+use std::path::{Component, Path};
 
 use isopod_base::chain;
 use isopod_kube_client::{Key, Resource};
@@ -17,8 +17,8 @@ use tokio::task::spawn_blocking;
 
 use super::files::{DATA, create};
 use super::{
-    ENFORCE_SIZE, NODE_ANNOTATION, PROVISIONED_BY, PROVISIONER, Result, STORAGE, StorageError,
-    bytes_of,
+    ENFORCE_SIZE, NODE_ANNOTATION, NODE_PATH, NODE_PATH_ANNOTATION, PROVISIONED_BY, PROVISIONER,
+    Result, STORAGE, StorageError, bytes_of,
 };
 use crate::context::Context;
 
@@ -108,7 +108,7 @@ fn ignored_fields(claim: &PersistentVolumeClaimSpec, class: &StorageClass) -> Ve
         ignored.push("spec.resources.limits".into());
     }
 
-    let unknown = parameters.keys().filter(|name| *name != ENFORCE_SIZE);
+    let unknown = parameters.keys().filter(|name| ![ENFORCE_SIZE, NODE_PATH].contains(name));
     ignored.extend(unknown.map(|name| format!("the class's parameters.{name}")));
     ignored.extend((!mount_options.is_empty()).then(|| "the class's mountOptions".into()));
     ignored.extend(other.iter().map(|(name, _)| format!("the class's {name}")));
@@ -128,7 +128,8 @@ async fn create_volume(context: &Context, claim: &PersistentVolumeClaim) -> Resu
     let bytes = bytes_of(size).ok_or(StorageError::InvalidSize)?.max(MIN_BYTES);
 
     let name = format!("pvc-{}", claim.uid());
-    let directory = context.options.storage_directory.join(&name);
+    let node_path = node_path(&class)?;
+    let directory = node_path.map_or(&*context.options.storage_directory, Path::new).join(&name);
     let path = directory.join(DATA);
     let created = spawn_blocking(move || create(&directory, is_sized.then_some(bytes))).await?;
     let hint = if is_sized { SIZED_HINT } else { "" };
@@ -137,6 +138,7 @@ async fn create_volume(context: &Context, claim: &PersistentVolumeClaim) -> Resu
     let mut metadata = ObjectMeta::named("", &name);
     metadata.annotations.insert(PROVISIONED_BY, PROVISIONER);
     metadata.annotations.insert(NODE_ANNOTATION, context.node_name());
+    metadata.annotations.extend(node_path.map(|path| (NODE_PATH_ANNOTATION, path)));
     let spec = volume_spec(context, claim, &class, *size, &path);
     let volume = PersistentVolume { metadata, spec, ..PersistentVolume::default() };
 
@@ -150,6 +152,17 @@ async fn create_volume(context: &Context, claim: &PersistentVolumeClaim) -> Resu
         Err(error) if error.is_conflict() => Ok(()),
         Err(error) => Err(error.into()),
     }
+}
+
+fn node_path(class: &StorageClass) -> Result<Option<&str>> {
+    let Some(text) = class.parameters.get_str(NODE_PATH).filter(|text| !text.is_empty()) else {
+        return Ok(None);
+    };
+    let path = Path::new(text);
+    if !path.is_absolute() || path.components().any(|part| part == Component::ParentDir) {
+        return Err(StorageError::InvalidNodePath(text.into()));
+    }
+    Ok(Some(text))
 }
 
 fn volume_spec(

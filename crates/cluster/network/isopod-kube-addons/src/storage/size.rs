@@ -8,7 +8,7 @@ use isopod_kube_volumes::disk_usage;
 use tokio::task::spawn_blocking;
 
 use super::files::{DATA, disk};
-use super::{Result, STORAGE, StorageError, bytes_of, is_own};
+use super::{Result, STORAGE, StorageError, bytes_of, directory_of, is_own};
 use crate::context::Context;
 
 /// Gives a bound claim the size that it requests: first its disk, then its volume, then its status.
@@ -29,7 +29,7 @@ pub(super) async fn grow(context: &Context, key: &Key) -> Result<()> {
     let Some(mut volume) = volume.filter(|volume| is_own(context, volume)) else { return Ok(()) };
 
     let bytes = bytes_of(&size).ok_or(StorageError::InvalidSize)?;
-    if let Some(disk) = disk(&context.options.storage_directory.join(&name.name))
+    if let Some(disk) = disk(&directory_of(context, &volume))
         && let Err(cause) = spawn_blocking(move || disk.grow(bytes)).await?
     {
         let hint = match cause.kind() {
@@ -62,7 +62,7 @@ pub(super) async fn warn_of_excess(context: &Context) {
     claims.synced().await;
 
     for volume in volumes.list().iter().filter(|volume| is_own(context, volume)) {
-        let directory = context.options.storage_directory.join(volume.name());
+        let directory = directory_of(context, volume);
         let Some(owner) = &volume.spec.claim_ref else { continue };
         let Some(size) = volume.spec.capacity.get(STORAGE) else { continue };
         let claim = claims.get(&Key::new(&owner.namespace, &owner.name));
