@@ -17,7 +17,8 @@
 //! `= text` is all of it, `- text` is not found in it.
 //! A command that shall fail has `! text`, which its message has.
 //! `guest` is `sh` on a third machine, and `echo NAME` makes a container answer UDP port 53 with
-//! its name. In `hosts.txt`, `before:` prepares the host and `settings:` go into `daemon.json`.
+//! its name. After `dns NAME` it answers every query with 192.0.2.7.
+//! In `hosts.txt`, `before:` prepares the host and `settings:` go into `daemon.json`.
 //! What is fetched is tried for some seconds, since servers take their time to listen.
 
 use crate::daemon::{Daemon, Outcome, skip};
@@ -36,6 +37,10 @@ const FILES: [(&str, &str); 5] = [
 
 /// The timeout for an expected condition.
 const PATIENCE: Duration = isopod_testkit::HANG;
+
+/// A Python expression for the answer 192.0.2.7 to a `query`.
+const DNS_ANSWER: &str = "query[:2] + bytes.fromhex('8180 0001 0001 0000 0000') + query[12:] \
+                          + bytes.fromhex('c00c 0001 0001 00000000 0004 c0000207')";
 
 /// The host, and two machines that each have a cable to it.
 struct World {
@@ -242,7 +247,8 @@ fn run_step(world: &World, daemon: &mut Daemon, step: &Step) -> Result<(), Strin
             "host" => shell(&world.host, rest),
             "outside" => shell(&world.outside, rest),
             "guest" => shell(&world.guest, rest),
-            "echo" => echo_server(world, daemon, rest),
+            "echo" => udp_server(world, daemon, rest, &format!("b'{rest}'")),
+            "dns" => udp_server(world, daemon, rest, DNS_ANSWER),
             "crash" => {
                 daemon.crash(&world.host);
                 Outcome { code: 0, stdout: String::new(), stderr: String::new() }
@@ -276,11 +282,11 @@ fn run_step(world: &World, daemon: &mut Daemon, step: &Step) -> Result<(), Strin
 }
 
 /// Starts a UDP server in a container's network, which ends after three minutes without a client.
-fn echo_server(world: &World, daemon: &Daemon, name: &str) -> Outcome {
+fn udp_server(world: &World, daemon: &Daemon, name: &str, answer: &str) -> Outcome {
     let pid = daemon.ok(&["inspect", "-f", "{{.State.Pid}}", name]);
     let server = format!(
         "import socket; s = socket.socket(type=socket.SOCK_DGRAM); s.bind(('', 53)); s.settimeout(180)\n\
-         while True: s.sendto(b'{name}', s.recvfrom(99)[1])"
+         while True: query, peer = s.recvfrom(99); s.sendto({answer}, peer)"
     );
     shell(&world.host, &format!("nsenter -n -t {pid} python3 -c \"{server}\" >/dev/null 2>&1 &"))
 }
