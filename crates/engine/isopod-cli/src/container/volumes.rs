@@ -59,13 +59,14 @@ fn absolute(source: &str) -> String {
     }
 }
 
-/// Takes `.` and `..` out of a path without looking at the disk.
+/// Takes `.` and `..` out of a path without looking at the disk. A relative path keeps the `..`
+/// that lead out of its start.
 pub(super) fn clean(path: &Path) -> PathBuf {
     let mut out = PathBuf::new();
     for component in path.components() {
         match component {
             Component::CurDir => {}
-            Component::ParentDir => {
+            Component::ParentDir if out.file_name().is_some() || out.has_root() => {
                 out.pop();
             }
             other => out.push(other),
