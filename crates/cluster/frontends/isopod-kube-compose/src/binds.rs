@@ -15,6 +15,10 @@ use crate::{Converter, Result};
 const SYSTEM_DIRECTORIES: [&str; 10] =
     ["/dev", "/etc", "/lib", "/proc", "/run", "/sys", "/tmp", "/usr", "/var/log", "/var/run"];
 
+/// Paths that describe a node, and never hold a project's files.
+const NODE_PATHS: [&str; 7] =
+    ["/dev", "/etc/localtime", "/etc/timezone", "/proc", "/run", "/sys", "/var/run"];
+
 impl Converter<'_> {
     pub(crate) fn bind(&mut self, field: &str, source: &str, mount: &Mount) -> Result<MountSource> {
         let BindOptions {
@@ -41,6 +45,11 @@ impl Converter<'_> {
                 && (path.is_dir() || !path.exists() && (in_project.is_some() || !is_system)),
             propagation: propagation.clone(),
         };
+
+        if self.target.data_node.is_some() && self.is_on_data_node(path, mount) {
+            self.needs_data_node = true;
+            return Ok(of_node);
+        }
 
         let is_local = self.target.local_node.is_some();
         let Some(relative) = in_project else {
@@ -76,6 +85,15 @@ impl Converter<'_> {
                 Err(self.refusal(field, &format!("{source} cannot be copied: {error}; {advice}")))
             }
         }
+    }
+
+    /// Returns whether the engine mounted a path of its own machine, which other nodes lack.
+    fn is_on_data_node(&self, path: &Path, mount: &Mount) -> bool {
+        if !path.starts_with(&self.project.directory) {
+            return !self.is_global() && !NODE_PATHS.iter().any(|it| path.starts_with(it));
+        }
+        let is_empty = path.read_dir().is_ok_and(|mut entries| entries.next().is_none());
+        !mount.read_only || self.is_written(path) || !path.exists() || is_empty
     }
 
     /// Returns whether a service of the project can write to a path, or to a part of it.

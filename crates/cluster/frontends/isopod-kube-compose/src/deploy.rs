@@ -3,9 +3,10 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use isopod_compose::Node;
 use isopod_kube_workload::extension::RUN_ONCE;
 use isopod_kube_workload::{
-    self as workload, Constraint, EndpointMode, Mode, RestartCondition, RestartPolicy,
+    self as workload, Constraint, EndpointMode, Mode, MountSource, RestartCondition, RestartPolicy,
     UpdatePolicy, Workload, node_label,
 };
 
@@ -170,6 +171,29 @@ impl Converter<'_> {
             policy.drain = Duration::ZERO;
         }
         policy
+    }
+
+    /// Stops the old pod first if the new one would write to the same files, as the engine does.
+    pub(crate) fn keep_one_writer(&mut self, workload: &mut Workload) {
+        let is_written = |mount: &workload::Mount| {
+            let is_shared =
+                matches!(mount.source, MountSource::Claim { .. } | MountSource::Bind { .. });
+            is_shared && !mount.read_only
+        };
+        let allowed = self.service.at("deploy.update_config.x-share-volumes");
+        // Replicas share their volumes anyway.
+        let may_share = allowed.and_then(Node::as_bool) == Some(true) || self.service.scale() > 1;
+
+        if self.target.guards_updates
+            && workload.update.start_first
+            && !may_share
+            && workload.container.mounts.iter().any(is_written)
+        {
+            workload.update.start_first = false;
+            let reason = "both pods would write to its volumes; if that is safe, set \
+                          x-share-volumes: true in its update_config";
+            self.omit("deploy.update_config.order", reason);
+        }
     }
 
     fn placement(&mut self, placement: &Placement) -> Result<workload::Placement> {

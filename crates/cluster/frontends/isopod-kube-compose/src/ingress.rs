@@ -1,9 +1,9 @@
-//! A service's `x-isopod`, as an Ingress with its own Service and NetworkPolicy.
+//! A service's `x-isopod`, as an Ingress for each route, with its own Service and NetworkPolicy.
 
 use std::collections::BTreeSet;
 
 use isopod_compose::{Kind, Node};
-use isopod_kube_types::core::{self, Service, ServicePort};
+use isopod_kube_types::core::{self, Probe, Service, ServicePort, TCPSocketAction};
 use isopod_kube_types::networking::{
     HTTPIngressPath, HTTPIngressRuleValue, Ingress, IngressBackend, IngressRule,
     IngressServiceBackend, NetworkPolicy, NetworkPolicyIngressRule, PathType, PolicyType,
@@ -11,7 +11,7 @@ use isopod_kube_types::networking::{
 use isopod_kube_types::{IntOrString, Map};
 use isopod_kube_workload::{Object, Protocol, Workload, policy_port, system_peer};
 use isopod_proxy::SettingError;
-use isopod_proxy::settings::{self, RouteOptions};
+use isopod_proxy::settings::{self, RouteSpec};
 
 use crate::{Converter, Result};
 
@@ -21,39 +21,90 @@ const ANNOTATION_PREFIX: &str = "proxy.isopod.io/";
 const CONTROLLER: &str = "traefik";
 const PORT_NAME: &str = "web";
 
-#[derive(Default)]
-struct Settings {
-    hosts: Vec<String>,
-    path: String,
-    port: Option<u16>,
-    annotations: Map,
-}
+/// The keys that only the engine can honour, each with the reason.
+const ENGINE_KEYS: [(&str, &str); 2] = [
+    ("certificate", "a cluster reads no files; use an Ingress with a Secret under spec.tls"),
+    (
+        "forward_auth",
+        "the project's policies keep the controller from that service; use an Ingress",
+    ),
+];
 
 impl Converter<'_> {
-    /// Returns the objects that serve a workload by its domains.
-    pub(crate) fn ingress_objects(&self, workload: &Workload) -> Result<Vec<Object>> {
+    /// Returns the objects that serve a workload by its domains. `translated` are its own objects.
+    pub(crate) fn ingress_objects(
+        &self,
+        workload: &Workload,
+        translated: &mut [Object],
+    ) -> Result<Vec<Object>> {
         let Some(node) = &self.spec.networking.proxy else { return Ok(Vec::new()) };
-        let mut settings = Settings::default();
-        settings.set("tls", "auto").expect("a known option");
+        let routes = self.routes(node)?;
+
+        let mut objects = Vec::new();
+        let mut backend_ports = Vec::new();
+        for route in &routes {
+            // An Ingress needs a backend even if it only redirects.
+            let has_backend = route.options.has_backend();
+            let port = route.port.or_else(|| self.only_port(workload));
+            let port = port.or((!has_backend).then_some(80)).ok_or_else(|| {
+                self.refusal(FIELD, "it needs a port, unless the service has only one")
+            })?;
+            backend_ports.extend(has_backend.then_some(port));
+
+            let name = match route.name.as_str() {
+                "" => format!("{}--proxy", workload.object_name),
+                own => format!("{}--{own}--proxy", workload.object_name),
+            };
+            objects.push(service(workload, &name, port).into());
+            objects.push(policy(workload, &name, port).into());
+            objects.push(ingress(workload, &name, route).into());
+        }
+
+        let Some(&port) = backend_ports.first() else { return Ok(objects) };
+        if self.target.guards_updates && !workload.is_job() {
+            let templates = translated.iter_mut().filter_map(Object::template_mut);
+            for container in templates.flat_map(|template| &mut template.spec.containers) {
+                container.startup_probe = Some(port_probe(port).into());
+            }
+        }
+
+        Ok(objects)
+    }
+
+    fn routes(&self, node: &Node) -> Result<Vec<RouteSpec>> {
+        let refuse = |key: &str, reason: &str| self.refusal(&format!("{FIELD}.{key}"), reason);
+        let mut nodes = Vec::new();
         for (key, value) in node.entries() {
-            let result = text(value).and_then(|text| settings.set(key, text.trim()));
-            result.map_err(|error| self.refusal(&format!("{FIELD}.{key}"), &error.to_string()))?;
+            if key != "routes" || value.entries().is_empty() {
+                nodes.push((key.clone(), value));
+                continue;
+            }
+            for (name, route) in value.entries() {
+                let own = route.entries().iter();
+                nodes.extend(own.map(|(key, value)| (format!("routes.{name}.{key}"), value)));
+                if route.entries().is_empty() {
+                    nodes.push((format!("routes.{name}"), route));
+                }
+            }
         }
 
-        if settings.hosts.is_empty() {
-            return Err(self.refusal(FIELD, "it has no domain"));
+        let mut keys = Vec::new();
+        for (key, value) in &nodes {
+            let value = text(value).map_err(|error| refuse(key, &error.to_string()))?;
+            keys.push((key.as_str(), value));
         }
-        let port = settings.port.or_else(|| self.only_port(workload));
-        let port = port.ok_or_else(|| {
-            self.refusal(FIELD, "it needs a port, unless the service has only one")
-        })?;
+        let keys = keys.iter().map(|(key, value)| (*key, value.as_str()));
+        // A pod has one network, so the key `network` has nothing to choose.
+        let (routes, errors) = settings::service_routes(keys, true);
+        if let Some(error) = errors.first() {
+            return Err(refuse(&error.key, &error.error.to_string()));
+        }
 
-        let name = format!("{}--proxy", workload.object_name);
-        Ok(vec![
-            service(workload, &name, port).into(),
-            policy(workload, &name, port).into(),
-            ingress(workload, &name, settings).into(),
-        ])
+        let is_used = |key: &str| routes.iter().any(|route| route.values.contains_key(key));
+        match ENGINE_KEYS.into_iter().find(|(key, _)| is_used(key)) {
+            Some((key, reason)) => Err(refuse(key, reason)),
+            None => Ok(routes),
+        }
     }
 
     /// Returns the TCP port that the service and its image name, if there is exactly one.
@@ -66,6 +117,19 @@ impl Converter<'_> {
         let published = workload.ports.iter().filter(|port| port.protocol == Protocol::Tcp);
         ports.extend(published.map(|port| port.target));
         ports.pop_first().filter(|_| ports.is_empty())
+    }
+}
+
+/// Returns the probe that keeps a pod unready until the proxy could connect to it.
+///
+/// It never gives up, since that would restart a slow program. `up` has the deadline.
+fn port_probe(port: u16) -> Probe {
+    let action = TCPSocketAction { port: IntOrString::Int(port.into()), ..Default::default() };
+    Probe {
+        tcp_socket: Some(action.into()),
+        period_seconds: 1,
+        failure_threshold: i32::MAX.into(),
+        ..Default::default()
     }
 }
 
@@ -94,13 +158,17 @@ fn policy(workload: &Workload, name: &str, port: u16) -> NetworkPolicy {
     policy
 }
 
-fn ingress(workload: &Workload, name: &str, settings: Settings) -> Ingress {
-    let Settings { hosts, path, port: _ /* The Service has it. */, annotations } = settings;
+fn ingress(workload: &Workload, name: &str, route: &RouteSpec) -> Ingress {
+    let mut annotations = Map::default();
+    annotations.insert(format!("{ANNOTATION_PREFIX}tls"), "auto");
+    for (key, value) in &route.values {
+        annotations.insert(format!("{ANNOTATION_PREFIX}{}", key.replace('_', "-")), value.as_str());
+    }
 
     let mut backend = IngressServiceBackend { name: name.to_owned(), ..Default::default() };
     PORT_NAME.clone_into(&mut backend.port.name);
     let path = HTTPIngressPath {
-        path: format!("/{path}"),
+        path: route.path.clone(),
         path_type: Some(PathType::Prefix),
         backend: IngressBackend { service: Some(backend.into()), ..Default::default() },
         ..Default::default()
@@ -112,28 +180,8 @@ fn ingress(workload: &Workload, name: &str, settings: Settings) -> Ingress {
     ingress.metadata.annotations = annotations;
     // Another controller would ignore the annotations, and so the guards among them.
     ingress.spec.ingress_class_name = Some(CONTROLLER.to_owned());
-    ingress.spec.rules = hosts.into_iter().map(rule).collect();
+    ingress.spec.rules = route.hosts.iter().cloned().map(rule).collect();
     ingress
-}
-
-impl Settings {
-    fn set(&mut self, key: &str, value: &str) -> std::result::Result<(), SettingError> {
-        match key {
-            "domain" => {
-                let hosts = settings::items(value);
-                self.hosts =
-                    hosts.map(|it| it.trim_end_matches('.').to_ascii_lowercase()).collect();
-            }
-            "path" => value.trim_start_matches('/').clone_into(&mut self.path),
-            "port" => self.port = Some(settings::port(value)?),
-            _ => {
-                RouteOptions::default().set(key, value)?;
-                let name = format!("{ANNOTATION_PREFIX}{}", key.replace('_', "-"));
-                self.annotations.insert(name, value);
-            }
-        }
-        Ok(())
-    }
 }
 
 /// Returns a value as text, and a list joined by commas.

@@ -31,7 +31,7 @@ use std::collections::BTreeMap;
 use isopod_compose::{ComposeError, Dependency, Node, Project, Service, Warning, ordered};
 use isopod_docker_types::ContainerConfig;
 use isopod_kube_types::core::PersistentVolumeClaim;
-use isopod_kube_workload::{Constraint, Object, Workload, label_value, object_name, translate};
+use isopod_kube_workload::{Constraint, Object, Workload, label_value, object_name, objects};
 use serde_json::Value;
 
 use crate::spec::{ProjectSpec, ServiceSpec};
@@ -63,6 +63,12 @@ pub struct Target {
     pub image_volumes: BTreeMap<String, Vec<String>>,
     /// The project's existing claims, each with the name of its volume if it records one.
     pub claims: BTreeMap<String, Option<String>>,
+    /// The `kubernetes.io/hostname` of the node whose engine ran the project before it moved. The
+    /// data of its bind mounts is there, whichever machine deploys.
+    pub data_node: Option<String>,
+    /// Whether updates have the engine's guards: a pod is ready only once its domain's port is open,
+    /// and two releases write to one volume only with `x-share-volumes`.
+    pub guards_updates: bool,
 }
 
 impl Target {
@@ -130,6 +136,7 @@ pub fn convert(project: &Project, target: &Target) -> Result<Application> {
             stores: Vec::new(),
             unused: Vec::new(),
             needs_local_node: false,
+            needs_data_node: false,
         };
         converter.convert()?;
     }
@@ -170,6 +177,8 @@ struct Converter<'a> {
     unused: Vec<(usize, Warning)>,
     /// Whether it uses something that only [`Target::local_node`] has.
     needs_local_node: bool,
+    /// Whether it mounts a path of [`Target::data_node`].
+    needs_data_node: bool,
 }
 
 impl<'a> Converter<'a> {
@@ -180,17 +189,17 @@ impl<'a> Converter<'a> {
         self.ignore_unconverted();
 
         let workload = self.workload()?;
-        let translation = translate(&workload);
-        for omission in translation.omissions {
+        let (mut translated, omissions) = objects(&workload);
+        for omission in omissions {
             self.omit(omission.field.compose_name(), &omission.reason);
         }
 
         let mut own = std::mem::take(&mut self.stores);
-        own.extend(self.ingress_objects(&workload)?);
+        own.extend(self.ingress_objects(&workload, &mut translated)?);
         for object in &mut own {
             object.metadata_mut().labels = workload.metadata("").labels;
         }
-        let objects = own.into_iter().map(Object::encode).chain(translation.objects).collect();
+        let objects = own.into_iter().chain(translated).map(Object::encode).collect();
 
         self.report_unused(first_warning);
         let mut dependencies = self.service.dependencies();
@@ -213,8 +222,11 @@ impl<'a> Converter<'a> {
         self.add_networks(&mut workload)?;
         workload.container.mounts = self.mounts()?;
         self.add_image_volumes(&mut workload)?;
+        self.keep_one_writer(&mut workload);
 
-        if let Some(node) = self.target.local_node.as_ref().filter(|_| self.needs_local_node) {
+        let data_node = self.target.data_node.as_ref().filter(|_| self.needs_data_node);
+        let local_node = self.target.local_node.as_ref().filter(|_| self.needs_local_node);
+        if let Some(node) = data_node.or(local_node) {
             workload.placement.constraints.push(Constraint::on_node(node));
         }
         Ok(workload)

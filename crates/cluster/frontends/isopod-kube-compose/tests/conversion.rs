@@ -102,6 +102,18 @@ fn fields_are_converted_named_or_refused() -> Result<()> {
             "x-isopod: {domain: a.test, port: 81, alow: '::1'}",
             "x-isopod.alow: cannot run on a cluster",
         ),
+        (
+            "x-isopod: {domain: a.test, port: 81, routes: {admin: {path: /admin, allow: '::1'}}}",
+            r#""name":"web--admin--proxy""#,
+        ),
+        (
+            "x-isopod: {domain: a.test, port: 81, redirect_from: www.a.test}",
+            r#""proxy.isopod.io/redirect-to":"a.test""#,
+        ),
+        (
+            "x-isopod: {domain: a.test, port: 81, certificate: /a.pem}",
+            "x-isopod.certificate: cannot run on a cluster",
+        ),
         ("volumes: ['data:/d']", r#""storage":"10Gi""#),
         (
             "volumes: ['old:/d'], secrets: [kept]",
@@ -282,6 +294,60 @@ fn an_unhealthy_service_keeps_its_port_unless_another_pod_can_serve() -> Result<
         let found = outcome(&fields, None)?;
         let balancer = found.lines().find(|line| line.contains("LoadBalancer")).unwrap_or_default();
         assert_eq!(balancer.contains("publishNotReadyAddresses"), stays_open, "{deploy}");
+    }
+    Ok(())
+}
+
+#[test]
+fn an_unready_release_is_not_behind_the_name_of_a_service_that_starts_first() -> Result<()> {
+    for (deploy, is_published) in [
+        ("{}", true),
+        ("{update_config: {order: start-first}}", false),
+        ("{update_config: {order: start-first}, endpoint_mode: dnsrr}", false),
+    ] {
+        let file =
+            format!("services: {{a: {{image: i, healthcheck: {{test: x}}, deploy: {deploy}}}}}");
+        let objects = objects_of(&converted(&file, |_| {})?, "a");
+        assert_eq!(objects.contains("publishNotReadyAddresses"), is_published, "{deploy}");
+    }
+    Ok(())
+}
+
+#[test]
+fn two_releases_share_a_volume_only_on_request() -> Result<()> {
+    for (mount, config, replicas, strategy) in [
+        ("v:/v", "", 1, "Recreate"),
+        ("/srv/v:/v", "", 1, "Recreate"),
+        ("v:/v:ro", "", 1, "RollingUpdate"),
+        ("v:/v", "x-share-volumes: true", 1, "RollingUpdate"),
+        ("v:/v", "", 2, "RollingUpdate"),
+    ] {
+        let deploy =
+            format!("{{replicas: {replicas}, update_config: {{order: start-first, {config}}}}}");
+        let service =
+            format!("{{image: i, restart: always, volumes: ['{mount}'], deploy: {deploy}}}");
+        let file = format!("{{services: {{a: {service}}}, volumes: {{v: {{}}}}}}");
+        let application = converted(&file, |target| target.guards_updates = true)?;
+        assert!(objects_of(&application, "a").contains(strategy), "{service}");
+    }
+    Ok(())
+}
+
+#[test]
+fn the_bind_mounts_of_a_moved_project_stay_on_its_node() -> Result<()> {
+    for (mount, is_pinned) in [
+        ("./certs:/m", true),
+        ("./missing:/m:ro", true),
+        ("/srv/data:/m", true),
+        ("/etc/shop:/m:ro", true),
+        ("./certs:/m:ro", false),
+        ("/etc/localtime:/m:ro", false),
+    ] {
+        let file = format!("services: {{a: {{image: i, volumes: ['{mount}']}}}}");
+        let application = converted(&file, |target| target.data_node = Some("origin".into()))?;
+        let objects = objects_of(&application, "a");
+        assert_eq!(objects.contains("origin"), is_pinned, "{mount}");
+        assert!(objects.contains("hostPath") || !is_pinned, "{mount}");
     }
     Ok(())
 }

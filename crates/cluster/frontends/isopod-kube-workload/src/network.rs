@@ -144,7 +144,9 @@ fn named_services(workload: &Workload, omissions: &mut Vec<Omission>) -> Vec<Ser
     let names = Vec::from_iter(names);
 
     // Among replicas behind a virtual IP, the healthy ones are the better choice in compose too.
-    let has_choice = has_replicas(workload) && has_virtual_ip(workload);
+    // During a start-first update, the old pod is.
+    let has_choice =
+        workload.update.start_first || has_replicas(workload) && has_virtual_ip(workload);
     let publish_not_ready_addresses = serves_while_unhealthy(workload) && !has_choice;
     let common = ServiceSpec { publish_not_ready_addresses, ..Default::default() };
 
