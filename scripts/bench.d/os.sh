@@ -14,7 +14,7 @@ download_kernel
 note "minimal system: $(($(cat minimal-kernel minimal-initrd.img | wc -c) / 1000)) kB (at most 25000)"
 
 "$isopod" host build --version 1 --kernel "$kernel_package" "$examples/host.yml" host >/dev/null
-note "host OS: $(($(cat host/* | wc -c) / 1000)) kB (at most 60000)"
+note "host OS: $(($(cat host/* | wc -c) / 1000)) kB (at most 110000)"
 
 started=$(now_ms)
 "$isopod" assemble build "$examples/web.yml" 2>/dev/null

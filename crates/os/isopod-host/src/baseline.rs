@@ -12,6 +12,8 @@ use crate::workloads::{self, Condition, Workloads};
 
 const BASELINE: &str = "/var/lib/isopod-host/baseline.json";
 const VERSION: u32 = 1;
+/// A container with so many restarts ends by design or by a fault of its own, and proves nothing.
+const HABITUAL_RESTARTS: u32 = 10;
 /// The starts of the names of the interfaces that come and go with containers and pods.
 const CONTAINER_INTERFACES: [&str; 11] =
     ["br-", "cali", "cilium", "cni", "docker", "flannel", "isopod", "kube", "lxc", "tunl", "veth"];
@@ -45,7 +47,12 @@ impl Baseline {
     pub(crate) fn record(host: &Host, release: &str) -> Result<()> {
         let old = Self::read(host, release);
         let workloads = match workloads::list(host) {
-            Ok(workloads) => workloads.into_iter().map(|(name, it)| (name, it.condition)).collect(),
+            Ok(mut workloads) => {
+                // A pod's count also grows with each reboot.
+                workloads
+                    .retain(|name, it| name.starts_with("pod ") || it.restarts < HABITUAL_RESTARTS);
+                workloads.into_iter().map(|(name, it)| (name, it.condition)).collect()
+            }
             Err(error) => {
                 tracing::debug!("no new list of the workloads: {error:#}");
                 old.as_ref().map(|old| old.workloads.clone()).unwrap_or_default()

@@ -5,17 +5,19 @@ mod secrets;
 use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::{Command, Stdio};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
 use isopod_command::{Operands, Parsed};
 
 use self::secrets::{Delivery, Secrets};
 use crate::host::{Host, ROOT_FLAGS};
+use crate::workloads::State;
 use crate::{Action, Exit};
 
 const DOCKER: &str = "/usr/bin/docker";
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
+const START_TIMEOUT: Duration = Duration::from_secs(600);
 /// The long flags of `run` that take no value. It takes these to find the image among the words.
 const SWITCHES: [&str; 16] = [
     "detach",
@@ -59,7 +61,10 @@ fn run(flags: &Parsed) -> Result<()> {
         [kind @ ("container" | "image" | "network" | "volume"), "exists", name] => {
             return if exists(&host, kind, name)? { Ok(()) } else { Err(Exit(1).into()) };
         }
-        [kind @ ("network" | "volume"), "create", .., name] if words.contains(&"--ignore") => {
+        [kind @ ("network" | "volume"), "create", .., name, "--ignore"]
+        | [kind @ ("network" | "volume"), "create", .., name]
+            if words.contains(&"--ignore") =>
+        {
             if exists(&host, kind, name)? {
                 return Ok(());
             }
@@ -69,16 +74,15 @@ fn run(flags: &Parsed) -> Result<()> {
             return await_health(&host, name);
         }
         ["wait", "--condition=running", name] | ["wait", "--condition", "running", name] => {
-            while !state(&host, name)?.starts_with("running") {
-                std::thread::sleep(POLL_INTERVAL);
-            }
-            return Ok(());
+            return await_start(&host, name);
         }
         [verb @ ("run" | "create"), ref rest @ ..]
         | ["container", verb @ ("run" | "create"), ref rest @ ..] => {
             add_run_arguments(&host, command.arg(verb), rest)?;
         }
-        _ => drop(command.args(&words)),
+        _ => {
+            command.args(&words);
+        }
     }
     Err(command.exec()).context("cannot run docker")
 }
@@ -99,12 +103,13 @@ fn exists(host: &Host, kind: &str, name: &str) -> Result<bool> {
     if answers { Ok(false) } else { Err(Exit(125).into()) }
 }
 
-/// Returns a container's status and health, or nothing if it does not exist.
-fn state(host: &Host, name: &str) -> Result<String> {
-    const FORMAT: &str = "{{.State.Status}} {{if .State.Health}}{{.State.Health.Status}}{{end}}";
-
-    let output = docker(host)?.args(["container", "inspect", "--format", FORMAT, "--", name]).output()?;
-    Ok(String::from_utf8_lossy(&output.stdout).trim().into())
+/// Returns a container's state, or `None` if it does not exist.
+fn state(host: &Host, name: &str) -> Result<Option<State>> {
+    let mut inspect = docker(host)?;
+    let output = inspect
+        .args(["container", "inspect", "--format", "{{json .State}}", "--", name])
+        .output()?;
+    Ok(output.status.success().then(|| serde_json::from_slice(&output.stdout)).transpose()?)
 }
 
 /// Returns the zone that `/etc/localtime` links to.
@@ -113,16 +118,30 @@ fn local_zone(host: &Host) -> Result<String> {
     Ok(target.to_string_lossy().split_once("zoneinfo/").map_or("UTC", |(_, zone)| zone).into())
 }
 
+/// Waits until a container runs. Another unit may still be pulling its image.
+fn await_start(host: &Host, name: &str) -> Result<()> {
+    let deadline = Instant::now() + START_TIMEOUT;
+    while state(host, name)?.is_none_or(|state| state.status != "running") {
+        ensure!(Instant::now() < deadline, "{name} has not started within {START_TIMEOUT:?}");
+        std::thread::sleep(POLL_INTERVAL);
+    }
+    Ok(())
+}
+
 /// Waits until a container passes its health check.
 fn await_health(host: &Host, name: &str) -> Result<()> {
     // In a unit, the main process may still be pulling the image.
     let main = std::env::var("MAINPID").ok().map(|pid| Path::new("/proc").join(pid));
     loop {
-        match state(host, name)?.as_str() {
-            "running healthy" => return Ok(()),
-            "running" => bail!("{name} has no health check"),
-            state if state.starts_with("running") || state.starts_with("created") => {}
-            "" if main.as_ref().is_some_and(|process| process.exists()) => {}
+        match state(host, name)? {
+            Some(State { status, health }) if status == "running" => {
+                let health = health.with_context(|| format!("{name} has no health check"))?;
+                if health.status == "healthy" {
+                    return Ok(());
+                }
+            }
+            Some(state) if state.status == "created" => {}
+            None if main.as_ref().is_some_and(|process| process.exists()) => {}
             _ => bail!("{name} is not running"),
         }
         std::thread::sleep(POLL_INTERVAL);
@@ -143,13 +162,21 @@ fn add_run_arguments(host: &Host, command: &mut Command, words: &[&str]) -> Resu
                     command.arg(format!("--volume={}:{target}:ro", source.display()));
                 }
             },
-            ("--tz", Some("local")) => drop(command.arg(format!("--env=TZ={}", local_zone(host)?))),
-            ("--tz", Some(zone)) => drop(command.arg(format!("--env=TZ={zone}"))),
+            ("--tz", Some("local")) => {
+                command.arg(format!("--env=TZ={}", local_zone(host)?));
+            }
+            ("--tz", Some(zone)) => {
+                command.arg(format!("--env=TZ={zone}"));
+            }
             ("--replace", None | Some("true")) | ("--sdnotify", Some("conmon" | "ignore")) => {}
             // These only say where podman's monitor runs, and the engine has its own.
             ("--cgroups", Some("enabled" | "no-conmon" | "split")) => {}
-            (_, Some(value)) if flag.starts_with("--") => drop(command.arg(format!("{flag}={value}"))),
-            _ => drop(command.arg(flag).args(value)),
+            (_, Some(value)) if flag.starts_with("--") => {
+                command.arg(format!("{flag}={value}"));
+            }
+            _ => {
+                command.arg(flag).args(value);
+            }
         }
     }
     command.args(operands);
@@ -187,7 +214,8 @@ fn split_flags<'a>(mut words: &'a [&'a str]) -> Result<(Vec<Flag<'a>>, &'a [&'a 
             None => word[1..].trim_start_matches(|it| SHORT_SWITCHES.contains(it)).len() == 1,
         };
         if takes_next {
-            let (value, rest) = words.split_first().with_context(|| format!("{word} needs a value"))?;
+            let (value, rest) =
+                words.split_first().with_context(|| format!("{word} needs a value"))?;
             flags.push((*word, Some(*value)));
             words = rest;
         } else {

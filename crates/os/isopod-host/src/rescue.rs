@@ -30,7 +30,7 @@ const GREETING: &str =
 pub(crate) fn start_without_data(host: &Host, cause: &anyhow::Error) -> Result<()> {
     let reason = format!(
         "the host runs without its data partition, and nothing was erased: {cause:#}. \
-         Run isopod host repair, and reboot.\n"
+         If it is damaged, run isopod host repair; else mount it and correct the cause. Then reboot.\n"
     );
     host.root.write(RESCUE_REASON, reason.as_bytes(), 0o644)?;
 

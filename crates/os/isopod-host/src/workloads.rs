@@ -74,17 +74,18 @@ struct Container {
     host_config: HostConfig,
 }
 
+/// The field `State` of a container in the Engine API.
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
-struct State {
-    status: String,
-    health: Option<Health>,
+pub(crate) struct State {
+    pub(crate) status: String,
+    pub(crate) health: Option<Health>,
 }
 
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
-struct Health {
-    status: String,
+pub(crate) struct Health {
+    pub(crate) status: String,
 }
 
 #[derive(Deserialize)]
