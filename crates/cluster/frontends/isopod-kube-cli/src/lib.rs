@@ -84,7 +84,7 @@ pub fn server_main(arguments: Vec<OsString>) -> i32 {
 }
 
 /// Runs the command that the first argument names: `agent`, `kube-control`, `kube-network`,
-/// `kube-project`, `up` or `down`.
+/// `kube-project`, `up`, `down` or `move`.
 pub fn command_main(arguments: Vec<OsString>) -> i32 {
     let name =
         arguments.first().map(|name| name.to_string_lossy().into_owned()).unwrap_or_default();
@@ -113,6 +113,7 @@ pub fn command_main(arguments: Vec<OsString>) -> i32 {
             &offers::process::COMMAND,
             &up::UP,
             &up::DOWN,
+            &up::MOVE,
         ],
         arguments,
     )

@@ -13,7 +13,7 @@ use super::server;
 pub(super) struct Engine {
     /// The address that the command line or an SSH host gives it.
     named: Option<Endpoint>,
-    client: Client,
+    pub(super) client: Client,
 }
 
 impl Engine {

@@ -1,4 +1,4 @@
-//! `isopod kube-project`: the cluster's half of `compose ps`, `logs`, `exec`, `down` and `rollback`.
+//! `isopod kube-project`: the cluster's half of the compose commands.
 //!
 //! The engine's command line reads the compose files and runs these commands, which know a project
 //! only by its name. Without `--cluster` they use only a cluster of which the machine is a node.
@@ -12,16 +12,17 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use isopod_command::output::stdout;
 use isopod_command::{Flag, Operands, Parsed, boolean, list, text, typed};
+use isopod_compose::{LoadOptions, Project};
 use isopod_compose_executor::{ClusterListing, Labeled};
 use isopod_docker_types::ContainerSummary;
 use isopod_kube_client::{Config, Object, Query, Resource};
 use isopod_kube_workload::object_name;
 use rustix::fs::{MemfdFlags, memfd_create};
-use serde_json::json;
+use serde_json::{Value, json};
 
-use super::compose::{self, History, warn};
+use super::compose::{self, History, lock, release, rollout, warn};
 use super::server::{self, Connection, Policy};
-use super::{FLAGS, block_on, logs, pods, tunnel};
+use super::{FLAGS, block_on, lifecycle, logs, one_off, pods, tunnel};
 use crate::Action;
 
 const PROJECT: &[Flag] = &[
@@ -30,6 +31,8 @@ const PROJECT: &[Flag] = &[
 ];
 const INDEX: Flag = typed("index", ' ', "int", "Replica number of the pod");
 const DRY_RUN: Flag = boolean("dry-run", ' ', "Print what would change");
+const WAIT: Flag = boolean("wait", ' ', "Ignored: the command always waits");
+const WAIT_TIMEOUT: Flag = typed("wait-timeout", ' ', "int", "Seconds to wait");
 
 macro_rules! command {
     ($name:literal, $flags:expr, $run:expr) => {
@@ -70,21 +73,38 @@ pub(crate) static COMMANDS: &[&Action] = &[
     ),
     command!("remove", [DRY_RUN], remove),
     command!(
+        "releases",
+        [text("format", ' ', "table or json"), text("output", ' ', "The same")],
+        print_releases
+    ),
+    command!("restart", [DRY_RUN], lifecycle::restart),
+    command!(
         "rollback",
-        [
-            DRY_RUN,
-            boolean("wait", ' ', "Ignored: the command always waits"),
-            typed("wait-timeout", ' ', "int", "Seconds to wait"),
-        ],
+        [DRY_RUN, WAIT, WAIT_TIMEOUT, typed("release", ' ', "int", "Number of the release")],
         roll_back
     ),
+    command!(
+        "run",
+        [
+            text("entrypoint", ' ', "Entrypoint"),
+            list("env", ' ', "NAME=VALUE"),
+            boolean("stdin", ' ', "Input"),
+            boolean("tty", ' ', "Terminal"),
+            text("user", ' ', "User"),
+            text("workdir", ' ', "Working directory"),
+        ],
+        one_off::run
+    ),
+    command!("scale", [], lifecycle::scale),
+    command!("start", [DRY_RUN, WAIT, WAIT_TIMEOUT], lifecycle::start),
+    command!("stop", [DRY_RUN], lifecycle::stop),
 ];
 
 /// A project on a cluster.
 pub(super) struct Deployed {
     pub(super) connection: Connection,
     pub(super) query: Query,
-    name: String,
+    pub(super) name: String,
     /// The names of services, by the names of their objects.
     services: BTreeMap<String, String>,
 }
@@ -118,8 +138,17 @@ impl Deployed {
         let has = async |resource: Resource| {
             client.list(&resource, &self.query).await.map(|found| !found.is_empty())
         };
+        let all = client.list(&Resource::PODS, &self.query).await?;
+        let services = client.list(&Resource::SERVICES, &self.query).await?;
+        let container_id = |pod: &Value| {
+            let (_, id) =
+                pod["status"]["containerStatuses"][0]["containerID"].text().split_once("://")?;
+            Some((pod.name().to_owned(), id.to_owned()))
+        };
         let mut listing = ClusterListing {
-            containers: self.containers().await?,
+            container_ids: all.iter().filter_map(container_id).collect(),
+            containers: pods::describe(&self.name, all, &services, &self.services),
+            is_moving: super::moving::is_under_way(client, &self.name).await?,
             has_volumes: has(Resource::PERSISTENT_VOLUME_CLAIMS).await?,
             ..ClusterListing::default()
         };
@@ -150,9 +179,9 @@ async fn print_listing(flags: &Parsed) -> Result<()> {
         }
     };
     let listing = match ask.await {
-        Err(error) if flags.on("must-answer") => bail!(
-            "the engine has nothing of the project, and its machine's cluster cannot be asked: \
-             {error:#}; start the cluster, or add --cluster=false"
+        Err(error) if flags.on("must-answer") && !flags.on("cluster") => bail!(
+            "the project may run on the cluster, and the cluster cannot be asked: {error:#}; \
+             start it, or add --cluster=false"
         ),
         // The command is then for the engine, which works without the cluster.
         Err(error) if !flags.on("cluster") => {
@@ -165,13 +194,32 @@ async fn print_listing(flags: &Parsed) -> Result<()> {
 }
 
 async fn remove(flags: &Parsed) -> Result<()> {
-    let Deployed { connection, query, .. } = Deployed::connect(flags).await?;
-    compose::remove(&connection.client, flags, &query, &flags.operands).await
+    let Deployed { connection, query, name, .. } = Deployed::connect(flags).await?;
+    let project = Project::empty(&LoadOptions { name: Some(name), ..LoadOptions::default() });
+    compose::remove(&connection.client, flags, &project, false, &query, &flags.operands).await
 }
 
 async fn roll_back(flags: &Parsed) -> Result<()> {
+    let Deployed { connection, query, name, .. } = Deployed::connect(flags).await?;
+    let client = &connection.client;
+    let request = release::Rollback {
+        number: flags.int("release").map(i64::unsigned_abs),
+        services: &flags.operands,
+        is_dry_run: flags.on("dry-run"),
+    };
+    let options = rollout::Options::from_flags(flags);
+    let work = release::roll_back(client, &query, &request, &options);
+    lock::hold(client, &name, &query, "rollback", work).await
+}
+
+async fn print_releases(flags: &Parsed) -> Result<()> {
     let Deployed { connection, query, .. } = Deployed::connect(flags).await?;
-    compose::roll_back(&connection.client, flags, &query).await
+    let history = History::read(&connection.client, &query).await?;
+    match flags.get("format").or(flags.get("output")) {
+        None | Some("table" | "text") => Ok(write!(stdout(), "{}", history.table())?),
+        Some("json") => Ok(writeln!(stdout(), "{}", history.summaries())?),
+        Some(other) => bail!("invalid format {other:?}: expected table or json"),
+    }
 }
 
 async fn exec(flags: &Parsed) -> Result<()> {
@@ -201,7 +249,7 @@ async fn kubectl(flags: &Parsed) -> Result<()> {
 }
 
 /// Runs `isopod kubectl` while this process keeps the tunnel open. Its failure is a [`crate::Exit`].
-async fn run_kubectl(config: &Config, words: &[String]) -> Result<()> {
+pub(super) async fn run_kubectl(config: &Config, words: &[String]) -> Result<()> {
     // The key never reaches the disk.
     let mut file = std::fs::File::from(memfd_create("kubeconfig", MemfdFlags::CLOEXEC)?);
     file.write_all(kubeconfig(config).as_bytes())?;

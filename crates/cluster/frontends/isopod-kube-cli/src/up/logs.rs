@@ -156,7 +156,7 @@ async fn print_one(
 
 /// Returns the end of a pod's log, unless it is empty or cannot be read.
 pub(super) async fn last_lines(client: &Client, pod: &Key) -> Option<String> {
-    let path = format!("{}/log?tailLines=10&limitBytes={LINE_MAX}", Resource::PODS.path(pod));
+    let path = format!("{}/log?tailLines=30&limitBytes={LINE_MAX}", Resource::PODS.path(pod));
     let response = client.request(Method::GET, &path, HeaderMap::new(), Bytes::new()).await.ok()?;
     let bytes = response.into_body().bytes().await.ok()?;
     (!bytes.is_empty()).then(|| String::from_utf8_lossy(&bytes).into_owned())

@@ -5,8 +5,11 @@ mod compose;
 mod engine;
 mod follow;
 mod images;
+mod lifecycle;
 mod logs;
 mod manifests;
+mod moving;
+mod one_off;
 mod pods;
 mod readiness;
 mod server;
@@ -28,6 +31,7 @@ use crate::Action;
 use engine::Engine;
 pub(crate) use follow::COMMANDS as PROJECT_COMMANDS;
 use manifests::{Folder, Manifest};
+pub(crate) use moving::{MOVE, run_moves};
 use server::{Connection, Policy};
 
 const MANAGER: &str = "isopod-up";
@@ -121,6 +125,14 @@ fn block_on(command: impl Future<Output = Result<()>>) -> Result<()> {
     // A thread that waits for input is not waited for.
     runtime.shutdown_background();
     result
+}
+
+/// Asks a question on the terminal, and returns whether the answer is yes.
+fn confirm(question: &str) -> Result<bool> {
+    write!(std::io::stderr(), "{question} [y/N] ")?;
+    let mut answer = String::new();
+    std::io::stdin().read_line(&mut answer).context("cannot read the answer")?;
+    Ok(matches!(answer.trim().to_ascii_lowercase().as_str(), "y" | "yes"))
 }
 
 fn wait_timeout(flags: &Parsed) -> Duration {

@@ -1,327 +1,399 @@
-//! The present and the previous release of each service, for `rollback` and for a failed update.
+//! The releases of a project on a cluster.
 //!
-//! A service's record is a Secret, since it repeats the variables. It names the Secrets and
-//! ConfigMaps of the mounts, which never change and stay as long as a release names them.
+//! Each release is a Secret, since it repeats the variables. It has the objects of every service,
+//! and names the Secrets and ConfigMaps of the mounts, which never change and stay as long as a
+//! release names them.
+
+mod per_service;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::io::Write;
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, bail};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use isopod_base::times::Timestamp;
-use isopod_command::output::stderr;
+use isopod_client::api::apps::{self, Operation};
+use isopod_command::output::{ago, align, sanitize};
 use isopod_kube_client::{Client, Key, Object, Query, Resource};
-use isopod_kube_compose::{Application, Component};
+use isopod_kube_compose::{Component, PROJECT_LABEL};
 use isopod_kube_workload::{WORKLOAD_LABEL, object_name};
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::super::delete;
-use super::{removal, resource_of, rollout, warn};
+use super::{resource_of, rollout, warn};
 
 const VERSION: u32 = 1;
-const TYPE: &str = "isopod.io/release";
+const TYPE: &str = "isopod.io/project-release";
 const KEY: &str = "release";
 const STORE_KINDS: [&str; 2] = ["ConfigMap", "Secret"];
+/// The number of good releases that are kept, and of the others.
+const KEPT_MAX: usize = 5;
 
-#[derive(Deserialize)]
-struct Header {
-    version: u32,
+/// Services by the names of their objects.
+pub(in crate::up) type Services = BTreeMap<String, ServiceRelease>;
+
+/// The result of a release.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(in crate::up) enum Outcome {
+    /// It is under way, or its client was interrupted.
+    Pending,
+    Good,
+    Failed,
 }
 
+/// One state of the whole project.
 #[derive(Clone, Serialize, Deserialize)]
-struct Record {
+pub(in crate::up) struct Release {
     version: u32,
-    current: Release,
-    /// Whether `current` has become ready. Only then can it become `previous`.
-    is_confirmed: bool,
-    previous: Option<Release>,
-}
-
-#[derive(Clone, Serialize, Deserialize)]
-struct Release {
-    service: String,
-    /// The time of the command that deployed it, in nanoseconds since 1970.
+    pub(in crate::up) number: u64,
+    /// In nanoseconds since 1970, by the client's clock.
     deployed_at_ns: u64,
+    author: String,
+    rollback_to: Option<u64>,
+    pub(in crate::up) outcome: Outcome,
+    /// The first line of a failure's message.
+    cause: String,
+    pub(in crate::up) services: Services,
+}
+
+/// One service of a release.
+#[derive(Clone, Serialize, Deserialize)]
+pub(in crate::up) struct ServiceRelease {
+    pub(in crate::up) service: String,
     /// The objects in the order of applying, without the stores.
-    objects: Vec<Value>,
+    pub(in crate::up) objects: Vec<Value>,
     /// The kinds and names of its Secrets and ConfigMaps.
     stores: BTreeSet<(String, String)>,
+    /// The names of the objects of the services that it waits for.
+    #[serde(default)]
+    pub(in crate::up) dependencies: BTreeSet<String>,
+    /// Whether its container, which is not restarted, was seen to end with success.
+    #[serde(default)]
+    pub(in crate::up) has_completed: bool,
 }
 
-/// The records of a project, by the name of each service's objects.
+/// The releases of a project, the oldest first.
 pub(in crate::up) struct History {
     query: Query,
-    records: BTreeMap<String, Record>,
-    /// The records as they were before this command, of the services that are not ready yet.
-    unconfirmed: BTreeMap<String, Option<Record>>,
-    deployed_at_ns: u64,
+    releases: Vec<Release>,
+    /// The numbers of the releases that differ from their Secrets.
+    unsaved: BTreeSet<u64>,
 }
 
-impl Release {
-    fn of(component: &Component, deployed_at_ns: u64) -> Self {
+impl ServiceRelease {
+    pub(in crate::up) fn of(component: &Component) -> Self {
         let is_store = |object: &Value| STORE_KINDS.contains(&object["kind"].text());
         let (stores, objects): (Vec<_>, Vec<_>) =
             component.objects.iter().cloned().partition(is_store);
-        let stores = stores.iter().map(identity).collect();
-        Self { service: component.name.clone(), deployed_at_ns, objects, stores }
+        Self {
+            service: component.name.clone(),
+            objects,
+            stores: stores.iter().map(identity).collect(),
+            dependencies: component
+                .dependencies
+                .iter()
+                .map(|it| object_name(&it.service))
+                .collect(),
+            has_completed: false,
+        }
     }
 
-    fn controller(&self) -> &Value {
+    pub(in crate::up) fn controller(&self) -> &Value {
         self.objects.last().unwrap_or(&Value::Null)
     }
 
-    /// Returns the objects with another release's number of replicas, which is no part of a release.
-    fn scaled_as(&self, other: &Self) -> Vec<Value> {
+    /// Reports whether applying it would run a one-off task, such as a migration.
+    pub(in crate::up) fn is_job(&self) -> bool {
+        self.has_completed || self.controller()["kind"] == "Job"
+    }
+
+    /// Returns the objects with a controller's number of replicas, which is no part of a release.
+    fn scaled_as(&self, controller: &Value) -> Vec<Value> {
         let mut objects = self.objects.clone();
         let replicas = objects.last_mut().and_then(|it| it.pointer_mut("/spec/replicas"));
-        if let (Some(own), Some(other)) = (replicas, other.controller().pointer("/spec/replicas")) {
+        if let (Some(own), Some(other)) = (replicas, controller.pointer("/spec/replicas")) {
             own.clone_from(other);
         }
         objects
     }
 
-    /// Reports whether the old pods stay until the new ones are ready.
-    fn starts_first(&self) -> bool {
-        let spec = &self.controller()["spec"];
-        ["strategy", "updateStrategy"]
-            .iter()
-            .any(|field| spec[field]["rollingUpdate"]["maxUnavailable"] == 0)
+    pub(in crate::up) fn is_same(&self, other: &Self) -> bool {
+        self.scaled_as(other.controller()) == other.objects
+    }
+
+    /// Returns it ready to be applied, with the replicas of the controller that runs.
+    pub(in crate::up) async fn to_component(
+        &self,
+        client: &Client,
+        running: Option<&Value>,
+    ) -> Result<Component> {
+        let mut objects = Vec::new();
+        for (kind, name) in &self.stores {
+            let resource = resource_of(&json!({"apiVersion": "v1", "kind": kind}))?;
+            let key = Key::new(self.controller().namespace(), name);
+            let Some(mut store) = client.find(&resource, &key).await? else {
+                bail!("{}: its previous {kind} {name} was deleted", self.service);
+            };
+
+            let labels = store["metadata"]["labels"].take();
+            store["metadata"] = json!({"name": name, "namespace": key.namespace, "labels": labels});
+            objects.push(store);
+        }
+        objects.extend(self.scaled_as(running.unwrap_or(&Value::Null)));
+
+        let name = self.service.clone();
+        Ok(Component { object_name: object_name(&name), name, objects, dependencies: Vec::new() })
     }
 }
 
-impl Record {
-    /// Returns the record after a deployment. Deploying the same again makes no release.
-    fn advance(old: Option<&Self>, mut new: Release) -> Self {
-        let is_same = |other: &Release| other.scaled_as(&new) == new.objects;
-        if let Some(old) = old.filter(|old| is_same(&old.current)) {
-            new.deployed_at_ns = old.current.deployed_at_ns;
-            return Self { current: new, ..old.clone() };
+impl Release {
+    fn new(number: u64, outcome: Outcome, services: Services) -> Self {
+        Self {
+            version: VERSION,
+            number,
+            deployed_at_ns: u64::try_from(Timestamp::now().nanos()).unwrap_or_default(),
+            author: String::new(),
+            rollback_to: None,
+            outcome,
+            cause: String::new(),
+            services,
         }
-
-        let previous = old.and_then(Self::last_ready).map(|ready| ready.current);
-        let previous = previous.filter(|previous| !is_same(previous));
-        Self { version: VERSION, current: new, is_confirmed: false, previous }
     }
 
-    /// Returns the record without a release that has not become ready.
-    fn last_ready(&self) -> Option<Self> {
-        if self.is_confirmed {
-            return Some(self.clone());
-        }
-        let current = self.previous.clone()?;
-        Some(Self { version: VERSION, current, is_confirmed: true, previous: None })
+    pub(in crate::up) fn has(&self, services: &Services) -> bool {
+        self.services.keys().eq(services.keys())
+            && self.services.values().zip(services.values()).all(|(own, other)| own.is_same(other))
     }
 
-    fn changed_at_ns(&self) -> Option<u64> {
-        self.previous.as_ref().map(|_| self.current.deployed_at_ns)
+    fn time(&self) -> Timestamp {
+        Timestamp::from_nanos(self.deployed_at_ns.into())
     }
 }
 
 impl History {
     pub(in crate::up) async fn read(client: &Client, query: &Query) -> Result<Self> {
-        let own = Query { fields: format!("type={TYPE}"), ..query.clone() };
-        let secrets = match client.list(&Resource::SECRETS, &own).await {
-            Err(error) if error.code() == 403 => Vec::new(),
-            listed => listed.context("cannot read the project's releases")?,
-        };
-
-        let mut records = BTreeMap::new();
-        for secret in secrets {
-            let text = STANDARD.decode(secret["data"][KEY].text()).unwrap_or_default();
-            let header = serde_json::from_slice::<Header>(&text);
-            if header.is_ok_and(|header| header.version > VERSION) {
-                bail!("secret/{} was written by a newer isopod", secret.name());
-            }
-            match serde_json::from_slice::<Record>(&text) {
-                Ok(record) => drop(records.insert(object_name(&record.current.service), record)),
-                Err(error) => {
-                    warn(format!("ignoring the damaged secret/{}: {error}", secret.name()))
-                }
-            }
+        let mut releases: Vec<Release> = read_secrets(client, query, TYPE).await?;
+        let mut unsaved = BTreeSet::new();
+        if releases.is_empty() {
+            releases = per_service::migrate(&read_secrets(client, query, per_service::TYPE).await?);
+            unsaved.extend(releases.iter().map(|release| release.number));
         }
 
-        // Another client's clock may be ahead.
-        let latest = records.values().map(|record| record.current.deployed_at_ns).max();
-        let now = u64::try_from(Timestamp::now().nanos()).unwrap_or_default();
-        let deployed_at_ns = now.max(latest.unwrap_or(0).saturating_add(1));
-        Ok(Self { query: query.clone(), records, unconfirmed: BTreeMap::new(), deployed_at_ns })
+        releases.sort_by_key(|release| release.number);
+        Ok(Self { query: query.clone(), releases, unsaved })
     }
 
     /// Returns the names of the services, which their objects may have only in a shortened form.
     pub(in crate::up) fn services(&self) -> impl Iterator<Item = &String> {
-        self.records.values().map(|record| &record.current.service)
+        self.releases.iter().flat_map(|release| release.services.values()).map(|it| &it.service)
     }
 
-    /// Records a service that is about to be applied.
-    pub(super) async fn begin(&mut self, client: &Client, component: &Component) {
-        let name = &component.object_name;
-        let release = Release::of(component, self.deployed_at_ns);
-        let record = Record::advance(self.records.get(name), release);
-        let is_confirmed = record.is_confirmed;
+    pub(in crate::up) fn latest(&self) -> Option<&Release> {
+        self.releases.last()
+    }
 
-        self.save(client, name, &record).await;
-        let old = self.records.insert(name.clone(), record);
-        if !is_confirmed {
-            self.unconfirmed.insert(name.clone(), old);
+    /// Returns the good releases, the newest first.
+    pub(in crate::up) fn good(&self) -> impl Iterator<Item = &Release> {
+        self.releases.iter().rev().filter(|release| release.outcome == Outcome::Good)
+    }
+
+    /// Returns the releases whose objects may be applied: the last good one and those after it.
+    pub(in crate::up) fn maybe_applied(&self) -> &[Release] {
+        let first = self.releases.iter().rposition(|release| release.outcome == Outcome::Good);
+        &self.releases[first.unwrap_or(0)..]
+    }
+
+    /// Returns the services of the last good release, or of the last attempt if none was good.
+    pub(in crate::up) fn present(&self) -> Services {
+        self.good().next().or(self.latest()).map(|it| it.services.clone()).unwrap_or_default()
+    }
+
+    /// Notes that a service of the last good release is a one-off task.
+    pub(in crate::up) fn note_completed(&mut self, name: &str) {
+        let good = self.releases.iter_mut().rfind(|release| release.outcome == Outcome::Good);
+        if let Some(release) = good
+            && let Some(service) = release.services.get_mut(name).filter(|it| !it.has_completed)
+        {
+            service.has_completed = true;
+            self.unsaved.insert(release.number);
         }
     }
 
-    /// Notes that a service's release has become ready.
-    pub(super) async fn confirm(&mut self, client: &Client, component: &Component) {
-        let name = &component.object_name;
-        if self.unconfirmed.remove(name).is_some() {
-            self.records.entry(name.clone()).and_modify(|record| record.is_confirmed = true);
-            self.save(client, name, &self.records[name]).await;
+    /// Records a release that is about to be applied. Deploying the same again makes no release.
+    pub(in crate::up) async fn begin(
+        &mut self,
+        client: &Client,
+        services: Services,
+        rollback_to: Option<u64>,
+    ) {
+        let is_repeat = |it: &Release| it.outcome == Outcome::Good && it.has(&services);
+        if !self.latest().is_some_and(is_repeat) {
+            let number = self.latest().map_or(1, |latest| latest.number + 1);
+            let author = apps::request("up", Operation::Lock).author.name;
+            let release = Release::new(number, Outcome::Pending, services);
+            self.releases.push(Release { author, rollback_to, ..release });
+            self.unsaved.insert(number);
         }
+        self.save(client).await;
     }
 
-    /// Reports whether [`Self::withdraw`] would take back a service's release.
-    pub(super) fn would_withdraw(&self, name: &str) -> bool {
-        let old = self.unconfirmed.get(name).cloned().flatten();
-        old.and_then(|old| old.last_ready()).is_some() && self.records[name].current.starts_first()
+    /// Records the result of the release that was begun, and forgets the oldest.
+    pub(in crate::up) async fn finish(&mut self, client: &Client, failure: Option<&anyhow::Error>) {
+        if let Some(release) = self.releases.last_mut().filter(|it| it.outcome == Outcome::Pending)
+        {
+            release.outcome = if failure.is_some() { Outcome::Failed } else { Outcome::Good };
+            let message = failure.map(|error| format!("{error:#}")).unwrap_or_default();
+            message.lines().next().unwrap_or_default().clone_into(&mut release.cause);
+            self.unsaved.insert(release.number);
+        }
+
+        for is_good in [true, false] {
+            let is_of_kind = |release: &Release| (release.outcome == Outcome::Good) == is_good;
+            let newest = self.releases.iter().rev().filter(|release| is_of_kind(release));
+            let oldest_kept = newest.take(KEPT_MAX).last().map_or(0, |release| release.number);
+            self.releases.retain(|release| !is_of_kind(release) || release.number >= oldest_kept);
+        }
+        self.save(client).await;
     }
 
-    /// Withdraws the releases that start first and have not become ready. Their old pods still run.
-    pub(super) async fn withdraw(&mut self, client: &Client) -> Result<()> {
-        for (name, old) in std::mem::take(&mut self.unconfirmed) {
-            let starts_first = self.records[&name].current.starts_first();
-            let was_confirmed = old.as_ref().is_some_and(|old| old.is_confirmed);
-            let Some(old) = old.and_then(|old| old.last_ready()).filter(|_| starts_first) else {
-                continue;
-            };
-
-            for object in &old.current.objects {
-                rollout::apply_object(client, object).await?;
+    /// Removes services that `down` has deleted, so that no rollback brings them back.
+    pub(in crate::up) async fn forget(&mut self, client: &Client, names: &[String]) {
+        for release in &mut self.releases {
+            if release.services.extract_if(.., |name, _| names.contains(name)).count() > 0 {
+                self.unsaved.insert(release.number);
             }
-            self.save(client, &name, &old).await;
-            writeln!(stderr(), "{} keeps its previous release", old.current.service)?;
-            self.records.insert(name.clone(), old);
-
-            // A release whose `up` was interrupted may be serving, and its pods mount its Secrets.
-            if was_confirmed {
-                self.delete_stale(client, &name).await?;
-            }
         }
-        Ok(())
+        self.save(client).await;
     }
 
-    /// Deletes the objects of a service that no release needs.
-    pub(super) async fn delete_stale(&self, client: &Client, name: &str) -> Result<()> {
-        let labels = format!("{},{WORKLOAD_LABEL}={name}", self.query.labels);
-        let own = Query { labels, ..self.query.clone() };
-        for (resource, object) in removal::objects(client, &own).await? {
-            if !self.needs(name, &object) {
-                delete(client, &resource, &object).await?;
-            }
-        }
-        Ok(())
-    }
-
-    /// Reports whether an object belongs to a service's release, or is needed to roll it back.
-    pub(super) fn needs(&self, name: &str, object: &Value) -> bool {
-        let Some(Record { current, previous, .. }) = self.records.get(name) else { return true };
+    /// Reports whether an object belongs to the present release, or is needed to roll back.
+    ///
+    /// That includes the objects of a service that no release has, since nothing is known of them.
+    pub(in crate::up) fn needs(&self, object: &Value) -> bool {
         let wanted = identity(object);
-        object["type"] == TYPE
-            || current.objects.iter().any(|own| identity(own) == wanted)
-            || previous.iter().chain([current]).any(|release| release.stores.contains(&wanted))
+        match object["type"].text() {
+            TYPE => return self.releases.iter().any(|it| self.secret_name(it) == wanted.1),
+            per_service::TYPE => return !self.unsaved.is_empty(),
+            _ => {}
+        }
+
+        let name = object.label(WORKLOAD_LABEL).unwrap_or_default();
+        let present = self.good().next().or(self.latest()).and_then(|it| it.services.get(name));
+        let mut good = self.good().filter_map(|release| release.services.get(name));
+        match present {
+            _ if good.any(|service| service.stores.contains(&wanted)) => true,
+            Some(service) => {
+                service.stores.contains(&wanted)
+                    || service.objects.iter().any(|own| identity(own) == wanted)
+            }
+            None => self.releases.iter().all(|release| !release.services.contains_key(name)),
+        }
     }
 
-    /// Returns the previous releases of the named services, or of those that changed last.
-    pub(super) async fn previous(&self, client: &Client, named: &[String]) -> Result<Application> {
-        let last = self.records.values().filter_map(Record::changed_at_ns).max();
-        let mut selected = Vec::new();
-        for name in named {
-            let record = self.records.get(&object_name(name)).filter(|it| it.previous.is_some());
-            selected.push(record.with_context(|| format!("{name} has no previous release"))?);
-        }
-        if named.is_empty() {
-            ensure!(last.is_some(), "the project has no previous release: no `up` has changed it");
-            selected.extend(self.records.values().filter(|it| it.changed_at_ns() == last));
-        }
-
-        let mut application = Application::default();
-        for Record { current, previous, .. } in selected {
-            let Some(previous) = previous else { continue };
-            let mut objects = self.fetch_stores(client, previous).await?;
-            objects.extend(previous.scaled_as(current));
-
-            let name = previous.service.clone();
-            let object_name = object_name(&name);
-            let dependencies = Vec::new();
-            application.services.push(Component { name, object_name, objects, dependencies });
-        }
-        Ok(application)
-    }
-
-    async fn fetch_stores(&self, client: &Client, release: &Release) -> Result<Vec<Value>> {
-        let mut stores = Vec::new();
-        for (kind, name) in &release.stores {
-            let resource = resource_of(&json!({"apiVersion": "v1", "kind": kind}))?;
-            let key = Key::new(&self.query.namespace, name);
-            let Some(mut store) = client.find(&resource, &key).await? else {
-                bail!("{}: its previous {kind} {name} was deleted", release.service);
+    /// Returns the table of `isopod releases`.
+    pub(in crate::up) fn table(&self) -> String {
+        let present = self.good().next().map(|release| release.number);
+        let mut text = "RELEASE\tCREATED\tBY\tOUTCOME\tNOTE\n".to_owned();
+        for release in self.releases.iter().rev() {
+            let outcome = match release.outcome {
+                Outcome::Good if present == Some(release.number) => "good (current)",
+                Outcome::Good => "good",
+                Outcome::Failed => "failed",
+                Outcome::Pending => "unfinished",
             };
-
-            let labels = store["metadata"]["labels"].take();
-            store["metadata"] = json!({"name": name, "namespace": key.namespace, "labels": labels});
-            stores.push(store);
+            let note = match release.rollback_to {
+                Some(number) if release.cause.is_empty() => format!("rollback to {number}"),
+                _ => sanitize(&release.cause),
+            };
+            let (age, author) = (ago(release.time()), sanitize(&release.author));
+            text += &format!("{}\t{age}\t{author}\t{outcome}\t{note}\n", release.number);
         }
-        Ok(stores)
+        align(&text)
     }
 
-    /// Stores a record. A user who may not write Secrets can still deploy.
-    async fn save(&self, client: &Client, name: &str, record: &Record) {
-        let metadata = json!({
-            "name": format!("{name}--release"),
-            "namespace": self.query.namespace,
-            "labels": record.current.controller()["metadata"]["labels"],
-        });
-        let data = json!({KEY: STANDARD.encode(json!(record).to_string())});
-        let secret = json!({"apiVersion": "v1", "kind": "Secret", "type": TYPE,
-            "metadata": metadata, "data": data});
+    /// Returns the releases as JSON, without their objects.
+    pub(in crate::up) fn summaries(&self) -> Value {
+        let present = self.good().next().map(|release| release.number);
+        let image = |it: &ServiceRelease| {
+            let container = &it.controller()["spec"]["template"]["spec"]["containers"][0];
+            (it.service.clone(), json!({"image": container["image"], "is_job": it.is_job()}))
+        };
+        let summary = |release: &Release| {
+            json!({
+                "number": release.number,
+                "author": {"name": release.author, "time": release.time().rfc3339()},
+                "origin": release.rollback_to.map_or(json!("up"), |to| json!({"rollback": to})),
+                "outcome": release.outcome,
+                "cause": release.cause,
+                "is_current": present == Some(release.number),
+                "services": Value::from_iter(release.services.values().map(image)),
+            })
+        };
+        self.releases.iter().map(summary).collect()
+    }
 
-        if let Err(error) = rollout::apply_object(client, &secret).await {
-            warn(format!("{} cannot be rolled back: {error:#}", record.current.service));
+    /// Returns the value of the project's label.
+    fn project(&self) -> &str {
+        self.query.labels.split_once('=').map_or("", |(_, value)| value)
+    }
+
+    fn secret_name(&self, release: &Release) -> String {
+        format!("{}--release-{}", object_name(self.project()), release.number)
+    }
+
+    /// Stores the changed releases. A user who may not write Secrets can still deploy.
+    async fn save(&mut self, client: &Client) {
+        for release in self.releases.iter().filter(|it| self.unsaved.contains(&it.number)) {
+            let metadata = json!({
+                "name": self.secret_name(release),
+                "namespace": self.query.namespace,
+                "labels": {PROJECT_LABEL: self.project()},
+            });
+            let data = json!({KEY: STANDARD.encode(json!(release).to_string())});
+            let secret = json!({"apiVersion": "v1", "kind": "Secret", "type": TYPE,
+                "metadata": metadata, "data": data});
+
+            if let Err(error) = rollout::apply_object(client, &secret).await {
+                return warn(format!("release {} is not recorded: {error:#}", release.number));
+            }
+        }
+        self.unsaved.clear();
+    }
+}
+
+/// Reads the project's Secrets of one type.
+async fn read_secrets<T: DeserializeOwned>(
+    client: &Client,
+    query: &Query,
+    kind: &str,
+) -> Result<Vec<T>> {
+    #[derive(Deserialize)]
+    struct Header {
+        version: u32,
+    }
+
+    let own = Query { fields: format!("type={kind}"), ..query.clone() };
+    let secrets = match client.list(&Resource::SECRETS, &own).await {
+        Err(error) if error.code() == 403 => Vec::new(),
+        listed => listed.context("cannot read the project's releases")?,
+    };
+
+    let mut records = Vec::new();
+    for secret in secrets {
+        let text = STANDARD.decode(secret["data"][KEY].text()).unwrap_or_default();
+        if serde_json::from_slice::<Header>(&text).is_ok_and(|header| header.version > VERSION) {
+            bail!("secret/{} was written by a newer isopod", secret.name());
+        }
+        match serde_json::from_slice(&text) {
+            Ok(record) => records.push(record),
+            Err(error) => warn(format!("ignoring the damaged secret/{}: {error}", secret.name())),
         }
     }
+    Ok(records)
 }
 
 fn identity(object: &Value) -> (String, String) {
     (object["kind"].text().to_owned(), object.name().to_owned())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn release(image: &str, replicas: u32, deployed_at_ns: u64) -> Release {
-        let objects = vec![json!({"spec": {"replicas": replicas, "image": image}})];
-        Release { service: "web".to_owned(), deployed_at_ns, objects, stores: BTreeSet::new() }
-    }
-
-    #[test]
-    fn the_previous_release_is_the_last_other_one_that_was_ready() {
-        let mut record = None;
-        for (time, image, replicas, previous, changed_at) in [
-            (1, "a", 1, "", None),
-            (2, "a", 3, "", None),
-            (3, "b", 3, "a", Some(3)),
-            (4, "b", 3, "a", Some(3)),
-            (5, "b", 2, "a", Some(3)),
-            (6, "a", 2, "b", Some(6)),
-            (7, "broken", 2, "a", Some(7)),
-            (8, "broken again", 2, "a", Some(8)),
-            (9, "c", 2, "a", Some(9)),
-            (10, "broken", 2, "c", Some(10)),
-            (11, "c", 2, "", None),
-        ] {
-            let next = Record::advance(record.as_ref(), release(image, replicas, time));
-            let before =
-                next.previous.as_ref().map_or("", |it| it.controller()["spec"]["image"].text());
-            assert_eq!((before, next.changed_at_ns()), (previous, changed_at), "at {time}");
-            record = Some(Record { is_confirmed: !image.starts_with("broken"), ..next });
-        }
-    }
 }

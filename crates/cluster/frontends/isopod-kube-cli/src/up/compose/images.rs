@@ -84,7 +84,7 @@ async fn pull_unknown(
 }
 
 /// Reads the health checks and ports of the images that the engine has, if it runs.
-pub(super) async fn read_configs(engine: &Engine, project: &Project, target: &mut Target) {
+pub(in crate::up) async fn read_configs(engine: &Engine, project: &Project, target: &mut Target) {
     for service in project.services.values() {
         if let Ok(mut image) = engine.inspect(&project.image_of(service)).await {
             target.image_configs.insert(service.name.clone(), image["Config"].take());
@@ -94,7 +94,18 @@ pub(super) async fn read_configs(engine: &Engine, project: &Project, target: &mu
 
 fn build(engine: &Engine, flags: &Parsed, project: &Project, services: &[&Service]) -> Result<()> {
     let mut words = vec!["compose".to_owned(), "build".to_owned()];
-    words.push(format!("--project-name={}", project.name));
+    words.extend(project_words(flags, project));
+    words.extend(flags.get("progress").map(|mode| format!("--progress={mode}")));
+    words.extend(flags.on("quiet-build").then(|| "--quiet".to_owned()));
+    words.push("--".to_owned());
+    words.extend(services.iter().map(|service| service.name.clone()));
+    ensure!(engine.run(words)?, "cannot build the images of {}", project.name);
+    Ok(())
+}
+
+/// Returns the flags by which a compose command of the engine loads the same project.
+pub(in crate::up) fn project_words(flags: &Parsed, project: &Project) -> Vec<String> {
+    let mut words = vec![format!("--project-name={}", project.name)];
     words.push(format!("--project-directory={}", project.directory.display()));
     // The project of a lone Dockerfile has no file.
     let files = project.files.iter().filter(|file| file.is_file());
@@ -102,10 +113,7 @@ fn build(engine: &Engine, flags: &Parsed, project: &Project, services: &[&Servic
     for flag in ["env-file", "profile"] {
         words.extend(flags.list(flag).iter().map(|value| format!("--{flag}={value}")));
     }
-    words.push("--".to_owned());
-    words.extend(services.iter().map(|service| service.name.clone()));
-    ensure!(engine.run(words)?, "cannot build the images of {}", project.name);
-    Ok(())
+    words
 }
 
 /// Tags an image with its ID, so that a rebuild rolls out and no node runs an older copy.
@@ -125,7 +133,7 @@ async fn pin(engine: &Engine, image: &str, registry: Option<&str>) -> Result<Str
     Ok(pinned)
 }
 
-fn split_tag(image: &str) -> (&str, &str) {
+pub(in crate::up) fn split_tag(image: &str) -> (&str, &str) {
     image.rsplit_once(':').filter(|(_, tag)| !tag.contains('/')).unwrap_or((image, "latest"))
 }
 

@@ -1,10 +1,14 @@
 //! `isopod up --cluster` and `isopod down --cluster` for a compose project.
 
-mod history;
-mod images;
-mod removal;
-mod rollout;
-mod volumes;
+pub(super) mod history;
+pub(super) mod images;
+mod leftovers;
+pub(super) mod lock;
+pub(super) mod placement;
+pub(super) mod release;
+pub(super) mod removal;
+pub(super) mod rollout;
+pub(super) mod volumes;
 
 use std::io::Write;
 use std::path::Path;
@@ -15,16 +19,14 @@ use isopod_command::output::{sanitize, stderr, stdout};
 use isopod_command::{Flag, Parsed, boolean, list, text};
 use isopod_compose::{FILE_NAMES, Kind, LoadOptions, MAX_SCALE, Node, Project, Warning};
 use isopod_compose_executor::{Error, ProjectLookup, find_project};
-use isopod_kube_client::{Client, Object, Query, Resource};
+use isopod_kube_client::{Client, Key, Object, Query, Resource};
 use isopod_kube_compose::{Application, PROJECT_LABEL, Target, convert};
-use isopod_kube_workload::{label_value, object_name};
+use isopod_kube_workload::{WORKLOAD_LABEL, label_value, object_name};
 use serde_json::{Value, json};
 
-use super::causes::Kubectl;
 use super::engine::Engine;
-use super::manifests::{Folder, label};
+use super::manifests::Folder;
 use super::server::{self, Policy};
-use super::wait_timeout;
 pub(super) use history::History;
 pub(super) use removal::{down, objects, remove};
 
@@ -39,7 +41,18 @@ pub(super) const PROJECT_FLAGS: &[Flag] = &[
     text("project-name", 'p', "Compose project name (default: the directory's name)"),
     boolean("remove-orphans", ' ', "Delete the services that the compose file no longer has"),
 ];
+/// [`PROJECT_FLAGS`] without `--remove-orphans`.
+pub(super) const FILE_FLAGS: &[Flag] = PROJECT_FLAGS.split_at(5).0;
 pub(super) const UP_FLAGS: &[Flag] = &[
+    text(
+        "acme-server",
+        ' ',
+        "Ignored with a warning: the CA is a setting of the cluster's servers",
+    ),
+    text("progress", ' ', "Progress output of builds: auto, plain, tty or quiet"),
+    boolean("quiet-build", ' ', "Hide the build output"),
+    boolean("quiet-pull", ' ', "Ignored: pulls show no progress"),
+    boolean("yes", 'y', "Do not ask before leaving data behind on the engine"),
     boolean("build", ' ', "Ignored: images are always built, from the cache where possible"),
     text("registry", ' ', "Push a compose project's built images below this HOST[/PATH]"),
     list("scale", ' ', "Number of replicas of a compose service: SERVICE=COUNT (repeatable)"),
@@ -60,7 +73,7 @@ pub(super) fn is_meant(flags: &Parsed) -> bool {
 /// Loads the project. Returns it with the services that the operands name.
 ///
 /// A project that `is_existing` needs no environment files, and with a name no files at all.
-fn load(flags: &Parsed, is_existing: bool) -> Result<(Project, Vec<String>)> {
+pub(super) fn load(flags: &Parsed, is_existing: bool) -> Result<(Project, Vec<String>)> {
     let mut lookup = ProjectLookup {
         files: flags.list("file").to_vec(),
         project_directory: flags.get("project-directory").map(str::to_owned),
@@ -97,7 +110,42 @@ pub(super) fn query(flags: &Parsed, project: &str) -> Query {
     Query { labels, ..Query::in_namespace(&namespace) }
 }
 
-fn resource_of(object: &Value) -> Result<Resource> {
+/// Narrows a project's query to some services, by the names of their objects.
+pub(super) fn of_services(
+    query: &Query,
+    names: impl IntoIterator<Item = impl AsRef<str>>,
+) -> Query {
+    let names = Vec::from_iter(names.into_iter().map(|name| name.as_ref().to_owned())).join(",");
+    Query { labels: format!("{},{WORKLOAD_LABEL} in ({names})", query.labels), ..query.clone() }
+}
+
+/// Returns the target that the flags describe.
+pub(super) fn target(flags: &Parsed, query: &Query) -> Target {
+    let mut target = Target::new(&query.namespace);
+    target.guards_updates = true;
+    target.storage_class = flags.get("storage-class").map(str::to_owned);
+    if let Some(size) = flags.get("volume-size") {
+        size.clone_into(&mut target.volume_size);
+    }
+    target
+}
+
+/// Returns the annotation of a namespace that holds a project's [`Target::data_node`]. Unlike the
+/// project's objects, the namespace outlives `down`.
+pub(super) fn data_node_annotation(project: &str) -> String {
+    format!("data-node.isopod.io/{}", label_value(project))
+}
+
+async fn data_node(client: &Client, project: &str, query: &Query) -> Result<Option<String>> {
+    let namespace = match client.find(&Resource::NAMESPACES, &Key::new("", &query.namespace)).await
+    {
+        Err(error) if error.code() == 403 => None,
+        found => found?,
+    };
+    Ok(namespace.and_then(|it| it.annotation(&data_node_annotation(project)).map(str::to_owned)))
+}
+
+pub(super) fn resource_of(object: &Value) -> Result<Resource> {
     Resource::of_kind(object["apiVersion"].text(), object["kind"].text())
         .with_context(|| format!("the kind {} is unknown", object["kind"]))
 }
@@ -109,10 +157,9 @@ pub(super) async fn up(flags: &Parsed) -> Result<()> {
     }
     flags.list("scale").iter().try_for_each(|entry| scale(&mut project, entry))?;
     let query = query(flags, &project.name);
-    let mut target = Target::new(&query.namespace);
-    target.storage_class = flags.get("storage-class").map(str::to_owned);
-    if let Some(size) = flags.get("volume-size") {
-        size.clone_into(&mut target.volume_size);
+    let mut target = target(flags, &query);
+    if flags.given("acme-server") {
+        warn("--acme-server has no effect on a cluster: set acme-server in each server.yaml");
     }
     if flags.on("dry-run") {
         return dry_run(flags, &project, target).await;
@@ -128,60 +175,42 @@ pub(super) async fn up(flags: &Parsed) -> Result<()> {
     let connection = server::connect(flags, Policy::StartNode).await?;
     let client = &connection.client;
     target.local_node = connection.local_node();
+    target.data_node = data_node(client, &project.name, &query).await?;
     convert(&project, &target)?;
 
     let deployed = volumes::Deployed::read(client, &query).await?;
     deployed.describe(&mut target);
     images::prepare(flags, &project, &connection, &mut target).await?;
-    let application = convert(&project, &target)?;
+    let mut application = convert(&project, &target)?;
     application.warnings.iter().for_each(warn);
 
     deployed.check_no_data_is_left_behind(&application)?;
     deployed.check_checkout_is_kept(&application)?;
+    lock::ensure_not_moving(client, &project.name).await?;
+    let takes_over =
+        leftovers::check(flags, &connection, &project, &application, &deployed).await?;
+
+    placement::keep_together(client, &mut application, &query, connection.node.as_deref()).await;
     rollout::prepare(client, &namespace_object(&target, &project), &application, &query).await?;
     deployed.record_names(client, &application).await?;
-    let mut history = History::read(client, &query).await?;
-    release(client, &application, &query, &mut history, flags).await?;
-
-    let removes_orphans = flags.on("remove-orphans");
-    removal::prune(client, &project, &history, &query, removes_orphans).await?;
-    rollout::print_addresses(client, &connection.address(), &application, &query).await
-}
-
-/// Returns the services that the operands name, or those that changed last, to their previous release.
-pub(super) async fn roll_back(client: &Client, flags: &Parsed, query: &Query) -> Result<()> {
-    let mut history = History::read(client, query).await?;
-    let application = history.previous(client, &flags.operands).await?;
-    if flags.on("dry-run") {
-        for object in application.services.iter().flat_map(|component| &component.objects) {
-            writeln!(stdout(), "apply {}", label(object))?;
-        }
-        return Ok(());
+    if takes_over {
+        leftovers::record_place(flags, &project.name, &query).await;
     }
 
-    release(client, &application, query, &mut history, flags).await?;
-    for component in &application.services {
-        history.delete_stale(client, &component.object_name).await?;
+    let mut change = release::Change::new(application);
+    change.disabled = project.disabled.keys().map(|name| object_name(name)).collect();
+    change.removes_orphans = flags.on("remove-orphans");
+    if !flags.given("registry") {
+        change.built_images = target.images.into_values().collect();
+        change.image_node.clone_from(&connection.node);
     }
-    Ok(())
-}
+    let options = rollout::Options::from_flags(flags);
+    let work = release::deploy(client, &query, &change, &options);
+    let addresses = lock::hold(client, &project.name, &query, "up", work).await?;
 
-/// Deploys services. After a failure, those that start first are as they were.
-async fn release(
-    client: &Client,
-    application: &Application,
-    query: &Query,
-    history: &mut History,
-    flags: &Parsed,
-) -> Result<()> {
-    let (timeout, kubectl) = (wait_timeout(flags), Kubectl::from_flags(flags));
-    let outcome = rollout::deploy(client, application, query, history, timeout, &kubectl).await;
-    if outcome.is_err()
-        && let Err(error) = history.withdraw(client).await
-    {
-        warn(format!("the failed release stays applied; run `isopod rollback`: {error:#}"));
-    }
-    outcome
+    let place = format!("in the namespace {} of {}", query.namespace, connection.address());
+    write!(stdout(), "\nRunning {place}\n{addresses}")?;
+    placement::report(client, &query).await
 }
 
 fn scale(project: &mut Project, entry: &str) -> Result<()> {
@@ -199,7 +228,7 @@ fn scale(project: &mut Project, entry: &str) -> Result<()> {
     Ok(())
 }
 
-fn namespace_object(target: &Target, project: &Project) -> Value {
+pub(super) fn namespace_object(target: &Target, project: &Project) -> Value {
     let labels = json!({PROJECT_LABEL: label_value(&project.name)});
     json!({"apiVersion": "v1", "kind": "Namespace",
         "metadata": {"name": target.namespace, "labels": labels}})
@@ -211,10 +240,14 @@ async fn dry_run(flags: &Parsed, project: &Project, mut target: Target) -> Resul
     let look = async {
         let connection = server::connect(flags, Policy::Running).await.ok()?;
         let deployed = volumes::Deployed::read(&connection.client, &query).await.ok()?;
-        Some((connection.local_node(), deployed))
+        let data_node = data_node(&connection.client, &project.name, &query).await.ok()?;
+        Some((connection.local_node(), data_node, deployed))
     };
-    if let Ok(Some((node, deployed))) = tokio::time::timeout(DRY_RUN_PATIENCE, look).await {
+    if let Ok(Some((node, data_node, deployed))) =
+        tokio::time::timeout(DRY_RUN_PATIENCE, look).await
+    {
         target.local_node = node;
+        target.data_node = data_node;
         deployed.describe(&mut target);
     }
     images::read_configs(&Engine::from_flags(flags)?, project, &mut target).await;

@@ -6,6 +6,7 @@ use std::io::Write;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
+use isopod_command::Parsed;
 use isopod_command::output::{align, sanitize, stdout};
 use isopod_compose::Condition;
 use isopod_kube_client::{Client, Key, Object, Patch, Query, Resource};
@@ -16,9 +17,8 @@ use isopod_kube_workload::extension::RUN_ONCE;
 use serde_json::{Value, json};
 
 use super::super::manifests::label;
-use super::super::{MANAGER, logs, readiness};
-use super::history::History;
-use super::{resource_of, warn};
+use super::super::{MANAGER, lifecycle, logs, readiness, wait_timeout};
+use super::{removal, resource_of, warn};
 use crate::up::causes::{self, Kubectl};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
@@ -29,8 +29,36 @@ const RESTARTS_MAX: i64 = 4;
 /// The time for which a pod may fail to get its image, or a port may stay unavailable.
 const PATIENCE: Duration = Duration::from_secs(30);
 
+/// The time for which a container may run without opening its domain's port, unless the user has
+/// chosen a time-out.
+const PORT_PATIENCE: Duration = Duration::from_secs(120);
+/// The end of the names of the objects that lead the proxy to a service.
+const PROXY_SUFFIX: &str = "--proxy";
+
+/// The settings of a rollout.
+#[derive(Clone)]
+pub(in crate::up) struct Options {
+    pub(in crate::up) timeout: Duration,
+    pub(super) port_patience: Duration,
+    pub(super) kubectl: Kubectl,
+    /// Whether the pods of a failed service stay, so that the user can ask for their logs.
+    pub(in crate::up) keeps_failed_pods: bool,
+}
+
+impl Options {
+    pub(in crate::up) fn from_flags(flags: &Parsed) -> Self {
+        let timeout = wait_timeout(flags);
+        Self {
+            timeout,
+            port_patience: if flags.given("wait-timeout") { timeout } else { PORT_PATIENCE },
+            kubectl: Kubectl::from_flags(flags),
+            keeps_failed_pods: true,
+        }
+    }
+}
+
 /// Creates the namespace and the claims, after checking that nothing is in the way.
-pub(super) async fn prepare(
+pub(in crate::up) async fn prepare(
     client: &Client,
     namespace: &Value,
     application: &Application,
@@ -99,17 +127,18 @@ impl Stage {
     }
 }
 
+/// Applies services, and returns when all are ready or have completed.
 pub(super) async fn deploy(
     client: &Client,
     application: &Application,
     query: &Query,
-    history: &mut History,
-    timeout: Duration,
-    kubectl: &Kubectl,
+    options: &Options,
 ) -> Result<()> {
+    let timeout = options.timeout;
+    let mut withheld = BTreeMap::new();
     let (began, mut stages) = (Instant::now(), BTreeMap::<&str, Stage>::new());
     let (mut ready_since, mut finished) = (BTreeMap::new(), BTreeSet::new());
-    let mut narrator = causes::Narrator::new(kubectl.clone());
+    let mut narrator = causes::Narrator::new(options.kubectl.clone());
     loop {
         let pods = client.list(&Resource::PODS, query).await?;
         let mut waiting = None;
@@ -123,24 +152,28 @@ pub(super) async fn deploy(
                     stages.get(it.service.as_str()).is_some_and(|stage| stage.meets(it.condition))
                 };
                 if component.dependencies.iter().all(is_met) {
-                    history.begin(client, component).await;
-                    apply(client, component, query).await?;
+                    withheld.insert(name, apply(client, component, query).await?);
                     stages.insert(name, Stage::Applied);
                 }
                 waiting = waiting.or(Some(component));
                 continue;
             }
-            let stage = observe(client, component, &pods).await?;
+            let stage = observe(client, component, &pods, options).await?;
             stages.insert(name, stage);
+            if matches!(stage, Stage::Ready | Stage::Completed) {
+                for object in withheld.remove(name).unwrap_or_default() {
+                    apply_object(client, object).await?;
+                }
+            }
+
             let is_settled = stage.is_settled(ready_since.entry(name).or_default(), Instant::now());
             if stage == Stage::Failed {
-                let cause = explain(client, component, query, history, kubectl).await;
+                let cause = explain(client, component, query, options).await;
                 let message = format!("{name} failed{cause}");
                 ensure!(is_optional(application, component), "{message}");
                 warn(message);
             } else if stage.meets(goal) && is_settled {
                 let state = if stage == Stage::Completed { "has completed" } else { "is ready" };
-                history.confirm(client, component).await;
                 writeln!(stdout(), "{name} {state}")?;
             } else {
                 waiting = waiting.or(Some(component));
@@ -150,7 +183,7 @@ pub(super) async fn deploy(
         }
         let Some(first) = waiting else { return Ok(()) };
         if began.elapsed() > timeout {
-            let cause = explain(client, first, query, history, kubectl).await;
+            let cause = explain(client, first, query, options).await;
             bail!("{} is not ready after {} s{cause}", first.name, timeout.as_secs());
         }
         if narrator.is_due() {
@@ -190,13 +223,19 @@ fn is_optional(application: &Application, component: &Component) -> bool {
     dependents(application, component).map(|dependency| dependency.required).max() == Some(false)
 }
 
-fn controller(component: &Component) -> &Value {
+pub(in crate::up) fn controller(component: &Component) -> &Value {
     component.objects.last().unwrap_or(&Value::Null)
 }
 
-async fn apply(client: &Client, component: &Component, query: &Query) -> Result<()> {
-    let labels = format!("{},{WORKLOAD_LABEL}={}", query.labels, component.object_name);
-    let (own, new) = (Query { labels, ..query.clone() }, controller(component));
+/// Applies a service's objects. Returns those that must wait until its new pods are ready.
+async fn apply<'a>(
+    client: &Client,
+    component: &'a Component,
+    query: &Query,
+) -> Result<Vec<&'a Value>> {
+    let own = super::of_services(query, [&component.object_name]);
+    let new = controller(component);
+
     // An earlier controller must not run beside the new one. A finished Job runs again, as
     // compose starts an exited container again.
     for resource in [Resource::DEPLOYMENTS, Resource::DAEMON_SETS, Resource::JOBS] {
@@ -205,10 +244,23 @@ async fn apply(client: &Client, component: &Component, query: &Query) -> Result<
             if is_finished || old.name() != new.name() || *resource.kind != *new["kind"].text() {
                 let options = json!({"propagationPolicy": "Background"});
                 client.delete(&resource, &old.key(), &options).await?;
+                removal::await_absence(client, &Resource::PODS, &own).await?;
+            } else if resource != Resource::DEPLOYMENTS {
+                // Applying sets a Deployment's replicas, but does not undo the stop of the others.
+                lifecycle::resume(client, &old).await?;
             }
         }
     }
+
+    let mut withheld = Vec::new();
     for object in &component.objects {
+        // The old pods are reached by the old port and domains for as long as they serve.
+        if object.name().ends_with(PROXY_SUFFIX)
+            && client.find(&resource_of(object)?, &object.key()).await?.is_some()
+        {
+            withheld.push(object);
+            continue;
+        }
         let applied = apply_object(client, object).await;
         applied.with_context(|| format!("cannot apply {} of {}", label(object), component.name))?;
     }
@@ -220,10 +272,11 @@ async fn apply(client: &Client, component: &Component, query: &Query) -> Result<
             }
         }
     }
-    Ok(writeln!(stdout(), "{} applied", label(new))?)
+    writeln!(stdout(), "{} applied", label(new))?;
+    Ok(withheld)
 }
 
-pub(super) async fn apply_object(client: &Client, object: &Value) -> Result<()> {
+pub(in crate::up) async fn apply_object(client: &Client, object: &Value) -> Result<()> {
     let path = resource_of(object)?.path(&object.key());
     let path = format!("{path}?fieldManager={MANAGER}&force=true&fieldValidation=Strict");
     client.patch(&path, Patch::Apply, object).await?;
@@ -231,12 +284,17 @@ pub(super) async fn apply_object(client: &Client, object: &Value) -> Result<()> 
 }
 
 /// Returns the exit code of a pod that runs once, if it has ended.
-fn final_exit_code(pod: &Value) -> Option<i64> {
+pub(super) fn final_exit_code(pod: &Value) -> Option<i64> {
     pod.annotation(RUN_ONCE)?;
     pod["status"]["containerStatuses"][0]["state"]["terminated"]["exitCode"].as_i64()
 }
 
-async fn observe(client: &Client, component: &Component, pods: &[Value]) -> Result<Stage> {
+async fn observe(
+    client: &Client,
+    component: &Component,
+    pods: &[Value],
+    options: &Options,
+) -> Result<Stage> {
     let applied = controller(component);
     let object = client.get(&resource_of(applied)?, &applied.key()).await?;
     let is_job = object["kind"] == "Job";
@@ -250,9 +308,12 @@ async fn observe(client: &Client, component: &Component, pods: &[Value]) -> Resu
     let running = statuses().filter(|status| status["ready"] == true).count();
     let is_ready = is_ready || completed > 0 && completed + running == current.len();
 
+    let is_deaf = |pod| closed_port(pod).is_some_and(|(_, time)| time > options.port_patience);
+    let has_failed = current.iter().any(|pod| is_failing(pod) || is_deaf(pod));
+
     Ok(if object.is_condition_true("Complete") || completed > 0 && completed == current.len() {
         Stage::Completed
-    } else if object.is_condition_true("Failed") || current.iter().any(|pod| is_failing(pod)) {
+    } else if object.is_condition_true("Failed") || has_failed {
         Stage::Failed
     } else if is_ready {
         Stage::Ready
@@ -277,7 +338,18 @@ fn is_current(pod: &Value, controller: &Value) -> bool {
     };
     let fields =
         ["image", "command", "args", "env", "resources", "securityContext", "volumeMounts"];
+    let port = "/spec/containers/0/startupProbe/tcpSocket/port";
+    let is_own = is_own && pod.pointer(port) == template.pointer(port);
     is_own && !pod.is_terminating() && is_same("volumes") && fields.iter().all(in_container)
+}
+
+/// Returns the port of a pod's domain if its container runs and has not opened it, and for how long.
+fn closed_port(pod: &Value) -> Option<(i64, Duration)> {
+    let port = pod["spec"]["containers"][0]["startupProbe"]["tcpSocket"]["port"].as_i64()?;
+    let status = &pod["status"]["containerStatuses"][0];
+    let started = status["state"]["running"]["startedAt"].seconds()?;
+    let seconds = isopod_base::times::Timestamp::now().seconds().saturating_sub(started).max(0);
+    (status["started"] != true).then(|| (port, Duration::from_secs(seconds.unsigned_abs())))
 }
 
 fn is_failing(pod: &Value) -> bool {
@@ -308,14 +380,14 @@ async fn explain(
     client: &Client,
     component: &Component,
     query: &Query,
-    history: &History,
-    kubectl: &Kubectl,
+    options: &Options,
 ) -> String {
+    let kubectl = &options.kubectl;
     let applied = controller(component);
     let snapshot = causes::snapshot(client, &query.namespace).await;
     let findings = current(client, component).await.map(|object| snapshot.diagnose(&object));
     // The pods of a release that is withdrawn are gone before the user can ask for their logs.
-    let keeps_logs = !history.would_withdraw(&component.object_name);
+    let keeps_logs = options.keeps_failed_pods || applied["kind"] == "Job";
     let describe = |finding: &Finding| match keeps_logs || !finding.advice.contains(" logs ") {
         true => kubectl.describe(finding),
         false => format!("\n  {}: {}", finding.object, sanitize(&finding.problem)),
@@ -335,7 +407,15 @@ async fn explain(
             && !pod.is_terminating()
             && !pod.is_condition_true("Ready")
     };
-    if let Some(pod) = snapshot.0.iter().find(is_unready)
+    let newest = |pod: &&Value| pod["metadata"]["creationTimestamp"].seconds();
+    let unready = snapshot.0.iter().filter(is_unready).max_by_key(newest);
+    if let Some((port, _)) = unready.and_then(closed_port) {
+        text += &format!(
+            "\n  Nothing accepts connections on port {port}, which is its x-isopod.port. It must \
+             listen there, and not only on 127.0.0.1. If it needs longer, add --wait-timeout."
+        );
+    }
+    if let Some(pod) = unready
         && let Some(output) = logs::last_lines(client, &pod.key()).await
     {
         text += "\n  Its last output:";
@@ -347,13 +427,12 @@ async fn explain(
     text
 }
 
-/// Prints the domains and the published ports, once they are open.
-pub(super) async fn print_addresses(
+/// Returns a table of the domains and the published ports, once they are open.
+pub(super) async fn addresses(
     client: &Client,
-    cluster: &str,
     application: &Application,
     query: &Query,
-) -> Result<()> {
+) -> Result<String> {
     let nodes = client.list(&Resource::NODES, &Query::default()).await.unwrap_or_default();
     let node = nodes.first().map_or("NODE", |it| it["status"]["addresses"][0]["address"].text());
     let pods = client.list(&Resource::PODS, query).await?;
@@ -378,8 +457,7 @@ pub(super) async fn print_addresses(
         }
         addresses.iter().try_for_each(|it| writeln!(lines, "  {}\t{it}", component.name))?;
     }
-    let place = format!("in the namespace {} of {cluster}", query.namespace);
-    Ok(write!(stdout(), "\nRunning {place}\n{}", align(&lines))?)
+    Ok(align(&lines))
 }
 
 /// Warns if an Ingress's URLs will not work, because a node lacks a port or a host its certificate.

@@ -10,13 +10,13 @@ use serde_json::{Value, json};
 const CHECKOUTS: &str = "/isopod/git/";
 
 /// A project's claims and controllers.
-pub(super) struct Deployed {
-    claims: Vec<Value>,
-    controllers: Vec<Value>,
+pub(in crate::up) struct Deployed {
+    pub(in crate::up) claims: Vec<Value>,
+    pub(in crate::up) controllers: Vec<Value>,
 }
 
 impl Deployed {
-    pub(super) async fn read(client: &Client, query: &Query) -> Result<Self> {
+    pub(in crate::up) async fn read(client: &Client, query: &Query) -> Result<Self> {
         let list = async |resource: Resource| match client.list(&resource, query).await {
             Err(error) if error.code() == 403 => Ok(Vec::new()),
             listed => {
@@ -32,7 +32,7 @@ impl Deployed {
     }
 
     /// Adds what the conversion needs to know.
-    pub(super) fn describe(&self, target: &mut Target) {
+    pub(in crate::up) fn describe(&self, target: &mut Target) {
         for claim in &self.claims {
             let volume = claim.annotation(VOLUME_NAME).map(str::to_owned);
             target.claims.insert(claim.name().to_owned(), volume);
@@ -48,7 +48,10 @@ impl Deployed {
     /// Refuses to put a new, empty claim where a running service has kept data in its pod.
     ///
     /// That is so if the first release deployed it, or if its image was not known.
-    pub(super) fn check_no_data_is_left_behind(&self, application: &Application) -> Result<()> {
+    pub(in crate::up) fn check_no_data_is_left_behind(
+        &self,
+        application: &Application,
+    ) -> Result<()> {
         let is_new = |claim: &&Value| self.claims.iter().all(|old| old.name() != claim.name());
         let new_claims = application.claims.values().filter(is_new);
         for (service, path) in
@@ -73,7 +76,7 @@ impl Deployed {
     }
 
     /// Refuses to move a writable bind mount to another checkout, which does not have its data.
-    pub(super) fn check_checkout_is_kept(&self, application: &Application) -> Result<()> {
+    pub(in crate::up) fn check_checkout_is_kept(&self, application: &Application) -> Result<()> {
         let objects = application.services.iter().flat_map(|service| &service.objects);
         let wanted = Vec::from_iter(objects.flat_map(written_host_paths));
 
@@ -91,7 +94,7 @@ impl Deployed {
     }
 
     /// Records their volumes' names on claims that lack them.
-    pub(super) async fn record_names(
+    pub(in crate::up) async fn record_names(
         &self,
         client: &Client,
         application: &Application,
@@ -109,15 +112,33 @@ impl Deployed {
     }
 }
 
+/// Returns the names of the claims that a pod's spec mounts.
+pub(in crate::up) fn claims_of(pod: &Value) -> impl Iterator<Item = &str> {
+    pod["volumes"].items().iter().filter_map(|it| it["persistentVolumeClaim"]["claimName"].as_str())
+}
+
+/// Returns a claim or a host's path to which the pods of two controllers can both write.
+pub(super) fn shared_storage<'a>(one: &'a Value, other: &Value) -> Option<&'a str> {
+    fn source(volume: &Value) -> Option<&str> {
+        let claim = volume["persistentVolumeClaim"]["claimName"].as_str();
+        claim.or(volume["hostPath"]["path"].as_str())
+    }
+    let others = Vec::from_iter(written_volumes(other).filter_map(source));
+    written_volumes(one).filter_map(source).find(|own| others.contains(own))
+}
+
 /// Returns the host's paths that a controller's pods can write to.
 fn written_host_paths(controller: &Value) -> impl Iterator<Item = &str> {
+    written_volumes(controller).filter_map(|volume| volume["hostPath"]["path"].as_str())
+}
+
+fn written_volumes(controller: &Value) -> impl Iterator<Item = &Value> {
     let pod = &controller["spec"]["template"]["spec"];
     let is_written = |volume: &&Value| {
         let mut mounts = pod["containers"].items().iter().flat_map(|it| it["volumeMounts"].items());
         mounts.any(|mount| mount["name"] == volume["name"] && mount["readOnly"] != true)
     };
-    let written = pod["volumes"].items().iter().filter(is_written);
-    written.filter_map(|volume| volume["hostPath"]["path"].as_str())
+    pod["volumes"].items().iter().filter(is_written)
 }
 
 fn path_in_checkout(path: &str) -> Option<&str> {

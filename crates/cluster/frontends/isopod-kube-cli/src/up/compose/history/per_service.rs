@@ -1,0 +1,109 @@
+//! Reads the records of earlier versions, which kept two releases of each service by itself.
+
+use std::collections::BTreeSet;
+
+use isopod_kube_workload::object_name;
+use serde::Deserialize;
+
+use super::{Outcome, Release, ServiceRelease, Services};
+
+pub(super) const TYPE: &str = "isopod.io/release";
+
+#[derive(Deserialize)]
+pub(super) struct Record {
+    current: Entry,
+    /// Whether `current` has become ready.
+    is_confirmed: bool,
+    previous: Option<Entry>,
+}
+
+#[derive(Deserialize)]
+struct Entry {
+    deployed_at_ns: u64,
+    #[serde(flatten)]
+    release: ServiceRelease,
+}
+
+impl Record {
+    /// Returns the entries that became ready, the oldest first.
+    fn good(&self) -> impl Iterator<Item = &Entry> {
+        self.previous.iter().chain(self.is_confirmed.then_some(&self.current))
+    }
+}
+
+/// Returns a release of the project for each `up` that replaced a service, and one before those.
+pub(super) fn migrate(records: &[Record]) -> Vec<Release> {
+    let named = |entry: &Entry| (object_name(&entry.release.service), entry.release.clone());
+    let changes = records.iter().filter_map(|record| record.good().nth(1));
+    let changes = BTreeSet::from_iter(changes.map(|entry| entry.deployed_at_ns));
+    let first = records.iter().flat_map(Record::good).map(|entry| entry.deployed_at_ns).min();
+
+    let mut states = Vec::new();
+    for time in first.into_iter().chain(changes) {
+        // The records do not say when a service was added, so each release has all of them.
+        let as_of = |record: &Record| {
+            let newer = record.good().nth(1).filter(|entry| entry.deployed_at_ns <= time);
+            newer.or(record.good().next()).map(named)
+        };
+        states.push((time, Outcome::Good, Services::from_iter(records.iter().filter_map(as_of))));
+    }
+
+    let unconfirmed = records.iter().filter(|record| !record.is_confirmed);
+    if let Some(time) = unconfirmed.map(|record| record.current.deployed_at_ns).max() {
+        states.push((
+            time,
+            Outcome::Pending,
+            records.iter().map(|it| named(&it.current)).collect(),
+        ));
+    }
+
+    let release = |((deployed_at_ns, outcome, services), number)| Release {
+        deployed_at_ns,
+        ..Release::new(number, outcome, services)
+    };
+    states.into_iter().zip(1..).map(release).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use isopod_kube_client::Object;
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    /// Returns a record as the last version wrote it.
+    fn record(service: &str, previous: Option<u64>, current: u64, is_confirmed: bool) -> Record {
+        let entry = |time: u64| {
+            json!({"service": service, "deployed_at_ns": time, "stores": [["Secret", "s"]],
+                "objects": [{"image": format!("{service}{time}")}]})
+        };
+        let record: Value = json!({"version": 1, "current": entry(current),
+            "is_confirmed": is_confirmed, "previous": previous.map(entry)});
+        serde_json::from_str(&record.to_string()).unwrap()
+    }
+
+    #[test]
+    fn every_previous_release_of_a_service_can_still_be_reached() {
+        let records = [
+            record("db", None, 1, true),
+            record("web", Some(1), 3, true),
+            record("front", Some(1), 2, true),
+            record("worker", Some(3), 4, false),
+        ];
+        let describe = |release: &Release| {
+            let images = release.services.values().map(|it| it.controller()["image"].text());
+            format!("{} {:?} {}", release.number, release.outcome, Vec::from_iter(images).join(" "))
+        };
+
+        assert_eq!(
+            Vec::from_iter(migrate(&records).iter().map(describe)),
+            [
+                "1 Good db1 front1 web1 worker3",
+                "2 Good db1 front2 web1 worker3",
+                "3 Good db1 front2 web3 worker3",
+                "4 Pending db1 front2 web3 worker4",
+            ]
+        );
+        assert!(migrate(&[]).is_empty());
+    }
+}

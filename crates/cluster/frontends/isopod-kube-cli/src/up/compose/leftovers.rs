@@ -1,0 +1,152 @@
+//! The data that `up --cluster` would leave behind on the engine of the cluster's machine.
+
+use std::io::IsTerminal;
+use std::path::Path;
+
+use anyhow::{Result, ensure};
+use isopod_client::Endpoint;
+use isopod_client::api::apps::Place;
+use isopod_client::api::optional;
+use isopod_command::Parsed;
+use isopod_compose::{Node, Project};
+use isopod_compose_executor::{Labeled, containers};
+use isopod_kube_client::{Object, Query};
+use isopod_kube_compose::{ANONYMOUS_VOLUME, Application, VOLUME_NAME};
+use isopod_kube_workload::object_name;
+use serde_json::Value;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+
+use super::super::engine::Engine;
+use super::super::moving::MOVED_TO_ENGINE;
+use super::super::server::Connection;
+use super::volumes::{Deployed, claims_of};
+use super::{rollout, warn};
+
+/// Prints each path of its input that has files, until an empty line.
+const FIND_FILES: &str = "while read -r path && [ -n \"$path\" ]; do \
+    [ -z \"$(ls -A \"$path\" 2>/dev/null | head -n 1)\" ] || echo \"$path\"; done";
+const ANSWER_MAX_BYTES: u64 = 1 << 20;
+
+/// Names the engine's data that the services would start without, and asks on a terminal.
+///
+/// Returns whether the cluster becomes the project's place: the engine runs no copy of it.
+pub(super) async fn check(
+    flags: &Parsed,
+    connection: &Connection,
+    project: &Project,
+    application: &Application,
+    deployed: &Deployed,
+) -> Result<bool> {
+    let name = &project.name;
+    let is_stale = |claim: &&Value| claim.annotation(MOVED_TO_ENGINE).is_some();
+    let stale = Vec::from_iter(deployed.claims.iter().filter(is_stale).map(Object::name));
+    ensure!(
+        stale.is_empty(),
+        "{name} has moved to the engine, and its claims hold old data: {}\n\
+         `isopod move --to cluster` brings the present data, and `isopod down --cluster --volumes` \
+         deletes the old.",
+        stale.join(", ")
+    );
+
+    // The engine of any other machine has a developer's copy, and another namespace is for one.
+    let is_own_namespace = flags.get("namespace").is_none_or(|it| it == object_name(name));
+    if connection.node.is_none() || !is_own_namespace {
+        return Ok(false);
+    }
+    let engine = Engine::from_flags(flags)?;
+    // A node may run its pods on containerd, and have no engine.
+    let Ok(on_engine) = containers(&engine.client, name).await else { return Ok(false) };
+    let is_running = on_engine.iter().any(|container| container.state == "running");
+
+    let is_new = |claim: &str| deployed.claims.iter().all(|old| old.name() != claim);
+    let mut left = Vec::new();
+    for claim in application.claims.values().filter(|claim| is_new(claim.name())) {
+        let anonymous = claim.annotation(ANONYMOUS_VOLUME).and_then(|place| {
+            let (service, path) = place.split_once(':')?;
+            let own = on_engine.iter().filter(|container| container.service() == service);
+            let mut mounts = own.flat_map(|container| &container.mounts);
+            mounts.find(|it| Path::new(&it.destination) == Path::new(path)).map(|it| &*it.name)
+        });
+        if let Some(volume) =
+            claim.annotation(VOLUME_NAME).or(anonymous).filter(|it| !it.is_empty())
+            && optional(engine.client.volumes().inspect(volume).await)?.is_some()
+        {
+            left.push(format!("the volume {volume}"));
+        }
+    }
+    if let Some(host) = connection.host.as_ref().filter(|_| deployed.controllers.is_empty()) {
+        let binds = unmounted_binds(project, application, &is_new);
+        left.extend(with_files(host, &binds).await?);
+    }
+
+    let mut problems = Vec::new();
+    if is_running && deployed.controllers.is_empty() {
+        problems.push(format!("{name} runs on the engine, and this starts a second copy"));
+    }
+    if !left.is_empty() {
+        problems.push(format!("{name} starts without its data on the engine: {}", left.join(", ")));
+    }
+    if !problems.is_empty() {
+        problems.iter().for_each(warn);
+        warn("`isopod move --to cluster` moves a project with its data");
+        if std::io::stdin().is_terminal() && !flags.on("yes") {
+            ensure!(super::super::confirm("Go on without it?")?, "nothing was deployed");
+        }
+    }
+    Ok(!is_running)
+}
+
+/// Notes in the engine's record that the project is on the cluster, so that commands follow it.
+pub(super) async fn record_place(flags: &Parsed, project: &str, query: &Query) {
+    let place = Place::Cluster { namespace: query.namespace.clone() };
+    let record = async {
+        Engine::from_flags(flags)?.client.apps().set_place(project, place).await?;
+        anyhow::Ok(())
+    };
+    if let Err(error) = record.await {
+        warn(format!("the engine has not recorded that {project} is on the cluster: {error:#}"));
+    }
+}
+
+/// Returns the sources of the writable bind mounts that become a copy or a new claim.
+fn unmounted_binds<'a>(
+    project: &'a Project,
+    application: &Application,
+    is_new: &dyn Fn(&str) -> bool,
+) -> Vec<&'a str> {
+    let mut sources = Vec::new();
+    for component in &application.services {
+        let pod = &rollout::controller(component)["spec"]["template"]["spec"];
+        for mount in project.services[&component.name].items("volumes") {
+            let text = |field| mount.get(field).and_then(Node::as_str).unwrap_or_default();
+            let source = text("source");
+            let Ok(relative) = Path::new(source).strip_prefix(&project.directory) else { continue };
+
+            let claim = object_name(&format!("./{}", relative.display()));
+            let has_old_claim = claims_of(pod).any(|name| name == claim) && !is_new(&claim);
+            let is_path = pod["volumes"].items().iter().any(|it| it["hostPath"]["path"] == source);
+            let is_read_only = mount.get("read_only").and_then(Node::as_bool) == Some(true);
+            if text("type") == "bind" && !is_read_only && !is_path && !has_old_claim {
+                sources.push(source);
+            }
+        }
+    }
+    sources.sort_unstable();
+    sources.dedup();
+    sources
+}
+
+/// Returns the paths that have files on a server.
+async fn with_files(host: &Endpoint, paths: &[&str]) -> Result<Vec<String>> {
+    if paths.is_empty() {
+        return Ok(Vec::new());
+    }
+
+    let mut stream = host.run_over_ssh(FIND_FILES)?;
+    stream.write_all(format!("{}\n\n", paths.join("\n")).as_bytes()).await?;
+    stream.flush().await?;
+    let mut answer = Vec::new();
+    // The end of `ssh` may arrive as a reset.
+    stream.take(ANSWER_MAX_BYTES).read_to_end(&mut answer).await.ok();
+    Ok(String::from_utf8_lossy(&answer).lines().map(str::to_owned).collect())
+}

@@ -1,0 +1,187 @@
+//! An application's containers on this machine's engine, as a side of a move.
+
+use std::path::PathBuf;
+use std::process::Stdio;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, bail, ensure};
+use isopod_client::Client;
+use isopod_client::api::optional;
+use isopod_compose_executor::{Labeled, all_containers};
+use isopod_docker_types::{Filters, MountPoint, RestartPolicy, UpdateRequest};
+use tokio::time::sleep;
+
+use super::record::{Container, EngineData, Plan};
+
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// The time that the cluster may take to release a published port.
+const PORT_PATIENCE: Duration = Duration::from_secs(20);
+/// The time for which a container must keep running. A program that fails at once runs for a moment.
+const SETTLING_TIME: Duration = Duration::from_secs(1);
+
+/// Returns the project's containers as they are now.
+pub(super) async fn describe(engine: &Client, plan: &Plan) -> Result<Vec<Container>> {
+    let mut containers = Vec::new();
+    for summary in all_containers(engine, &plan.project).await? {
+        let container = engine.containers().inspect(&summary.id).await?;
+        let state = &container.state;
+        ensure!(!state.paused, "{} is paused", summary.name());
+        if summary.is_one_off() {
+            ensure!(!state.running, "{} of `compose run` still runs", summary.name());
+            continue;
+        }
+
+        containers.push(Container {
+            service: summary.service().to_owned(),
+            was_running: state.running || state.restarting,
+            restart_policy: container.host_config.restart_policy.clone(),
+            id: summary.id,
+        });
+    }
+    Ok(containers)
+}
+
+/// Returns the directory of a volume.
+pub(super) async fn directory(engine: &Client, data: &EngineData) -> Result<PathBuf> {
+    match data {
+        EngineData::Directory(path) => Ok(path.clone()),
+        EngineData::Volume(name) => {
+            let volume = engine.volumes().inspect(name).await?;
+            // Such a volume is mounted only while a container uses it.
+            ensure!(
+                volume.driver == "local" && volume.options.is_empty(),
+                "the volume {name} has a driver or options, and only a plain directory can be moved"
+            );
+            Ok(volume.mountpoint.into())
+        }
+    }
+}
+
+/// Fails if a running container mounts data that moves, unless it is one of `own`.
+pub(super) async fn ensure_no_other_user(
+    engine: &Client,
+    plan: &Plan,
+    own: &[Container],
+) -> Result<()> {
+    for container in engine.containers().list(false, &Filters::default()).await? {
+        let is_mounted = |data: &&EngineData| {
+            container.mounts.iter().any(|MountPoint { name, source, .. }| match data {
+                EngineData::Volume(volume) => volume == name,
+                EngineData::Directory(path) => PathBuf::from(source).starts_with(path),
+            })
+        };
+        if let Some(data) = plan.transfers.values().find(is_mounted)
+            && own.iter().all(|own| own.id != container.id)
+        {
+            bail!("the container {} uses the {data}; stop it first", container.name());
+        }
+    }
+    Ok(())
+}
+
+/// Takes away the restart policies, by which a reboot would start the containers.
+pub(super) async fn disable_restarts(engine: &Client, containers: &[Container]) -> Result<()> {
+    let never = RestartPolicy { name: "no".to_owned(), ..RestartPolicy::default() };
+    for container in containers {
+        set_policy(engine, container, never.clone()).await?;
+    }
+    Ok(())
+}
+
+pub(super) async fn restore_restarts(engine: &Client, containers: &[Container]) -> Result<()> {
+    for container in containers {
+        set_policy(engine, container, container.restart_policy.clone()).await?;
+    }
+    Ok(())
+}
+
+async fn set_policy(
+    engine: &Client,
+    container: &Container,
+    restart_policy: RestartPolicy,
+) -> Result<()> {
+    let request = UpdateRequest { restart_policy, ..UpdateRequest::default() };
+    optional(engine.containers().update(&container.id, &request).await)?;
+    Ok(())
+}
+
+/// Stops containers, dependents first.
+pub(super) async fn stop(engine: &Client, plan: &Plan, containers: &[Container]) -> Result<()> {
+    let mut rest = Vec::from_iter(containers);
+    while !rest.is_empty() {
+        let is_needed = |container: &&Container| {
+            let mut dependents =
+                plan.running.iter().filter(|it| it.awaits.contains_key(&container.service));
+            dependents.any(|dependent| rest.iter().any(|it| it.service == dependent.name))
+        };
+        let (needed, free): (Vec<_>, Vec<_>) = rest.iter().copied().partition(is_needed);
+        ensure!(!free.is_empty(), "the services depend on each other in a cycle");
+
+        let stops = free.iter().map(|container| engine.containers().stop(&container.id, None));
+        for outcome in futures_util::future::join_all(stops).await {
+            optional(outcome)?;
+        }
+        rest = needed;
+    }
+    Ok(())
+}
+
+/// Starts the containers of the services that ran, and waits until they are healthy.
+pub(super) async fn start(engine: &Client, plan: &Plan, containers: &[Container]) -> Result<()> {
+    let deadline = Instant::now() + Duration::from_secs(plan.wait_timeout_s);
+    for service in &plan.running {
+        let is_awaited =
+            |container: &&Container| service.awaits.get(&container.service) == Some(&true);
+        for container in containers.iter().filter(is_awaited) {
+            await_health(engine, container, deadline).await?;
+        }
+        for container in containers.iter().filter(|it| it.service == service.name) {
+            start_one(engine, container).await?;
+        }
+    }
+
+    sleep(SETTLING_TIME).await;
+    for container in containers {
+        await_health(engine, container, deadline).await?;
+    }
+    Ok(())
+}
+
+pub(super) async fn start_one(engine: &Client, container: &Container) -> Result<()> {
+    let began = Instant::now();
+    loop {
+        match optional(engine.containers().start(&container.id).await) {
+            Err(_) if began.elapsed() < PORT_PATIENCE => sleep(POLL_INTERVAL * 5).await,
+            started => {
+                return started
+                    .map(drop)
+                    .with_context(|| format!("cannot start {}", container.service));
+            }
+        }
+    }
+}
+
+async fn await_health(engine: &Client, container: &Container, deadline: Instant) -> Result<()> {
+    let service = &container.service;
+    loop {
+        let state = engine.containers().inspect(&container.id).await?.state;
+        ensure!(state.running, "{service} has exited with code {}", state.exit_code);
+        match state.health.as_ref().map_or("healthy", |health| health.status.as_str()) {
+            "unhealthy" => bail!("{service} is unhealthy"),
+            "starting" => ensure!(Instant::now() < deadline, "{service} is not healthy in time"),
+            _ => return Ok(()),
+        }
+        sleep(POLL_INTERVAL).await;
+    }
+}
+
+/// Removes the project's containers and networks, and keeps its volumes. It takes the engine's lock.
+pub(super) async fn remove(engine: &Client, plan: &Plan) -> Result<()> {
+    let mut command = tokio::process::Command::new("/proc/self/exe");
+    command.arg0("isopod").arg(format!("--host={}", engine.endpoint));
+    command.args(["compose", "down", "--cluster=false", "--project-name", &plan.project]);
+
+    let output = command.current_dir("/").stdin(Stdio::null()).output().await?;
+    ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr).trim());
+    Ok(())
+}

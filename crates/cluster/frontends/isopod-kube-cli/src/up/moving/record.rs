@@ -1,0 +1,199 @@
+//! The request and the journal of a move: a Secret in `kube-system`.
+//!
+//! The client creates it, and from then on only the server of its node writes it. It is in that
+//! namespace because it makes a server's root process act on the machine's files.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
+
+use anyhow::{Context, Result, ensure};
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use isopod_docker_types::RestartPolicy;
+use isopod_kube_client::{Client, Key, Object, Query, Resource};
+use isopod_kube_compose::PROJECT_LABEL;
+use isopod_kube_workload::{label_value, object_name};
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+
+use super::super::compose::history::Services;
+use super::phase::Phase;
+
+pub(super) const VERSION: u32 = 1;
+pub(super) const NAMESPACE: &str = "kube-system";
+/// The label of the Secret, with the name of the node whose server does the work.
+pub(super) const NODE_LABEL: &str = "isopod.io/move-node";
+const KEY: &str = "move";
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(super) enum Direction {
+    ToCluster,
+    ToEngine,
+}
+
+/// A move, as the client has planned it.
+#[derive(Clone, Serialize, Deserialize)]
+pub(super) struct Plan {
+    pub(super) project: String,
+    pub(super) namespace: String,
+    pub(super) direction: Direction,
+    /// The node's name, its `kubernetes.io/hostname` and its address.
+    pub(super) node: String,
+    pub(super) hostname: String,
+    pub(super) address: String,
+    /// In seconds since 1970. It names the directories that are set aside.
+    pub(super) requested_at_s: i64,
+    /// The engine's side of each claim that has one, by the claim's name.
+    pub(super) transfers: BTreeMap<String, EngineData>,
+    /// The claims that the client has created for it.
+    pub(super) new_claims: BTreeSet<String>,
+    /// The services that run, each after those that it depends on.
+    pub(super) running: Vec<RunningService>,
+    /// The objects of all services, for a move to the cluster.
+    pub(super) services: Services,
+    /// The host and path of each domain.
+    pub(super) domains: BTreeSet<(String, String)>,
+    pub(super) wait_timeout_s: u64,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(super) enum EngineData {
+    Volume(String),
+    Directory(PathBuf),
+}
+
+#[derive(Clone, Serialize, Deserialize)]
+pub(super) struct RunningService {
+    pub(super) name: String,
+    /// The running services that it depends on, each with whether it must be healthy.
+    pub(super) awaits: BTreeMap<String, bool>,
+}
+
+/// A container on the engine, as it was before the move.
+#[derive(Clone, Serialize, Deserialize)]
+pub(super) struct Container {
+    pub(super) id: String,
+    pub(super) service: String,
+    pub(super) was_running: bool,
+    pub(super) restart_policy: RestartPolicy,
+}
+
+/// A move with its progress.
+#[derive(Clone, Serialize, Deserialize)]
+pub(super) struct Move {
+    version: u32,
+    pub(super) plan: Plan,
+    pub(super) phase: Phase,
+    pub(super) containers: Vec<Container>,
+    /// The HTTP status of each domain and path that answered before the move.
+    pub(super) answers: BTreeMap<String, u16>,
+    /// The HTTP and HTTPS ports of the engine's proxy, if it must lend them to the cluster.
+    pub(super) proxy_ports: Option<(u16, u16)>,
+    /// The reason why it is being undone.
+    pub(super) failure: Option<String>,
+    /// The last error of a step that is being tried again.
+    pub(super) obstacle: Option<String>,
+    /// Lines for the user.
+    pub(super) notes: BTreeSet<String>,
+    /// In milliseconds since 1970, by the server's clock.
+    pub(super) stopped_at_ms: i64,
+    pub(super) started_at_ms: i64,
+    /// The Secret's `resourceVersion`.
+    #[serde(skip)]
+    revision: String,
+}
+
+impl Plan {
+    /// Returns the query for the project's objects.
+    pub(super) fn query(&self) -> Query {
+        let labels = format!("{PROJECT_LABEL}={}", label_value(&self.project));
+        Query { labels, ..Query::in_namespace(&self.namespace) }
+    }
+}
+
+impl std::fmt::Display for EngineData {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Self::Volume(name) => write!(formatter, "volume {name}"),
+            Self::Directory(path) => write!(formatter, "directory {}", path.display()),
+        }
+    }
+}
+
+impl Move {
+    pub(super) fn new(plan: Plan) -> Self {
+        Self {
+            version: VERSION,
+            plan,
+            phase: Phase::Requested,
+            containers: Vec::new(),
+            answers: BTreeMap::new(),
+            proxy_ports: None,
+            failure: None,
+            obstacle: None,
+            notes: BTreeSet::new(),
+            stopped_at_ms: 0,
+            started_at_ms: 0,
+            revision: String::new(),
+        }
+    }
+
+    /// Returns a project's last move.
+    pub(super) async fn read(client: &Client, project: &str) -> Result<Option<Self>> {
+        let secret = match client.find(&Resource::SECRETS, &key(project)).await {
+            Err(error) if error.code() == 403 => None,
+            found => found?,
+        };
+        secret.as_ref().map(Self::decode).transpose()
+    }
+
+    pub(super) fn decode(secret: &Value) -> Result<Self> {
+        #[derive(Deserialize)]
+        struct Header {
+            version: u32,
+        }
+
+        let name = format!("secret/{} in {NAMESPACE}", secret.name());
+        let text = STANDARD.decode(secret["data"][KEY].text()).unwrap_or_default();
+        let header: Header =
+            serde_json::from_slice(&text).with_context(|| format!("{name} is damaged"))?;
+        ensure!(header.version <= VERSION, "{name} was written by a newer isopod");
+
+        let record = serde_json::from_slice(&text).with_context(|| format!("{name} is damaged"))?;
+        Ok(Self { revision: secret["metadata"]["resourceVersion"].text().to_owned(), ..record })
+    }
+
+    /// Writes it, unless somebody else has done so since it was read.
+    pub(super) async fn save(&mut self, client: &Client) -> Result<()> {
+        let key = key(&self.plan.project);
+        let mut secret = json!({
+            "apiVersion": "v1", "kind": "Secret", "type": "isopod.io/move",
+            "metadata": {"name": key.name, "namespace": key.namespace,
+                "labels": {NODE_LABEL: label_value(&self.plan.node)}},
+            "data": {KEY: STANDARD.encode(serde_json::to_vec(self)?)},
+        });
+
+        let saved = if self.revision.is_empty() {
+            client.create(&Resource::SECRETS, &secret).await
+        } else {
+            secret["metadata"]["resourceVersion"] = self.revision.as_str().into();
+            client.update(&Resource::SECRETS, &secret).await
+        };
+        let saved = saved.context("cannot record the move")?;
+        saved["metadata"]["resourceVersion"].text().clone_into(&mut self.revision);
+        Ok(())
+    }
+
+    /// Deletes it, unless somebody has written it since it was read.
+    pub(super) async fn delete(&self, client: &Client) -> Result<()> {
+        let unchanged = json!({"preconditions": {"resourceVersion": self.revision}});
+        client.delete(&Resource::SECRETS, &key(&self.plan.project), &unchanged).await?;
+        Ok(())
+    }
+}
+
+fn key(project: &str) -> Key {
+    Key::new(NAMESPACE, &format!("isopod-move-{}", object_name(project)))
+}
