@@ -3,15 +3,22 @@
 //! This crate knows no Kubernetes. It runs the cluster's part of the program, which the binary
 //! may lack.
 
+pub(super) mod place;
+
 use std::os::unix::process::CommandExt;
+use std::path::Path;
 use std::process::Stdio;
 
 use anyhow::{Context, Result, bail, ensure};
+use isopod_client::api::apps::Place;
+use isopod_client::api::optional;
 use isopod_client::{Endpoint, PLAIN_PORT};
 use isopod_compose::Project;
 use isopod_compose_executor::{ClusterListing, Labeled, all_containers};
+use isopod_docker_types::ContainerSummary;
 use tokio::process::Command;
 
+use self::place::Effect;
 use super::console::warn;
 use super::project::Existing;
 use crate::args::{Flag, Parsed, boolean, spell, text};
@@ -29,6 +36,29 @@ pub(super) static CLUSTER_UP: &[Flag] = &[
     text("registry", ' ', "With --cluster: push the built images below this HOST[/PATH]"),
     text("storage-class", ' ', "With --cluster: storage class of new volumes"),
     text("volume-size", ' ', "With --cluster: size of new volumes"),
+];
+
+/// The flags of the engine's `up` that the cluster's has too.
+const UP_FLAGS_ON_CLUSTER: &[&str] = &[
+    "acme-server",
+    "build",
+    "detach",
+    "dry-run",
+    "env-file",
+    "file",
+    "host",
+    "no-build",
+    "profile",
+    "progress",
+    "project-directory",
+    "project-name",
+    "quiet-build",
+    "quiet-pull",
+    "remove-orphans",
+    "scale",
+    "wait",
+    "wait-timeout",
+    "yes",
 ];
 
 const fn flags(namespace: char) -> [Flag; 4] {
@@ -73,49 +103,143 @@ pub(super) fn is_requested(flags: &Parsed) -> Result<bool> {
     }
 }
 
-/// Finds a project: on the engine if it has containers there, or else on the cluster.
+/// Finds the place where a project runs.
 pub(super) async fn locate(
     session: &Session,
     flags: &Parsed,
     operands: &[String],
 ) -> Result<Location> {
     let existing = Existing::find(flags, operands)?;
-    let is_requested = is_requested(flags)?;
-
-    if (is_requested || all_containers(&session.client, &existing.project.name).await?.is_empty())
-        && let Some(found) =
-            ClusterProject::find(session, flags, &existing, IfUnreachable::Warn).await?
-    {
-        if is_requested || found.listing.has_services {
-            found.check_services()?;
-            return Ok(Location::Cluster(found));
-        }
-        found.mention_other_namespaces();
+    if let Some(found) = place::find(session, flags, &existing, Effect::None).await? {
+        found.check_services()?;
+        return Ok(Location::Cluster(found));
     }
 
     let (project, services) = existing.adopt(session).await?;
     Ok(Location::Engine(project, services))
 }
 
-/// Warns if `up` is about to start on the engine a project that runs on the machine's cluster.
-pub(super) async fn warn_of_second_copy(
+/// Loads a project for a command that only the engine has, and fails if it runs on the cluster.
+pub(super) async fn on_engine(
+    session: &Session,
+    flags: &Parsed,
+    command: &str,
+    advice: &str,
+) -> Result<(Project, Vec<String>)> {
+    match locate(session, flags, &flags.operands).await? {
+        Location::Engine(project, services) => Ok((project, services)),
+        Location::Cluster(found) => Err(found.refusal(command, advice)),
+    }
+}
+
+/// Returns the engine's containers that run a project.
+///
+/// For a project on the cluster those are the selected pods' containers, named by their IDs.
+pub(super) async fn engine_containers(
+    session: &Session,
+    flags: &Parsed,
+    operands: &[String],
+) -> Result<Vec<ContainerSummary>> {
+    match locate(session, flags, operands).await? {
+        Location::Engine(project, _) => Ok(all_containers(&session.client, &project.name).await?),
+        Location::Cluster(found) => found.engine_containers(session, flags).await,
+    }
+}
+
+/// Returns a loaded project on the cluster, for a command that would start it on the engine.
+pub(super) async fn find_loaded(
     session: &Session,
     flags: &Parsed,
     project: &Project,
-) -> Result<()> {
-    if !all_containers(&session.client, &project.name).await?.is_empty() {
-        return Ok(());
+) -> Result<Option<ClusterProject>> {
+    place::find(session, flags, &whole(project), Effect::Starts).await
+}
+
+fn whole(project: &Project) -> Existing {
+    Existing { project: project.clone(), services: Vec::new(), is_by_name: false }
+}
+
+/// Runs `up` on the cluster if the project is there, and then returns its exit code.
+pub(super) async fn follow_up(
+    session: &Session,
+    flags: &Parsed,
+    project: &Project,
+    is_create: bool,
+    checkout: Option<&Path>,
+) -> Result<Option<i32>> {
+    if flags.off("cluster") && !is_create {
+        return_to_engine(session, flags, project).await?;
+    }
+    let Some(found) = find_loaded(session, flags, project).await? else { return Ok(None) };
+    if is_create {
+        return Err(found.refusal("create", "use `up`"));
     }
 
-    let existing = Existing { project: project.clone(), services: Vec::new(), is_by_name: false };
-    // The engine works without the cluster, whose part has printed the cause of a failure.
-    let found = ClusterProject::find(session, flags, &existing, IfUnreachable::Warn).await;
-    if found.ok().flatten().is_some_and(|it| it.listing.has_services) {
-        warn(format!(
-            "{} runs on the cluster: add --cluster to update it there. Without that flag, `up` \
-             starts a second copy on the engine, with other volumes",
-            project.name
-        ));
+    let mut all = super::up::UP.flags.iter().copied().flatten();
+    let is_unsupported = |flag: &&Flag| {
+        !UP_FLAGS_ON_CLUSTER.contains(&flag.long) && flags.given(flag.long) && !flags.off(flag.long)
+    };
+    if let Some(flag) = all.find(is_unsupported) {
+        refuse(flags, &[flag.long])?;
+    }
+
+    let mut words = spell(flags, super::up::UP.flags);
+    words.retain(|word| UP_FLAGS_ON_CLUSTER.contains(&flag_name(word)));
+    let mut command = program(session)?;
+    command.args(["up", "--cluster"]).args(words);
+    command.args(found.address.iter().filter(|word| word.starts_with("--namespace=")));
+    command.arg(format!("--host={}", session.client.endpoint)).arg("--").args(&flags.operands);
+    match checkout {
+        // The checkout stays locked, and may have to be restored.
+        Some(_) => wait_for(command).await.map(Some),
+        None => exec(command).map(Some),
+    }
+}
+
+/// Returns the name in `--NAME` or `--NAME=VALUE`.
+fn flag_name(word: &str) -> &str {
+    word.trim_start_matches('-').split('=').next().unwrap_or_default()
+}
+
+/// Runs `compose scale` on the cluster if the project is there.
+pub(super) async fn follow_scale(
+    session: &Session,
+    flags: &Parsed,
+    project: &Project,
+) -> Result<Option<i32>> {
+    let found = find_loaded(session, flags, project).await?;
+    found.map(|found| found.run(session, "scale", Vec::new(), &flags.operands)).transpose()
+}
+
+/// Makes the engine a project's place, for `up --cluster=false`, unless it still runs on the cluster.
+async fn return_to_engine(session: &Session, flags: &Parsed, project: &Project) -> Result<()> {
+    let name = &project.name;
+    let Some(Place::Cluster { namespace }) = place::recorded(session, name).await? else {
+        return Ok(());
+    };
+
+    let existing = whole(project);
+    let unflagged = Parsed::default();
+    let found =
+        ClusterProject::find(session, &unflagged, &existing, Some(&namespace), IfUnreachable::Warn);
+    match found.await?.map(|found| found.listing) {
+        Some(listing) if listing.is_moving => bail!("{name} is being moved"),
+        Some(listing) if listing.has_services => {
+            warn(format!(
+                "{name} runs on the cluster, and this starts a second copy with other volumes. \
+                 Commands reach it with --cluster=false"
+            ));
+            return Ok(());
+        }
+        Some(listing) if listing.has_volumes => warn(format!(
+            "{name} starts without the data of its volumes on the cluster, which `isopod move --to \
+             engine` would bring along"
+        )),
+        _ => {}
+    }
+
+    if !flags.on("dry-run") {
+        session.client.apps().set_place(name, Place::Engine).await?;
     }
     Ok(())
 }
@@ -123,10 +247,12 @@ pub(super) async fn warn_of_second_copy(
 impl ClusterProject {
     /// Looks at the cluster that the flags name. Without `--cluster`, that is only one of which
     /// the engine's machine is a node: `$KUBECONFIG` may lead to somebody's production.
+    /// `namespace` is the one in the engine's record.
     pub(super) async fn find(
         session: &Session,
         flags: &Parsed,
         existing: &Existing,
+        namespace: Option<&str>,
         if_unreachable: IfUnreachable,
     ) -> Result<Option<Self>> {
         let endpoint = &session.client.endpoint;
@@ -138,6 +264,7 @@ impl ClusterProject {
         }
 
         let mut address = spell(flags, &[CLUSTER]);
+        address.extend(namespace.map(|name| format!("--namespace={name}")));
         address.push(format!("--project-name={}", existing.project.name));
         if session.is_host_named || !is_requested {
             address.push(format!("--host={endpoint}"));
@@ -164,6 +291,50 @@ impl ClusterProject {
             ensure!(runs || self.project.service(name).is_some(), "no such service: {name}");
         }
         Ok(())
+    }
+
+    /// Returns the selected pods.
+    pub(super) fn pods(&self) -> impl Iterator<Item = &ContainerSummary> {
+        let is_selected = |pod: &&ContainerSummary| {
+            self.services.is_empty() || self.services.iter().any(|name| name == pod.service())
+        };
+        self.listing.containers.iter().filter(is_selected)
+    }
+
+    /// Returns the containers of the selected pods, named by their IDs on the engine.
+    ///
+    /// Kubernetes' API cannot do for a pod all that an engine does for a container. So those
+    /// commands go to the engine, and fail for a pod of another node.
+    pub(super) async fn engine_containers(
+        &self,
+        session: &Session,
+        flags: &Parsed,
+    ) -> Result<Vec<ContainerSummary>> {
+        let index = flags.int("index").filter(|index| *index > 0);
+        let is_selected = |pod: &&ContainerSummary| {
+            pod.state == "running" && index.is_none_or(|index| i64::from(pod.number()) == index)
+        };
+
+        let mut containers = Vec::new();
+        for pod in self.pods().filter(is_selected) {
+            let Some(id) = self.listing.container_ids.get(&pod.id) else { continue };
+            ensure!(
+                optional(session.client.containers().inspect(id).await)?.is_some(),
+                "the pod {} runs on another node of the cluster, and only that node's engine can \
+                 do this: name it with --host and add --cluster, or choose a pod with --index",
+                pod.id
+            );
+            containers.push(ContainerSummary { names: vec![id.clone()], ..pod.clone() });
+        }
+        Ok(containers)
+    }
+
+    /// Returns the error of a command that has no meaning for pods.
+    pub(super) fn refusal(&self, command: &str, advice: &str) -> anyhow::Error {
+        anyhow::anyhow!(
+            "{} runs on the cluster, which does not support `compose {command}`: {advice}",
+            self.project.name
+        )
     }
 
     /// Says where else the project runs. No command guesses which of its copies is meant.

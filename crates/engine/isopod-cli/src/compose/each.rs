@@ -7,7 +7,8 @@ use anyhow::{Context, Result, bail};
 use isopod_compose::{Node, container_name, labels};
 use isopod_compose_executor::{Labeled, all_containers, containers};
 
-use super::project::{PROJECT, is_selected, load_existing, removes_orphans};
+use super::cluster::{self, CLUSTER, Location};
+use super::project::{PROJECT, is_selected, removes_orphans};
 use crate::args::{self, Flag, Parsed, boolean, text};
 use crate::commands::{self, Command, Operands};
 use crate::output::{format_flags, stdout};
@@ -41,7 +42,7 @@ macro_rules! each {
             usage: "[OPTIONS] [SERVICE...]",
             summary: $summary,
             examples: &[($example, $summary)],
-            flags: &[$flags, PROJECT],
+            flags: &[$flags, PROJECT, CLUSTER],
             operands: Operands::AtLeast(0),
             run: |session, flags| Box::pin($run(session, flags)),
             ..Command::DEFAULT
@@ -107,8 +108,25 @@ pub(super) async fn run(session: &Rc<Session>, name: &str, words: Vec<String>) -
 }
 
 /// Returns the names of the selected containers whose state `fits`.
-async fn names(session: &Session, flags: &Parsed, fits: fn(&str) -> bool) -> Result<Vec<String>> {
-    let (project, services) = load_existing(session, flags, &flags.operands).await?;
+///
+/// `refusal` has the command and the advice for a project on the cluster, unless pods will do.
+async fn names(
+    session: &Session,
+    flags: &Parsed,
+    refusal: Option<(&str, &str)>,
+    fits: fn(&str) -> bool,
+) -> Result<Vec<String>> {
+    let (project, services) = match cluster::locate(session, flags, &flags.operands).await? {
+        Location::Engine(project, services) => (project, services),
+        Location::Cluster(found) => {
+            if let Some((command, advice)) = refusal {
+                return Err(found.refusal(command, advice));
+            }
+            let pods = found.engine_containers(session, flags).await?;
+            return Ok(pods.iter().map(|pod| pod.name().to_owned()).collect());
+        }
+    };
+
     let orphans =
         flags.given("remove-orphans") && removes_orphans(&project, flags) && services.is_empty();
     let mut all = all_containers(&session.client, &project.name).await?;
@@ -120,37 +138,42 @@ async fn names(session: &Session, flags: &Parsed, fits: fn(&str) -> bool) -> Res
 }
 
 async fn act(
-    session: Rc<Session>,
-    flags: &Parsed,
+    session: &Rc<Session>,
     action: &str,
     options: Vec<String>,
-    fits: fn(&str) -> bool,
+    names: Vec<String>,
 ) -> Result<i32> {
-    let names = names(&session, flags, fits).await?;
     if names.is_empty() {
         return Ok(0);
     }
-    run(&session, action, [options, names].concat()).await
+    run(session, action, [options, names].concat()).await
 }
 
 async fn kill(session: Rc<Session>, flags: Parsed) -> Result<i32> {
-    let signal = format!("--signal={}", flags.get("signal").unwrap_or("KILL"));
-    act(session, &flags, "kill", vec![signal], |state| {
-        matches!(state, "running" | "paused" | "restarting")
-    })
-    .await
+    // A node starts a killed container again, so only a signal that it may survive makes sense.
+    let signal = flags.get("signal").unwrap_or("KILL");
+    let is_fatal = matches!(signal.to_ascii_uppercase().trim_start_matches("SIG"), "KILL" | "9");
+    let refusal = is_fatal.then_some(("kill", "use `compose stop`, or another --signal"));
+
+    let fits = |state: &str| matches!(state, "running" | "paused" | "restarting");
+    let names = names(&session, &flags, refusal, fits).await?;
+    act(&session, "kill", vec![format!("--signal={signal}")], names).await
 }
 
 async fn pause(session: Rc<Session>, flags: Parsed) -> Result<i32> {
-    act(session, &flags, "pause", Vec::new(), |state| state == "running").await
+    let refusal = Some(("pause", "use `compose stop`"));
+    let names = names(&session, &flags, refusal, |state| state == "running").await?;
+    act(&session, "pause", Vec::new(), names).await
 }
 
 async fn unpause(session: Rc<Session>, flags: Parsed) -> Result<i32> {
-    act(session, &flags, "unpause", Vec::new(), |state| state == "paused").await
+    let refusal = Some(("unpause", "use `compose start`"));
+    let names = names(&session, &flags, refusal, |state| state == "paused").await?;
+    act(&session, "unpause", Vec::new(), names).await
 }
 
 async fn top(session: Rc<Session>, flags: Parsed) -> Result<i32> {
-    for name in names(&session, &flags, |state| state == "running").await? {
+    for name in names(&session, &flags, None, |state| state == "running").await? {
         writeln!(stdout(), "{name}").context("write to standard output")?;
         run(&session, "top", vec![name]).await?;
         writeln!(stdout()).context("write to standard output")?;
@@ -167,11 +190,14 @@ async fn stats(session: Rc<Session>, flags: Parsed) -> Result<i32> {
     let all = flags.on("all");
     options.extend(all.then(|| "--all".to_owned()));
     let fits: fn(&str) -> bool = if all { |_| true } else { |state| state == "running" };
-    act(session, &flags, "stats", options, fits).await
+    let names =
+        names(&session, &flags, Some(("stats", "use `isopod kubectl top pods`")), fits).await?;
+    act(&session, "stats", options, names).await
 }
 
 async fn volumes(session: Rc<Session>, flags: Parsed) -> Result<i32> {
-    let (project, services) = load_existing(&session, &flags, &flags.operands).await?;
+    let (project, services) =
+        cluster::on_engine(&session, &flags, "volumes", "use `isopod kubectl get pvc`").await?;
     let mut words = vec![format!("--filter=label={}={}", labels::PROJECT, project.name)];
     if !services.is_empty() {
         // Nothing, unless one of the volumes is theirs: filters by name are alternatives.
@@ -192,7 +218,8 @@ async fn volumes(session: Rc<Session>, flags: Parsed) -> Result<i32> {
 }
 
 async fn events(session: Rc<Session>, flags: Parsed) -> Result<i32> {
-    let (project, services) = load_existing(&session, &flags, &flags.operands).await?;
+    let (project, services) =
+        cluster::on_engine(&session, &flags, "events", "use `isopod kubectl get events`").await?;
     let mut words = vec![
         "--filter=type=container".to_owned(),
         format!("--filter=label={}={}", labels::PROJECT, project.name),

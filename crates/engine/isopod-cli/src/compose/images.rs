@@ -8,9 +8,10 @@ use isopod_client::api::optional;
 use isopod_compose::ordered;
 use isopod_compose_executor::{Labeled, containers};
 
+use super::cluster::{self, CLUSTER, Location};
 use super::console::warn;
 use super::each;
-use super::project::{PROJECT, load_existing, load_without_env};
+use super::project::{PROJECT, load_without_env};
 use crate::args::{Flag, Parsed, boolean, text};
 use crate::commands::{Command, Operands};
 use crate::image::pull_image;
@@ -65,7 +66,7 @@ pub(super) static IMAGES: Command = Command {
     usage: "[OPTIONS] [SERVICE...]",
     summary: "List the images of services",
     examples: &[("compose images", "List the images of a project")],
-    flags: &[IMAGES_FLAGS, PROJECT],
+    flags: &[IMAGES_FLAGS, PROJECT, CLUSTER],
     operands: Operands::AtLeast(0),
     run: |session, flags| Box::pin(images(session, flags)),
     ..Command::DEFAULT
@@ -137,8 +138,12 @@ async fn push(session: Rc<Session>, flags: Parsed) -> Result<i32> {
 }
 
 async fn images(session: Rc<Session>, flags: Parsed) -> Result<i32> {
-    let (project, services) = load_existing(&session, &flags, &flags.operands).await?;
-    let mut all = containers(&session.client, &project.name).await?;
+    let (services, mut all) = match cluster::locate(&session, &flags, &flags.operands).await? {
+        Location::Engine(project, services) => {
+            (services, containers(&session.client, &project.name).await?)
+        }
+        Location::Cluster(found) => (found.services, found.listing.containers),
+    };
     all.retain(|container| {
         services.is_empty() || services.iter().any(|name| name == container.service())
     });

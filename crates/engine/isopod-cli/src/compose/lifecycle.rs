@@ -11,12 +11,13 @@ use isopod_compose_executor::{
     Event, Executor, Labeled, Object, Reporter, Status, containers, observe, plan_down,
 };
 
-use super::cluster::{self, CLUSTER_WITH_SHORT_FORMS, ClusterProject, IfUnreachable};
+use super::application;
+use super::cluster::place::{self, Effect};
+use super::cluster::{self, CLUSTER, CLUSTER_WITH_SHORT_FORMS, Location};
 use super::console::{Console, warn};
 use super::git::Checkout;
 use super::project::{
-    DRY_RUN, Existing, PROJECT, PROJECT_WITH_SHORT_FORMS, is_selected, load_existing,
-    removes_orphans,
+    DRY_RUN, Existing, PROJECT, PROJECT_WITH_SHORT_FORMS, is_selected, removes_orphans,
 };
 use crate::args::{Flag, Parsed, boolean, spell, text, typed};
 use crate::commands::{Command, Operands};
@@ -40,7 +41,7 @@ pub(super) static START: Command = Command {
     usage: "[OPTIONS] [SERVICE...]",
     summary: "Start existing containers in dependency order",
     examples: &[("compose start", "Start a stopped project")],
-    flags: &[WAITING, PROJECT, DRY_RUN],
+    flags: &[WAITING, PROJECT, DRY_RUN, CLUSTER],
     operands: Operands::AtLeast(0),
     run: |session, flags| Box::pin(start(session, flags)),
     ..Command::DEFAULT
@@ -51,7 +52,7 @@ pub(super) static STOP: Command = Command {
     usage: "[OPTIONS] [SERVICE...]",
     summary: "Stop services without removing their containers",
     examples: &[("compose stop web", "Stop one service")],
-    flags: &[TIMEOUT, PROJECT, DRY_RUN],
+    flags: &[TIMEOUT, PROJECT, DRY_RUN, CLUSTER],
     operands: Operands::AtLeast(0),
     run: |session, flags| Box::pin(stop(session, flags)),
     ..Command::DEFAULT
@@ -72,6 +73,7 @@ pub(super) static RESTART: Command = Command {
         TIMEOUT,
         PROJECT,
         DRY_RUN,
+        CLUSTER,
     ],
     operands: Operands::AtLeast(0),
     run: |session, flags| Box::pin(restart(session, flags)),
@@ -90,7 +92,7 @@ pub(super) static REMOVE: Command = Command {
     usage: "[OPTIONS] [SERVICE...]",
     summary: "Remove the stopped containers of services",
     examples: &[("compose rm -s web", "Stop and remove one service's containers")],
-    flags: &[REMOVE_FLAGS, PROJECT, DRY_RUN],
+    flags: &[REMOVE_FLAGS, PROJECT, DRY_RUN, CLUSTER],
     operands: Operands::AtLeast(0),
     run: |session, flags| Box::pin(remove(session, flags)),
     ..Command::DEFAULT
@@ -106,7 +108,7 @@ pub(super) static DOWN: Command = Command {
     usage: "[OPTIONS] [DIR|GIT-URL] [SERVICE...]",
     summary: "Stop and remove a project's containers and networks",
     details: "With services named, removes only their containers, and the networks that no other service uses. \
-              If the engine has nothing to remove, the services are removed from its machine's cluster.",
+              A project that runs on the machine's cluster is removed there.",
     examples: &[
         ("down", "Remove the project's containers and networks"),
         ("down -v --rmi local", "Also remove its volumes and built images"),
@@ -130,7 +132,7 @@ pub(super) static WAIT: Command = Command {
     usage: "[OPTIONS] [SERVICE...]",
     summary: "Wait until services exit, and return their exit code",
     examples: &[("compose wait tests", "Wait for a service and return its exit code")],
-    flags: &[&[boolean("down-project", ' ', "Take the project down afterwards")], PROJECT],
+    flags: &[&[boolean("down-project", ' ', "Take the project down afterwards")], PROJECT, CLUSTER],
     operands: Operands::AtLeast(0),
     run: |session, flags| Box::pin(wait(session, flags)),
     ..Command::DEFAULT
@@ -147,7 +149,17 @@ async fn apply(session: &Session, project: &Project, flags: &Parsed, plan: &Plan
 }
 
 async fn start(session: Rc<Session>, flags: Parsed) -> Result<i32> {
-    let (project, services) = load_existing(&session, &flags, &flags.operands).await?;
+    let (project, services) = match cluster::locate(&session, &flags, &flags.operands).await? {
+        Location::Engine(project, services) => (project, services),
+        Location::Cluster(found) => {
+            return found.run(
+                &session,
+                "start",
+                spell(&flags, &[WAITING, DRY_RUN]),
+                &found.services,
+            );
+        }
+    };
     let observed = observe(&session.client, &project).await?;
     let selected = ordered(&project, &services, true);
     if let Some(service) = selected.iter().find(|service| service.scale() > 0)
@@ -165,13 +177,25 @@ async fn start(session: Rc<Session>, flags: Parsed) -> Result<i32> {
 }
 
 async fn stop(session: Rc<Session>, flags: Parsed) -> Result<i32> {
-    let (project, services) = load_existing(&session, &flags, &flags.operands).await?;
+    let (project, services) = match cluster::locate(&session, &flags, &flags.operands).await? {
+        Location::Engine(project, services) => (project, services),
+        Location::Cluster(found) => {
+            cluster::refuse(&flags, &["timeout"])?;
+            return found.run(&session, "stop", spell(&flags, &[DRY_RUN]), &found.services);
+        }
+    };
     let observed = observe(&session.client, &project).await?;
     apply(&session, &project, &flags, &isopod_compose::stop(&project, &observed, &services)).await
 }
 
 async fn restart(session: Rc<Session>, flags: Parsed) -> Result<i32> {
-    let (project, services) = load_existing(&session, &flags, &flags.operands).await?;
+    let (project, services) = match cluster::locate(&session, &flags, &flags.operands).await? {
+        Location::Engine(project, services) => (project, services),
+        Location::Cluster(found) => {
+            cluster::refuse(&flags, &["timeout"])?;
+            return found.run(&session, "restart", spell(&flags, &[DRY_RUN]), &found.services);
+        }
+    };
     let observed = observe(&session.client, &project).await?;
     apply(
         &session,
@@ -183,7 +207,8 @@ async fn restart(session: Rc<Session>, flags: Parsed) -> Result<i32> {
 }
 
 async fn remove(session: Rc<Session>, flags: Parsed) -> Result<i32> {
-    let (project, services) = load_existing(&session, &flags, &flags.operands).await?;
+    let (project, services) =
+        cluster::on_engine(&session, &flags, "rm", "use `down SERVICE`").await?;
     let mut plan = Plan::default();
     if flags.on("stop") {
         plan =
@@ -215,36 +240,23 @@ async fn down(session: Rc<Session>, flags: Parsed) -> Result<i32> {
     }
 
     let existing = Existing::find(&flags, &flags.operands)?;
+    if let Some(found) = place::find(&session, &flags, &existing, Effect::Removes).await? {
+        found.check_services()?;
+        cluster::refuse(&flags, &["rmi", "timeout"])?;
+        // Data on the cluster is deleted only by a command that names the cluster.
+        if flags.on("volumes") && found.listing.has_volumes {
+            warn(
+                "the project's volumes on the cluster stay: `down --cluster --volumes` deletes them",
+            );
+        }
+        return found.run(&session, "remove", spell(&flags, &[DRY_RUN]), &found.services);
+    }
+
+    let is_dry_run = flags.on("dry-run");
+    let name = &existing.project.name;
+    let lock = if is_dry_run { None } else { application::lock(&session, name, "down").await? };
+
     let console = Console::new(&flags);
-    let whole = Existing { services: Vec::new(), ..existing.clone() }.adopt(&session).await?.0;
-    let executor = Executor::new(&session.client, &whole, &console);
-    let is_on_engine = !plan_down(&executor, &[], flags.on("volumes"), true).await?.is_empty();
-
-    // A stopped cluster must not keep a project on the engine from being removed. But if nothing
-    // is here, success would claim that a project is gone which may still run there.
-    let if_unreachable = if is_on_engine { IfUnreachable::Warn } else { IfUnreachable::Fail };
-    let on_cluster = ClusterProject::find(&session, &flags, &existing, if_unreachable).await?;
-
-    // Data on the cluster is deleted only by a command that names the cluster.
-    if flags.on("volumes") && on_cluster.as_ref().is_some_and(|found| found.listing.has_volumes) {
-        warn("the project's volumes on the cluster stay: `down --cluster --volumes` deletes them");
-    }
-
-    // One command never removes the project from both: the user means one.
-    match on_cluster {
-        Some(found) if !is_on_engine && found.listing.has_services => {
-            found.check_services()?;
-            cluster::refuse(&flags, &["rmi", "timeout"])?;
-            let words = spell(&flags, &[DRY_RUN]);
-            return found.run(&session, "remove", words, &found.services);
-        }
-        Some(found) if found.listing.has_services => {
-            warn("the project also runs on the cluster: `down --cluster` removes it there");
-        }
-        Some(found) => found.mention_other_namespaces(),
-        None => {}
-    }
-
     let (project, services) = existing.adopt(&session).await?;
     let executor = Executor::new(&session.client, &project, &console);
     let plan =
@@ -257,7 +269,13 @@ async fn down(session: Rc<Session>, flags: Parsed) -> Result<i32> {
         ));
     }
     apply(&session, &project, &flags, &plan).await?;
-    for service in ordered(&project, &services, true).into_iter().filter(|_| !flags.on("dry-run")) {
+    drop(lock);
+    if is_dry_run {
+        return Ok(0);
+    }
+    application::record_down(&session, name, flags.on("volumes") && services.is_empty()).await?;
+
+    for service in ordered(&project, &services, true) {
         if rmi == Some("all") || (rmi == Some("local") && service.text("image").is_none()) {
             let image = project.image_of(service);
             match optional(session.client.images().remove(&image, false).await) {
@@ -273,7 +291,8 @@ async fn down(session: Rc<Session>, flags: Parsed) -> Result<i32> {
 }
 
 async fn wait(session: Rc<Session>, flags: Parsed) -> Result<i32> {
-    let (project, services) = load_existing(&session, &flags, &flags.operands).await?;
+    let advice = "`up` waits for the jobs that other services depend on";
+    let (project, services) = cluster::on_engine(&session, &flags, "wait", advice).await?;
     let mut all = containers(&session.client, &project.name).await?;
     all.retain(|container| is_selected(&project, &services, container));
     if all.is_empty() {

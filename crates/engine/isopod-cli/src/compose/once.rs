@@ -1,5 +1,6 @@
 //! `compose run`: one more container of a service, with another command, for one use.
 
+use std::collections::BTreeMap;
 use std::io::Write;
 use std::path::Path;
 use std::rc::Rc;
@@ -14,6 +15,7 @@ use isopod_compose_executor::{
 use isopod_docker_types::{ContainerConfig, HostConfig, Mount, RestartPolicy};
 
 use super::build::{IMAGE_FLAGS, Images, image_options};
+use super::cluster::{self, CLUSTER, ClusterProject};
 use super::console::Console;
 use super::each;
 use super::lifecycle::ORPHANS;
@@ -58,7 +60,7 @@ pub(super) static RUN: Command = Command {
         ("compose run --rm web sh", "Open a shell in the service's environment"),
         ("compose run --rm -e DEBUG=1 web make test", "Run tests with an extra variable"),
     ],
-    flags: &[FLAGS, NO_DEPS, IMAGE_FLAGS, ORPHANS, PROJECT],
+    flags: &[FLAGS, NO_DEPS, IMAGE_FLAGS, ORPHANS, PROJECT, CLUSTER],
     operands: Operands::AtLeast(1),
     operand_ends_flags: true,
     run: |session, flags| Box::pin(run(session, flags)),
@@ -69,6 +71,10 @@ async fn run(session: Rc<Session>, flags: Parsed) -> Result<i32> {
     let (name, command) = flags.operands.split_first().expect("one operand or more");
     let (project, services) = load(&session, &flags, std::slice::from_ref(name), None).await?;
     let service = project.services.get(name).with_context(|| format!("no such service: {name}"))?;
+    if let Some(found) = cluster::find_loaded(&session, &flags, &project).await? {
+        return run_on_cluster(&session, &flags, &found);
+    }
+
     let mut console = Console::new(&flags);
     console.quiet |= flags.on("quiet");
     let executor = console.executor(&session, &project, &flags)?;
@@ -112,6 +118,48 @@ async fn run(session: Rc<Session>, flags: Parsed) -> Result<i32> {
     .await
 }
 
+/// Runs the command in a new pod of the service's deployed release.
+fn run_on_cluster(session: &Session, flags: &Parsed, found: &ClusterProject) -> Result<i32> {
+    const UNSUPPORTED: [&str; 12] = [
+        "build",
+        "cap-add",
+        "cap-drop",
+        "detach",
+        "label",
+        "name",
+        "publish",
+        "pull",
+        "remove-orphans",
+        "service-ports",
+        "use-aliases",
+        "volume",
+    ];
+    cluster::refuse(flags, &UNSUPPORTED)?;
+
+    let terminal = !flags.on("no-tty") && stdin_is_terminal() && stdout().is_terminal();
+    let mut words = vec![format!("--stdin={}", !flags.off("interactive"))];
+    words.push(format!("--tty={terminal}"));
+    for flag in ["entrypoint", "user", "workdir"] {
+        words.extend(flags.get(flag).map(|value| format!("--{flag}={value}")));
+    }
+    let variables = variables(&found.project, flags)?;
+    words.extend(variables.iter().map(|(name, value)| format!("--env={name}={value}")));
+    found.run(session, "run", words, &flags.operands)
+}
+
+/// Returns the variables of `--env-from-file` and `--env`.
+fn variables(project: &Project, flags: &Parsed) -> Result<BTreeMap<String, String>> {
+    let mut variables =
+        read_env_files(flags.list("env-from-file").iter().map(Into::into).collect())?;
+    variables.extend(flags.list("env").iter().filter_map(
+        |variable| match variable.split_once('=') {
+            Some((name, value)) => Some((name.to_owned(), value.to_owned())),
+            None => Some((variable.clone(), project.environment.get(variable)?.clone())),
+        },
+    ));
+    Ok(variables)
+}
+
 fn override_config(
     config: &mut ContainerConfig,
     project: &Project,
@@ -129,14 +177,7 @@ fn override_config(
     if !command.is_empty() {
         config.cmd = Some(command.to_vec().into());
     }
-    let mut variables =
-        read_env_files(flags.list("env-from-file").iter().map(Into::into).collect())?;
-    variables.extend(flags.list("env").iter().filter_map(
-        |variable| match variable.split_once('=') {
-            Some((name, value)) => Some((name.to_owned(), value.to_owned())),
-            None => Some((variable.clone(), project.environment.get(variable)?.clone())),
-        },
-    ));
+    let variables = variables(project, flags)?;
     config.env.retain(|known| !variables.contains_key(known.split('=').next().unwrap_or_default()));
     config.env.extend(variables.iter().map(|(name, value)| format!("{name}={value}")));
     for label in flags.list("label") {

@@ -4,13 +4,12 @@ use std::io::Write;
 use std::rc::Rc;
 
 use anyhow::{Context, Result, bail};
-use isopod_compose::Project;
 use isopod_compose_executor::{Labeled, all_containers};
 use isopod_docker_types::ContainerSummary;
 
 use super::cluster::{self, CLUSTER, Location};
 use super::each::run;
-use super::project::{PROJECT, load_existing};
+use super::project::PROJECT;
 use crate::args::{Flag, Parsed, boolean, list, spell, switch_on, text, typed};
 use crate::commands::{Command, Operands};
 use crate::output::stdout;
@@ -27,6 +26,9 @@ static EXEC_FLAGS: &[Flag] = &[
     text("user", 'u', "User: NAME|UID[:GROUP|GID]"),
     text("workdir", 'w', "Working directory"),
 ];
+
+/// The flags of `exec` that Kubernetes' API lacks.
+const ENGINE_ONLY: [&str; 5] = ["detach", "env", "privileged", "user", "workdir"];
 
 pub(super) static EXEC: Command = Command {
     names: &["compose exec"],
@@ -54,7 +56,7 @@ pub(super) static ATTACH: Command = Command {
     usage: "[OPTIONS] SERVICE",
     summary: "Attach standard input, output and error to a service's container",
     examples: &[("compose attach web", "Attach to a service's output")],
-    flags: &[ATTACH_FLAGS, INDEX, PROJECT],
+    flags: &[ATTACH_FLAGS, INDEX, PROJECT, CLUSTER],
     operands: Operands::Exactly(1),
     run: |session, flags| Box::pin(attach(session, flags)),
     ..Command::DEFAULT
@@ -67,7 +69,7 @@ pub(super) static EXPORT: Command = Command {
     usage: "[OPTIONS] SERVICE",
     summary: "Write a service's file system as a tar archive",
     examples: &[("compose export -o web.tar web", "Save a container's file system")],
-    flags: &[EXPORT_FLAGS, INDEX, PROJECT],
+    flags: &[EXPORT_FLAGS, INDEX, PROJECT, CLUSTER],
     operands: Operands::Exactly(1),
     run: |session, flags| Box::pin(export(session, flags)),
     ..Command::DEFAULT
@@ -85,7 +87,7 @@ pub(super) static COMMIT: Command = Command {
     usage: "[OPTIONS] SERVICE [REPOSITORY[:TAG]]",
     summary: "Create an image from a service's container",
     examples: &[("compose commit web web:patched", "Save a container's changes as an image")],
-    flags: &[COMMIT_FLAGS, INDEX, PROJECT],
+    flags: &[COMMIT_FLAGS, INDEX, PROJECT, CLUSTER],
     operands: Operands::AtLeast(1),
     run: |session, flags| Box::pin(commit(session, flags)),
     ..Command::DEFAULT
@@ -98,7 +100,7 @@ pub(super) static PORT: Command = Command {
     usage: "[OPTIONS] SERVICE PRIVATE_PORT",
     summary: "Print the host address of a published port",
     examples: &[("compose port web 80", "Print the address of port 80")],
-    flags: &[PORT_FLAGS, INDEX, PROJECT],
+    flags: &[PORT_FLAGS, INDEX, PROJECT, CLUSTER],
     operands: Operands::Exactly(2),
     run: |session, flags| Box::pin(port(session, flags)),
     ..Command::DEFAULT
@@ -115,7 +117,7 @@ pub(super) static COPY: Command = Command {
     usage: "[OPTIONS] SERVICE:SRC_PATH DEST_PATH|-\n[OPTIONS] SRC_PATH|- SERVICE:DEST_PATH",
     summary: "Copy files between a service's containers and the local file system",
     examples: &[("compose cp web:/etc/nginx/nginx.conf .", "Copy a file from a container")],
-    flags: &[COPY_FLAGS, INDEX, PROJECT],
+    flags: &[COPY_FLAGS, INDEX, PROJECT, CLUSTER],
     operands: Operands::Exactly(2),
     run: |session, flags| Box::pin(copy(session, flags)),
     ..Command::DEFAULT
@@ -128,10 +130,14 @@ async fn exec(session: Rc<Session>, flags: Parsed) -> Result<i32> {
 
     let container = match cluster::locate(&session, &flags, &flags.operands[..1]).await? {
         Location::Engine(project, _) => {
-            replicas_in(&session, &project, &flags, service).await?[0].name().to_owned()
+            let all = all_containers(&session.client, &project.name).await?;
+            select(all, &flags, service)?[0].name().to_owned()
+        }
+        Location::Cluster(found) if ENGINE_ONLY.iter().any(|flag| flags.given(flag)) => {
+            let all = found.engine_containers(&session, &flags).await?;
+            select(all, &flags, service)?[0].name().to_owned()
         }
         Location::Cluster(found) => {
-            cluster::refuse(&flags, &["detach", "env", "privileged", "user", "workdir"])?;
             let mut words = spell(&flags, &[INDEX]);
             words.push(format!("--stdin={}", !flags.off("interactive")));
             words.push(format!("--tty={terminal}"));
@@ -189,7 +195,12 @@ async fn commit(session: Rc<Session>, flags: Parsed) -> Result<i32> {
 
 async fn port(session: Rc<Session>, flags: Parsed) -> Result<i32> {
     let [service, port] = flags.operands.as_slice() else { bail!("expected a service and a port") };
-    let container = replicas(&session, &flags, service).await?.remove(0);
+    let all = match cluster::locate(&session, &flags, &flags.operands[..1]).await? {
+        Location::Engine(project, _) => all_containers(&session.client, &project.name).await?,
+        Location::Cluster(found) => found.listing.containers,
+    };
+    let container = select(all, &flags, service)?.remove(0);
+
     let (port, protocol) =
         port.split_once('/').unwrap_or((port, flags.get("protocol").unwrap_or("tcp")));
     let bindings = container.ports.iter().filter(|known| {
@@ -198,8 +209,11 @@ async fn port(session: Rc<Session>, flags: Parsed) -> Result<i32> {
     let Some(binding) = bindings.min_by_key(|binding| binding.ip.contains(':')) else {
         bail!("no published port {port}/{protocol} for container {}", container.name());
     };
-    let host =
-        if binding.ip.contains(':') { format!("[{}]", binding.ip) } else { binding.ip.clone() };
+    let host = match binding.ip.as_str() {
+        "" => "0.0.0.0".to_owned(),
+        ip if ip.contains(':') => format!("[{ip}]"),
+        ip => ip.to_owned(),
+    };
     writeln!(stdout(), "{host}:{}", binding.public_port).context("write to standard output")?;
     Ok(0)
 }
@@ -251,18 +265,16 @@ async fn replicas(
     flags: &Parsed,
     service: &str,
 ) -> Result<Vec<ContainerSummary>> {
-    let (project, _) = load_existing(session, flags, &[service.to_owned()]).await?;
-    replicas_in(session, &project, flags, service).await
+    let all = cluster::engine_containers(session, flags, &[service.to_owned()]).await?;
+    select(all, flags, service)
 }
 
-async fn replicas_in(
-    session: &Session,
-    project: &Project,
+fn select(
+    mut all: Vec<ContainerSummary>,
     flags: &Parsed,
     service: &str,
 ) -> Result<Vec<ContainerSummary>> {
     let index = flags.int("index").filter(|index| *index > 0);
-    let mut all = all_containers(&session.client, &project.name).await?;
     all.retain(|container| {
         container.service() == service
             && index.is_none_or(|index| i64::from(container.number()) == index)

@@ -7,6 +7,7 @@ use isopod_compose::{UpOptions, ordered};
 use isopod_compose_executor::{ImageOptions, Watcher, ensure_images, plan_up};
 
 use super::build::Images;
+use super::cluster::{self, CLUSTER};
 use super::console::Console;
 use super::foreground::Interrupts;
 use super::project::{PROJECT_WITH_SHORT_FORMS, load};
@@ -27,7 +28,7 @@ pub(super) static WATCH: Command = Command {
     details: "Follows the develop.watch rules of the services: sync files, restart, or rebuild. \
               The services keep running after Ctrl+C.",
     examples: &[("watch", "Watch the project in the current directory")],
-    flags: &[FLAGS, PROJECT_WITH_SHORT_FORMS],
+    flags: &[FLAGS, PROJECT_WITH_SHORT_FORMS, CLUSTER],
     operands: Operands::AtLeast(0),
     run: |session, flags| Box::pin(run(session, flags)),
     ..Command::DEFAULT
@@ -35,6 +36,10 @@ pub(super) static WATCH: Command = Command {
 
 async fn run(session: Rc<Session>, flags: Parsed) -> Result<i32> {
     let (project, services) = load(&session, &flags, &flags.operands, None).await?;
+    if let Some(found) = cluster::find_loaded(&session, &flags, &project).await? {
+        return Err(found.refusal("watch", "use `up`"));
+    }
+
     let watcher = Watcher::new(&project, &services)?;
     let console = Console::new(&flags);
     let executor = console.executor(&session, &project, &flags)?;
