@@ -1,5 +1,6 @@
 //! The commands of `isopod cluster` that operate a whole cluster.
 
+mod add;
 pub(crate) mod certificate;
 mod places;
 mod restore;
@@ -9,6 +10,7 @@ pub(crate) mod service;
 mod simulate;
 mod snapshot;
 mod status;
+mod stop;
 mod upgrade;
 
 use std::ffi::OsString;
@@ -25,6 +27,7 @@ use isopod_kube_operations::status::Members;
 use crate::Action;
 
 pub(crate) static COMMANDS: &[&Action] = &[
+    &add::COMMAND,
     &certificate::ROTATE_CA,
     &certificate::STATUS,
     &restore::RECOVER,
@@ -38,6 +41,7 @@ pub(crate) static COMMANDS: &[&Action] = &[
     &snapshot::SAVE,
     &status::REMOVE,
     &status::STATUS,
+    &stop::COMMAND,
     &upgrade::COMMAND,
 ];
 

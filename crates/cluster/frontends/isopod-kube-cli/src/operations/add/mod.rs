@@ -1,0 +1,357 @@
+//! `isopod cluster add`: makes servers of machines, over SSH.
+//!
+//! Each step first looks at what is there, so the command can be run again after any failure. Its
+//! settings go into a drop-in file, and the user's own `server.yaml` stays as it is.
+
+mod shell;
+
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, bail, ensure};
+use isopod_base::times::Timestamp;
+use isopod_client::api::ProxySettings;
+use isopod_client::{Client, Endpoint, PLAIN_PORT, install};
+use isopod_command::{Operands, Parsed, text, typed};
+use serde::Deserialize;
+use serde_json::json;
+
+use super::{block_on, say};
+use crate::Action;
+use shell::{Shell, write_file};
+
+const SETTINGS: &str = "/etc/isopod/server.yaml.d/50-cluster-add.yaml";
+const ACME_CA_FILE: &str = "/etc/isopod/acme-ca.crt";
+const KUBECONFIG: &str = "--kubeconfig /var/lib/isopod/cluster/kubeconfig";
+const CLOCK_SKEW_MAX_S: i64 = 30;
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Prints the time, the node's name, a checksum of the cluster's CA, and the settings of ACME.
+const SURVEY: &str = r#"date +%s
+settings() { cat /etc/isopod/server.yaml /etc/isopod/server.yaml.d/*.yaml 2>/dev/null || :; }
+name=$(settings | sed -n 's/^node-name: *//p' | tail -n 1 | tr -d "\"'")
+echo "${name:-$(uname -n)}" | tr A-Z a-z
+data=/var/lib/isopod/cluster
+if [ -f $data/server/pki/ca.crt ]; then cksum <$data/server/pki/ca.crt
+elif [ -d $data/agent/cred ]; then echo agent; else echo; fi
+settings | grep '^acme-' || :"#;
+
+/// Starts the server, or with `restart=1` starts it again. Without systemd it runs until a reboot.
+const START: &str = r#"answers() { isopod cluster status $kubeconfig >/dev/null 2>&1; }
+if [ -d /run/systemd/system ]; then
+    systemctl enable --quiet isopod-server
+    if systemctl is-active --quiet isopod-server || ! answers; then
+        systemctl --no-block "$([ -n "$restart" ] && echo restart || echo start)" isopod-server
+    elif [ -n "$restart" ]; then
+        echo "warning: the server was started by hand, and gets its new settings at its next start" >&2
+    fi
+else
+    pid=$(cat /run/isopod-server.pid 2>/dev/null || :)
+    runs() { [ -n "$pid" ] && tr '\0' ' ' 2>/dev/null <"/proc/$pid/cmdline" | grep -q 'isopod server'; }
+    if [ -n "$restart" ] && runs; then
+        kill "$pid"
+        for _ in $(seq 60); do runs || break; sleep 1; done
+    fi
+    if ! runs && ! answers; then
+        cd /; umask 022
+        setsid isopod server >>/var/log/isopod-server.log 2>&1 &
+        echo $! >/run/isopod-server.pid
+        echo "warning: $(uname -n) has no systemd, so its server does not return after a reboot" >&2
+    fi
+fi"#;
+
+const LOG: &str = "if [ -d /run/systemd/system ]; then journalctl -u isopod-server -n 8 -o cat; \
+                   else tail -n 8 /var/log/isopod-server.log; fi";
+
+pub(super) static COMMAND: Action = Action {
+    names: &["add"],
+    usage: "[OPTIONS] ssh://USER@HOST...",
+    summary: "Join machines to a cluster as servers, and start the cluster if none runs",
+    details: "It installs this isopod where there is none, enables isopod-server.service, gives \
+        every server the first one's certificate authority, and tests the network between all. \
+        The accounts must be root, or may run sudo without a password. It can be run again.",
+    examples: &[("add --host ssh://root@a ssh://root@b ssh://root@c", "Make a cluster of three")],
+    flags: &[&[
+        text("host", 'H', "The first server, as ssh://USER@HOST (default: this machine)"),
+        typed("wait-timeout", ' ', "uint16", "Seconds to wait for each machine").default("180"),
+    ]],
+    operands: Operands::AtLeast(1),
+    run: |(), flags| block_on(add(&flags)),
+    ..Action::DEFAULT
+};
+
+/// A machine, as [`SURVEY`] has found it.
+struct Machine {
+    shell: Shell,
+    name: String,
+    /// The seconds by which its clock is ahead of ours, at least and at most.
+    clock_offset_s: (i64, i64),
+    /// Identifies the cluster whose data it has, or is empty.
+    cluster: String,
+    /// Its lines of YAML that concern ACME.
+    acme_settings: String,
+}
+
+/// The output of `isopod cluster status`.
+#[derive(Default, Deserialize)]
+struct Status {
+    nodes: Vec<Node>,
+}
+
+#[derive(Deserialize)]
+struct Node {
+    name: String,
+    ready: bool,
+    address: String,
+}
+
+async fn add(flags: &Parsed) -> Result<()> {
+    let timeout = Duration::from_secs(flags.int("wait-timeout").unwrap_or(180).unsigned_abs());
+    let first = flags.get("host").map_or(Ok(Shell::Local), remote)?;
+    let others = Result::<Vec<_>>::from_iter(flags.operands.iter().map(|url| remote(url)))?;
+
+    let mut machines = Vec::new();
+    for shell in [first].into_iter().chain(others) {
+        install_if_missing(&shell).await?;
+        machines.push(survey(shell).await?);
+    }
+    check(&machines)?;
+
+    let first = &start_first(&machines[0], timeout).await?;
+    let settings = shared_settings(first).await?;
+    for machine in &machines[1..] {
+        join(first, machine, &settings, timeout).await?;
+    }
+
+    let doctor = first.shell.run(&format!("isopod cluster doctor {KUBECONFIG} >&2")).await;
+    doctor.context("the machines have joined, but their network has the faults above")?;
+    let count = status(first).await.nodes.len();
+    say(&format!(
+        "The cluster has {count} nodes. `isopod move --to cluster` brings a project there."
+    ))?;
+    if count == 2 {
+        say("Two servers stop when either fails: add a third.")?;
+    }
+    Ok(())
+}
+
+fn remote(url: &str) -> Result<Shell> {
+    ensure!(url.starts_with("ssh://"), "expected ssh://USER@HOST, not {url:?}");
+    Ok(Shell::Remote(Endpoint::parse(url, PLAIN_PORT)?))
+}
+
+async fn install_if_missing(shell: &Shell) -> Result<()> {
+    let Shell::Remote(endpoint) = shell else { return Ok(()) };
+    let machine = install::probe(endpoint).await?;
+    ensure!(machine.can_be_root, "{shell}: log in as root, or as a user who may run `sudo -n`");
+    if !machine.has_isopod {
+        say(&format!("Installing isopod on {shell}"))?;
+        install::install(endpoint, &machine).await?;
+    }
+    Ok(())
+}
+
+async fn survey(shell: Shell) -> Result<Machine> {
+    let before_s = Timestamp::now().seconds();
+    let answer = shell.run(SURVEY).await?;
+    let after_s = Timestamp::now().seconds();
+
+    let [time, name, cluster, acme_settings] = answer.splitn(4, '\n').collect::<Vec<_>>()[..]
+    else {
+        bail!("unexpected answer from {shell}");
+    };
+    let time_s: i64 = time.parse().with_context(|| format!("cannot read the clock of {shell}"))?;
+    Ok(Machine {
+        name: name.to_owned(),
+        clock_offset_s: (time_s - after_s, time_s - before_s),
+        cluster: cluster.to_owned(),
+        acme_settings: acme_settings.to_owned(),
+        shell,
+    })
+}
+
+/// Looks for everything that would keep a machine from joining, before any server starts.
+fn check(machines: &[Machine]) -> Result<()> {
+    let first = &machines[0];
+    for (index, Machine { shell, name, clock_offset_s, cluster, .. }) in machines.iter().enumerate()
+    {
+        if let Some(twin) = machines[..index].iter().find(|other| other.name == *name) {
+            bail!(
+                "{} and {shell} are both named {name}: set node-name in /etc/isopod/server.yaml on one",
+                twin.shell
+            );
+        }
+        ensure!(
+            cluster != "agent",
+            "{shell} is an agent of a cluster, and cannot become a server here"
+        );
+        ensure!(
+            cluster.is_empty() || *cluster == first.cluster,
+            "{shell} holds another cluster; `isopod uninstall --purge` there deletes that, with all its data"
+        );
+
+        let skew_s = (clock_offset_s.0 - first.clock_offset_s.1)
+            .max(first.clock_offset_s.0 - clock_offset_s.1);
+        ensure!(
+            skew_s <= CLOCK_SKEW_MAX_S,
+            "the clocks of {} and {shell} differ by {skew_s} s: synchronize them, for example with NTP",
+            first.shell
+        );
+    }
+    Ok(())
+}
+
+/// Starts the first server, with the CA that its engine uses. Returns the machine as it is then.
+async fn start_first(first: &Machine, timeout: Duration) -> Result<Machine> {
+    let mut script = String::new();
+    if first.acme_settings.is_empty() {
+        let endpoint = match &first.shell {
+            Shell::Local => Endpoint::default_socket(),
+            Shell::Remote(endpoint) => endpoint.clone(),
+        };
+        // An engine that does not run serves no domain.
+        let proxy = Client::new(endpoint, false, None).proxy().status().await.unwrap_or_default();
+        script = acme_script(&proxy.settings);
+    }
+
+    let is_changed = !script.is_empty();
+    first.shell.run(&format!("{script}{}", start(is_changed))).await?;
+    await_node(first, first, timeout).await?;
+    survey(first.shell.clone()).await
+}
+
+/// Returns the commands that give a server the ACME settings of an engine's proxy.
+fn acme_script(proxy: &ProxySettings) -> String {
+    let given = |value: &Option<String>| value.clone().filter(|text| !text.is_empty());
+    if given(&proxy.acme_server).is_none() {
+        return String::new();
+    }
+
+    let ca = given(&proxy.acme_ca);
+    let settings = [
+        ("acme-server", given(&proxy.acme_server)),
+        ("acme-email", given(&proxy.acme_email)),
+        ("acme-challenge", given(&proxy.acme_challenge)),
+        ("acme-ca-file", ca.as_ref().map(|_| ACME_CA_FILE.to_owned())),
+    ];
+    let lines =
+        settings.iter().filter_map(|(key, it)| Some(format!("{key}: {}\n", json!(it.as_ref()?))));
+    let ca_file = ca.map(|pem| write_file(ACME_CA_FILE, &pem)).unwrap_or_default();
+    ca_file + &write_file(SETTINGS, &String::from_iter(lines))
+}
+
+/// The settings that a joining server does not inherit.
+struct Settings {
+    yaml: String,
+    /// The commands that write the files which it names.
+    script: String,
+}
+
+async fn shared_settings(first: &Machine) -> Result<Settings> {
+    let mut settings = Settings { yaml: String::new(), script: String::new() };
+    for line in first.acme_settings.lines() {
+        let Some(path) = line.strip_prefix("acme-ca-file:") else {
+            settings.yaml += &format!("{line}\n");
+            continue;
+        };
+        let path = isopod_diagnosis::quote(path.trim().trim_matches(['"', '\'']));
+        settings.script = write_file(ACME_CA_FILE, &first.shell.run(&format!("cat {path}")).await?);
+        settings.yaml += &format!("acme-ca-file: {ACME_CA_FILE}\n");
+    }
+    Ok(settings)
+}
+
+async fn join(
+    first: &Machine,
+    machine: &Machine,
+    settings: &Settings,
+    timeout: Duration,
+) -> Result<()> {
+    let nodes = status(first).await.nodes;
+    let node = nodes.iter().find(|node| node.name == machine.name);
+    ensure!(
+        node.is_none() || !machine.cluster.is_empty(),
+        "the cluster has another node named {0}. If that is gone, run `isopod cluster remove {0}` \
+         and `isopod kubectl delete node {0}`",
+        machine.name
+    );
+
+    let Settings { yaml, script } = settings;
+    if node.is_some_and(|node| node.ready) {
+        machine.shell.run(&start(false)).await?;
+    } else {
+        let own = nodes.iter().find(|node| node.name == first.name);
+        let address = &own.context("the first server does not answer")?.address;
+        let host = if address.contains(':') { format!("[{address}]") } else { address.clone() };
+        let create = format!("isopod cluster token create --role server --ttl 1h {KUBECONFIG}");
+        let token = first.shell.run(&create).await?;
+
+        let joining =
+            format!("{yaml}server: \"https://{host}:6443\"\ntoken: {}\n", json!(token.trim()));
+        let script = format!("{script}{}{}", write_file(SETTINGS, &joining), start(true));
+        machine.shell.run(&script).await?;
+    }
+    await_node(first, machine, timeout).await?;
+
+    // A member starts without a token.
+    machine.shell.run(&write_file(SETTINGS, yaml)).await.map(drop)
+}
+
+fn start(restarts: bool) -> String {
+    format!("kubeconfig='{KUBECONFIG}' restart={}\n{START}", if restarts { "1" } else { "" })
+}
+
+/// Returns no nodes while the server does not answer.
+async fn status(first: &Machine) -> Status {
+    let script = format!("isopod cluster status -o json {KUBECONFIG} 2>/dev/null || :");
+    let answer = first.shell.run(&script).await.unwrap_or_default();
+    serde_json::from_str(&answer).unwrap_or_default()
+}
+
+async fn await_node(first: &Machine, machine: &Machine, timeout: Duration) -> Result<()> {
+    let began = Instant::now();
+    while !status(first).await.nodes.iter().any(|node| node.name == machine.name && node.ready) {
+        if began.elapsed() > timeout {
+            let log = machine.shell.run(LOG).await.unwrap_or_default();
+            let lines =
+                log.lines().map(|line| format!("\n  {}", isopod_command::output::sanitize(line)));
+            bail!(
+                "{} is not ready after {} s. The machines must reach each other on TCP 6443, 2380 and \
+                 10250, and on UDP 8472. Its server's last output:{}",
+                machine.shell,
+                timeout.as_secs(),
+                String::from_iter(lines)
+            );
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+    say(&format!("{} is ready", machine.name))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_machine_that_could_not_join_is_refused_first() {
+        let machine = |name: &str, cluster: &str, offset_s: i64| Machine {
+            shell: Shell::Local,
+            name: name.to_owned(),
+            clock_offset_s: (offset_s - 5, offset_s),
+            cluster: cluster.to_owned(),
+            acme_settings: String::new(),
+        };
+
+        for (other, expected) in [
+            (machine("b", "", 30), ""),
+            (machine("b", "1", 0), ""),
+            (machine("a", "", 0), "both named a"),
+            (machine("b", "2", 0), "another cluster"),
+            (machine("b", "agent", 0), "is an agent"),
+            (machine("b", "", -90), "differ by 85 s"),
+        ] {
+            let refusal = check(&[machine("a", "1", 0), other]).err().map(|it| it.to_string());
+            assert_eq!(refusal.is_some(), !expected.is_empty(), "{refusal:?}");
+            assert!(refusal.unwrap_or_default().contains(expected), "{expected}");
+        }
+    }
+}
