@@ -8,7 +8,7 @@ use isopod_infra_values::{
 use unicode_segmentation::UnicodeSegmentation;
 
 use crate::Mode::{Partial, Raw, Shallow, Strict};
-use crate::{Call, Entry, Outcome, bad};
+use crate::{Call, Entry, Outcome, bad, unknowns};
 
 const MAX_PRODUCT: usize = 10_000_000;
 
@@ -155,7 +155,7 @@ fn mapping<'a>(call: &'a Call<'_>, index: usize) -> Outcome<&'a Attributes> {
 }
 
 /// Unknown elements of a set may turn out to be equal.
-fn has_unknown_size(value: &Value) -> bool {
+pub(crate) fn has_unknown_size(value: &Value) -> bool {
     matches!(value.bare(), Value::Set(_, items) if items.len() > 1 && !value.is_wholly_known())
 }
 
@@ -275,6 +275,9 @@ fn length(call: &Call<'_>) -> Outcome {
     let at_least = Refinement {
         not_null: true,
         minimum: Some(match value.bare() {
+            Value::Unknown(Type::String, Some(known)) => {
+                known.prefix.graphemes(true).count() as i64
+            }
             // For a collection, the bound is that of its length.
             Value::Unknown(_, Some(refinement)) => refinement.minimum.unwrap_or(0),
             other => other.is_known().into(),
@@ -385,7 +388,9 @@ fn set_product(call: &Call<'_>) -> Outcome {
     for (index, arg) in call.args.iter().enumerate() {
         let list = convert(arg, &Type::list(Type::Dynamic))
             .map_err(|_| bad(index, "a set or a list of elements of one type is required"))?;
-        let Some(items) = list.items() else { return Ok(Value::UNKNOWN) };
+        let Some(items) = list.items() else {
+            return Ok(unknowns::partial_result("setproduct", &call.args).unwrap_or(Value::UNKNOWN));
+        };
         if rows.len().saturating_mul(items.len()) > MAX_PRODUCT {
             return Err("the product has more than ten million elements".into());
         }

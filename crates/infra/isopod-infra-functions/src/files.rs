@@ -1,7 +1,6 @@
 //! Paths, files and templates.
 
 use std::io::ErrorKind;
-use std::path::Path;
 
 use base64::prelude::{BASE64_STANDARD as BASE64, Engine};
 use isopod_base::hex;
@@ -127,17 +126,32 @@ fn file_set(call: &Call<'_>) -> Outcome {
         pattern[prefix.len()..].matches('/').count()
     };
     let mut found = Vec::new();
-    collect(Path::new(&clean(call.text(0))), prefix, depth, &glob(&pattern)?, &mut found);
-    Ok(Value::set(&Type::String, found))
+    let root = clean(call.text(0));
+    collect(&root, prefix, depth, &glob(&pattern)?, &mut found);
+
+    let names = found.iter().map(|name| relative_to(&root, name).into());
+    Ok(Value::set(&Type::String, names.collect()))
 }
 
-fn collect(root: &Path, prefix: &str, depth: usize, pattern: &Regex, found: &mut Vec<Value>) {
-    for entry in std::fs::read_dir(root.join(prefix)).into_iter().flatten().flatten() {
+/// Returns the shortest path from `root` to `ROOT/NAME`, where `name` may leave `root` and come back.
+fn relative_to(root: &str, name: &str) -> String {
+    let target = clean(&format!("{root}/{name}"));
+    let [from, to] = [root, &target]
+        .map(|path| Vec::from_iter(path.split('/').filter(|part| !matches!(*part, "" | "."))));
+
+    let shared = from.iter().zip(&to).take_while(|(a, b)| a == b).count();
+    "../".repeat(from.len() - shared) + &to[shared..].join("/")
+}
+
+fn collect(root: &str, prefix: &str, depth: usize, pattern: &Regex, found: &mut Vec<String>) {
+    for entry in
+        std::fs::read_dir(clean(&format!("{root}/{prefix}"))).into_iter().flatten().flatten()
+    {
         let name = format!("{prefix}{}", entry.file_name().to_string_lossy());
         if depth > 0 && entry.path().is_dir() {
             collect(root, &format!("{name}/"), depth - 1, pattern, found);
         } else if pattern.is_match(&name) && entry.path().is_file() {
-            found.push(name.into());
+            found.push(name);
         }
     }
 }

@@ -18,6 +18,7 @@ mod numbers;
 mod printf;
 mod strings;
 mod types;
+mod unknowns;
 mod yaml;
 
 use std::collections::HashMap;
@@ -207,7 +208,9 @@ impl Functions {
             });
         }
         if !known {
-            return Ok(Value::unknown_not_null(function.returns.clone()).marked(marks));
+            let result = unknowns::partial_result(name, &args)
+                .unwrap_or_else(|| Value::unknown_not_null(function.returns.clone()));
+            return Ok(result.marked(marks));
         }
         let result =
             (function.run)(&Call { args, functions: self }).map_err(|Failure(argument, reason)| {

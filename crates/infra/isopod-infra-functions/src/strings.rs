@@ -99,6 +99,7 @@ fn upper(c: char) -> char {
 fn starts_with(call: &Call<'_>) -> Outcome {
     Ok(match (&call.args[0], call.args[1].as_str()) {
         (Value::String(text), Some(prefix)) => text.starts_with(prefix).into(),
+        (_, Some("")) => true.into(),
         (Value::Unknown(_, Some(known)), Some(prefix)) if known.prefix.len() >= prefix.len() => {
             known.prefix.starts_with(prefix).into()
         }
@@ -151,6 +152,7 @@ fn format_list(call: &Call<'_>) -> Outcome {
     let args = &call.args[1..];
     if !call.args[0].is_known()
         || args.iter().any(|arg| !arg.is_known() && !arg.ty().is_primitive())
+        || args.iter().any(crate::collections::has_unknown_size)
     {
         return Ok(Value::unknown_not_null(Type::list(Type::String)));
     }
@@ -181,6 +183,11 @@ fn pattern(call: &Call<'_>) -> Outcome<Regex> {
         ));
     }
     Ok(pattern)
+}
+
+/// Returns the type of a pattern's match, if the pattern is valid.
+pub(crate) fn match_type(pattern: &str) -> Option<Type> {
+    Some(captured(&compile(pattern).ok()?, None).ty())
 }
 
 /// Returns the whole match, or its groups as a tuple or an object. Without a match, gives the shape.
@@ -266,9 +273,19 @@ fn from_re2(pattern: &str) -> String {
                 rest = after;
             }
             '[' | '&' | '~' if in_class => out.extend(['\\', c]),
-            ']' if out.ends_with('[') && !out.ends_with("\\[") => out += "\\]",
-            '[' | ']' => {
-                in_class = c == '[';
+            '[' => {
+                in_class = true;
+                out.push(c);
+                // A class cannot be empty, so a bracket at its start is a member.
+                for (start, escaped) in [('^', "^"), (']', "\\]")] {
+                    if let Some(after) = rest.strip_prefix(start) {
+                        out += escaped;
+                        rest = after;
+                    }
+                }
+            }
+            ']' => {
+                in_class = false;
                 out.push(c);
             }
             '{' if !rest.split_once('}').is_some_and(|(count, _)| {

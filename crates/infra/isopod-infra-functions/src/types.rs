@@ -22,7 +22,7 @@ pub(crate) const TABLE: &[Entry] = &[
         Ok(if c.args[0].is_known() || c.args[0].is_sensitive() {
             c.args[0].is_sensitive().into()
         } else {
-            Value::unknown(Type::Bool)
+            Value::unknown_not_null(Type::Bool)
         })
     }),
     ("ephemeralasnull(value any?) any", Raw, |c| Ok(ephemeral_as_null(&c.args[0]))),

@@ -395,6 +395,11 @@ fn either(a: &Value, b: &Value, ty: &Type) -> Value {
         {
             Value::list(element, vec![Value::unknown(element.clone()); x.len()])
         }
+        (Value::Set(element, x), Value::Set(other, y))
+            if element == other && x.len() == y.len() && x.len() <= 1 =>
+        {
+            Value::set(element, vec![Value::unknown(element.clone()); x.len()])
+        }
         (a @ (Value::List(..) | Value::Set(..) | Value::Map(..)), b) if a.ty() == b.ty() => {
             let [x, y] = [a, b].map(|value| value.children().count());
             // Unknown elements of a set may turn out equal.

@@ -127,7 +127,15 @@ pub(crate) fn numeric(operator: &str, left: &Value, right: &Value) -> Option<Val
     let ordering = operator.starts_with(['<', '>']);
     let (Some(a), Some(b)) = (left.as_number(), right.as_number()) else {
         // A lower bound can decide a comparison, as in `length(set) > 0`.
-        match (operator, left.minimum().zip(right.as_number())) {
+        let (operator, unknown, known) = match operator {
+            _ if !left.is_known() => (operator, left, right),
+            "<" => (">", right, left),
+            ">" => ("<", right, left),
+            "<=" => (">=", right, left),
+            ">=" => ("<=", right, left),
+            _ => (operator, left, right),
+        };
+        match (operator, unknown.minimum().zip(known.as_number())) {
             (">" | "<=", Some((least, bound))) if least > *bound => {
                 return Some((operator == ">").into());
             }

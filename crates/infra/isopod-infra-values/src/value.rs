@@ -427,7 +427,8 @@ impl Value {
             _ if a.is_wholly_known() && b.is_wholly_known() => {
                 Some(a.deep_unmarked() == b.deep_unmarked())
             }
-            (Self::Set(..), _) => None,
+            // Unknown elements may turn out equal, but never leave a set empty.
+            (Self::Set(_, x), Self::Set(_, y)) => (x.is_empty() || y.is_empty()).then_some(false),
             _ if a.children().count() != b.children().count() => Some(false),
             _ if a
                 .attributes()
