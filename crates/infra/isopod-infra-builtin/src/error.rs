@@ -47,10 +47,14 @@ pub(crate) enum BuiltinError {
     Command { script: String, cause: Box<Self> },
     #[error("{status}. Output: {output}")]
     Failed { status: String, output: String },
-    #[error("The port \"{0}\" is not a port number.")]
+    #[error("The {0} of the connection is not a port number.")]
     SshPort(String),
-    #[error("The timeout \"{0}\" is not a duration.")]
-    SshTimeout(String),
+    #[error("isopod does not support {name} = {value:?}, only {}.", supported.join(" or "))]
+    ConnectionValue { name: &'static str, value: String, supported: &'static [&'static str] },
+    #[error("timeout - last error: {0}")]
+    SshTimeout(isopod_ssh::Error),
+    #[error("Failed to upload script: {0}")]
+    Upload(String),
     #[error("Cannot read {path}: {cause}")]
     Unreadable { path: String, cause: io::Error },
 

@@ -8,6 +8,7 @@
 //! ```
 
 mod cluster_objects;
+mod connection;
 mod engine_objects;
 mod error;
 mod isopod;
@@ -23,7 +24,7 @@ use isopod_infra_model::{Mode, ProviderSchema, Schema};
 
 use error::BuiltinError;
 pub use isopod::IsopodProvider;
-pub use provisioners::{BuiltinProvisioners, InterruptibleProvisioners};
+pub use provisioners::{BuiltinProvisioners, InterruptibleProvisioners, UNUSABLE_CONNECTION};
 pub use terraform::{TerraformProvider, literal};
 
 /// The schemas of a built-in provider.

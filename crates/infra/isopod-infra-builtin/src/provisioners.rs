@@ -8,10 +8,16 @@ use std::sync::mpsc::{self, Receiver, RecvTimeoutError};
 use std::time::Duration;
 
 use isopod_base::Backoff;
-use isopod_infra_model::{AttributeSchema as Attribute, Provisioners, Schema};
+use isopod_infra_language::Diagnostic;
+use isopod_infra_model::{AttributeSchema as Attribute, Diagnostics, Provisioners, Schema};
 use isopod_infra_values::{Type, Value, quote};
 
+use crate::connection::{Connection, SSH_ARGUMENTS, WINRM_ARGUMENTS};
 use crate::{BuiltinError, ssh};
+
+/// The summary of the error for a connection that cannot be opened as it is written.
+#[doc(hidden)]
+pub const UNUSABLE_CONNECTION: &str = "Unusable connection";
 
 /// The number of lines of a failed command's output that its error repeats.
 const KEPT_LINES: usize = 50;
@@ -46,14 +52,32 @@ impl Provisioners for BuiltinProvisioners {
                 ("content", text()),
                 ("destination", Attribute::required(Type::String)),
             ],
-            "connection" => ssh::ARGUMENTS
-                .map(|name| {
-                    (name, if name == "host" { Attribute::required(Type::String) } else { text() })
-                })
-                .into(),
+            "connection" => {
+                let optional = SSH_ARGUMENTS.iter().chain(&WINRM_ARGUMENTS);
+                let optional = optional.filter(|name| **name != "host").map(|name| (*name, text()));
+                optional.chain([("host", Attribute::required(Type::String))]).collect()
+            }
             _ => return None,
         };
         Some(Schema::new(attributes, []))
+    }
+
+    fn check(&self, kind: &str, config: &Value, connection: &Value) -> Diagnostics {
+        if kind == "local-exec" {
+            return Vec::new();
+        }
+        if let Err(why) = ssh::check_arguments(kind, config) {
+            let summary = format!("Invalid {kind} provisioner configuration");
+            return Diagnostic::error(summary, why.to_string()).into();
+        }
+
+        match Connection::parse(connection) {
+            Err(why) => Diagnostic::error(UNUSABLE_CONNECTION, why.to_string()).into(),
+            Ok(_) => Connection::ignored_arguments(connection)
+                .into_iter()
+                .map(|note| Diagnostic::warning("Ineffective connection argument", note))
+                .collect(),
+        }
     }
 
     fn run(
@@ -70,6 +94,10 @@ impl Provisioners for BuiltinProvisioners {
 impl Provisioners for InterruptibleProvisioners<'_> {
     fn schema(&self, kind: &str) -> Option<Schema> {
         BuiltinProvisioners.schema(kind)
+    }
+
+    fn check(&self, kind: &str, config: &Value, connection: &Value) -> Diagnostics {
+        BuiltinProvisioners.check(kind, config, connection)
     }
 
     fn run(

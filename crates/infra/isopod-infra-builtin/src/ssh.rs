@@ -1,151 +1,139 @@
-//! The provisioners that work over SSH.
+//! The provisioners that work over SSH: `remote-exec` and `file`.
 
-use std::fs;
 use std::io::Read;
-use std::path::Path;
-use std::time::{Duration, Instant};
+use std::path::{Path, PathBuf};
+use std::{fs, io};
 
 use isopod_infra_values::Value;
-use isopod_ssh::{Session, Target, quote};
+use isopod_ssh::{Session, Terminal, quote, quote_path};
 
 use crate::BuiltinError;
+use crate::connection::Connection;
 use crate::provisioners::{Lines, Output};
 
-/// The supported arguments of a `connection` block. Any other is refused when it is decoded.
-pub(crate) const ARGUMENTS: [&str; 18] = [
-    "type",
-    "host",
-    "port",
-    "user",
-    "password",
-    "private_key",
-    "certificate",
-    "host_key",
-    "agent",
-    "timeout",
-    "script_path",
-    "bastion_host",
-    "bastion_port",
-    "bastion_user",
-    "bastion_password",
-    "bastion_private_key",
-    "bastion_certificate",
-    "bastion_host_key",
-];
-const RETRY: Duration = Duration::from_secs(1);
+/// OpenTofu's terminal. Scripts rely on it: `nohup` redirects only a terminal, and `sudo` may need one.
+const TERMINAL: Terminal = Terminal::Pseudo { columns: 40, rows: 80 };
 
-fn setting<'a>(settings: &'a Value, name: &str) -> Option<&'a str> {
-    settings.get(name).as_str().filter(|text| !text.is_empty())
-}
-
-/// Reads the settings whose names begin with `prefix`. A bastion inherits the target's credentials.
-fn target(settings: &Value, prefix: &str) -> Result<Target, BuiltinError> {
-    let own = |name: &str| setting(settings, &format!("{prefix}{name}"));
-    let inherited = |name: &str| own(name).or(setting(settings, name));
-    let host = own("host")
-        .ok_or(BuiltinError::InvalidArgument("The host of a connection cannot be empty."))?;
-    let port = inherited("port").unwrap_or("22");
-    let port = port.parse().map_err(|_| BuiltinError::SshPort(port.to_string()))?;
-    Ok(Target {
-        private_keys: inherited("private_key").into_iter().map(str::to_owned).collect(),
-        certificate: inherited("certificate").map(str::to_owned),
-        password: inherited("password").map(str::to_owned),
-        uses_agent: setting(settings, "agent") != Some("false"),
-        // As in OpenTofu, the server's key is checked only if host_key is given.
-        host_key: own("host_key").map(str::to_owned),
-        ..Target::new(host, port, inherited("user").unwrap_or("root"))
-    })
-}
-
-/// Connects, and tries again until the timeout while the machine may still be booting.
-fn connect(settings: &Value, output: Output<'_>) -> Result<Session, BuiltinError> {
-    if settings.is_null() {
-        return Err(BuiltinError::InvalidArgument("This provisioner needs a connection block."));
+/// Checks that a provisioner has exactly one of the arguments that name its work. One that is
+/// unknown may yet turn out either way.
+pub(crate) fn check_arguments(kind: &str, config: &Value) -> Result<(), BuiltinError> {
+    let (names, rule): (&[&str], _) = match kind {
+        "file" => (&["source", "content"], "Exactly one of source and content must be set."),
+        _ => (
+            &["inline", "script", "scripts"],
+            "Exactly one of inline, script and scripts must be set.",
+        ),
+    };
+    let given: Vec<&Value> =
+        names.iter().map(|name| config.get(name)).filter(|value| !value.is_null()).collect();
+    if given.is_empty() || given.iter().filter(|value| value.is_known()).count() > 1 {
+        return Err(BuiltinError::InvalidArgument(rule));
     }
-    if setting(settings, "type").is_some_and(|kind| kind != "ssh") {
-        return Err(BuiltinError::Unsupported(
-            "isopod supports only connections of type ssh, not winrm.",
-        ));
-    }
-    let bastion = setting(settings, "bastion_host").map(|_| target(settings, "bastion_"));
-    let target = Target { bastion: bastion.transpose()?.map(Box::new), ..target(settings, "")? };
-    let timeout = setting(settings, "timeout").unwrap_or("5m");
-    let timeout = isopod_base::units::parse_duration(timeout)
-        .map_err(|_| BuiltinError::SshTimeout(timeout.to_string()))?;
-    let began = Instant::now();
-    output(&format!("Connecting to remote host {} via SSH...", target.host));
-    loop {
-        match Session::connect(&target) {
-            Err(error) if error.is_transient() && began.elapsed() < timeout => {
-                std::thread::sleep(RETRY)
-            }
-            session => return Ok(session.inspect(|_| output("Connected!"))?),
-        }
-    }
+    Ok(())
 }
 
 pub(crate) fn remote_exec(
     config: &Value,
-    settings: &Value,
+    connection: &Value,
     output: Output<'_>,
 ) -> Result<(), BuiltinError> {
-    if config.children().filter(|value| !value.is_null()).count() != 1 {
-        return Err(BuiltinError::InvalidArgument(
-            "Exactly one of inline, script and scripts must be set.",
-        ));
-    }
-    let files =
-        config.get("scripts").children().chain([config.get("script")]).filter_map(Value::as_str);
-    let mut scripts = files
-        .map(|path| {
-            fs::read(path)
-                .map_err(|cause| BuiltinError::Unreadable { path: path.to_string(), cause })
-        })
-        .collect::<Result<Vec<_>, _>>()?;
-    scripts.extend(config.get("inline").items().map(|lines| {
-        lines
-            .iter()
-            .filter_map(Value::as_str)
-            .flat_map(|line| [line, "\n"])
-            .collect::<String>()
-            .into_bytes()
-    }));
-    let session = connect(settings, output)?;
-    let pattern = setting(settings, "script_path").unwrap_or("/tmp/terraform_%RAND%.sh");
+    check_arguments("remote-exec", config)?;
+    let connection = Connection::parse(connection)?;
+    let scripts = scripts(config)?;
+
+    let mut session = connection.open(output)?;
     for script in scripts {
-        let path = quote(&pattern.replace("%RAND%", &isopod_base::id::full()[..12]));
-        let interpreter: &[u8] = if script.starts_with(b"#!") { b"" } else { b"#!/bin/sh\n" };
-        let command = format!(
-            "(umask 077 && cat > {path} && chmod 700 {path}) && {path}; status=$?; rm -f {path}; exit $status"
-        );
+        let path = quote_path(&connection.script_path());
+        match upload_script(&session, &path, &script) {
+            // An earlier script may have restarted the machine or its SSH server.
+            Err(BuiltinError::Ssh(error)) if error.is_transient() => {
+                session = connection.open(output)?;
+                upload_script(&session, &path, &script)?;
+            }
+            other => other?,
+        }
+
+        // The script may hold secrets, so it is removed whether or not it succeeds.
+        let command = in_shell(&format!("{path}; status=$?; rm -f {path}; exit $status"));
         let mut lines = Lines::new(output);
-        let status =
-            session.run(&command, &mut interpreter.chain(&script[..]), &mut |_, bytes| {
-                lines.push(bytes)
-            })?;
+        let mut print = |_, bytes: &[u8]| lines.push(bytes);
+        let status = session.run_script(&command, TERMINAL, &mut io::empty(), &mut print)?;
         lines.finish((status != 0).then(|| format!("exit status {status}")))?;
     }
     Ok(())
 }
 
+fn scripts(config: &Value) -> Result<Vec<Vec<u8>>, BuiltinError> {
+    if let Some(lines) = config.get("inline").items() {
+        let lines = lines.iter().filter_map(Value::as_str);
+        return Ok(vec![lines.flat_map(|line| [line, "\n"]).collect::<String>().into_bytes()]);
+    }
+
+    let read = |path: &str| {
+        fs::read(path).map_err(|cause| BuiltinError::Unreadable { path: path.into(), cause })
+    };
+    let paths = config.get("scripts").children().chain([config.get("script")]);
+    paths.filter_map(Value::as_str).map(read).collect()
+}
+
+/// Writes a script to a path that is quoted already.
+fn upload_script(session: &Session, path: &str, script: &[u8]) -> Result<(), BuiltinError> {
+    let interpreter: &[u8] = if script.starts_with(b"#!") { b"" } else { b"#!/bin/sh\n" };
+    let command = in_shell(&format!("umask 077 && cat >{path} && chmod 700 {path}"));
+
+    let result = session.feed(&command, &mut interpreter.chain(script))?;
+    if result.status != 0 {
+        return Err(BuiltinError::Upload(String::from_utf8_lossy(&result.stderr).trim().into()));
+    }
+    Ok(())
+}
+
+/// The user's login shell may be fish or csh.
+fn in_shell(commands: &str) -> String {
+    format!("sh -c {}", quote(commands))
+}
+
 pub(crate) fn file(
     config: &Value,
-    settings: &Value,
+    connection: &Value,
     output: Output<'_>,
 ) -> Result<(), BuiltinError> {
+    check_arguments("file", config)?;
+    let connection = Connection::parse(connection)?;
     let destination = config.get("destination").as_str().unwrap_or_default();
-    match (config.get("source").as_str(), config.get("content").as_str()) {
-        (None, Some(content)) => {
-            Ok(connect(settings, output)?.write_file(destination, &mut content.as_bytes())?)
-        }
-        (Some(source), None) => {
-            // A directory goes into the destination, unless a final slash says that its contents do.
-            let path = Path::new(source);
-            let name = path.file_name().filter(|_| path.is_dir() && !source.ends_with('/'));
-            let destination =
-                name.map_or(destination.into(), |name| format!("{destination}/{}", name.display()));
-            Ok(connect(settings, output)?.upload(path, &destination)?)
-        }
-        _ => Err(BuiltinError::InvalidArgument("Exactly one of source and content must be set.")),
+    let session = connection.open(output)?;
+
+    let Some(source) = config.get("source").as_str() else {
+        let content = config.get("content").as_str().unwrap_or_default();
+        return Ok(session.write_file(&file_path(destination), &mut content.as_bytes())?);
+    };
+    let path = expand_home(source);
+    if !path.is_dir() {
+        return Ok(session.upload(&path, &file_path(destination))?);
+    }
+
+    // As with scp, a directory goes into a destination that exists, and else becomes it. A final
+    // slash stands for its contents.
+    let name = path.file_name().filter(|_| !source.ends_with('/') && !source.ends_with("/."));
+    let exists = session.output(&format!("test -d {}", quote_path(destination)))?.status == 0;
+    let destination = match name.filter(|_| exists) {
+        Some(name) => format!("{destination}/{}", name.display()),
+        None => destination.into(),
+    };
+    Ok(session.upload(&path, &destination)?)
+}
+
+/// Returns the file that OpenTofu writes for a destination: `/srv/app/` becomes `/srv/app/app`.
+fn file_path(destination: &str) -> String {
+    match Path::new(destination).file_name().filter(|_| destination.ends_with('/')) {
+        Some(name) => format!("{destination}{}", name.display()),
+        None => destination.into(),
+    }
+}
+
+fn expand_home(path: &str) -> PathBuf {
+    match (Path::new(path).strip_prefix("~"), std::env::home_dir()) {
+        (Ok(rest), Some(home)) => home.join(rest),
+        _ => path.into(),
     }
 }

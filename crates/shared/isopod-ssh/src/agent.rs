@@ -1,13 +1,34 @@
-//! Forwarding of the local SSH agent.
+//! The local SSH agent: the order of its keys, and its forwarding.
 
 use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
 
 use russh::Channel;
 use russh::client::{ChannelOpenHandle, Msg};
+use russh::keys::agent::AgentIdentity;
+use russh::keys::{Certificate, PublicKey};
 use tokio::net::UnixStream;
 
-use crate::{Error, Session};
+use crate::{Error, Session, keys};
+
+/// Moves to the front the key that `name` means: the one in that file or in `NAME.pub`, or with that
+/// comment, and then those whose comment ends so. A server allows only a few attempts.
+pub(crate) fn prefer(identities: &mut [AgentIdentity], name: &str) {
+    let read = |path: String| {
+        let text = std::fs::read_to_string(path).ok()?;
+        let private = keys::decode(&text).ok().map(|key| key.public_key().clone());
+        let certificate = Certificate::from_openssh(text.trim()).ok();
+        let certified = certificate.map(|it| PublicKey::from(it.public_key().clone()));
+        private.or(certified).or_else(|| PublicKey::from_openssh(text.trim()).ok())
+    };
+    let named = read(name.to_owned()).or_else(|| read(format!("{name}.pub")));
+
+    identities.sort_by_key(|identity| {
+        let key = identity.public_key();
+        let is_named = named.as_ref().is_some_and(|named| named.key_data() == key.key_data());
+        (!is_named && identity.comment() != name, !identity.comment().ends_with(name))
+    });
+}
 
 /// The agent's socket. A server reaches no agent until it is set.
 #[derive(Clone, Default)]

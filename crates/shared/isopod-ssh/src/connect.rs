@@ -1,24 +1,23 @@
 //! Connecting, host key checks and authentication.
 
-use std::net::SocketAddr;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use russh::client::{self, Handle, KeyboardInteractiveAuthResponse as Challenge};
+use russh::keys::agent::AgentIdentity;
 use russh::keys::agent::client::AgentClient;
 use russh::keys::{
-    Algorithm, Certificate, PrivateKeyWithHashAlg, PublicKey, PublicKeyOrCertificate,
+    Algorithm, Certificate, HashAlg, PrivateKeyWithHashAlg, PublicKey, PublicKeyOrCertificate,
 };
-use tokio::net::TcpStream;
 
-use crate::agent::Forwarding;
-use crate::{Error, keys};
+use crate::agent::{self, Forwarding};
+use crate::{Error, Proxy, keys, proxy};
 
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(15);
 const KEEPALIVES_MAX: usize = 8;
 const CHALLENGES_MAX: usize = 4;
 
-/// A server and the credentials to try: keys, the agent's keys, then the password.
+/// A server and the credentials to try: keys, the password, then the agent's keys.
 #[derive(Clone)]
 pub struct Target {
     /// A host name or IP address.
@@ -35,12 +34,23 @@ pub struct Target {
     pub password: Option<String>,
     /// Whether to try the keys of the agent at `$SSH_AUTH_SOCK`.
     pub uses_agent: bool,
-    /// The server's public key, as in `authorized_keys`. Without it, any key is accepted.
+    /// The server's public key, or that of the CA which signed its certificate, as in
+    /// `authorized_keys`. Without it, any key is accepted.
     pub host_key: Option<String>,
     /// A jump host.
     pub bastion: Option<Box<Target>>,
     /// The limit for connecting and authenticating.
     pub timeout: Duration,
+}
+
+/// The settings that apply to a target and its bastion alike.
+#[derive(Clone, Default)]
+#[non_exhaustive]
+pub struct ConnectOptions {
+    /// The proxy through which the first server is reached.
+    pub proxy: Option<Proxy>,
+    /// The file or the comment of the agent's key that is offered first.
+    pub agent_identity: Option<String>,
 }
 
 impl Target {
@@ -60,6 +70,24 @@ impl Target {
         }
     }
 
+    /// Parses the keys and the certificate, without connecting.
+    pub fn check_keys(&self) -> Result<(), Error> {
+        self.private_keys.iter().try_for_each(|key| keys::decode(key).map(drop))?;
+        self.parsed_certificate()?;
+        self.parsed_host_key().map(drop)
+    }
+
+    fn parsed_host_key(&self) -> Result<Option<PublicKey>, Error> {
+        let key = self.host_key.as_deref().map(|key| PublicKey::from_openssh(key.trim()));
+        key.transpose().map_err(Error::key("host key"))
+    }
+
+    fn parsed_certificate(&self) -> Result<Option<Certificate>, Error> {
+        let certificate =
+            self.certificate.as_deref().map(|it| Certificate::from_openssh(it.trim()));
+        certificate.transpose().map_err(Error::key("certificate"))
+    }
+
     fn unreachable(&self, cause: impl ToString) -> Error {
         Error::Connect { address: format!("{}:{}", self.host, self.port), cause: cause.to_string() }
     }
@@ -67,6 +95,7 @@ impl Target {
 
 /// Answers the server's requests.
 pub(crate) struct Client {
+    host: String,
     host_key: Option<PublicKey>,
     forwarding: Forwarding,
 }
@@ -78,9 +107,13 @@ impl client::Handler for Client {
         &mut self,
         presented: &PublicKeyOrCertificate,
     ) -> Result<bool, Self::Error> {
-        Ok(self.host_key.as_ref().is_none_or(|expected| {
-            matches!(presented, PublicKeyOrCertificate::PublicKey { key, .. } if key.key_data() == expected.key_data())
-        }))
+        let Some(expected) = &self.host_key else { return Ok(true) };
+        Ok(match presented {
+            PublicKeyOrCertificate::PublicKey { key, .. } => key.key_data() == expected.key_data(),
+            PublicKeyOrCertificate::Certificate(certificate) => {
+                certifies(certificate, expected, &self.host)
+            }
+        })
     }
 
     async fn server_channel_open_agent_forward(
@@ -94,17 +127,41 @@ impl client::Handler for Client {
     }
 }
 
+/// Tells whether a host certificate is valid now, for this host, and signed by this CA.
+fn certifies(certificate: &Certificate, ca: &PublicKey, host: &str) -> bool {
+    let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_secs();
+    let principals = certificate.valid_principals();
+
+    certificate.validate_at(now, [&ca.fingerprint(HashAlg::Sha256)]).is_ok()
+        && certificate.cert_type().is_host()
+        && certificate.critical_options().is_empty()
+        && (principals.is_empty() || principals.iter().any(|name| name == host))
+}
+
 pub(crate) type Connection = Handle<Client>;
+
+/// The way in which a server is asked to prove who it is.
+#[derive(Clone, Copy, PartialEq)]
+enum Proof {
+    Key,
+    Certificate,
+}
 
 /// Connects to the target, directly or through an open connection to its bastion.
 pub(crate) async fn open(
     target: &Target,
+    options: &ConnectOptions,
     bastion: Option<&Connection>,
     forwarding: Forwarding,
 ) -> Result<Connection, Error> {
     let attempt = async {
-        let mut connection = handshake(target, bastion, forwarding).await?;
-        if authenticate(&mut connection, target).await? {
+        // The expected key does not say whether it is the server's or a CA's.
+        let ask = |proof| handshake(target, options, bastion, forwarding.clone(), proof);
+        let mut connection = match ask(Proof::Key).await {
+            Err(Error::HostKey(_)) => ask(Proof::Certificate).await?,
+            other => other?,
+        };
+        if authenticate(&mut connection, target, options).await? {
             Ok(connection)
         } else {
             Err(Error::Authentication(target.user.clone()))
@@ -117,11 +174,12 @@ pub(crate) async fn open(
 
 async fn handshake(
     target: &Target,
+    options: &ConnectOptions,
     bastion: Option<&Connection>,
     forwarding: Forwarding,
+    proof: Proof,
 ) -> Result<Connection, Error> {
-    let expected = target.host_key.as_deref().map(|key| PublicKey::from_openssh(key.trim()));
-    let expected = expected.transpose().map_err(Error::key("host key"))?;
+    let expected = target.parsed_host_key()?;
     let mut config = client::Config::default();
     (config.keepalive_interval, config.keepalive_max) = (Some(KEEPALIVE_INTERVAL), KEEPALIVES_MAX);
     if let Some(expected) = expected.as_ref().map(PublicKey::algorithm) {
@@ -131,8 +189,12 @@ async fn handshake(
         };
         config.preferred.key.to_mut().sort_by_key(|offered| !is_expected(offered));
     }
+    if proof == Proof::Certificate {
+        config.preferred.host_key_certificates = config.preferred.key.clone();
+    }
+
     let config = Arc::new(config);
-    let handler = Client { host_key: expected, forwarding };
+    let handler = Client { host: target.host.clone(), host_key: expected, forwarding };
     let connected = match bastion {
         Some(bastion) => {
             let channel =
@@ -141,13 +203,11 @@ async fn handshake(
             client::connect_stream(config, channel.into_stream(), handler).await
         }
         None => {
-            let found =
-                isopod_http::lookup(&target.host).await.map_err(|e| target.unreachable(e))?;
-            let addresses: Vec<_> =
-                found.into_iter().map(|ip| SocketAddr::new(ip, target.port)).collect();
-            let stream =
-                TcpStream::connect(&addresses[..]).await.map_err(|e| target.unreachable(e))?;
-            stream.set_nodelay(true)?;
+            let stream = match &options.proxy {
+                Some(proxy) => proxy.tunnel(&target.host, target.port).await,
+                None => proxy::dial(&target.host, target.port).await,
+            };
+            let stream = stream.map_err(|error| target.unreachable(error))?;
             client::connect_stream(config, stream, handler).await
         }
     };
@@ -157,10 +217,12 @@ async fn handshake(
     })
 }
 
-async fn authenticate(connection: &mut Connection, target: &Target) -> Result<bool, Error> {
-    let certificate =
-        target.certificate.as_deref().map(|text| Certificate::from_openssh(text.trim()));
-    let mut certificate = certificate.transpose().map_err(Error::key("certificate"))?;
+async fn authenticate(
+    connection: &mut Connection,
+    target: &Target,
+    options: &ConnectOptions,
+) -> Result<bool, Error> {
+    let mut certificate = target.parsed_certificate()?;
     for key in &target.private_keys {
         let key = keys::decode(key)?;
         let hash = if key.algorithm().is_rsa() {
@@ -179,25 +241,45 @@ async fn authenticate(connection: &mut Connection, target: &Target) -> Result<bo
             return Ok(true);
         }
     }
-    if target.uses_agent && by_agent(connection, &target.user).await? {
+
+    // The password goes before the agent, whose keys may use up the attempts that a server allows.
+    if let Some(password) = &target.password
+        && by_password(connection, &target.user, password).await?
+    {
         return Ok(true);
     }
-    match &target.password {
-        Some(password) => by_password(connection, &target.user, password).await,
-        None => Ok(connection.authenticate_none(&target.user).await?.success()),
+    if target.uses_agent && by_agent(connection, &target.user, options).await? {
+        return Ok(true);
     }
+    Ok(target.password.is_none() && connection.authenticate_none(&target.user).await?.success())
 }
 
-async fn by_agent(connection: &mut Connection, user: &str) -> Result<bool, Error> {
+async fn by_agent(
+    connection: &mut Connection,
+    user: &str,
+    options: &ConnectOptions,
+) -> Result<bool, Error> {
     let Ok(mut agent) = AgentClient::connect_env().await else { return Ok(false) };
-    for identity in agent.request_identities().await.unwrap_or_default() {
+    let mut identities = agent.request_identities().await.unwrap_or_default();
+    if let Some(preferred) = &options.agent_identity {
+        agent::prefer(&mut identities, preferred);
+    }
+
+    for identity in identities {
         let key = identity.public_key().into_owned();
         let hash = if key.algorithm().is_rsa() {
             connection.best_supported_rsa_hash().await?.flatten()
         } else {
             None
         };
-        let result = connection.authenticate_publickey_with(user, key, hash, &mut agent).await;
+        let result = match identity {
+            AgentIdentity::Certificate { certificate, .. } => {
+                connection.authenticate_certificate_with(user, certificate, hash, &mut agent).await
+            }
+            AgentIdentity::PublicKey { .. } => {
+                connection.authenticate_publickey_with(user, key, hash, &mut agent).await
+            }
+        };
         if result.is_ok_and(|result| result.success()) {
             return Ok(true);
         }

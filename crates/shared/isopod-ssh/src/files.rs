@@ -13,7 +13,8 @@ pub fn quote(text: &str) -> String {
 }
 
 /// Quotes a remote path. Commands start in the home directory, which `~` names.
-fn quote_path(path: &str) -> String {
+#[doc(hidden)]
+pub fn quote_path(path: &str) -> String {
     match path {
         "~" => quote("."),
         _ if path.starts_with('/') => quote(path),

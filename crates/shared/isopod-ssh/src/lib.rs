@@ -15,13 +15,15 @@ mod agent;
 mod connect;
 mod files;
 mod keys;
+mod proxy;
 mod session;
 mod terminal;
 
-pub use connect::Target;
-pub use files::quote;
+pub use connect::{ConnectOptions, Target};
+pub use files::{quote, quote_path};
 pub use keys::KeyPair;
-pub use session::{Output, Session, Stream};
+pub use proxy::Proxy;
+pub use session::{Output, Session, Stream, Terminal};
 
 /// A failure of a connection or a command.
 #[derive(Debug, thiserror::Error)]

@@ -8,7 +8,7 @@ use rustix::termios::{self, OptionalActions, Termios};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::mpsc;
 
-use crate::session::receive;
+use crate::session::{Until, receive};
 use crate::{Error, Session, Stream};
 
 /// Restores the terminal's settings when dropped.
@@ -52,7 +52,7 @@ impl Session {
                 out.write_all(bytes).and_then(|()| out.flush()).ok();
             };
             tokio::select! {
-                status = receive(&mut reader, &mut print) => status,
+                status = receive(&mut reader, Until::Closed, &mut print) => status,
                 never = forward(&writer, signal(SignalKind::window_change())?) => match never {},
             }
         })
