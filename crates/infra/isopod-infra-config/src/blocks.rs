@@ -170,6 +170,15 @@ fn text(body: &mut Body, name: &str) -> Result<Option<String>> {
     body.take(name).as_ref().map(constant_text).transpose()
 }
 
+fn deprecation(body: &mut Body, summary: &str) -> Result<Option<String>> {
+    let Some(expr) = body.take("deprecated") else { return Ok(None) };
+    let message = constant_text(&expr)?;
+    if message.trim().is_empty() {
+        return Err(expr.span.error(summary, "The message must say what to use instead."));
+    }
+    Ok(Some(message))
+}
+
 fn flag(body: &mut Body, name: &str) -> Result<Option<bool>> {
     Ok(body
         .take(name)
@@ -331,7 +340,7 @@ impl Variable {
             default,
             nullable,
             description: text(body, "description")?,
-            deprecated: text(body, "deprecated")?,
+            deprecated: deprecation(body, "Invalid `deprecated` value")?,
             sensitive: flag(body, "sensitive")?.unwrap_or(false),
             ephemeral: flag(body, "ephemeral")?.unwrap_or(false),
             validations: conditions(body, "validation")?,
@@ -348,7 +357,7 @@ impl Output {
             span: block.span,
             value: required(body, "value")?,
             description: text(body, "description")?,
-            deprecated: text(body, "deprecated")?,
+            deprecated: deprecation(body, "Invalid `deprecated` attribute")?,
             sensitive: flag(body, "sensitive")?.unwrap_or(false),
             ephemeral: flag(body, "ephemeral")?.unwrap_or(false),
             depends_on: list(body, "depends_on", traversal)?,

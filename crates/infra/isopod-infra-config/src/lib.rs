@@ -20,6 +20,6 @@ pub use blocks::{
     Removed, Repetition, ResourceBlock, Variable, conditions,
 };
 pub use module::{Module, Requirement, is_override, read_directory};
-pub use statics::StaticScope;
+pub use statics::{StaticScope, change_directory, starting_directory};
 pub use tree::{Config, Loader, ModuleRequest, join_path};
 pub use version::{Constraints, Version};

@@ -280,7 +280,7 @@ impl Module {
         }
         body.take("language");
         // `provider_meta` reads these when they are needed.
-        body.take_blocks("provider_meta");
+        body.take_blocks("provider_meta").iter().try_for_each(check_provider_meta)?;
         for attribute in body
             .take_blocks("required_providers")
             .into_iter()
@@ -301,14 +301,11 @@ impl Module {
                 ));
             }
         }
-        if let Some(cloud) = body.take_blocks("cloud").pop() {
-            return Err(cloud.span.error(
-                "Unsupported backend type",
-                "isopod does not support the cloud block. Use a backend block of type local, \
-                 http, s3, kubernetes or etcdv3.",
-            ));
-        }
-        for backend in body.take_blocks("backend") {
+        // A `cloud` block is a backend that cannot be opened. An override may replace it, and
+        // `validate` does not need it.
+        let clouds = body.take_blocks("cloud").into_iter();
+        let clouds = clouds.map(|cloud| Block { labels: vec!["cloud".into()], ..cloud });
+        for backend in clouds.chain(body.take_blocks("backend")) {
             let span = backend.span.clone();
             if let Some(first) = self.backend.replace(backend).filter(|_| !overrides) {
                 return Err(duplicate("backend", &span, &first.span));
@@ -328,6 +325,19 @@ impl Module {
         }
         body.finish()
     }
+}
+
+/// Checks that a `provider_meta` block names a provider, and holds only constants.
+fn check_provider_meta(block: &Block) -> Result<()> {
+    let name = &block.labels[0];
+    let is_allowed = |c: char| c == '-' || (c.is_alphanumeric() && !c.is_uppercase());
+    if name.is_empty() || !name.chars().all(is_allowed) {
+        return Err(block.span.error(
+            "Invalid provider local name",
+            format!("\"{name}\" may contain only lowercase letters, digits and dashes."),
+        ));
+    }
+    block.body.attributes.iter().try_for_each(|it| evaluate(&it.expr, &Constants).map(drop))
 }
 
 fn top_level_blocks(source: &Arc<Source>) -> Result<Vec<Block>> {

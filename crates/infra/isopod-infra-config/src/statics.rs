@@ -1,6 +1,9 @@
 //! Evaluation before any plan, for module sources, backends and encryption.
 
 use std::cell::Cell;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::OnceLock;
 
 use isopod_infra_functions::Functions;
 use isopod_infra_language::{CallError, Result, Scope, Traversal, evaluate};
@@ -9,6 +12,24 @@ use isopod_infra_values::{Marks, Type, Value, convert};
 use crate::{Module, Variable};
 
 const MAX_DEPTH: usize = 100;
+
+/// The working directory before `-chdir`. Like the working directory, it belongs to the process.
+static STARTING_DIRECTORY: OnceLock<PathBuf> = OnceLock::new();
+
+/// Changes the working directory for `-chdir`, and remembers the one that the command started in.
+#[doc(hidden)]
+pub fn change_directory(directory: &Path) -> io::Result<()> {
+    let current = std::env::current_dir()?;
+    std::env::set_current_dir(directory)?;
+    STARTING_DIRECTORY.get_or_init(|| current);
+    Ok(())
+}
+
+/// Returns the directory that the command started in, whatever `-chdir` says.
+#[doc(hidden)]
+pub fn starting_directory() -> Option<PathBuf> {
+    STARTING_DIRECTORY.get().cloned().or_else(|| std::env::current_dir().ok())
+}
 
 /// A scope with variables, local values, paths and functions, but no resources.
 pub struct StaticScope<'a> {
@@ -96,7 +117,7 @@ impl Module {
         Some(match (&*traversal.root, traversal.name(0)?) {
             ("path", "module") => self.directory.as_str().into(),
             ("path", "root") => ".".into(),
-            ("path", "cwd") => std::env::current_dir().ok()?.to_string_lossy().as_ref().into(),
+            ("path", "cwd") => starting_directory()?.to_string_lossy().as_ref().into(),
             ("terraform" | "tofu", "workspace") => workspace.into(),
             _ => return None,
         })

@@ -6,7 +6,8 @@ use std::sync::atomic::Ordering::Relaxed;
 use isopod_infra_config::{Provisioner, ResourceBlock};
 use isopod_infra_language::{Bindings, Diagnostic, Scope};
 use isopod_infra_model::{
-    Action, Change, ChangeRequest, Diagnostics, Mode, Object, ObjectId, Snapshot, random_uuid,
+    Action, Change, ChangeRequest, Diagnostics, Mode, ModulePath, Object, ObjectId, Snapshot,
+    random_uuid,
 };
 use isopod_infra_values::{Marks, Step, Value, format_path};
 
@@ -16,7 +17,7 @@ use crate::proposed::inconsistency;
 use crate::providers::Handle;
 use crate::scope::{ModuleInstance, ModuleScope};
 use crate::walk::{Job, Walk};
-use crate::{Event, Operation, decode, lock};
+use crate::{Event, Operation, lock};
 
 impl Walk<'_> {
     pub(crate) fn apply_instance(
@@ -217,9 +218,10 @@ impl Walk<'_> {
             Item::Resource(block) => Some(block),
             _ => None,
         });
-        let declared = block.map(|block| &block.provisioners).or_else(|| {
-            self.removed_blocks(&id.address).first().map(|removed| &removed.provisioners)
-        });
+        let removed = self.removed_blocks(&id.address).first().copied();
+        let declared = block
+            .map(|block| &block.provisioners)
+            .or(removed.map(|(_, removed)| &removed.provisioners));
         let provisioners: Vec<_> = declared
             .into_iter()
             .flatten()
@@ -227,9 +229,14 @@ impl Walk<'_> {
             .collect();
         let mut outcome = Ok(());
         if !provisioners.is_empty() {
+            // `path.module` is the object's own module, or else that of its `removed` block.
+            let steps = &id.address.module.0;
+            let declaring = ModulePath(steps[..removed.map_or(0, |(depth, _)| depth)].to_vec());
+            let module = self.graph.module_at(&id.address.module);
+            let module = module.or_else(|| self.graph.module_at(&declaring));
             let module = ModuleInstance::new(
                 self.graph,
-                node.map_or(0, |node| node.module),
+                module.map_or(0, |module| self.graph.nodes[module.expansion()].module),
                 id.address.module.clone(),
                 std::sync::Weak::new(),
                 Instance::single(),
@@ -279,16 +286,8 @@ impl Walk<'_> {
         let names = [("self", value.clone())];
         for provisioner in provisioners {
             let kind = &*provisioner.kind;
-            let decoded = |body, kind| {
-                self.context.provisioners.schema(kind).map_or(Ok(Value::NULL), |schema| {
-                    decode(body, &schema, &Bindings(outer, &names))
-                })
-            };
-            let config = decoded(&provisioner.body, kind)?;
-            let connection = provisioner
-                .connection
-                .as_ref()
-                .map_or(Ok(Value::NULL), |body| decoded(body, "connection"))?;
+            let (config, connection) =
+                self.decode_provisioner(provisioner, &Bindings(outer, &names))?;
             let hidden = config.deep_marks() != Marks::NONE;
             (self.context.progress)(id, Event::Provisioning(kind));
             if hidden {

@@ -2,7 +2,6 @@
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
-use std::sync::atomic::Ordering::Relaxed;
 
 use isopod_infra_config::{Removed, Repetition};
 use isopod_infra_language::{Constants, Diagnostic};
@@ -122,11 +121,17 @@ impl<'a> Walk<'a> {
 
     /// Tells whether this plan is to delete an object. The object's block must have been visited.
     pub(crate) fn is_orphan(&self, id: &ObjectId) -> bool {
-        let node = self.graph.node_of(&id.address).filter(|_| id.deposed.is_none());
-        let Some(node) = node else { return !self.spared.contains(id) };
+        let node = self.graph.node_of(&id.address);
+        // A deposed object may still serve, until the round that plans its successor.
+        if node.is_some_and(|node| self.is_deferred(node)) {
+            return false;
+        }
+        let Some(node) = node.filter(|_| id.deposed.is_none()) else {
+            return !self.spared.contains(id);
+        };
 
         let is_visited = lock(&self.visited).contains(&id.address);
-        if is_visited || !self.selected[node] || self.deferred[node].load(Relaxed) {
+        if is_visited || !self.selected[node] {
             return false;
         }
         // OpenTofu compares the options only with the objects in module instances that exist. The
@@ -197,8 +202,8 @@ impl<'a> Walk<'a> {
     }
 
     /// Lists the `removed` blocks that cover an address, from the root module down, and within a
-    /// module in the order of its files.
-    pub(crate) fn removed_blocks(&self, address: &Address) -> Vec<&'a Removed> {
+    /// module in the order of its files. Each comes with the depth of the module that declares it.
+    pub(crate) fn removed_blocks(&self, address: &Address) -> Vec<(usize, &'a Removed)> {
         let block = address.without_keys();
         let mut found = Vec::new();
         for depth in 0..=block.module.0.len() {
@@ -207,9 +212,8 @@ impl<'a> Walk<'a> {
                 break;
             };
             let relative = Address { module: ModulePath(inner.to_vec()), ..block.clone() };
-            found.extend(
-                config.module.removed.iter().filter(|removed| removed.from.contains(&relative)),
-            );
+            let covering = config.module.removed.iter().filter(|it| it.from.contains(&relative));
+            found.extend(covering.map(|removed| (depth, removed)));
         }
         found
     }
@@ -262,8 +266,7 @@ impl Orphans<'_> {
             return Ok(());
         };
         // As in OpenTofu the last block decides, so one can make an exception from an earlier one.
-        let action = if walk.removed_blocks(address).last().is_some_and(|removed| !removed.destroy)
-        {
+        let action = if walk.removed_blocks(address).last().is_some_and(|(_, it)| !it.destroy) {
             walk.report(Diagnostic::warning(
                 "Resource going to be removed from the state",
                 format!("After this plan is applied, {id} is no longer managed. To manage it again, import it."),

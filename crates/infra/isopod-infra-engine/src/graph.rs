@@ -286,13 +286,10 @@ impl<'a> Graph<'a> {
                 )?;
                 let target =
                     import.block.address().and_then(|address| self.resources.get(&address));
-                let target = target.ok_or_else(|| {
-                    import.span.error(
-                        "Configuration for import target does not exist",
-                        format!("Add a resource block for {} before you import it.", import.block),
-                    )
-                })?;
-                self.dependencies[*target].push(node);
+                // The plan reports a missing target, as `-generate-config-out` may yet write it.
+                if let Some(target) = target {
+                    self.dependencies[*target].push(node);
+                }
             }
             Item::Provider(_, block) => {
                 if let Some(block) = block {

@@ -118,14 +118,26 @@ impl Context<'_> {
                 walk.settle_before_destroy(&mut moved);
             }
             walk.plan_orphans(&moved);
+        }
+        if !walk.failed()
+            && options.mode == PlanMode::Normal
+            && let Err(errors) = walk.check_deferral()
+        {
+            walk.close();
+            return refused(options.clone(), errors);
+        }
+        if options.mode == PlanMode::RefreshOnly && import.is_none() {
+            walk.warn_of_unrefreshed_objects();
+        }
+        if !walk.failed() {
             walk.inspect(inspect);
         }
+
         let diagnostics = walk.close();
-        let deferred = graph.resources.iter().filter(|(_, node)| {
-            options.mode == PlanMode::Normal
-                && walk.selected[**node]
-                && walk.deferred[**node].load(Relaxed)
-        });
+        let deferred = graph
+            .resources
+            .iter()
+            .filter(|(_, node)| options.mode == PlanMode::Normal && walk.is_deferred(**node));
         let deferred: BTreeSet<&Address> = deferred.map(|(address, _)| address).collect();
         let outputs = walk.output_changes(state);
         let mut plan = Plan {

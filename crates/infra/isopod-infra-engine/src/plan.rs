@@ -15,7 +15,7 @@ use crate::proposed::proposed;
 use crate::providers::Handle;
 use crate::scope::ModuleScope;
 use crate::walk::{Job, Walk};
-use crate::{Event, Operation, decode, lock};
+use crate::{Event, Operation, lock};
 
 impl Walk<'_> {
     pub(crate) fn validate_instance(
@@ -34,20 +34,7 @@ impl Walk<'_> {
             isopod_infra_language::get_attribute(&Value::unknown(handle.schema.ty.clone()), name)?;
         }
         let value = Value::unknown(handle.schema.ty.clone());
-        for provisioner in &block.provisioners {
-            let schema = self
-                .context
-                .provisioners
-                .schema(&provisioner.kind)
-                .filter(|_| &*provisioner.kind != "connection");
-            let schema = schema.ok_or_else(|| {
-                provisioner.span.error(
-                    "Invalid provisioner type",
-                    "The provisioners are local-exec, remote-exec and file.",
-                )
-            })?;
-            decode(&provisioner.body, &schema, &Bindings(&scope, &[("self", value.clone())]))?;
-        }
+        self.validate_provisioners(block, &scope, &value)?;
         self.preconditions(node, job, block, &scope)?;
         self.postconditions(
             node,
@@ -216,6 +203,9 @@ impl Walk<'_> {
         lock(&self.changes).insert(id.clone(), change);
         if action.is_replace() {
             check_prevent_destroy(block, &id, scope)?;
+        }
+        if action.is_replace() || action == Action::Create {
+            self.plan_provisioners(block, scope, &after)?;
         }
         Ok(after)
     }

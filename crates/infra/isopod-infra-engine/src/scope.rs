@@ -5,11 +5,11 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, Weak};
 
 use isopod_infra_config::{Repetition, ResourceBlock};
-use isopod_infra_language::{Cache, CallError, Result, Scope, Traversal};
+use isopod_infra_language::{Cache, CallError, Result, Scope, Traversal, get_attribute};
 use isopod_infra_model::{Address, Mode, ModulePath};
 use isopod_infra_values::{Value, convert};
 
-use crate::graph::{Graph, Item, Referent, instance_key};
+use crate::graph::{Graph, Item, Node, Referent, instance_key};
 use crate::instances::{Instance, assemble};
 use crate::lock;
 use crate::walk::{Phase, Walk};
@@ -111,6 +111,9 @@ impl ModuleScope<'_> {
         steps: usize,
     ) -> Result<(Value, usize)> {
         let Self(walk, module) = self;
+        if walk.phase == Phase::Validate {
+            self.check_instance_attribute(node, reference, steps)?;
+        }
         let (Some(block), Some(key)) =
             (self.unfinished_block(node), instance_key(reference, steps))
         else {
@@ -124,6 +127,29 @@ impl ModuleScope<'_> {
         }
         // Only other instances of the module have this key. The index must fail, for `try` and `can`.
         Ok((walk.stored_block_value(&module.path, block)?, steps))
+    }
+
+    /// Checks the attribute in `TYPE.NAME[KEY].ATTRIBUTE`. Validation knows no instances, but their schema.
+    fn check_instance_attribute(
+        &self,
+        node: usize,
+        reference: &Traversal,
+        steps: usize,
+    ) -> Result<()> {
+        let Self(walk, _) = self;
+        let Node { item: Item::Resource(block), provider: Some(provider), .. } =
+            &walk.graph.nodes[node]
+        else {
+            return Ok(());
+        };
+        let is_repeated = matches!(block.repetition, Repetition::Count(_) | Repetition::ForEach(_));
+        let has_key = is_repeated && instance_key(reference, steps).is_some();
+        let Some(name) = reference.name(steps + 1).filter(|_| has_key) else { return Ok(()) };
+
+        let provider = walk.context.providers.unconfigured(&provider.address.source)?;
+        let schema = provider.resource_schema(block.resource.mode, &block.resource.kind);
+        let instance = schema.map_or(Value::UNKNOWN, |schema| Value::unknown(schema.ty.clone()));
+        get_attribute(&instance, name).map(drop).map_err(|error| error.at(&reference.span))
     }
 
     /// Returns the block of a node whose objects are stored, if the apply has not given it a value.

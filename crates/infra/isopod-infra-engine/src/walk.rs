@@ -311,15 +311,29 @@ impl<'a> Walk<'a> {
             .into());
         }
         // Modules rely on this: a block with `count = 0` may be invalid for the values that disable it.
-        let value =
-            if self.phase == Phase::Validate { Value::unknown(ty.concrete()) } else { value };
-        module.set(node, value.marked(declared_marks(variable.sensitive, variable.ephemeral)));
+        let marks = declared_marks(variable.sensitive, variable.ephemeral);
+        let is_hidden = self.phase == Phase::Validate;
+        let visible = if is_hidden { Value::unknown(ty.concrete()) } else { value.clone() };
+        module.set(node, visible.marked(marks));
+
+        // The variable's own conditions do see a constant argument.
+        let mut own = Vec::new();
+        if is_hidden && !variable.validations.is_empty() {
+            let names = self.graph.modules[module.module].names.iter();
+            let variables = names.filter(|(key, _)| key[0] == "var").map(|(key, other)| {
+                (
+                    key[2],
+                    if *other == node { value.clone().marked(marks) } else { module.get(*other) },
+                )
+            });
+            own.push(("var", Value::object(variables)));
+        }
         self.check(
             node,
             &|| format!("{}var.{name}", module.path.prefix()),
             &variable.validations,
             "Invalid value for variable",
-            &ModuleScope(self, module),
+            &Bindings(&ModuleScope(self, module), &own),
         )
     }
 
@@ -353,11 +367,7 @@ impl<'a> Walk<'a> {
                 )
                 .into());
         }
-        if is_root
-            && marks.has(Marks::SENSITIVE)
-            && !output.sensitive
-            && self.phase != Phase::Validate
-        {
+        if is_root && marks.has(Marks::SENSITIVE) && !output.sensitive {
             return Err(output
                 .span
                 .error(

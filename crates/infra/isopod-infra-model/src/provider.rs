@@ -218,6 +218,11 @@ pub trait Provisioners: Sync {
     /// Returns the schema of a provisioner, or of the `connection` block.
     fn schema(&self, kind: &str) -> Option<Schema>;
 
+    /// Checks the arguments before any object is created. Some of them may be unknown.
+    fn check(&self, _kind: &str, _config: &Value, _connection: &Value) -> crate::Diagnostics {
+        Vec::new()
+    }
+
     /// Runs a provisioner and passes on each line that it prints.
     fn run(
         &self,

@@ -63,6 +63,27 @@ pub(crate) fn configuration(root: &Config, providers: &dyn Providers) -> Json {
 
 /// Names a provider configuration. A module that inherits one uses the root module's name for it.
 fn provider_key(root: &Config, config: &Config, name: &str, alias: Option<&str>) -> String {
+    // A configuration that the caller passes has the caller's key.
+    if let Some(((call, _), outer)) = config.path.0.split_last()
+        && let Some(parent) = root.descendant(&isopod_infra_model::ModulePath(outer.to_vec()))
+    {
+        let passed = parent.module.calls.get(call).into_iter().flat_map(|call| &call.providers);
+        let mut passed =
+            passed.filter(|(inner, _)| (&*inner.name, inner.alias.as_deref()) == (name, alias));
+        if let Some((_, given)) = passed.next() {
+            return provider_key(root, parent, &given.name, given.alias.as_deref());
+        }
+
+        // A default configuration is inherited, also from one that the parent was passed.
+        let has_own = config.module.providers.iter().any(|block| &*block.name == name);
+        if alias.is_none() && !has_own {
+            let inherited = provider_key(root, parent, name, None);
+            if inherited.strip_prefix(name).is_some_and(|rest| rest.starts_with('.')) {
+                return inherited;
+            }
+        }
+    }
+
     let local = alias.map_or_else(|| name.to_owned(), |alias| format!("{name}.{alias}"));
     let has_block =
         |config: &Config| config.module.providers.iter().any(|block| &*block.name == name);

@@ -26,6 +26,8 @@ pub(crate) enum Kind {
         after: bool,
         same: bool,
     },
+    /// An attribute that no plan or state holds.
+    WriteOnly,
     TypeChange(Box<Diff>, Box<Diff>),
     Object(BTreeMap<Name, Diff>),
     Map(BTreeMap<Name, Diff>),
@@ -297,7 +299,24 @@ impl<'a> Pair<'a> {
                 },
             ))
         };
-        schema.attributes.iter().filter_map(attribute).collect()
+        let mut entries: BTreeMap<Name, Diff> =
+            schema.attributes.iter().filter_map(attribute).collect();
+
+        // Nothing tells whether a write-only attribute changes, so it goes with its neighbours.
+        let write_only = schema.attributes.iter().filter(|(_, attribute)| attribute.write_only);
+        let is_changed = entries.values().any(|diff| diff.action != Action::NoOp);
+        for (name, _) in write_only {
+            let forces_replacement = !self.entry(name).replace.is_empty();
+            let action = match (self.before, self.after) {
+                (None, _) => Action::Create,
+                (_, None) => Action::Delete,
+                _ if is_changed || forces_replacement => Action::Update,
+                _ => continue,
+            };
+            entries
+                .insert(name.clone(), Diff { action, forces_replacement, kind: Kind::WriteOnly });
+        }
+        entries
     }
 
     fn nested_attribute(&self, nested: &NestedSchema) -> Diff {

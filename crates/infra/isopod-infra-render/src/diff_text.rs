@@ -118,6 +118,7 @@ impl Diff {
                 format!("{} -> (known after apply){forces}", old.text(bare))
             }
             Kind::Sensitive { .. } => format!("(sensitive value){null}{forces}"),
+            Kind::WriteOnly => format!("(write-only attribute){forces}{null}"),
             Kind::TypeChange(old, new) => {
                 format!("{} -> {}{forces}", old.text(bare), new.text(bare))
             }

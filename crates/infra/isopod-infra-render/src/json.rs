@@ -212,16 +212,20 @@ fn checks_json(checks: &[CheckResult]) -> Json {
 }
 
 fn planned_values(plan: &Plan, providers: &dyn Providers) -> Json {
+    // OpenTofu lists a forgotten object too, without values.
+    let is_forgotten = |it: &Change| it.action == Action::Forget && it.id.deposed.is_none();
     let mut remaining: Vec<&Change> =
-        plan.changes.iter().filter(|change| !change.after.is_null()).collect();
+        plan.changes.iter().filter(|it| !it.after.is_null() || is_forgotten(it)).collect();
     remaining.sort_by_cached_key(|change| change.id.address.to_string());
     let resources = remaining.into_iter().map(|change| {
         let version = schema_of(providers, &change.provider.source, &change.id.address.resource)
             .map_or(0, |schema| schema.version);
-        (
-            change.id.address.module.clone(),
-            with_values(identity(&change.id, &change.provider), version, &change.after),
-        )
+        let mut resource =
+            with_values(identity(&change.id, &change.provider), version, &change.after);
+        if let Some(fields) = resource.as_object_mut().filter(|_| change.after.is_null()) {
+            fields.remove("values");
+        }
+        (change.id.address.module.clone(), resource)
     });
     let outputs = plan.outputs.iter().filter(|(_, change)| change.action != Action::Delete).map(
         |(name, change)| {

@@ -13,6 +13,14 @@ pub(crate) const FAILING_COMMAND: &str = "\"false\"";
 /// and refer to single ones with `try`. Lower seeds keep their histories, and so their recordings.
 pub(crate) const FIRST_UNEVEN_SEED: u64 = 1 << 32;
 
+/// From this seed on, a `count` or `for_each` may also wait for another block's result, and blocks
+/// may have `prevent_destroy`.
+pub(crate) const FIRST_DEFERRING_SEED: u64 = 1 << 34;
+
+/// The start of the call that makes a number of instances unknown. With a bare parenthesis in its
+/// place, the same number is known during the plan, and the dependency remains.
+pub(crate) const HIDING_CALL: &str = "jsonencode(";
+
 const ROUNDS: usize = 5;
 const KEYS: [&str; 3] = ["a", "b", "c"];
 const OTHER_STATE: &str =
@@ -55,7 +63,13 @@ pub(crate) fn history(seed: u64) -> Vec<Round> {
     }
 
     let round = |index| {
-        let flags = if index == 0 { String::new() } else { generator.round(&mut root, &mut child) };
+        let mut flags = String::new();
+        if index > 0 {
+            flags = generator.round(&mut root, &mut child);
+        }
+        if seed >= FIRST_DEFERRING_SEED && flags != " -refresh-only" {
+            generator.gate_and_guard(&mut root, &mut child);
+        }
         let files = [
             ("other.tfstate", format!("{OTHER_STATE}\n")),
             ("main.tf", root.render()),
@@ -125,6 +139,9 @@ struct Block {
     ignores_input: bool,
     /// `create` or `destroy`, if a provisioner of the first instance fails then.
     fails: Option<&'static str>,
+    /// An earlier block and its attribute, which must be known before the instances are.
+    gate: Option<(usize, &'static str)>,
+    prevent_destroy: bool,
 }
 
 #[derive(Default)]
@@ -194,6 +211,35 @@ impl Generator {
         flags
     }
 
+    /// Lets the instances of one block wait for another block, and guards one for this round.
+    fn gate_and_guard(&mut self, root: &mut Body, child: &mut Body) {
+        for block in root.blocks.iter_mut().chain(&mut child.blocks) {
+            block.prevent_destroy = false;
+        }
+        let body = if self.random.one_in(4) { child } else { root };
+
+        // A new block is unknown without any change to what exists, so its dependents can wait.
+        let mut source = self.random.below(body.blocks.len());
+        if self.random.one_in(2) {
+            self.add_block(body);
+            let added = body.blocks.pop().unwrap();
+            let (kind, repetition) = (Kind::Resource, Repetition::Single);
+            body.blocks.insert(0, Block { kind, repetition, links: Vec::new(), ..added });
+            source = 0;
+        }
+
+        let gate = (body.blocks[source].id, ["id", "output"][self.random.below(2)]);
+        let later = body.blocks[source + 1..].iter_mut();
+        let mut repeated: Vec<_> = later.filter(|it| it.repetition != Repetition::Single).collect();
+        if !repeated.is_empty() {
+            let index = self.random.below(repeated.len());
+            repeated[index].gate = Some(gate);
+        }
+
+        let index = self.random.below(body.blocks.len());
+        body.blocks[index].prevent_destroy = self.random.one_in(3);
+    }
+
     /// Returns the address of a block, or of one of its instances.
     fn address_in(&mut self, block: &Block) -> String {
         match self.random.one_in(2) {
@@ -259,6 +305,8 @@ impl Generator {
             create_before_destroy: self.random.one_in(5),
             ignores_input: false,
             fails: None,
+            gate: None,
+            prevent_destroy: false,
         });
     }
 
@@ -388,6 +436,30 @@ impl Body {
         }
     }
 
+    fn render_repetition(&self, index: usize) -> Option<String> {
+        let block = &self.blocks[index];
+        let (argument, value) = match &block.repetition {
+            Repetition::Single => return None,
+            Repetition::Count(count) => ("count", count.to_string()),
+            Repetition::ForEach(keys) => ("for_each", format!("toset({keys:?})")),
+            Repetition::SizedCount => ("count", "var.size".into()),
+            Repetition::SizedForEach => {
+                ("for_each", format!("toset(slice({KEYS:?}, 0, var.size))"))
+            }
+        };
+
+        let gate = block.gate.and_then(|(id, attribute)| {
+            let is_source = |other: &&Block| other.id == id && other.kind == Kind::Resource;
+            Some(self.blocks[..index].iter().find(is_source)?.attribute(attribute))
+        });
+        Some(match gate {
+            Some(gate) => {
+                format!("{argument} = [null, {value}][signum(length({HIDING_CALL}[{gate}])))]")
+            }
+            None => format!("{argument} = {value}"),
+        })
+    }
+
     fn render_block(&self, index: usize) -> String {
         let block = &self.blocks[index];
         let linked = |link| {
@@ -422,6 +494,7 @@ impl Body {
                     format!("triggers_replace = [{}, [{}]]", block.generation, ids(Link::Trigger)),
                     "lifecycle {".into(),
                     format!("  create_before_destroy = {}", block.create_before_destroy),
+                    format!("  prevent_destroy = {}", block.prevent_destroy),
                     format!(
                         "  ignore_changes = [{}]",
                         if block.ignores_input { "input" } else { "" }
@@ -440,15 +513,7 @@ impl Body {
             list(linked(Link::DependsOn).map(Block::address).collect())
         ));
         lines.retain(|line| !line.ends_with("= []") && !line.ends_with("= false"));
-        match &block.repetition {
-            Repetition::Single => {}
-            Repetition::Count(count) => lines.push(format!("count = {count}")),
-            Repetition::ForEach(keys) => lines.push(format!("for_each = toset({keys:?})")),
-            Repetition::SizedCount => lines.push("count = var.size".into()),
-            Repetition::SizedForEach => {
-                lines.push(format!("for_each = toset(slice({KEYS:?}, 0, var.size))"));
-            }
-        }
+        lines.extend(self.render_repetition(index));
         if self.is_uneven && block.kind == Kind::Module {
             lines.push(format!("size = {}", block.size()));
         }

@@ -3,8 +3,10 @@
 //! `peers` runs them on `tofu`, and records the answers again with `UPDATE_EXPECT=1`.
 #![allow(clippy::unwrap_used, reason = "helpers of tests fail by panicking")]
 
+mod deferral;
 mod generator;
 mod library;
+mod overlooked;
 mod peers;
 mod provider;
 mod recording;

@@ -84,10 +84,11 @@ fn fresh_histories_agree_on_each_engine_and_on_both_in_turn() {
     let setting = |name| std::env::var(name).ok();
     let drawn = || {
         let seed = u64::from(u32::from_le_bytes(isopod_base::id::random_bytes()));
-        format!("{seed},{}", generator::FIRST_UNEVEN_SEED + seed)
+        let firsts = [0, generator::FIRST_UNEVEN_SEED, generator::FIRST_DEFERRING_SEED];
+        firsts.map(|first| (first + seed).to_string()).join(",")
     };
     let firsts = setting("HISTORY_SEED").unwrap_or_else(drawn);
-    let count: u64 = setting("HISTORIES").map_or(30, |count| count.parse().unwrap());
+    let count: u64 = setting("HISTORIES").map_or(20, |count| count.parse().unwrap());
     let recordings = setting("HISTORY_RECORDINGS").map(PathBuf::from);
     // The test runner does not capture this, so the seeds of a run that passes are known too.
     writeln!(std::io::stderr(), "HISTORY_SEED={firsts} HISTORIES={count}").unwrap();

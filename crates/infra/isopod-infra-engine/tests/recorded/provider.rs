@@ -235,7 +235,9 @@ fn only_the_drift_that_others_refer_to_is_shown() {
     let text = plan_text(&plan, &provider, 78);
     let changed: Vec<&str> =
         text.lines().filter(|line| line.contains(" -> ")).map(str::trim).collect();
-    assert_eq!(changed, [r#"~ b = "old" -> "drifted""#, r#"~ o = "old" -> "drifted""#]);
+    // As in OpenTofu, a write-only attribute is listed beside any change.
+    assert_eq!(changed, [r#"~ b      = "old" -> "drifted""#, r#"~ o = "old" -> "drifted""#]);
+    assert!(text.contains("~ secret = (write-only attribute)"), "{text}");
 }
 
 #[test]

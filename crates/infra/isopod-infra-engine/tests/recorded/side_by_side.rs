@@ -7,11 +7,12 @@
 //! [`Tally`] counts the exceptions:
 //!
 //! - OpenTofu refuses a plan with a cycle. isopod must apply it, and nothing else is checked.
-//! - OpenTofu loses a dependency of a destroyed object. Any further wait of isopod in that step is
+//! - A number of instances is unknown. [`deferral`] checks isopod's promises instead.
+//! - OpenTofu loses a dependency of a destroyed object. The waits that follow from that one are
 //!   accepted. If a provisioner fails too, the states may differ, but isopod must keep every object
 //!   that OpenTofu keeps, and create none that OpenTofu does not.
 //! - OpenTofu stores no dependency for a reference by key, if only another instance of the module
-//!   writes that key. isopod stores it, and goes on without it here.
+//!   writes that key. isopod stores it, and both go on from isopod's state.
 //! - The errors in [`WRONG_KEY`] count as a failed provisioner, on either side. isopod's order is read
 //!   from its calls of the provider, which such a deletion never makes, so waits may be missing then.
 //! - The deletions of an address with both a current and a deposed object are left out of the order.
@@ -34,10 +35,9 @@ use serde_json::Value as Json;
 use crate::generator::{self, FAILING_COMMAND, Round};
 use crate::library::Library;
 use crate::recording::{Recording, Run};
-use crate::scenario::{Directory, elements};
-use crate::snapshot::{self, StoredObject};
-use crate::step;
+use crate::scenario::Directory;
 use crate::traced::{STATE, TracedTofu};
+use crate::{deferral, overlooked, snapshot, step};
 
 const FAILURE: &str = "exit 1 local-exec provisioner error";
 /// The wordings of the error for a provisioner that asks an old instance for a key of another kind.
@@ -67,6 +67,8 @@ pub(crate) struct Tally {
     reworded: usize,
     /// The steps that delete two objects of one address, whose order is not compared.
     double_deletions: usize,
+    /// The steps in which a number of instances was unknown.
+    unknown: deferral::Tally,
     pub differing_seeds: Vec<u64>,
 }
 
@@ -102,7 +104,7 @@ pub(crate) fn run(program: &Path, seed: u64, recording: Recording, tally: &mut T
         pair.configure(&round, if is_killed { "\"true\"" } else { FAILING_COMMAND });
 
         // Creating from nothing is the same task in all histories, so half of them save that run.
-        if trades_states && index == 0 {
+        if trades_states && index == 0 && seed < generator::FIRST_DEFERRING_SEED {
             pair.library.plan("").unwrap();
             assert_eq!(pair.library.run("apply plan").code, 0);
             pair.set_both_states(&pair.library.read(STATE));
@@ -126,7 +128,12 @@ impl Pair<'_> {
     /// Runs a step on both engines, and describes their differences.
     fn compare_step(&self, flags: &str, tally: &mut Tally) -> Option<String> {
         let before = self.library.read(STATE);
-        let transcripts = [step::step(&self.tofu, flags), step::step(&self.library, flags)];
+        let transcript = step::step(&self.tofu, flags);
+        if deferral::is_unknown(&transcript) || deferral::applies_to(&self.library, flags) {
+            return self.check_deferral(flags, &transcript, tally).err();
+        }
+
+        let transcripts = [transcript, step::step(&self.library, flags)];
         let has_wrong_key = |text: &String| WRONG_KEY.iter().any(|error| text.contains(error));
         tally.reworded += usize::from(transcripts.iter().any(has_wrong_key));
         let hides_operations = has_wrong_key(&transcripts[1]);
@@ -144,12 +151,13 @@ impl Pair<'_> {
         tally.failed_applies += usize::from(transcript.contains(FAILURE));
         tally.double_deletions += usize::from(deletes_an_address_twice(&transcript));
 
-        let trimmed = snapshot::without_further_dependencies(&after, &self.tofu.read(STATE));
+        let module = self.library.read("m/main.tf");
+        let trimmed =
+            overlooked::without_keyed_dependencies(&after, &self.tofu.read(STATE), &module);
         let trimmed = trimmed.filter(|_| self.is_uneven);
         if let Some(trimmed) = &trimmed {
             tally.further_dependencies += 1;
             after.clone_from(trimmed);
-            fs::write(self.library.path(STATE), trimmed).unwrap();
         }
 
         let mut expected = snapshot::lines(&self.tofu.read(STATE), &self.tofu.earlier_state());
@@ -169,10 +177,11 @@ impl Pair<'_> {
             missing.retain(|line| !line.starts_with("order "));
         }
 
-        let is_equal = missing.is_empty() && extra.is_empty();
-        if !is_equal && opentofu_loses_a_dependency(&self.library.plan_json(), &before) {
+        let mut is_apart = trimmed.is_some();
+        if extra.iter().any(|line| line.starts_with("order ")) {
+            let waits = overlooked::explained_waits(&self.tofu, &self.library.plan_json(), &before);
             tally.longer_waits += 1;
-            extra.retain(|line| !line.starts_with("order "));
+            extra.retain(|line| !waits.contains(*line));
 
             let is_state = |line: &&str| {
                 ["object ", "output ", "state ", "value "].iter().any(|it| line.starts_with(it))
@@ -181,8 +190,11 @@ impl Pair<'_> {
                 tally.held_back += 1;
                 missing.retain(|line| !is_state(line) && !line.starts_with("created "));
                 extra.retain(|line| !is_state(line) && !line.starts_with("kept "));
-                self.set_both_states(&self.tofu.read(STATE));
+                is_apart = true;
             }
+        }
+        if is_apart {
+            self.set_both_states(&self.library.read(STATE));
         }
         if missing.is_empty() && extra.is_empty() {
             return None;
@@ -194,6 +206,21 @@ impl Pair<'_> {
         report.extend(step::state_lines(&serde_json::from_str(&before).unwrap_or_default()));
         report.push(format!("--- OpenTofu\n{transcript}"));
         Some(step::shorten(&report.join("\n")))
+    }
+
+    /// Checks a step in which either engine has met an unknown number of instances.
+    fn check_deferral(
+        &self,
+        flags: &str,
+        transcript: &str,
+        tally: &mut Tally,
+    ) -> Result<(), String> {
+        if !transcript.starts_with("exit 1") {
+            return Err(format!("only OpenTofu knows the instances\n{transcript}"));
+        }
+        let state = deferral::check(&self.library, &self.tofu, flags, &mut tally.unknown)?;
+        self.set_both_states(&state);
+        Ok(())
     }
 
     fn configure(&self, round: &Round, command: &str) {
@@ -247,34 +274,6 @@ impl Pair<'_> {
         let input = self.tofu.input("isopod");
         self.tofu.recording.find_or_run(input, self.library.read(STATE), run).run
     }
-}
-
-/// Tells whether a plan destroys an object with a dependency that only isopod follows: one that a
-/// deposed object records, one on a block that the plan renames, or one that only another
-/// dependency records.
-fn opentofu_loses_a_dependency(plan: &Json, state: &str) -> bool {
-    let block = |address: &str| address.split(['[', ']']).step_by(2).collect::<String>();
-    let changes = elements(&plan["resource_changes"]);
-    let renamed: Vec<String> = changes
-        .iter()
-        .filter_map(|it| Some((block(it["previous_address"].as_str()?), it["address"].as_str()?)))
-        .filter_map(|(old, new)| (old != block(new)).then_some(old))
-        .collect();
-
-    let objects = snapshot::objects(state);
-    let is_destroyed = |object: &&StoredObject| {
-        changes.iter().any(|change| {
-            *change.get("previous_address").unwrap_or(&change["address"]) == *object.address
-                && elements(&change["change"]["actions"]).iter().any(|action| action == "delete")
-        })
-    };
-    objects.iter().filter(is_destroyed).any(|object| {
-        let records = |name: &String| object.dependencies.contains(name);
-        let mut needed = objects.iter().filter(|other| records(&block(&other.address)));
-        (object.is_deposed && !object.dependencies.is_empty())
-            || renamed.iter().any(records)
-            || needed.any(|other| !other.dependencies.iter().all(records))
-    })
 }
 
 fn deletes_an_address_twice(transcript: &str) -> bool {

@@ -20,6 +20,10 @@ pub(crate) struct StoredObject {
 }
 
 impl StoredObject {
+    pub(crate) fn is_data(&self) -> bool {
+        self.address.contains("data.terraform_remote_state.")
+    }
+
     fn id(&self) -> Option<&str> {
         self.fields["attributes"]["id"].as_str()
     }
@@ -58,30 +62,9 @@ pub(crate) fn objects(state: &str) -> Vec<StoredObject> {
     objects
 }
 
-/// Gives each object the dependencies that it has in `other`, if it has all of those and more.
-/// Returns `None` unless that changes an object in a module with `count` or `for_each`.
-pub(crate) fn without_further_dependencies(state: &str, other: &str) -> Option<String> {
-    let others = objects(other);
-    let mut document: Json = serde_json::from_str(state).ok()?;
-    let resources = document["resources"].as_array_mut()?.iter_mut();
-    let instances = resources.filter_map(|it| it["instances"].as_array_mut()).flatten();
-
-    let mut is_in_keyed_module = false;
-    for (instance, object) in instances.zip(objects(state)) {
-        let has_fewer = |other: &&StoredObject| {
-            (&other.address, other.is_deposed) == (&object.address, object.is_deposed)
-                && other.dependencies.len() < object.dependencies.len()
-                && other.dependencies.iter().all(|name| object.dependencies.contains(name))
-        };
-        let Some(other) = others.iter().find(has_fewer) else { continue };
-
-        is_in_keyed_module |= object.address.contains("].");
-        instance["dependencies"] = other.dependencies.clone().into();
-        if other.dependencies.is_empty() {
-            instance.as_object_mut()?.remove("dependencies");
-        }
-    }
-    is_in_keyed_module.then(|| document.to_string())
+/// Returns an address without its instance keys.
+pub(crate) fn block_of(address: &str) -> String {
+    address.split(['[', ']']).step_by(2).collect()
 }
 
 /// Returns a line for each object of the `earlier` state that is still there, under its earlier

@@ -32,13 +32,7 @@ pub(crate) fn step(engine: &impl Engine, arguments: &str) -> String {
     for change in elements(&plan["resource_changes"]) {
         let address = text(&change["address"]);
         let actions: Vec<&str> = elements(&change["change"]["actions"]).iter().map(text).collect();
-        for action in &actions {
-            match *action {
-                "create" | "update" | "read" => operations.push(format!("write {address}")),
-                "delete" => operations.push(format!("destroy {address}")),
-                _ => {}
-            }
-        }
+        operations.extend(self::operations(change));
         if actions != ["no-op"] || change["previous_address"].is_string() {
             let notes = [text(&change["action_reason"]), text(&change["previous_address"])];
             lines.push(format!("plan {address} {} {}", actions.join("+"), notes.join(" ").trim()));
@@ -62,6 +56,17 @@ pub(crate) fn step(engine: &impl Engine, arguments: &str) -> String {
 
     let lines: String = lines.iter().flat_map(|line| [line.trim_end(), "\n"]).collect();
     shorten(&lines)
+}
+
+/// Returns the operations of a change in a plan's JSON.
+pub(crate) fn operations(change: &Json) -> Vec<String> {
+    let address = text(&change["address"]);
+    let operation = |action| match text(action) {
+        "create" | "update" | "read" => Some(format!("write {address}")),
+        "delete" => Some(format!("destroy {address}")),
+        _ => None,
+    };
+    elements(&change["change"]["actions"]).iter().filter_map(operation).collect()
 }
 
 /// Leaves the resource types out of addresses.
