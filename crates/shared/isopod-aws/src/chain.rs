@@ -98,12 +98,17 @@ fn keys_or_environment(
     secret: Option<String>,
     token: Option<String>,
 ) -> Option<Source> {
+    // Go's SDK also reads the names of the first AWS tools.
+    let environment_id = variable("AWS_ACCESS_KEY_ID").or_else(|| variable("AWS_ACCESS_KEY"));
+    let environment_secret =
+        variable("AWS_SECRET_ACCESS_KEY").or_else(|| variable("AWS_SECRET_KEY"));
+
     // A session token is valid only with the key that it was issued for.
-    let environment_token = variable("AWS_SESSION_TOKEN")
-        .filter(|_| id.is_none() || id == variable("AWS_ACCESS_KEY_ID"));
+    let environment_token =
+        variable("AWS_SESSION_TOKEN").filter(|_| id.is_none() || id == environment_id);
     Some(Source::Static(Credentials {
-        access_key_id: id.or_else(|| variable("AWS_ACCESS_KEY_ID"))?,
-        secret_access_key: secret.or_else(|| variable("AWS_SECRET_ACCESS_KEY"))?,
+        access_key_id: id.or(environment_id)?,
+        secret_access_key: secret.or(environment_secret)?,
         session_token: token.or(environment_token),
         expiration: None,
     }))
@@ -133,6 +138,13 @@ impl Resolver<'_> {
         };
         if depth == MAX_PROFILE_DEPTH {
             return Err(invalid("is part of a cycle of source_profile settings"));
+        }
+
+        // Half of a key pair must not fall through to another identity either.
+        if profile.contains_key("aws_access_key_id")
+            != profile.contains_key("aws_secret_access_key")
+        {
+            return Err(invalid("has only one of aws_access_key_id and aws_secret_access_key"));
         }
 
         // As the source of another profile, one that has keys provides them and not its role.

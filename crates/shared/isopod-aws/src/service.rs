@@ -1,6 +1,7 @@
 //! The region, the endpoint of each service, and the connection to them.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
 use isopod_base::times::Timestamp;
@@ -13,6 +14,8 @@ use crate::profile::SharedConfig;
 use crate::{Call, Credentials, signature};
 
 const DEFAULT_RETRIES: u32 = 5;
+/// AWS refuses a signature that is five minutes off, and S3 one that is fifteen.
+const SKEW_TOLERANCE_SECONDS: i64 = 240;
 /// The services that this client calls, each with the old argument that sets its endpoint.
 const SERVICES: [(&str, Option<&str>); 6] = [
     ("s3", Some("endpoint")),
@@ -32,6 +35,8 @@ pub struct Services {
     custom_endpoints: BTreeMap<&'static str, String>,
     fips: bool,
     dual_stack: bool,
+    /// The time by which the server's clock is ahead of ours, once it has refused a request.
+    skew_seconds: AtomicI64,
 }
 
 impl Services {
@@ -57,6 +62,7 @@ impl Services {
             custom_endpoints: custom_endpoints(settings, shared)?,
             fips,
             dual_stack,
+            skew_seconds: AtomicI64::new(0),
         })
     }
 
@@ -91,11 +97,36 @@ impl Services {
         region: &str,
         credentials: &Credentials,
     ) -> Result<Answer, Failure> {
-        let whole_seconds = i128::from(Timestamp::now().seconds()) * 1_000_000_000;
-        let time = Timestamp::from_nanos(whole_seconds).rfc3339().replace(['-', ':'], "");
-        let headers = signature::signed_headers(call, region, credentials, &time)?;
-        self.http.send(call.method, call.url, &headers, call.body)
+        let send = |skew_seconds: i64| {
+            let seconds = Timestamp::now().seconds() + skew_seconds;
+            let time = Timestamp::from_nanos(i128::from(seconds) * 1_000_000_000).rfc3339();
+            let time = time.replace(['-', ':'], "");
+            let headers = signature::signed_headers(call, region, credentials, &time)?;
+            self.http.send(call.method, call.url, &headers, call.body)
+        };
+        let assumed = self.skew_seconds.load(Ordering::Relaxed);
+        let answer = send(assumed)?;
+
+        // As the SDKs do, a refused request is signed again by the server's clock.
+        let date = answer.header("date").filter(|_| matches!(answer.status, 400 | 403));
+        match date.and_then(parse_http_date).map(|time| time - Timestamp::now().seconds()) {
+            Some(skew) if (skew - assumed).abs() > SKEW_TOLERANCE_SECONDS => {
+                self.skew_seconds.store(skew, Ordering::Relaxed);
+                send(skew)
+            }
+            _ => Ok(answer),
+        }
     }
+}
+
+/// Converts `Sun, 06 Nov 1994 08:49:37 GMT` to seconds since the epoch.
+fn parse_http_date(text: &str) -> Option<i64> {
+    const MONTHS: &str = "Jan Feb Mar Apr May Jun Jul Aug Sep Oct Nov Dec";
+    let [_, day, month, year, time, "GMT"] = text.split(' ').collect::<Vec<_>>()[..] else {
+        return None;
+    };
+    let month = MONTHS.split(' ').position(|name| name == month)? + 1;
+    Some(Timestamp::parse(&format!("{year}-{month:02}-{day}T{time}Z")).ok()?.seconds())
 }
 
 fn connection(settings: &mut impl Arguments, shared: &SharedConfig) -> Result<Http, Failure> {
@@ -128,6 +159,11 @@ fn custom_endpoints(
     })?;
     let mut given = given.unwrap_or_default();
 
+    // The switch turns off what the SDK reads. OpenTofu reads the variables of single services itself.
+    let switch = variable("AWS_IGNORE_CONFIGURED_ENDPOINT_URLS")
+        .or_else(|| shared.setting("ignore_configured_endpoint_urls"));
+    let is_ignored = switch.is_some_and(|value| value.eq_ignore_ascii_case("true"));
+
     let mut endpoints = BTreeMap::new();
     for (service, old_argument) in SERVICES {
         let upper = service.to_uppercase();
@@ -138,8 +174,10 @@ fn custom_endpoints(
             .or(old)
             .or_else(|| variable(&format!("AWS_ENDPOINT_URL_{upper}")))
             .or_else(|| variable(&format!("AWS_{upper}_ENDPOINT")))
-            .or_else(|| variable("AWS_ENDPOINT_URL"))
-            .or_else(|| shared.endpoint(service));
+            .or_else(|| {
+                let general = variable("AWS_ENDPOINT_URL").or_else(|| shared.endpoint(service));
+                general.filter(|_| !is_ignored)
+            });
         if let Some(url) = url {
             let scheme = if url.contains("://") { "" } else { "https://" };
             endpoints.insert(service, format!("{scheme}{}", url.trim_end_matches('/')));
