@@ -11,6 +11,8 @@ use ring::digest::{Context, SHA256, digest};
 use crate::InstallError;
 
 const MAX_DIRECTORY_DEPTH: usize = 32;
+/// Four times what `xz -9` needs to decompress.
+const XZ_MEMORY_KIB: u32 = 256 << 10;
 
 pub(crate) fn sha256(path: &Path) -> io::Result<String> {
     let mut file = File::open(path)?;
@@ -49,7 +51,7 @@ pub(crate) fn directory_hash(directory: &Path) -> io::Result<String> {
     Ok(format!("h1:{}", BASE64_STANDARD.encode(digest(&SHA256, list.as_bytes()))))
 }
 
-/// Unpacks a zip or gzipped tar archive, told apart by their first bytes. No entry can leave `target`.
+/// Unpacks a zip archive or a compressed tar archive, told apart by their first bytes. No entry can leave `target`.
 pub(crate) fn unpack(archive: &Path, target: &Path) -> Result<(), InstallError> {
     fs::create_dir_all(target)?;
     let mut extractor =
@@ -79,9 +81,9 @@ pub(crate) fn unpack(archive: &Path, target: &Path) -> Result<(), InstallError> 
                 }
             }
         }
-        [0x1f, 0x8b] => {
+        _ => {
             let mut tar = isopod_tar::Reader::new(
-                io::BufReader::new(flate2::read::MultiGzDecoder::new(File::open(archive)?)),
+                io::BufReader::new(decompress(magic, File::open(archive)?)?),
                 &isopod_tar::Limits::default(),
             );
             while let Some(mut entry) = tar.next_entry()? {
@@ -91,7 +93,20 @@ pub(crate) fn unpack(archive: &Path, target: &Path) -> Result<(), InstallError> 
                 }
             }
         }
-        _ => return Err(InstallError::Package("only zip and tar.gz archives are supported")),
     }
     extractor.finish().pop().map_or(Ok(()), |error| Err(error.into()))
+}
+
+fn decompress(magic: [u8; 2], file: File) -> Result<Box<dyn Read>, InstallError> {
+    let file = io::BufReader::new(file);
+    Ok(match magic {
+        [0x1f, 0x8b] => Box::new(flate2::bufread::MultiGzDecoder::new(file)),
+        [0xfd, b'7'] => Box::new(lzma_rust2::XzReader::new_mem_limit(file, true, XZ_MEMORY_KIB)),
+        [b'B', b'Z'] => Box::new(bzip2::bufread::MultiBzDecoder::new(file)),
+        _ => {
+            return Err(InstallError::Package(
+                "only zip, tar.gz, tar.xz and tar.bz2 archives are supported",
+            ));
+        }
+    })
 }

@@ -92,7 +92,9 @@ fn config_files() -> Vec<PathBuf> {
     let directory = config_directory();
     let mut files = Vec::new();
     if let Some(path) = variable("TF_CLI_CONFIG_FILE").or_else(|| variable("TERRAFORM_CONFIG")) {
-        files.extend([path.into(), directory.join(crate::credentials::STORE_FILE)]);
+        // OpenTofu reads its configuration before it acts on `-chdir`.
+        let path = isopod_infra_config::starting_directory().unwrap_or_default().join(path);
+        files.extend([path, directory.join(crate::credentials::STORE_FILE)]);
     } else {
         let base =
             variable("XDG_CONFIG_HOME").map_or_else(|| home().join(".config"), PathBuf::from);

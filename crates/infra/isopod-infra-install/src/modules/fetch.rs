@@ -12,6 +12,8 @@ use crate::package::{sha256, unpack};
 use crate::registry::Auth;
 
 const MAX_REDIRECTIONS: usize = 10;
+const ARCHIVE_SUFFIXES: [&str; 7] =
+    [".zip", ".tar.gz", ".tgz", ".tar.xz", ".txz", ".tar.bz2", ".tbz2"];
 
 impl ModuleInstaller<'_> {
     /// Asks a server where a module really is.
@@ -23,7 +25,7 @@ impl ModuleInstaller<'_> {
         let body: serde_json::Value = serde_json::from_slice(&body).unwrap_or_default();
         let location =
             body["location"].as_str().map(str::to_owned).or(header).ok_or(InstallError::Source(
-                "the address is not a zip or tar.gz archive, and the server named no other in \
+                "the address is not an archive, and the server named no other in \
              X-Terraform-Get",
             ))?;
         let location = if ["/", "./", "../"].iter().any(|prefix| location.starts_with(prefix)) {
@@ -67,8 +69,8 @@ impl ModuleInstaller<'_> {
         let shallow = option("depth");
         let format = option("archive");
         let checksum = option("checksum");
-        let is_archive = format.is_some()
-            || [".zip", ".tar.gz", ".tgz"].iter().any(|suffix| url.path().ends_with(suffix));
+        let is_archive =
+            format.is_some() || ARCHIVE_SUFFIXES.iter().any(|suffix| url.path().ends_with(suffix));
         if checksum.is_some() && (method == "git" || !is_archive) {
             return Err(InstallError::Source("a checksum applies only to archives"));
         }

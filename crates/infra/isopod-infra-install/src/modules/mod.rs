@@ -101,7 +101,12 @@ fn normalized(source: &str) -> String {
         .map_or((source, String::new()), |(address, query)| (address, format!("?{query}")));
     let plain = address.strip_prefix("git::").unwrap_or(address);
     if let Some((host, path)) = plain.strip_prefix("git@").and_then(|rest| rest.split_once(':')) {
+        // As in go-getter, `HOST:/PATH` and `HOST:PATH` name the same repository.
+        let path = path.strip_prefix('/').unwrap_or(path);
         return format!("git::ssh://git@{host}/{path}{query}");
+    }
+    if let Some(path) = source.strip_prefix("git::/") {
+        return format!("git::file:///{path}");
     }
     if let [host @ ("github.com" | "bitbucket.org"), owner, repository, rest @ ..] =
         &address.split('/').filter(|part| !part.is_empty()).collect::<Vec<_>>()[..]

@@ -281,11 +281,27 @@ impl<'a> ProviderInstaller<'a> {
                 .ok_or(InstallError::Package("the package has no executable"))?,
             std::os::unix::fs::PermissionsExt::from_mode(0o755),
         )?;
-        remove(home);
-        fs::rename(staged.path(), home)?;
+        publish(staged.path(), home, &own[0])?;
         entry.hashes.extend(download.hashes.into_iter().chain([own[0].clone()]));
         cached.iter().try_for_each(|cached| link(cached, &target)).map(|()| download.trust)
     }
+}
+
+/// Moves an unpacked package with the checksum `hash` to its place.
+///
+/// Other runs may share that place as their plugin cache, and be running or checking the package
+/// that is there. So an equal one stays, and only one run at a time decides.
+fn publish(staged: &Path, home: &Path, hash: &str) -> Result<(), InstallError> {
+    let versions = fs::File::open(home.with_file_name(""))?;
+    // Some network file systems cannot lock. An equal package is still left alone.
+    versions.lock().ok();
+
+    let is_present = || !home.is_symlink() && directory_hash(home).is_ok_and(|found| found == hash);
+    if is_present() {
+        return Ok(());
+    }
+    remove(home);
+    fs::rename(staged, home).or_else(|error| if is_present() { Ok(()) } else { Err(error.into()) })
 }
 
 pub(crate) fn remove(path: &Path) {
