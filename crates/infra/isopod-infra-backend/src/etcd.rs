@@ -7,7 +7,7 @@ use isopod_etcd_client::proto::etcdserverpb::{
 use isopod_etcd_client::{Client, Options, TlsOptions};
 
 use crate::settings::Settings;
-use crate::{BackendError, LockInfo, Storage};
+use crate::{BackendError, LockInfo, Storage, tls};
 
 const LOCK_SUFFIX: &str = ".lockinfo";
 
@@ -29,18 +29,21 @@ pub(crate) fn open(settings: &mut Settings) -> Result<Box<dyn Storage>, BackendE
     }
     let mut endpoints: Vec<String> = options.endpoints.iter().map(ToString::to_string).collect();
     endpoints.sort();
-    options.user = settings
-        .text("username", &["ETCDV3_USERNAME"])
-        .zip(settings.text("password", &["ETCDV3_PASSWORD"]));
-    let [authorities, certificate, key] = ["cacert_path", "cert_path", "key_path"]
-        .map(|name| settings.text(name, &[]).map(Into::into));
-    if authorities.is_some() || certificate.is_some() {
-        options.tls = Some(TlsOptions {
-            authorities,
-            identity: certificate.zip(key),
-            ..TlsOptions::default()
-        });
+    // Half of a login or of a client certificate must not connect as somebody else.
+    options.user = tls::identity(
+        ("username", settings.text("username", &["ETCDV3_USERNAME"])),
+        ("password", settings.text("password", &["ETCDV3_PASSWORD"])),
+    )?;
+    let identity = tls::identity(
+        ("cert_path", settings.text("cert_path", &[])),
+        ("key_path", settings.text("key_path", &[])),
+    )?;
+    let identity = identity.map(|(certificate, key)| (certificate.into(), key.into()));
+    let authorities = settings.text("cacert_path", &[]).map(Into::into);
+    if authorities.is_some() || identity.is_some() {
+        options.tls = Some(TlsOptions { authorities, identity, ..TlsOptions::default() });
     }
+
     let (prefix, locking) = (
         settings.text("prefix", &[]).unwrap_or_default(),
         settings.text("lock", &[]).is_none_or(|lock| lock != "false"),
@@ -136,16 +139,12 @@ impl Storage for Etcd {
                 ..Default::default()
             })),
         };
-        if !self.locking
-            || self
-                .runtime
-                .block_on(self.client.txn(TxnRequest {
-                    compare: vec![absent],
-                    success: vec![put],
-                    failure: Vec::new(),
-                }))?
-                .succeeded
-        {
+        if !self.locking {
+            return Ok(None);
+        }
+
+        let take = TxnRequest { compare: vec![absent], success: vec![put], failure: Vec::new() };
+        if self.runtime.block_on(self.client.txn(take))?.succeeded {
             return Ok(None);
         }
         Ok(Some(LockInfo::parse(&self.value(key)?.unwrap_or_default())))

@@ -84,13 +84,20 @@ pub(crate) fn open(settings: &mut Settings) -> Result<Box<dyn Storage>, BackendE
     Ok(Box::new(Gcs {
         http,
         google: emulator.is_none().then_some(google),
-        server: server.trim_end_matches('/').trim_end_matches(API_PATH).into(),
+        server: without_api_path(&server).into(),
         bucket,
         prefix,
         key_headers,
         kms_key,
         held: Mutex::default(),
     }))
+}
+
+/// OpenTofu's manual ends a custom endpoint with `/storage/v1/b`, and Google's with `/storage/v1/`.
+fn without_api_path(endpoint: &str) -> &str {
+    let endpoint = endpoint.trim_end_matches('/');
+    let api = endpoint.strip_suffix("/b").filter(|rest| rest.ends_with(API_PATH));
+    api.unwrap_or(endpoint).trim_end_matches(API_PATH)
 }
 
 fn key_headers(key: &str) -> Result<Vec<(String, String)>, BackendError> {
@@ -119,7 +126,7 @@ impl Gcs {
     ) -> Result<Answer, BackendError> {
         let mut headers = headers.to_vec();
         if let Some(google) = &self.google {
-            headers.push(("authorization".into(), format!("Bearer {}", google.token(&self.http)?)));
+            headers.extend(google.headers(&self.http)?);
         }
         let upload = if method == "POST" { "/upload" } else { "" };
         let url = format!("{}{upload}{API_PATH}/b/{}/o{rest}", self.server, encode(&self.bucket));

@@ -57,6 +57,12 @@ enum CredentialsFile {
         credential_source: SubjectSource,
         service_account_impersonation_url: Option<String>,
     },
+    /// The file of `gcloud auth application-default login --impersonate-service-account`.
+    ImpersonatedServiceAccount {
+        service_account_impersonation_url: String,
+        source_credentials: Box<CredentialsFile>,
+        delegates: Option<Vec<String>>,
+    },
 }
 
 /// The place of another identity provider's token.
@@ -101,7 +107,22 @@ impl Google {
         Ok(Self { source, impersonation, current: Mutex::default() })
     }
 
-    pub(crate) fn token(&self, http: &Http) -> Result<String, BackendError> {
+    /// Returns the headers that authorize a request, and name the project that it counts against.
+    pub(crate) fn headers(&self, http: &Http) -> Result<Vec<(String, String)>, BackendError> {
+        let mut headers = vec![("authorization".into(), format!("Bearer {}", self.token(http)?))];
+        let project = variable("GOOGLE_CLOUD_QUOTA_PROJECT").or_else(|| self.quota_project());
+        headers.extend(project.map(|project| ("x-goog-user-project".into(), project)));
+        Ok(headers)
+    }
+
+    /// The file's project is that of its own identity, and not that of an impersonated one.
+    fn quota_project(&self) -> Option<String> {
+        let (Source::File(text), None) = (&self.source, &self.impersonation) else { return None };
+        let file: Json = serde_json::from_str(&path_or_contents(text).ok()?).ok()?;
+        file["quota_project_id"].as_str().filter(|name| !name.is_empty()).map(str::to_owned)
+    }
+
+    fn token(&self, http: &Http) -> Result<String, BackendError> {
         let mut current = isopod_base::lock(&self.current);
         if let Some((token, _)) =
             current.as_ref().filter(|(_, fetched)| fetched.elapsed() < RENEWAL_INTERVAL)
@@ -147,8 +168,20 @@ impl Google {
 
 fn from_file(http: &Http, text: &str) -> Result<String, BackendError> {
     // The text is secret, so the error does not quote it.
-    let file = serde_json::from_str(text).map_err(|_| BackendError::Credentials("the credentials are not a file or JSON of the type service_account, authorized_user or external_account"))?;
+    let file = serde_json::from_str(text).map_err(|_| BackendError::Credentials("the credentials are not a file or JSON of the type service_account, authorized_user, external_account or impersonated_service_account"))?;
+    token_of(http, file)
+}
+
+fn token_of(http: &Http, file: CredentialsFile) -> Result<String, BackendError> {
     match file {
+        CredentialsFile::ImpersonatedServiceAccount {
+            service_account_impersonation_url: url,
+            source_credentials,
+            delegates,
+        } => {
+            let token = token_of(http, *source_credentials)?;
+            impersonate(http, &url, &delegates.unwrap_or_default(), &token)
+        }
         CredentialsFile::ServiceAccount { client_email, private_key, token_uri } => {
             let url = token_uri.as_deref().unwrap_or(TOKEN_URL);
             let now = Timestamp::now().seconds();

@@ -48,7 +48,7 @@ pub(crate) fn open(settings: &mut Settings) -> Result<Box<dyn Storage>, BackendE
     let host = isopod_http::Url::parse(&endpoint)?.host().trim_matches(['[', ']']).to_owned();
     let path_style = settings.flag("use_path_style", &[])
         | settings.flag("force_path_style", &[])
-        | bucket.contains('.')
+        | !is_dns_label(&bucket)
         | host.parse::<std::net::IpAddr>().is_ok();
     let bucket_url = if path_style {
         format!("{endpoint}/{bucket}")
@@ -81,6 +81,14 @@ pub(crate) fn open(settings: &mut Settings) -> Result<Box<dyn Storage>, BackendE
     };
     settings.done();
     Ok(Box::new(backend))
+}
+
+/// Tells whether a bucket's name can be one label of a host name. Old buckets may have any name.
+fn is_dns_label(bucket: &str) -> bool {
+    let is_allowed = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-';
+    (3..=63).contains(&bucket.len())
+        && bucket.chars().all(is_allowed)
+        && bucket.trim_matches('-') == bucket
 }
 
 /// Returns the headers of server-side encryption: those for writing, and those of a customer's key.
@@ -289,7 +297,12 @@ impl Storage for S3 {
         loop {
             let url = format!("{}/?{page}list-type=2&prefix={}", self.bucket_url, encode(prefix));
             let call = Call { service: "s3", method: "GET", url: &url, headers: &[], body: &[] };
-            let listing = String::from_utf8(self.aws.send(call)?.success()?)?;
+            let answer = self.aws.send(call)?;
+            // As in OpenTofu, a policy that allows one key leaves the default workspace.
+            if answer.status == 403 && answer.mentions("<Code>AccessDenied</Code>") {
+                return Ok(names);
+            }
+            let listing = String::from_utf8(answer.success()?)?;
 
             for object in xml_texts(&listing, "Key") {
                 let parts = object.strip_prefix(prefix).and_then(|rest| rest.split_once('/'));

@@ -37,8 +37,12 @@ pub struct Store {
     source: Option<Box<dyn Backend>>,
     /// Set when the user interrupts the run.
     interrupted: Option<&'static AtomicBool>,
+    /// The file that receives the results of an apply if the backend does not take them.
+    fallback: Option<PathBuf>,
     /// The remains of an earlier journal, whose results are loaded but not yet saved.
     unsaved: Option<Unsaved>,
+    /// Loading has found the journal of an apply that did not save its results.
+    has_recovered: bool,
     lock: Option<LockInfo>,
     /// The state as the backend has it.
     stored: State,
@@ -89,7 +93,9 @@ impl Store {
             journals,
             source: None,
             interrupted: None,
+            fallback: None,
             unsaved: None,
+            has_recovered: false,
             lock: None,
             stored: State::default(),
             original: None,
@@ -114,6 +120,18 @@ impl Store {
     #[doc(hidden)]
     pub fn save_promptly_after(&mut self, interrupted: &'static AtomicBool) {
         self.interrupted = Some(interrupted);
+    }
+
+    /// Makes an apply write its state to `path` if the backend does not take it.
+    #[doc(hidden)]
+    pub fn fall_back_to(&mut self, path: PathBuf) {
+        self.fallback = Some(path);
+    }
+
+    /// Tells whether the loaded state includes results that an earlier apply could not save.
+    #[doc(hidden)]
+    pub fn has_recovered(&self) -> bool {
+        self.has_recovered
     }
 
     /// Binds a journal of an earlier release to this backend, before the directory moves to another.
@@ -222,6 +240,7 @@ impl Store {
         let mut warnings =
             Vec::from_iter(keep_at.as_ref().map(|path| conflicts_warning(&left_out, path)));
         warnings.extend(in_flight_warning(&recovered.in_flight));
+        self.has_recovered = true;
         self.unsaved = Some(Unsaved { in_flight: recovered.in_flight, keep_at });
         if self.lock.is_some() {
             self.save(state)?;
@@ -349,9 +368,10 @@ impl Store {
         let checkpoint_serial = self.stored.serial;
         if let Err(error) = self.save(&mut state) {
             let detail = format!(
-                "{}\n\nThe results are safe in {}. The next plan or apply in this directory saves \
-                 them.",
+                "{}\n\n{}The results are safe in {}. The next plan or apply in this directory \
+                 saves them.",
                 error.detail,
+                self.write_fallback(&state),
                 self.journals.own.display()
             );
             diagnostics.push(Diagnostic::error(error.summary.clone(), detail));
@@ -364,6 +384,25 @@ impl Store {
         diagnostics.extend(in_flight_warning(&journal.in_flight()));
         self.reset_journal(&journal.in_flight())?;
         Ok((state, diagnostics))
+    }
+
+    /// Writes a state that could not be saved as an ordinary state file, since a pipeline discards
+    /// the journal with its directory. Returns a paragraph for the error.
+    fn write_fallback(&self, state: &State) -> String {
+        let Some(path) = &self.fallback else { return String::new() };
+        let written = self.encode(state).map_err(|error| error.detail.clone()).and_then(|bytes| {
+            let written = isopod_base::files::replace(&Path::new(".").join(path), &bytes, 0o600);
+            written.map_err(|error| isopod_base::chain(&error).to_string())
+        });
+
+        let path = path.display();
+        match written {
+            Ok(()) => format!(
+                "The state has been written to the file \"{path}\". To save it from another \
+                 directory, run \"state push {path}\" there before any apply.\n\n"
+            ),
+            Err(why) => format!("The state could not be written to \"{path}\" either: {why}.\n\n"),
+        }
     }
 
     /// Keeps the stored state close behind the journal, for other machines and for OpenTofu. It uses

@@ -12,8 +12,13 @@ fn declared(session: &Session, root: &Module) -> Result<Option<Choice>> {
     root.backend.as_ref().map(evaluate).transpose()
 }
 
+/// Returns the choice that `init` recorded, or else that of the saved plan.
+fn recorded(session: &Session) -> Result<Option<Choice>> {
+    Ok(Choice::recorded(&session.data_directory)?.or_else(|| session.planned_backend.clone()))
+}
+
 pub(crate) fn current(session: &Session, root: &Module) -> Outcome<Box<dyn Backend>> {
-    match (declared(session, root)?, Choice::recorded(&session.data_directory)?) {
+    match (declared(session, root)?, recorded(session)?) {
         (None, None) => Ok(Choice::local().open()?),
         (Some(declared), Some(recorded)) if recorded.was_made_from(&declared) => {
             Ok(recorded.open()?)
@@ -77,7 +82,29 @@ pub(crate) fn initialize(session: &Session, root: &Module) -> Outcome<()> {
     if chosen.is_some() && (changed || recorded.is_none()) {
         session.ui.line(&format!("\nSuccessfully configured the backend \"{}\"!", new.kind));
     }
-    Ok(())
+    // As in OpenTofu, the backend is recorded by now, so that `workspace new` can follow.
+    chosen.map_or(Ok(()), |chosen| check_workspace_exists(session, &*chosen.open()?))
+}
+
+/// Refuses a workspace without a state. A mistyped name would build everything a second time.
+fn check_workspace_exists(session: &Session, backend: &dyn Backend) -> Outcome<()> {
+    let name = &session.workspace;
+    // A policy may allow reading a state, but not listing it. Loading reports any failure.
+    let exists = name == DEFAULT_WORKSPACE
+        || !matches!(backend.get(name), Ok(None))
+        || backend.check_not_misplaced(name).is_err()
+        || backend.workspaces().is_ok_and(|names| names.contains(name));
+    if exists {
+        return Ok(());
+    }
+    fail(
+        format!("Currently selected workspace \"{name}\" does not exist"),
+        format!(
+            "Check the name, which TF_WORKSPACE or \"workspace select\" has chosen. To create the \
+             workspace, run \"{} workspace new {name}\".",
+            session.program
+        ),
+    )
 }
 
 /// Completes the backend block with `-backend-config`, or else with what an earlier `init` was given.

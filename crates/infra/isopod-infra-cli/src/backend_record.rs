@@ -10,6 +10,7 @@ use isopod_infra_language::{
 };
 use isopod_infra_render::value_json;
 use isopod_infra_values::{Attributes, Value, json};
+use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use crate::variables::read_source;
@@ -17,7 +18,7 @@ use crate::variables::read_source;
 /// The record of the backend within the data directory. OpenTofu uses the same name and format.
 const RECORD: &str = "terraform.tfstate";
 
-#[derive(Clone)]
+#[derive(Clone, Serialize, Deserialize)]
 pub(crate) struct Choice {
     pub kind: String,
     /// The arguments, including those of `-backend-config`.

@@ -151,6 +151,11 @@ pub(crate) static ALL: &[Entry] = &[
                     text("out", ' ', "Save the plan to this file").named("FILE"),
                     text("generate-config-out", ' ', "Write blocks for imports to this new file")
                         .named("FILE"),
+                    boolean(
+                        "allow-deferral",
+                        ' ',
+                        "Let -out save a plan that leaves out deferred blocks",
+                    ),
                     boolean("detailed-exitcode", ' ', "Exit with 2 if there are changes"),
                 ],
                 STATE,

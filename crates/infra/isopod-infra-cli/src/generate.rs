@@ -4,13 +4,14 @@ use std::io::Write;
 use std::sync::Arc;
 
 use isopod_infra_builtin::literal;
-use isopod_infra_config::{Config, Module};
+use isopod_infra_config::{Config, Module, ProviderRef};
 use isopod_infra_install::InstalledModules;
 use isopod_infra_language::{Diagnostic, Source, evaluate_as, parse_file};
 use isopod_infra_model::{
-    Address, AttributeSchema, Nesting, PlanOptions, Providers, Schema, State, Target,
+    Address, AttributeSchema, Nesting, PlanOptions, ProviderSource, Providers, Schema, State,
+    Target,
 };
-use isopod_infra_values::{Type, Value, quote};
+use isopod_infra_values::{Name, Type, Value, quote};
 
 use crate::providers::Installed;
 use crate::{Outcome, Session, fail};
@@ -35,6 +36,30 @@ impl Undeclared {
             resource.kind, resource.name
         )
     }
+}
+
+/// Lists the providers of the `import` blocks whose resource blocks are yet to be generated.
+pub(crate) fn import_providers(root: &Module) -> Outcome<Vec<ProviderSource>> {
+    let mut providers = Vec::new();
+    for import in &root.imports {
+        let Some(address) = import.block.address() else { continue };
+        if !address.module.0.is_empty() || root.resources.contains_key(&address.resource) {
+            continue;
+        }
+
+        // The decoded block does not keep its `provider` argument.
+        let source = root.sources.iter().filter(|source| source.name == import.span.file());
+        let mut name = Name::from(address.resource.kind.split('_').next().unwrap_or_default());
+        for source in source {
+            let blocks = parse_file(source)?.with_blocks(&[("import", 0)])?.take_blocks("import");
+            let block = blocks.iter().find(|block| block.span.range() == import.span.range());
+            if let Some(expr) = block.and_then(|block| block.body.get("provider")) {
+                name = ProviderRef::decode(expr)?.name;
+            }
+        }
+        providers.push(root.provider_source(&name)?);
+    }
+    Ok(providers)
 }
 
 /// The blocks that are to be generated.

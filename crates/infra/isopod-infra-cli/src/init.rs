@@ -12,7 +12,7 @@ use isopod_infra_language::Diagnostic;
 use isopod_infra_model::{ProviderSource, State};
 
 use crate::providers::reattached;
-use crate::{Outcome, Session, backend, fail, test};
+use crate::{Outcome, Session, backend, fail, generate, test};
 
 pub(crate) fn init(mut session: Session) -> Outcome {
     if let Some(source) = session.option("from-module") {
@@ -108,8 +108,9 @@ fn install_modules(
     let say = |text: &str| session.ui.line(text);
     let installer = ModuleInstaller::new(settings, &session.data_directory, upgrade, &say);
     let config = session.load(root, &installer);
+    let helpers = test::install_helpers(session, &installer);
     installer.finish()?;
-    config
+    config.and_then(|config| helpers.map(|()| config))
 }
 
 fn install_providers(
@@ -123,7 +124,8 @@ fn install_providers(
     let stored: Vec<_> = stored
         .map(|source| current_source(source, |source| required.contains_key(source)))
         .collect();
-    for source in stored.into_iter().chain(test::helper_providers(session)) {
+    let imported = generate::import_providers(&config.module)?;
+    for source in stored.into_iter().chain(imported).chain(test::helper_providers(session)) {
         required.entry(source).or_default();
     }
     let say = |text: &str| session.ui.line(text);

@@ -9,6 +9,7 @@ mod backend_record;
 mod commands;
 mod console;
 mod generate;
+mod helper_modules;
 mod init;
 mod mocks;
 mod plan_file;
@@ -65,7 +66,7 @@ fn dispatch(mut words: Vec<String>) -> i32 {
     if let Some(directory) =
         words.first().and_then(|word| word.trim_start_matches('-').strip_prefix("chdir="))
     {
-        if let Err(error) = std::env::set_current_dir(directory) {
+        if let Err(error) = isopod_infra_config::change_directory(directory.as_ref()) {
             return ui::Ui::plain().finish(fail(
                 "Invalid -chdir option",
                 format!("Cannot enter {directory}: {error}."),
@@ -170,6 +171,7 @@ fn handle_interrupts() {
                     "\nTwo interrupts received. Exiting; the next run names the operations that \
                      were in flight.\n",
                 );
+                providers::kill_all();
                 std::process::exit(1)
             })
         });

@@ -11,6 +11,7 @@ use isopod_infra_language::{Diagnostic, Result, Source};
 use isopod_infra_model::{Plan, ProviderSource, State};
 use serde::{Deserialize, Serialize};
 
+use crate::backend_record::Choice;
 use crate::providers::Installed;
 use crate::{Outcome, Session, fail};
 
@@ -21,6 +22,9 @@ const VERSION_1: &[u8] = b"1\n";
 /// The same fields, but the apply selects among the changes by `-target` and `-exclude`. A release
 /// that knows only version 1 would apply them all, and so destroy objects that the options spare.
 const VERSION_2: &[u8] = b"2\n";
+/// The same fields, but some blocks are deferred. A release that knows only the earlier versions
+/// would report success for half of the work.
+const VERSION_3: &[u8] = b"3\n";
 const MAX_BYTES: u64 = 4 << 30;
 
 #[derive(Serialize, Deserialize)]
@@ -30,6 +34,12 @@ pub(crate) struct PlanFile {
     /// The fingerprint of the state's location. Plans of earlier releases have none.
     #[serde(default)]
     backend: Option<String>,
+    /// The backend's arguments, for a directory that is not initialised. Earlier releases kept none.
+    #[serde(default)]
+    pub backend_choice: Option<Choice>,
+    /// The deferred blocks were planned by a release that did not check what they depend on.
+    #[serde(skip)]
+    has_unchecked_deferral: bool,
     /// The lineage and serial of the state that the plan was made from.
     base: (String, u64),
     providers: BTreeMap<String, String>,
@@ -107,6 +117,8 @@ impl PlanFile {
             plan,
             workspace: workspace.into(),
             backend: Some(backend.into()),
+            backend_choice: None,
+            has_unchecked_deferral: false,
             base: (state.lineage.clone(), state.serial),
             providers: versions(lock),
             modules,
@@ -120,7 +132,12 @@ impl PlanFile {
         };
         let options = &self.plan.options;
         let is_whole = options.targets.is_empty() && options.excludes.is_empty();
-        let header = [MAGIC, if is_whole { VERSION_1 } else { VERSION_2 }].concat();
+        let version = match (self.plan.deferred.is_empty(), is_whole) {
+            (true, true) => VERSION_1,
+            (true, false) => VERSION_2,
+            (false, _) => VERSION_3,
+        };
+        let header = [MAGIC, version].concat();
 
         let mut encoder = flate2::write::GzEncoder::new(header, flate2::Compression::fast());
         let bytes = serde_json::to_vec(self)
@@ -165,7 +182,8 @@ impl PlanFile {
         bytes = session.encryption(&root, "plan")?.open(bytes)?.0;
 
         let Some(rest) = bytes.strip_prefix(MAGIC) else { return Ok(None) };
-        let compressed = rest.strip_prefix(VERSION_1).or_else(|| rest.strip_prefix(VERSION_2));
+        let compressed =
+            [VERSION_1, VERSION_2, VERSION_3].iter().find_map(|it| rest.strip_prefix(*it));
         let compressed = compressed.ok_or_else(|| {
             failed(&"It was saved by a newer release of isopod. Use that release, or plan again")
         })?;
@@ -175,7 +193,11 @@ impl PlanFile {
             .take(MAX_BYTES)
             .read_to_end(&mut json)
             .map_err(|error| failed(&error))?;
-        Ok(Some(serde_json::from_slice(&json).map_err(|error| failed(&error))?))
+
+        let mut file: Self = serde_json::from_slice(&json).map_err(|error| failed(&error))?;
+        file.has_unchecked_deferral =
+            !file.plan.deferred.is_empty() && !rest.starts_with(VERSION_3);
+        Ok(Some(file))
     }
 
     /// Loads the configuration as it was, and makes the plan's variables those of the session.
@@ -230,6 +252,13 @@ impl PlanFile {
             return fail(
                 "Cannot apply incomplete plan",
                 "An error occurred while this plan was made, so it cannot be applied.",
+            );
+        }
+        if self.has_unchecked_deferral {
+            return fail(
+                "Cannot apply incomplete plan",
+                "An earlier release left deferred resources out of this plan, and did not check \
+                 that the rest is safe without them. Plan again.",
             );
         }
         if self.workspace != workspace {

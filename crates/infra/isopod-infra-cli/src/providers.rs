@@ -12,6 +12,7 @@ use isopod_infra_install::{CliConfig, LockFile, counterpart, current_source, fin
 use isopod_infra_language::{Diagnostic, Result};
 use isopod_infra_model::{Provider, ProviderSource, Providers, State};
 use isopod_infra_plugin::Plugin;
+use rustix::process::{Pid, Signal, kill_process};
 use serde::Deserialize;
 
 /// All plugins that were started, for the signal handler.
@@ -79,6 +80,17 @@ fn launch(origin: &Origin, sibling: Option<&Plugin>) -> Result<Arc<Plugin>> {
 pub(crate) fn stop_all() {
     let started = isopod_base::lock(&STARTED).clone();
     started.iter().filter_map(Weak::upgrade).for_each(|plugin| plugin.stop());
+}
+
+/// Ends every plugin's process, for an exit that runs no destructors.
+pub(crate) fn kill_all() {
+    let started = isopod_base::lock(&STARTED).clone();
+    for plugin in started.iter().filter_map(Weak::upgrade) {
+        // While the plugin is held, its process is not reaped, so the id is still its own.
+        if let Some(pid) = plugin.process_id().and_then(|id| Pid::from_raw(id.cast_signed())) {
+            kill_process(pid, Signal::KILL).ok();
+        }
+    }
 }
 
 pub(crate) struct Installed {

@@ -4,6 +4,7 @@ use std::sync::Mutex;
 
 use isopod_base::lock;
 use isopod_infra_backend::Store;
+use isopod_infra_builtin::UNUSABLE_CONNECTION;
 use isopod_infra_config::{Config, Module, read_directory};
 use isopod_infra_engine::{Context, Event, Operation};
 use isopod_infra_install::InstalledModules;
@@ -15,6 +16,7 @@ use isopod_infra_model::{
 use isopod_infra_render::{Counts, outputs_json};
 use serde_json::json;
 
+use crate::backend_record::Choice;
 use crate::generate::Generator;
 use crate::plan_file::PlanFile;
 use crate::providers::Installed;
@@ -22,7 +24,12 @@ use crate::ui::resource_json;
 use crate::{Outcome, Session, fail, show};
 
 /// Each round must apply something, so this only stops configurations that never settle.
-const MAX_ROUNDS: usize = 100;
+pub(crate) const MAX_ROUNDS: usize = 100;
+const EXIT_CHANGES_REMAIN: i32 = 2;
+
+/// The errors of `validate` that a plan finds again, for the instances and values that they concern.
+/// A connection that is never opened, for one, must not stop a plan or a destroy.
+const LEFT_TO_THE_PLAN: [&str; 2] = [UNUSABLE_CONNECTION, "Output refers to sensitive values"];
 
 /// A locked state with all that is needed to plan against it.
 pub(crate) struct Run {
@@ -111,7 +118,7 @@ impl Run {
             .session
             .with_engine(&self.config, &self.providers, |engine| engine.validate())?
             .into_iter()
-            .filter(|diagnostic| !diagnostic.is_warning);
+            .filter(|it| !it.is_warning && !LEFT_TO_THE_PLAN.contains(&&*it.summary));
         self.session.ui.check(errors.collect())?;
         Ok(PlanOptions {
             mode,
@@ -223,6 +230,31 @@ impl Run {
         Ok(*lock(&counts))
     }
 
+    fn save(&self, plan: Plan, path: &str) -> Outcome<()> {
+        let session = &self.session;
+        if let Some(first) = plan.deferred.first().filter(|_| !session.flags.on("allow-deferral")) {
+            return fail(
+                "Cannot save an incomplete plan",
+                format!(
+                    "The instances of {first} are not known until apply, so this plan leaves it \
+                     out. Use -target to first apply what its count or for_each depends on, or \
+                     -allow-deferral to save the part that can be planned."
+                ),
+            );
+        }
+
+        let mut file = PlanFile::new(
+            plan,
+            &self.config,
+            &self.state,
+            &session.workspace,
+            self.store.fingerprint(),
+            &self.providers.lock,
+        );
+        file.backend_choice = Choice::recorded(&session.data_directory)?;
+        Ok(file.write(path, &session.encryption(&self.config.module, "plan")?)?)
+    }
+
     fn approve(&self, plan: &Plan) -> Outcome<bool> {
         let question = match plan.options.mode {
             PlanMode::Normal => "Do you want to perform these actions?",
@@ -325,15 +357,7 @@ pub(crate) fn plan(mut session: Session) -> Outcome {
     let session = &run.session;
     let has_changes = plan.has_changes() || !plan.deferred.is_empty();
     if let Some(path) = session.flags.get("out").filter(|path| !path.is_empty()) {
-        PlanFile::new(
-            plan,
-            &run.config,
-            &run.state,
-            &session.workspace,
-            run.store.fingerprint(),
-            &run.providers.lock,
-        )
-        .write(path, &session.encryption(&run.config.module, "plan")?)?;
+        run.save(plan, path)?;
         if has_changes && !session.ui.json {
             session.ui.line(&format!(
                 "\n{}\n\nSaved the plan to: {path}\n\nTo perform exactly these actions, run the \
@@ -344,7 +368,7 @@ pub(crate) fn plan(mut session: Session) -> Outcome {
         }
     }
     run.store.unlock()?;
-    Ok(if has_changes && session.flags.on("detailed-exitcode") { 2 } else { 0 })
+    Ok(if has_changes && session.flags.on("detailed-exitcode") { EXIT_CHANGES_REMAIN } else { 0 })
 }
 
 pub(crate) fn apply(mut session: Session, destroy: bool) -> Outcome {
@@ -415,6 +439,7 @@ fn apply_saved(mut session: Session, path: &str) -> Outcome {
             "The file is not a plan that isopod saved.",
         );
     };
+    session.planned_backend = saved.backend_choice.take();
     let config = saved.config(&mut session)?;
     saved.plan.options.variables = session.inputs.resolve(&config.module, &session.ui)?;
 
@@ -431,18 +456,20 @@ fn apply_saved(mut session: Session, path: &str) -> Outcome {
     )?;
     saved.adopt(&run.providers);
 
-    let deferred = saved.plan.deferred.len();
+    let deferred = Vec::from_iter(saved.plan.deferred.iter().map(ToString::to_string));
     let counts = run.execute(saved.plan)?;
-    if deferred > 0 {
-        run.session.ui.diagnostic(&Diagnostic::warning(
-            "Deferred resources remain",
-            format!(
-                "{deferred} resource blocks were not part of the saved plan. Plan and apply again \
-                 to create them."
-            ),
-        ));
+    if deferred.is_empty() {
+        return run.finish(counts, false);
     }
-    run.finish(counts, false)
+
+    let done = counts.describe(["imported", "added", "changed", "destroyed", "forgotten"]);
+    run.summarize(counts, "apply", &format!("\nApply incomplete. Resources: {done}."));
+    run.session.ui.diagnostic(&Diagnostic::warning(
+        "Deferred resources remain",
+        format!("The saved plan left out {}. Plan and apply again.", deferred.join(", ")),
+    ));
+    run.store.unlock()?;
+    Ok(EXIT_CHANGES_REMAIN)
 }
 
 pub(crate) fn refresh(mut session: Session) -> Outcome {

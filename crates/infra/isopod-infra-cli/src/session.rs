@@ -13,6 +13,7 @@ use isopod_infra_language::{Diagnostic, Result, Scope, Source, parse_file};
 use isopod_infra_model::{Providers, State};
 use isopod_infra_values::Value;
 
+use crate::backend_record::Choice;
 use crate::providers::Installed;
 use crate::ui::Ui;
 use crate::variables::Inputs;
@@ -25,6 +26,8 @@ pub(crate) struct Session {
     pub data_directory: PathBuf,
     pub workspace: String,
     pub inputs: Inputs,
+    /// The backend of the saved plan that is applied, for a directory in which `init` recorded none.
+    pub planned_backend: Option<Choice>,
     /// The `-var` and `-var-file` flags with their values, in order, because the later one wins.
     assignments: Vec<(&'static str, String)>,
 }
@@ -60,6 +63,7 @@ impl Session {
             data_directory,
             workspace,
             inputs: Inputs::default(),
+            planned_backend: None,
             assignments,
         }
     }
@@ -169,6 +173,7 @@ impl Session {
         };
         self.choose_backup(&mut store, "backup");
         store.save_promptly_after(&INTERRUPTED);
+        store.fall_back_to("errored.tfstate".into());
         Ok(store)
     }
 

@@ -247,19 +247,29 @@ pub(crate) fn pull(mut session: Session) -> Outcome {
 
 pub(crate) fn push(mut session: Session) -> Outcome {
     let path = session.flags.operands[0].clone();
-    let pushed = State::parse(
-        &crate::variables::read_source(if path == "-" { "/dev/stdin" } else { &path })?.text,
-    )?;
+    let source = crate::variables::read_source(if path == "-" { "/dev/stdin" } else { &path })?;
+    let mut store = session.root().and_then(|root| session.store(&root))?;
+
+    // `state pull` prints plain text, but `errored.tfstate` is encrypted if the state is.
+    let is_encrypted = serde_json::from_str::<serde_json::Value>(&source.text)
+        .is_ok_and(|document| document.get("encryption_version").is_some());
+    let pushed = if is_encrypted {
+        store.decode(source.text.clone().into_bytes())?.0
+    } else {
+        State::parse(&source.text)?
+    };
     if pushed.lineage.is_empty() {
         return fail(
             "Failed to write state",
             format!("{path} is not a state file with a lineage."),
         );
     }
-    let mut store = session.root().and_then(|root| session.store(&root))?;
+
     let current = session.lock_and_load(&mut store, "state")?;
     let problem = match () {
         () if session.flags.on("force") || current.lineage.is_empty() => None,
+        // Loading has just saved the journal of the apply that wrote this file.
+        () if has_same_objects(&pushed, &current) && store.has_recovered() => None,
         () if pushed.lineage != current.lineage => Some("it has an unrelated lineage"),
         () => (pushed.serial < current.serial
             || (pushed.serial == current.serial && !pushed.same_contents(&current)))
@@ -276,6 +286,11 @@ pub(crate) fn push(mut session: Session) -> Outcome {
     Ok(store
         .overwrite(&State { serial: pushed.serial.max(current.serial + 1), ..pushed })
         .map(|()| 0)?)
+}
+
+fn has_same_objects(a: &State, b: &State) -> bool {
+    let mut pairs = a.objects.values().zip(b.objects.values());
+    a.objects.keys().eq(b.objects.keys()) && pairs.all(|(a, b)| a.attributes == b.attributes)
 }
 
 pub(crate) fn replace_provider(session: Session) -> Outcome {

@@ -2,9 +2,7 @@
 
 use std::collections::{BTreeMap, HashMap};
 
-use isopod_infra_config::{
-    Condition, Config, Module, ProviderBlock, conditions, join_path, read_directory,
-};
+use isopod_infra_config::{Condition, Config, Loader, ProviderBlock, conditions, join_path};
 use isopod_infra_functions::Functions;
 use isopod_infra_install::InstalledModules;
 use isopod_infra_language::{
@@ -18,9 +16,11 @@ use isopod_infra_model::{
 use isopod_infra_values::{Attributes, Name, Type, Value};
 use serde_json::json;
 
+use crate::helper_modules::HelperModule;
 use crate::mocks::{Defaults, Mocked, Overrides, override_module};
+use crate::run::MAX_ROUNDS;
 use crate::variables::{Inputs, read_source};
-use crate::{Outcome, Session};
+use crate::{Outcome, Session, fail};
 
 const FILE_BLOCKS: [(&str, usize); 4] =
     [("run", 1), ("variables", 0), ("provider", 1), ("mock_provider", 1)];
@@ -36,7 +36,7 @@ struct RunBlock {
     name: Name,
     apply: bool,
     variables: Vec<Block>,
-    module: Option<String>,
+    module: Option<HelperModule>,
     options: PlanOptions,
     assertions: Vec<Condition>,
     expected_failures: Vec<Traversal>,
@@ -54,7 +54,7 @@ struct TestFile {
 /// The state of one module under test, and the last inputs, with which it is destroyed.
 struct Deployment<'a> {
     providers: Mocked<'a>,
-    module: Option<String>,
+    module: Option<HelperModule>,
     config: Config,
     variables: BTreeMap<Name, Value>,
     state: State,
@@ -120,22 +120,36 @@ pub(crate) fn check_files(session: &Session) -> Diagnostics {
     test_files(session).iter().filter_map(check).collect()
 }
 
-/// Lists the providers that the helper modules of tests need, so that `init` installs them.
-pub(crate) fn helper_providers(session: &Session) -> Vec<ProviderSource> {
-    let runs = test_files(session)
-        .into_iter()
-        .filter_map(|path| TestFile::read(&path).ok())
-        .flat_map(|file| file.runs);
-    runs.filter_map(|run| helper_config(session, &run.module?).ok()?.providers().ok())
-        .flat_map(BTreeMap::into_keys)
-        .collect()
+/// Lists the modules that `run` blocks name. `test` and `validate` report files that are invalid.
+fn helper_modules(session: &Session) -> Vec<HelperModule> {
+    let files = test_files(session).into_iter().filter_map(|path| TestFile::read(&path).ok());
+    let mut modules: Vec<_> =
+        files.flat_map(|file| file.runs).filter_map(|run| run.module).collect();
+    modules.sort();
+    modules.dedup();
+    modules
 }
 
-fn helper_config(session: &Session, directory: &str) -> Outcome<Config> {
-    session.load(
-        Module::parse(directory, &read_directory(directory)?)?,
-        &InstalledModules::read(&session.data_directory),
-    )
+/// Installs the modules that `run` blocks name, and those that they call.
+pub(crate) fn install_helpers(session: &Session, installer: &dyn Loader) -> Outcome<()> {
+    for module in helper_modules(session) {
+        // A local module that is broken fails its own runs, and need not stop other commands.
+        match module.load(session, installer) {
+            Err(errors) if !module.is_local() => return Err(errors),
+            _ => {}
+        }
+    }
+    Ok(())
+}
+
+/// Lists the providers that the helper modules of tests need, so that `init` installs them.
+pub(crate) fn helper_providers(session: &Session) -> Vec<ProviderSource> {
+    let providers = |module: &HelperModule| helper_config(session, module).ok()?.providers().ok();
+    helper_modules(session).iter().filter_map(providers).flat_map(BTreeMap::into_keys).collect()
+}
+
+fn helper_config(session: &Session, module: &HelperModule) -> Outcome<Config> {
+    module.load(session, &InstalledModules::read(&session.data_directory))
 }
 
 pub(crate) fn test(mut session: Session) -> Outcome {
@@ -326,33 +340,14 @@ impl RunBlock {
                 .collect::<Result<_>>()?;
             body.finish()?;
         }
-        let module = body
-            .take_blocks("module")
-            .pop()
-            .map(|module| {
-                let source = module
-                    .body
-                    .get("source")
-                    .map_or(Ok(Value::NULL), |expr| evaluate(expr, &Constants))?;
-                source
-                    .as_str()
-                    .filter(|source| source.starts_with('.'))
-                    .map(|source| join_path(".", source))
-                    .ok_or_else(|| {
-                        module.span.error(
-                            "Unsupported test feature",
-                            "isopod supports only a relative path as the source of a run's module.",
-                        )
-                    })
-            })
-            .transpose()?;
+        let module = body.take_blocks("module").pop().map(HelperModule::decode).transpose()?;
         let run = Self {
             overrides: overrides(&mut body, RESOURCE_OVERRIDES)?,
             module_overrides: overrides(&mut body, MODULE_OVERRIDES)?,
             name: block.labels[0].clone(),
             apply: !choice(body.take("command"), "apply", "plan")?,
             variables: body.take_blocks("variables"),
-            module: module.filter(|directory| directory != "."),
+            module: module.filter(|module| !module.is_root()),
             options,
             assertions: conditions(&mut body, "assert")?,
             expected_failures: references(body.take("expect_failures"))?,
@@ -362,11 +357,15 @@ impl RunBlock {
 }
 
 impl Runner<'_> {
-    fn inputs(&self, run: &RunBlock) -> Result<Inputs> {
+    fn inputs(&self, run: &RunBlock, config: &Config) -> Result<Inputs> {
+        let variables = config.module.variables.values();
+        let defaults: Vec<_> =
+            variables.filter_map(|it| Some((it.name.clone(), it.default.clone()?))).collect();
+
         let mut inputs = self.session.inputs.clone();
         for block in self.file.variables.iter().chain(&run.variables) {
             let names = [
-                ("var", Value::object(inputs.untyped())),
+                ("var", Value::object(defaults.iter().cloned().chain(inputs.untyped()))),
                 ("run", Value::object(self.outputs.clone())),
             ];
             for attribute in &block.body.attributes {
@@ -381,9 +380,16 @@ impl Runner<'_> {
 
     /// Returns the failed assertions, or the errors that end the file.
     fn run(&mut self, run: &RunBlock) -> Outcome<Diagnostics> {
+        if run.options.mode == PlanMode::RefreshOnly && run.options.skip_refresh {
+            return fail(
+                "Incompatible plan options",
+                "The mode refresh-only cannot be combined with refresh = false.",
+            );
+        }
+
         let mut config = run.module.as_ref().map_or_else(
             || Ok(self.config.clone()),
-            |directory| helper_config(self.session, directory),
+            |module| helper_config(self.session, module),
         )?;
         config.module.providers.retain(|block| {
             !self
@@ -398,7 +404,7 @@ impl Runner<'_> {
             .chain(&run.module_overrides)
             .for_each(|(target, outputs)| override_module(&mut config, target, outputs));
         config.module.providers.extend(self.file.providers.iter().cloned());
-        let inputs = self.inputs(run)?;
+        let inputs = self.inputs(run, &config)?;
         let mut options = PlanOptions {
             timestamp: isopod_infra_model::timestamp(std::time::SystemTime::now()),
             ..run.options.clone()
@@ -444,27 +450,40 @@ impl Runner<'_> {
             ..self.providers.clone()
         };
         let (checks, diagnostics) = self.session.with_engine(&config, &providers, |engine| {
-            let (plan, diagnostics) = if run.apply {
-                engine.plan(&state, options)
-            } else {
-                engine.plan_and_inspect(&state, options, None, &mut assert)
-            };
-            if self.session.flags.on("verbose") && !self.session.ui.json {
-                self.session.ui.changes(&isopod_infra_render::plan_text(
-                    &plan,
-                    self.providers,
-                    self.session.ui.width,
-                ));
+            for _ in 0..MAX_ROUNDS {
+                let (plan, diagnostics) = if run.apply {
+                    engine.plan(&state, options.clone())
+                } else {
+                    engine.plan_and_inspect(&state, options.clone(), None, &mut assert)
+                };
+                if self.session.flags.on("verbose") && !self.session.ui.json {
+                    self.session.ui.changes(&isopod_infra_render::plan_text(
+                        &plan,
+                        self.providers,
+                        self.session.ui.width,
+                    ));
+                }
+                if plan.errored || !run.apply {
+                    return (plan.checks, diagnostics);
+                }
+
+                // The assertions of the last round count.
+                let is_complete = plan.deferred.is_empty();
+                options
+                    .replace
+                    .retain(|it| plan.changes.iter().all(|change| change.id.address != *it));
+                let (applied, diagnostics) = engine.apply(plan, None, &mut assert);
+                state = applied;
+                if is_complete || diagnostics.iter().any(|diagnostic| !diagnostic.is_warning) {
+                    return (state.checks.clone(), diagnostics);
+                }
             }
-            if plan.errored || !run.apply {
-                return (plan.checks, diagnostics);
-            }
-            let (applied, diagnostics) = engine.apply(plan, None, &mut assert);
-            state = applied;
-            (state.checks.clone(), diagnostics)
+            let detail =
+                "A count or for_each is still unknown after all other changes were applied.";
+            (Vec::new(), Diagnostic::error("Instances are never known", detail).into())
         })?;
         self.outputs.insert(run.name.clone(), outputs);
-        if run.apply && !state.objects.is_empty() {
+        if run.apply {
             self.deployments.retain(|known| known.module != run.module);
             self.deployments.push(Deployment {
                 providers,
@@ -485,6 +504,9 @@ impl Runner<'_> {
         for (index, Deployment { providers, config, variables, state, .. }) in
             self.deployments.into_iter().enumerate().rev()
         {
+            if state.objects.is_empty() {
+                continue;
+            }
             let (left, diagnostics) = self.session.with_engine(&config, &providers, |engine| {
                 match engine.plan(
                     &state,
@@ -554,8 +576,20 @@ fn unexpected_errors(
     diagnostics.retain(|diagnostic| {
         !diagnostic.is_warning || diagnostic.summary == "Check block assertion failed"
     });
+
+    // In OpenTofu, a `check` that a plan cannot decide counts as one that fails.
+    let is_undecided = |check: &&CheckResult| {
+        !run.apply && check.object_kind == "check" && check.status == CheckStatus::Unknown
+    };
+    let mut undecided: Vec<&str> =
+        checks.iter().filter(is_undecided).map(|check| &*check.config_addr).collect();
+
     for expected in &run.expected_failures {
         let address = expected.prefix(usize::MAX);
+        if undecided.contains(&&*address) {
+            undecided.retain(|other| *other != address);
+            continue;
+        }
         let objects =
             checks.iter().filter(|check| check.status == CheckStatus::Fail).flat_map(|check| {
                 check.objects.iter().flatten().filter(|object| {
@@ -576,5 +610,12 @@ fn unexpected_errors(
             ));
         }
     }
+
+    diagnostics.extend(undecided.iter().map(|address| {
+        Diagnostic::error(
+            "Check block assertion known after apply",
+            format!("A plan cannot decide {address}. Use command = apply for this run."),
+        )
+    }));
     diagnostics
 }

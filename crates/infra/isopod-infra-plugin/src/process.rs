@@ -119,6 +119,10 @@ impl Process {
         Ok(Self { protocol, sender, runtime, child: None, _directory: None })
     }
 
+    pub(crate) fn id(&self) -> Option<u32> {
+        self.child.as_ref().map(|child| child.process.id())
+    }
+
     pub(crate) fn call(&self, method: &str, request: &[u8]) -> Result<Bytes, PluginError> {
         self.runtime
             .block_on(self.unary(&format!("tfplugin{}.Provider/{method}", self.protocol), request))

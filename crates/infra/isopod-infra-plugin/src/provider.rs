@@ -88,6 +88,12 @@ impl Plugin {
         self.process.call(self.method("Stop", "StopProvider"), &[]).ok();
     }
 
+    /// Returns the id of the plugin's process, unless somebody else has started it.
+    #[doc(hidden)]
+    pub fn process_id(&self) -> Option<u32> {
+        self.process.id()
+    }
+
     fn method(&self, version_5: &'static str, version_6: &'static str) -> &'static str {
         if self.process.protocol == 5 { version_5 } else { version_6 }
     }

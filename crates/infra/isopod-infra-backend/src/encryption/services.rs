@@ -55,13 +55,10 @@ fn random_key(length: usize) -> Vec<u8> {
 fn post_json<T: serde::de::DeserializeOwned>(
     http: &Http,
     url: &str,
-    token: &str,
+    mut headers: Vec<(String, String)>,
     request: &Json,
 ) -> Result<T, BackendError> {
-    let headers = [
-        ("authorization".into(), format!("Bearer {token}")),
-        ("content-type".into(), "application/json".into()),
-    ];
+    headers.push(("content-type".into(), "application/json".into()));
     Ok(http.send("POST", url, &headers, request.to_string().as_bytes())?.json()?)
 }
 
@@ -87,7 +84,7 @@ impl GcpKms {
 
     fn call(&self, action: &str, request: &Json) -> Result<Json, BackendError> {
         let url = format!("{}:{action}", self.key_url);
-        post_json(&self.http, &url, &self.google.token(&self.http)?, request)
+        post_json(&self.http, &url, self.google.headers(&self.http)?, request)
     }
 }
 
@@ -170,7 +167,9 @@ impl AzureVault {
 
     fn call(&self, action: &str, request: &Json) -> Result<VaultResult, BackendError> {
         let url = format!("{}/{action}?api-version=7.5", self.key_url);
-        post_json(&self.http, &url, &self.identity.token(&self.http, &self.resource)?, request)
+        let token = self.identity.token(&self.http, &self.resource)?;
+        let authorization = ("authorization".into(), format!("Bearer {token}"));
+        post_json(&self.http, &url, vec![authorization], request)
     }
 }
 

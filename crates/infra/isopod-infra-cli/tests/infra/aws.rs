@@ -4,6 +4,7 @@
 //! lookup turned off or pointed at the mock.
 
 use std::collections::BTreeMap;
+use std::io::{BufRead, BufReader, Write};
 use std::sync::{Arc, Mutex};
 
 use isopod_testkit::NetworkSandbox;
@@ -45,6 +46,8 @@ sso_region = eu-west-1
 [profile cycle]
 role_arn = arn:role/cycle
 source_profile = cycle
+[profile half]
+aws_access_key_id = half
 [profile mfa]
 role_arn = arn:role/mfa
 source_profile = stored
@@ -63,6 +66,8 @@ struct Services {
     /// Assumed roles expire at once.
     short_sessions: bool,
     sts_requests: Vec<String>,
+    /// The policy allows one key, and no listing.
+    denies_listing: bool,
 }
 
 impl Services {
@@ -141,6 +146,9 @@ impl Services {
     fn s3(&mut self, request: Request) -> (u16, String) {
         let key = request.target["/states/".len()..].replace("%3A", ":");
         match (request.method.as_str(), self.objects.get(&key)) {
+            ("GET", _) if key.starts_with('?') && self.denies_listing => {
+                (403, "<Error><Code>AccessDenied</Code></Error>".into())
+            }
             ("GET", _) if key.starts_with('?') => {
                 (200, self.objects.keys().map(|key| format!("<Key>{key}</Key>")).collect())
             }
@@ -231,6 +239,12 @@ fn credentials_come_from_each_source_in_the_order_of_the_sdk() {
         ("access_key = \"given\"\nsecret_key = \"x\"\nprofile = \"stored\"", &KEYS[..], "given"),
         ("profile = \"stored\"", &KEYS, "stored"),
         ("", &[KEYS[0], KEYS[1], ("AWS_PROFILE", "stored")], "environment"),
+        (
+            "",
+            &[("AWS_ACCESS_KEY", "old"), ("AWS_SECRET_KEY", "x"), ("AWS_PROFILE", "stored")],
+            "old",
+        ),
+        ("", &[("AWS_ACCESS_KEY", "old"), KEYS[0], ("AWS_SECRET_KEY", "x")], "environment"),
         ("", &web, "jwt>ci"),
         ("", &[("AWS_PROFILE", "chained")], "stored>first>second"),
         ("profile = \"own\"", &[], "own>own"),
@@ -258,6 +272,7 @@ fn doubtful_credentials_are_refused_before_s3_is_asked() {
         ("", &[][..], "no AWS credentials were found"),
         ("skip_metadata_api_check = true", &[("AWS_EC2_METADATA_DISABLED", "false")], "turned off"),
         ("profile = \"typo\"", &KEYS, "is not in the shared files"),
+        ("profile = \"half\"", &[], "only one of aws_access_key_id"),
         ("profile = \"cycle\"", &[], "cycle of source_profile"),
         ("profile = \"mfa\"", &[], "needs an MFA code"),
         ("profile = \"sso\"", &[], "aws sso login"),
@@ -373,4 +388,57 @@ fn a_state_under_the_prefix_of_the_first_release_is_not_taken_for_empty() {
     let state = cloud.services.lock().unwrap().objects["env:/prod/app"].clone();
     cloud.services.lock().unwrap().objects.insert("prod/app".into(), state);
     cloud.ok(&project, "plan -detailed-exitcode");
+}
+
+#[test]
+fn a_policy_that_denies_listing_leaves_the_default_workspace() {
+    let Some(cloud) = Cloud::start() else { return };
+    cloud.services.lock().unwrap().denies_listing = true;
+    let project = cloud.project("");
+    for arguments in ["init", "apply -auto-approve", "workspace select default"] {
+        cloud.ok(&project, arguments);
+    }
+    assert_eq!(cloud.ok(&project, "workspace list"), "* default\n\n");
+
+    project.write("main.tf", "");
+    cloud.ok(&project, "init -force-copy");
+    assert_eq!(cloud.ok(&project, "state list"), "terraform_data.a\n");
+}
+
+#[test]
+fn configured_endpoints_can_be_ignored() {
+    let Some(cloud) = Cloud::start() else { return };
+    let ignoring = [KEYS[0], KEYS[1], ("AWS_IGNORE_CONFIGURED_ENDPOINT_URLS", "true")];
+
+    // The request goes to the mock as a proxy, which refuses it, and so names its server.
+    let project = cloud.project(&format!("https_proxy = \"{}\"", cloud.url));
+    let output = cloud.run(&project, "init", &ignoring);
+    assert!(output.stderr.contains("states.s3.us-east-1.amazonaws.com"), "{}", output.stderr);
+}
+
+#[test]
+fn a_request_is_signed_again_by_the_clock_of_a_server_that_refuses_it() {
+    let Some(_network) = enter_private_network("aws") else { return };
+    let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let url = format!("http://{}", listener.local_addr().unwrap());
+    std::thread::spawn(move || {
+        for mut stream in listener.incoming().flatten() {
+            let lines = BufReader::new(&stream).lines().map_while(Result::ok);
+            let head: Vec<String> = lines.take_while(|line| !line.is_empty()).collect();
+            let is_timely = head.iter().any(|line| line.starts_with("x-amz-date: 19941106T"));
+            let status = if is_timely { 404 } else { 403 };
+            let date = "date: Sun, 06 Nov 1994 08:49:37 GMT";
+            write!(
+                stream,
+                "HTTP/1.1 {status} X\r\n{date}\r\ncontent-length: 0\r\nconnection: close\r\n\r\n"
+            )
+            .ok();
+        }
+    });
+
+    let project = Project::with(&format!(
+        "terraform {{\nbackend \"s3\" {{\nbucket = \"states\"\nkey = \"app\"\nregion = \"r\"\n\
+         access_key = \"a\"\nsecret_key = \"x\"\nendpoints = {{ s3 = \"{url}\" }}\n}}\n}}\n"
+    ));
+    project.ok("init");
 }

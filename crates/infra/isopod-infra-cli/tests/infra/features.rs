@@ -195,7 +195,7 @@ fn the_http_backend_migrates_locks_and_survives_an_outage() {
 fn unsupported_things_are_refused_by_name() {
     for (configuration, expected) in [
         ("terraform {\nbackend \"cos\" {}\n}", "does not support the \"cos\" backend"),
-        ("terraform {\ncloud {}\n}", "does not support the cloud block"),
+        ("terraform {\ncloud {}\n}", "does not support the \"cloud\" backend"),
         (
             "terraform {\nbackend \"local\" { nope = 1 }\n}",
             "does not support the argument \"nope\"",

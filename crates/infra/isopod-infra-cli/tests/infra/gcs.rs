@@ -14,6 +14,7 @@ pub(crate) struct Storage {
     objects: BTreeMap<String, (u64, Vec<u8>)>,
     generation: u64,
     authorization: String,
+    quota_project: String,
 }
 
 impl Storage {
@@ -34,6 +35,7 @@ impl Storage {
         }
 
         self.authorization = request.header("authorization").into();
+        self.quota_project = request.header("x-goog-user-project").into();
         let Some((_, rest)) = path.split_once("/storage/v1/b/states/o") else {
             return (404, Vec::new());
         };
@@ -128,16 +130,35 @@ fn tokens_come_from_credentials_files_or_the_metadata_server() {
     let project = project(&url, "states");
     project.write("subject", r#"{"value": "ci"}"#);
     project.write("external.json", external.to_string());
-    for (credentials, expected) in
-        [("", "instance"), (&user.to_string(), "user"), ("external.json", "via-ci")]
-    {
+    let impersonated = json!({
+        "type": "impersonated_service_account", "source_credentials": user, "delegates": [],
+        "service_account_impersonation_url": format!("{url}/impersonate"), "quota_project_id": "billed",
+    });
+    for (credentials, expected, quota_project) in [
+        ("", "instance", ""),
+        (&user.to_string(), "user", ""),
+        ("external.json", "via-ci", ""),
+        (&impersonated.to_string(), "via-user", "billed"),
+    ] {
         let output = run(&project, &url, "init", credentials);
         assert_eq!(output.code, 0, "{}", output.stderr);
         assert_eq!(storage.lock().unwrap().authorization, format!("Bearer {expected}"));
+        assert_eq!(storage.lock().unwrap().quota_project, quota_project);
     }
     assert!(
         run(&project, &url, "init", "missing.json")
             .stderr
             .contains("cannot get Google credentials")
     );
+}
+
+#[test]
+fn a_custom_endpoint_may_end_as_in_either_manual() {
+    let Some(_network) = enter_private_network("gcs") else { return };
+    let (url, _) = start();
+    for path in ["", "/storage/v1", "/storage/v1/b", "/storage/v1/b/"] {
+        let project = project(&url, "states");
+        project.write("main.tf", project.read("main.tf").replace("/storage/v1/", path));
+        assert_eq!(run(&project, &url, "init", "").code, 0, "{path}");
+    }
 }

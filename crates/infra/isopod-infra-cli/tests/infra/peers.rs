@@ -8,7 +8,7 @@ mod wrappers;
 use isopod_testkit::{NetworkSandbox, is_root, isopod, peer, skip};
 
 use crate::fixture::{Project, Tool};
-use crate::{features, suites};
+use crate::{features, ssh, suites};
 
 const PROVIDERS: &str = include_str!("../data/providers.tf");
 
@@ -28,6 +28,12 @@ fn opentofu_gives_the_recorded_values() {
 #[test]
 fn opentofu_gives_the_recorded_plans() {
     tofu("configurations").iter().for_each(suites::configurations);
+}
+
+#[test]
+fn opentofu_gives_the_recorded_results_of_provisioners() {
+    let Some(tofu) = peer("tofu") else { return skip("connections", "needs tofu") };
+    ssh::scenarios(&Tool::TofuInThisNetwork(tofu));
 }
 
 #[test]

@@ -208,7 +208,7 @@ fn a_narrowed_plan_is_saved_in_a_version_that_earlier_releases_refuse() {
     // Earlier releases saved narrowed plans as version 1.
     let body = save(" -target=terraform_data.a[0]", 2);
     project.write("older", [header(1), body.clone()].concat());
-    project.write("newer", [header(3), body].concat());
+    project.write("newer", [header(4), body].concat());
     project.fails("apply newer", "saved by a newer release");
     assert!(project.ok("apply older").contains("1 added"));
 
