@@ -229,3 +229,74 @@ fn a_pod_that_cannot_be_decoded_keeps_its_room_and_stops_no_other() {
     let found = outcomes(&mut planner, 0);
     assert!(found[0] == "b" && found[1].contains("2 Insufficient cpu"), "{found:?}");
 }
+
+/// Adds a claim of the class `disks`, which is bound if it has a volume handle.
+fn add_claim(planner: &mut Planner, name: &str, size: &str, handle: Option<&str>) {
+    planner.observe(json!({"kind": "StorageClass", "metadata": {"name": "disks"},
+        "provisioner": "disks.test", "volumeBindingMode": "WaitForFirstConsumer"}));
+    let mut claim = json!({"kind": "PersistentVolumeClaim", "metadata": {"namespace": "n", "name": name},
+        "spec": {"storageClassName": "disks", "resources": {"requests": {"storage": size}}}});
+    if let Some(handle) = handle {
+        claim["metadata"]["annotations"] = json!({"pv.kubernetes.io/bind-completed": "yes"});
+        claim["spec"]["volumeName"] = name.into();
+        planner.observe(json!({"kind": "PersistentVolume", "metadata": {"name": name},
+            "spec": {"csi": {"driver": "disks.test", "volumeHandle": handle}}}));
+    }
+    planner.observe(claim);
+}
+
+/// Returns the outcome for a new pod that wants the node `a` and a claim.
+fn place_on_a(planner: &mut Planner, name: &str, claim: &str) -> String {
+    let volumes = json!([{"name": "v", "persistentVolumeClaim": {"claimName": claim}}]);
+    planner.observe(pod(name, &json!({"nodeSelector": {"host": "a"}, "volumes": volumes})));
+    outcomes(planner, 0).concat()
+}
+
+#[test]
+fn a_node_takes_no_more_volumes_than_its_driver_can_attach() {
+    let mut planner = cluster();
+    let drivers = json!([{"name": "disks.test", "allocatable": {"count": 2}}, {"name": "other", "allocatable": {"count": 0}}]);
+    planner.observe(
+        json!({"kind": "CSINode", "metadata": {"name": "a"}, "spec": {"drivers": drivers}}),
+    );
+    for (name, handle) in
+        [("one", Some("1")), ("alias", Some("1")), ("new", None), ("three", Some("3"))]
+    {
+        add_claim(&mut planner, name, "1Gi", handle);
+    }
+
+    assert_eq!(place_on_a(&mut planner, "p", "one"), "a");
+    // A volume that is still to be provisioned counts, and one that is attached counts once.
+    assert_eq!(place_on_a(&mut planner, "q", "new"), "prepare true");
+    assert_eq!(place_on_a(&mut planner, "r", "alias"), "a");
+    assert!(place_on_a(&mut planner, "s", "three").contains("1 node(s) exceed max volume count"));
+
+    planner.forget("Pod", Key::new("n", "q"));
+    assert_eq!(outcomes(&mut planner, 1000), ["a"]);
+}
+
+#[test]
+fn a_volume_is_provisioned_only_where_its_driver_reports_room() {
+    let (on_a, on_b) =
+        (json!({"matchLabels": {"host": "a"}}), json!({"matchLabels": {"host": "b"}}));
+    for (is_tracked, mut report, fits) in [
+        (true, json!({"nodeTopology": on_a, "capacity": "5Gi"}), true),
+        (true, json!({"nodeTopology": {}, "capacity": "5Gi"}), true),
+        (true, json!({"nodeTopology": on_a, "capacity": "4Gi"}), false),
+        (true, json!({"nodeTopology": on_a, "capacity": "9Gi", "maximumVolumeSize": "4Gi"}), false),
+        (true, json!({"nodeTopology": on_b, "capacity": "9Gi"}), false),
+        (true, json!({"capacity": "9Gi"}), false),
+        (false, json!({"nodeTopology": on_a, "capacity": "4Gi"}), true),
+    ] {
+        let mut planner = cluster();
+        planner.observe(json!({"kind": "CSIDriver", "metadata": {"name": "disks.test"}, "spec": {"storageCapacity": is_tracked}}));
+        report["kind"] = "CSIStorageCapacity".into();
+        report["metadata"] = json!({"namespace": "csi", "name": "c"});
+        report["storageClassName"] = "disks".into();
+        planner.observe(report.clone());
+        add_claim(&mut planner, "data", "5Gi", None);
+
+        let expected = if fits { "prepare true" } else { "did not have enough free storage" };
+        assert!(place_on_a(&mut planner, "p", "data").contains(expected), "{report}");
+    }
+}

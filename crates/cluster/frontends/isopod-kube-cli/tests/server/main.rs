@@ -3,6 +3,7 @@
 mod access;
 mod ca_rotation;
 mod clock;
+mod conformance;
 mod crash;
 mod custom;
 mod extensions;
