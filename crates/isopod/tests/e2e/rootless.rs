@@ -55,6 +55,34 @@ fn a_user_s_containers_are_root_s_to_her() {
 }
 
 #[test]
+fn a_user_backs_up_the_files_of_her_subordinate_ids() {
+    as_ann("a_user_backs_up_the_files_of_her_subordinate_ids", |_, ann| {
+        // The key of this empty repository is cheap to derive.
+        let empty =
+            concat!(env!("CARGO_MANIFEST_DIR"), "/../operations/isopod-backup/testdata/repository");
+        let repository = ann.home().join("repository");
+        let script = format!("cp -r \"$0\" \"$1\" && chown -R {} \"$1\"", ann.id);
+        let copied =
+            std::process::Command::new("sh").args(["-c", &script, empty]).arg(&repository).status();
+        assert!(copied.expect("sh runs").success());
+        let password = ann.home().join("password");
+        fs::write(&password, "test").expect("writes");
+        let flags = [
+            format!("--repo={}", repository.display()),
+            format!("--password-file={}", password.display()),
+        ];
+
+        let in_volume =
+            |script| ann.isopod(&["run", "--rm", "-v", "db:/v", "demo", "sh", "-c", script]);
+        in_volume("echo row >/v/table && chown -R 999:33 /v && chmod 700 /v");
+        ann.isopod(&["backup", &flags[0], &flags[1], "--exclude=image/*"]);
+        ann.isopod(&["volume", "rm", "db"]);
+        ann.isopod(&["restore", &flags[0], &flags[1]]);
+        assert_eq!(in_volume("cat /v/table; stat -c '%u:%g %a' /v"), "row\n999:33 700");
+    });
+}
+
+#[test]
 fn docker_works_with_a_user_s_engine() {
     let name = "docker_works_with_a_user_s_engine";
     if peer("docker").is_none() {
