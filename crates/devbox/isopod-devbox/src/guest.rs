@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
-use isopod_ssh::{Session, Target, quote};
+use isopod_ssh::{Session, Target, Terminal, quote};
 use isopod_vagrantfile::{text, texts};
 
 use crate::probes::Probes;
@@ -33,7 +33,7 @@ impl Machine<'_> {
     }
 
     pub(crate) fn ssh_target(&self) -> Result<Target> {
-        ensure!(self.state() == "running", "{} is not running: start it with `up`", self.name);
+        ensure!(self.is_running()?, "{} is not running: start it with `up`", self.name);
         let guest_port = self.config.ssh("guest_port").as_u64().unwrap_or(22);
         let port = if self.is_container() {
             let id = self.id().unwrap_or_default();
@@ -161,7 +161,8 @@ impl<'a> Guest<'a> {
     /// Runs a provisioner's command line in a login shell, with `config.ssh.forward_env`.
     pub(crate) fn provision(&self, command: &str, as_root: bool) -> Result<()> {
         let forwarded = texts(self.machine.config.ssh("forward_env"));
-        let mut script = String::new();
+        // Vagrant names a terminal, without which `tput` and `clear` fail.
+        let mut script = "export TERM=vt100\n".to_owned();
         for (name, value) in self.machine.project.file.environment()? {
             if forwarded.contains(&name) {
                 script += &format!("export {name}={}\n", quote(&value));
@@ -187,13 +188,15 @@ impl<'a> Guest<'a> {
         let print =
             |line: &[u8]| ui::detail(&self.machine.name, String::from_utf8_lossy(line).trim_end());
         let launcher = format!("sh -c {}", quote(&launcher));
-        let status = self.session.run(&launcher, &mut script.as_bytes(), &mut |stream, bytes| {
-            let pending = &mut pending[stream as usize];
-            pending.extend(bytes);
-            while let Some(end) = pending.iter().position(|byte| *byte == b'\n') {
-                print(pending.drain(..=end).as_slice());
-            }
-        });
+        let input = &mut script.as_bytes();
+        let status =
+            self.session.run_script(&launcher, Terminal::None, input, &mut |stream, bytes| {
+                let pending = &mut pending[stream as usize];
+                pending.extend(bytes);
+                while let Some(end) = pending.iter().position(|byte| *byte == b'\n') {
+                    print(pending.drain(..=end).as_slice());
+                }
+            });
         pending.iter().filter(|rest| !rest.is_empty()).for_each(|rest| print(rest));
         Ok(status?)
     }

@@ -50,9 +50,11 @@ pub fn main(arguments: Vec<OsString>) -> i32 {
     }
     // These may stand anywhere before `--`. Output has no colours or terminal codes to turn off.
     let end = words.iter().position(|word| word == "--").unwrap_or(words.len());
+    let has_own_tty = words[..end].iter().any(|word| word == "ssh" || word == "docker-exec");
     let is_global = |word: &mut String| {
         ["--machine-readable", "--no-color", "--color", "--debug", "--timestamp"]
             .contains(&word.as_str())
+            || !has_own_tty && ["--tty", "--no-tty"].contains(&word.as_str())
     };
     let global: Vec<_> = words.extract_if(..end, is_global).collect();
     ui::MACHINE_READABLE

@@ -74,12 +74,10 @@ fn is_rebuilt(installed: &InstalledBox, file: &Path) -> bool {
 
 /// Brings a machine from any state to running and configured. An interrupted boot is completed.
 pub(crate) fn boot(machine: &Machine<'_>) -> Result<()> {
-    let state = machine.state();
+    let state = machine.state()?;
     let configured = machine.directory.join("configured");
     if state == "not_created" && machine.is_container() {
-        let entry = json!({ "name": machine.name, "project": machine.project.root, "directory": machine.directory });
-        host::write(&machine.index_entry()?, &entry.to_string())?;
-        container::create(machine)?;
+        container::create(machine, &container::image(machine)?)?;
     } else if state == "not_created" {
         qemu::create(machine)?;
     }
@@ -90,11 +88,7 @@ pub(crate) fn boot(machine: &Machine<'_>) -> Result<()> {
         _ => {
             machine.say("Booting...");
             fs::remove_file(&configured).ok();
-            if machine.is_container() {
-                container::control(&machine.directory, &["start"]).map(drop)
-            } else {
-                qemu::start(machine)
-            }?;
+            if machine.is_container() { container::start(machine) } else { qemu::start(machine) }?;
         }
     }
     if configured.exists()
@@ -117,7 +111,7 @@ pub(crate) fn boot(machine: &Machine<'_>) -> Result<()> {
 }
 
 pub(crate) fn pause(machine: &Machine<'_>, pauses: bool) -> Result<()> {
-    match machine.state() {
+    match machine.state()? {
         state if state != if pauses { "running" } else { "paused" } => {}
         _ if machine.is_container() => drop(container::control(
             &machine.directory,
@@ -132,7 +126,7 @@ pub(crate) fn pause(machine: &Machine<'_>, pauses: bool) -> Result<()> {
 }
 
 pub(crate) fn halt(machine: &Machine<'_>, forces: bool) -> Result<()> {
-    if !matches!(machine.state(), "running" | "paused") {
+    if !matches!(machine.state()?, "running" | "paused") {
         return Ok(());
     }
     machine.say("Stopping...");
@@ -156,9 +150,23 @@ pub(crate) fn halt(machine: &Machine<'_>, forces: bool) -> Result<()> {
     host_link::release(&machine.directory)
 }
 
+/// Stops a machine for a restart. As in Vagrant, a container with a `build_dir` is replaced by one
+/// from a new image. That is built first, so a broken Dockerfile leaves the old one running.
+pub(crate) fn halt_for_reload(machine: &Machine<'_>, forces: bool) -> Result<()> {
+    if !machine.is_container() || machine.config.provider.text("build_dir").is_none() {
+        return halt(machine, forces);
+    }
+
+    machine.say("Building the image...");
+    let image = container::image(machine)?;
+    halt(machine, forces)?;
+    container::control(&machine.directory, &["rm", "--force", "--volumes"])?;
+    container::create(machine, &image)
+}
+
 pub(crate) fn destroy(machine: &Machine<'_>) -> Result<()> {
     halt(machine, true)?;
-    if machine.is_container() && machine.state() != "not_created" {
+    if machine.is_container() && machine.state()? != "not_created" {
         container::control(&machine.directory, &["rm", "--force", "--volumes"])?;
     }
     machine.say("Deleting the machine...");

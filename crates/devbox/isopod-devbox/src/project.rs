@@ -189,6 +189,15 @@ impl Project {
     }
 }
 
+/// Returns those of the machines that are running.
+pub(crate) fn running<'m, 'p>(machines: &'m [Machine<'p>]) -> Result<Vec<&'m Machine<'p>>> {
+    let mut running = Vec::new();
+    for machine in machines {
+        running.extend(machine.is_running()?.then_some(machine));
+    }
+    Ok(running)
+}
+
 pub(crate) fn find_box(config: &vagrantfile::Machine) -> Result<Option<boxes::InstalledBox>> {
     boxes::find(
         &config.vm.text("box").unwrap_or_default(),
@@ -213,12 +222,21 @@ impl Machine<'_> {
         crate::ui::say(&self.name, text);
     }
 
-    pub(crate) fn state(&self) -> &'static str {
+    pub(crate) fn state(&self) -> Result<&'static str> {
         if self.is_container() {
             crate::container::state(&self.directory)
         } else {
-            crate::qemu::state(&self.directory)
+            Ok(crate::qemu::state(&self.directory))
         }
+    }
+
+    pub(crate) fn is_running(&self) -> Result<bool> {
+        Ok(self.state()? == "running")
+    }
+
+    /// Returns the provider that runs the machine, whichever one's settings it reads.
+    pub(crate) fn provider(&self) -> &'static str {
+        if self.is_container() { "docker" } else { "qemu" }
     }
 
     /// Excludes other commands that change this machine, until the file is dropped.

@@ -92,7 +92,7 @@ fn copy_folder(guest: &Guest<'_>, folder: &Folder<'_>) -> Result<()> {
 /// Copies the folders now, and again after each change, until the user interrupts.
 pub(crate) fn copy_on_change(machines: &[Machine<'_>]) -> Result<()> {
     let mut watched = Vec::new();
-    for machine in machines.iter().filter(|machine| machine.state() == "running") {
+    for machine in crate::project::running(machines)? {
         let folders =
             folders::enabled(machine).filter(|it| it.is_copied() && option(it, "auto") != false);
         let paths: Vec<_> = folders.map(|folder| folder.host_path).collect();

@@ -121,9 +121,13 @@ module Vagrant
          .map { |entry| entry.except('only_on').merge('ruby' => entry['ruby'] && CALLBACKS.push(entry['ruby']).size - 1) }
     end
 
-    def call_back(index, name, id)
-      environment = OpenStruct.new(ui: UI::Colored.new)
-      CALLBACKS[index].call(environment, OpenStruct.new(name: name.to_sym, id: id, ui: environment.ui, env: environment))
+    def call_back(index, facts)
+      environment = OpenStruct.new(ui: UI::Colored.new, root_path: Pathname.new(project_root || '.'))
+      state = facts['state'] && OpenStruct.new(id: facts['state'].to_sym, short_description: facts['state'].tr('_', ' '))
+      ssh_info = facts['ssh_info']&.transform_keys(&:to_sym)
+      machine = OpenStruct.new(name: facts['name'].to_sym, id: facts['id'], state: state, provider_name: facts['provider_name']&.to_sym,
+                               ssh_info: ssh_info, ui: environment.ui, env: environment)
+      CALLBACKS[index].call(environment, machine)
     end
   end
 end

@@ -65,9 +65,10 @@ pub(super) const COMMANDS: &[Action] = &[
         )
     },
     Command {
-        usage: "",
+        usage: "[OPTIONS]",
         operands: Operands::None,
-        ..on_machines(&["box list"], "List boxes", |(), _| {
+        flags: &[&[boolean("box-info", 'i', "Print each box's info.json too")]],
+        ..on_machines(&["box list"], "List boxes", |(), flags| {
             for it in boxes::list()? {
                 for (kind, value) in [
                     ("box-name", it.name.as_str()),
@@ -77,6 +78,9 @@ pub(super) const COMMANDS: &[Action] = &[
                     ui::record("", kind, &[value]);
                 }
                 ui::print(&format!("{} (qemu, {})", ui::without_logins(&it.name), it.version));
+                if flags.on("box-info") {
+                    print_info(&it.directory.join("info.json"))?;
+                }
             }
             Ok(())
         })
@@ -164,4 +168,17 @@ fn package(flags: &Parsed) -> Result<()> {
         host::output(convert.args(["convert", "-c", "-O", "qcow2"]).args([overlay, image]))?;
     }
     boxes::pack(staged.path(), output)
+}
+
+/// Prints the fields with which a box's author describes it, if there are any.
+fn print_info(file: &Path) -> Result<()> {
+    if !file.exists() {
+        return Ok(());
+    }
+    for (name, value) in host::read_json(file)?.as_object().into_iter().flatten() {
+        let value = isopod_vagrantfile::text(value).unwrap_or_default();
+        ui::record("", "box-info", &[name, &value]);
+        ui::print(&format!("  - {name}: {value}"));
+    }
+    Ok(())
 }

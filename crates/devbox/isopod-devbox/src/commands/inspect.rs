@@ -3,7 +3,7 @@
 use std::fmt::Write;
 use std::path::Path;
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use isopod_command::{Command, Operands, Parsed, boolean, text};
 use serde_json::json;
 
@@ -73,6 +73,13 @@ pub(super) const COMMANDS: &[Action] = &[
         flags: &[&[text("guest", NONE, "Print only the host port for this guest port")]],
         ..on_machines(&["port"], "Show a machine's forwarded ports", |(), flags| port(&flags))
     },
+    Command {
+        flags: &[&[
+            boolean("usable", NONE, "Fail unless the provider can run machines here"),
+            boolean("install", NONE, "Ignored: the providers are built in"),
+        ]],
+        ..on_machines(&["provider"], "Print a machine's provider", |(), flags| provider(&flags))
+    },
 ];
 
 fn init(flags: &Parsed) -> Result<()> {
@@ -99,8 +106,8 @@ fn status(flags: &Parsed) -> Result<()> {
     let machines = project.select(&flags.operands)?;
     ui::print("Current machine states:\n");
     for machine in machines {
-        let state = machine.state();
-        let provider = if machine.is_container() { "docker" } else { "qemu" };
+        let state = machine.state().context(machine.name.clone())?;
+        let provider = machine.provider();
         let words = state.replace('_', " ");
         for (kind, value) in
             [("provider-name", provider), ("state", state), ("state-human-short", &words)]
@@ -127,7 +134,7 @@ fn global_status(flags: &Parsed) -> Result<()> {
             ["name", "project", "directory"].map(|field| entry[field].as_str().unwrap_or_default());
         let directory = Path::new(directory);
         let (provider, state) = if directory.ends_with("docker") {
-            ("docker", container::state(directory))
+            ("docker", container::state(directory).unwrap_or("unreachable"))
         } else {
             ("qemu", qemu::state(directory))
         };
@@ -175,19 +182,19 @@ fn port(flags: &Parsed) -> Result<()> {
     let project = Project::load(None, true)?;
     let machine = project.single(flags.operands.first())?;
     ensure!(
-        qemu::is_alive(&machine.directory),
-        "{} is not a running virtual machine",
+        matches!(machine.state()?, "running" | "paused"),
+        "{} is not running: start it with `up`",
         machine.name
     );
-    let state = qemu::recorded(&machine.directory)?;
-    let pairs = state["ports"]
-        .as_array()
-        .into_iter()
-        .flatten()
-        .map(|pair| [pair[0].to_string(), pair[1].to_string()]);
-    let pairs: Vec<_> = pairs
-        .filter(|[guest, _]| flags.get("guest").is_none_or(|wanted| wanted == guest))
-        .collect();
+
+    let mut pairs = if machine.is_container() {
+        container::ports(&machine.directory)?
+    } else {
+        let state = qemu::recorded(&machine.directory)?;
+        let pairs = state["ports"].as_array().into_iter().flatten();
+        pairs.map(|pair| [pair[0].to_string(), pair[1].to_string()]).collect()
+    };
+    pairs.retain(|[guest, _]| flags.get("guest").is_none_or(|wanted| wanted == guest));
     ensure!(!pairs.is_empty(), "no such port is forwarded");
     for [guest, host] in pairs {
         ui::record(&machine.name, "forwarded_port", &[&guest, &host]);
@@ -196,6 +203,21 @@ fn port(flags: &Parsed) -> Result<()> {
         } else {
             format!("{guest:>6} (guest) => {host} (host)")
         });
+    }
+    Ok(())
+}
+
+fn provider(flags: &Parsed) -> Result<()> {
+    let project = Project::load(None, true)?;
+    let machine = project.single(flags.operands.first())?;
+    ui::record(&machine.name, "provider-name", &[machine.provider()]);
+    ui::print(machine.provider());
+
+    if flags.on("usable") && machine.is_container() {
+        host::output(host::isopod()?.arg("info"))?;
+    } else if flags.on("usable") {
+        let qemu = format!("qemu-system-{}", std::env::consts::ARCH);
+        host::output(std::process::Command::new(qemu).arg("--version"))?;
     }
     Ok(())
 }

@@ -45,7 +45,10 @@ pub(super) const COMMANDS: &[Action] = &[
         flags: &[WITH],
         ..on_machines(&["provision"], "Run the provisioners", |(), flags| {
             let selection = Selection { forced: Some(true), only: only(&flags) };
-            each(&flags, "provision", &|it| {
+            let project = Project::load(None, false)?;
+            let machines = project.select(&flags.operands)?;
+            selection.check(&machines)?;
+            each_of(&machines, "provision", &|it| {
                 if it.id().is_some() {
                     it.validate().and_then(|()| provision::run(it, &selection))
                 } else {
@@ -101,12 +104,27 @@ pub(super) fn each(
     command: &str,
     action: &dyn Fn(&Machine<'_>) -> Result<()>,
 ) -> Result<()> {
-    for machine in Project::load(None, false)?.select(&flags.operands)? {
+    let project = Project::load(None, false)?;
+    let mut machines = project.select(&flags.operands)?;
+    // A later machine may use an earlier one to its end.
+    if matches!(command, "halt" | "destroy") {
+        machines.reverse();
+    }
+    each_of(&machines, command, action)
+}
+
+/// Like [`each`], for machines that are selected already.
+pub(super) fn each_of(
+    machines: &[Machine<'_>],
+    command: &str,
+    action: &dyn Fn(&Machine<'_>) -> Result<()>,
+) -> Result<()> {
+    for machine in machines {
         let run = || {
             let _lock = machine.lock()?;
-            triggers::fire(&machine, "before", command)?;
-            action(&machine)?;
-            triggers::fire(&machine, "after", command)
+            triggers::fire(machine, "before", command)?;
+            action(machine)?;
+            triggers::fire(machine, "after", command)
         };
         run().context(machine.name.clone())?;
     }
@@ -154,12 +172,16 @@ fn confirm(name: &str, flags: &Parsed) -> Result<()> {
     Ok(())
 }
 
+/// Returns the operands before `--` and those after it.
+pub(super) fn split_operands(flags: &Parsed) -> (&[String], &[String]) {
+    let words = crate::WORDS.get().into_iter().flatten();
+    let trailing = words.skip_while(|word| *word != "--").skip(1).count();
+    flags.operands.split_at(flags.operands.len() - trailing)
+}
+
 fn ssh(flags: &Parsed) -> Result<()> {
     let project = Project::load(None, true)?;
-    let words = crate::WORDS.get().into_iter().flatten();
-    let (names, trailing) = flags
-        .operands
-        .split_at(flags.operands.len() - words.skip_while(|word| *word != "--").skip(1).count());
+    let (names, trailing) = split_operands(flags);
     let machine = project.single(names.first())?;
     let has_terminal = flags.on("tty")
         || std::io::stdin().is_terminal() && std::io::stdout().is_terminal() && !flags.on("no-tty");
@@ -204,6 +226,6 @@ fn openssh(machine: &Machine<'_>, arguments: &[String]) -> Result<i32> {
     host::status(ssh.arg(format!("{}@{}", target.user, target.host)).args(arguments))
 }
 
-fn exit_with(status: i32) -> Result<()> {
+pub(super) fn exit_with(status: i32) -> Result<()> {
     if status == 0 { Ok(()) } else { Err(isopod_vagrantfile::Error::Exit(status).into()) }
 }

@@ -1,6 +1,7 @@
 //! The commands, by family.
 
 mod boxes;
+mod containers;
 mod inspect;
 mod machines;
 mod snapshots;
@@ -15,6 +16,7 @@ pub(crate) fn all() -> Vec<&'static Action> {
     [
         up::COMMANDS,
         machines::COMMANDS,
+        containers::COMMANDS,
         inspect::COMMANDS,
         snapshots::COMMANDS,
         boxes::COMMANDS,

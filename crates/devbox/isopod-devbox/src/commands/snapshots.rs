@@ -145,7 +145,7 @@ fn names_on(disk: &Path) -> Result<Vec<String>> {
 }
 
 fn save(machines: &[Machine<'_>], name: &str) -> Result<()> {
-    let running: Vec<_> = machines.iter().filter(|it| it.state() == "running").collect();
+    let running = crate::project::running(machines)?;
     for machine in &running {
         // A guest that no longer answers is one that its user may well want to save.
         if let Err(error) = flush(machine) {

@@ -3,7 +3,7 @@
 use anyhow::{Context, Result};
 use isopod_command::{Command, Flag, Parsed, boolean, text};
 
-use super::machines::{FORCE, WITH, each, only};
+use super::machines::{FORCE, WITH, each_of, only};
 use super::{Action, on_machines};
 use crate::folders::{self, Folder};
 use crate::project::{Machine, Project};
@@ -54,6 +54,7 @@ fn up(flags: &Parsed) -> Result<()> {
     let mut machines = project.select(&flags.operands)?;
     machines.retain(|machine| machine.config.autostart || !flags.operands.is_empty());
     machines.iter().try_for_each(Machine::validate_settings)?;
+    selection(flags).check(&machines)?;
 
     // The members of a cluster wait for each other.
     let is_member =
@@ -142,13 +143,17 @@ fn note_ignored(machine: &Machine<'_>) {
 }
 
 fn reload(flags: &Parsed) -> Result<()> {
-    each(flags, "reload", &|machine| {
-        if machine.id().is_none() {
+    let project = Project::load(None, false)?;
+    let machines = project.select(&flags.operands)?;
+    selection(flags).check(&machines)?;
+
+    each_of(&machines, "reload", &|machine| {
+        if machine.state()? == "not_created" {
             machine.say("The machine is not created.");
             return Ok(());
         }
         machine.validate()?;
-        lifecycle::halt(machine, flags.on("force"))?;
+        lifecycle::halt_for_reload(machine, flags.on("force"))?;
 
         let mut machine = machine.project.machine(&machine.name)?;
         storage::migrate(&mut machine)?;

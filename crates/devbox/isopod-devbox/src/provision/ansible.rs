@@ -11,14 +11,14 @@ use serde_json::Value;
 
 use crate::guest::Guest;
 use crate::host;
-use crate::project::Machine;
+use crate::project::{self, Machine};
 
 const GALAXY_COMMAND: &str =
     "ansible-galaxy install --role-file=%{role_file} --roles-path=%{roles_path} --force";
 
 pub(super) fn on_host(machine: &Machine<'_>, settings: &Settings) -> Result<()> {
     let mut hosts = Vec::new();
-    for other in machine.project.select(&[])?.iter().filter(|other| other.state() == "running") {
+    for other in project::running(&machine.project.select(&[])?)? {
         let target = other.ssh_target()?;
         let key = quote(&other.key_files()?[0].to_string_lossy());
         let mut connection = format!("ansible_host=127.0.0.1 ansible_port={}", target.port);
@@ -69,7 +69,12 @@ pub(super) fn on_host(machine: &Machine<'_>, settings: &Settings) -> Result<()> 
 
 pub(super) fn in_guest(guest: &Guest<'_>, settings: &Settings) -> Result<()> {
     const INVENTORY: &str = "/tmp/vagrant_ansible_local_inventory";
-    let hosts = [(guest.machine.name.clone(), "ansible_connection=local".to_owned())];
+    // As in Vagrant, the other machines are listed by name, whether or not they run.
+    let host = |name: &String| {
+        let connection = if *name == guest.machine.name { "ansible_connection=local" } else { "" };
+        (name.clone(), connection.to_owned())
+    };
+    let hosts: Vec<_> = guest.machine.project.names.iter().map(host).collect();
     guest.session.write_file(INVENTORY, &mut inventory(&hosts, settings)?.as_bytes())?;
     if settings.get("install") != false {
         let install = "(apt-get update && apt-get install -y ansible) || dnf install -y ansible-core || apk add ansible";

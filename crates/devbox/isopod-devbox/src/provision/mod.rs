@@ -2,19 +2,23 @@
 
 mod ansible;
 pub(crate) mod cluster;
+mod docker;
 mod shell;
 pub(crate) mod triggers;
 
 use std::path::Path;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use isopod_ssh::quote;
-use isopod_vagrantfile::{Provisioner, Settings, text, texts};
-use serde_json::Value;
+use isopod_vagrantfile::Provisioner;
 
 use crate::guest::Guest;
 use crate::project::Machine;
 use crate::{host, lifecycle};
+
+/// The types of provisioner that Vagrant knows without plugins.
+const VAGRANT_TYPES: &str = "ansible ansible_local cfengine chef_apply chef_client chef_solo \
+    chef_zero container docker file podman puppet puppet_server salt shell";
 
 /// The provisioners that a command asks for.
 #[derive(Default)]
@@ -23,6 +27,25 @@ pub(crate) struct Selection {
     pub(crate) forced: Option<bool>,
     /// Names or types.
     pub(crate) only: Vec<String>,
+}
+
+impl Selection {
+    /// Refuses a `--provision-with` that is neither a name in the Vagrantfile nor a list of types.
+    pub(crate) fn check(&self, machines: &[Machine<'_>]) -> Result<()> {
+        let provisioners = || machines.iter().flat_map(|machine| &machine.config.provisioners);
+        if provisioners().filter_map(|it| it.name.as_ref()).any(|name| self.only.contains(name)) {
+            return Ok(());
+        }
+
+        for word in &self.only {
+            ensure!(
+                VAGRANT_TYPES.split(' ').any(|kind| kind == word)
+                    || provisioners().any(|it| it.kind == *word),
+                "--provision-with: {word} is neither the name nor the type of a provisioner"
+            );
+        }
+        Ok(())
+    }
 }
 
 pub(crate) fn run(machine: &Machine<'_>, selection: &Selection) -> Result<()> {
@@ -63,7 +86,7 @@ fn run_one(machine: &Machine<'_>, provisioner: &Provisioner) -> Result<()> {
         "ansible" => ansible::on_host(machine, settings)?,
         "ansible_local" => ansible::in_guest(&guest, settings)?,
         "cluster" => cluster::run(&guest, settings)?,
-        "docker" => guest.succeed(&docker_script(settings), true)?,
+        "docker" => guest.provision(&docker::script(settings), true)?,
         _ => {}
     }
     if provisioner.kind == "reload" || settings.get("reboot") == true {
@@ -93,37 +116,4 @@ pub(crate) fn upload(guest: &Guest<'_>, source: &Path, destination: &str) -> Res
         guest.succeed(&format!("mkdir -p {}", quote(parent)), false)?;
     }
     Ok(guest.session.upload_with_modes(source, &destination)?)
-}
-
-fn docker_script(settings: &Settings) -> String {
-    let mut lines = vec!["set -e; command -v docker >/dev/null || { echo 'install docker in the guest first'; exit 1; }".to_owned()];
-    for (call, arguments) in &settings.calls {
-        let first = arguments.first().and_then(text).unwrap_or_default();
-        let options = arguments.get(1).unwrap_or(&Value::Null);
-        let option = |name: &str| text(&options[name]).unwrap_or_default();
-        match call.as_str() {
-            "images=" | "pull_images" => lines.extend(
-                arguments
-                    .iter()
-                    .flat_map(texts)
-                    .map(|image| format!("docker pull {}", quote(&image))),
-            ),
-            "build_image" => {
-                lines.push(format!("docker build {} {}", option("args"), quote(&first)))
-            }
-            "run" => {
-                let name = quote(&first.replace(['/', ':'], "-"));
-                let image = quote(&text(&options["image"]).unwrap_or(first));
-                let mode = if options["daemonize"] == false { "" } else { "-d" };
-                let restart = text(&options["restart"]).unwrap_or_else(|| "always".to_owned());
-                let flags = format!("--name {name} {mode} --restart={restart} {}", option("args"));
-                lines.push(format!(
-                    "docker start {name} 2>/dev/null || docker run {flags} {image} {}",
-                    option("cmd")
-                ));
-            }
-            other => lines.push(format!("echo {} is not supported; exit 1", quote(other))),
-        }
-    }
-    lines.join("\n")
 }

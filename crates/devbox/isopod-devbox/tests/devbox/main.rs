@@ -2,6 +2,7 @@
 #![allow(clippy::unwrap_used, reason = "tests")]
 
 mod boxes;
+mod containers;
 mod fixture;
 mod guests;
 mod machines;
