@@ -240,7 +240,10 @@ impl View<'_> {
     fn task_page(&self, parameters: &Parameters) -> Result<Vec<Value>, Refusal> {
         let number = |name: &str, default: usize| {
             let invalid = |_| Refusal::Invalid(format!("{name}: expected a number"));
-            parameters.get(name).map_or(Ok(default), |text| text.parse().map_err(invalid))
+            let Some(text) = parameters.get(name) else { return Ok(default) };
+            // Mesos converts to an unsigned number, so clients send `limit=-1` for all tasks.
+            let number = text.parse::<i64>().map_err(invalid);
+            number.map(|number| usize::try_from(number).unwrap_or(usize::MAX))
         };
         let is_selected = |key: &TaskKey| {
             parameters.get("framework_id").is_none_or(|id| *id == key.framework)

@@ -41,6 +41,8 @@ fn the_endpoints_have_mesos_older_model() {
         ("/slaves?slave_id=n1", "/slaves/0/attributes", json!({"rack": "r1"})),
         ("/frameworks?framework_id=other", "/frameworks", json!([])),
         ("/tasks", "/tasks/0/labels/0/key", json!("k")),
+        ("/tasks?order=asc&limit=-1", "/tasks/0/labels/0/key", json!("k")),
+        ("/tasks?limit=0", "/tasks", json!([])),
         ("/tasks?offset=1", "/tasks", json!([])),
         ("/roles", "/roles/0/frameworks", json!(["f"])),
         ("/metrics/snapshot", "/master~1cpus_percent", json!(0.0625)),
