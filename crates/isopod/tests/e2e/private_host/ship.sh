@@ -37,17 +37,19 @@ serves two one two
 [ "$(wc -c </run/sent)" -lt 200000 ]
 is '' isopod ps -aq
 
-# The server has the files of the last two releases, whatever happens to them here.
+# The server has the files of its releases, whatever happens to them here.
 echo three >site/text
 isopod up -H ssh://server.test
 serves two three two
-is 3 copies
+is 4 copies
 rm -r site key
 remote rollback
 serves two one two
 
-# A rollback whose files are gone changes nothing.
+# A prune leaves them, and a rollback whose files are gone changes nothing.
 remote volume prune --all --force
+is 4 copies
+remote volume ls -q -f dangling=true | while read -r name; do remote volume rm "$name" </dev/null; done
 fails "lacks this release's copy" remote rollback
 serves two one two
 

@@ -34,8 +34,8 @@ VERSION=3 START='ls /no-database' fails 'no-database: No such file' isopod up -d
 VERSION=3 START='sleep 9999' fails 'not ready in time' isopod up -d --wait-timeout 1
 is shop-web-1 names
 
-# An `up` that is killed leaves its standby, which the next one removes.
-VERSION=3 START='sleep 9999' isopod up -d &
+# A `compose up` that is killed leaves its standby, which the next `up` removes.
+VERSION=3 START='sleep 9999' isopod compose up -d &
 await is true isopod inspect -f '{{.State.Running}}' shop-web-1.standby
 kill -KILL $!
 wait $! || :
