@@ -24,9 +24,9 @@ pub(crate) struct Task {
     pub(crate) goal: Goal,
     /// The application's inventory after a success.
     pub(crate) inventory: Option<Inventory>,
-    /// The services that had containers before, and those of them that were not running.
+    /// The services that had containers before, and those of them that had ended by themselves.
     pub(crate) present: BTreeSet<String>,
-    pub(crate) idle: BTreeSet<String>,
+    pub(crate) completed: BTreeSet<String>,
 }
 
 /// A state to bring the containers to.

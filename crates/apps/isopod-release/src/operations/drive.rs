@@ -115,8 +115,9 @@ impl Worker<'_> {
 
         // The user's --wait-timeout may be the very cause of the failure.
         let flags = Options { wait_timeout_s: None, ..task.goal.options.clone() };
-        let has_run = |name: &String| task.present.contains(name) && !task.idle.contains(name);
-        let mut goal = self.return_to(release, has_run, flags)?;
+        // One that had completed may be a job that nobody waits for.
+        let returns = |name: &String| task.present.contains(name) && !task.completed.contains(name);
+        let mut goal = self.return_to(release, returns, flags)?;
 
         let attempted = application.releases.last().into_iter().flat_map(|it| &it.services);
         // A failed job's container stays, for its logs.

@@ -196,14 +196,12 @@ impl Worker<'_> {
         self.engine.check_goal(&goal).await?;
         let (model, services) = self.result_of(&application, survey, &goal, &replicas, origin)?;
 
-        let idle = survey
-            .iter()
-            .filter(|(_, it)| matches!(it.health, Health::Completed | Health::Stopped));
+        let completed = survey.iter().filter(|(_, it)| it.health == Health::Completed);
         let task = Task {
             goal,
             inventory,
             present: survey.keys().cloned().collect(),
-            idle: idle.map(|(name, _)| name.clone()).collect(),
+            completed: completed.map(|(name, _)| name.clone()).collect(),
         };
         // A release that fails may have written to its volumes too.
         if let Some(inventory) = &task.inventory {

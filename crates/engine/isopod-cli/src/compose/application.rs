@@ -7,8 +7,8 @@ use std::path::PathBuf;
 use anyhow::{Context, Result, anyhow, bail};
 use isopod_base::times::Timestamp;
 use isopod_client::api::apps::{
-    self, Author, Bind, Inventory, Lock, Lookup, Message, Operation, Options, Outcome, Submission,
-    Volume,
+    self, Author, Bind, Inventory, Lock, Lookup, Message, Operation, Options, Outcome, Place,
+    Submission, Volume,
 };
 use isopod_client::{ClientError, Endpoint};
 use isopod_command::output::sanitize;
@@ -75,9 +75,26 @@ fn inventory(session: &Session, project: &Project, files: &[PathBuf]) -> Result<
     })
 }
 
-/// Reports whether the engine keeps records of applications, and runs their releases.
-pub(super) async fn is_supported(session: &Session, name: &str) -> Result<bool> {
-    Ok(!matches!(session.client.apps().find(name).await?, Lookup::Unsupported))
+/// Returns the place of an application, or `None` if the engine keeps no records.
+pub(super) async fn place(session: &Session, name: &str) -> Result<Option<Place>> {
+    Ok(match session.client.apps().find(name).await? {
+        Lookup::Unsupported => None,
+        Lookup::Unknown => Some(Place::Engine),
+        Lookup::Known(application) => Some(application.place),
+    })
+}
+
+/// Fails if `move` has taken an application away since its place was read, as it may during a
+/// build. Its data on this engine is then out of date.
+pub(super) async fn check_not_moved(
+    session: &Session,
+    name: &str,
+    was: &Option<Place>,
+) -> Result<()> {
+    if *was == Some(Place::Engine) && place(session, name).await? != *was {
+        bail!("{name} has just been moved: run the command again");
+    }
+    Ok(())
 }
 
 /// Waits for the application's lock, if the engine has one, for a command that changes containers.

@@ -60,7 +60,7 @@ async fn run(session: Rc<Session>, flags: Parsed) -> Result<i32> {
 
     let console = Console::new(&flags);
     let name = &present.name;
-    if !application::is_supported(&session, name).await? {
+    if application::place(&session, name).await?.is_none() {
         let lacks = "this engine or socket keeps no history";
         ensure!(to.is_none() && !flags.on("cancel"), "{lacks}: it can only undo the last `up`");
         undo_last_up(&session, &flags, &present, &named).await?;

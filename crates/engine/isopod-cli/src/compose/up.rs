@@ -273,7 +273,8 @@ async fn run(
     let console = Console { started: Some(sender), ..Console::new(&flags) };
     let mut executor = console.executor(&session, &project, &flags)?;
     let is_attached = !options.no_start && !flags.on("detach") && !options.wait;
-    let is_owned = application::is_supported(&session, &project.name).await?;
+    let place = application::place(&session, &project.name).await?;
+    let is_owned = place.is_some();
     let draft =
         is_owned.then(|| Draft::new(&session, &project, &files, &executor, &options, &flags));
     let is_release = mode == Mode::Release && !options.no_start;
@@ -299,6 +300,7 @@ async fn run(
     }
     let images = Images::new(&session, &project, &flags);
     ensure_images(&executor, &services, &image_options(&flags)?, &images).await?;
+    application::check_not_moved(&session, &project.name, &place).await?;
 
     let renews_dependencies = flags.on("always-recreate-deps");
     match draft {
@@ -318,6 +320,7 @@ async fn run(
         }
         Some(draft) => {
             let lock = application::lock(&session, &project.name, "compose up").await?;
+            application::check_not_moved(&session, &project.name, &place).await?;
             let plan = plan_up(&executor, &options, renews_dependencies).await?;
             let executed = executor.execute(&plan).await;
             drop(lock);
