@@ -283,6 +283,42 @@ async fn an_exit_while_the_engine_is_dead_is_found() {
     engine.kill();
 }
 
+/// Whichever step of recovery fails, the container is watched, or it is reported as exited and can be
+/// started again.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn recovery_ends_in_a_settled_state() {
+    skip_unless_possible!("recovery_ends_in_a_settled_state");
+    let directory = directories().await;
+    // Release builds have no fail points.
+    let points = failpoint::ERROR_POINTS.iter().copied().filter(|_| cfg!(debug_assertions));
+    for point in points.map(Some).chain([None]) {
+        for is_dead in [true, false] {
+            let mut engine = Process::start(directory.path(), None);
+            let id = engine.ask("create one sleep 1000");
+            assert_eq!(engine.ask("start one"), "started");
+            let running = engine.expect_state("one", "running");
+            let pid: i32 = running.rsplit(' ').next().unwrap().parse().unwrap();
+            engine.kill();
+
+            kill_process(supervisor_of(directory.path(), &id));
+            if is_dead {
+                kill_process(pid);
+            }
+            let mut engine = Process::start(directory.path(), point);
+            if !is_dead && matches!(point, None | Some("recover.record")) {
+                assert_eq!(engine.ask("state one"), running);
+                assert_eq!(engine.ask("kill one"), "killed");
+            }
+
+            engine.expect_state("one", "exited");
+            assert_eq!(engine.ask("start one"), "started", "{point:?}, dead: {is_dead}");
+            assert_eq!(engine.ask("remove one"), "removed");
+            assert_nothing_left(directory.path());
+            engine.kill();
+        }
+    }
+}
+
 /// Its end does not wait for the disk: here nothing of it arrived there.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_removed_itself_is_removed_again_after_a_power_cut() {

@@ -165,6 +165,35 @@ async fn a_broken_upload_resumes_or_begins_anew() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn an_upload_that_cannot_be_resumed_begins_again() {
+    // The answers to the status request, to a PATCH with a range, and to the closing PUT.
+    for (status, ranged, closing) in [(405, 202, 201), (204, 416, 202), (204, 400, 200)] {
+        let is_cut = Mutex::new(false);
+        let server = Server::start(move |seen| {
+            let answer = |status| Act::status(status).header("Location", "/v2/a/blobs/uploads/1");
+            match seen.method.as_str() {
+                "HEAD" => Act::status(404),
+                "POST" => answer(202),
+                "PATCH" if !std::mem::replace(&mut *is_cut.lock().unwrap(), true) => Act::silence(),
+                "PATCH" if seen.header("content-range").is_some() => answer(ranged),
+                "PATCH" => answer(if seen.body.len() == 3_000_000 { 202 } else { 400 }),
+                "GET" if seen.target != "/v2/" => answer(status).header("Range", "0-999"),
+                "PUT" => Act::status(closing),
+                _ => Act::ok(""),
+            }
+        })
+        .await;
+
+        let content = noise(3_000_000, 9);
+        let blob = layer(&content);
+        let pushed =
+            repository(&server.name("a")).push_blob(&blob, Arc::new(content), &[], None).await;
+        assert_eq!(pushed.unwrap(), Pushed::Uploaded, "{status} {ranged}");
+        assert_eq!(server.count("POST", ""), 2);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn chunks_shrink_when_they_are_too_large() {
     let kept: Mutex<usize> = Mutex::new(0);
     let server = Server::start(move |seen| {
