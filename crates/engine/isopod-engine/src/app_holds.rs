@@ -21,15 +21,26 @@ struct HoldFile {
 pub(crate) struct AppHolds {
     image_ids: BTreeSet<String>,
     volumes: BTreeSet<String>,
-    /// Whether a file was not understood. Then everything is held.
+    /// Whether something could not be read or understood. Then everything is held.
     holds_all: bool,
 }
 
 impl AppHolds {
     pub(crate) fn read(data_root: &Path) -> Self {
+        let directory = data_root.join("apps");
+        let listed: std::io::Result<Vec<_>> =
+            std::fs::read_dir(&directory).and_then(Iterator::collect);
+        let applications = match listed {
+            Ok(applications) => applications,
+            Err(error) if error.kind() == ErrorKind::NotFound => Vec::new(),
+            Err(error) => {
+                tracing::warn!(path = %directory.display(), %error, "cannot list the applications, so no image or volume is pruned");
+                return Self { holds_all: true, ..Self::default() };
+            }
+        };
+
         let mut holds = Self::default();
-        for application in std::fs::read_dir(data_root.join("apps")).into_iter().flatten().flatten()
-        {
+        for application in applications {
             let path = application.path().join("holds.json");
             let bytes = match std::fs::read(&path) {
                 Err(error)
