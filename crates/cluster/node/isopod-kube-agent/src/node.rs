@@ -16,9 +16,9 @@ use isopod_base::Backoff;
 use isopod_base::times::Timestamp;
 use isopod_kube_client::{Error, Patch, Resource};
 use isopod_kube_types::coordination::{Lease, LeaseSpec};
-use isopod_kube_types::core::{EventType, Node};
+use isopod_kube_types::core::{EventType, Node, Taint, TaintEffect};
 use isopod_kube_types::meta::{ObjectMeta, OwnerReference};
-use isopod_kube_types::{Json, Kind, Meta, MicroTime, PartialObject};
+use isopod_kube_types::{Json, Kind, Meta, MicroTime, merge_patch};
 pub(crate) use machine::{FileSystem, Machine, meminfo};
 pub(crate) use pressure::relieve_pressure;
 pub(crate) use revocation::follow_revocation;
@@ -29,17 +29,43 @@ pub(crate) use wireguard::forbid_plaintext;
 use crate::agent::Agent;
 use crate::api;
 
-const LEASE_DURATION_S: i64 = 40;
-const RENEW_INTERVAL: Duration = Duration::from_secs(10);
+/// The kubelet's timing.
+const USUAL_LEASE: LeaseTiming = LeaseTiming {
+    duration_s: 40,
+    interval: Duration::from_secs(10),
+    timeout: Duration::from_secs(10),
+};
+/// The timing while the node runs pods of a compose project, which move when the Lease expires. It
+/// outlasts the change to another server.
+const SHORT_LEASE: LeaseTiming = LeaseTiming {
+    duration_s: 13,
+    interval: Duration::from_secs(2),
+    timeout: Duration::from_secs(4),
+};
+const PROJECT_LABEL: &str = "isopod.io/project";
 /// The interval at which the runtime's health is checked.
 const CHECK_INTERVAL: Duration = Duration::from_secs(10);
 const RETRY_FIRST: Duration = Duration::from_millis(100);
+/// The taint by which a cloud controller finds a new node. It removes the taint when it is done.
+const UNINITIALIZED_TAINT: &str = "node.cloudprovider.kubernetes.io/uninitialized";
+/// The annotation that tells a cloud controller which of the machine's addresses the node uses.
+const PROVIDED_IP_ANNOTATION: &str = "alpha.kubernetes.io/provided-node-ip";
 
 /// Returns the Node as it is registered, without its status.
 fn initial_node(agent: &Agent) -> Node {
     let options = &agent.options;
     let mut node = Node::default();
     node.spec.taints = options.taints();
+    node.spec.provider_id = options.provider_id.clone().unwrap_or_default();
+    if options.has_cloud_controller {
+        node.spec.taints.push(Taint {
+            key: UNINITIALIZED_TAINT.into(),
+            value: "true".into(),
+            effect: Some(TaintEffect::NoSchedule),
+            ..Taint::default()
+        });
+        node.metadata.annotations.insert(PROVIDED_IP_ANNOTATION, agent.host_ips.join(","));
+    }
 
     let metadata = &mut node.metadata;
     metadata.name = options.node_name.clone();
@@ -94,7 +120,7 @@ pub(crate) async fn report(agent: Arc<Agent>) {
             let node = match agent.node() {
                 Some(node) if is_registered => node,
                 None if is_registered => return Ok(false),
-                known => Arc::new(register(&agent, known.is_some()).await?),
+                known => Arc::new(register(&agent, known.as_deref()).await?),
             };
             is_registered = true;
             reporter.report(&agent, &node).await
@@ -117,10 +143,21 @@ pub(crate) async fn report(agent: Arc<Agent>) {
 }
 
 /// Creates the Node, or gives the existing one the configured labels.
-async fn register(agent: &Arc<Agent>, exists: bool) -> Result<Node, Error> {
+async fn register(agent: &Arc<Agent>, existing: Option<&Node>) -> Result<Node, Error> {
     let node = initial_node(agent);
-    let written = if exists {
-        let patch = PartialObject { metadata: node.metadata, ..PartialObject::default() }.to_json();
+    let written = if let Some(existing) = existing {
+        let mut updated = existing.clone();
+        updated.metadata.labels.extend(node.metadata.labels);
+        updated.metadata.annotations.extend(node.metadata.annotations);
+
+        let [known, given] = [&existing.spec.provider_id, &node.spec.provider_id];
+        if known.is_empty() {
+            updated.spec.provider_id.clone_from(given);
+        } else if !given.is_empty() && given != known {
+            tracing::warn!("provider-id has no effect: the Node has {known}, which cannot change");
+        }
+
+        let patch = merge_patch(existing, &updated).unwrap_or_else(|| serde_json::json!({}));
         agent.client.patch(&Resource::NODES.path(&agent.node_key()), Patch::Merge, &patch).await?
     } else {
         let earlier = agent.runtime.sandboxes(None).await.unwrap_or_default();
@@ -136,27 +173,37 @@ async fn register(agent: &Arc<Agent>, exists: bool) -> Result<Node, Error> {
     Ok(api::decode(written))
 }
 
+struct LeaseTiming {
+    duration_s: i64,
+    /// The pause between two renewals.
+    interval: Duration,
+    /// The time that one may take.
+    timeout: Duration,
+}
+
 /// Renews the Lease by which the control plane knows that the node is alive.
 pub(crate) async fn renew_lease(agent: Arc<Agent>) {
-    let mut backoff = Backoff::without_jitter(RETRY_FIRST, RENEW_INTERVAL / 5);
+    let mut backoff = Backoff::without_jitter(RETRY_FIRST, USUAL_LEASE.interval / 5);
     loop {
+        let has_project = agent.pods.list().iter().any(|pod| pod.label(PROJECT_LABEL).is_some());
+        let timing = if has_project { SHORT_LEASE } else { USUAL_LEASE };
         let renew = async {
-            let lease = lease(&*agent.node()?);
+            let lease = lease(&*agent.node()?, timing.duration_s);
             api::merge_or_create(&agent.client, &Resource::LEASES, &lease).await.ok()
         };
-        let is_renewed = matches!(timeout(RENEW_INTERVAL, renew).await, Ok(Some(())));
+        let is_renewed = matches!(timeout(timing.timeout, renew).await, Ok(Some(())));
         agent.has_lease.store(is_renewed, Ordering::Relaxed);
 
         if is_renewed {
             backoff.reset();
-            sleep(RENEW_INTERVAL).await;
+            sleep(timing.interval).await;
         } else {
             sleep(backoff.next_wait()).await;
         }
     }
 }
 
-fn lease(node: &Node) -> Lease {
+fn lease(node: &Node, duration_s: i64) -> Lease {
     let now_us = i64::try_from(Timestamp::now().nanos() / 1000).unwrap_or(i64::MAX);
     Lease {
         metadata: ObjectMeta {
@@ -165,7 +212,7 @@ fn lease(node: &Node) -> Lease {
         },
         spec: LeaseSpec {
             holder_identity: Some(node.name().into()),
-            lease_duration_seconds: Some(LEASE_DURATION_S),
+            lease_duration_seconds: Some(duration_s),
             renew_time: Some(MicroTime::from_micros(now_us)),
             ..LeaseSpec::default()
         },

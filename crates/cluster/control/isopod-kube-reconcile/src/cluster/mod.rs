@@ -2,6 +2,7 @@
 
 pub(crate) mod accounts;
 pub(crate) mod certificates;
+mod failover;
 pub(crate) mod garbage;
 pub(crate) mod namespace;
 pub(crate) mod node_lifecycle;

@@ -8,6 +8,7 @@ use isopod_kube_types::core::TaintEffect::{NoExecute, NoSchedule};
 use isopod_kube_types::core::{Node, Taint};
 use isopod_kube_types::{Condition, ConditionStatus, ConditionType, Meta, MicroTime, Time};
 
+use super::failover;
 use crate::change::{Change, keys};
 use crate::controller::Controller;
 use crate::object::Typed;
@@ -17,9 +18,9 @@ use crate::{Cache, Key, Millis, SECOND};
 pub(crate) const NODE_LIFECYCLE: Controller<Node, Option<Heartbeat>> =
     Controller::stateful("node-controller", reconcile).triggered_by(triggers);
 
-const LEASE_NAMESPACE: &str = "kube-node-lease";
-const NOT_READY: &str = "node.kubernetes.io/not-ready";
-const UNREACHABLE: &str = "node.kubernetes.io/unreachable";
+pub(super) const LEASE_NAMESPACE: &str = "kube-node-lease";
+pub(super) const NOT_READY: &str = "node.kubernetes.io/not-ready";
+pub(super) const UNREACHABLE: &str = "node.kubernetes.io/unreachable";
 const UNSCHEDULABLE: &str = "node.kubernetes.io/unschedulable";
 const OUT_OF_SERVICE: &str = "node.kubernetes.io/out-of-service";
 /// Kubernetes' default of `--unhealthy-zone-threshold`.
@@ -92,14 +93,22 @@ fn reconcile<'a>(plan: &mut Plan<'a>, node: &'a Node, heartbeat: &mut Option<Hea
         plan.wake(plan.now + OUTAGE_CHECK);
     }
     let may_evict = !is_spared && cache.every().any(is_ready);
-    let taints = taints(node, readiness, may_evict, plan.time());
+    let is_silent =
+        !is_spared && failover::is_silent(plan, node, heartbeat.lease_renewed, heartbeat.seen);
+    let mut taints = taints(node, readiness, may_evict, plan.time());
+    failover::set_taint(&mut taints, is_silent);
     if taints != node.spec.taints {
         plan.update(node, |new| new.spec.taints = taints);
+    }
+    if is_silent {
+        failover::evict(plan, node);
     }
 
     // The node cannot say so itself, and Services must stop sending its pods traffic.
     if is_unknown {
-        for pod in cache.pods_on(node.name()).into_iter().filter(|pod| pod.is_ready()) {
+        let stays = |pod: &&_| !(is_silent && failover::is_stateless(pod));
+        for pod in cache.pods_on(node.name()).into_iter().filter(|pod| pod.is_ready()).filter(stays)
+        {
             let mut status = pod.status.clone();
             status.conditions.set(Condition::new(Ready, false, "", ""), plan.time());
             plan.set_status(pod, &status);

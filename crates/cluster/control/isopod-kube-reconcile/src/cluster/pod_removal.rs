@@ -4,7 +4,8 @@ use isopod_kube_types::Meta;
 use isopod_kube_types::core::{Namespace, Node, PodPhase, Taint, TaintEffect};
 use isopod_kube_types::lean::Pod;
 
-use super::node_lifecycle::is_out_of_service;
+use super::failover;
+use super::node_lifecycle::{NOT_READY, UNREACHABLE, is_out_of_service};
 use crate::change::{Change, keys};
 use crate::controller::Controller;
 use crate::object::Typed;
@@ -46,7 +47,11 @@ fn pods_of_node(cache: &Cache, change: &Change<'_>) -> Vec<Key> {
 fn evicting_taints<'a>(cache: &'a Cache, pod: &Pod) -> impl Iterator<Item = &'a Taint> + use<'a> {
     let node = cache.object::<Node>("", &pod.spec.node_name);
     let taints = node.into_iter().flat_map(|node| &node.spec.taints);
-    taints.filter(|taint| taint.effect == Some(TaintEffect::NoExecute))
+    let waits_for_node = failover::is_stateful(pod);
+    taints.filter(move |taint| {
+        let is_outage = taint.key == NOT_READY || taint.key == UNREACHABLE;
+        taint.effect == Some(TaintEffect::NoExecute) && !(is_outage && waits_for_node)
+    })
 }
 
 /// The first toleration that matches a taint says how long the pod may stay, and the shortest of

@@ -1,6 +1,7 @@
 //! Scenarios that must converge, and keep their invariants, under every seed.
 
 mod attachment;
+mod failover;
 mod helm;
 mod server;
 mod typed;
