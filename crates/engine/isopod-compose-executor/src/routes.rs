@@ -117,7 +117,9 @@ fn check_references(project: &Project, service: &Service, route: &RouteSpec) -> 
             let actual = project.networks.get(key).and_then(|network| network.get("name"));
             key == name || actual.and_then(Node::as_str) == Some(name.as_str())
         };
-        if !joined.iter().any(is_named) && !(joined.is_empty() && name == "default") {
+        let is_joined =
+            if joined.is_empty() { name == "default" } else { joined.iter().any(is_named) };
+        if !is_joined {
             return fail("network", format!("the service is not on the network {name}"));
         }
     }
