@@ -1,4 +1,5 @@
-//! Rules for source files: unsafe code in one crate, a document on every module, bounded size.
+//! Rules for source files: unsafe code in one crate, a document on every module, bounded size, and
+//! skips that are counted.
 
 use std::path::{Path, PathBuf};
 
@@ -99,7 +100,31 @@ impl RustFile {
         if let Some(line) = self.first_untyped_line() {
             findings.push(format!("{path}:{line}: JSON indexed by name: use isopod-kube-types"));
         }
+        if let Some(line) = self.first_uncounted_skip() {
+            findings
+                .push(format!("{path}:{line}: a skip is only printed: call isopod_testkit::skip"));
+        }
         findings
+    }
+
+    /// Returns the number of the first line in test code that prints about a skip. The runner does
+    /// not read a test's output, so it would count that test as passed.
+    fn first_uncounted_skip(&self) -> Option<usize> {
+        let is_test_file = self.path.components().any(|part| part.as_os_str() == "tests")
+            || self.path.ends_with("tests.rs");
+        let start = if is_test_file { 0 } else { self.text.find("#[cfg(test)]")? };
+
+        let prints_skip = |at: &usize| {
+            let statement = self.text[*at..].split(';').next().unwrap_or_default();
+            let message = statement.split('"').nth(1).unwrap_or_default().to_lowercase();
+            let mut words = message.split(|c: char| !c.is_alphabetic());
+            words.any(|word| ["skip", "skips", "skipped", "skipping"].contains(&word))
+        };
+        let prints = ["print", "println"].map(|name| format!("{name}!("));
+        let calls = prints.iter().flat_map(|call| self.text[start..].match_indices(call.as_str()));
+        let first = calls.map(|(at, _)| start + at).filter(prints_skip).min()?;
+
+        Some(self.text[..first].matches('\n').count() + 1)
     }
 
     /// Returns the number of the first line that indexes JSON by name where types are required.
@@ -163,6 +188,27 @@ mod tests {
         assert_eq!(check(typed, &after("mod tests;")).len(), 1);
         assert!(check(&typed.replace("src", "tests"), indexed).is_empty());
         assert!(check(typed, "//! Doc.\nlet names = vec![\"a\"].join(&[\"b\"]);\n").is_empty());
+    }
+
+    #[test]
+    fn a_test_reports_its_skip_to_the_runner() {
+        let source = |call: &str, arguments: &str| format!("//! Doc.\n{call}!({arguments});\n");
+        let test = "crates/a/tests/a/b.rs";
+        for (call, arguments, findings) in [
+            ("eprintln", r#""SKIP: {test}: needs root""#, 1),
+            ("println", "\n    \"no docker, skipping\"\n", 1),
+            ("eprint", r#""{name} is skipped""#, 1),
+            ("eprintln", r#""seed {seed}", skip"#, 0),
+            ("format", r#""dd skip=3""#, 0),
+        ] {
+            assert_eq!(check(test, &source(call, arguments)).len(), findings, "{arguments}");
+        }
+
+        // The product may print the word, and its unit tests may not.
+        let printed = source("eprintln", r#""skipping a file""#);
+        assert!(check("crates/a/src/b.rs", &printed).is_empty());
+        let found = check("crates/a/src/b.rs", &format!("#[cfg(test)]\n{printed}"));
+        assert!(found[0].starts_with("crates/a/src/b.rs:3: a skip"), "{found:?}");
     }
 
     #[test]

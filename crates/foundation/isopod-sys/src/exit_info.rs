@@ -62,7 +62,10 @@ mod tests {
         match exit_status(pidfd.as_fd()) {
             Ok(status) => assert_eq!(status, Some(7 << 8)),
             Err(error) => {
-                eprintln!("SKIP: exit_status: this kernel has no PIDFD_GET_INFO: {error}")
+                isopod_testkit::skip(
+                    "exit_status",
+                    &format!("this kernel has no PIDFD_GET_INFO: {error}"),
+                );
             }
         }
     }

@@ -47,23 +47,20 @@ pub(crate) fn scenario(directory: &Path, kind: SnapshotterKind) {
     images.collect(&CollectPolicy::default()).unwrap();
 }
 
-/// Run by the test below in a process of its own.
-#[test]
-fn child() {
-    if let Some(directory) = std::env::var_os(DIRECTORY) {
-        let kind = match std::env::var_os(KIND) {
-            Some(_) => SnapshotterKind::Copy,
-            None => SnapshotterKind::Overlay,
-        };
-        scenario(directory.as_ref(), kind);
-    }
+/// Runs the scenario in the process that [`cut_at`] starts.
+fn child(directory: &Path) {
+    let kind = match std::env::var_os(KIND) {
+        Some(_) => SnapshotterKind::Copy,
+        None => SnapshotterKind::Overlay,
+    };
+    scenario(directory, kind);
 }
 
 /// Runs the scenario until it is cut off at a point.
 fn cut_at(point: &str, directory: &Path, kind: SnapshotterKind) {
     let mut command = Command::new(std::env::current_exe().unwrap());
     command
-        .args(["crash::child", "--exact", "--nocapture"])
+        .args(["crash::a_crash_at_any_step_loses_and_leaks_nothing", "--exact", "--nocapture"])
         .env(DIRECTORY, directory)
         .env("ISOPOD_FAIL_POINT", point)
         .stdout(Stdio::null())
@@ -113,6 +110,11 @@ fn lose_power(directory: &Path) -> usize {
 
 #[test]
 fn a_crash_at_any_step_loses_and_leaks_nothing() {
+    // This test is also the child's entry point. One of its own would count as a passed test.
+    if let Some(directory) = std::env::var_os(DIRECTORY) {
+        return child(directory.as_ref());
+    }
+
     cut_at_every_point("a_crash_at_any_step_loses_and_leaks_nothing", false);
 }
 
@@ -126,7 +128,7 @@ fn cut_at_every_point(test: &str, power: bool) {
         return;
     }
     if !cfg!(debug_assertions) {
-        eprintln!("SKIP: {test}: fail points are not in release builds");
+        isopod_testkit::skip(test, "fail points are not in release builds");
         return;
     }
     for kind in [SnapshotterKind::Overlay, SnapshotterKind::Copy] {

@@ -17,7 +17,7 @@ fn has(test: &str, program: &str) -> bool {
         .status()
         .is_ok();
     if !found {
-        eprintln!("SKIP: {test}: {program} is not installed");
+        isopod_testkit::skip(test, &format!("{program} is not installed"));
     }
     found
 }

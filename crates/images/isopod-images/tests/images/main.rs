@@ -1,5 +1,4 @@
 //! The store of images from outside: archives good and bad, crashes, and other people's tools.
-#![allow(clippy::print_stderr, reason = "a skipped test says so")]
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 mod archives;

@@ -11,6 +11,9 @@ use isopod_images::{MountOptions, SnapshotterKind, failpoint};
 use crate::crash::{archive, expected, scenario};
 use crate::support::{assert_clean, contents, is_root, load_one, open, open_under};
 
+const NAME: &str = "what_the_disk_has_at_any_moment_is_enough";
+/// Set in the child that looks at a disk: the fail point at which it was cut.
+const CUT_POINT: &str = "ISOPOD_TEST_POWER_POINT";
 /// Set in children: the file that is the disk.
 const DISK: &str = "ISOPOD_TEST_POWER_DISK";
 const DISK_BYTES: u64 = 48 << 20;
@@ -25,21 +28,13 @@ fn mount(disk: &Path) -> PathBuf {
 }
 
 /// Run in a process of its own: does everything, and is stopped somewhere on the way.
-#[test]
-fn before() {
-    if let Some(disk) = std::env::var_os(DISK) {
-        scenario(&mount(disk.as_ref()), SnapshotterKind::Overlay);
-    }
+fn before(disk: &Path) {
+    scenario(&mount(disk), SnapshotterKind::Overlay);
 }
 
 /// Run in a process of its own: looks at what the disk had.
-#[test]
-fn after() {
-    let Some(disk) = std::env::var_os(DISK) else {
-        return;
-    };
-    let directory = mount(disk.as_ref());
-    let point = std::env::var("ISOPOD_TEST_POWER_POINT").unwrap();
+fn after(disk: &Path, point: &str) {
+    let directory = mount(disk);
     let images = open_under(&directory, SnapshotterKind::Overlay, "after the cut");
     if images.snapshots().stat("container").unwrap().is_some() {
         // Recorded without waiting for its empty directories: they are made again.
@@ -60,12 +55,12 @@ fn after() {
     assert_eq!(contents(&images, &image), expected());
 }
 
-/// Starts one of the above.
-fn start(test: &str, disk: &Path, variable: &str, point: &str) -> Child {
+/// Starts the test again in a child, where it runs one of the above.
+fn start(disk: &Path, variable: &str, point: &str) -> Child {
     Command::new("setpriv")
         .args(["--pdeathsig", "KILL", "unshare", "--mount", "--propagation", "private"])
         .arg(std::env::current_exe().unwrap())
-        .args([test, "--exact", "--nocapture"])
+        .args([&format!("power::{NAME}"), "--exact", "--nocapture"])
         .env(DISK, disk)
         .env(variable, point)
         .stdout(Stdio::null())
@@ -100,13 +95,23 @@ fn await_stop(child: &mut Child, point: &str) {
 
 #[test]
 fn what_the_disk_has_at_any_moment_is_enough() {
-    const NAME: &str = "what_the_disk_has_at_any_moment_is_enough";
+    // This test is also its children's entry point. Ones of their own would count as passed tests.
+    if let Some(disk) = std::env::var_os(DISK) {
+        return match std::env::var(CUT_POINT) {
+            Ok(point) => after(disk.as_ref(), &point),
+            Err(_) => before(disk.as_ref()),
+        };
+    }
+
     if !is_root(NAME) {
         return;
     }
     let have = |tool: &str| Command::new(tool).arg("-V").output().is_ok();
     if !cfg!(debug_assertions) || !have("mkfs.ext4") || !Path::new("/dev/loop-control").exists() {
-        eprintln!("SKIP: {NAME}: needs fail points (no release build), mkfs.ext4 and loop devices");
+        isopod_testkit::skip(
+            NAME,
+            "needs fail points (no release build), mkfs.ext4 and loop devices",
+        );
         return;
     }
     for point in failpoint::POINTS {
@@ -115,12 +120,12 @@ fn what_the_disk_has_at_any_moment_is_enough() {
         File::create(&disk).unwrap().set_len(DISK_BYTES).unwrap();
         let made = Command::new("mkfs.ext4").args(["-q", "-F"]).arg(&disk).status().unwrap();
         assert!(made.success(), "mkfs.ext4: {made}");
-        let mut child = Stopped(start("power::before", &disk, "ISOPOD_STOP_POINT", point));
+        let mut child = Stopped(start(&disk, "ISOPOD_STOP_POINT", point));
         await_stop(&mut child.0, point);
         let cut = directory.path().join("cut");
         fs::copy(&disk, &cut).unwrap();
         drop(child);
-        let looked = start("power::after", &cut, "ISOPOD_TEST_POWER_POINT", point);
+        let looked = start(&cut, CUT_POINT, point);
         let looked = looked.wait_with_output().unwrap();
         let said = String::from_utf8_lossy(&looked.stderr);
         assert!(looked.status.success(), "cut at {point}: {said}");

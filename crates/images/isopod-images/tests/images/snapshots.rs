@@ -70,7 +70,10 @@ fn files_take_the_ids_of_a_user_namespace() {
         let mut line = [0; 1];
         let ready = std::io::Read::read_exact(child.stdout.as_mut().unwrap(), &mut line);
         if ready.is_err() {
-            eprintln!("SKIP: files_take_the_ids_of_a_user_namespace: no user namespaces here");
+            isopod_testkit::skip(
+                "files_take_the_ids_of_a_user_namespace",
+                "no user namespaces here",
+            );
             let _ = child.wait();
             return;
         }

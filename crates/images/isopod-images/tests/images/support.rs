@@ -11,12 +11,9 @@ use tempfile::TempDir;
 
 /// Whether this process may do what overlays need; says so if not.
 pub(crate) fn is_root(test: &str) -> bool {
-    let root = fs::metadata("/proc/self").is_ok_and(|meta| {
-        use std::os::unix::fs::MetadataExt;
-        meta.uid() == 0
-    });
+    let root = isopod_testkit::is_root();
     if !root {
-        eprintln!("SKIP: {test}: needs root");
+        isopod_testkit::skip(test, "needs root");
     }
     root
 }

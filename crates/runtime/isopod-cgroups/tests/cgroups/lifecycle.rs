@@ -2,8 +2,9 @@
 
 use isopod_cgroups::{Error, Manager, Mode, Paths};
 use isopod_oci::runtime::{LinuxCpu, LinuxHugepageLimit, LinuxNetwork, LinuxResources};
+use isopod_testkit::skip;
 
-use crate::sandbox::{Sandbox, skip};
+use crate::sandbox::Sandbox;
 
 #[test]
 fn groups_are_made_found_again_and_removed() {

@@ -6,7 +6,7 @@ use isopod_cgroups::{FreezerState, OomNews, SubGroup};
 use isopod_oci::runtime::{LinuxMemory, LinuxResources};
 use rustix::process::Signal;
 
-use crate::sandbox::{Sandbox, skip};
+use crate::sandbox::Sandbox;
 
 fn until(what: &str, mut condition: impl FnMut() -> bool) {
     let deadline = Instant::now() + Duration::from_secs(180);
@@ -149,8 +149,8 @@ fn running_out_of_memory_is_noticed() {
     });
     let mut events = sandbox.manager().oom_events().expect("watched");
     assert_eq!(events.read().expect("readable"), OomNews::Events(0));
-    // `tail` of an endless line keeps all of it.
-    sandbox.spawn("", "tail /dev/zero; exit 0");
+    // `tail` of an endless line keeps all of it. The ulimit protects the host if the limit fails.
+    sandbox.spawn("", "ulimit -v 1048576; tail /dev/zero; exit 0");
     // Reaching the limit is news too, but not yet an event.
     let deadline = Instant::now() + Duration::from_secs(180);
     loop {
@@ -158,10 +158,9 @@ fn running_out_of_memory_is_noticed() {
         let mut waited = [rustix::event::PollFd::new(&events, rustix::event::PollFlags::IN)];
         rustix::event::poll(&mut waited, Some(&timeout)).expect("waited");
         match events.read().expect("readable") {
-            OomNews::Events(0) if Instant::now() > deadline => {
-                return skip(NAME, "the kernel did not run out of memory in 180 s");
+            OomNews::Events(0) => {
+                assert!(Instant::now() < deadline, "the memory limit never triggered");
             }
-            OomNews::Events(0) => {}
             OomNews::Events(_) => break,
             OomNews::Ended => panic!("ended before the event"),
         }

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use isopod_cgroups::{Config, Driver, Error, Hierarchy, Manager, Mode};
 use isopod_oci::runtime::LinuxResources;
+use isopod_testkit::skip;
 
 static COUNT: AtomicU32 = AtomicU32::new(0);
 
@@ -42,7 +43,7 @@ impl Sandbox {
         Self::new(test).filter(|sandbox| {
             let v2 = sandbox.hierarchy.mode() == Mode::V2;
             if v2 {
-                skip(test, "needs version 1 hierarchies");
+                skip(test, "needs the hierarchies of cgroup v1");
             }
             !v2
         })
@@ -53,7 +54,7 @@ impl Sandbox {
         Self::new(test).filter(|sandbox| {
             let v2 = sandbox.hierarchy.mode() == Mode::V2;
             if !v2 {
-                skip(test, "needs a version 2 tree (runs in the virtual machine)");
+                skip(test, "needs the unified hierarchy of cgroup v2");
             }
             v2
         })
@@ -182,9 +183,4 @@ impl Drop for Sandbox {
             let _ = directory.parent().map(std::fs::remove_dir);
         }
     }
-}
-
-#[expect(clippy::print_stderr, reason = "a skipped test says so")]
-pub(crate) fn skip(test: &str, reason: &str) {
-    eprintln!("SKIP: {test}: {reason}");
 }

@@ -4,9 +4,10 @@ use std::process::{Command, Stdio};
 
 use isopod_cgroups::{Config, Driver, Error, Manager, SystemdError};
 use isopod_oci::runtime::{LinuxCpu, LinuxMemory, LinuxPids, LinuxResources};
+use isopod_testkit::skip;
 use rustix::process::Signal;
 
-use crate::sandbox::{Sandbox, skip};
+use crate::sandbox::Sandbox;
 
 fn config<'a>(
     path: &'a str,

@@ -135,18 +135,28 @@ pub fn parse(file: &str, text: &str) -> Result<Vec<Case>> {
 
 /// It gives up before [`COMMAND_SECONDS`] pass, so that it can say what it waited for. The pauses
 /// grow, because each attempt takes the processors from what it waits for.
+///
+/// A step such as `await A; B` has only the status of `B`. So a wait that gives up also notes that
+/// in the file [`FAILED_WAITS`], which fails the case.
 const AWAIT: &str = r#"#!/bin/sh
-deadline=$(($(date +%s) + 240))
+seconds=${AWAIT_SECONDS:-240}
+deadline=$(($(date +%s) + seconds))
 pause=0.05
 until sh -c "$*" >/dev/null 2>&1; do
     if [ "$(date +%s)" -ge "$deadline" ]; then
-        echo "not within 240 s: $*" >&2
-        exec sh -c "$*" >&2
+        echo "not within $seconds s: $*" >&2
+        sh -c "$*" >&2 && exit
+        status=$?
+        printf 'not within %s s: %s\n' "$seconds" "$*" >>"${ISOPOD_FAILED_WAITS:-/dev/null}"
+        exit $status
     fi
     sleep $pause
     case $pause in 0.05) pause=0.1 ;; 0.1) pause=0.2 ;; *) pause=0.5 ;; esac
 done
 "#;
+
+/// The variable that names the file in which `await` notes each wait that it gives up.
+const FAILED_WAITS: &str = "ISOPOD_FAILED_WAITS";
 
 /// Makes the tool `await COMMAND`, which waits until the command succeeds.
 pub fn install_await(directory: &Path) -> Result<()> {
@@ -201,6 +211,10 @@ impl Case {
                 text.replace(&format!("${{{key}}}"), value)
             })
         };
+        // Apart from `directory`, which cases list, archive and use as a build context.
+        let failed_waits =
+            tempfile::NamedTempFile::new().context("cannot make a file for await")?;
+
         for step in &self.steps {
             if let Some(done) = own(&step.command) {
                 done.with_context(|| format!("line {}: {}", step.line, step.command))?;
@@ -209,6 +223,7 @@ impl Case {
             let mut command = Command::new("sh");
             command.arg("-c").arg(&step.command).current_dir(directory);
             command.envs(environment.iter().map(|(key, value)| (*key, value)));
+            command.env(FAILED_WAITS, failed_waits.path());
             let output = match Limited::seconds(COMMAND_SECONDS).output(&mut command) {
                 Ok(output) => output,
                 Err(error) => bail!("line {}: {}: {error:#}", step.line, step.command),
@@ -216,6 +231,12 @@ impl Case {
             let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
             let (stdout, stderr) = (text(&output.stdout), text(&output.stderr));
             step.judge(output.status.code(), &stdout, &stderr, expand)?;
+
+            // A case may have hidden or emptied the temporary directory.
+            let given_up = std::fs::read_to_string(failed_waits.path()).unwrap_or_default();
+            if !given_up.is_empty() {
+                bail!("line {}: {}\n  {given_up}  stderr {stderr:?}", step.line, step.command);
+            }
         }
         Ok(())
     }
@@ -307,6 +328,30 @@ mod tests {
     fn a_name_is_there_once() {
         assert_eq!(all(&[("a", "== n\n$ x"), ("b", "== n\n$ x")]).expect("two names").len(), 2);
         assert!(all(&[("a", "== n\n$ x\n== n\n$ y")]).is_err());
+    }
+
+    #[test]
+    fn a_wait_that_gives_up_fails_its_case() -> Result<()> {
+        let directory = tempfile::tempdir()?;
+        install_await(directory.path())?;
+        let run = |step: &str| {
+            let cases = parse("f", &format!("== n\n$ {step}"))?;
+            cases[0].carry_out(directory.path(), &[("AWAIT_SECONDS", "0".into())], |_| None)
+        };
+
+        run("./await true; true")?;
+        // Only the last attempt succeeds.
+        run("./await 'test -e tried || { touch tried; false; }'")?;
+        for step in [
+            "./await false; true",
+            "./await false 2>/dev/null | cat",
+            "sh -c './await false' & wait",
+            "./await false\n? *",
+        ] {
+            let error = run(step).expect_err(step).to_string();
+            assert!(error.contains("not within 0 s: false"), "{error}");
+        }
+        Ok(())
     }
 
     #[test]
