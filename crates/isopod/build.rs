@@ -1,10 +1,14 @@
-//! Keeps the code and constants of a container's start together in the release binary.
+//! Gives the binary its version, and keeps the code and constants of a container's start together
+//! in the release binary.
 //!
 //! The kernel maps a file in windows of 64 KiB, one page fault each. Spread among the other parts,
 //! the runtime touches a third more of them, which shows in a process that lives for 6 ms.
 
+#[path = "../../xtask/src/stamp.rs"]
+mod stamp;
+
 use std::env;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 /// The crates that the runtime and the supervisor run.
 const CRATES: &str = "alloc compiler_builtins core hashbrown isopod_base isopod_cgroups \
@@ -13,6 +17,8 @@ const CRATES: &str = "alloc compiler_builtins core hashbrown isopod_base isopod_
 
 fn main() -> std::io::Result<()> {
     println!("cargo::rerun-if-changed=build.rs");
+    stamp::emit(Path::new("../.."));
+
     let variable = |name: &str| env::var(name).unwrap_or_default();
     // The default linkers, LLD and GNU ld, understand INSERT. Others, such as mold, may not.
     let flags = variable("CARGO_ENCODED_RUSTFLAGS");

@@ -6,12 +6,13 @@ mod graph;
 mod kube;
 mod size;
 mod sources;
+mod stamp;
 mod test;
 
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
-use anyhow::{Result, bail};
+use anyhow::{Context, Result, bail};
 
 const USAGE: &str = "\
 Usage: cargo xtask COMMAND
@@ -20,13 +21,14 @@ Commands:
   test    Build, check and test the workspace, an area or a crate. scripts/test installs what
           it needs first, and its --help lists the arguments.
   tidy    Check what the compiler does not: layers, areas, features, the dependency graph,
-          unsafe code, module documentation, file sizes, released items, disabled unit tests.
-          UPDATE_EXPECT=1 rewrites the golden graph.
+          unsafe code, module documentation, file sizes, released items, disabled unit tests,
+          uncounted skips. UPDATE_EXPECT=1 rewrites the golden graph.
   api DIR Print the public items of the crates in the checkout DIR. After a release, they
           go into xtask/golden/released-api.txt, which tidy checks.
   kube-schema DIR
           Print isopod-kube-schema's table of types. DIR holds checkouts of Kubernetes' api,
           apimachinery, apiextensions-apiserver and kube-aggregator at one release.
+  version Print the version and the commit that a build of these sources gets.
   size    Build the toolbox and print what each of its parts adds to the binary.
 ";
 
@@ -41,6 +43,7 @@ fn main() -> ExitCode {
         ["kube-schema", sources] => kube::render(Path::new(sources)).map(|text| print(&text)),
         ["api", checkout] => api::render(Path::new(checkout)).map(|text| print(&text)),
         ["size"] => size::report(&root()).map(|text| print(&text)),
+        ["version"] => version(),
         ["help" | "--help" | "-h"] => {
             print(USAGE);
             Ok(())
@@ -85,6 +88,13 @@ fn tidy() -> Result<()> {
         return Ok(());
     }
     bail!("{} findings\n  {}", findings.len(), findings.join("\n  "))
+}
+
+fn version() -> Result<()> {
+    let stamp = stamp::Stamp::find(&root(), env!("CARGO_PKG_VERSION"))
+        .context("these sources are neither a Git clone nor from `git archive`")?;
+    print(&format!("{} {}\n", stamp.version, stamp.commit));
+    Ok(())
 }
 
 fn root() -> PathBuf {

@@ -17,6 +17,8 @@ use parts::PARTS;
 static ALLOCATOR: isopod_sys::mimalloc::Selectable = isopod_sys::mimalloc::Selectable;
 
 fn main() -> ExitCode {
+    isopod_command::version::set(env!("ISOPOD_VERSION"), env!("ISOPOD_COMMIT"));
+
     let mut arguments: Vec<OsString> = std::env::args_os().collect();
     let code = match isopod_command::find_part(PARTS, &mut arguments) {
         Some(part) => (part.main)(arguments),

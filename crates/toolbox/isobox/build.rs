@@ -1,11 +1,17 @@
-//! Links `target/PROFILE/{isobox,isopod}` to the binaries. The workspace always names its target,
-//! so cargo puts them in `target/TRIPLE/PROFILE`, where few users look.
+//! Gives the binary its version, and links `target/PROFILE/{isobox,isopod}` to the binaries. The
+//! workspace always names its target, so cargo puts them in `target/TRIPLE/PROFILE`, where few
+//! users look.
+
+#[path = "../../../xtask/src/stamp.rs"]
+mod stamp;
 
 use std::env::var;
 use std::path::Path;
 
 fn main() {
     println!("cargo::rerun-if-changed=build.rs");
+    stamp::emit(Path::new("../../.."));
+
     let (Ok(out), Ok(target)) = (var("OUT_DIR"), var("TARGET")) else { return };
     let directories: Vec<&Path> = Path::new(&out).ancestors().collect();
     // TARGET_DIR/TRIPLE/PROFILE/build/PACKAGE/out

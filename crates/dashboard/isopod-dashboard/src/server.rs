@@ -161,7 +161,7 @@ impl Dashboard {
             json!({"path": path.to_string_lossy(), "modified": modified_ms})
         });
         json!({
-            "version": env!("CARGO_PKG_VERSION"),
+            "version": isopod_base::version::current(),
             "engine": self.engine.0.endpoint.to_string(),
             "cluster": self.cluster.describe().await,
             "plan": plan,

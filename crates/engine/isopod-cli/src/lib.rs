@@ -17,6 +17,7 @@ mod compose;
 mod container;
 mod doctor;
 mod extension;
+mod identity;
 mod image;
 mod network;
 mod output;
@@ -82,6 +83,8 @@ pub fn main_with_extension(
     extension: Extension,
 ) -> i32 {
     let program = program_name(args.first());
+    identity::set_program_name(&program);
+
     let mut words = vec![];
     for word in args.into_iter().skip(1) {
         match word.into_string() {
@@ -130,13 +133,13 @@ fn dispatch(
         Err(reply) => return Ok(reply.print()),
     };
     if global.on("version") {
-        writeln!(stdout(), "{name} version {}", env!("CARGO_PKG_VERSION"))?;
+        writeln!(stdout(), "{}", identity::version_line())?;
         return Ok(0);
     }
     match program.select(&compose::rewrite(&global.operands)) {
         Ok(Request::Command { index, flags }) => {
             let command = commands::all().nth(index);
-            let is_compose = command.is_some_and(|it| it.names[0].starts_with("compose "));
+            let is_compose = command.is_some_and(compose::is_own);
             let global = match flags.get("host").filter(|_| is_compose) {
                 Some(host) => with_host(&global, host)?,
                 None => global,
@@ -168,7 +171,19 @@ fn run_on_engine(program: &str, variable: (&str, String), words: &[String]) -> a
 }
 
 /// Runs a part that is no client of the engine. None acts here when the flags name another machine.
-fn run_part(program: &str, part: &Part, arguments: Vec<OsString>, global: &Parsed) -> Result<i32> {
+fn run_part(
+    program: &str,
+    part: &Part,
+    mut arguments: Vec<OsString>,
+    global: &Parsed,
+) -> Result<i32> {
+    // Without the flag, `move` would act on this machine.
+    if part.name == "move" && names_host(global) {
+        let endpoint = engine::client(program, global)?.endpoint;
+        arguments.insert(1, format!("--host={endpoint}").into());
+        return Ok((part.main)(arguments));
+    }
+
     let is_local = LOCAL_PARTS.contains(&part.name);
     if !names_host(global) || !is_local && part.name != "kubectl" {
         return Ok((part.main)(arguments));

@@ -34,7 +34,7 @@ impl RuntimeService for Service {
         Ok(Response::new(VersionResponse {
             version: "0.1.0".into(),
             runtime_name: "isopod".into(),
-            runtime_version: env!("CARGO_PKG_VERSION").into(),
+            runtime_version: isopod_base::version::current().into(),
             runtime_api_version: "v1".into(),
         }))
     }

@@ -274,8 +274,8 @@ impl Engine {
     #[must_use]
     pub fn version(&self) -> Version {
         Version {
-            version: env!("CARGO_PKG_VERSION").into(),
-            commit: option_env!("ISOPOD_COMMIT").unwrap_or("unknown").into(),
+            version: isopod_base::version::current().into(),
+            commit: isopod_base::version::commit().into(),
             experimental: self.config.experimental,
             kernel_version: rustix::system::uname().release().to_string_lossy().into_owned(),
             os: "linux".into(),

@@ -1,5 +1,6 @@
 //! Vocabulary shared by every crate: digests, identifiers, units, error chains, backoff,
-//! encodings, times, names of signals, users' directories, and files that survive a crash.
+//! encodings, times, names of signals, users' directories, the program's version, and files that
+//! survive a crash.
 //!
 //! This crate knows nothing of containers, images or protocols, and does no IO but
 //! [`files`], a look at [`user_places`] and the random bytes of [`id`].
@@ -24,6 +25,7 @@ pub mod units;
 pub mod user_places;
 pub mod uuid;
 pub mod varint;
+pub mod version;
 
 pub use backoff::Backoff;
 pub use chain::{Chain, chain};

@@ -107,3 +107,41 @@ fn the_binary_is_one_static_file() {
     const INTERPRETER: usize = 3;
     assert!(!kinds.contains(&INTERPRETER), "a dynamic linker is asked for");
 }
+
+/// Returns the output of `isopod` under a name, without an engine.
+fn said_as(name: &str, line: &str) -> String {
+    let mut command = Command::new(super::isopod());
+    command.arg0(name).args(["--host", "unix:///nonexistent"]).args(line.split(' '));
+    String::from_utf8_lossy(&command.output().expect("isopod runs").stdout).trim_end().to_owned()
+}
+
+#[test]
+fn every_part_reports_the_same_version_and_commit() {
+    let line = said_as("isopod", "--version");
+    let rest = line.strip_prefix("isopod version ").expect(&line);
+    let (version, commit) = rest.split_once(", commit ").expect(&line);
+
+    // A copy of the sources without their commit has only the release.
+    let time = version.strip_prefix(env!("CARGO_PKG_VERSION")).expect(&line);
+    let lengths = if commit == "unknown" { [0, 7] } else { ["+YYYYMMDDhhmmss".len(), 12] };
+    assert_eq!([time.len(), commit.len()], lengths, "{line}");
+
+    assert_eq!(said_as("isopod", "version -f {{.Client.Version}}"), version);
+    assert_eq!(said_as("isopod", "compose version --short"), version);
+    assert_eq!(run(&["engine", "--version"]).1, format!("isopod engine version {rest}\n"));
+    assert!(run(&["runtime", "--version"]).1.contains(&format!(" {version}\ncommit: {commit}\n")));
+}
+
+#[test]
+fn installers_find_the_versions_of_docker_and_compose() {
+    for (line, start) in [
+        ("--version", "Docker version 28."),
+        ("version -f {{.Client.Version}}", "28."),
+        ("compose version", "Docker Compose version v5."),
+        ("compose version --short", "5."),
+        ("compose version --format json", r#"{"version":"v5."#),
+    ] {
+        let said = said_as("/usr/local/bin/docker", line);
+        assert!(said.starts_with(start), "{line}: {said}");
+    }
+}

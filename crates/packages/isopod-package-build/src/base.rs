@@ -13,7 +13,6 @@ use crate::{elf, package, repository, say};
 pub(crate) const PACKAGES: [&str; 4] =
     ["isopod-baselayout", "isobox", "isopod-apk", "ca-certificates-bundle"];
 
-const VERSION: &str = concat!(env!("CARGO_PKG_VERSION"), "-r0");
 const CA_BUNDLES: [&str; 3] =
     ["/etc/ssl/certs/ca-certificates.crt", "/etc/pki/tls/certs/ca-bundle.crt", "/etc/ssl/cert.pem"];
 /// Restores the links of applets that a removed package had replaced. An applet's second path leads
@@ -110,10 +109,16 @@ fn program(given: Option<&str>, name: &str) -> Result<PathBuf, Error> {
     })
 }
 
+/// Returns isopod's version as apk and os-release(5) allow it: `0.2.0_p20270105093000`. apk sorts
+/// the suffix `_p` after the bare release.
+pub(crate) fn own_version() -> String {
+    isopod_base::version::current().replace('+', "_p").replace('-', "_")
+}
+
 fn control(name: &str, description: &str, provides: &str) -> Control {
     let info = PackageInfo {
         name: name.into(),
-        version: VERSION.into(),
+        version: format!("{}-r0", own_version()).into(),
         description: description.into(),
         arch: host_arch().into(),
         license: env!("CARGO_PKG_LICENSE").into(),

@@ -145,8 +145,8 @@ pub(crate) fn tree(alpine_release: Option<&str>) -> Result<Tree, String> {
 /// Scanners choose their advisories by these files: Grype by `ID_LIKE` and `VERSION_ID`, and Trivy
 /// by `alpine-release`.
 fn add_release(tree: &mut Tree, alpine_release: Option<&str>) -> Result<(), String> {
-    let own = env!("CARGO_PKG_VERSION");
-    let version = alpine_release.unwrap_or(own);
+    let own = crate::base::own_version();
+    let version = alpine_release.unwrap_or(env!("CARGO_PKG_VERSION"));
     let os_release = format!(
         "NAME=isopod\nID=isopod\nID_LIKE=alpine\nVERSION_ID={version}\nIMAGE_VERSION={own}\n\
          PRETTY_NAME=\"isopod base\"\n"

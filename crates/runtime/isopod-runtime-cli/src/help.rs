@@ -53,8 +53,8 @@ pub(crate) fn print_version() -> Result<(), Error> {
 fn version_lines() -> String {
     format!(
         "{}\ncommit: {}\nspec: {}\n",
-        env!("CARGO_PKG_VERSION"),
-        option_env!("ISOPOD_COMMIT").unwrap_or("unknown"),
+        isopod_base::version::current(),
+        isopod_base::version::commit(),
         isopod_oci::runtime::VERSION,
     )
 }

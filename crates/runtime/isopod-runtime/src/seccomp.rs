@@ -124,7 +124,8 @@ fn key(profile: &LinuxSeccomp, native: Arch) -> Digest {
         }
     }
     let mut feed = Feed(Hasher::new(Algorithm::Sha256));
-    (env!("CARGO_PKG_VERSION"), native.scmp_name()).hash(&mut feed);
+    // Another build may compile the same profile differently.
+    (isopod_base::version::current(), native.scmp_name()).hash(&mut feed);
     profile.hash(&mut feed);
     feed.0.finish()
 }

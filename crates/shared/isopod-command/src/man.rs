@@ -54,7 +54,7 @@ impl Program {
                 ".TH {} 1 \"\" \"{} {}\" \"User Commands\"\n.SH NAME\n{} \\- {}\n{body}",
                 escape(&name.to_uppercase()),
                 self.name,
-                env!("CARGO_PKG_VERSION"),
+                isopod_base::version::current(),
                 escape(&name),
                 escape(summary),
             );

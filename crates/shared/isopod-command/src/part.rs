@@ -74,8 +74,7 @@ pub fn run_without_commands(program: Program, arguments: &[OsString]) -> i32 {
     let words: Vec<String> =
         arguments.iter().skip(1).map(|word| word.to_string_lossy().into_owned()).collect();
     if matches!(words.first().map(String::as_str), Some("version" | "--version" | "-v")) {
-        let version = env!("CARGO_PKG_VERSION");
-        return Reply::output(format!("{} version {version}\n", program.name)).print();
+        return Reply::output(isopod_base::version::line(&program.name) + "\n").print();
     }
     match (Program { commands: Vec::new(), ..program }).with_builtins().select(&words) {
         Ok(Request::Part { part, arguments }) => (part.main)(arguments),

@@ -14,6 +14,7 @@ use isobox_applet::{
 const USAGE: &str = "[FUNCTION [ARGUMENT]...]\n   \
      or: isobox --list[-full]\n   \
      or: isobox --install [-s] [DIR]\n   \
+     or: isobox --version\n   \
      or: FUNCTION [ARGUMENT]...";
 
 /// The binary under its own names.
@@ -117,6 +118,7 @@ fn isobox(cx: &mut Context<'_>) -> Result<Status> {
         Some("--list") => list(cx, false),
         Some("--list-full") => list(cx, true),
         Some("--install") => install(cx, words.collect()),
+        Some("--version") => version(cx),
         Some("--help") => match words.next() {
             None => overview(cx),
             Some(name) => help(cx, &name),
@@ -129,6 +131,16 @@ fn isobox(cx: &mut Context<'_>) -> Result<Status> {
             Ok(Status::new(applet.run(cx)))
         }
     }
+}
+
+fn version(cx: &mut Context<'_>) -> Result<Status> {
+    writeln!(
+        cx.stdout,
+        "isobox version {}, commit {}",
+        env!("ISOPOD_VERSION"),
+        env!("ISOPOD_COMMIT")
+    )?;
+    Ok(Status::SUCCESS)
 }
 
 fn help(cx: &mut Context<'_>, name: &OsStr) -> Result<Status> {

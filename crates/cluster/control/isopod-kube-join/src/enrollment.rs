@@ -16,7 +16,7 @@ use crate::ca::{self, Authorities, ClusterCa, Stage};
 use crate::nodes::{self, Claimant};
 use crate::protocol::{
     ClusterInfo, MoveRequest, NewToken, NodeAnswer, NodeGrant, NodeOffer, NodeRequest, Proven,
-    Role, ServerGrant, ServerRequest, Settings, VERSION,
+    Role, ServerGrant, ServerRequest, Settings,
 };
 use crate::token_records::{TokenRecords, store_ca};
 use crate::{
@@ -112,7 +112,7 @@ impl Enrollment {
         let path: Vec<_> = request.path.split('/').collect();
         let answer = match (request.method.as_str(), &path[..]) {
             ("GET", ["join", "cluster"]) => encode(&ClusterInfo {
-                version: VERSION.into(),
+                version: isopod_base::version::current().into(),
                 time_s: Timestamp::now().seconds(),
                 ca: self.ca.current().trust.ca.clone(),
             }),

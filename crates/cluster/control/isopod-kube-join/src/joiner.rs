@@ -14,7 +14,6 @@ use serde_json::Value;
 use crate::ca::Trust;
 use crate::protocol::{
     ClusterInfo, NodeAnswer, NodeGrant, NodeOffer, NodeRequest, Proven, ServerGrant, ServerRequest,
-    VERSION,
 };
 use crate::token::Side;
 use crate::{JoinError, Result, SERVER_NAME, Token, sha256_hex};
@@ -161,7 +160,8 @@ impl Joiner {
                  CA, delete only agent/credentials.json"
             )));
         }
-        check_compatibility(&info, VERSION, Timestamp::now().seconds()).map_err(refused)?;
+        check_compatibility(&info, isopod_base::version::current(), Timestamp::now().seconds())
+            .map_err(refused)?;
         Ok(Cluster { url: url.into(), ca: info.ca })
     }
 
@@ -304,6 +304,8 @@ mod tests {
             ("1.4.9", 1300, ""),
             ("1.5.0-rc.1", 700, ""),
             ("1.3.0", 1000, ""),
+            ("1.5.0+20270105093000", 1000, ""),
+            ("1.6.0+20270105093000", 1000, "incompatible versions"),
             ("1.6.0", 1000, "incompatible versions"),
             ("1.2.0", 1000, "incompatible versions"),
             ("2.4.0", 1000, "incompatible versions"),
@@ -312,7 +314,7 @@ mod tests {
             ("1.4.0", 699, "301 seconds ahead of"),
         ] {
             let info = ClusterInfo { version: server.into(), time_s, ca: String::new() };
-            let error = check_compatibility(&info, "1.4.2", 1000).err();
+            let error = check_compatibility(&info, "1.4.2+20261229153052", 1000).err();
             let message = error.map(|error| error.to_string()).unwrap_or_default();
             assert!(
                 message.contains(expected) && message.is_empty() == expected.is_empty(),

@@ -8,8 +8,6 @@ use serde::{Deserialize, Serialize};
 
 use crate::ca::Trust;
 
-pub(crate) const VERSION: &str = env!("CARGO_PKG_VERSION");
-
 /// The flags that hold for the whole cluster, by name.
 pub type Settings = BTreeMap<String, Vec<String>>;
 

@@ -42,6 +42,7 @@ impl Machine<'_> {
             Err(error) = self.follow_upgrades() => error,
             never = crate::image_holds::maintain(self), if self.has_engine() => match never {},
             never = crate::image_imports::maintain(self.flags, self.data), if crate::children::has_node(self.flags) => match never {},
+            never = crate::up::run_moves(self.client, self.flags), if self.role == Role::Server && self.has_engine() => match never {},
             Err(error) = self.describe_node(), if crate::children::has_node(self.flags) => error,
         }
     }
@@ -67,7 +68,7 @@ impl Machine<'_> {
     async fn describe_node(&self) -> Result<()> {
         let key = Key::new("", &component::node_name(self.flags)?);
         let mut metadata = json!({"labels": {}, "annotations": {
-            "isopod.io/version": env!("CARGO_PKG_VERSION"), "isopod.io/role": self.role}});
+            "isopod.io/version": isopod_base::version::current(), "isopod.io/role": self.role}});
         if self.role == Role::Server {
             metadata["labels"]["node-role.kubernetes.io/control-plane"] = "true".into();
         }

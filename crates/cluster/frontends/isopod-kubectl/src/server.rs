@@ -19,7 +19,7 @@ static VERSION: Action = Action {
     summary: "Print the versions of this program and of the server",
     flags: &[CONNECTION, &[boolean("client", ' ', "Do not ask the server")]],
     run: |(), flags| {
-        say(concat!("Client Version: isopod ", env!("CARGO_PKG_VERSION")))?;
+        say(format!("Client Version: isopod {}", isopod_base::version::current()))?;
         if flags.on("client") {
             return Ok(());
         }

@@ -11,6 +11,7 @@ use isopod_docker_types::Filters;
 use super::project::{PROJECT, find, lookup};
 use crate::args::{Flag, Parsed, boolean, text, typed};
 use crate::commands::{Command, Operands};
+use crate::identity::{compose_tag, compose_version, compose_version_line};
 use crate::output::{align, stdout};
 use crate::session::Session;
 
@@ -83,11 +84,10 @@ pub(super) static VERSION: Command = Command {
 };
 
 fn version(flags: &Parsed) -> Result<i32> {
-    let version = env!("CARGO_PKG_VERSION");
     let text = match flags.get("format") {
-        _ if flags.on("short") => version.to_owned(),
-        Some("json") => serde_json::json!({ "version": version }).to_string(),
-        _ => format!("isopod compose version {version}"),
+        _ if flags.on("short") => compose_version().to_owned(),
+        Some("json") => serde_json::json!({ "version": compose_tag() }).to_string(),
+        _ => compose_version_line(),
     };
     writeln!(stdout(), "{text}").context("write to standard output")?;
     Ok(0)
@@ -106,6 +106,10 @@ fn config(flags: &Parsed) -> Result<i32> {
         project.select(&services);
     }
     let project = &project;
+    if !lookup.no_interpolate {
+        isopod_compose_executor::routes::check(project)?;
+    }
+
     let all = project.services.values().chain(project.disabled.values());
     let lines: Option<Vec<String>> = if flags.on("quiet") {
         return Ok(0);

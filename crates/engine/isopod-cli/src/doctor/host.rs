@@ -153,10 +153,16 @@ pub(super) fn apparmor(is_root: bool) -> Finding {
         Support::NoParser => Finding::warning(
             CHECK,
             "enabled, but apparmor_parser is missing, so containers run unconfined",
-            "install the apparmor package",
+            match std::path::Path::new(HOST_OS_MARK).exists() {
+                true => "add it to the release with `isopod host build --package apparmor`",
+                false => "install the apparmor package",
+            },
         ),
     }
 }
+
+/// Only isopod's own host OS, which has no package manager, has this file.
+const HOST_OS_MARK: &str = "/usr/lib/isopod/binary-digest";
 
 /// Checks that containers will come back after a reboot.
 pub(super) fn systemd(is_root: bool) -> Finding {

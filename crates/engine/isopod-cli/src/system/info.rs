@@ -46,7 +46,7 @@ async fn info(session: Rc<Session>, flags: Parsed) -> Result<i32> {
         serde_json::from_slice(&bytes).context("invalid info response from the engine")?;
     let mut text = format!(
         "Client:\n Version:    {}\n Host:       {}\n\nServer:\n",
-        env!("CARGO_PKG_VERSION"),
+        crate::identity::client_version(),
         session.client.endpoint
     );
     describe(&info, &mut text);

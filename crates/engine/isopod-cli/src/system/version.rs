@@ -10,6 +10,7 @@ use isopod_docker_types::Version;
 
 use crate::args::{Flag, Parsed, text};
 use crate::commands::{Command, Names, Operands};
+use crate::identity::client_version;
 use crate::output::stdout;
 use crate::session::Session;
 use crate::template::{Mode, Template, Value};
@@ -38,10 +39,10 @@ pub(super) static VERSION: Command = Command {
 fn client() -> Value {
     let field = |name: &str, text: &str| (name.to_owned(), Value::text(text));
     Value::Map(vec![
-        field("Version", env!("CARGO_PKG_VERSION")),
+        field("Version", client_version()),
         field("ApiVersion", isopod_docker_types::API_VERSION),
         field("DefaultAPIVersion", isopod_docker_types::API_VERSION),
-        field("GitCommit", ""),
+        field("GitCommit", isopod_base::version::commit()),
         field("GoVersion", ""),
         field("Os", std::env::consts::OS),
         field("Arch", architecture()),
@@ -80,9 +81,10 @@ async fn version(session: Rc<Session>, flags: Parsed) -> Result<i32> {
         None => {
             let _ = writeln!(
                 text,
-                "Client:\n Version:           {}\n API version:       {}\n OS/Arch:           {}/{}",
-                env!("CARGO_PKG_VERSION"),
+                "Client:\n Version:           {}\n API version:       {}\n Git commit:        {}\n OS/Arch:           {}/{}",
+                client_version(),
                 isopod_docker_types::API_VERSION,
+                isopod_base::version::commit(),
                 std::env::consts::OS,
                 architecture()
             );

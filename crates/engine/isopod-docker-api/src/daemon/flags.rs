@@ -82,7 +82,7 @@ fn value_of(directive: &Directive, parser: &mut lexopt::Parser) -> Result<String
 }
 
 fn version() -> String {
-    format!("isopod engine version {}\n", env!("CARGO_PKG_VERSION"))
+    isopod_base::version::line("isopod engine") + "\n"
 }
 
 fn help() -> String {

@@ -128,7 +128,7 @@ impl ServerList {
                 // A label's value is shorter than a host name may be.
                 "labels": {NAME_LABEL: format!("{name:.63}").trim_end_matches(['.', '-'])},
                 "annotations": {URL_ANNOTATION: format!("https://{address}"),
-                    "isopod.io/version": env!("CARGO_PKG_VERSION")}},
+                    "isopod.io/version": isopod_base::version::current()}},
             "spec": {"holderIdentity": name, "leaseDurationSeconds": LEASE_DURATION.as_secs(),
                 "renewTime": now}});
         let call = self.objects.call_for(&lease);

@@ -126,7 +126,7 @@ impl Snapshots {
         let header = Header {
             created: now.rfc3339(),
             server: self.server.clone(),
-            version: env!("CARGO_PKG_VERSION").into(),
+            version: isopod_base::version::current().into(),
             revision,
             objects: entries.len(),
             salt: isopod_base::id::full(),

@@ -20,7 +20,6 @@ use super::trial::{self, Progress, State};
 use super::{Action, Binary, Outcome, Report, Step, binary, os};
 
 const OWN_BINARY: &str = "/proc/self/exe";
-const VERSION: &str = env!("CARGO_PKG_VERSION");
 /// The binary in the read-only root of the host OS, and the file in which its build records its digest.
 const HOST_OS_BINARY: (&str, &str) = ("/usr/bin/isopod", "/usr/lib/isopod/binary-digest");
 /// The first report waits this long, so that hashing the binary does not slow the start.
@@ -54,8 +53,10 @@ pub async fn follow(client: Client, options: MachineOptions) {
     }
     let recorded = recorded_digest(&installed);
     let identify = || match recorded {
-        Some(digest) => binary::with_digest(Path::new(OWN_BINARY), VERSION, digest),
-        None => binary::identify(Path::new(OWN_BINARY), VERSION),
+        Some(digest) => {
+            binary::with_digest(Path::new(OWN_BINARY), isopod_base::version::current(), digest)
+        }
+        None => binary::identify(Path::new(OWN_BINARY), isopod_base::version::current()),
     };
     let binary = match tokio::task::spawn_blocking(identify).await {
         Ok(Ok(binary)) => binary,

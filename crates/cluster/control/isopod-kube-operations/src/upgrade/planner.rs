@@ -261,12 +261,10 @@ fn check_versions(cluster: &Cluster, options: &PlanOptions, plan: &mut Plan) {
     }
 }
 
-/// Compares two versions by their numbers. An unknown one is not older than any.
+/// Compares two versions by release and commit time. An unknown one is not older than any.
 fn is_older(version: &str, other: &str) -> bool {
-    let numbers = |text: &str| -> Option<Vec<u64>> {
-        text.split(['-', '+']).next()?.split('.').map(|part| part.parse().ok()).collect()
-    };
-    numbers(version).zip(numbers(other)).is_some_and(|(version, other)| version < other)
+    let parse = isopod_base::version::Version::parse;
+    parse(version).zip(parse(other)).is_some_and(|(version, other)| version < other)
 }
 
 fn outage(members: &Members) -> Option<String> {

@@ -125,6 +125,30 @@ fn an_unhealthy_machine_blocks_unless_it_is_a_skipped_agent() {
 }
 
 #[test]
+fn builds_of_one_release_are_ordered_by_their_commits() {
+    const EARLIER: &str = "1.9.0+20261229153052";
+    const LATER: &str = "1.9.0+20270105093000";
+    let run_later = |it: &mut Cluster| machine(it, "n").report.binary = binary(LATER);
+
+    // The other machines run 1.9.0, whose version names no commit.
+    check(EARLIER, &[], |_| {}, "b c a m n");
+    check(
+        EARLIER,
+        &[],
+        run_later,
+        &format!(
+            "b c a m n | BLOCKED n runs {LATER}, which is newer than {EARLIER}; pass --allow-downgrade"
+        ),
+    );
+    check(
+        EARLIER,
+        &["c"],
+        |_| {},
+        "b a m n | c: --skip | BLOCKED agents would be newer than server c, which stays at 1.9.0",
+    );
+}
+
+#[test]
 fn versions_stay_in_order() {
     check(
         "1.10.0",
