@@ -25,6 +25,7 @@ pub(crate) fn diagnose(client: &Container, all: &[Container], has_failed: bool) 
     {
         let servers =
             Vec::from_iter(others.iter().filter(|it| it.answers(client, &reference.host)));
+        causes.extend(ambiguous_name(client, &servers, reference, has_failed));
         causes.extend(match servers.iter().max_by_key(|server| server.is_running()) {
             Some(server) => reach(reference, server, has_failed),
             None => unknown_name(client, &others, reference, has_failed),
@@ -35,6 +36,37 @@ pub(crate) fn diagnose(client: &Container, all: &[Container], has_failed: bool) 
     }
     causes.dedup();
     causes
+}
+
+/// Reports a name of the client's project that another project has too, on a network that they share.
+fn ambiguous_name(
+    client: &Container,
+    servers: &[&&Container],
+    reference: &Reference,
+    has_failed: bool,
+) -> Option<Cause> {
+    let running = || servers.iter().filter(|server| server.is_running());
+    let project = Some(client.project()?);
+    let own = running().find(|server| server.project() == project)?;
+    let stranger = running().find(|server| server.project() != project)?;
+
+    // On one network both get connections. On two, the order of the networks decides.
+    let network = stranger.shared_networks(client).next()?;
+    let is_certain = own.shared_networks(client).any(|it| it == network);
+    let Reference { source, host, .. } = reference;
+    (is_certain || has_failed).then(|| {
+        Cause::new(
+            format!(
+                "{source} names {host}, which is not only {}, but also {} on the network {network}",
+                own.name(),
+                stranger.name()
+            ),
+            format!(
+                "Give the service a name or an alias that no other project has, or take {} off {network}.",
+                stranger.name()
+            ),
+        )
+    })
 }
 
 /// Explains a connection that another container has refused, where the settings look right.
@@ -92,13 +124,13 @@ impl Container {
         names.filter(|name| !BUILT_IN_NETWORKS.contains(name))
     }
 
-    fn shared_networks<'a>(&'a self, other: &'a Self) -> impl Iterator<Item = &'a str> {
+    pub(crate) fn shared_networks<'a>(&'a self, other: &'a Self) -> impl Iterator<Item = &'a str> {
         self.networks()
             .filter(|network| other.inspect.network_settings.networks.contains_key(*network))
     }
 
     /// Returns whether a name leads a client to this container.
-    fn answers(&self, client: &Self, host: &str) -> bool {
+    pub(crate) fn answers(&self, client: &Self, host: &str) -> bool {
         self.shared_networks(client).any(|network| {
             let host = host.strip_suffix(&format!(".{network}")).unwrap_or(host);
             self.names(network).any(|name| name.eq_ignore_ascii_case(host))

@@ -2,17 +2,25 @@
 
 use isopod_base::times::Timestamp;
 use isopod_diagnosis::{
-    Cause, Mount, Observation, PortState, Problem, format_error, startup_cause, storage_cause,
+    Cause, Mount, Observation, PortState, Problem, SHARED_MEMORY, format_error, interpreter_cause,
+    program_cause, startup_cause, storage_cause,
 };
 use isopod_docker_types::{ContainerInspect, MountPoint};
 
-use crate::{PROJECT_LABEL, SERVICE_LABEL, connections, dependencies, state};
+use crate::{
+    ONE_OFF_LABEL, PROJECT_LABEL, SERVICE_LABEL, addresses, connections, dependencies, logins,
+    state,
+};
 
 /// A container, and what was seen inside it.
 #[derive(Debug, Default)]
 pub(crate) struct Container {
     pub(crate) inspect: ContainerInspect,
     pub(crate) seen: Observation,
+    /// More of its log than is shown: the last minutes of one that runs, or the end of one that fails.
+    pub(crate) recent_log: Vec<String>,
+    /// The path and the first line of its command, if the kernel did not find a program for it.
+    pub(crate) script: Option<(String, String)>,
 }
 
 /// The problems of one container.
@@ -33,6 +41,10 @@ impl Container {
 
     pub(crate) fn project(&self) -> Option<&str> {
         self.label(PROJECT_LABEL)
+    }
+
+    pub(crate) fn is_one_off(&self) -> bool {
+        self.label(ONE_OFF_LABEL) == Some("True")
     }
 
     /// Returns the name by which the user's configuration knows it.
@@ -91,7 +103,9 @@ impl Container {
         let has_failed = verdict.as_ref().is_some_and(|verdict| verdict.shows_log);
 
         // The deeper causes come first: they explain the exit code or the health check.
-        let mut causes = Vec::new();
+        let script = self.script.as_ref().filter(|_| verdict.is_some());
+        let mut causes =
+            Vec::from_iter(script.and_then(|(path, line)| interpreter_cause(path, line)));
         let was_stopped =
             self.status() == "exited" && [130, 143].contains(&self.inspect.state.exit_code);
         if has_failed && !was_stopped || self.is_running() {
@@ -99,8 +113,10 @@ impl Container {
             let gave_up = has_failed && (1..128).contains(&self.inspect.state.exit_code);
             let startup = startup_cause(&self.seen.log, Some(&self.variables()), self.neighbour());
             let storage = storage_cause(&self.seen.log, &self.mounts(), has_failed);
-            causes.extend(storage.or(startup.filter(|_| gave_up)));
-            causes.extend(connections::diagnose(self, all, has_failed));
+            let program =
+                program_cause(&self.recent_log).filter(|_| has_failed && causes.is_empty());
+            causes.extend(program.or(storage).or(startup.filter(|_| gave_up)));
+            causes.extend(self.connection_causes(all, has_failed));
             causes.extend(self.unserved_port());
         }
         // A mount may hide the command.
@@ -120,6 +136,18 @@ impl Container {
             problems,
             culprits: failed.iter().filter_map(|(_, culprit)| *culprit).collect(),
         }
+    }
+
+    fn connection_causes(&self, all: &[Self], has_failed: bool) -> Vec<Cause> {
+        let mut causes = connections::diagnose(self, all, has_failed);
+        // The wrong server refuses the right password, so a fault in the name comes first.
+        if causes.is_empty() {
+            causes.extend(logins::diagnose(self, all));
+        }
+        if self.is_running() {
+            causes.extend(addresses::stale(self, all));
+        }
+        causes
     }
 
     /// Reports a published port that leads to no socket.
@@ -161,6 +189,14 @@ impl Container {
 
         let mut mounts = vec![root];
         mounts.extend(self.inspect.mounts.iter().chain(&tmpfs).map(describe));
+        if mounts.iter().all(|mount| mount.path != SHARED_MEMORY) {
+            mounts.push(Mount {
+                path: SHARED_MEMORY.into(),
+                label: "its shared memory".into(),
+                full_advice: "Raise --shm-size, or shm_size in a compose file.".into(),
+                ..Mount::default()
+            });
+        }
         for mount in &mut mounts {
             mount.usage = self.seen.usage.get(&mount.path).copied();
             mount.is_empty = self.seen.empty_mounts.contains(&mount.path);
@@ -171,9 +207,10 @@ impl Container {
 
 fn describe(point: &MountPoint) -> Mount {
     let (label, full_advice) = match point.kind.as_str() {
-        "volume" => {
-            (format!("the volume {}", point.name), "Delete files on it, or give it more space.")
-        }
+        "volume" => (
+            format!("the volume {}", point.name),
+            "Give it more space, or delete data through its program. Never delete a database's files by hand.",
+        ),
         "tmpfs" => ("the tmpfs".to_owned(), "Raise its size option, or use a volume."),
         _ => {
             (format!("the host's {}", point.source), "Free space on that file system of the host.")

@@ -4,7 +4,7 @@ use crate::SERVICE_LABEL;
 use crate::container::Container;
 
 const DEPENDS_ON_LABEL: &str = "com.docker.compose.depends_on";
-const ONE_OFF_LABEL: &str = "com.docker.compose.oneoff";
+const COMPLETED: &str = "service_completed_successfully";
 
 /// Describes each failed dependency, with the container at fault.
 pub(crate) fn failed<'a>(
@@ -22,14 +22,14 @@ pub(crate) fn failed<'a>(
         let members = Vec::from_iter(all.iter().filter(|other| {
             other.project() == container.project()
                 && other.label(SERVICE_LABEL) == Some(service)
-                && other.label(ONE_OFF_LABEL) != Some("True")
+                && !other.is_one_off()
         }));
         if members.is_empty() {
             let is_blocked = container.status() == "created";
             return is_blocked
                 .then(|| (format!("it depends on {service}, which has no container"), None));
         }
-        members.into_iter().find_map(|member| {
+        members.into_iter().filter(|member| !is_needless_job(member, all)).find_map(|member| {
             Some((
                 format!("it depends on {service}, which {}", trouble(member, condition)?),
                 Some(member),
@@ -37,6 +37,20 @@ pub(crate) fn failed<'a>(
         })
     };
     container.label(DEPENDS_ON_LABEL).unwrap_or_default().split(',').filter_map(check).collect()
+}
+
+/// Returns whether a container is a job that has never run, although a service that waits for it
+/// runs. A restore leaves a migration so: the data has its result already.
+pub(crate) fn is_needless_job(job: &Container, all: &[Container]) -> bool {
+    let entry = format!("{}:{COMPLETED}", job.host_name());
+    let waits = |other: &Container| {
+        let mut entries = other.label(DEPENDS_ON_LABEL).unwrap_or_default().split(',');
+        other.project() == job.project() && entries.any(|it| it.starts_with(&entry))
+    };
+
+    job.status() == "created"
+        && job.inspect.state.error.is_empty()
+        && all.iter().any(|other| other.is_running() && waits(other))
 }
 
 fn trouble(member: &Container, condition: &str) -> Option<&'static str> {

@@ -1,21 +1,31 @@
 //! Reads containers and their evidence from the engine, and runs the diagnosis on them.
 
 use std::collections::{BTreeSet, VecDeque};
+use std::path::{Path, PathBuf};
 
 use isopod_base::times::Timestamp;
 use isopod_client::api::LogOptions;
-use isopod_client::{Client, ClientError, Endpoint};
+use isopod_client::{Client, ClientError, Endpoint, next_piece};
 use isopod_diagnosis::{
-    Cause, LOG_LINES, Mount, Observation, Report, is_empty_directory, last_lines,
+    Cause, LOG_LINES, Mount, Observation, Report, is_empty_directory, log_lines,
 };
 use isopod_docker_types::ContainerInspect;
 use isopod_yaml::lenient::text;
 use serde_json::Value;
 
 use crate::container::Container;
-use crate::{Entrance, Subject};
+use crate::{Entrance, Subject, state};
 
 const LOG_BYTES_MAX: usize = 1 << 20;
+/// The lines that are searched in the log of a container that has failed, and of one that runs.
+const FAILURE_LINES: usize = 50;
+const RECENT_LINES: usize = 200;
+/// The age up to which an error in a running container's log counts.
+const RECENT_S: i128 = 300;
+const NANOS_PER_S: i128 = 1_000_000_000;
+const SEARCH_PATH_MAX: usize = 16;
+const TAR_BLOCK_BYTES: usize = 512;
+const ARCHIVE_HEAD_BYTES: usize = 8 * TAR_BLOCK_BYTES;
 const CHECKS: [&str; 6] =
     ["states", "exit codes", "health checks", "dependencies", "logs", "host names in settings"];
 
@@ -73,6 +83,20 @@ pub async fn trace(
     Ok((crate::trace::follow(entrance, &all, now), hint))
 }
 
+/// Examines the project of the container that a request reaches, since a front only passes on the
+/// errors of the services behind it.
+///
+/// # Errors
+/// The engine cannot be reached.
+pub async fn examine_behind(client: &Client, entrance: &Entrance) -> Result<Report, ClientError> {
+    let listed: Vec<Value> = client.get("/containers/json?all=1").await?;
+    let all = inspect_all(client, &listed).await?;
+
+    let project = crate::trace::target(entrance, &all).and_then(|index| all[index].project());
+    let Some(project) = project else { return Ok(Report::default()) };
+    Ok(examine(client, &Subject::Compose(project.to_owned(), None)).await?.unwrap_or_default())
+}
+
 fn note_coverage(report: &mut Report, container: &Container) {
     CHECKS.iter().for_each(|what| report.check(what));
     if !container.is_running() {
@@ -90,14 +114,25 @@ fn note_coverage(report: &mut Report, container: &Container) {
 
 /// Inspects every container and reads its sockets, because any of them may be the peer of another.
 async fn load(client: &Client, listed: &[Value]) -> Result<Vec<Container>, ClientError> {
+    let mut all = inspect_all(client, listed).await?;
+    for container in &mut all {
+        container.seen = observe(client, &container.inspect, &[]);
+    }
+    Ok(all)
+}
+
+/// Inspects the listed containers, but for those that have been removed since.
+pub(crate) async fn inspect_all(
+    client: &Client,
+    listed: &[Value],
+) -> Result<Vec<Container>, ClientError> {
     let mut all = Vec::new();
     for entry in listed {
         let inspect = match client.containers().inspect(text(&entry["Id"])).await {
             Err(error) if error.is_not_found() => continue,
             other => other?,
         };
-        let seen = observe(client, &inspect, &[]);
-        all.push(Container { inspect, seen });
+        all.push(Container { inspect, ..Container::default() });
     }
     Ok(all)
 }
@@ -106,7 +141,9 @@ async fn load(client: &Client, listed: &[Value]) -> Result<Vec<Container>, Clien
 /// takes long, so those of other containers are left alone.
 async fn look_into(client: &Client, container: &mut Container) {
     container.seen.usage = observe(client, &container.inspect, &container.mounts()).usage;
-    container.seen.log = log(client, &container.inspect.id).await;
+    container.seen.log = log(client, &container.inspect.id, LOG_LINES, String::new()).await;
+    container.recent_log = recent_log(client, container, Timestamp::now()).await;
+    container.script = unrunnable_script(client, container).await;
 
     if matches!(client.endpoint, Endpoint::Unix(_)) {
         let binds = container.inspect.mounts.iter().filter(|mount| mount.kind == "bind");
@@ -115,16 +152,39 @@ async fn look_into(client: &Client, container: &mut Container) {
     }
 }
 
-fn observe(client: &Client, inspect: &ContainerInspect, mounts: &[Mount]) -> Observation {
+pub(crate) fn observe(
+    client: &Client,
+    inspect: &ContainerInspect,
+    mounts: &[Mount],
+) -> Observation {
     let is_local = matches!(client.endpoint, Endpoint::Unix(_));
     let pid = u32::try_from(inspect.state.pid).ok().filter(|pid| *pid > 0 && is_local);
     let paths = mounts.iter().map(|mount| mount.path.as_str());
     pid.map(|pid| Observation::of_container(&inspect.id, pid, paths)).unwrap_or_default()
 }
 
+/// Returns the part of a log that bears on the present. A running container's older errors may have
+/// been repaired, but one that has failed may have done so long ago, or in its previous run.
+pub(crate) async fn recent_log(
+    client: &Client,
+    container: &Container,
+    now: Timestamp,
+) -> Vec<String> {
+    let id = &container.inspect.id;
+    if !container.is_running() || state::is_looping(container, now) {
+        return log(client, id, FAILURE_LINES, String::new()).await;
+    }
+
+    let horizon = Timestamp::from_nanos(now.nanos() - RECENT_S * NANOS_PER_S);
+    let start = Timestamp::parse(&container.inspect.state.started_at).unwrap_or(horizon);
+    let since = start.max(horizon).nanos();
+    log(client, id, RECENT_LINES, format!("{}.{:09}", since / NANOS_PER_S, since % NANOS_PER_S))
+        .await
+}
+
 /// Returns the end of a container's log, or nothing if its driver cannot be read.
-async fn log(client: &Client, id: &str) -> Vec<String> {
-    let options = LogOptions { tail: LOG_LINES.to_string(), ..LogOptions::default() };
+async fn log(client: &Client, id: &str, lines: usize, since: String) -> Vec<String> {
+    let options = LogOptions { tail: lines.to_string(), since, ..LogOptions::default() };
     let mut bytes = Vec::new();
     if let Ok(mut output) = client.containers().logs(id, &options).await {
         while bytes.len() < LOG_BYTES_MAX
@@ -133,5 +193,50 @@ async fn log(client: &Client, id: &str) -> Vec<String> {
             bytes.extend_from_slice(&piece);
         }
     }
-    last_lines(&bytes)
+    log_lines(&bytes, lines)
+}
+
+/// Returns the path and the `#!` line of a command for which execve(2) answered ENOENT, as it does
+/// when the file exists and its interpreter does not.
+async fn unrunnable_script(client: &Client, container: &Container) -> Option<(String, String)> {
+    let ContainerInspect { path: command, state, config, id, .. } = &container.inspect;
+    // The runtime or the init says so last, and names the command.
+    let message =
+        container.seen.log.last().filter(|_| state.error.is_empty()).unwrap_or(&state.error);
+    let is_missing = message.to_lowercase().contains("no such file") && message.contains(command);
+    let is_own_error = !message.contains("exec") && !message.starts_with("init: ");
+    if container.is_running() || !is_missing || is_own_error {
+        return None;
+    }
+
+    let variables = container.variables();
+    let search_path = variables.iter().find(|(name, _)| *name == "PATH").map_or("", |(_, it)| *it);
+    let directories = match command.contains('/') {
+        true => vec![config.working_dir.as_str()],
+        false => search_path.split(':').take(SEARCH_PATH_MAX).collect(),
+    };
+    for directory in directories {
+        let path = Path::new("/").join(directory).join(command);
+        let path = PathBuf::from_iter(path.components()).display().to_string();
+        if let Some(line) = interpreter_line(client, id, &path).await {
+            return Some((path, line));
+        }
+    }
+    None
+}
+
+async fn interpreter_line(client: &Client, id: &str, path: &str) -> Option<String> {
+    let mut archive = client.containers().download(id, path).await.ok()?;
+    let mut bytes = Vec::new();
+    while bytes.len() < ARCHIVE_HEAD_BYTES
+        && let Some(piece) = next_piece(&mut archive).await.ok()?
+    {
+        bytes.extend_from_slice(&piece);
+    }
+
+    // The file's content begins at a block, after one header or several.
+    bytes.truncate(ARCHIVE_HEAD_BYTES);
+    let block = bytes.chunks(TAR_BLOCK_BYTES).skip(1).find(|block| block.starts_with(b"#!"))?;
+    let line = block.split(|byte| [b'\n', 0].contains(byte)).next()?;
+    Some(String::from_utf8_lossy(line).into_owned())
 }

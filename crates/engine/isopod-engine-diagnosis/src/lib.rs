@@ -12,11 +12,14 @@
 
 use isopod_yaml::lenient::text;
 
+mod addresses;
 mod connections;
 mod container;
 mod dependencies;
 mod fetch;
+mod logins;
 mod state;
+mod survey;
 #[cfg(test)]
 mod tests;
 mod trace;
@@ -27,13 +30,15 @@ use serde_json::Value;
 
 #[doc(hidden)]
 pub use {
-    fetch::{examine, trace},
+    fetch::{examine, examine_behind, trace},
+    survey::{Ailment, survey},
     trace::Entrance,
 };
 
 /// The label that holds a container's compose project.
 pub const PROJECT_LABEL: &str = "com.docker.compose.project";
 const SERVICE_LABEL: &str = "com.docker.compose.service";
+const ONE_OFF_LABEL: &str = "com.docker.compose.oneoff";
 
 /// One cause of trouble. Its JSON form extends that of the cluster's findings.
 #[derive(Debug, Clone, PartialEq, Eq, serde::Serialize)]

@@ -7,6 +7,7 @@ use isopod_base::units::binary_size;
 use isopod_diagnosis::Cause;
 
 use crate::container::Container;
+use crate::dependencies;
 
 /// A container that was restarted this often, and has run for less than [`STABLE_AFTER`], is in a loop.
 const LOOP_RESTARTS: i64 = 3;
@@ -30,8 +31,6 @@ pub(crate) fn diagnose(
 ) -> Option<Verdict> {
     let (state, name) = (&container.inspect.state, container.name());
     let restarts = container.inspect.restart_count;
-    let uptime = Timestamp::parse(&state.started_at).map(|start| start.elapsed_at(now));
-    let is_looping = restarts >= LOOP_RESTARTS && uptime.is_ok_and(|time| time < STABLE_AFTER);
     let plain = |cause| Verdict { cause, shows_log: false, is_unstarted: false };
     let with_log = |cause| Verdict { shows_log: true, ..plain(cause) };
     let run = |problem: &str, verb: &str| {
@@ -42,11 +41,19 @@ pub(crate) fn diagnose(
         "created" | "exited" if !state.error.is_empty() => {
             Some(plain(start_failure(container, all)))
         }
+        "created" if dependencies::is_needless_job(container, all) => None,
         "created" => {
             Some(Verdict { is_unstarted: true, ..run("it has not been started", "start") })
         }
         "paused" => Some(run("it is paused", "unpause")),
         "dead" => Some(run("its removal failed", "rm --force")),
+        // After a reboot, the engine starts it once the network and its dependencies are there.
+        "restarting" if restarts == 0 && !(1..128).contains(&state.exit_code) => {
+            Some(plain(Cause::new(
+                "it waits to be started by its restart policy",
+                "If that lasts, the engine's log says what it waits for.",
+            )))
+        }
         "restarting" => {
             let last = exit(container).unwrap_or_else(|| {
                 let advice =
@@ -57,14 +64,36 @@ pub(crate) fn diagnose(
                 format!("it is in a restart loop (restarts: {restarts}): {}", last.problem);
             Some(with_log(Cause { problem, ..last }))
         }
+        "exited" if state.exit_code == 0 && is_left_behind(container, all) => {
+            Some(run("it is stopped while the rest of its project runs", "start"))
+        }
         "exited" => exit(container).or_else(|| early_exit(container)).map(with_log),
-        _ if is_looping => Some(with_log(Cause::new(
+        _ if is_looping(container, now) => Some(with_log(Cause::new(
             format!("it is in a restart loop (restarts: {restarts})"),
             format!("The cause should be in `isopod logs {name}`."),
         ))),
         _ if state.oom_killed => Some(with_log(out_of_memory(container, "one of its processes"))),
         _ => health(container).map(with_log),
     }
+}
+
+/// Returns whether a service that is always meant to run has been stopped, and others of its project
+/// have not. A server that is asked to stop often exits with 0, as a finished job does.
+pub(crate) fn is_left_behind(container: &Container, all: &[Container]) -> bool {
+    let policy = container.inspect.host_config.restart_policy.name.as_str();
+    let is_sibling =
+        |other: &&Container| other.project().is_some() && other.project() == container.project();
+
+    container.status() == "exited"
+        && ["always", "unless-stopped"].contains(&policy)
+        && all.iter().filter(is_sibling).any(Container::is_running)
+}
+
+/// Returns whether a running container is only between two of its crashes.
+pub(crate) fn is_looping(container: &Container, now: Timestamp) -> bool {
+    let start = Timestamp::parse(&container.inspect.state.started_at);
+    container.inspect.restart_count >= LOOP_RESTARTS
+        && start.is_ok_and(|start| start.elapsed_at(now) < STABLE_AFTER)
 }
 
 fn start_failure(container: &Container, all: &[Container]) -> Cause {

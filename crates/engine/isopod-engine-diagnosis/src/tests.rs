@@ -39,7 +39,11 @@ fn service(name: &str, outside: u16, inside: u16) -> Container {
         listeners: listening(&format!("0.0.0.0:{inside}")),
         ..Observation::default()
     };
-    Container { inspect: serde_json::from_value(inspect).expect("a container"), seen }
+    Container {
+        inspect: serde_json::from_value(inspect).expect("a container"),
+        seen,
+        ..Container::default()
+    }
 }
 
 impl Shop {
@@ -66,6 +70,37 @@ impl Shop {
     fn crash(&mut self, line: &str) {
         self.state(json!({"Status": "exited", "ExitCode": 1}));
         self.web.seen = Observation { log: vec![line.to_owned()], ..Observation::default() };
+        self.web.recent_log = vec![line.to_owned()];
+    }
+
+    /// Replaces `db`, whose address changes from 10.0.0.3 to 10.0.0.4, and logs a line in `web`.
+    fn replace_db(&mut self, line: &str) {
+        for (container, address) in [(&mut self.web, "10.0.0.2"), (&mut self.db, "10.0.0.4")] {
+            for endpoint in container.inspect.network_settings.networks.values_mut() {
+                endpoint.ip_address = address.into();
+                endpoint.ip_prefix_len = 24;
+                endpoint.gateway = "10.0.0.1".into();
+            }
+        }
+        self.db.inspect.state.started_at = "2026-01-01T00:05:00Z".into();
+        self.web.recent_log = vec![line.to_owned()];
+    }
+
+    fn stop_server(&mut self) {
+        self.exit_cleanly("2026-01-01T00:09:00Z");
+        self.web.inspect.host_config.restart_policy.name = "unless-stopped".into();
+    }
+
+    fn refuse_login(&mut self, setting: &str) {
+        self.db.inspect.config.env = vec![setting.to_owned()];
+        self.web.recent_log = vec![r#"password authentication failed for user "me""#.into()];
+    }
+
+    /// Makes `db` a migration that `web` waits for, and that has never run.
+    fn skip_migration(&mut self) {
+        let entry = "db:service_completed_successfully:false".to_owned();
+        self.web.inspect.config.labels.insert("com.docker.compose.depends_on".into(), entry);
+        self.db.inspect.state.status = "created".into();
     }
 }
 
@@ -78,7 +113,15 @@ fn explain(change: Change) -> String {
 #[test]
 fn each_breakage_has_its_cause() {
     let cases: &[(Change, &str)] = &[
-        (|it| it.state(json!({"Status": "restarting"})), "(restarts: 0): it exited with code 0"),
+        (|it| it.state(json!({"Status": "restarting", "ExitCode": 255})), "it waits to be started"),
+        (
+            |it| {
+                it.state(json!({"Status": "restarting"}));
+                it.web.inspect.restart_count = 2;
+            },
+            "(restarts: 2): it exited with code 0",
+        ),
+        (|it| it.stop_server(), "the rest of its project runs. Run `isopod start shop-web-1`"),
         (|it| it.state(json!({"Status": "exited", "ExitCode": 127})), "not found"),
         (|it| it.state(json!({"Status": "exited", "ExitCode": 137})), "SIGKILL"),
         (
@@ -107,6 +150,37 @@ fn each_breakage_has_its_cause() {
         ),
         (|it| it.exit_cleanly("2026-01-01T00:00:01Z"), "in the foreground"),
         (|it| it.crash("exec /app: exec format error"), "another architecture"),
+        (
+            |it| {
+                it.state(json!({"Status": "created", "Error": "exec /run.sh: no such file"}));
+                it.web.script = Some(("/run.sh".into(), "#!/bin/sh\r".into()));
+            },
+            "/run.sh has Windows line endings",
+        ),
+        (
+            |it| {
+                it.crash("exec /run.sh: no such file or directory");
+                it.web.script = Some(("/run.sh".into(), "#! /bin/bash -e".into()));
+            },
+            "/run.sh needs /bin/bash, which the image lacks",
+        ),
+        (|it| it.crash("database files are incompatible with server"), "Keep the old volume"),
+        (|it| it.crash("/dev/shm/a: No space left on device"), "Raise --shm-size"),
+        (|it| it.crash("write: No space left on device"), "files at /data ran out of space"),
+        (|it| it.refuse_login("POSTGRES_PASSWORD=hunter2"), "only when the volume is first"),
+        (|it| it.refuse_login("POSTGRES_PASSWORD_FILE=/p"), "only when the volume is first"),
+        (|it| it.refuse_login("POSTGRES_PASSWORD=hunter22"), "none of its variables has the value"),
+        (
+            |it| it.replace_db("dial tcp 10.0.0.3:5432: no route to host"),
+            "10.0.0.3, an address from before shop-db-1 started. Run `isopod restart shop-web-1`",
+        ),
+        (
+            |it| {
+                it.skip_migration();
+                it.state(json!({"Status": "created"}));
+            },
+            "db, which has not been started",
+        ),
         (|it| it.connect("bd:5432"), "Did you mean db?"),
         (|it| it.connect("db:15432"), "Containers use port 5432"),
         (
@@ -174,6 +248,18 @@ fn a_working_or_repaired_shop_has_no_problem() {
         |it| it.web.inspect.restart_count = 9,
         |it| it.web.seen.log = vec!["db:5432: connection refused".into(), "A_B is not set".into()],
         |it| it.connect("https://api.example.org"),
+        |it| it.skip_migration(),
+        |it| it.refuse_login("MODE=1"),
+        |it| it.web.recent_log = vec!["Invalid HTTP_HOST header: 'bot.test'".into()],
+        // The present address, the host, another network, and a port that the newcomer lacks.
+        |it| it.replace_db("dial tcp 10.0.0.4:5432: connection refused"),
+        |it| it.replace_db("dial tcp 10.0.0.1:5432: connection refused"),
+        |it| it.replace_db("dial tcp 10.0.1.3:5432: no route to host"),
+        |it| it.replace_db("dial tcp 10.0.0.3:6379: no route to host"),
+        |it| {
+            it.replace_db("dial tcp 10.0.0.3:5432: no route to host");
+            it.db.seen.peers.insert([10, 0, 0, 2].into());
+        },
         |it| it.connect("shop-db-1.shop_default:5432"),
         |it| it.connect("http://localhost:8080"),
         |it| it.web.seen.log = vec!["bad address 'db'".into(), "No space left on device".into()],
@@ -188,6 +274,81 @@ fn a_working_or_repaired_shop_has_no_problem() {
     ];
     for (index, change) in cases.iter().enumerate() {
         assert_eq!(explain(*change), "", "case {index}");
+    }
+}
+
+#[test]
+fn a_name_that_another_project_shares_is_reported() {
+    let explain_beside = |project: &str| {
+        let mut other = service("db", 25432, 5432);
+        other.inspect.id = "other".into();
+        other.inspect.name = format!("/{project}-db-2");
+        other.inspect.config.labels.insert(crate::PROJECT_LABEL.into(), project.into());
+
+        let [web, db] = Shop::changed(|it| it.refuse_login("MODE=1"));
+        let all = [web, db, other];
+        Vec::from_iter(all[0].diagnose(&all, now()).problems.into_iter().map(|it| it.problem))
+    };
+
+    assert_eq!(
+        explain_beside("blog"),
+        [
+            "DATABASE names db, which is not only shop-db-1, but also blog-db-2 on the network shop_default"
+        ]
+    );
+    assert_eq!(explain_beside("shop"), [""; 0], "a replica is no stranger");
+}
+
+#[test]
+fn status_flags_what_the_list_of_containers_hides() {
+    let cases: &[(Change, Option<&str>)] = &[
+        (|_| {}, None),
+        (|it| it.web.inspect.restart_count = 9, None),
+        (
+            |it| {
+                it.state(json!({"Status": "running", "StartedAt": "2026-01-01T00:09:58Z"}));
+                it.web.inspect.restart_count = 3;
+            },
+            Some("keeps restarting"),
+        ),
+        (|it| it.web.inspect.state.oom_killed = true, Some("has had a process killed for memory")),
+        (|it| it.state(json!({"Status": "exited", "ExitCode": 137})), None),
+        (
+            |it| it.state(json!({"Status": "exited", "ExitCode": 137, "OOMKilled": true})),
+            Some("was killed for memory"),
+        ),
+        (
+            |it| it.state(json!({"Status": "created", "Error": "no such file"})),
+            Some("cannot start"),
+        ),
+        (
+            |it| {
+                it.state(json!({"Status": "created", "Error": "no such file"}));
+                it.web.inspect.config.labels.clear();
+            },
+            None,
+        ),
+        (
+            |it| {
+                it.crash("");
+                it.web.inspect.config.labels.clear();
+                it.web.inspect.host_config.restart_policy.name = "on-failure".into();
+            },
+            Some("has failed"),
+        ),
+        (|it| it.stop_server(), Some("is stopped")),
+        (
+            |it| {
+                it.stop_server();
+                it.db.inspect.state.status = "exited".into();
+            },
+            None,
+        ),
+        (|it| it.replace_db("10.0.0.3:5432: i/o timeout"), Some("connects to an old address")),
+    ];
+    for (index, (change, expected)) in cases.iter().enumerate() {
+        let all = Shop::changed(*change);
+        assert_eq!(crate::survey::judge(&all[0], &all, now()), *expected, "case {index}");
     }
 }
 

@@ -10,6 +10,7 @@
 //! ```
 
 mod observation;
+mod programs;
 mod references;
 mod report;
 mod sockets;
@@ -19,11 +20,12 @@ mod symptoms;
 
 #[doc(hidden)]
 pub use {
-    observation::{LOG_LINES, Observation, Processes, is_empty_directory, last_lines},
+    observation::{LOG_LINES, Observation, Processes, is_empty_directory, last_lines, log_lines},
+    programs::{has_refused_login, interpreter_cause, program_cause, unreachable_addresses},
     references::{Reference, closest, is_loopback, references},
     report::{Cause, Certificate, Hop, HopState, Problem, Report, quote},
     sockets::{Listeners, PortState},
     startup::startup_cause,
-    storage::{Mount, Usage, storage_cause},
+    storage::{Mount, SHARED_MEMORY, Usage, storage_cause},
     symptoms::{Refusal, format_error, refused_on_loopback, refused_peer, unknown_host},
 };

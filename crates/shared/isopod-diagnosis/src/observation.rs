@@ -1,7 +1,8 @@
 //! Evidence from inside a container: its log, its sockets and the space on its mounts.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::fs;
+use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc;
@@ -27,6 +28,8 @@ pub struct Observation {
     pub log: Vec<String>,
     /// The listening TCP sockets of its network namespace.
     pub listeners: Option<Listeners>,
+    /// The addresses with which it has, or has just had, a TCP connection.
+    pub peers: BTreeSet<IpAddr>,
     /// The space on each mount, by its path in the container.
     pub usage: BTreeMap<String, Usage>,
     /// The paths of the mounts whose source is an empty directory.
@@ -39,10 +42,15 @@ pub struct Observation {
 
 /// Returns the last lines of a log, each cut to a bounded length.
 pub fn last_lines(log: &[u8]) -> Vec<String> {
+    log_lines(log, LOG_LINES)
+}
+
+/// Returns up to `count` lines from the end of a log, each cut to a bounded length.
+pub fn log_lines(log: &[u8], count: usize) -> Vec<String> {
     let text = String::from_utf8_lossy(log);
     let lines = Vec::from_iter(text.lines());
     let shorten = |line: &&str| line.chars().take(LINE_CHARACTERS_MAX).collect();
-    lines[lines.len().saturating_sub(LOG_LINES)..].iter().map(shorten).collect()
+    lines[lines.len().saturating_sub(count)..].iter().map(shorten).collect()
 }
 
 /// A process of each container on this machine, by the container's ID.
@@ -101,6 +109,7 @@ impl Observation {
             Some((path.to_owned(), usage?))
         };
         Self {
+            peers: tables.as_deref().map(crate::sockets::peers).unwrap_or_default(),
             listeners: tables.ok().map(|text| Listeners::parse(&text)),
             usage: mounts.into_iter().filter_map(measure).collect(),
             ..Self::default()

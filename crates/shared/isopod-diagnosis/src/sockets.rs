@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
+const TCP_SYN_SENT: &str = "02";
 const TCP_LISTEN: &str = "0A";
 /// The engine's DNS server listens here, inside each container's namespace.
 const EMBEDDED_DNS: IpAddr = IpAddr::V4(Ipv4Addr::new(127, 0, 0, 11));
@@ -69,12 +70,25 @@ impl Listeners {
     }
 }
 
+/// Returns the remote addresses of the connections in the tables. One that has ended stays there for
+/// a minute, on the side that closed it.
+pub(crate) fn peers(tables: &str) -> BTreeSet<IpAddr> {
+    let peer = |line: &str| {
+        let mut fields = line.split_whitespace();
+        let (remote, state) = (fields.nth(2)?, fields.next()?);
+        socket_address(remote).filter(|_| ![TCP_LISTEN, TCP_SYN_SENT].contains(&state))
+    };
+    tables.lines().filter_map(peer).map(|socket| socket.ip()).collect()
+}
+
 fn listening_socket(line: &str) -> Option<SocketAddr> {
     let mut fields = line.split_whitespace();
-    let (address, port) = fields.nth(1)?.split_once(':')?;
-    if fields.nth(1)? != TCP_LISTEN {
-        return None;
-    }
+    let (local, state) = (fields.nth(1)?, fields.nth(1)?);
+    socket_address(local).filter(|_| state == TCP_LISTEN)
+}
+
+fn socket_address(field: &str) -> Option<SocketAddr> {
+    let (address, port) = field.split_once(':')?;
 
     // The kernel prints each 32-bit word of the address in the machine's byte order.
     let mut bytes = Vec::new();
@@ -91,6 +105,15 @@ fn listening_socket(line: &str) -> Option<SocketAddr> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_an_accepted_connection_has_a_peer() {
+        let tables = "  sl  local_address rem_address   st
+             0: 00000000:0050 00000000:0000 0A
+             1: 020011AC:D000 030011AC:0050 06
+             2: 020011AC:D001 040011AC:0050 02";
+        assert_eq!(peers(tables), BTreeSet::from([IpAddr::from([172, 17, 0, 3])]));
+    }
 
     #[test]
     fn ports_are_judged_by_their_sockets() {

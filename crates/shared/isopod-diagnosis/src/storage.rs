@@ -9,6 +9,12 @@ use crate::Cause;
 /// File systems refuse writes a little before their last block is used.
 const FULL_BELOW_BYTES: u64 = 64 << 10;
 
+/// The tmpfs for shared memory, which every container has.
+pub const SHARED_MEMORY: &str = "/dev/shm";
+/// A client prints its database's errors with one of these. Such a line is not about its own disk.
+const DATABASE_ERRORS: [&str; 6] =
+    ["psycopg", "sqlstate", "pq: ", "pg::", "psqlexception", "django.db"];
+
 /// The space on a file system.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Usage {
@@ -121,7 +127,11 @@ pub fn storage_cause(log: &[String], mounts: &[Mount], has_failed: bool) -> Opti
     }
 
     if let Some(line) = last_with(log, &["no space left on device", "enospc", "quota exceeded"]) {
-        let volumes = writable().filter(|mount| mount.path != "/");
+        if let Some(cause) = database_shortage(line) {
+            return Some(cause);
+        }
+
+        let volumes = writable().filter(|mount| !["/", SHARED_MEMORY].contains(&&*mount.path));
         return Some(match mount_in(line, mounts).or_else(|| only(volumes)) {
             Some(mount) => {
                 Cause::new(format!("{} ran out of space", mount.name()), &mount.full_advice)
@@ -133,6 +143,25 @@ pub fn storage_cause(log: &[String], mounts: &[Mount], has_failed: bool) -> Opti
     }
 
     denied_file(log, mounts).or_else(|| missing_file(log, mounts))
+}
+
+/// Explains a lack of space that a database reports, in its own log or through its client's.
+fn database_shortage(line: &str) -> Option<Cause> {
+    let line = line.to_lowercase();
+    if line.contains("shared memory segment") {
+        return Some(Cause::new(
+            format!("PostgreSQL ran out of shared memory in its {SHARED_MEMORY}"),
+            "Give the database's container more than the default 64MiB: shm_size in a compose file, \
+             or an emptyDir with the medium Memory.",
+        ));
+    }
+
+    DATABASE_ERRORS.iter().any(|mark| line.contains(mark)).then(|| {
+        Cause::new(
+            "its database ran out of disk space",
+            "Give the database's volume more space. Never delete a database's files by hand.",
+        )
+    })
 }
 
 fn denied_file(log: &[String], mounts: &[Mount]) -> Option<Cause> {
@@ -214,6 +243,16 @@ mod tests {
             ("dd: error writing '/data/f': No space left on device", true, "it at /data ran out"),
             ("write: ENOSPC", true, "it at /data ran out"),
             ("write: ENOSPC", false, ""),
+            (
+                r#"could not resize shared memory segment "/PostgreSQL.1" to 8 bytes: No space left on device"#,
+                true,
+                "shared memory in its /dev/shm",
+            ),
+            (
+                r#"psycopg2.errors.DiskFull: could not extend file "base/1": No space left on device"#,
+                true,
+                "its database ran out",
+            ),
             (
                 "/bin/sh: can't create /data/conf/a: Read-only file system",
                 false,

@@ -46,7 +46,7 @@ pub const ALL_KINDS: [(&str, &str, Reach); 17] = [
 /// The objects that a survey begins with.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Coverage {
-    /// Workloads, Ingresses and the pods that should be running.
+    /// Workloads, Ingresses, the pods that should be running, and Services that lead nowhere.
     Availability,
     /// Also nodes, Services, claims, and pods and Jobs that have failed.
     Everything,
@@ -176,7 +176,8 @@ impl Cluster {
             _ if object.is_terminating() => is_thorough && self.is_stuck(object),
             "Pod" => is_thorough || object.pod().is_some_and(|pod| !pod.has_ended()),
             "Job" => is_thorough || !object.is("Failed"),
-            "Node" | "Service" | "PersistentVolumeClaim" => is_thorough,
+            "Service" => is_thorough || object.service().is_some_and(|it| self.is_stray(it)),
+            "Node" | "PersistentVolumeClaim" => is_thorough,
             _ => object.workload().is_some() || object.ingress().is_some(),
         }
     }

@@ -1,7 +1,8 @@
 //! Why a container does not start, crashes, or fails its probes.
 
 use isopod_diagnosis::{
-    Cause, Listeners, Observation, Problem, format_error, startup_cause, storage_cause,
+    Cause, Listeners, Observation, Problem, format_error, program_cause, startup_cause,
+    storage_cause,
 };
 
 use crate::model::{Container, ContainerStatus, Event, Pod, Probe, Terminated, Typed};
@@ -53,7 +54,8 @@ impl Cluster {
         let known = (!seen.lacks_variables).then_some(variables.as_slice());
         let gave_up = crash.is_some_and(|exit| (1..128).contains(&exit.exit_code));
         let startup = startup_cause(&seen.log, known, neighbour(&pod)).filter(|_| gave_up);
-        let inner = format_error(&seen.log).filter(|_| has_failed).or(storage).or(startup);
+        let program = format_error(&seen.log).or_else(|| program_cause(&seen.log));
+        let inner = program.filter(|_| has_failed).or(storage).or(startup);
         let mut problems = Vec::from_iter(inner.map(|cause| {
             pod.object
                 .problem(format!("container {}: {}", status.name, cause.problem), cause.advice)

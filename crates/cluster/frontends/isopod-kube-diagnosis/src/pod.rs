@@ -6,12 +6,13 @@ use crate::Cluster;
 use crate::model::{Object, Pod, Typed};
 
 const SELECTED_NODE: &str = "volume.kubernetes.io/selected-node";
+const TAINT: &str = "untolerated taint";
 
 /// Advice for the phrases in the scheduler's message.
 const SCHEDULING: [(&str, &str); 10] = [
     ("Insufficient", "Lower the pod's resources.requests, remove other pods, or add a node."),
     ("Too many pods", "Remove pods or add a node."),
-    ("untolerated taint", "Add a toleration, or remove the node's taint."),
+    (TAINT, "Add a toleration, or remove the node's taint."),
     ("were unschedulable", "Uncordon a node."),
     ("node affinity", "Compare the pod's selector with the nodes' labels."),
     ("free ports", "Use a Service in place of the hostPort, or add a node."),
@@ -79,15 +80,49 @@ impl Cluster {
         let message =
             &pod.object.condition("PodScheduled").filter(|it| it.status == "False")?.message;
         let message = message.split(" preemption: ").next().unwrap_or(message);
+        if let Some(problem) = self.lost_volume(pod).filter(|_| message.contains("node affinity")) {
+            return Some(problem);
+        }
+
+        // A node that is down has a taint. A pod that tolerated it would be placed there.
+        let has_lost_node = self.all("Node").any(|node| !node.is("Ready"));
         let remedies = SCHEDULING.iter().filter(|(phrase, _)| message.contains(phrase));
-        let mut advice = String::from_iter(remedies.map(|(_, advice)| format!("{advice} ")));
+        let mut advice = String::from_iter(remedies.map(|(phrase, advice)| match *phrase {
+            TAINT if has_lost_node => "Start the agent of each node that is not ready. ".to_owned(),
+            _ => format!("{advice} "),
+        }));
         advice += &format!("{} shows the nodes.", self.kubectl(pod.object, "describe nodes"));
         Some(pod.object.problem(format!("the pod cannot be scheduled: {message}"), advice))
     }
 
+    /// Reports a claim whose volume was made on a node that is down or has been deleted.
+    fn lost_volume(&self, pod: Typed<'_, Pod>) -> Option<Problem> {
+        let is_lost = |name: &str| match self.find("Node", "", name) {
+            Some(node) => !node.is("Ready"),
+            None => self.complete_kinds.contains("Node"),
+        };
+        let (claim, node) = self.claims_of(pod).find_map(|claim| {
+            Some((claim, claim.metadata.annotations.get(SELECTED_NODE).filter(|it| is_lost(it))?))
+        })?;
+
+        let problem =
+            format!("the data of the claim {} is on the node {node}, which is down", claim.name());
+        let advice = format!(
+            "Bring {node} back. If it is gone for good, delete the node, and run `isopod restore \
+             --from-host {node} --namespace {}` on a server. Do not delete the claim: a new one is empty.",
+            pod.object.namespace()
+        );
+        Some(pod.object.problem(problem, advice))
+    }
+
     pub(crate) fn node_trouble(&self, pod: Typed<'_, Pod>) -> Option<Problem> {
         let node = self.find("Node", "", &pod.spec.node_name).filter(|node| !node.is("Ready"))?;
-        let advice = "Start its agent. If the machine is gone for good, delete the node.";
+        let advice = match pod.claim_names().next() {
+            Some(_) => {
+                "Start its agent. If the machine is gone for good, delete the node, and restore its local volumes from a backup."
+            }
+            None => "Start its agent. If the machine is gone for good, delete the node.",
+        };
         Some(node.problem("the pod's node is not ready", advice))
     }
 }

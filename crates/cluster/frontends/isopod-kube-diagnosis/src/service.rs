@@ -3,7 +3,7 @@
 use isopod_diagnosis::Problem;
 
 use crate::Cluster;
-use crate::model::{Labels, Object, Pod, Port, Service, ServicePort, Typed};
+use crate::model::{Labels, Object, Pod, Port, Service, ServicePort, Typed, Workload};
 
 const SERVICE_NAME: &str = "kubernetes.io/service-name";
 /// Marks the virtual IP of a compose or swarm service, whose one port is a placeholder.
@@ -23,6 +23,39 @@ impl Cluster {
         problems.extend(self.missing_address(service));
         problems.extend(self.backends(service).into_iter().flat_map(|pod| self.pod(pod)));
         problems
+    }
+
+    /// Returns whether a Service refuses every connection through a mistake of its own, which the
+    /// examination of no workload would show.
+    pub(crate) fn is_stray(&self, service: Typed<'_, Service>) -> bool {
+        let (object, spec) = (service.object, &service.spec);
+        // Operators and charts create Services for pods that may never exist, such as a database's
+        // read replicas. isopod's own front ends write selectors without mistakes.
+        let is_generated =
+            object.controller().is_some() || spec.selector.keys().any(|key| key.contains("isopod"));
+        if is_generated
+            || spec.cluster_ip == "None"
+            || spec.selector.is_empty()
+            || self.is_forbidden("Pod")
+        {
+            return false;
+        }
+
+        let pods = self.backends(service);
+        if pods.is_empty() {
+            return self.selected_workload(service).is_none();
+        }
+        let is_undeclared =
+            |port: &ServicePort| pods.iter().all(|it| it.resolve(&port.target()).is_none());
+        !spec.ports.is_empty() && spec.ports.iter().all(is_undeclared)
+    }
+
+    /// Returns the first workload whose pods a Service selects. Those that keep running come first.
+    fn selected_workload(&self, service: Typed<'_, Service>) -> Option<Typed<'_, Workload>> {
+        let workloads = self.workloads_in(service.object.namespace()).into_iter();
+        workloads
+            .filter_map(Object::workload)
+            .find(|it| selects(&service.spec.selector, it.pod_labels()))
     }
 
     /// Returns the pods that a Service selects, the ready ones first.
@@ -47,10 +80,11 @@ impl Cluster {
             };
             let has_slice = self.is_forbidden("EndpointSlice")
                 || self.all_in("EndpointSlice", object.namespace()).iter().any(is_own);
-            // The built-in DNS server and the API server answer for their Services themselves.
+            // The built-in add-ons and the API server answer for their Services themselves.
             let is_built_in = matches!(
                 (object.namespace(), object.name()),
-                ("default", "kubernetes") | ("kube-system", "kube-dns" | "metrics-server")
+                ("default", "kubernetes")
+                    | ("kube-system", "kube-dns" | "metrics-server" | "traefik")
             );
             if has_slice || is_built_in || service.spec.kind == "ExternalName" {
                 return Vec::new();
@@ -74,13 +108,15 @@ impl Cluster {
         let labels = Vec::from_iter(selector.iter().map(|(key, value)| format!("{key}={value}")));
         let problem = format!("no running pod has the labels {}", labels.join(","));
 
-        let workloads = self.workloads_in(object.namespace()).into_iter();
-        let owner =
-            workloads.filter_map(Object::workload).find(|it| selects(selector, it.pod_labels()));
-        let Some(owner) = owner else {
+        let Some(owner) = self.selected_workload(service) else {
             let listing = self.kubectl(object, "get pods --show-labels");
             return vec![object.problem(problem, format!("Compare the selector with {listing}."))];
         };
+
+        // The Service of a migration or a scheduled job has pods only while that runs.
+        if ["Job", "CronJob"].contains(&owner.object.kind.as_str()) {
+            return self.examine(owner.object, 1);
+        }
 
         let name = owner.object.label();
         if owner.spec.replicas == Some(0) {
@@ -140,7 +176,14 @@ impl Cluster {
     }
 
     pub(crate) fn missing_address(&self, service: Typed<'_, Service>) -> Option<Problem> {
-        if service.spec.kind != "LoadBalancer" || !service.status.load_balancer.ingress.is_empty() {
+        // The built-in proxy's Service has addresses only while some Ingress is served.
+        let object = service.object;
+        let is_built_in = (object.namespace(), object.name()) == ("kube-system", "traefik")
+            && service.spec.selector.is_empty();
+        if is_built_in
+            || service.spec.kind != "LoadBalancer"
+            || !service.status.load_balancer.ingress.is_empty()
+        {
             return None;
         }
         Some(service.object.problem(

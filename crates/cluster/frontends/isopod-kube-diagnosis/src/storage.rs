@@ -73,7 +73,7 @@ impl Cluster {
         let mut mount = Mount {
             label: format!("the volume {}", volume.name),
             read_only_advice: "Remove readOnly from the mount, or write elsewhere.".into(),
-            full_advice: "Delete files on it, or enlarge it.".into(),
+            full_advice: "Enlarge it, or delete data through its program.".into(),
             ..Mount::default()
         };
         let generated =
@@ -82,7 +82,9 @@ impl Cluster {
             let edit = self.kubectl(pod, &format!("edit pvc/{}", source.claim_name));
             mount.label = format!("the claim {}", source.claim_name);
             mount.is_read_only = source.read_only;
-            mount.full_advice = format!("Delete files on it, or request more storage with {edit}.");
+            mount.full_advice = format!(
+                "Request more storage with {edit}, or delete data through its program. Never delete a database's files by hand."
+            );
         } else if volume.empty_dir.is_some() {
             mount.full_advice = "Raise the emptyDir's sizeLimit, or write less.".into();
         } else if generated.iter().any(|source| source.is_some()) {

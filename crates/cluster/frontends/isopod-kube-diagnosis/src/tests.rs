@@ -389,6 +389,82 @@ fn a_working_or_repaired_shop_has_no_problem() {
 }
 
 #[test]
+fn the_service_of_a_job_is_only_as_bad_as_the_job() {
+    for (result, expected) in [("Complete", None), ("Failed", Some("job/migrate"))] {
+        let mut shop = Shop::new();
+        let labels = json!({"app": "migrate"});
+        let job = json!({"spec": {"template": {"metadata": {"labels": labels}}},
+            "status": {"conditions": [{"type": result, "status": "True"}]}});
+        shop.objects.push(object("Job", "migrate", job));
+        shop.objects.push(object("Service", "migrate", json!({"spec": {"selector": labels}})));
+
+        let objects = Vec::from_iter(shop.survey().problems.into_iter().map(|it| it.object));
+        assert_eq!(objects, Vec::from_iter(expected), "{result}");
+    }
+}
+
+#[test]
+fn status_reports_a_service_that_leads_nowhere() {
+    fn mistype(shop: &mut Shop) -> &mut Value {
+        let service = shop.get("Service/db");
+        service["spec"]["selector"]["app"] = "bd".into();
+        service
+    }
+    let cases: &[(Change, bool)] = &[
+        (|_| {}, false),
+        (|it| _ = mistype(it), true),
+        (|it| it.get("Service/db")["spec"]["ports"][0]["targetPort"] = "sql".into(), true),
+        (|it| mistype(it)["spec"]["clusterIP"] = "None".into(), false),
+        (
+            |it| {
+                mistype(it)["metadata"]["ownerReferences"] =
+                    json!([{"uid": "x", "controller": true}])
+            },
+            false,
+        ),
+        (
+            |it| {
+                it.objects.retain(|object| object["metadata"]["uid"] != "Pod/db");
+                it.get("Deployment/db")["spec"]["replicas"] = 0.into();
+            },
+            false,
+        ),
+    ];
+    for (index, (change, expected)) in cases.iter().enumerate() {
+        let mut cluster = changed(*change).cluster();
+        cluster.is_brief = true;
+        let problems = cluster.survey(None, Coverage::Availability).problems;
+        assert_eq!(problems.iter().any(|it| it.subject == "service/db"), *expected, "case {index}");
+    }
+}
+
+#[test]
+fn the_advice_for_a_lost_node_keeps_its_taint_and_its_claims() {
+    let node = json!({"kind": "Node", "metadata": {"name": "a"},
+        "status": {"conditions": [{"type": "Ready", "status": "Unknown"}]}});
+    let claim = json!({"kind": "PersistentVolumeClaim", "status": {"phase": "Bound"},
+        "metadata": {"name": "c", "namespace": "shop", "annotations": {"volume.kubernetes.io/selected-node": "a"}}});
+    let tainted = "1 node(s) had untolerated taint {node.kubernetes.io/unreachable: }";
+
+    for (others, expected) in [
+        (
+            "1 node(s) had volume node affinity conflict",
+            "`isopod restore --from-host a --namespace shop`",
+        ),
+        ("1 Insufficient cpu", "Start the agent"),
+    ] {
+        let condition = json!({"type": "PodScheduled", "status": "False", "message": format!("{tainted}, {others}")});
+        let pod = json!({"kind": "Pod", "metadata": {"name": "p", "namespace": "shop"},
+            "spec": {"volumes": [{"persistentVolumeClaim": {"claimName": "c"}}]},
+            "status": {"conditions": [condition]}});
+
+        let findings = Snapshot(vec![node.clone(), claim.clone()]).diagnose(&pod);
+        let advice = &findings[0].advice;
+        assert!(advice.contains(expected) && !advice.contains("toleration"), "{advice}");
+    }
+}
+
+#[test]
 fn an_object_that_may_not_be_listed_is_not_called_missing() {
     for kind in ["Service", "Pod"] {
         let mut shop = changed(|it| it.connect("db.shop.svc:5432"));
