@@ -51,20 +51,37 @@ pub(crate) fn diagnose(
     flags: &Parsed,
     operands: &[String],
 ) -> Result<Option<isopod_diagnosis::Report>> {
+    let Some(words) = connection_words(flags) else { return Ok(None) };
+
+    let command = ["kube-report", "--request-timeout=30s"].into_iter();
+    let words = Vec::from_iter(command.chain(words.iter().chain(operands).map(String::as_str)));
+    Ok(Some(serde_json::from_str(&ask_within(&words, DIAGNOSIS_TIMEOUT)?)?))
+}
+
+/// Returns the certificate of that cluster's private CA, if it has one that the user may read.
+pub(crate) fn private_ca(flags: &Parsed) -> Option<String> {
+    let connection = connection_words(flags)?;
+
+    let mut words =
+        vec!["kubectl", "get", "configmap", "local-ca", r"--output=jsonpath={.data.ca\.crt}"];
+    words.extend(connection.iter().map(String::as_str));
+    words.push("--namespace=isopod-certificates");
+    ask(&words).ok()
+}
+
+/// Returns the flags that reach the cluster that is meant, or `None` if there is none.
+fn connection_words(flags: &Parsed) -> Option<Vec<String>> {
     let given =
         CONNECTION_FLAGS.iter().filter_map(|name| Some(format!("--{name}={}", flags.get(name)?)));
     let mut words = Vec::from_iter(given);
     if !has_kubeconfig() && !flags.given("kubeconfig") {
         match Process::all().iter().find(|process| process.runs("server")) {
             Some(server) => words.push(kubeconfig_flag(server)),
-            None if words.is_empty() => return Ok(None),
+            None if words.is_empty() => return None,
             None => {}
         }
     }
-
-    let command = ["kube-report", "--request-timeout=30s"].into_iter();
-    let words = Vec::from_iter(command.chain(words.iter().chain(operands).map(String::as_str)));
-    Ok(Some(serde_json::from_str(&ask_within(&words, DIAGNOSIS_TIMEOUT)?)?))
+    Some(words)
 }
 
 pub(crate) fn report(all: &[Process]) -> Report {

@@ -40,6 +40,16 @@ impl Connection {
         Some(&self.client.endpoint).filter(|endpoint| matches!(endpoint, Endpoint::Tcp(_)))
     }
 
+    /// Returns the engine's address if it is on another machine.
+    pub(crate) fn other_machine(&self) -> Option<String> {
+        let address = self.remote_address()?;
+        let host = crate::url::remote_host(address).unwrap_or_default();
+
+        // An SSH server on a port of this machine is usually a virtual machine's.
+        let text = address.to_string();
+        (text.starts_with("ssh://") || !isopod_diagnosis::is_loopback(&host)).then_some(text)
+    }
+
     /// Returns the client, or fails if the engine is not running.
     pub(crate) fn client(&self) -> Result<&Client> {
         let endpoint = &self.client.endpoint;

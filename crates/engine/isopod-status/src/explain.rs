@@ -5,14 +5,17 @@ use std::io::Write;
 
 use anyhow::{Context, Result, bail, ensure};
 use isopod_cli_extension::engine::TLS_FLAGS;
+use isopod_client::Client;
 use isopod_command::output::{print_json, sanitize, stderr, stdout};
 use isopod_command::{Dialect, Flag, Operands, Parsed, Syntax, text};
 use isopod_diagnosis::Report;
-use isopod_engine_diagnosis::{Subject, examine};
+use isopod_engine_diagnosis::{PROJECT_LABEL, Subject, examine};
 use serde_json::Value;
 
 use crate::connection::Connection;
-use crate::{Action, FLAGS, block_on, cluster, engine, missing, url, wants_json};
+use crate::{
+    Action, FLAGS, applications, block_on, cluster, engine, missing, sites, url, wants_json,
+};
 
 const CLUSTER_FLAGS: &[Flag] = &[
     text("context", ' ', "Context of the kubeconfig, for a URL"),
@@ -122,13 +125,53 @@ async fn run(flags: &Parsed) -> Result<()> {
 async fn named(connection: &Connection, operand: &str) -> Result<Report> {
     let client = connection.client()?;
     let subject = Subject::parse(operand);
-    if let Some(report) = examine(client, &subject).await? {
+    if let Some(report) = examine_all_sides(client, &subject).await? {
         return Ok(report);
     }
     let all = client.get::<Vec<Value>>(engine::CONTAINERS).await?;
     let (project, service) = missing::find(&subject, &all)
         .with_context(|| format!("no container, service or project matches {operand}"))?;
     missing::explain(client, &project, service).await
+}
+
+/// Examines a subject's containers, requests their domains, and reads their applications' records.
+async fn examine_all_sides(client: &Client, subject: &Subject) -> Result<Option<Report>> {
+    let all = client.get::<Vec<Value>>(engine::CONTAINERS).await?;
+    let selected = subject.select(&all);
+
+    let mut report = examine(client, subject).await?;
+    if let Some(report) = &mut report {
+        sites::explain(client, &selected, report).await?;
+    }
+
+    // A record that cannot be read must not hide what the containers show.
+    let records = client.apps().list().await.unwrap_or_else(|error| {
+        let why = format!("the records of applications: {}", isopod_base::chain(&error));
+        report.iter_mut().for_each(|report| report.skip(&why));
+        Vec::new()
+    });
+    for application in records.iter().filter(|it| applications::is_deployed(it, &all)) {
+        let name = &application.name;
+        let is_whole = match subject {
+            Subject::All => true,
+            Subject::Compose(project, None) | Subject::Name(project) => project == name,
+            Subject::Compose(..) | Subject::Container(_) => false,
+        };
+        if is_whole {
+            let report = report.get_or_insert_default();
+            report.check("releases");
+            for flaw in applications::flaws(application, &all) {
+                report.add(flaw.cause.of(format!("compose/{name}")));
+            }
+        }
+
+        // Beside the problems of all applications, the changes of each would only distract.
+        let has_member = selected.iter().any(|it| it["Labels"][PROJECT_LABEL] == *name);
+        if let Some(report) = report.as_mut().filter(|_| has_member && *subject != Subject::All) {
+            report.changes.extend(applications::last_change(application));
+        }
+    }
+    Ok(report)
 }
 
 /// Examines the engine and the cluster, whichever of them is there. Those with problems come first.
@@ -138,7 +181,7 @@ async fn everything(
 ) -> Result<Vec<(&'static str, Report)>> {
     let mut reports = Vec::new();
     if let Ok(client) = connection.client() {
-        let mut report = examine(client, &Subject::All).await?;
+        let mut report = examine_all_sides(client, &Subject::All).await?;
         if let Some(report) = report.as_mut().filter(|_| connection.is_named_remote()) {
             report.skip("that machine's cluster; run `isopod explain` there");
         }

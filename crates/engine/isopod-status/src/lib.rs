@@ -9,8 +9,10 @@
 //! ```
 
 mod alerts;
+mod applications;
 mod cluster;
 mod connection;
+mod containers;
 mod engine;
 mod explain;
 mod missing;
@@ -19,8 +21,11 @@ mod parts;
 mod pods;
 mod processes;
 mod proxy;
+mod request;
+mod sites;
 mod status;
 mod store;
+mod supervisors;
 mod url;
 
 use std::ffi::OsString;

@@ -5,7 +5,8 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 /// The programs that are links to isopod, with the part that each runs.
-const LINKS: [(&str, &str); 2] = [("etcd", "store"), ("kube-apiserver", "server")];
+const LINKS: [(&str, &str); 3] =
+    [("dockerd", "engine"), ("etcd", "store"), ("kube-apiserver", "server")];
 
 /// A process of isopod in this network namespace.
 #[derive(Debug)]
@@ -51,6 +52,10 @@ impl Process {
     pub(crate) fn runs(&self, command: &str) -> bool {
         let mut own = self.words.iter();
         command.split(' ').all(|word| own.next().is_some_and(|it| it == word))
+    }
+
+    pub(crate) fn last_word(&self) -> Option<&str> {
+        self.words.last().map(String::as_str)
     }
 
     /// Returns a variable of its environment, if it is set and the caller may read it.

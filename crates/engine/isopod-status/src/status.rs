@@ -6,7 +6,6 @@ use std::path::PathBuf;
 
 use anyhow::{Result, bail, ensure};
 use isopod_cli_extension::engine::TLS_FLAGS;
-use isopod_client::Endpoint;
 use isopod_command::output::{print_json, sanitize, stdout};
 use isopod_command::{Flag, Parsed, boolean, list};
 use isopod_diagnosis::Certificate;
@@ -15,7 +14,7 @@ use serde_json::Value;
 
 use crate::connection::Connection;
 use crate::processes::Process;
-use crate::{Action, FLAGS, alerts, block_on, engine, outlook, parts, wants_json};
+use crate::{Action, FLAGS, alerts, block_on, engine, outlook, parts, supervisors, wants_json};
 
 /// The lines below a part that the screen shows. JSON has all.
 const NOTES_MAX: usize = 6;
@@ -61,6 +60,7 @@ pub(crate) static COMMAND: Action = Action {
         ("status", "See what runs, and what needs attention"),
         ("status --require cluster", "Give a monitor an exit code"),
         ("status --webhook-file /etc/isopod/webhook --every 30s", "Send an alert for each change"),
+        ("status --webhook-file /etc/isopod/webhook --test-alert", "See that alerts arrive"),
     ],
     flags: &[FLAGS, TLS_FLAGS, CHECK_FLAGS, alerts::FLAGS],
     run: |(), flags| run(&flags),
@@ -76,6 +76,37 @@ pub(crate) enum State {
     Stopped,
     /// It cannot be asked.
     Unknown,
+}
+
+/// The one machine that a run reports: that of the chosen engine.
+#[derive(Debug)]
+pub(crate) enum Machine {
+    Local,
+    /// Another one, by its engine's address. Only [`ENGINE_PARTS`] can be asked.
+    Remote(String),
+}
+
+impl Machine {
+    fn from_flags(flags: &Parsed) -> Self {
+        // The part `engine` reports flags that name no engine.
+        let connection = Connection::from_flags(flags).ok();
+        connection.and_then(|it| it.other_machine()).map_or(Self::Local, Self::Remote)
+    }
+
+    pub(crate) fn name(&self) -> String {
+        match self {
+            Self::Local => rustix::system::uname().nodename().to_string_lossy().into_owned(),
+            Self::Remote(address) => address.clone(),
+        }
+    }
+}
+
+/// A report in JSON.
+#[derive(Serialize)]
+struct Labelled<'a> {
+    machine: &'a str,
+    #[serde(flatten)]
+    report: &'a Report,
 }
 
 /// Something that needs attention.
@@ -164,37 +195,71 @@ fn run(flags: &Parsed) -> Result<i32> {
     if let Some(name) = required.iter().find(|name| !PARTS.contains(&name.as_str())) {
         bail!("invalid --require {name:?}: expected one of {}", PARTS.join(", "));
     }
+    let machine = Machine::from_flags(flags);
+    if let Machine::Remote(address) = &machine
+        && let Some(name) = required.iter().find(|name| !ENGINE_PARTS.contains(&name.as_str()))
+    {
+        bail!(
+            "the engine at {address} does not report the part {name}: run isopod status on that machine"
+        );
+    }
+
     let is_check = flags.on("check") || !required.is_empty();
-    if let Some(alerter) = alerts::Alerter::from_flags(flags)? {
+    if let Some(alerter) = alerts::Alerter::from_flags(flags, &machine)? {
         ensure!(
             !is_json && !is_check,
             "a webhook cannot be combined with -o, --check or --require"
         );
-        return alerter.run(|| collect(flags)).map(|()| 0);
+        return alerter.run(|| collect(flags, &machine)).map(|()| 0);
     }
 
-    let reports = collect(flags)?;
+    let reports = collect(flags, &machine)?;
     let code = if is_check { exit_code(&reports, required) } else { 0 };
     if is_json {
-        print_json(&reports)?;
+        let machine = machine.name();
+        print_json(&Vec::from_iter(
+            reports.iter().map(|report| Labelled { machine: &machine, report }),
+        ))?;
         return Ok(code);
     }
 
-    let connection = Connection::from_flags(flags).ok();
-    let text = match connection.as_ref().and_then(Connection::remote_address) {
-        Some(address) => screen_of_two_machines(reports, address)?,
-        None => screen(reports)?,
-    };
-    write!(stdout(), "{text}")?;
+    let text = screen(reports)?;
+    match &machine {
+        Machine::Local => write!(stdout(), "{text}")?,
+        Machine::Remote(address) => writeln!(
+            stdout(),
+            "On {address}:\n{text}Not checked: its cluster, backups and disks. Run `isopod status` there."
+        )?,
+    }
     Ok(code)
 }
 
-fn collect(flags: &Parsed) -> Result<Vec<Report>> {
+fn collect(flags: &Parsed, machine: &Machine) -> Result<Vec<Report>> {
+    let of_engine = || block_on(async { Ok(engine::reports(flags).await) });
+    let mut reports = match machine {
+        Machine::Local => collect_local(of_engine)?,
+        Machine::Remote(_) => of_engine()?,
+    };
+
+    let has_engine = reports.iter().any(|it| it.part == "engine" && it.state != State::Unknown);
+    let ask = async { crate::proxy::certificates(&Connection::from_flags(flags)?).await };
+    let of_proxy = if has_engine { block_on(ask) } else { Ok(Vec::new()) };
+    reports.extend(outlook::certificates(&reports, of_proxy));
+    Ok(reports)
+}
+
+/// Examines the parts of this machine while the engine is asked.
+fn collect_local(of_engine: impl FnOnce() -> Result<Vec<Report>>) -> Result<Vec<Report>> {
     let processes = Process::all();
     let mut reports = std::thread::scope(|scope| {
         let processes = &processes;
         let others = parts::PROBES.map(|probe| scope.spawn(move || probe(processes)));
-        let mut reports = block_on(async { Ok(engine::reports(flags).await) })?;
+
+        let mut reports = of_engine()?;
+        if reports.iter().any(|it| it.part == "engine" && it.state == State::Stopped) {
+            reports.extend(supervisors::unattended(processes));
+        }
+
         for thread in others {
             // A part that is left out would look healthy to a monitor.
             let Ok(report) = thread.join() else { bail!("a part could not be examined") };
@@ -202,12 +267,8 @@ fn collect(flags: &Parsed) -> Result<Vec<Report>> {
         }
         anyhow::Ok(reports)
     })?;
-    reports.extend(outlook::disk(&reports));
 
-    let has_engine = reports.iter().any(|it| it.part == "engine" && it.state != State::Unknown);
-    let ask = async { crate::proxy::certificates(&Connection::from_flags(flags)?).await };
-    let of_proxy = if has_engine { block_on(ask) } else { Ok(Vec::new()) };
-    reports.extend(outlook::certificates(&reports, of_proxy));
+    reports.extend(outlook::disk(&reports));
     Ok(reports)
 }
 
@@ -225,17 +286,6 @@ fn exit_code(reports: &[Report], required: &[String]) -> i32 {
         return CRITICAL;
     }
     if any(State::Unknown) { UNKNOWN } else { 0 }
-}
-
-/// Keeps a server's engine apart from this machine's parts, which could pass for the server's.
-fn screen_of_two_machines(mut reports: Vec<Report>, address: &Endpoint) -> Result<String> {
-    let remote = Vec::from_iter(reports.extract_if(.., |it| ENGINE_PARTS.contains(&it.part)));
-    Ok(format!(
-        "On {address}:\n{}Not checked: its cluster, backups and disks. Run `isopod status` there.\n\n\
-         On this machine:\n{}",
-        screen(remote)?,
-        screen(reports)?
-    ))
 }
 
 fn screen(mut reports: Vec<Report>) -> Result<String> {

@@ -1,36 +1,22 @@
 //! `isopod explain URL`: the name, the hops in the engine or the cluster, and one real request.
 
-use std::io::ErrorKind;
+use std::fs::File;
+use std::io::Write;
 use std::net::{IpAddr, UdpSocket};
-use std::time::Duration;
+use std::os::fd::AsRawFd;
 
 use anyhow::{Result, anyhow};
-use isopod_base::chain;
 use isopod_client::Endpoint;
 use isopod_command::Parsed;
 use isopod_diagnosis::{Cause, HopState, Report};
 use isopod_engine_diagnosis::Entrance;
-use isopod_http::{Client, Method, Options, Request, RequestError, Timeouts, Url};
+use isopod_http::Url;
+use rustix::fs::{MemfdFlags, memfd_create};
 
 use crate::connection::Connection;
+use crate::parts::TIMEOUT;
+use crate::request::{Outcome, Visitor};
 use crate::{cluster, proxy};
-
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
-const RESPONSE_TIMEOUT: Duration = Duration::from_secs(20);
-
-/// The result of the request.
-#[derive(Debug, Clone, PartialEq, Eq)]
-enum Outcome {
-    Status(u16),
-    Refused,
-    Unreachable,
-    /// The connection was neither accepted nor refused.
-    Silent,
-    /// The connection was accepted, and no response came.
-    Slow,
-    Tls(String),
-    Broken(String),
-}
 
 /// The findings before the request, which decide what its failure means.
 #[derive(Debug, Default)]
@@ -38,6 +24,8 @@ struct Route {
     is_local: bool,
     /// Whether the hops lead to a container or a pod.
     is_known: bool,
+    /// The place at which it reaches the engine's containers.
+    entrance: Option<Entrance>,
     /// A container that may have been meant.
     hint: Option<Cause>,
     /// A rule of this machine's firewall that may be at fault.
@@ -81,9 +69,27 @@ pub(crate) async fn trace(
         return Ok((name, report));
     }
 
-    let outcome = request(&url, login).await?;
+    let (outcome, is_private) = request(flags, connection, &url, login).await?;
     route.firewall = firewall().filter(|_| route.is_local);
-    let detail = outcome.describe();
+    let mut detail = outcome.describe();
+    if is_private {
+        detail += ", for a client that trusts isopod's private CA";
+    }
+
+    // The first container may be a front that only passes on the error of another.
+    let is_server_error =
+        matches!(outcome, Outcome::Status(500..) | Outcome::Slow | Outcome::Broken(_));
+    if let Some(entrance) =
+        route.entrance.as_ref().filter(|_| is_server_error && report.problems.is_empty())
+    {
+        let behind =
+            isopod_engine_diagnosis::examine_behind(connection.client()?, entrance).await?;
+        let problems = connection.address(behind).problems;
+        if !problems.is_empty() {
+            report.judge("project", "the services behind it", problems);
+        }
+    }
+
     match outcome.cause(&url, &route) {
         // An earlier hop has given the reason.
         Some(_) if !report.problems.is_empty() => report.hop("request", HopState::Failed, detail),
@@ -115,6 +121,7 @@ async fn inner_hops(
                 Entrance { addresses: vec![backend.ip()], is_local: false, port: backend.port() };
             let (behind, _) = isopod_engine_diagnosis::trace(client, &entrance).await?;
             report.merge(behind);
+            route.entrance = Some(entrance);
         }
         return Ok(connection.address(report));
     }
@@ -128,6 +135,7 @@ async fn inner_hops(
         route.hint.iter_mut().for_each(|hint| connection.address_advice(&mut hint.advice));
         // A stopped container's old port must not hide the Ingress that has the port now.
         if in_engine.hops.iter().any(|hop| hop.name == "socket") && in_engine.problems.is_empty() {
+            route.entrance = Some(entrance);
             return Ok(in_engine);
         }
     }
@@ -159,7 +167,7 @@ async fn is_engine_machine(endpoint: &Endpoint, addresses: &[IpAddr]) -> bool {
     is_here(&engine) && is_here(addresses) || engine.iter().any(|it| addresses.contains(it))
 }
 
-fn remote_host(endpoint: &Endpoint) -> Option<String> {
+pub(crate) fn remote_host(endpoint: &Endpoint) -> Option<String> {
     let Endpoint::Tcp(place) = endpoint else { return None };
     let authority = place.trim_start_matches("ssh://").rsplit('@').next()?.split('/').next()?;
     isopod_http::split_authority(authority).map(|(host, _)| host)
@@ -183,43 +191,42 @@ fn firewall() -> Option<Cause> {
     })
 }
 
-async fn request(url: &Url, login: Option<(String, String)>) -> Result<Outcome> {
-    let mut request = Request::to(Method::GET, url.clone());
-    if let Some((user, password)) = login {
-        request = request.basic_auth(&user, &password);
+/// Requests the URL. A certificate of isopod's own private CA is no fault, so a request that fails on
+/// TLS is sent again with that CA. Returns the outcome, and whether it took that.
+async fn request(
+    flags: &Parsed,
+    connection: &Connection,
+    url: &Url,
+    login: Option<(String, String)>,
+) -> Result<(Outcome, bool)> {
+    let mut visitor = Visitor { login, ..Visitor::default() };
+    let outcome = visitor.get(url).await?;
+    if !matches!(outcome, Outcome::Tls(_)) {
+        return Ok((outcome, false));
     }
-    // No proxy of the environment is used: the path from this machine is the one in question.
-    let timeouts =
-        Timeouts { connect: CONNECT_TIMEOUT, response: RESPONSE_TIMEOUT, ..Timeouts::default() };
-    let client = Client::new(&Options { timeouts, ..Options::default() })?;
 
-    Ok(match client.send(&request).await {
-        Ok(response) => Outcome::Status(response.status.as_u16()),
-        Err(RequestError::Dial { source, .. }) => match source.0.kind() {
-            ErrorKind::ConnectionRefused => Outcome::Refused,
-            ErrorKind::TimedOut => Outcome::Silent,
-            _ => Outcome::Unreachable,
-        },
-        Err(RequestError::Timeout { after, .. }) if after == CONNECT_TIMEOUT => Outcome::Silent,
-        Err(RequestError::Timeout { .. }) => Outcome::Slow,
-        Err(RequestError::Tls(reason)) => Outcome::Tls(reason),
-        Err(error) => Outcome::Broken(chain(&error).to_string()),
+    let mut authorities = cluster::private_ca(flags).unwrap_or_default();
+    if let Ok(client) = connection.client()
+        && let Ok(Ok(status)) = tokio::time::timeout(TIMEOUT, client.proxy().status()).await
+    {
+        authorities.extend(["\n".to_owned(), status.private_ca.unwrap_or_default()]);
+    }
+    if authorities.trim().is_empty() {
+        return Ok((outcome, false));
+    }
+
+    // The client takes CAs only as files, and `explain` writes none.
+    let mut file = File::from(memfd_create("private-ca", MemfdFlags::CLOEXEC)?);
+    file.write_all(authorities.as_bytes())?;
+    visitor.authority_files.push(format!("/proc/self/fd/{}", file.as_raw_fd()).into());
+
+    Ok(match visitor.get(url).await? {
+        Outcome::Tls(_) => (outcome, false),
+        trusted => (trusted, true),
     })
 }
 
 impl Outcome {
-    fn describe(&self) -> String {
-        match self {
-            Self::Status(status) => format!("GET answers {status}"),
-            Self::Refused => "the connection is refused".to_owned(),
-            Self::Unreachable => "the address is unreachable".to_owned(),
-            Self::Silent => "the connection times out".to_owned(),
-            Self::Slow => format!("no response comes within {} s", RESPONSE_TIMEOUT.as_secs()),
-            Self::Tls(reason) => format!("TLS fails: {reason}"),
-            Self::Broken(reason) => format!("the request fails: {reason}"),
-        }
-    }
-
     /// A refusal is a firewall's only if a socket is known to wait behind it.
     fn blames_firewall(&self, route: &Route) -> bool {
         *self == Self::Silent || route.is_known && matches!(self, Self::Refused | Self::Unreachable)
@@ -254,11 +261,15 @@ impl Outcome {
             Self::Status(502..=504) if !route.is_local && !route.is_known => {
                 "A proxy answers, but its backend does not. Run this command on that machine."
             }
+            Self::Status(502..=504) if route.entrance.is_some() => {
+                "A proxy answers, but its backend does not. The logs of the containers on the way should say why."
+            }
             Self::Status(502..=504) => {
                 "A proxy answers, but its backend does not. Run `isopod explain`."
             }
             Self::Status(500..) => "The route works, but the program fails. Read its log.",
-            Self::Status(_) => return None,
+            Self::Status(_) | Self::Maintenance => return None,
+            Self::RedirectLoop => Self::LOOP_ADVICE,
             Self::Refused if route.is_local => {
                 let problem = format!("nothing listens on port {port} of this machine");
                 let advice = "`isopod ps` lists the published ports. A Service needs the type NodePort or LoadBalancer.";
@@ -269,6 +280,9 @@ impl Outcome {
             Self::Slow => "The program accepts connections but does not answer. Read its log.",
             Self::Tls(_) => {
                 "Check that the certificate is for this name, and signed by a CA that this machine trusts."
+            }
+            Self::Broken(_) if route.is_known => {
+                "The connection ends without a response. The program's log should say why, unless the port speaks another protocol."
             }
             Self::Broken(_) => {
                 "Check the scheme: the port may speak HTTPS, plain HTTP or another protocol."
@@ -309,6 +323,7 @@ mod tests {
             (Outcome::Status(401), true, ""),
             (Outcome::Status(404), false, ""),
             (Outcome::Status(500), true, "GET answers 500"),
+            (Outcome::RedirectLoop, true, "redirected in a loop"),
             (Outcome::Refused, false, "nothing listens on port 8080"),
             (Outcome::Refused, true, "a firewall blocks port 8080"),
             (Outcome::Silent, true, "a firewall blocks port 8080"),

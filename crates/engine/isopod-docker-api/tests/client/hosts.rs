@@ -53,9 +53,14 @@ fn commands_reach_an_engine_over_ssh() {
     assert!(everything.contains("checked: that machine's cluster"), "{everything}");
 
     let status = script(&daemon, "isopod status -H ssh://server.test");
-    let (there, here) = status.split_once("On this machine:").expect("a part for each machine");
-    assert!(there.starts_with("On ssh://server.test:\nengine "), "{status}");
-    assert!(there.contains("Not checked: its cluster") && here.contains("devbox"), "{status}");
+    assert!(status.starts_with("On ssh://server.test:\nengine "), "{status}");
+    assert!(status.contains("Not checked: its cluster") && !status.contains("devbox"), "{status}");
+
+    let json = script(&daemon, "isopod status -H ssh://server.test -o json");
+    let labelled = json.matches(r#""machine": "ssh://server.test""#).count();
+    assert!(labelled > 0 && labelled == json.matches(r#""part":"#).count(), "{json}");
+    let local = script(&daemon, "! isopod status -H ssh://server.test --require backup 2>&1");
+    assert!(local.contains("run isopod status on that machine"), "{local}");
 
     let unknown = script(&daemon, "! isopod -H ssh://other.test ps 2>&1");
     assert!(unknown.contains("unknown host other.test"), "{unknown}");

@@ -40,6 +40,8 @@ struct Entry {
 pub(super) enum Change {
     Firing,
     Resolved,
+    /// Nothing has changed: the user asked for a message.
+    Test,
 }
 
 /// One change to announce.
@@ -98,6 +100,7 @@ impl Ledger {
         match alert.status {
             Change::Firing => entries.entry(alert.key.clone()).or_default().is_announced = true,
             Change::Resolved => _ = entries.remove(&alert.key),
+            Change::Test => {}
         }
     }
 
@@ -143,7 +146,9 @@ fn is_blind(reports: &[Report], part: &str, has_had_engine: bool) -> bool {
     let is_partial = reports.iter().any(|it| it.part == "cluster" && it.is_partial);
     let hides_objects = is_unattended || is_partial;
     match part {
-        "containers" | "projects" => is_out("engine", &down),
+        "containers" | "projects" => {
+            is_out("engine", &down) || reports.iter().any(|it| it.part == part && it.is_partial)
+        }
         "swarm" => is_out("engine", &down) || is_out(part, &[State::Unknown]),
         "cluster" => is_out(part, &down) || hides_objects,
         "certificates" => {

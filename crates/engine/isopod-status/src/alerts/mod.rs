@@ -1,48 +1,46 @@
 //! `isopod status --webhook`: posts an alert for each change, once.
 
 mod ledger;
+mod webhook;
 
 use std::fs::{self, File};
 use std::io::{ErrorKind, Write};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use anyhow::{Context, Result, anyhow, bail, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use isopod_base::times::Timestamp;
 use isopod_base::{Digest, chain};
-use isopod_command::output::{sanitize, stderr, stdout};
-use isopod_command::{Flag, Parsed, text};
-use isopod_http::{Client, Method, Options, Request, RequestError, Url};
-use serde::Serialize;
+use isopod_command::output::{stderr, stdout};
+use isopod_command::{Flag, Parsed, boolean, text};
+use isopod_http::RequestError;
 
-use crate::status::{Report, count};
+use crate::status::{Machine, Report, count};
 use ledger::{Alert, Change, FORMAT, Ledger};
+use webhook::{Format, Throttled, Webhook};
 
 pub(crate) const FLAGS: &[Flag] = &[
     text("webhook", ' ', "URL that gets a POST when a problem begins or ends"),
     text("webhook-file", ' ', "File with that URL, which keeps it from other users"),
+    text(
+        "webhook-format",
+        ' ',
+        "Form of its messages: json, slack, discord or ntfy (default: by its URL)",
+    ),
+    boolean("test-alert", ' ', "Send one test message to the webhook, and nothing else"),
     text("every", ' ', "Keep running, and look again after this time, such as 30s"),
     text("hold", ' ', "Time that a change must last before it is sent (default 1m)"),
 ];
 
+const FLAGS_OF_WEBHOOK: [&str; 4] = ["every", "hold", "test-alert", "webhook-format"];
 const DEFAULT_HOLD: Duration = Duration::from_secs(60);
 
-/// The webhook's body.
-#[derive(Serialize)]
-struct Body<'a> {
-    version: u32,
-    /// The line that chat services show.
-    text: &'a str,
-    host: &'a str,
-    time: String,
-    #[serde(flatten)]
-    alert: &'a Alert,
-}
-
 pub(crate) struct Alerter {
-    /// Its path is a secret, and is never printed.
-    url: Url,
-    login: Option<(String, String)>,
+    webhook: Webhook,
+    /// The name of the machine that the alerts are about.
+    host: String,
+    /// Whether to send one test message, and nothing else.
+    is_test: bool,
     interval: Option<Duration>,
     hold: Duration,
     ledger_path: PathBuf,
@@ -50,17 +48,17 @@ pub(crate) struct Alerter {
 
 impl Alerter {
     /// Returns `None` if no webhook is given.
-    pub(crate) fn from_flags(flags: &Parsed) -> Result<Option<Self>> {
+    pub(crate) fn from_flags(flags: &Parsed, machine: &Machine) -> Result<Option<Self>> {
         let url = match (flags.get("webhook"), flags.get("webhook-file")) {
             (Some(_), Some(_)) => bail!("--webhook and --webhook-file exclude each other"),
             (Some(url), None) => url.to_owned(),
             (None, Some(path)) => {
                 fs::read_to_string(path).with_context(|| format!("cannot read {path}"))?
             }
-            (None, None) if flags.given("every") || flags.given("hold") => {
-                bail!("--every and --hold need --webhook or --webhook-file")
-            }
-            (None, None) => return Ok(None),
+            (None, None) => match FLAGS_OF_WEBHOOK.iter().find(|name| flags.given(name)) {
+                Some(name) => bail!("--{name} needs --webhook or --webhook-file"),
+                None => return Ok(None),
+            },
         };
         let duration = |name: &str| {
             let parsed = flags.get(name).map(isopod_base::units::parse_duration).transpose();
@@ -72,21 +70,38 @@ impl Alerter {
             "--every must be 1s or more"
         );
 
-        // Each webhook has its own ledger, so that each hears of every change.
-        let name = format!("alerts/{}.json", Digest::sha256(url.trim().as_bytes()).short());
-        let (url, login) = Url::parse_with_login(url.trim())
-            .map_err(|error| anyhow!("the webhook's URL is invalid: {}", error.reason))?;
-        let hold = duration("hold")?.unwrap_or(DEFAULT_HOLD);
+        let is_test = flags.on("test-alert");
+        ensure!(!is_test || interval.is_none(), "--test-alert and --every exclude each other");
+
+        // Each webhook has its own ledger for each machine, so that it hears of every change.
+        let identity = match machine {
+            Machine::Local => url.trim().to_owned(),
+            Machine::Remote(address) => format!("{} {address}", url.trim()),
+        };
+        let name = format!("alerts/{}.json", Digest::sha256(identity.as_bytes()).short());
+
+        let format = flags.get("webhook-format").map(Format::parse).transpose()?;
         Ok(Some(Self {
-            url,
-            login,
+            webhook: Webhook::new(url.trim(), format)?,
+            host: machine.name(),
+            is_test,
             interval,
-            hold,
+            hold: duration("hold")?.unwrap_or(DEFAULT_HOLD),
             ledger_path: crate::outlook::data_root().join(name),
         }))
     }
 
     pub(crate) fn run(&self, collect: impl Fn() -> Result<Vec<Report>>) -> Result<()> {
+        if self.is_test {
+            let message = "alerts of isopod status arrive here".to_owned();
+            return self.send(&Alert {
+                status: Change::Test,
+                part: String::new(),
+                key: String::new(),
+                message,
+            });
+        }
+
         let _lock = self.lock()?;
         let mut ledger = load(&self.ledger_path)?;
         let Some(interval) = self.interval else {
@@ -139,7 +154,7 @@ impl Alerter {
                 Ok(()) => ledger.confirm(alert),
                 // A receiver that refuses one alert may take the next. One that is down will not.
                 Err(error) => {
-                    let is_down = error.downcast_ref::<RequestError>().is_some();
+                    let is_down = error.is::<RequestError>() || error.is::<Throttled>();
                     delivery = Err(error);
                     if is_down {
                         break;
@@ -161,32 +176,7 @@ impl Alerter {
     }
 
     fn send(&self, alert: &Alert) -> Result<()> {
-        let host = rustix::system::uname().nodename().to_string_lossy().into_owned();
-        let word = match alert.status {
-            Change::Firing => "Problem",
-            Change::Resolved => "Resolved",
-        };
-        let text = sanitize(&format!("{word} on {host}: {}: {}", alert.part, alert.message));
-        let body = Body {
-            version: FORMAT,
-            text: &text,
-            host: &host,
-            time: Timestamp::now().rfc3339(),
-            alert,
-        };
-        let mut request = Request::to(Method::POST, self.url.clone())
-            .header("content-type", "application/json")?
-            .body(serde_json::to_vec(&body)?);
-        if let Some((user, password)) = &self.login {
-            request = request.basic_auth(user, password);
-        }
-
-        let sent = crate::block_on(async {
-            let status = Client::new(&Options::from_environment())?.send(&request).await?.status;
-            ensure!(status.is_success(), "it answered {status}");
-            Ok(())
-        });
-        sent.with_context(|| format!("cannot send an alert to {}", self.url.authority()))?;
+        let text = self.webhook.send(alert, &self.host)?;
         writeln!(stdout(), "{text}").ok();
         Ok(())
     }
@@ -205,56 +195,43 @@ fn load(path: &Path) -> Result<Ledger> {
 
 #[cfg(test)]
 mod tests {
-    use std::io::{BufRead, BufReader, Read};
-    use std::net::TcpListener;
-
     use serde_json::Value;
 
+    use super::webhook::tests::{Received, receiver};
     use super::*;
     use crate::status::Fault;
 
-    /// Answers one request with a status, and returns its body.
-    fn receive(listener: &TcpListener, status: u16) -> Result<Value> {
-        let mut reader = BufReader::new(listener.accept()?.0);
-        let head = (&mut reader).lines().map_while(Result::ok).take_while(|line| !line.is_empty());
-        let length =
-            head.filter_map(|line| line.strip_prefix("content-length: ")?.parse().ok()).max();
-        let mut body = vec![0; length.context("no length")?];
-        reader.read_exact(&mut body)?;
-        write!(reader.get_mut(), "HTTP/1.1 {status} X\r\ncontent-length: 0\r\n\r\n")?;
-        Ok(serde_json::from_slice(&body)?)
+    const OK: (&str, &str) = ("200 X", "");
+
+    fn alerter(url: &str, ledger_path: PathBuf) -> Result<Alerter> {
+        Ok(Alerter {
+            webhook: Webhook::new(url, None)?,
+            host: "a".into(),
+            is_test: false,
+            interval: None,
+            hold: Duration::ZERO,
+            ledger_path,
+        })
+    }
+
+    fn full_disks(paths: &[&str]) -> Vec<Report> {
+        let faults = paths.iter().map(|path| Fault::new(*path, "full".into())).collect();
+        vec![Report::running("disk", String::new(), faults, Value::Null)]
     }
 
     #[test]
     fn an_alert_is_repeated_until_it_is_delivered() -> Result<()> {
-        let listener = TcpListener::bind("127.0.0.1:0")?;
+        let (url, server) = receiver(&[("500 X", ""), OK, OK]);
         let directory = tempfile::tempdir()?;
-        let alerter = Alerter {
-            url: Url::parse(&format!("http://{}/secret", listener.local_addr()?))?,
-            login: None,
-            interval: None,
-            hold: Duration::ZERO,
-            ledger_path: directory.path().join("alerts/a.json"),
-        };
-        let server =
-            std::thread::spawn(move || [500, 200, 200].map(|status| receive(&listener, status)));
-        let run = |is_full: bool| {
-            let fault = is_full.then(|| Fault::new("/data", "full".into()));
-            alerter.run(|| {
-                Ok(vec![Report::running(
-                    "disk",
-                    String::new(),
-                    Vec::from_iter(fault.clone()),
-                    Value::Null,
-                )])
-            })
-        };
+        let alerter = alerter(&url, directory.path().join("alerts/a.json"))?;
+        let run =
+            |is_full: bool| alerter.run(|| Ok(full_disks(if is_full { &["/data"] } else { &[] })));
 
         let refusal = format!("{:#}", run(true).expect_err("a refusal"));
         assert!(refusal.contains("500") && !refusal.contains("secret"), "{refusal}");
         [true, true, false, false].into_iter().try_for_each(run)?;
 
-        let bodies = server.join().expect("the server").into_iter().collect::<Result<Vec<_>>>()?;
+        let bodies = Vec::from_iter(server.join().expect("the server").iter().map(Received::json));
         assert_eq!(
             Vec::from_iter(bodies.iter().map(|body| &body["status"])),
             ["firing", "firing", "resolved"]
@@ -264,23 +241,40 @@ mod tests {
     }
 
     #[test]
-    fn a_fault_that_cannot_be_recorded_is_not_held() -> Result<()> {
-        let listener = TcpListener::bind("127.0.0.1:0")?;
-        let alerter = Alerter {
-            url: Url::parse(&format!("http://{}/", listener.local_addr()?))?,
-            login: None,
-            interval: None,
-            hold: DEFAULT_HOLD,
-            ledger_path: "/dev/null/a.json".into(),
-        };
-        let server = std::thread::spawn(move || receive(&listener, 200));
+    fn a_receiver_that_throttles_ends_the_round() -> Result<()> {
+        let (url, server) = receiver(&[("429 X", ""), OK, OK]);
+        let directory = tempfile::tempdir()?;
+        let alerter = alerter(&url, directory.path().join("a.json"))?;
 
-        let faults = vec![Fault::new("/data", "full".into())];
-        let reports = [Report::running("disk", String::new(), faults, Value::Null)];
+        let run = || alerter.run(|| Ok(full_disks(&["/a", "/b"])));
+        run().expect_err("a refusal");
+        run()?;
+
+        let keys =
+            server.join().expect("the server").into_iter().map(|it| it.json()["key"].clone());
+        assert_eq!(Vec::from_iter(keys), ["/a", "/a", "/b"]);
+        Ok(())
+    }
+
+    #[test]
+    fn a_test_message_examines_and_records_nothing() -> Result<()> {
+        let (url, server) = receiver(&[OK]);
+        let alerter = Alerter { is_test: true, ..alerter(&url, "/dev/null/a.json".into())? };
+
+        alerter.run(|| bail!("the machine was examined"))?;
+        assert_eq!(server.join().expect("the server")[0].json()["status"], "test");
+        Ok(())
+    }
+
+    #[test]
+    fn a_fault_that_cannot_be_recorded_is_not_held() -> Result<()> {
+        let (url, server) = receiver(&[OK]);
+        let alerter = Alerter { hold: DEFAULT_HOLD, ..alerter(&url, "/dev/null/a.json".into())? };
+
         let mut ledger = Ledger::default();
-        assert!(alerter.round(&mut ledger, &reports).is_err());
+        assert!(alerter.round(&mut ledger, &full_disks(&["/data"])).is_err());
         assert_eq!(ledger.pending(), 0);
-        assert_eq!(server.join().expect("the server")?["status"], "firing");
+        assert_eq!(server.join().expect("the server")[0].json()["status"], "firing");
         Ok(())
     }
 }

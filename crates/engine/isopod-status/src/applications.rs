@@ -1,0 +1,180 @@
+//! The faults and changes that an application's record shows. No IO.
+
+use isopod_base::times::Timestamp;
+use isopod_client::api::apps::{Application, Outcome, Place, Release};
+use isopod_command::output::{ago, ellipsis};
+use isopod_compose::labels;
+use isopod_diagnosis::Cause;
+use serde_json::Value;
+
+const CAUSE_CHARACTERS_MAX: usize = 200;
+
+/// A fault of an application as a whole.
+pub(crate) struct Flaw {
+    /// Its identity within the application.
+    pub(crate) key: String,
+    pub(crate) cause: Cause,
+}
+
+/// Returns whether an application is meant to run on this engine. `all` lists the engine's containers.
+pub(crate) fn is_deployed(application: &Application, all: &[Value]) -> bool {
+    application.place == Place::Engine
+        && (application.current.is_some() || members(application, all).next().is_some())
+}
+
+/// Compares a record with the engine's list of containers.
+pub(crate) fn flaws(application: &Application, all: &[Value]) -> Vec<Flaw> {
+    // Containers come and go during a release, which reports its own failure.
+    if !is_deployed(application, all) || application.transaction.is_some() {
+        return Vec::new();
+    }
+
+    let mut flaws = Vec::from_iter(failed_release(application));
+    let services = application.current_release().into_iter().flat_map(|release| &release.services);
+    for (name, _) in services.filter(|(_, service)| service.replicas > 0 && !service.is_job) {
+        if !members(application, all).any(|it| it["Labels"][labels::SERVICE] == **name) {
+            let advice = "Run `isopod up` in its folder. If it is no longer needed, take it out of the \
+                          file first, or run `isopod down`.";
+            let cause = Cause::new(format!("its service {name} has no container"), advice);
+            flaws.push(Flaw { key: format!("service {name}"), cause });
+        }
+    }
+    flaws
+}
+
+fn members<'a>(application: &'a Application, all: &'a [Value]) -> impl Iterator<Item = &'a Value> {
+    all.iter().filter(|container| {
+        let own = &container["Labels"];
+        own[labels::PROJECT] == application.name && own[labels::ONE_OFF] != "True"
+    })
+}
+
+fn failed_release(application: &Application) -> Option<Flaw> {
+    let last = application.releases.last().filter(|release| release.outcome == Outcome::Failed)?;
+    let cause = ellipsis(&last.cause, CAUSE_CHARACTERS_MAX);
+    let problem = format!("its release {} failed{}: {cause}", last.number, age(last));
+
+    let serving = match application.current.filter(|number| *number != last.number) {
+        Some(number) => format!("Release {number} runs in its place. "),
+        None => String::new(),
+    };
+    let advice = format!("{serving}Correct the cause, and run `isopod up` again.");
+    Some(Flaw { key: "release".into(), cause: Cause::new(problem, advice) })
+}
+
+/// Describes the release that runs, and how it differs from the last good one before it.
+pub(crate) fn last_change(application: &Application) -> Option<String> {
+    let current = application.current_release()?;
+    let is_baseline = |it: &&Release| it.number < current.number && it.outcome != Outcome::Failed;
+    let mut line =
+        format!("Last change of {}{}: release {}", application.name, age(current), current.number);
+    if !current.author.name.is_empty() {
+        line += &format!(" by {}", current.author.name);
+    }
+
+    if let Some(previous) = application.releases.iter().rfind(is_baseline) {
+        let differences = differences(previous, current);
+        if !differences.is_empty() {
+            line += &format!(": {}", differences.join(", "));
+        }
+    }
+    Some(line + ".")
+}
+
+fn differences(old: &Release, new: &Release) -> Vec<String> {
+    let changed = new.services.iter().filter_map(|(name, now)| match old.services.get(name) {
+        None => Some(format!("added {name}")),
+        Some(before) if before.image_id != now.image_id => Some(format!("a new image for {name}")),
+        Some(before) if before.config_hash != now.config_hash => {
+            Some(format!("new settings for {name}"))
+        }
+        Some(_) => None,
+    });
+    let removed = old.services.keys().filter(|name| !new.services.contains_key(*name));
+
+    changed.chain(removed.map(|name| format!("removed {name}"))).collect()
+}
+
+/// Returns a space and the time since a release, or nothing if that is not known.
+fn age(release: &Release) -> String {
+    let time = Timestamp::parse(&release.author.time);
+    time.map(|time| format!(" {}", ago(time).to_lowercase())).unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    /// Returns a shop whose second release, with a new image for `web`, runs.
+    fn shop() -> Application {
+        let release = |number: u64| {
+            json!({"number": number, "outcome": "good", "author": {"name": "ann@laptop"}, "services": {
+                "web": {"image_id": number.to_string(), "replicas": 1},
+                "spare": {"replicas": 0},
+                "migrate": {"replicas": 1, "is_job": true}}})
+        };
+        let record = json!({"name": "shop", "current": 2, "releases": [release(1), release(2)]});
+        serde_json::from_value(record).expect("a record")
+    }
+
+    fn fail(application: &mut Application) {
+        let cause = "web is unhealthy".into();
+        application.releases.push(Release {
+            number: 3,
+            outcome: Outcome::Failed,
+            cause,
+            ..Release::default()
+        });
+    }
+
+    #[test]
+    fn a_record_shows_failed_releases_and_missing_services() {
+        type Change = fn(&mut Application, &mut Vec<Value>);
+        let cases: &[(Change, &str)] = &[
+            (|_, _| {}, ""),
+            (|it, _| fail(it), "its release 3 failed: web is unhealthy"),
+            (|_, all| all.clear(), "its service web has no container"),
+            (
+                |_, all| all[0]["Labels"][labels::ONE_OFF] = "True".into(),
+                "its service web has no container",
+            ),
+            (|it, _| it.releases[0].outcome = Outcome::Failed, ""),
+            (
+                |it, all| {
+                    fail(it);
+                    it.current = None;
+                    all.clear();
+                },
+                "",
+            ),
+            (
+                |it, all| {
+                    it.place = Place::Cluster { namespace: "shop".into() };
+                    all.clear();
+                },
+                "",
+            ),
+        ];
+        for (index, (change, expected)) in cases.iter().enumerate() {
+            let mut application = shop();
+            let mut all =
+                vec![json!({"Labels": {labels::PROJECT: "shop", labels::SERVICE: "web"}})];
+            change(&mut application, &mut all);
+
+            let problems = flaws(&application, &all).into_iter().map(|flaw| flaw.cause.problem);
+            assert_eq!(String::from_iter(problems), *expected, "case {index}");
+        }
+    }
+
+    #[test]
+    fn the_last_change_is_that_of_the_release_that_runs() {
+        let mut application = shop();
+        fail(&mut application);
+        assert_eq!(
+            last_change(&application).as_deref(),
+            Some("Last change of shop: release 2 by ann@laptop: a new image for web.")
+        );
+    }
+}

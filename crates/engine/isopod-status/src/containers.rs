@@ -1,0 +1,281 @@
+//! The parts `containers` and `projects` of `isopod status`.
+
+use std::collections::BTreeMap;
+
+use isopod_client::Client;
+use isopod_client::api::apps::Application;
+use isopod_compose::labels;
+use isopod_engine_diagnosis::{Ailment, name_of, survey};
+use isopod_yaml::lenient::text;
+use serde_json::{Value, json};
+
+use crate::engine::in_time;
+use crate::status::{Fault, Report, State, count};
+use crate::{applications, sites};
+
+/// Marks the containers of `isopod backup verify`, whose result the part `backup` reports.
+const TRIAL_LABEL: &str = "isopod.io/backup-trial";
+
+/// The facts about an engine's containers.
+#[derive(Debug, Default)]
+pub(crate) struct Evidence {
+    /// The engine's list of containers.
+    all: Vec<Value>,
+    ailments: Vec<Ailment>,
+    applications: Vec<Application>,
+    /// The routes that fail, each with its service as [`sites::service_of`] names it.
+    routes: Vec<(String, Fault)>,
+    /// The reason why `ailments` or `applications` could not be gathered.
+    gap: Option<String>,
+}
+
+impl Evidence {
+    pub(crate) async fn gather(client: &Client, mut all: Vec<Value>) -> Self {
+        all.retain(|container| label(container, TRIAL_LABEL).is_none());
+        let mut evidence = Self { all, ..Self::default() };
+
+        let inspect = async {
+            evidence.ailments = survey(client, &evidence.all).await?;
+            evidence.applications = client.apps().list().await?;
+            Ok(())
+        };
+        if let Err(error) = in_time(inspect).await {
+            evidence.gap = Some(isopod_base::chain(error.as_ref()).to_string());
+        }
+
+        // The proxy knows more of a failure than one request shows, so its report comes first.
+        evidence.routes = crate::proxy::route_faults(client).await;
+        for visit in sites::visit(client, &Vec::from_iter(&evidence.all)).await {
+            let is_known = evidence.routes.iter().any(|(_, fault)| fault.key == visit.route.url);
+            if let Some(outcome) = visit.failure().filter(|_| !is_known) {
+                let line = format!("{}: {}", visit.route.url, outcome.describe());
+                evidence
+                    .routes
+                    .push((visit.route.service.clone(), Fault::new(&visit.route.url, line)));
+            }
+        }
+        evidence
+    }
+
+    /// Returns the faults of the proxy itself, and of routes whose containers are gone.
+    pub(crate) fn proxy_faults(&self) -> impl Iterator<Item = Fault> {
+        let has_container =
+            |service: &str| self.all.iter().any(|it| sites::service_of(it) == service);
+        let orphans = self.routes.iter().filter(move |(service, _)| !has_container(service));
+        orphans.map(|(_, fault)| fault.clone())
+    }
+
+    pub(crate) fn containers(&self, program: &str) -> Option<Report> {
+        let mut faults = Vec::new();
+        for container in &self.all {
+            let name = name_of(container);
+            let explain = format!("{program} explain {name}");
+
+            let line =
+                self.trouble(container).map(|trouble| format!("{name} {trouble}: {explain}"));
+            faults.extend(line.map(|line| Fault::new(name, line)));
+            faults.extend(self.route_faults(|service| service == name, &explain));
+        }
+
+        let running = self.all.iter().filter(|it| is_running(it)).count();
+        let summary = format!("{running} of {} running", self.all.len());
+        let details = json!({"running": running, "total": self.all.len()});
+        let report = Report::running("containers", summary, faults, details);
+        (!self.all.is_empty()).then(|| self.with_gap(report))
+    }
+
+    pub(crate) fn projects(&self, program: &str) -> Option<Report> {
+        let projects = self.members_by_project();
+        let (mut faults, mut others, mut details) = (Vec::new(), Vec::new(), Vec::new());
+        for (name, members) in &projects {
+            let running = members.iter().filter(|it| is_running(it)).count();
+            let line = format!("{name}: {running} of {} running", members.len());
+            let explain = format!("{program} explain compose/{name}");
+
+            let mut own = Vec::new();
+            if self.is_degraded(members) {
+                own.push(Fault::new(*name, format!("{line}: {explain}")));
+            }
+            own.extend(self.application_faults(name, &explain));
+            own.extend(self.route_faults(|it| it.starts_with(&format!("{name}/")), &explain));
+
+            let is_degraded = !own.is_empty();
+            details.push(json!({"name": name, "running": running, "total": members.len(), "degraded": is_degraded}));
+            others.extend((!is_degraded).then_some(line));
+            faults.extend(own);
+        }
+
+        let mut report =
+            Report::running("projects", count(projects.len(), "project"), faults, details.into());
+        report.is_partial = self.gap.is_some();
+        report.notes.extend(others);
+        (!projects.is_empty()).then_some(report)
+    }
+
+    /// Groups the containers of services. One that `compose run` made has shown its result already.
+    fn members_by_project(&self) -> BTreeMap<&str, Vec<&Value>> {
+        let mut members = BTreeMap::<&str, Vec<&Value>>::new();
+        for container in self.all.iter().filter(|it| label(it, labels::ONE_OFF) != Some("True")) {
+            if let Some(project) = label(container, labels::PROJECT) {
+                members.entry(project).or_default().push(container);
+            }
+        }
+
+        let deployed =
+            self.applications.iter().filter(|it| applications::is_deployed(it, &self.all));
+        deployed.for_each(|application| _ = members.entry(&application.name).or_default());
+        members
+    }
+
+    fn is_degraded(&self, members: &[&Value]) -> bool {
+        if members.iter().any(|it| self.trouble(it).is_some() || has_crashed(it)) {
+            return true;
+        }
+
+        // A project without a running container may have been stopped on purpose.
+        let is_missing = |it: &&Value| !is_running(it) && !has_finished(it, members);
+        members.iter().any(|it| is_running(it)) && members.iter().any(is_missing)
+    }
+
+    /// Returns what is wrong with a container, as the rest of a sentence that begins with its name.
+    fn trouble(&self, container: &Value) -> Option<&'static str> {
+        let ailment = self.ailments.iter().find(|it| it.container == name_of(container));
+        match text(&container["State"]) {
+            "restarting" => Some("keeps restarting"),
+            "dead" => Some("is dead"),
+            _ if text(&container["Status"]).contains("(unhealthy)") => Some("is unhealthy"),
+            _ => ailment.map(|ailment| ailment.predicate),
+        }
+    }
+
+    fn application_faults(&self, name: &str, explain: &str) -> Vec<Fault> {
+        let record = self.applications.iter().filter(|application| application.name == name);
+        let flaws = record.flat_map(|application| applications::flaws(application, &self.all));
+        flaws
+            .map(|flaw| {
+                Fault::new(
+                    format!("{name}: {}", flaw.key),
+                    format!("{name}: {}: {explain}", flaw.cause.problem),
+                )
+            })
+            .collect()
+    }
+
+    fn route_faults(&self, is_own: impl Fn(&str) -> bool, explain: &str) -> Vec<Fault> {
+        let own = self.routes.iter().filter(|(service, _)| is_own(service));
+        own.map(|(_, fault)| Fault::new(&fault.key, format!("{}: {explain}", fault.line))).collect()
+    }
+
+    /// Keeps containers that could not be inspected from looking healthy.
+    fn with_gap(&self, mut report: Report) -> Report {
+        let Some(gap) = &self.gap else { return report };
+
+        report.notes.push(format!("they cannot be inspected: {gap}"));
+        report.is_partial = true;
+        if report.state == State::Running {
+            report.state = State::Unknown;
+        }
+        report
+    }
+}
+
+fn label<'a>(container: &'a Value, key: &str) -> Option<&'a str> {
+    container["Labels"][key].as_str()
+}
+
+fn is_running(container: &Value) -> bool {
+    container["State"] == "running"
+}
+
+/// Returns whether a container has exited in a way that `stop` does not cause.
+fn has_crashed(container: &Value) -> bool {
+    let code =
+        text(&container["Status"]).strip_prefix("Exited (").and_then(|it| it.split_once(')'));
+    code.is_some_and(|(code, _)| !["0", "130", "137", "143"].contains(&code))
+}
+
+/// Returns whether a container has done its work. A restore creates a migration without running it,
+/// since the data has its result, so one that a running service waits for counts too.
+fn has_finished(container: &Value, members: &[&Value]) -> bool {
+    let service = label(container, labels::SERVICE).unwrap_or_default();
+    let entry = format!("{service}:service_completed_successfully");
+    let waits = |other: &&Value| {
+        let mut entries = label(other, labels::DEPENDS_ON).unwrap_or_default().split(',');
+        is_running(other) && entries.any(|it| it.starts_with(&entry))
+    };
+
+    text(&container["Status"]).starts_with("Exited (0)")
+        || container["State"] == "created" && members.iter().any(waits)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Returns the project `shop` with the services `web` and `job`.
+    fn shop(statuses: [&str; 2]) -> Evidence {
+        let member = |(service, status): (&str, &str)| {
+            let state = status.split(' ').next().unwrap_or_default().replace("Up", "running");
+            json!({"Names": [format!("/shop-{service}-1")], "State": state.to_lowercase(), "Status": status,
+                "Labels": {labels::PROJECT: "shop", labels::SERVICE: service}})
+        };
+        Evidence {
+            all: ["web", "job"].into_iter().zip(statuses).map(member).collect(),
+            ..Evidence::default()
+        }
+    }
+
+    fn project_state(evidence: &Evidence) -> State {
+        evidence.projects("isopod").expect("a report").state
+    }
+
+    #[test]
+    fn a_project_is_degraded_unless_it_runs_or_was_stopped() {
+        for (statuses, expected) in [
+            (["Up 1 hour", "Exited (0) now"], State::Running),
+            (["Up 1 hour", "Exited (143) now"], State::Degraded),
+            (["Up 1 hour", "Created"], State::Degraded),
+            (["Exited (137) now", "Exited (143) now"], State::Running),
+            (["Exited (1) now", "Exited (0) now"], State::Degraded),
+            (["Restarting (1) now", "Exited (0) now"], State::Degraded),
+        ] {
+            assert_eq!(project_state(&shop(statuses)), expected, "{statuses:?}");
+        }
+    }
+
+    #[test]
+    fn a_restored_migration_and_a_failed_command_are_no_faults() {
+        let mut restored = shop(["Up 1 hour", "Created"]);
+        restored.all[0]["Labels"][labels::DEPENDS_ON] =
+            "job:service_completed_successfully:false".into();
+        assert_eq!(project_state(&restored), State::Running);
+
+        let mut by_hand = shop(["Up 1 hour", "Exited (1) now"]);
+        by_hand.all[1]["Labels"][labels::ONE_OFF] = "True".into();
+        assert_eq!(project_state(&by_hand), State::Running);
+    }
+
+    #[test]
+    fn a_project_whose_containers_run_is_degraded_by_an_ailment_or_a_route() {
+        let mut evidence = shop(["Up 1 hour", "Up 1 hour"]);
+        let fault = Fault::plain("https://a.test/: GET answers 502".into());
+        evidence.routes = vec![("shop2/web".into(), fault.clone())];
+        assert_eq!(project_state(&evidence), State::Running);
+
+        evidence.routes = vec![("shop/web".into(), fault)];
+        let notes = evidence.projects("isopod").expect("a report").notes;
+        assert_eq!(notes, ["https://a.test/: GET answers 502: isopod explain compose/shop"]);
+
+        evidence.routes.clear();
+        evidence.ailments.push(Ailment { container: "shop-web-1".into(), predicate: "is ill" });
+        assert_eq!(project_state(&evidence), State::Degraded);
+        let notes = evidence.containers("isopod").expect("a report").notes;
+        assert_eq!(notes, ["shop-web-1 is ill: isopod explain shop-web-1"]);
+    }
+
+    #[test]
+    fn containers_that_cannot_be_inspected_are_unknown() {
+        let evidence = Evidence { gap: Some("no answer".into()), ..shop(["Up 1 hour"; 2]) };
+        assert_eq!(evidence.containers("isopod").map(|it| it.state), Some(State::Unknown));
+    }
+}
