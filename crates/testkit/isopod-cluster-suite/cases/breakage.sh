@@ -49,6 +49,34 @@ END
         script='test $$JWT_SECRET && exec sleep 999; echo "Error: Missing required environment variable: JWT_SECRET"; exit 1'
         sh "$0" service "environment: {$2: hunter2}, command: [sh, -c, '$script']"
         ;;
+    # site SCRIPT: serves a CGI script as `back`, behind a `front` that looks its address up only once.
+    site)
+        mkdir -p app/back/cgi-bin app/front/cgi-bin
+        printf '#!/bin/sh\n%s\n' "$2" >app/back/cgi-bin/index.cgi
+        cat >app/front/cgi-bin/index.cgi <<'END'
+#!/bin/sh
+ip=$(cat /tmp/back)
+printf 'GET / HTTP/1.0\r\n\r\n' | nc -w 2 "$ip" 80 && exit
+echo "connect() failed while connecting to upstream, upstream: \"http://$ip:80/\"" >/proc/1/fd/2
+printf 'HTTP/1.0 502 Bad Gateway\r\n\r\n'
+END
+        chmod +x app/*/cgi-bin/index.cgi
+        cat >app/compose.yaml <<'END'
+services:
+  back: {image: "site:1", stop_grace_period: 0s, volumes: ["./back:/site"], command: httpd -f -h /site}
+  front: {image: "site:1", stop_grace_period: 0s, volumes: ["./front:/site"], depends_on: [back],
+    command: [sh, -c, 'ping -c 1 back | sed -n "1s/.*(\(.*\)).*/\1/p" >/tmp/back; exec httpd -f -h /site'],
+    x-isopod: {domain: shop.localhost, port: 80}}
+END
+        "$ISOPOD" compose -f app/compose.yaml up --detach >up.log 2>&1 || cat up.log >&2
+        ;;
+    # flags PATTERN: waits until `status` fails a monitor with such a line.
+    flags)
+        PATTERN=$2
+        export PATTERN
+        # shellcheck disable=SC2016
+        await '"$ISOPOD" status --check >said 2>&1; [ $? = 2 ] && grep -- "$PATTERN" said || { cat said; exit 1; }' >/dev/null
+        ;;
     down) "$ISOPOD" down --volumes app >/dev/null 2>&1 ;;
     # shop [FIELDS [POD-FIELDS]]: runs the application on the cluster, with more fields for `web`.
     shop)
