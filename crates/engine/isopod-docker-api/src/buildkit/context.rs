@@ -70,7 +70,7 @@ impl Directories {
     async fn list(&self, name: &Option<String>, paths: &[String]) -> io::Result<Files> {
         let (session, selection) = self.contexts.get(name).ok_or(io::ErrorKind::NotFound)?;
         let mut selection = selection.clone();
-        selection.follow = paths.iter().map(|path| follow_path(path)).collect();
+        selection.follow = follow_paths(paths);
         if name.is_some() {
             selection.exclude = ignore_patterns(session, &selection.directory).await?;
         }
@@ -102,6 +102,17 @@ async fn relay(
     }
     report.count(step, PROGRESS, bytes, true).await;
     Ok(())
+}
+
+/// Returns the patterns to ask for. None means all files.
+fn follow_paths(paths: &[String]) -> Vec<String> {
+    // Docker 20.10's client reads `**` as one level, so the whole directory above it is asked for.
+    let shallow = |path: &String| {
+        let parts = path.split('/').take_while(|part| *part != "**");
+        follow_path(&Vec::from_iter(parts).join("/"))
+    };
+    let patterns = Vec::from_iter(paths.iter().map(shallow));
+    if patterns.iter().any(String::is_empty) { Vec::new() } else { patterns }
 }
 
 /// Returns a pattern for which the client lists at least what `COPY` finds for `path`. The client
