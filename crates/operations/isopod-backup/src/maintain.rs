@@ -93,7 +93,8 @@ pub(crate) fn repair(flags: &Parsed) -> Result<()> {
 
     let (own, foreign): (Vec<_>, Vec<_>) =
         damage.snapshots.iter().map(|it| &it.snapshot).partition(|it| catalog::is_backup(it));
-    if !flags.on("yes") && !(own.is_empty() && damage.unreadable_snapshots.is_empty()) {
+    let gives_up = !own.is_empty() || !damage.unreadable_snapshots.is_empty();
+    if gives_up && !flags.on("yes") {
         note("A new backup brings back the files that this machine still has, for older ones too.");
         confirm(
             "Give up what is named above, and mark those backups incomplete?",

@@ -12,7 +12,7 @@ use super::{World, flip_bit, service};
 fn data_comes_back_with_the_release_that_wrote_it() {
     let Some(world) = World::new("restore of a release") else { return };
     let machine = world.machine_with_image("a");
-    machine.ok("import --change=USER=root rootfs.tar demo:2", "");
+    machine.ok("import rootfs.tar demo:2 --change", "ENV RELEASE=2");
     let release = |services: String| {
         world.write(
             "shop/compose.yaml",
