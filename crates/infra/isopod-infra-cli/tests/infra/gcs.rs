@@ -36,7 +36,7 @@ impl Storage {
 
         self.authorization = request.header("authorization").into();
         self.quota_project = request.header("x-goog-user-project").into();
-        let Some((_, rest)) = path.split_once("/storage/v1/b/states/o") else {
+        let Some(("" | "/upload", rest)) = path.split_once("/storage/v1/b/states/o") else {
             return (404, Vec::new());
         };
         let name = field(query, "name=").unwrap_or(rest.trim_start_matches('/').into());
