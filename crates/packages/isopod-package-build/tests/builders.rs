@@ -46,6 +46,7 @@ fn images_are_reproducible_and_locked() {
         skopeo inspect --config --format '{{.Config.User}} {{index .Config.Entrypoint 2}}' oci-archive:web.tar
         tar -xOf web.tar "$(tar -xOf web.tar manifest.json | cut -d'"' -f8)" >layer
         tar -tvf layer run/web bin/ls etc/shadow home/web --numeric-owner | awk '{print $1, $2, $6}'; grep -c pkg:apk/isopod sbom-*.json
+        tar -xOf layer etc/shadow | grep -e ^root: -e ^web: | sed 's/^root.*/root/'
         mkdir root; tar -xf layer -C root; apk info 2>/dev/null; apk audit --system
         echo 'contents: {pakages: []}' >typo.yaml; isopod image build typo.yaml 2>&1 | grep -o 'line 1\|`pakages`'"#,
         "isobox
@@ -57,6 +58,8 @@ fn images_are_reproducible_and_locked() {
         drwx--x--- 1000/1000 home/web/
         drwxr-x--- 1000/0 run/web/
         2
+        root
+        web:!:::::::
         isobox
         isopod-baselayout
         line 1

@@ -815,3 +815,10 @@ $ for open in '(' '$++' 'a[' '!' 'x='; do { printf '{ '; yes "$open" | head -n 3
 awk: p:1: Nested too deeply
 ~ busybox: overflows its stack
 ~ gnu: says it differently
+
+# musl's escapes
+$ printf 'd\n12\n' | awk '/\d/'; printf 'd\n12\n' | awk '/^\D+$/'
+12
+d
+~ busybox: Debian's build has glibc's expressions
+~ gnu: has glibc's expressions

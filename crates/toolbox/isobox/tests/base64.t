@@ -43,3 +43,8 @@ YWJj
 
 $ printf 'hello' >f; base64 f
 aGVsbG8=
+
+# an indented secret
+$ printf '  aGVs\n\tbG8K \n' | base64 -d
+hello
+~ gnu: refuses spaces

@@ -47,3 +47,8 @@ $ mkdir d; ln -s /etc d/l; chown -R 3 d; stat -c %u /etc
 % root
 $ echo >f; chown 1.2 f; stat -c %u:%g f
 1:2
+
+% root
+$ echo >f; chown 54321: f; stat -c %u:%g f
+54321:54321
+~ gnu: refuses a number without an account

@@ -98,9 +98,49 @@ $ echo x >f; mkdir d; cp d f
 $ truncate -s 1M f; echo x >>f; cp f g; cmp f g && stat -c %s g
 1048578
 
-$ ln -s missing l; echo x >f; cp f l
-? 1
-~ busybox: the status is 0
+# as on Alpine, a target is replaced: its link's other end and its hard links stay as they were
+$ ln -s missing l; echo x >f; cp f l; cat l; test ! -e missing
+x
+~ busybox: Debian's build writes through links
+~ gnu: refuses a dangling link
+
+$ echo x >f; echo y >g; ln -s g l; cp f l; cat l g
+x
+y
+~ busybox: Debian's build writes through links
+~ gnu: writes through links
+
+$ echo x >f; echo y >g; ln g h; cp f g; cat g h
+x
+y
+~ busybox: Debian's build writes in place
+~ gnu: writes in place
+
+# a running program
+$ cp /bin/sh s; echo x >f; ./s -c 'cp f s; cat s'
+x
+~ busybox: Debian's build writes in place
+~ gnu: writes in place
+
+# streams are written to
+$ echo x >f; ln -s /proc/self/fd/1 out; cp f out >g; ln -s /dev/null null; cp f null; cat g; readlink out null
+x
+/proc/self/fd/1
+/dev/null
+~ busybox: readlink takes one operand
+
+% root
+$ echo x >f; echo y >g; : >h; unshare -m sh -c 'mount --bind g h; cp f h'; cat g
+x
+
+# -x copies a mount point as an empty directory, and files whatever their device
+% root
+$ mkdir -p d/m t; : >d/f; unshare -m sh -c 'mount -t tmpfs t d/m; echo x >d/m/g; mount --bind d/m/g d/f; cp -ax d e'; find e | sort; cat e/f
+e
+e/f
+e/m
+x
+~ busybox: has no -x
 
 $ cp f
 ? 1

@@ -230,3 +230,14 @@ grep: Regular expression too big
 ? 2
 ~ busybox: has no -P
 ~ gnu: says it differently
+
+# musl's escapes
+$ printf 'v1.22\td\n' >f; grep -oE '\d+\.\d+' f; grep -o '\D\d' f; grep -c '2\td' f; grep -o '[\d]' f; grep -o '\x76' f
+1.22
+v1
+.2
+1
+d
+v
+~ busybox: Debian's build has glibc's expressions
+~ gnu: has glibc's expressions

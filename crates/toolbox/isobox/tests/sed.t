@@ -460,3 +460,10 @@ one,two,a,a,
 $ echo a | sed 'a\'
 a
 ~ busybox: adds an empty line
+
+# musl's escapes
+$ echo 'd12' | sed 's/\d/N/g'; echo 'd12' | sed -E 's/\D+/N/'
+dNN
+N12
+~ busybox: Debian's build has glibc's expressions
+~ gnu: has glibc's expressions
