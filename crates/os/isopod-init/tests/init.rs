@@ -68,6 +68,39 @@ fn boot(script: &str) -> String {
     console
 }
 
+/// The engine has been stopped, and has left its containers running. Nothing orders it after the mount.
+const SHUTDOWN: &str = r#"
+/bin/isobox --install -s /bin; cd /run/isopod/units
+cat >/tmp/engine <<'END'
+trap 'test -e /run/isopod/shutting-down || exit; sleep 1; echo "flushed to $(grep -c /var/data /proc/mounts) disk"; exit' TERM
+: >/tmp/up; while :; do sleep 0.1; done
+END
+echo '{"name":"docker.service","output":"console","killMode":"process","start":[{"args":["sh","/tmp/engine"]}],
+  "startPre":[{"args":["rm","-f","/tmp/up"]}],"startPost":[{"args":["sh","-c","until [ -e /tmp/up ]; do sleep 0.1; done"]}]}' >docker.service.json
+echo '{"name":"data","kind":"mount","mount":{"source":"tmpfs","fsType":"tmpfs","target":"/var/data"}}' >data.json
+echo '{"name":"job","kind":"oneshot","enabled":false,"start":[{"args":["sh","-c","echo one; printf two; exit 3"]}]}' >job.json
+echo '{"name":"held","enabled":false,"requires":["absent"],"start":[{"args":["true"]}]}' >held.json
+/init reload; /init start data; /init start docker.service; /init stop docker.service; /init start job; /init start held
+sed -E 's/^[0-9-]{10}T[0-9:.]{12}Z /TIME /' /var/log/job.log /var/log/held.log; stat -c 'mode %a' /var/log/job.log
+/init reboot
+"#;
+
+#[test]
+fn logs_have_times_and_the_engine_stops_before_the_disks() {
+    if !is_root() {
+        return skip("logs_have_times_and_the_engine_stops_before_the_disks", "needs root");
+    }
+    let console = boot(SHUTDOWN);
+    for expected in [
+        "TIME one TIME two TIME init: job failed: sh: exit status 3",
+        "TIME init: held failed: it requires absent, which does not exist",
+        "mode 640",
+        "flushed to 1 disk",
+    ] {
+        assert!(console.contains(expected), "no {expected:?} in: {console}");
+    }
+}
+
 const GUARDED: &str = r#"
 cd /run/isopod/units
 unit() {
@@ -355,6 +388,32 @@ fn each_device_gets_an_address_by_dhcpv6() {
     let expected = "eth0 fd00::7/128 dynamic\neth1 fd00:1::8/128 dynamic\n\
         nameserver fd00::53\nnameserver fd00::1\nnameserver fd00:1::1\n";
     assert_eq!(isolated(DHCP6), expected);
+}
+
+/// The lease has a router and classless routes. The machine gets its name after the first lease.
+const DHCP: &str = r#"
+mount -t proc proc /proc; mount -t sysfs sysfs /sys; mount -t tmpfs tmpfs /sys/class/net; mount -t tmpfs tmpfs /run
+mkdir -p /run/isopod /run/resolvconf /sys/class/net/eth0/device
+unshare -n sleep 600 & server=$!
+until [ "$(readlink /proc/$server/ns/net)" != "$(readlink /proc/self/ns/net)" ]; do sleep 0.1; done
+there() { nsenter -n -t $server "$@"; }
+ip link add eth0 type veth peer name peer netns $server; there ip address add 10.7.0.1/24 dev peer; there ip link set peer up
+ln -s /sys/devices/virtual/net/eth0/address /sys/devices/virtual/net/eth0/ifindex /sys/class/net/eth0
+there dnsmasq -C /dev/null --port=0 --no-ping --user=root --pid-file= -l "$PWD/leases" --log-facility=/dev/null \
+  --dhcp-range=10.7.0.2,10.7.0.2,1h -O 1,255.255.255.255 -O 3,10.7.0.9 -O 121,10.8.0.0/14,10.7.0.1,10.7.0.1/32,0.0.0.0,0.0.0.0/0,10.7.0.1
+unshare -u sh -c 'hostname isopod; ./init dhcp 2>log &
+  until [ -e /run/isopod/network-ready ] && [ -s leases ]; do sleep 0.1; done; cut -d" " -f4 leases
+  hostname web1; until grep -o web1 leases; do sleep 0.1; done'
+ip route | sed 's/ proto.*//'
+"#;
+
+#[test]
+fn dhcp_sets_classless_routes_and_sends_the_host_name() {
+    if !is_root() {
+        return skip("dhcp_sets_classless_routes_and_sends_the_host_name", "needs root");
+    }
+    let routes = "default via 10.7.0.1 dev eth0\n10.7.0.1 dev eth0\n10.8.0.0/14 via 10.7.0.1 dev eth0\n";
+    assert_eq!(isolated(DHCP), format!("*\nweb1\n{routes}"));
 }
 
 /// Loads a file with init and with nft, whose listings must then be equal.

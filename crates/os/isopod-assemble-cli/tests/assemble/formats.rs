@@ -62,6 +62,32 @@ fn other_tools_accept_every_format() {
 }
 
 #[test]
+#[cfg(target_arch = "x86_64")]
+fn the_bios_formats_hold_the_same_disk() {
+    let workspace = workspace();
+    workspace.run(
+        "linuxkit build -f iso-bios,raw-bios,qcow2-bios,aws,gcp,vhd,vmdk os.yml
+         linuxkit build -f aws,gcp,vmdk --size 9G --name big os.yml",
+    );
+    for (script, expected) in [
+        ("sgdisk --verify os-bios.img", "No problems found"),
+        ("sgdisk --print os-bios.img", "EF02"),
+        ("mtype -i os-bios.img@@2M ::kernel.img", "kernel"),
+        ("xorriso -indev os.iso -report_el_torito plain", "BIOS  y"),
+        ("qemu-img compare os.qcow2 os-bios.img", "Images are identical"),
+        ("qemu-img check -q os.vmdk; qemu-img compare os.vmdk os-bios.img", "Images are identical"),
+        ("qemu-img compare -f vpc -F raw os.vhd os-bios.img", "Images are identical"),
+        ("echo $(($(stat -c %s os.vhd) % 1048576)) $(stat -c %s os.raw)", "512 1073741824"),
+        ("tar -xzf os.img.tar.gz; qemu-img compare disk.raw os.raw", "Images are identical"),
+        ("tar -xzf big.img.tar.gz; qemu-img compare disk.raw big.vmdk", "Images are identical"),
+        ("stat -c %s disk.raw", "9663676416"),
+    ] {
+        let output = workspace.run(script);
+        assert!(output.contains(expected), "{script}: {output}");
+    }
+}
+
+#[test]
 fn a_build_without_root_is_identical() {
     if !is_root() {
         return skip("a_build_without_root_is_identical", "needs root");
@@ -79,7 +105,7 @@ fn a_failed_build_names_the_cause_and_leaves_nothing() {
     workspace.write("missing.yml", "init:\n  - isopod/none\n");
     workspace.write("source.yml", "\nfiles:\n- {path: a, source: /absent}\n");
     for (arguments, expected) in [
-        ("-f tar,vhd os.yml", "the format vhd is not supported"),
+        ("-f tar,rpi3 os.yml", "the format rpi3 is not supported"),
         ("-f tar,raw-efi --size 2M os.yml", "out/os-efi.img: the disk's content needs"),
         ("-f tar missing.yml", "missing.yml:2:5: isopod/none: not in the cache"),
         ("-f tar source.yml", "source.yml:3:3: "),

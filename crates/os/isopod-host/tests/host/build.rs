@@ -87,6 +87,9 @@ mkdir -p kernel/boot $modules firmware/usr/lib/firmware/card other/usr
 echo kernel >kernel/boot/vmlinuz-1
 echo '__attribute__((section(".modinfo"))) const char info[] = "firmware=card/a.bin";' | gcc -xc -c -o $modules/mpt3sas.ko -
 (cd firmware/usr/lib/firmware; echo wanted >b.bin; echo unwanted >c.bin; ln -s ../b.bin card/a.bin)
+for module in net/netfilter/xt_MASQUERADE fs/xfs/xfs sound/snd drivers/gpu/i915; do
+    install -D $modules/mpt3sas.ko kernel/lib/modules/1/kernel/$module.ko
+done
 for name in kernel firmware other; do
     mkdir -m 755 $name/DEBIAN
     printf 'Package: %s\nVersion: 1\nArchitecture: %s\n' $name $(dpkg --print-architecture) >$name/DEBIAN/control
@@ -110,6 +113,11 @@ fn a_release_gets_the_firmware_that_its_modules_name() -> Result<()> {
     scratch.write("initrd", isopod_boot_image::uki_section(&uki, ".initrd").unwrap_or_default())?;
     let early = "gzip -d <initrd | cpio --quiet -i --to-stdout '*firmware/card/a.bin'";
     assert_eq!(shell(&scratch, early)?, "wanted\n");
+
+    // All modules are kept, except those of a desktop that are not asked for.
+    let list = "unsquashfs -l release/root.img | grep -o '[^/]*[.]ko$' | sort | xargs";
+    shell(&scratch, &format!("isopod {BUILD} --kernel kernel.deb --module i915"))?;
+    assert_eq!(shell(&scratch, list)?, "i915.ko mpt3sas.ko xfs.ko xt_MASQUERADE.ko\n");
 
     let message = shell(&scratch, &format!("! isopod {BUILD} --firmware other.deb"))?;
     assert!(message.contains("no module of this kernel uses a file of other.deb"), "{message}");

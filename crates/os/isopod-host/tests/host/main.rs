@@ -1,10 +1,15 @@
 //! `isopod host` and `isopod ignition`, run on roots, image files and servers of the tests' own.
 
 mod build;
+mod commands;
+mod data;
 mod fleet;
 mod long;
 mod metadata;
 mod provisioning;
+mod quadlet;
+mod rebuild;
+mod running;
 mod ssh;
 mod timesync;
 mod units;
@@ -45,6 +50,10 @@ impl Scratch {
     fn command(&self, line: &str) -> Command {
         let mut command = Command::new(isopod_testkit::isopod());
         command.args(line.split_whitespace()).current_dir(self.0.path());
+        // A test puts its stand-ins into `bin`, and its logins into `docker`.
+        let search_path = std::env::var("PATH").unwrap_or_default();
+        command.env("PATH", format!("{}:{search_path}", self.path("bin").display()));
+        command.env("DOCKER_CONFIG", self.path("docker"));
         command
     }
 
@@ -67,10 +76,28 @@ impl Scratch {
         Ok(())
     }
 
+    /// Runs a script in which `isopod` is the product, in mount and process namespaces of its own
+    /// if the test runs as root. Returns all its output.
+    fn script(&self, script: &str) -> Result<String> {
+        let mut shell = Command::new("unshare");
+        if isopod_testkit::is_root() {
+            shell.args(["--mount", "--pid", "--fork", "--kill-child", "--mount-proc"]);
+        }
+        shell.args(["sh", "-c", &format!("exec 2>&1; isopod() {{ \"$ISOPOD\" \"$@\"; }}\n{script}")]);
+        shell.env("ISOPOD", isopod_testkit::isopod()).env("ISOBOX_BIN", isopod_testkit::isobox());
+        shell.env("ISOPOD_INIT_BIN", isopod_testkit::init()).current_dir(self.0.path());
+        Ok(String::from_utf8(Limited::seconds(600).output(&mut shell)?.stdout)?)
+    }
+
     /// Starts a registry on a loopback port, and returns it with its address.
     fn registry(&self) -> Result<(ProcessGuard, String)> {
+        self.registry_with("")
+    }
+
+    /// Like [`Self::registry`], with more lines in its configuration.
+    fn registry_with(&self, settings: &str) -> Result<(ProcessGuard, String)> {
         let storage = self.path("registry");
-        self.write("registry.yml", format!("version: 0.1\nstorage: {{filesystem: {{rootdirectory: {}}}}}\nhttp: {{addr: '127.0.0.1:0'}}", storage.display()))?;
+        self.write("registry.yml", format!("version: 0.1\nstorage: {{filesystem: {{rootdirectory: {}}}}}\nhttp: {{addr: '127.0.0.1:0'}}\n{settings}", storage.display()))?;
         let mut registry = Command::new("docker-registry");
         let registry = ProcessGuard::spawn(
             registry

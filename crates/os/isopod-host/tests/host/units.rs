@@ -13,7 +13,7 @@ use isopod_testkit::{Limited, ProcessGuard};
 
 use crate::Scratch;
 
-fn directory(files: &[(&str, &str)]) -> UnitDirectory {
+pub(crate) fn directory(files: &[(&str, &str)]) -> UnitDirectory {
     let entries = files.iter().map(|(name, text)| ((*name).into(), Entry::File((*text).into())));
     UnitDirectory { entries: entries.collect(), ..UnitDirectory::default() }
 }
@@ -148,6 +148,37 @@ fn services_wait_for_the_firewall_only_if_it_is_enabled() {
 }
 
 #[test]
+fn a_required_mount_holds_back_all_services_but_the_ways_in() {
+    let held = |mount: &str| {
+        let service = "[Service]\nExecStart=/a";
+        let mut directory = directory(&[
+            ("a.mount", &format!("[Mount]\nWhat=/dev/vdb\nWhere=/var/mnt/a\n{mount}")),
+            ("db.service", service),
+            ("docker.service", service),
+            ("early.service", &format!("{service}\n[Unit]\nDefaultDependencies=no")),
+            ("nas.service", &format!("{service}\n[Unit]\nRequires=remote-fs.target")),
+            ("sshd.service", service),
+        ]);
+        directory.presets = "enable a.mount".into();
+        let mount = "a.mount".to_owned();
+        let units = translate_extended(&directory).0.into_iter();
+        let held = units.filter(|it| it.requires.contains(&mount) && it.after.contains(&mount));
+        held.map(|unit| unit.name.replace(".service", "")).collect::<Vec<_>>().join(" ")
+    };
+
+    for (mount, expected) in [
+        ("[Install]\nRequiredBy=local-fs.target", "db docker nas"),
+        ("[Install]\nRequiredBy=local-fs.target\n[Unit]\nAfter=db.service", "docker nas"),
+        ("Options=nofail\n[Install]\nRequiredBy=local-fs.target", ""),
+        ("[Install]\nWantedBy=local-fs.target", ""),
+        ("[Install]\nRequiredBy=remote-fs.target", "nas"),
+        ("Where=/var/lib/isopod/volumes\n[Install]\nWantedBy=multi-user.target", "docker"),
+    ] {
+        assert_eq!(held(mount), expected, "{mount}");
+    }
+}
+
+#[test]
 fn containers_start_after_the_images_are_loaded() {
     let quadlet = "[Container]\nImage=web\nExec=sh -c 'echo a'\nEnvironment=A=1 \"B=2 3\"\n\
         PublishPort=80:80\n[Install]\nWantedBy=multi-user.target";
@@ -155,7 +186,7 @@ fn containers_start_after_the_images_are_loaded() {
         ("app.container", quadlet),
         ("docker.service", "[Service]\nExecStart=/a"),
         ("isopod-images.service", "[Unit]\nAfter=docker.service\n[Service]\nExecStart=/a"),
-        ("secret.container", "[Container]\nImage=web\nSecret=a"),
+        ("other.container", "[Container]\nImage=web\nRootfs=a"),
     ]));
 
     let [app, _, images] = &units[..] else { panic!("{units:?}") };
@@ -166,7 +197,7 @@ fn containers_start_after_the_images_are_loaded() {
     );
     assert_eq!(app.after, ["docker.service", "network", "isopod-images.service"]);
     assert_eq!(images.after, ["docker.service"]);
-    assert!(notes[0].to_string().starts_with("secret.service: Secret=a cannot"), "{notes:?}");
+    assert!(notes[0].to_string().starts_with("other.service: Rootfs=a cannot"), "{notes:?}");
 }
 
 #[test]

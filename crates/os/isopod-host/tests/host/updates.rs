@@ -1,6 +1,7 @@
 //! Installation, updates and the agent, on an image file with a directory for its ESP.
 
 use std::io::{BufRead, BufReader, Write};
+use std::os::unix::fs::PermissionsExt;
 use std::os::unix::net::UnixListener;
 use std::process::Command;
 
@@ -24,8 +25,12 @@ fn release(scratch: &Scratch, version: u8) -> Result<Directory> {
 }
 
 /// Returns a host that runs version 1.
-fn installed() -> Result<Scratch> {
+pub(crate) fn installed() -> Result<Scratch> {
     let scratch = Scratch::new()?;
+    // The host's addresses are those in a file, and not this machine's.
+    scratch.write("bin/ip", "#!/bin/sh\ncat addresses\n")?;
+    std::fs::set_permissions(scratch.path("bin/ip"), PermissionsExt::from_mode(0o755))?;
+    scratch.write("addresses", "")?;
     release(&scratch, 1)?;
     std::fs::File::create(scratch.path("disk"))?.set_len(1 << 30)?;
     scratch.run("host install --from v1 disk")?;
@@ -148,6 +153,52 @@ fn signed_updates_are_confirmed_or_rolled_back() -> Result<()> {
     scratch.refuses("host rollback --root root", "known to be good")?;
     scratch.run(&format!("host publish --key good.key v1 {image}"))?;
     scratch.refuses(&update, "is not newer than 2")
+}
+
+#[test]
+fn an_update_that_loses_an_address_falls_back() -> Result<()> {
+    let scratch = installed()?;
+    let (_registry, address) = scratch.registry()?;
+    scratch.run("host keygen good")?;
+    scratch.write("root/etc/isopod/update-keys/good.pub", scratch.read("good.pub")?)?;
+    scratch.write("root/etc/isopod/host.yaml", "healthy_for: 0s\nhealth_timeout: 1s")?;
+    release(&scratch, 2)?;
+    scratch.run(&format!("host publish --key good.key v2 {address}/os"))?;
+
+    scratch.write("addresses", "2: eth0 inet 10.0.0.2/24 scope global dynamic eth0\n")?;
+    scratch.run(&format!("host update {HOST} {address}/os"))?;
+    assert_eq!(boot(&scratch)?, "2");
+    scratch.write("addresses", "1: lo inet 127.0.0.1/8 scope host lo\n3: isopod0 inet 172.17.0.1/16 scope global\n")?;
+    run_until_reboot(&scratch, "agent")?;
+    assert_eq!(boot(&scratch)?, "1");
+    Ok(())
+}
+
+#[test]
+fn publish_and_update_use_the_stored_login() -> Result<()> {
+    let scratch = installed()?;
+    // The password is "secret".
+    scratch.write("users", "ops:$2b$04$THRUK8kbcu6IMpzeNva5keo2WezZTyYfaji4TIfix4jR5Nn8m8Wdy\n")?;
+    let auth = format!("auth: {{htpasswd: {{realm: r, path: {}}}}}", scratch.path("users").display());
+    let (_registry, address) = scratch.registry_with(&auth)?;
+    scratch.run("host keygen good")?;
+    scratch.write("root/etc/isopod/update-keys/good.pub", scratch.read("good.pub")?)?;
+    release(&scratch, 2)?;
+    let publish = format!("host publish --key good.key v2 {address}/os");
+    let update = format!("host update {HOST} {address}/os");
+    let log_in = |password: &str| {
+        let login = serde_json::json!({"auths": {&address: {"username": "ops", "password": password}}});
+        scratch.write("docker/config.json", login.to_string())
+    };
+
+    log_in("wrong")?;
+    scratch.refuses(&publish, "")?;
+    scratch.refuses(&update, "")?;
+    log_in("secret")?;
+    scratch.run(&publish)?;
+    scratch.run(&update)?;
+    assert_eq!(boot(&scratch)?, "2");
+    Ok(())
 }
 
 #[test]

@@ -99,9 +99,9 @@ storage:
     - {path: /etc/sysctl.d/a.conf, contents: {inline: "a.b = 1"}}
     - {path: /etc/ssh/sshd_config.d/a.conf, contents: {inline: "PasswordAuthentication yes"}}
     - {path: /etc/systemd/network/a.network, contents: {inline: "[Match]\nName=wlan0"}}
-    - {path: /var/opt/run, contents: {inline: "#!/bin/bash\nif systemctl a; then echo curl; fi"}}
+    - {path: /var/opt/run, contents: {inline: "#!/bin/bash\nif hostnamectl a; then echo curl; fi"}}
     - {path: /home/core/.config/systemd/user/a.service}
-    - {path: /etc/systemd/system/b.service, contents: {inline: "[Service]\nExecStart=podman ps"}}
+    - {path: /etc/systemd/system/b.service, contents: {inline: "[Service]\nExecStart=crictl ps"}}
 systemd:
   units:
     - name: a.service
@@ -118,8 +118,8 @@ systemd:
     let report = scratch.run("host validate a.bu")?;
     let expected = [
         "units.0: a.service: it calls /bin/bash,",
-        "units.0: a.service: it calls systemctl,",
-        "files.7: b.service: it calls podman,",
+        "units.0: a.service: it calls hostnamectl,",
+        "files.7: b.service: it calls crictl,",
         "files.4: /etc/systemd/network/a.network: it matches no device",
         "files.3: /etc/ssh/sshd_config.d/a.conf: PasswordAuthentication yes",
         "files.0: /etc/vconsole.conf: nothing on this host reads it",
@@ -185,7 +185,8 @@ fn validate_names_what_only_other_hosts_have() -> Result<()> {
     let firewall = "systemd: {units: [{name: nftables.service, enabled: true}]}";
     let scratch = Scratch::new()?;
     for (body, expected) in [
-        ("passwd: {users: [{name: a, password_hash: $6$a}]}".into(), "asks for a password"),
+        ("passwd: {users: [{name: a, password_hash: $y$j9T$a$b}]}".into(), ""),
+        ("passwd: {users: [{name: a, password_hash: $2b$a}]}".into(), "cannot check this hash"),
         ("passwd: {users: [{name: a, shell: /bin/bash}]}".into(), "cannot log in"),
         ("passwd: {users: [{name: a, groups: [docker, plugdev]}]}".into(), "no group plugdev"),
         ("passwd: {users: [{name: a, groups: [docker], shell: /sbin/nologin}]}".into(), ""),
@@ -200,7 +201,9 @@ fn validate_names_what_only_other_hosts_have() -> Result<()> {
             "never exists",
         ),
         (mount(""), ""),
-        (mount("Type=nfs4"), "cannot mount nfs4"),
+        (mount("Type=zfs"), "cannot mount zfs"),
+        (mount("Type=xfs"), ""),
+        (mount("Type=nfs4"), "Options=addr="),
         (mount("Where=/data"), "read-only"),
         (mount("Where=/var/lib/docker"), "/var/lib/isopod"),
         (unit("a.service", "[Service]\nExecStart=/bin/true\nUser=web"), "it runs as web"),
@@ -223,6 +226,22 @@ fn validate_names_what_only_other_hosts_have() -> Result<()> {
             report.contains(expected) && report.lines().count() == line_count,
             "{body}: {report}"
         );
+    }
+    Ok(())
+}
+
+#[test]
+fn validate_warns_of_a_clock_without_a_source() -> Result<()> {
+    let scratch = Scratch::new()?;
+    for (body, warns) in [
+        ("", true),
+        ("storage: {files: [{path: /etc/systemd/timesyncd.conf, contents: {inline: \"[Time]\\nNTP=a\"}}]}", false),
+        ("kernel_arguments: {should_exist: [isopod.ntp=192.0.2.1]}", false),
+        ("systemd: {units: [{name: systemd-timesyncd.service, mask: true}]}", false),
+    ] {
+        scratch.write("a.bu", format!("variant: fcos\nversion: 1.5.0\n{body}"))?;
+        let output = scratch.output("host validate a.bu")?;
+        assert_eq!(String::from_utf8(output.stderr)?.contains("no time server"), warns, "{body}");
     }
     Ok(())
 }
