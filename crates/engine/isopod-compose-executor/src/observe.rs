@@ -63,10 +63,6 @@ pub struct ClusterListing {
     pub containers: Vec<ContainerSummary>,
     /// The other namespaces in which it has pods.
     pub other_namespaces: Vec<String>,
-    /// The ID of each started pod's container on the engine of its node, by the pod's name.
-    pub container_ids: BTreeMap<String, String>,
-    /// Whether `isopod move` has not finished with it.
-    pub is_moving: bool,
 }
 
 /// Returns the filter for the objects of a project.

@@ -5,6 +5,7 @@
 
 pub(super) mod place;
 
+use std::collections::BTreeMap;
 use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::Stdio;
@@ -16,6 +17,7 @@ use isopod_client::{Endpoint, PLAIN_PORT};
 use isopod_compose::Project;
 use isopod_compose_executor::{ClusterListing, Labeled, all_containers};
 use isopod_docker_types::ContainerSummary;
+use serde::Deserialize;
 use tokio::process::Command;
 
 use self::place::Effect;
@@ -90,8 +92,18 @@ pub(super) struct ClusterProject {
     /// The selected services.
     pub(super) services: Vec<String>,
     pub(super) listing: ClusterListing,
+    details: Details,
     /// The flags of [`PART`] that name the cluster and the project.
     address: Vec<String>,
+}
+
+/// The fields of the cluster's answer beside those of [`ClusterListing`].
+#[derive(Default, Deserialize)]
+struct Details {
+    /// The ID of each started pod's container on the engine of its node, by the pod's name.
+    container_ids: BTreeMap<String, String>,
+    /// Whether `isopod move` has not finished with the project.
+    is_moving: bool,
 }
 
 /// Returns whether `--cluster` is given. Without it, the flags that depend on it are refused.
@@ -222,16 +234,16 @@ async fn return_to_engine(session: &Session, flags: &Parsed, project: &Project) 
     let unflagged = Parsed::default();
     let found =
         ClusterProject::find(session, &unflagged, &existing, Some(&namespace), IfUnreachable::Warn);
-    match found.await?.map(|found| found.listing) {
-        Some(listing) if listing.is_moving => bail!("{name} is being moved"),
-        Some(listing) if listing.has_services => {
+    match found.await? {
+        Some(found) if found.details.is_moving => bail!("{name} is being moved"),
+        Some(found) if found.listing.has_services => {
             warn(format!(
                 "{name} runs on the cluster, and this starts a second copy with other volumes. \
                  Commands reach it with --cluster=false"
             ));
             return Ok(());
         }
-        Some(listing) if listing.has_volumes => warn(format!(
+        Some(found) if found.listing.has_volumes => warn(format!(
             "{name} starts without the data of its volumes on the cluster, which `isopod move --to \
              engine` would bring along"
         )),
@@ -280,8 +292,11 @@ impl ClusterProject {
 
         let listing: Option<ClusterListing> =
             serde_json::from_slice(&output.stdout).context("read the cluster's answer")?;
+        let details: Option<Details> =
+            serde_json::from_slice(&output.stdout).context("read the cluster's answer")?;
+        let details = details.unwrap_or_default();
         let Existing { project, services, .. } = existing.clone();
-        Ok(listing.map(|listing| Self { project, services, listing, address }))
+        Ok(listing.map(|listing| Self { project, services, listing, details, address }))
     }
 
     /// Fails if a selected service is neither in the files nor on the cluster.
@@ -317,7 +332,7 @@ impl ClusterProject {
 
         let mut containers = Vec::new();
         for pod in self.pods().filter(is_selected) {
-            let Some(id) = self.listing.container_ids.get(&pod.id) else { continue };
+            let Some(id) = self.details.container_ids.get(&pod.id) else { continue };
             ensure!(
                 optional(session.client.containers().inspect(id).await)?.is_some(),
                 "the pod {} runs on another node of the cluster, and only that node's engine can \

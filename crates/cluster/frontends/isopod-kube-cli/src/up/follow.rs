@@ -133,7 +133,8 @@ impl Deployed {
         Ok(pods::describe(&self.name, all, &services, &self.services))
     }
 
-    async fn listing(&self) -> Result<ClusterListing> {
+    /// Returns a [`ClusterListing`] as JSON, with the fields `container_ids` and `is_moving` added.
+    async fn listing(&self) -> Result<Value> {
         let client = &self.connection.client;
         let has = async |resource: Resource| {
             client.list(&resource, &self.query).await.map(|found| !found.is_empty())
@@ -145,10 +146,9 @@ impl Deployed {
                 pod["status"]["containerStatuses"][0]["containerID"].text().split_once("://")?;
             Some((pod.name().to_owned(), id.to_owned()))
         };
+        let container_ids = Value::from_iter(all.iter().filter_map(container_id));
         let mut listing = ClusterListing {
-            container_ids: all.iter().filter_map(container_id).collect(),
             containers: pods::describe(&self.name, all, &services, &self.services),
-            is_moving: super::moving::is_under_way(client, &self.name).await?,
             has_volumes: has(Resource::PERSISTENT_VOLUME_CLAIMS).await?,
             ..ClusterListing::default()
         };
@@ -162,7 +162,11 @@ impl Deployed {
             let namespaces = BTreeSet::from_iter(others.iter().map(|it| it.namespace().to_owned()));
             listing.other_namespaces.extend(namespaces);
         }
-        Ok(listing)
+
+        let mut answer = json!(listing);
+        answer["container_ids"] = container_ids;
+        answer["is_moving"] = super::moving::is_under_way(client, &self.name).await?.into();
+        Ok(answer)
     }
 }
 
@@ -170,7 +174,7 @@ fn policy(flags: &Parsed) -> Policy {
     if flags.on("cluster") { Policy::Running } else { Policy::OwnOnly }
 }
 
-/// Prints a [`ClusterListing`], or `null` if there is no cluster to ask.
+/// Prints the listing, or `null` if there is no cluster to ask.
 async fn print_listing(flags: &Parsed) -> Result<()> {
     let ask = async {
         match server::find(flags, policy(flags)).await? {
