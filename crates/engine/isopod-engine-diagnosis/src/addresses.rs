@@ -79,7 +79,7 @@ fn is_on(client: &Container, network: &str, address: Ipv4Addr) -> bool {
 }
 
 fn has_peer(container: &Container, other: &Container) -> bool {
-    other.addresses().any(|address| container.seen.peers.contains(&IpAddr::V4(address)))
+    other.addresses().any(|address| container.peers.contains(&IpAddr::V4(address)))
 }
 
 impl Container {

@@ -1,5 +1,8 @@
 //! A container with its evidence, and the causes that need both. No IO.
 
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+
 use isopod_base::times::Timestamp;
 use isopod_diagnosis::{
     Cause, Mount, Observation, PortState, Problem, SHARED_MEMORY, format_error, interpreter_cause,
@@ -17,6 +20,8 @@ use crate::{
 pub(crate) struct Container {
     pub(crate) inspect: ContainerInspect,
     pub(crate) seen: Observation,
+    /// The addresses with which it has, or has just had, a TCP connection.
+    pub(crate) peers: BTreeSet<IpAddr>,
     /// More of its log than is shown: the last minutes of one that runs, or the end of one that fails.
     pub(crate) recent_log: Vec<String>,
     /// The path and the first line of its command, if the kernel did not find a program for it.

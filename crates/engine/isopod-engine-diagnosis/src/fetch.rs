@@ -116,7 +116,7 @@ fn note_coverage(report: &mut Report, container: &Container) {
 async fn load(client: &Client, listed: &[Value]) -> Result<Vec<Container>, ClientError> {
     let mut all = inspect_all(client, listed).await?;
     for container in &mut all {
-        container.seen = observe(client, &container.inspect, &[]);
+        read_sockets(client, container);
     }
     Ok(all)
 }
@@ -152,11 +152,16 @@ async fn look_into(client: &Client, container: &mut Container) {
     }
 }
 
-pub(crate) fn observe(
-    client: &Client,
-    inspect: &ContainerInspect,
-    mounts: &[Mount],
-) -> Observation {
+pub(crate) fn read_sockets(client: &Client, container: &mut Container) {
+    container.seen = observe(client, &container.inspect, &[]);
+
+    // The listeners are known only if the process number is the container's on this machine.
+    let pid = u32::try_from(container.inspect.state.pid).ok();
+    let pid = pid.filter(|_| container.seen.listeners.is_some());
+    container.peers = pid.map(isopod_diagnosis::peers_of).unwrap_or_default();
+}
+
+fn observe(client: &Client, inspect: &ContainerInspect, mounts: &[Mount]) -> Observation {
     let is_local = matches!(client.endpoint, Endpoint::Unix(_));
     let pid = u32::try_from(inspect.state.pid).ok().filter(|pid| *pid > 0 && is_local);
     let paths = mounts.iter().map(|mount| mount.path.as_str());

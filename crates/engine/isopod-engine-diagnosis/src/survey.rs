@@ -51,7 +51,7 @@ async fn look_for_stale_addresses(client: &Client, all: &mut [Container], now: T
     let is_suspect =
         |it: &Container| !isopod_diagnosis::unreachable_addresses(&it.recent_log).is_empty();
     if all.iter().any(is_suspect) {
-        all.iter_mut().for_each(|it| it.seen = fetch::observe(client, &it.inspect, &[]));
+        all.iter_mut().for_each(|it| fetch::read_sockets(client, it));
     }
 }
 

@@ -258,7 +258,7 @@ fn a_working_or_repaired_shop_has_no_problem() {
         |it| it.replace_db("dial tcp 10.0.0.3:6379: no route to host"),
         |it| {
             it.replace_db("dial tcp 10.0.0.3:5432: no route to host");
-            it.db.seen.peers.insert([10, 0, 0, 2].into());
+            it.db.peers.insert([10, 0, 0, 2].into());
         },
         |it| it.connect("shop-db-1.shop_default:5432"),
         |it| it.connect("http://localhost:8080"),

@@ -119,7 +119,30 @@ async fn run(flags: &Parsed) -> Result<()> {
         let problems = reports.iter().flat_map(|(_, report)| &report.problems);
         return Ok(print_json(&Vec::from_iter(problems))?);
     }
-    reports.iter().try_for_each(|(name, report)| print(name, report))
+    for (name, report) in &reports {
+        print(name, report)?;
+        // Beside the problems of all applications, the changes of each would only distract.
+        if !flags.operands.is_empty() && !report.problems.is_empty() {
+            print_last_changes(connection.client()?, &Subject::parse(name)).await?;
+        }
+    }
+    Ok(())
+}
+
+/// Prints the last release of each application to which a subject's containers belong.
+async fn print_last_changes(client: &Client, subject: &Subject) -> Result<()> {
+    let all = client.get::<Vec<Value>>(engine::CONTAINERS).await?;
+    let selected = subject.select(&all);
+
+    // The report has noted records that cannot be read.
+    let records = client.apps().list().await.unwrap_or_default();
+    for application in records.iter().filter(|it| applications::is_deployed(it, &all)) {
+        let has_member = selected.iter().any(|it| it["Labels"][PROJECT_LABEL] == application.name);
+        if let Some(line) = applications::last_change(application).filter(|_| has_member) {
+            writeln!(stdout(), "{}", sanitize(&line))?;
+        }
+    }
+    Ok(())
 }
 
 async fn named(connection: &Connection, operand: &str) -> Result<Report> {
@@ -163,12 +186,6 @@ async fn examine_all_sides(client: &Client, subject: &Subject) -> Result<Option<
             for flaw in applications::flaws(application, &all) {
                 report.add(flaw.cause.of(format!("compose/{name}")));
             }
-        }
-
-        // Beside the problems of all applications, the changes of each would only distract.
-        let has_member = selected.iter().any(|it| it["Labels"][PROJECT_LABEL] == *name);
-        if let Some(report) = report.as_mut().filter(|_| has_member && *subject != Subject::All) {
-            report.changes.extend(applications::last_change(application));
         }
     }
     Ok(report)

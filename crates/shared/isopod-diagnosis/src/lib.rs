@@ -20,7 +20,9 @@ mod symptoms;
 
 #[doc(hidden)]
 pub use {
-    observation::{LOG_LINES, Observation, Processes, is_empty_directory, last_lines, log_lines},
+    observation::{
+        LOG_LINES, Observation, Processes, is_empty_directory, last_lines, log_lines, peers_of,
+    },
     programs::{has_refused_login, interpreter_cause, program_cause, unreachable_addresses},
     references::{Reference, closest, is_loopback, references},
     report::{Cause, Certificate, Hop, HopState, Problem, Report, quote},

@@ -28,8 +28,6 @@ pub struct Observation {
     pub log: Vec<String>,
     /// The listening TCP sockets of its network namespace.
     pub listeners: Option<Listeners>,
-    /// The addresses with which it has, or has just had, a TCP connection.
-    pub peers: BTreeSet<IpAddr>,
     /// The space on each mount, by its path in the container.
     pub usage: BTreeMap<String, Usage>,
     /// The paths of the mounts whose source is an empty directory.
@@ -99,8 +97,7 @@ impl Observation {
 
     fn of_process<'a>(pid: u32, mounts: impl IntoIterator<Item = &'a str>) -> Self {
         let process = PathBuf::from(format!("/proc/{pid}"));
-        let table = |name| fs::read_to_string(process.join("net").join(name));
-        let tables = table("tcp").map(|v4| v4 + &table("tcp6").unwrap_or_default());
+        let tables = tcp_tables(pid);
         let measure = |path: &str| {
             let root = process.join("root");
             let inside = path.to_owned();
@@ -109,12 +106,22 @@ impl Observation {
             Some((path.to_owned(), usage?))
         };
         Self {
-            peers: tables.as_deref().map(crate::sockets::peers).unwrap_or_default(),
             listeners: tables.ok().map(|text| Listeners::parse(&text)),
             usage: mounts.into_iter().filter_map(measure).collect(),
             ..Self::default()
         }
     }
+}
+
+/// Returns the addresses with which a process's network namespace has, or has just had, a TCP
+/// connection.
+pub fn peers_of(pid: u32) -> BTreeSet<IpAddr> {
+    crate::sockets::peers(&tcp_tables(pid).unwrap_or_default())
+}
+
+fn tcp_tables(pid: u32) -> std::io::Result<String> {
+    let table = |name: &str| fs::read_to_string(format!("/proc/{pid}/net/{name}"));
+    table("tcp").map(|v4| v4 + &table("tcp6").unwrap_or_default())
 }
 
 /// Returns whether a path of this machine is a directory without files.

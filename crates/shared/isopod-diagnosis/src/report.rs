@@ -100,9 +100,6 @@ pub struct Report {
     pub checked: Vec<String>,
     /// The things that could not be examined, each with the reason.
     pub unchecked: Vec<String>,
-    /// The latest changes to the examined objects, each a sentence. They show beside problems.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub changes: Vec<String>,
     /// The certificates that were seen.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub certificates: Vec<Certificate>,
@@ -152,7 +149,6 @@ impl Report {
     pub fn merge(&mut self, other: Self) {
         self.hops.extend(other.hops);
         self.certificates.extend(other.certificates);
-        other.changes.into_iter().for_each(|change| push_new(&mut self.changes, change));
         other.problems.into_iter().for_each(|problem| self.add(problem));
         other.checked.iter().for_each(|what| self.check(what));
         other.unchecked.into_iter().for_each(|what| self.skip(what));
@@ -202,8 +198,6 @@ impl Report {
                 lines.push(format!("  Checked: {}.", self.checked.join(", ")));
             }
             lines.extend(self.unchecked.iter().map(|what| format!("  Not checked: {what}.")));
-        } else {
-            lines.extend(self.changes.iter().cloned());
         }
         lines
     }
