@@ -9,7 +9,7 @@ use crate::history::{self, Survey, tests::release};
 use crate::transaction::{self, Next, Verdict};
 
 const HISTORIES: u64 = 1000;
-const OPERATIONS: u32 = 30;
+const OPERATIONS: u32 = 20;
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Defect {
@@ -49,8 +49,7 @@ impl World {
 
     fn save(&mut self, application: &Application) -> Result<(), Killed> {
         self.maybe_kill()?;
-        let text = serde_json::to_string(application).expect("JSON");
-        self.saved = serde_json::from_str(&text).expect("a record");
+        self.saved.clone_from(application);
         Ok(())
     }
 

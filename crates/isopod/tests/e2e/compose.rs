@@ -103,12 +103,14 @@ fn examples_by_isopod_up() {
     let program = super::isopod();
     let tool = Tool { program: &program, up: &["up", "-d", "--wait"], down: &["down", "-v"] };
     all_examples(&machine, tool);
-    // A second time there is nothing to do.
+    // A second time there is nothing to do, except to run the job again.
     for (name, _) in EXAMPLES {
         let directory = example(name);
         machine.ok(&program, &["up", "-d", "--wait"], &directory);
         let plan = machine.ok(&program, &["up", "--dry-run"], &directory);
-        assert!(plan.ends_with("nothing to change\n"), "{name}: {plan}");
+        let is_idle = plan.ends_with("nothing to change\n");
+        assert_eq!(is_idle, *name != "jobs", "{name}: {plan}");
+        assert!(!plan.contains("create"), "{name}: {plan}");
         machine.ok(&program, &["down", "-v"], &directory);
     }
 }
