@@ -75,6 +75,16 @@ impl Engine {
         Self::open_with(config, OpenOptions::default()).await
     }
 
+    /// Like [`Self::open`], with directories of CDI specifications. None means the usual ones.
+    ///
+    /// # Errors
+    ///
+    /// As [`Self::open`].
+    pub async fn open_with_cdi(config: Config, directories: Vec<PathBuf>) -> Result<Arc<Self>> {
+        let options = OpenOptions { cdi_directories: directories, ..OpenOptions::default() };
+        Self::open_with(config, options).await
+    }
+
     /// Like [`Self::open`], with further settings.
     #[doc(hidden)]
     pub async fn open_with(config: Config, options: OpenOptions) -> Result<Arc<Self>> {
