@@ -55,10 +55,12 @@ fn a_default_volume_is_a_directory_that_warns_and_grows() {
 
         node.apply(
             "{kind: StorageClass, metadata: {name: tuned}, provisioner: rancher.io/local-path,
-            parameters: {nodePath: /data}, mountOptions: [noexec]}",
+            parameters: {pathPattern: flat}, mountOptions: [noexec]}",
         );
         claim(node, "tuned", "tuned", "ReadWriteOnce", "1Mi");
-        node.expect_event("no effect: the class's parameters.nodePath, the class's mountOptions");
+        node.expect_event(
+            "no effect: the class's parameters.pathPattern, the class's mountOptions",
+        );
     });
 }
 
