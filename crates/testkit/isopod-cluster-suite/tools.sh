@@ -61,13 +61,13 @@ case ${0##*/} in
             --kubelet-arg "cgroup-root=$CGROUP" --kubelet-arg pod-manifest-path=/run/manifests "$@" >>/run/server.log 2>&1 </dev/null &
         echo $! >/run/server.pid
         ;;
-    # kill_part server|agent|kube-control|kube-network
+    # kill_part server|agent|kube-control|kube-network [SIGNAL]
     kill_part)
         file=/var/lib/isopod/cluster/server/$1.pid
         [ "$1" != server ] || file=/run/server.pid
         pid=$(cat "$file")
-        kill -KILL "$pid"
+        kill -"${2:-KILL}" "$pid"
         # It holds its ports and locks until its last thread has ended.
-        await "! grep -s '^State:.[^Z]' /proc/$pid/task/*/status"
+        await "! grep -qs '^State:.[^Z]' /proc/$pid/task/*/status"
         ;;
 esac

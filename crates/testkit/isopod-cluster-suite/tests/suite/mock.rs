@@ -5,6 +5,7 @@ mod device_plugin;
 use std::convert::Infallible;
 use std::fs;
 use std::io::Write;
+use std::process::Command;
 
 use anyhow::Result;
 use bytes::Bytes;
@@ -41,9 +42,10 @@ fn connection(stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static) {
     let service = hyper::service::service_fn(|request: http::Request<Incoming>| async {
         let method = request.uri().path().rsplit('/').next().unwrap_or_default().to_owned();
         let body = request.into_body().collect().await?.to_bytes();
-        let message = answer(&method, &body[5..])?;
+        let status = refusal(&method, &body[5..])?;
+        let message = if status == 0 { answer(&method, &body[5..])? } else { Vec::new() };
         let data = [&[0][..], &u32::try_from(message.len())?.to_be_bytes(), &message].concat();
-        let trailers = http::HeaderMap::from_iter([("grpc-status".parse()?, 0.into())]);
+        let trailers = http::HeaderMap::from_iter([("grpc-status".parse()?, status.into())]);
         let frames =
             [Frame::data(Bytes::from(data)), Frame::trailers(trailers)].map(Ok::<_, Infallible>);
         let response = http::Response::builder().header("content-type", "application/grpc");
@@ -51,6 +53,27 @@ fn connection(stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static) {
     });
     let server = hyper::server::conn::http2::Builder::new(TokioExecutor::new());
     tokio::spawn(server.serve_connection(TokioIo::new(stream), service));
+}
+
+/// Returns the status of a call. One with the volume ID `METHOD-CODE` fails with that code, and so
+/// does every call with `Volume-CODE`.
+fn refusal(method: &str, request: &[u8]) -> Result<u16> {
+    if !method.ends_with("Volume") {
+        return Ok(0);
+    }
+    let id = VolumeId::decode(request)?.id;
+    let Some((_, code)) = id.split_once('-').filter(|(own, _)| method.ends_with(own)) else {
+        return Ok(0);
+    };
+    log(method, &id)?;
+    Ok(code.parse()?)
+}
+
+/// The field that all requests about a volume begin with.
+#[derive(Message)]
+struct VolumeId {
+    #[prost(string, tag = "1")]
+    id: String,
 }
 
 /// A published volume is a directory with the pod's name in a file. Volume calls are logged.
@@ -69,6 +92,13 @@ fn answer(method: &str, request: &[u8]) -> Result<Vec<u8>> {
                 supported_versions: vec!["1.0.0".into()],
             }
             .encode_to_vec());
+        }
+        "NotifyRegistrationStatus" => {
+            let status = RegistrationStatus::decode(request)?;
+            let mut notices =
+                fs::File::options().create(true).append(true).open("/run/csi-notices")?;
+            writeln!(notices, "{}{}", status.plugin_registered, status.error)?;
+            return Ok(Vec::new());
         }
         "NodeGetInfo" => {
             return Ok(
@@ -94,6 +124,10 @@ fn answer(method: &str, request: &[u8]) -> Result<Vec<u8>> {
         "NodeStageVolume" => NodeStageVolume::decode(request)?.volume_id,
         "NodePublishVolume" => {
             let request = NodePublishVolume::decode(request)?;
+            if request.volume_capability.is_some_and(|capability| capability.mount.is_none()) {
+                Command::new("mknod").args([&request.target_path, "b", "7", "99"]).status()?;
+                return log(method, &request.volume_id).map(|()| Vec::new());
+            }
             fs::create_dir_all(&request.target_path)?;
             fs::write(
                 format!("{}/pod", request.target_path),
@@ -111,9 +145,10 @@ fn answer(method: &str, request: &[u8]) -> Result<Vec<u8>> {
         }
         _ => return Ok(Vec::new()),
     };
-    writeln!(
-        fs::File::options().create(true).append(true).open("/run/csi-calls")?,
-        "{method} {id}"
-    )?;
-    Ok(Vec::new())
+    log(method, &id).map(|()| Vec::new())
+}
+
+fn log(method: &str, id: &str) -> Result<()> {
+    let mut calls = fs::File::options().create(true).append(true).open("/run/csi-calls")?;
+    Ok(writeln!(calls, "{method} {id}")?)
 }
