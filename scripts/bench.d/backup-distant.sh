@@ -94,4 +94,4 @@ for name in $stores; do
 done
 SCRIPT
 TMPDIR=$work ISOPOD_BIN=$isopod scripts/hosts.sh isolate sh "$work/run.sh" "${FOLDERS:-10000}" \
-    "$PWD/scripts/bench.d/backup-delay.py" "${STORES:-s3 sftp}"
+    "$PWD/crates/operations/isopod-backup/bench/delay.py" "${STORES:-s3 sftp}"

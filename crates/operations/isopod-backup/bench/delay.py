@@ -1,8 +1,8 @@
 #!/usr/bin/env python3
 """Puts a server 20 ms away, and appends a byte to the file $REQUESTS for each request.
 
-    backup-delay.py http LISTEN-PORT SERVER-PORT    a proxy on loopback
-    backup-delay.py sftp                            the standard streams, in place of ssh
+    delay.py http LISTEN-PORT SERVER-PORT    a proxy on loopback
+    delay.py sftp                            the standard streams, in place of ssh
 
 An SFTP request is one that opens, lists, inspects, renames or removes; reads and writes are not
 counted, since their number depends on the size of a packet.
@@ -67,7 +67,7 @@ def serve_http(listen_port, server_port):
 
 def serve_sftp():
     server = subprocess.Popen("/usr/lib/openssh/sftp-server", stdin=subprocess.PIPE, stdout=subprocess.PIPE)
-    requests = open(0, "rb", closefd=False)
+    requests = open(0, "rb", closefd=False)  # noqa: SIM115 -- a daemon thread reads it until the exit
 
     def read_packet():
         length = requests.read(4)
