@@ -146,7 +146,11 @@ fn build(flags: &Parsed) -> Result<(), Error> {
     for format in formats {
         match (format, flags.get("o")) {
             (Target::Plain(format), Some("-")) => {
-                return format.stream(&system, &options, &mut BufWriter::new(std::io::stdout().lock()));
+                return format.stream(
+                    &system,
+                    &options,
+                    &mut BufWriter::new(std::io::stdout().lock()),
+                );
             }
             (Target::Bios(_), Some("-")) => {
                 return Err(Error::Input("this format needs a file: -o FILE".into()));
@@ -154,7 +158,9 @@ fn build(flags: &Parsed) -> Result<(), Error> {
             (Target::Plain(format), Some(path)) => {
                 format.write_main(&system, &options, path.as_ref(), &mut outputs)?;
             }
-            (Target::Plain(format), None) => format.write(&system, &options, &base, &mut outputs)?,
+            (Target::Plain(format), None) => {
+                format.write(&system, &options, &base, &mut outputs)?
+            }
             (Target::Bios(format), path) => {
                 let path = path.map_or_else(|| format.path(&base), PathBuf::from);
                 format.write(&system, &options, &path, &mut outputs)?;
@@ -179,10 +185,15 @@ fn formats(flags: &Parsed) -> Result<Vec<Target>, Error> {
     let names = flags.list("format").iter().flat_map(|names| names.split(','));
     let mut formats = names.map(Target::parse).collect::<Result<Vec<_>, _>>()?;
     if formats.is_empty() {
-        formats.push(Target::Plain(if flags.given("o") { Format::Tar } else { Format::KernelInitrd }));
+        formats.push(Target::Plain(if flags.given("o") {
+            Format::Tar
+        } else {
+            Format::KernelInitrd
+        }));
     }
     if flags.given("o")
-        && (formats.len() > 1 || matches!(formats[0], Target::Plain(Format::KernelInitrd | Format::KernelRoot(_))))
+        && (formats.len() > 1
+            || matches!(formats[0], Target::Plain(Format::KernelInitrd | Format::KernelRoot(_))))
     {
         return Err(Error::Input(
             "-o takes one format that is a single file; use --name and --dir".into(),
@@ -200,7 +211,10 @@ fn output_options(flags: &Parsed, formats: &[Target]) -> Result<OutputOptions, E
             return Err(Error::Input(format!("--root takes squashfs or erofs, not {other}")));
         }
     };
-    if root.is_some() && !formats.iter().all(|format| matches!(format, Target::Plain(Format::Raw | Format::Qcow2)))
+    if root.is_some()
+        && !formats
+            .iter()
+            .all(|format| matches!(format, Target::Plain(Format::Raw | Format::Qcow2)))
     {
         return Err(Error::Input("--root applies only to raw-efi and qcow2-efi".into()));
     }

@@ -171,7 +171,8 @@ fn kernel_loader(
 /// Returns one of GRUB's boot sectors, followed by a core image that has these modules.
 #[doc(hidden)]
 pub fn grub_loader(boot_sector: &str, options: &[&str], modules: &str) -> Result<Vec<u8>, Error> {
-    let missing = |what: String| move |error| Error::Input(format!("cannot {what}: {error}; {HINT}"));
+    let missing =
+        |what: String| move |error| Error::Input(format!("cannot {what}: {error}; {HINT}"));
     let path = Path::new(GRUB_DIRECTORY).join(boot_sector);
     let boot_sector = std::fs::read(&path).map_err(missing(format!("read {}", path.display())))?;
 

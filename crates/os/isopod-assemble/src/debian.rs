@@ -27,7 +27,8 @@ impl DebianPackage {
         let control = text(&deb_member(deb, "control.tar")?, "control");
         let field = |key: &str| {
             let value = control.lines().find_map(|line| line.strip_prefix(key)?.strip_prefix(':'));
-            let value = value.ok_or_else(|| Error::Input(format!("the package has no field {key}")));
+            let value =
+                value.ok_or_else(|| Error::Input(format!("the package has no field {key}")));
             value.map(|value| value.trim().to_owned())
         };
         Ok(Self { name: field("Package")?, version: field("Version")? })
@@ -48,7 +49,9 @@ impl System {
         for (directory, target) in MICROCODE {
             let is_update = |path: &[u8]| {
                 let path = path.strip_prefix(b"usr/").unwrap_or(path);
-                path.starts_with(directory.as_bytes()) && !path.ends_with(b".asc") && !path.ends_with(b"README")
+                path.starts_with(directory.as_bytes())
+                    && !path.ends_with(b".asc")
+                    && !path.ends_with(b"README")
             };
             let paths = package.iter().map(|(path, _)| path).filter(|path| is_update(path));
             let updates = paths.filter_map(|path| package.read(path)).collect::<Vec<_>>().concat();

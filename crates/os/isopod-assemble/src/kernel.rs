@@ -123,10 +123,7 @@ fn select_modules(
             .filter(|path| matches(path) && (is_required || !is_excluded(path)))
             .flat_map(|path| all.load_order(&isopod_kmod::name(path)))
             .collect();
-        if found.is_empty()
-            && is_required
-            && !built_in.lines().any(|path| matches(&path))
-        {
+        if found.is_empty() && is_required && !built_in.lines().any(|path| matches(&path)) {
             return Err(Error::Input(format!("the kernel {release} has no module {pattern}")));
         }
         kept.extend(found);

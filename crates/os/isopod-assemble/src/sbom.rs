@@ -30,7 +30,11 @@ pub(crate) fn document<'a>(images: impl Iterator<Item = &'a Image>) -> String {
 }
 
 /// Returns a document with one more package.
-pub(crate) fn with_package(document: &str, name: &str, version: &str) -> serde_json::Result<String> {
+pub(crate) fn with_package(
+    document: &str,
+    name: &str,
+    version: &str,
+) -> serde_json::Result<String> {
     let mut document: Value = serde_json::from_str(document)?;
     let mut contents = Contents {
         packages: serde_json::from_value(document["packages"].take())?,

@@ -62,7 +62,15 @@ pub fn write_vmdk(image: &SparseImage, name: &str, output: &mut dyn Write) -> Re
         put(&mut head, offset, &value.to_le_bytes());
     }
     let [redundant, primary] = directories;
-    for (offset, value) in [(12, capacity), (20, grain_sectors), (28, 1), (36, DESCRIPTOR_SECTORS), (48, redundant), (56, primary), (64, overhead)] {
+    for (offset, value) in [
+        (12, capacity),
+        (20, grain_sectors),
+        (28, 1),
+        (36, DESCRIPTOR_SECTORS),
+        (48, redundant),
+        (56, primary),
+        (64, overhead),
+    ] {
         put(&mut head, offset, &value.to_le_bytes());
     }
     put(&mut head, 73, b"\n \r\n");

@@ -19,7 +19,8 @@ pub(crate) struct Deb {
 impl Deb {
     fn read(path: &Path) -> Result<Self> {
         let bytes = fs::read(path).with_context(|| format!("cannot read {}", path.display()))?;
-        let package = DebianPackage::describe(&bytes).with_context(|| path.display().to_string())?;
+        let package =
+            DebianPackage::describe(&bytes).with_context(|| path.display().to_string())?;
         Ok(Self { package, bytes })
     }
 }
@@ -114,7 +115,12 @@ impl Apt {
 fn run(command: &mut Command) -> Result<String> {
     let program = command.get_program().display().to_string();
     let output = command.stdin(Stdio::null()).output();
-    let output = output.with_context(|| format!("cannot run {program}: name .deb files instead"))?;
-    ensure!(output.status.success(), "{program}: {}", String::from_utf8_lossy(&output.stderr).trim());
+    let output =
+        output.with_context(|| format!("cannot run {program}: name .deb files instead"))?;
+    ensure!(
+        output.status.success(),
+        "{program}: {}",
+        String::from_utf8_lossy(&output.stderr).trim()
+    );
     Ok(String::from_utf8_lossy(&output.stdout).into_owned())
 }

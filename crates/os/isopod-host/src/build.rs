@@ -55,7 +55,8 @@ pub(crate) static BUILD: Action = Action {
         list("firmware", ' ', "Debian package with firmware for the kernel's modules")
             .named("PACKAGE"),
         list("microcode", ' ', "Debian package with CPU microcode").named("PACKAGE"),
-        list("package", 'p', "Debian package to add; a name brings its dependencies").named("PACKAGE"),
+        list("package", 'p', "Debian package to add; a name brings its dependencies")
+            .named("PACKAGE"),
         boolean("bios", ' ', "Also boot without UEFI, by this machine's GRUB"),
         list("image", ' ', "Container image that hosts load at boot").named("SOURCE"),
         text("iso", ' ', "Also write an installer").named("FILE"),
@@ -161,7 +162,8 @@ impl Prepared {
             system.add_to_sbom(name, version)?;
         }
         let bios_loader = recipe.bios.then(|| bios::disk_loader(&system)).transpose()?;
-        let program = recipe.program.as_ref().map_or_else(std::env::current_exe, |it| Ok(it.into()))?;
+        let program =
+            recipe.program.as_ref().map_or_else(std::env::current_exe, |it| Ok(it.into()))?;
         image::add_programs(&mut system, &program, version)?;
 
         let mut root = system.root.clone();
@@ -183,7 +185,12 @@ impl Prepared {
                 let iso = bios::installer(&system)?;
                 outputs.create(path.as_ref(), &|mut file| Ok(file.write_all(&iso)?))?;
             } else {
-                Format::Iso.write_main(&system, &OutputOptions::default(), path.as_ref(), &mut outputs)?;
+                Format::Iso.write_main(
+                    &system,
+                    &OutputOptions::default(),
+                    path.as_ref(),
+                    &mut outputs,
+                )?;
             }
         }
         outputs.commit()?;
@@ -197,7 +204,12 @@ impl Prepared {
 }
 
 /// Stores the kernel image that `--kernel` asks for, or checks that an earlier build has.
-fn prepare_kernel(recipe: &Recipe, name: &str, cache: &Cache, apt: &mut Apt) -> Result<Option<Deb>> {
+fn prepare_kernel(
+    recipe: &Recipe,
+    name: &str,
+    cache: &Cache,
+    apt: &mut Apt,
+) -> Result<Option<Deb>> {
     ensure!(!name.is_empty(), "the configuration needs kernel.image");
     let Some(source) = &recipe.kernel else {
         ensure!(recipe.modules.is_empty(), "--module needs --kernel");

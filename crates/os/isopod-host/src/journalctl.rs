@@ -110,14 +110,18 @@ impl Reader<'_> {
         for suffix in [".log.1", ".log"] {
             for path in drop_ins(&self.host.root, &[LOGS], suffix)? {
                 let unit = &path[LOGS.len() + 1..path.len() - suffix.len()];
-                if !self.patterns.is_empty() && !self.patterns.iter().any(|it| it == unit || matches(it, unit)) {
+                if !self.patterns.is_empty()
+                    && !self.patterns.iter().any(|it| it == unit || matches(it, unit))
+                {
                     continue;
                 }
                 let file = match File::open(self.host.path(&path)?) {
                     Err(error) if error.kind() == ErrorKind::NotFound => continue,
                     opened => opened.with_context(|| format!("cannot read {path}"))?,
                 };
-                let text = self.read_new(file, &mut offsets).with_context(|| format!("cannot read {path}"))?;
+                let text = self
+                    .read_new(file, &mut offsets)
+                    .with_context(|| format!("cannot read {path}"))?;
                 lines.extend(text.lines().map(|line| Line::parse(unit, line)));
             }
         }
@@ -128,7 +132,11 @@ impl Reader<'_> {
     }
 
     /// Returns a file's new whole lines, and notes their end in `offsets`.
-    fn read_new(&self, mut file: File, offsets: &mut BTreeMap<u64, u64>) -> std::io::Result<String> {
+    fn read_new(
+        &self,
+        mut file: File,
+        offsets: &mut BTreeMap<u64, u64>,
+    ) -> std::io::Result<String> {
         let metadata = file.metadata()?;
         let known = self.offsets.get(&metadata.ino()).filter(|it| **it <= metadata.len());
         let start = known.copied().unwrap_or(0).max(metadata.len().saturating_sub(MAX_READ_BYTES));
@@ -144,7 +152,9 @@ impl Reader<'_> {
 
 impl Line {
     fn parse(unit: &str, line: &str) -> Self {
-        let stamped = line.split_once(' ').and_then(|(time, rest)| Some((Timestamp::parse(time).ok()?, rest)));
+        let stamped = line
+            .split_once(' ')
+            .and_then(|(time, rest)| Some((Timestamp::parse(time).ok()?, rest)));
         let message = stamped.map_or(line, |(_, message)| message);
         Self {
             time: stamped.map(|(time, _)| time),
@@ -167,7 +177,9 @@ impl Line {
                 });
                 fields.to_string()
             }
-            (_, Some(time)) => format!("{} {unit}: {message}", at_seconds(time.seconds()).rfc3339()),
+            (_, Some(time)) => {
+                format!("{} {unit}: {message}", at_seconds(time.seconds()).rfc3339())
+            }
             (_, None) => format!("{unit}: {message}"),
         }
     }
@@ -188,7 +200,8 @@ fn parse_time(text: &str, now: Timestamp) -> Result<Timestamp> {
     let midnight = now.seconds() - now.seconds() % DAY_SECONDS;
     if let Some(span) = text.strip_suffix(" ago").or(text.strip_prefix('-')) {
         let digits = span.find(|letter: char| !letter.is_ascii_digit()).unwrap_or(span.len());
-        let count: u32 = span[..digits].parse().with_context(|| format!("{text:?} has no number"))?;
+        let count: u32 =
+            span[..digits].parse().with_context(|| format!("{text:?} has no number"))?;
         let unit_seconds = match span[digits..].trim().trim_end_matches('s') {
             "" | "sec" | "second" => 1,
             "m" | "min" | "minute" => 60,

@@ -109,7 +109,8 @@ pub fn main(arguments: Vec<OsString>) -> i32 {
     match program.select(&words(arguments)) {
         Ok(Request::Command { index, flags }) => {
             // The squashfs library reports each of its steps as information.
-            let is_build = [build::BUILD.names, rebuild::REBUILD.names].contains(&COMMANDS[index].names);
+            let is_build =
+                [build::BUILD.names, rebuild::REBUILD.names].contains(&COMMANDS[index].names);
             let level = if is_build { LevelFilter::WARN } else { LevelFilter::INFO };
             finish(level, || (COMMANDS[index].run)((), flags))
         }

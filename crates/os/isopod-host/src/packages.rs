@@ -44,9 +44,13 @@ pub(crate) fn install(root: &mut Tree, deb: &Deb, role: Role) -> Result<bool> {
         if SKIPPED_DIRECTORIES.iter().any(|directory| short.starts_with(directory)) {
             continue;
         }
-        let is_hidden = |directory: &&str| *directory != "/etc" && path.starts_with(&format!("{}/", &directory[1..]));
+        let is_hidden = |directory: &&str| {
+            *directory != "/etc" && path.starts_with(&format!("{}/", &directory[1..]))
+        };
         if WRITABLE.iter().any(is_hidden) {
-            tracing::warn!("{name}: /{path} is left out, because the host keeps its own files there");
+            tracing::warn!(
+                "{name}: /{path} is left out, because the host keeps its own files there"
+            );
             continue;
         }
 

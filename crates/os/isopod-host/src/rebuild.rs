@@ -34,13 +34,16 @@ fn rebuild(flags: &Parsed) -> Result<()> {
     let directory = std::path::absolute(&flags.operands[0])?;
     let image = flags.operands.get(1);
     ensure!(image.is_some() == flags.given("key"), "--key and IMAGE need each other");
-    let key = flags.get("key").map(|file| std::fs::read_to_string(file).with_context(|| format!("cannot read {file}")));
+    let key = flags
+        .get("key")
+        .map(|file| std::fs::read_to_string(file).with_context(|| format!("cannot read {file}")));
     let key = key.transpose()?;
 
     let old = Recipe::read(&directory)?;
     let mut recipe = successor(&old, flags.get("version"))?;
-    std::env::set_current_dir(&old.directory)
-        .with_context(|| format!("cannot enter {}, where the last build ran", old.directory.display()))?;
+    std::env::set_current_dir(&old.directory).with_context(|| {
+        format!("cannot enter {}, where the last build ran", old.directory.display())
+    })?;
     let prepared = Prepared::new(&recipe)?;
     let changes = changes(&old.components, &prepared.components);
     changes.iter().try_for_each(say)?;
@@ -85,7 +88,11 @@ fn successor(old: &Recipe, version: Option<&str>) -> Result<Recipe> {
             None => warn("the kernel is not Debian's, so it is not updated"),
         }
     }
-    for file in [&old.firmware, &old.microcode, &old.packages].into_iter().flatten().filter(|it| apt::is_file(it)) {
+    for file in [&old.firmware, &old.microcode, &old.packages]
+        .into_iter()
+        .flatten()
+        .filter(|it| apt::is_file(it))
+    {
         warn(format_args!("{file} is a file, so apt does not update it"));
     }
     Ok(recipe)

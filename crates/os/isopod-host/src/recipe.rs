@@ -38,7 +38,8 @@ pub(crate) struct Recipe {
 impl Recipe {
     pub(crate) fn from_flags(flags: &Parsed) -> Result<Self> {
         let text = |name| flags.get(name).map(String::from);
-        let words = |name| flags.list(name).iter().flat_map(|it| it.split(',')).map(String::from).collect();
+        let words =
+            |name| flags.list(name).iter().flat_map(|it| it.split(',')).map(String::from).collect();
         Ok(Self {
             format: FORMAT,
             directory: std::env::current_dir()?,
@@ -62,9 +63,11 @@ impl Recipe {
 
     pub(crate) fn read(release: &Path) -> Result<Self> {
         let path = release.join(FILE);
-        let bytes = std::fs::read(&path)
-            .with_context(|| format!("cannot read {}: run isopod host build once", path.display()))?;
-        let recipe: Self = serde_json::from_slice(&bytes).with_context(|| path.display().to_string())?;
+        let bytes = std::fs::read(&path).with_context(|| {
+            format!("cannot read {}: run isopod host build once", path.display())
+        })?;
+        let recipe: Self =
+            serde_json::from_slice(&bytes).with_context(|| path.display().to_string())?;
         ensure!(recipe.format <= FORMAT, "{} is from a newer isopod", path.display());
         Ok(recipe)
     }

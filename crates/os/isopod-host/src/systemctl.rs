@@ -12,7 +12,8 @@ use crate::{Action, Exit, journalctl, rescue, say};
 
 /// Ignition's file, so that `apply` shows and undoes what `enable` and `disable` have changed.
 const PRESETS: &str = "/etc/systemd/system-preset/20-ignition.preset";
-const SUFFIXES: [&str; 7] = [".device", ".mount", ".service", ".socket", ".swap", ".target", ".timer"];
+const SUFFIXES: [&str; 7] =
+    [".device", ".mount", ".service", ".socket", ".swap", ".target", ".timer"];
 /// The exit statuses of the LSB for a unit that does not run, and for one that is unknown.
 const NOT_RUNNING: i32 = 3;
 const UNKNOWN: i32 = 4;
@@ -43,7 +44,8 @@ pub(crate) static SYSTEMCTL: Action = Action {
 
 fn run(host: &Host, flags: &Parsed) -> Result<()> {
     let verb = flags.operands.first().map_or("list-units", String::as_str);
-    let names: Vec<String> = flags.operands.iter().skip(1).map(|name| unit_name(host, name)).collect();
+    let names: Vec<String> =
+        flags.operands.iter().skip(1).map(|name| unit_name(host, name)).collect();
     let send = |request: fn(String) -> Request| {
         names.iter().try_for_each(|name| send(host, &request(name.clone()), flags.on("no-block")))
     };
@@ -58,7 +60,9 @@ fn run(host: &Host, flags: &Parsed) -> Result<()> {
         ("restart" | "reload-or-restart", false) => send(Request::Restart),
         ("try-restart", false) => try_restart(host, &names, flags.on("no-block")),
         ("status", false) => status(host, &names),
-        ("is-active" | "is-failed" | "is-enabled", false) => query(host, verb, &names, flags.on("quiet")),
+        ("is-active" | "is-failed" | "is-enabled", false) => {
+            query(host, verb, &names, flags.on("quiet"))
+        }
         ("enable" | "disable", false) => {
             set_preset(host, verb, &names)?;
             if !flags.on("now") {
@@ -103,7 +107,8 @@ fn reload(host: &Host) -> Result<()> {
 
 fn try_restart(host: &Host, names: &[String], is_async: bool) -> Result<()> {
     let units = host.init()?.status()?;
-    let mut active = units.iter().filter(|it| it.state == State::Active && names.contains(&it.name));
+    let mut active =
+        units.iter().filter(|it| it.state == State::Active && names.contains(&it.name));
     active.try_for_each(|unit| send(host, &Request::Restart(unit.name.clone()), is_async))
 }
 
@@ -122,7 +127,8 @@ fn list(host: &Host, only_failed: bool) -> Result<()> {
     let mut table = String::from("UNIT\tACTIVE\tSUB\tDESCRIPTION\n");
     for UnitStatus { name, state, description, .. } in host.init()?.status()? {
         if !only_failed || state == State::Failed {
-            table += &format!("{name}\t{}\t{}\t{description}\n", active_state(state), state.as_str());
+            table +=
+                &format!("{name}\t{}\t{}\t{description}\n", active_state(state), state.as_str());
         }
     }
     say(isopod_command::output::align(&table).trim_end())
@@ -165,7 +171,8 @@ fn query(host: &Host, verb: &str, names: &[String], is_quiet: bool) -> Result<()
     let mut any_matches = false;
     for name in names {
         let unknown = if verb == "is-enabled" { "not-found" } else { "inactive" };
-        let state = states.iter().find(|(unit, _)| unit == name).map_or(unknown, |(_, state)| state);
+        let state =
+            states.iter().find(|(unit, _)| unit == name).map_or(unknown, |(_, state)| state);
         any_matches |= verb.strip_prefix("is-") == Some(state);
         if !is_quiet {
             say(state)?;
@@ -184,13 +191,21 @@ fn set_preset(host: &Host, verb: &str, names: &[String]) -> Result<()> {
     for name in names {
         let Some(unit) = units.iter().find(|unit| unit.name == *name) else {
             let note = notes.iter().find(|note| note.unit == *name);
-            bail!(note.map_or_else(|| format!("there is no unit named {name}"), ToString::to_string));
+            bail!(
+                note.map_or_else(|| format!("there is no unit named {name}"), ToString::to_string)
+            );
         };
-        ensure!(verb == "enable" || !unit.enabled, "{name} has a link in a .wants directory: remove that");
+        ensure!(
+            verb == "enable" || !unit.enabled,
+            "{name} has a link in a .wants directory: remove that"
+        );
     }
 
-    let is_replaced = |line: &&str| line.split_once(' ').is_some_and(|(_, unit)| names.iter().any(|it| it == unit));
+    let is_replaced = |line: &&str| {
+        line.split_once(' ').is_some_and(|(_, unit)| names.iter().any(|it| it == unit))
+    };
     let old = host.root.read(PRESETS)?;
-    let kept: String = old.lines().filter(|line| !is_replaced(line)).flat_map(|it| [it, "\n"]).collect();
+    let kept: String =
+        old.lines().filter(|line| !is_replaced(line)).flat_map(|it| [it, "\n"]).collect();
     Ok(host.root.write(PRESETS, (new_lines + &kept).as_bytes(), 0o644)?)
 }

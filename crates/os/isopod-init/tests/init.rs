@@ -412,7 +412,8 @@ fn dhcp_sets_classless_routes_and_sends_the_host_name() {
     if !is_root() {
         return skip("dhcp_sets_classless_routes_and_sends_the_host_name", "needs root");
     }
-    let routes = "default via 10.7.0.1 dev eth0\n10.7.0.1 dev eth0\n10.8.0.0/14 via 10.7.0.1 dev eth0\n";
+    let routes =
+        "default via 10.7.0.1 dev eth0\n10.7.0.1 dev eth0\n10.8.0.0/14 via 10.7.0.1 dev eth0\n";
     assert_eq!(isolated(DHCP), format!("*\nweb1\n{routes}"));
 }
 

@@ -40,7 +40,9 @@ impl UnitDirectory {
 
     /// Returns the name of the Quadlet file that a service is generated from.
     pub(crate) fn quadlet(&self, name: &str) -> Option<String> {
-        let source = |(suffix, service): &(&str, &str)| Some(format!("{}{suffix}", name.strip_suffix(service)?));
+        let source = |(suffix, service): &(&str, &str)| {
+            Some(format!("{}{suffix}", name.strip_suffix(service)?))
+        };
         let mut sources = KINDS.iter().filter_map(source);
         sources.find(|source| self.own_file(name).is_none() && self.own_file(source).is_some())
     }

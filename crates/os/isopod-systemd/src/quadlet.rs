@@ -95,7 +95,9 @@ struct Quadlet<'a> {
 
 /// Returns the name of the service that a Quadlet file generates.
 pub fn service_of(file: &str) -> Option<String> {
-    KINDS.iter().find_map(|(suffix, service)| Some(format!("{}{service}", file.strip_suffix(suffix)?)))
+    KINDS
+        .iter()
+        .find_map(|(suffix, service)| Some(format!("{}{service}", file.strip_suffix(suffix)?)))
 }
 
 /// Replaces a file's own section by the commands of a service.
@@ -158,7 +160,9 @@ impl<'a> Quadlet<'a> {
             "volume" => "VolumeName",
             _ => return Ok(self.last("Image").ok_or("Image= is missing")?.into()),
         };
-        Ok(self.last(key).map_or_else(|| format!("systemd-{}", stem.replace('@', "_")), String::from))
+        Ok(self
+            .last(key)
+            .map_or_else(|| format!("systemd-{}", stem.replace('@', "_")), String::from))
     }
 
     /// If `name` is another Quadlet file, requires its service and returns the name of its object.
@@ -205,7 +209,8 @@ impl<'a> Quadlet<'a> {
         arguments.extend(self.writable_directories()?);
         arguments.extend(self.await_readiness(&name)?);
 
-        let needs_podman = ["PodmanArgs", "Secret", "Timezone"].iter().any(|it| self.last(it).is_some());
+        let needs_podman =
+            ["PodmanArgs", "Secret", "Timezone"].iter().any(|it| self.last(it).is_some());
         let program = if needs_podman { PODMAN } else { DOCKER };
         let image = self.last("Image").ok_or("Image= is missing")?.to_owned();
         arguments.push(self.resolve(&image).map_err(|why| format!("Image={image}: {why}"))?);
@@ -238,8 +243,10 @@ impl<'a> Quadlet<'a> {
             return Ok(Vec::new());
         }
         let is_mounted = |path: &&str| {
-            let mut mounts =
-                self.keys.iter().filter(|it| matches!(it.key.as_str(), "Mount" | "Tmpfs" | "Volume"));
+            let mut mounts = self
+                .keys
+                .iter()
+                .filter(|it| matches!(it.key.as_str(), "Mount" | "Tmpfs" | "Volume"));
             mounts.any(|line| line.value.split([':', ',', '=']).any(|part| part == *path))
         };
         let missing = ["/run", "/tmp", "/var/tmp"].into_iter().filter(|path| !is_mounted(path));
@@ -250,7 +257,11 @@ impl<'a> Quadlet<'a> {
     fn await_readiness(&mut self, name: &str) -> Result<Vec<String>, String> {
         let notify = self.last("Notify").unwrap_or("false");
         if notify == "healthy" {
-            self.add("Service", "ExecStartPost", format!("{PODMAN} wait --condition=healthy {name}"));
+            self.add(
+                "Service",
+                "ExecStartPost",
+                format!("{PODMAN} wait --condition=healthy {name}"),
+            );
         } else if boolean(notify).map_err(|why| format!("Notify=: {why}"))? {
             self.add("Service", "Type", "notify".into());
             self.add("Service", "NotifyAccess", "all".into());
@@ -265,7 +276,8 @@ impl<'a> Quadlet<'a> {
             return flags;
         }
         let flag = match key {
-            "ContainerName" | "Exec" | "Group" | "Image" | "Notify" | "ReadOnlyTmpfs" | "StartWithPod" | "User" => {
+            "ContainerName" | "Exec" | "Group" | "Image" | "Notify" | "ReadOnlyTmpfs"
+            | "StartWithPod" | "User" => {
                 return Ok(Vec::new());
             }
             // The host has no SELinux.
@@ -347,7 +359,9 @@ fn look_up(
         return Some(Ok(vec![format!("--{flag}={value}")]));
     }
     if let Some(flag) = find(lists) {
-        return Some(words(value).map(|all| all.iter().map(|it| format!("--{flag}={it}")).collect()));
+        return Some(
+            words(value).map(|all| all.iter().map(|it| format!("--{flag}={it}")).collect()),
+        );
     }
     let flag = find(switches)?;
     Some(boolean(value).map(|is_on| is_on.then(|| flag.to_owned()).into_iter().collect()))

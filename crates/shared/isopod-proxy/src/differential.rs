@@ -32,7 +32,10 @@ pub fn compare_requests(bytes: &[u8], piece_bytes: usize) {
     let script = || Script::new(bytes, piece_bytes, false);
     let plain = block_on(read_requests(script()));
     let repaired = block_on(read_requests(Lenient::new(script())));
-    assert!(repaired.starts_with(&plain), "hyper reads {plain:?}, and after the repair {repaired:?}");
+    assert!(
+        repaired.starts_with(&plain),
+        "hyper reads {plain:?}, and after the repair {repaired:?}"
+    );
 }
 
 /// Checks that a response which both parsers accept has one status and one body.
@@ -65,7 +68,8 @@ async fn read_requests(stream: impl AsyncRead + AsyncWrite + Unpin) -> Vec<Strin
 }
 
 async fn read_response(stream: Script) -> Option<(StatusCode, Bytes)> {
-    let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await.ok()?;
+    let (mut sender, connection) =
+        hyper::client::conn::http1::handshake(TokioIo::new(stream)).await.ok()?;
     let response = sender.send_request(Request::new(Empty::<Bytes>::new()));
     tokio::spawn(connection);
     let (head, body) = response.await.ok()?.into_parts();
@@ -96,7 +100,11 @@ impl AsyncRead for Script {
 }
 
 impl AsyncWrite for Script {
-    fn poll_write(mut self: Pin<&mut Self>, _: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+    fn poll_write(
+        mut self: Pin<&mut Self>,
+        _: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
         self.waits = false;
         Poll::Ready(Ok(bytes.len()))
     }

@@ -68,7 +68,9 @@ fn escape(rest: &[u8], in_brackets: bool, out: &mut Vec<u8>) -> usize {
     }
     match letter {
         b'y' if !in_brackets => out.extend_from_slice(b"\\b"),
-        b'B' | b'<' | b'>' | b'd' | b'D' | b'w' | b'W' | b's' | b'S' | b'`' | b'\'' if !in_brackets => {
+        b'B' | b'<' | b'>' | b'd' | b'D' | b'w' | b'W' | b's' | b'S' | b'`' | b'\''
+            if !in_brackets =>
+        {
             out.extend_from_slice(&[b'\\', letter]);
         }
         _ => literal(letter, in_brackets, out),

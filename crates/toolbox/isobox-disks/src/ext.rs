@@ -164,12 +164,16 @@ impl Wishes {
                 "has_journal" => (self.journal, self.extents) = (true, true),
                 "^has_journal" => self.journal = false,
                 "extent" | "extents" => self.extents = true,
-                "^extent" | "^extents" if !self.journal => (self.extents, self.is_64bit) = (false, false),
+                "^extent" | "^extents" if !self.journal => {
+                    (self.extents, self.is_64bit) = (false, false)
+                }
                 "^extent" | "^extents" => {
                     return Err(Error::message("has_journal requires the extents feature"));
                 }
                 "dir_index" | "^dir_index" => self.dir_index = feature == "dir_index",
-                "metadata_csum" | "^metadata_csum" => self.metadata_csum = feature == "metadata_csum",
+                "metadata_csum" | "^metadata_csum" => {
+                    self.metadata_csum = feature == "metadata_csum"
+                }
                 "64bit" => (self.is_64bit, self.extents) = (true, true),
                 "^64bit" => self.is_64bit = false,
                 "" | "none" | "filetype" | "sparse_super" | "large_file" | "ext_attr" => {}
@@ -370,7 +374,8 @@ impl Layout {
                 // After a power cut, a file system that has its superblock is complete.
                 target.finish()?;
             }
-            target.write(if group == 0 { 1024 } else { self.start(group) * block }, &superblock.0)?;
+            target
+                .write(if group == 0 { 1024 } else { self.start(group) * block }, &superblock.0)?;
         }
         target.finish()
     }
@@ -399,7 +404,9 @@ impl Layout {
             target.write(bits * block, &blocks)?;
             target.write((bits + 1) * block, &inodes)?;
             if let Some(seed) = wishes.seed() {
-                for (at, bitmap) in [(24, &blocks[..]), (26, &inodes[..self.inodes_per_group as usize / 8])] {
+                for (at, bitmap) in
+                    [(24, &blocks[..]), (26, &inodes[..self.inodes_per_group as usize / 8])]
+                {
                     let sum = seed.of_bitmap(bitmap);
                     descriptor.u16(at, sum);
                     descriptor.u16(at + 32, sum >> 16);
@@ -417,7 +424,13 @@ impl Layout {
         Ok(descriptor)
     }
 
-    fn write_inode(&self, target: &Target<'_>, wishes: &Wishes, number: u64, mut inode: Record) -> Result<()> {
+    fn write_inode(
+        &self,
+        target: &Target<'_>,
+        wishes: &Wishes,
+        number: u64,
+        mut inode: Record,
+    ) -> Result<()> {
         if let Some(seed) = wishes.seed() {
             seed.seal_inode(number, &mut inode);
         }

@@ -195,7 +195,9 @@ fn owner(cx: &mut Context<'_>, group_only: bool) -> Result<Status> {
                 // A number without an account has no login group, so BusyBox uses it for both.
                 let number = text.strip_suffix(':').and_then(|user| user.parse().ok());
                 let both = number.filter(|id| *id != u32::MAX).map(|id| (Some(id), Some(id)));
-                users::owner(&text).or_else(|unknown| both.ok_or(unknown)).map_err(Error::message)?
+                users::owner(&text)
+                    .or_else(|unknown| both.ok_or(unknown))
+                    .map_err(Error::message)?
             }
         }
     };

@@ -350,7 +350,8 @@ impl Copier {
         if !exists && let Ok(status) = rustix::fs::fstat(&target_dir) {
             self.made.push((status.st_dev, status.st_ino));
         }
-        let entries = if descent == Descent::None { Ok(Vec::new()) } else { tree::entries(&source_dir) };
+        let entries =
+            if descent == Descent::None { Ok(Vec::new()) } else { tree::entries(&source_dir) };
         let entries = match entries {
             Ok(entries) => entries,
             Err(errno) => return failed(cx, &Error::doing("can't read", from.path, errno)),
@@ -560,8 +561,9 @@ fn failed(cx: &mut Context<'_>, error: &Error) -> Result<bool> {
 /// meant to be written to.
 fn is_replaceable(to: Place<'_>) -> bool {
     let link = rustix::fs::readlinkat(to.dir, to.name, Vec::new()).unwrap_or_default();
-    let is_stream =
-        [&b"/proc/"[..], b"/dev/std", b"/dev/fd/", b"fd/"].iter().any(|it| link.as_bytes().starts_with(it));
+    let is_stream = [&b"/proc/"[..], b"/dev/std", b"/dev/fd/", b"fd/"]
+        .iter()
+        .any(|it| link.as_bytes().starts_with(it));
     let status = to.stat(true).ok().flatten();
     !is_stream && status.is_some_and(|it| FileType::from_raw_mode(it.st_mode).is_file())
 }

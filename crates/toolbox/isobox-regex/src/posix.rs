@@ -316,7 +316,11 @@ impl Parser<'_> {
                 // Like `.`, the inverted class stays within a line.
                 let newline = self.options.newline.then_some(u32::from(b'\n'));
                 let excluded: Vec<u32> = (b'0'..=b'9').map(u32::from).chain(newline).collect();
-                return Some(Node::Set(if letter == b'd' { digits } else { Set::of(&excluded).inverted(last) }));
+                return Some(Node::Set(if letter == b'd' {
+                    digits
+                } else {
+                    Set::of(&excluded).inverted(last)
+                }));
             }
             b'a' => 0x07,
             b'e' => 0x1b,

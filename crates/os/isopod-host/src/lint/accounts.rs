@@ -69,7 +69,8 @@ pub(super) fn check_logins(
 ) {
     for (index, user) in config.passwd.users.iter().enumerate() {
         // A hash that does not start with `$` locks the account.
-        let is_unknown = |hash: &String| hash.starts_with('$') && !HASHES.iter().any(|it| hash.starts_with(it));
+        let is_unknown =
+            |hash: &String| hash.starts_with('$') && !HASHES.iter().any(|it| hash.starts_with(it));
         if user.password_hash.as_ref().is_some_and(is_unknown) {
             let message = "the console's login cannot check this hash: use yescrypt or SHA-512";
             report.warning(format!("$.passwd.users.{index}.passwordHash"), message);
@@ -78,8 +79,9 @@ pub(super) fn check_logins(
         if let Some(shell) = user.shell.as_deref().filter(|it| !it.is_empty() && !denies_login(it))
             && !has_program(shell)
         {
-            let message =
-                format!("this host has no {shell}, so the user cannot log in: use /bin/sh, or add it with host build --package");
+            let message = format!(
+                "this host has no {shell}, so the user cannot log in: use /bin/sh, or add it with host build --package"
+            );
             report.warning(format!("$.passwd.users.{index}.shell"), message);
         }
     }

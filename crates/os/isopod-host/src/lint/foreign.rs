@@ -55,8 +55,11 @@ pub(super) fn check_unit(config: &Config, unit: &UnitFile) -> Vec<Note> {
             messages.push(format!("the standard image cannot mount {}", mount.fs_type));
         }
         // That option is what mount.nfs adds, which the host lacks.
-        if mount.fs_type.starts_with("nfs") && !mount.options.iter().any(|it| it.starts_with("addr=")) {
-            messages.push("an NFS mount needs the server's IP address in Options=addr=ADDRESS".into());
+        if mount.fs_type.starts_with("nfs")
+            && !mount.options.iter().any(|it| it.starts_with("addr="))
+        {
+            messages
+                .push("an NFS mount needs the server's IP address in Options=addr=ADDRESS".into());
         }
         if !WRITABLE.iter().any(|directory| mount.target.starts_with(directory)) {
             messages.push("the root is read-only: mount it below /var, /mnt or /media".into());

@@ -43,7 +43,9 @@ pub(super) fn missing(image: &Image<'_>, units: &[UnitFile]) -> Vec<Note> {
         let commands = lists.into_iter().flatten().chain(&unit.extensions.exec_conditions);
         let called: BTreeSet<String> = commands.flat_map(|it| image.called_by(it)).collect();
         for program in called.iter().filter(|program| !image.has(program)) {
-            let message = format!("it calls {program}, which this host has only if host build --package adds it");
+            let message = format!(
+                "it calls {program}, which this host has only if host build --package adds it"
+            );
             notes.push(Note { unit: unit.name.clone(), message });
         }
     }

@@ -36,7 +36,9 @@ impl<'a> Secrets<'a> {
         let (flags, operands): (Vec<&str>, Vec<&str>) =
             words.iter().partition(|word| word.starts_with("--"));
         match (&operands[..], &flags[..]) {
-            (["create", name, file], [] | ["--replace"]) => self.create(name, file, !flags.is_empty()),
+            (["create", name, file], [] | ["--replace"]) => {
+                self.create(name, file, !flags.is_empty())
+            }
             (["exists", name], []) if self.exists(name)? => Ok(()),
             (["exists", _], []) => Err(Exit(1).into()),
             (["ls" | "list"], []) => self.list(),
@@ -53,7 +55,10 @@ impl<'a> Secrets<'a> {
     fn directory(&self, name: &str) -> Result<String> {
         let is_allowed = |letter: char| letter.is_ascii_alphanumeric() || "._-".contains(letter);
         let is_valid = !name.is_empty() && !name.starts_with('.') && name.chars().all(is_allowed);
-        ensure!(is_valid, "a secret's name has letters, digits, dots, dashes and underscores: {name:?}");
+        ensure!(
+            is_valid,
+            "a secret's name has letters, digits, dots, dashes and underscores: {name:?}"
+        );
         Ok(format!("{SECRETS}/{name}"))
     }
 
@@ -111,17 +116,25 @@ impl<'a> Secrets<'a> {
                 ("type", value @ ("env" | "mount")) => is_variable = value == "env",
                 ("uid", value) => uid = value.parse().with_context(invalid)?,
                 ("gid", value) => gid = value.parse().with_context(invalid)?,
-                ("mode", value) => mode = u32::from_str_radix(value, 8).with_context(invalid)? & 0o777,
+                ("mode", value) => {
+                    mode = u32::from_str_radix(value, 8).with_context(invalid)? & 0o777
+                }
                 _ => bail!(invalid()),
             }
         }
 
-        ensure!(self.exists(name)?, "there is no secret {name}: run podman secret create {name} FILE");
+        ensure!(
+            self.exists(name)?,
+            "there is no secret {name}: run podman secret create {name} FILE"
+        );
         let directory = self.directory(name)?;
         let bytes = fs::read(self.host.path(&format!("{directory}/data"))?)?;
         let target = target.unwrap_or(name);
         if is_variable {
-            return Ok(Delivery::Variable { name: target.into(), value: OsString::from_vec(bytes) });
+            return Ok(Delivery::Variable {
+                name: target.into(),
+                value: OsString::from_vec(bytes),
+            });
         }
 
         // The copy is on the disk, because the engine may start the container again after a boot.

@@ -83,7 +83,11 @@ impl Scratch {
         if isopod_testkit::is_root() {
             shell.args(["--mount", "--pid", "--fork", "--kill-child", "--mount-proc"]);
         }
-        shell.args(["sh", "-c", &format!("exec 2>&1; isopod() {{ \"$ISOPOD\" \"$@\"; }}\n{script}")]);
+        shell.args([
+            "sh",
+            "-c",
+            &format!("exec 2>&1; isopod() {{ \"$ISOPOD\" \"$@\"; }}\n{script}"),
+        ]);
         shell.env("ISOPOD", isopod_testkit::isopod()).env("ISOBOX_BIN", isopod_testkit::isobox());
         shell.env("ISOPOD_INIT_BIN", isopod_testkit::init()).current_dir(self.0.path());
         Ok(String::from_utf8(Limited::seconds(600).output(&mut shell)?.stdout)?)

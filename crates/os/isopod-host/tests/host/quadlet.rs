@@ -26,7 +26,8 @@ fn container(lines: &str) -> Result<UnitFile, String> {
 fn networks_volumes_and_images_become_services() {
     let (units, notes) = translate_extended(&directory(&OTHERS));
     let commands = units.iter().filter(|unit| unit.remain_after_exit);
-    let commands = commands.map(|unit| format!("{}: {}", unit.name, unit.start[0].args[1..].join(" ")));
+    let commands =
+        commands.map(|unit| format!("{}: {}", unit.name, unit.start[0].args[1..].join(" ")));
 
     assert_eq!(notes, []);
     assert_eq!(
@@ -51,7 +52,11 @@ fn a_container_requires_the_files_that_it_names() {
         ("Pod=app.pod", "--network=container:systemd-app-infra web", "app-pod"),
         ("Image=base.image", "systemd-web example.org/base:1", "base-image"),
         ("Volume=/srv/rows.volume:/a", "--volume=/srv/rows.volume:/a web", "docker"),
-        ("Secret=key,type=env", "podman -- run --rm --name systemd-web --secret=key,type=env web", "docker"),
+        (
+            "Secret=key,type=env",
+            "podman -- run --rm --name systemd-web --secret=key,type=env web",
+            "docker",
+        ),
         ("ReadOnly=true\nTmpfs=/tmp", "--tmpfs=/run:exec --tmpfs=/var/tmp:exec web", "docker"),
     ] {
         let unit = container(line).expect(line);

@@ -168,7 +168,10 @@ fn an_update_that_loses_an_address_falls_back() -> Result<()> {
     scratch.write("addresses", "2: eth0 inet 10.0.0.2/24 scope global dynamic eth0\n")?;
     scratch.run(&format!("host update {HOST} {address}/os"))?;
     assert_eq!(boot(&scratch)?, "2");
-    scratch.write("addresses", "1: lo inet 127.0.0.1/8 scope host lo\n3: isopod0 inet 172.17.0.1/16 scope global\n")?;
+    scratch.write(
+        "addresses",
+        "1: lo inet 127.0.0.1/8 scope host lo\n3: isopod0 inet 172.17.0.1/16 scope global\n",
+    )?;
     run_until_reboot(&scratch, "agent")?;
     assert_eq!(boot(&scratch)?, "1");
     Ok(())
@@ -179,7 +182,8 @@ fn publish_and_update_use_the_stored_login() -> Result<()> {
     let scratch = installed()?;
     // The password is "secret".
     scratch.write("users", "ops:$2b$04$THRUK8kbcu6IMpzeNva5keo2WezZTyYfaji4TIfix4jR5Nn8m8Wdy\n")?;
-    let auth = format!("auth: {{htpasswd: {{realm: r, path: {}}}}}", scratch.path("users").display());
+    let auth =
+        format!("auth: {{htpasswd: {{realm: r, path: {}}}}}", scratch.path("users").display());
     let (_registry, address) = scratch.registry_with(&auth)?;
     scratch.run("host keygen good")?;
     scratch.write("root/etc/isopod/update-keys/good.pub", scratch.read("good.pub")?)?;
@@ -187,7 +191,8 @@ fn publish_and_update_use_the_stored_login() -> Result<()> {
     let publish = format!("host publish --key good.key v2 {address}/os");
     let update = format!("host update {HOST} {address}/os");
     let log_in = |password: &str| {
-        let login = serde_json::json!({"auths": {&address: {"username": "ops", "password": password}}});
+        let login =
+            serde_json::json!({"auths": {&address: {"username": "ops", "password": password}}});
         scratch.write("docker/config.json", login.to_string())
     };
 

@@ -235,7 +235,10 @@ fn validate_warns_of_a_clock_without_a_source() -> Result<()> {
     let scratch = Scratch::new()?;
     for (body, warns) in [
         ("", true),
-        ("storage: {files: [{path: /etc/systemd/timesyncd.conf, contents: {inline: \"[Time]\\nNTP=a\"}}]}", false),
+        (
+            "storage: {files: [{path: /etc/systemd/timesyncd.conf, contents: {inline: \"[Time]\\nNTP=a\"}}]}",
+            false,
+        ),
         ("kernel_arguments: {should_exist: [isopod.ntp=192.0.2.1]}", false),
         ("systemd: {units: [{name: systemd-timesyncd.service, mask: true}]}", false),
     ] {

@@ -29,7 +29,8 @@ pub(super) fn run(quadlet: &mut Quadlet<'_>, file: &str) -> Result<(), String> {
 
     // Other containers reach the pod by its name, on a network that has names.
     let has_names = arguments.iter().any(|flag| {
-        flag.strip_prefix("--network=").is_some_and(|name| !matches!(name, "bridge" | "host" | "none"))
+        flag.strip_prefix("--network=")
+            .is_some_and(|name| !matches!(name, "bridge" | "host" | "none"))
     });
     arguments.extend(has_names.then(|| format!("--network-alias={pod}")));
     let idle = ["--stop-signal=SIGKILL", INFRA_IMAGE, "/bin/isobox", "sleep", "2147483647"];

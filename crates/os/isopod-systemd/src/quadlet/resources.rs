@@ -39,8 +39,12 @@ fn flags(kind: &str, key: &str, value: &str) -> Result<Vec<String>, String> {
         _ => None,
     };
     listed.unwrap_or_else(|| match (kind, key) {
-        ("network", "NetworkName") | ("volume", "VolumeName") | ("image", "Image") => Ok(Vec::new()),
-        ("network", "Options") => value.split(',').filter_map(|it| network_option(it).transpose()).collect(),
+        ("network", "NetworkName") | ("volume", "VolumeName") | ("image", "Image") => {
+            Ok(Vec::new())
+        }
+        ("network", "Options") => {
+            value.split(',').filter_map(|it| network_option(it).transpose()).collect()
+        }
         // The engine copies an image's files into an empty volume anyway.
         ("volume", "Copy") if boolean(value)? => Ok(Vec::new()),
         (_, "PodmanArgs") => words(value),

@@ -89,9 +89,21 @@ mod tests {
             ("QWErty", "12", "12MnB3PqfVbMA"),
             ("QWErty", "55", "55tgFLtkT1Y72"),
             ("QWErty", "zz", "zzIZaaXWOkxVk"),
-            ("Hello world!", "$y$j75$saltsalt", "$y$j75$saltsalt$TRSW./kpdC7DlmOOUm047MJ/Td/rj6zGcFJ.nSn.LW4"),
-            ("Hello world!", "$y$j7.$F5Jx5fExrKuPp53xLKQ..1", "$y$j7.$F5Jx5fExrKuPp53xLKQ..1$OfmJOiID5W/Soqpz/YZ3FC3Pv12t.5y7nzzGuWmQlMB"),
-            ("Hello world!", "$y$j9T$F5Jx5fExrKuPp53xLKQ..1", "$y$j9T$F5Jx5fExrKuPp53xLKQ..1$42RgPIrXdXSEEs77lDi/4IqKVqFBAVaHJkzw5uD1r57"),
+            (
+                "Hello world!",
+                "$y$j75$saltsalt",
+                "$y$j75$saltsalt$TRSW./kpdC7DlmOOUm047MJ/Td/rj6zGcFJ.nSn.LW4",
+            ),
+            (
+                "Hello world!",
+                "$y$j7.$F5Jx5fExrKuPp53xLKQ..1",
+                "$y$j7.$F5Jx5fExrKuPp53xLKQ..1$OfmJOiID5W/Soqpz/YZ3FC3Pv12t.5y7nzzGuWmQlMB",
+            ),
+            (
+                "Hello world!",
+                "$y$j9T$F5Jx5fExrKuPp53xLKQ..1",
+                "$y$j9T$F5Jx5fExrKuPp53xLKQ..1$42RgPIrXdXSEEs77lDi/4IqKVqFBAVaHJkzw5uD1r57",
+            ),
             ("Hello world!", "$1$saltstri", "$1$saltstri$YMyguxXMBpd2TEZ.vS/3q1"),
             (
                 "Hello world!",
@@ -124,7 +136,9 @@ mod tests {
     fn what_cannot_be_checked_is_said() {
         let error = crypt(b"x", "$2b$04$salt").unwrap_err().to_string();
         assert!(error.contains("$2b$"), "{error}");
-        for setting in ["$y$jjj$salt", "$y$j9T..$salt", "$y$j9T$s", "$y$j9T$sa!t", "$y$j9T", "$y$.9T$"] {
+        for setting in
+            ["$y$jjj$salt", "$y$j9T..$salt", "$y$j9T$s", "$y$j9T$sa!t", "$y$j9T", "$y$.9T$"]
+        {
             assert!(crypt(b"x", setting).is_err(), "{setting}");
         }
         assert!(crypt(b"x", "").is_err());

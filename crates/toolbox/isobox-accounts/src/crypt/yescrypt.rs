@@ -57,7 +57,8 @@ fn value_of(digit: u8) -> Option<u32> {
 fn decode(text: &str) -> Option<Vec<u8>> {
     let mut bytes = Vec::new();
     for group in text.as_bytes().chunks(4) {
-        let value = group.iter().rev().try_fold(0, |all, digit| Some(all << 6 | value_of(*digit)?))?;
+        let value =
+            group.iter().rev().try_fold(0, |all, digit| Some(all << 6 | value_of(*digit)?))?;
         let count = group.len() - 1;
         if count == 0 || value >> (8 * count) != 0 {
             return None;
@@ -208,7 +209,8 @@ impl Pwxform {
                 let xored = s1 + place(lane[1]);
                 for (at, pair) in lane.as_chunks_mut::<2>().0.iter_mut().enumerate() {
                     let product = u64::from(pair[0]) * u64::from(pair[1]);
-                    let value = product.wrapping_add(self.words[added + at]) ^ self.words[xored + at];
+                    let value =
+                        product.wrapping_add(self.words[added + at]) ^ self.words[xored + at];
                     *pair = [value as u32, (value >> 32) as u32];
                     if round != 0 && round != PWX_ROUNDS - 1 {
                         self.words[s2 + self.next_write] = value;

@@ -103,8 +103,12 @@ impl<'a> Projection<'a> {
 
     /// Returns the volume if it has content.
     pub(super) fn volume(&self) -> Option<Volume> {
-        let volume =
-            Volume { path: self.path.clone(), is_read_only: true, is_owned: true, ..Volume::default() };
+        let volume = Volume {
+            path: self.path.clone(),
+            is_read_only: true,
+            is_owned: true,
+            ..Volume::default()
+        };
         self.path.join("..data").exists().then_some(volume)
     }
 
