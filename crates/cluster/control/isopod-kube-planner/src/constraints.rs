@@ -23,7 +23,9 @@ impl NodeRules {
         Self::new(&spec.node_selector, spec.affinity.as_deref(), &spec.tolerations)
     }
 
-    pub(crate) fn of_pod(spec: &lean::PodSpec) -> Self {
+    /// Returns the rules of a pod.
+    #[doc(hidden)]
+    pub fn of_pod(spec: &lean::PodSpec) -> Self {
         Self::new(&spec.node_selector, spec.affinity.as_deref(), &spec.tolerations)
     }
 

@@ -4,6 +4,7 @@
 //! machines has none. So a node that runs pods of `isopod up` renews its Lease more often, and
 //! promises that by a short duration. All other pods keep Kubernetes' timing.
 
+use isopod_kube_planner::NodeRules;
 use isopod_kube_types::ConditionType::Ready;
 use isopod_kube_types::coordination::Lease;
 use isopod_kube_types::core::{Node, NodeSelectorOperator, Taint, TaintEffect};
@@ -55,16 +56,20 @@ pub(super) fn is_silent(
     matches!(live, Live::Found(lease) if lease.spec.renew_time == Some(renewed))
 }
 
-fn has_witness(cache: &Cache, silent: &Node, renewed: MicroTime) -> bool {
-    let can_take_over = |node: &&Node| {
+/// Returns the nodes that are open to the pods of a silent one.
+fn other_open_nodes<'a>(cache: &'a Cache, silent: &'a Node) -> impl Iterator<Item = &'a Node> {
+    cache.every::<Node>().filter(|node| {
         node.name() != silent.name()
             && node.status.conditions.is_true(Ready)
             && !node.spec.unschedulable
             && node.spec.taints.iter().all(|it| it.effect == Some(TaintEffect::PreferNoSchedule))
-    };
+    })
+}
+
+fn has_witness(cache: &Cache, silent: &Node, renewed: MicroTime) -> bool {
     let renewal =
         |node: &Node| cache.object::<Lease>(LEASE_NAMESPACE, node.name())?.spec.renew_time;
-    let mut renewals = cache.every::<Node>().filter(can_take_over).filter_map(renewal);
+    let mut renewals = other_open_nodes(cache, silent).filter_map(renewal);
     renewals.any(|it| it.time().seconds() > renewed.time().seconds().saturating_add(WITNESS_LEAD_S))
 }
 
@@ -78,10 +83,11 @@ pub(super) fn set_taint(taints: &mut Vec<Taint>, is_silent: bool) {
     }
 }
 
-/// Deletes a silent node's stateless pods. A pod that was only terminating would stay behind a
+/// Deletes a silent node's pods that can move. A pod that was only terminating would stay behind a
 /// Service that publishes unready addresses, and hold up the next update.
 pub(super) fn evict(plan: &mut Plan<'_>, node: &Node) {
-    for pod in plan.cache.pods_on(node.name()).into_iter().filter(|pod| is_stateless(pod)) {
+    let cache = plan.cache;
+    for pod in cache.pods_on(node.name()).into_iter().filter(|pod| can_move(cache, node, pod)) {
         let message = format!("Moving Pod {} off the silent node {}", pod.key(), node.name());
         plan.delete_at_once(pod).report("Failover", message);
     }
@@ -94,7 +100,14 @@ pub(super) fn is_stateful(pod: &Pod) -> bool {
         && pod.spec.volumes.iter().any(|volume| volume.persistent_volume_claim.is_some())
 }
 
-pub(super) fn is_stateless(pod: &Pod) -> bool {
+/// Reports whether a pod is stateless and another node meets its constraints. Only the agent may
+/// be down, so a pod that has nowhere to go is left to serve.
+pub(super) fn can_move(cache: &Cache, silent: &Node, pod: &Pod) -> bool {
+    let rules = NodeRules::of_pod(&pod.spec);
+    is_stateless(pod) && other_open_nodes(cache, silent).any(|node| rules.accepts(&node.metadata))
+}
+
+fn is_stateless(pod: &Pod) -> bool {
     // A service that mounts a path of one machine is tied to it by its name.
     let required =
         pod.spec.affinity.as_ref().and_then(|it| it.node_affinity.as_ref()?.required.as_ref());

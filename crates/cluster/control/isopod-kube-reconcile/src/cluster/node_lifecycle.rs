@@ -106,7 +106,7 @@ fn reconcile<'a>(plan: &mut Plan<'a>, node: &'a Node, heartbeat: &mut Option<Hea
 
     // The node cannot say so itself, and Services must stop sending its pods traffic.
     if is_unknown {
-        let stays = |pod: &&_| !(is_silent && failover::is_stateless(pod));
+        let stays = |pod: &&_| !(is_silent && failover::can_move(cache, node, pod));
         for pod in cache.pods_on(node.name()).into_iter().filter(|pod| pod.is_ready()).filter(stays)
         {
             let mut status = pod.status.clone();

@@ -45,6 +45,7 @@ fn deleted(duration_s: i64, silence_s: i64, witness_s: i64) -> Vec<String> {
         pod("web", true, json!({})),
         pod("db", true, json!({"volumes": volumes})),
         pod("pinned", true, json!({"affinity": affinity})),
+        pod("constrained", true, json!({"nodeSelector": {"disk": "only-on-a"}})),
         pod("plain", false, json!({})),
     ]);
 
