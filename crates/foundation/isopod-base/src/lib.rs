@@ -1,6 +1,6 @@
 //! Vocabulary shared by every crate: digests, identifiers, units, error chains, backoff,
-//! encodings, times, names of signals, users' directories, the program's version, and files that
-//! survive a crash.
+//! encodings, paths, wildcards, networks, times, names of signals, users' directories, the program's
+//! version, and files that survive a crash.
 //!
 //! This crate knows nothing of containers, images or protocols, and does no IO but
 //! [`files`], a look at [`user_places`] and the random bytes of [`id`].
@@ -12,12 +12,15 @@
 
 mod backoff;
 mod chain;
+mod cidr;
 mod digest;
 pub mod files;
 pub mod hex;
 pub mod id;
 mod lock;
+pub mod path;
 pub mod percent;
+mod quote;
 pub mod signals;
 pub mod times;
 pub mod ulimit;
@@ -26,8 +29,11 @@ pub mod user_places;
 pub mod uuid;
 pub mod varint;
 pub mod version;
+pub mod wildcard;
 
 pub use backoff::Backoff;
 pub use chain::{Chain, chain};
+pub use cidr::{Cidr, InvalidCidr};
 pub use digest::{Algorithm, Digest, Hasher, InvalidDigest};
 pub use lock::lock;
+pub use quote::go_quote;
