@@ -4,6 +4,8 @@ use std::path::Path;
 
 use crate::name;
 
+use isopod_base::wildcard::{Flags, fnmatch};
+
 /// The contents of the index files in `/lib/modules/RELEASE`.
 #[derive(Debug, Default, Clone)]
 pub struct Index {
@@ -130,46 +132,28 @@ pub fn matching_aliases<'a>(lines: impl Iterator<Item = &'a str>, alias: &str) -
 /// Matches `*`, `?` and `[a-z]` as fnmatch(3) does. Outside brackets, `-` equals `_`.
 #[must_use]
 pub fn pattern_matches(pattern: &str, text: &str) -> bool {
-    let mut pattern = pattern.as_bytes();
-    let mut text = text.as_bytes();
-    let mut last_star: Option<(&[u8], &[u8])> = None;
-    loop {
-        if let [b'*', rest @ ..] = pattern {
-            pattern = rest;
-            last_star = Some((pattern, text));
-            continue;
-        }
-        let Some((&byte, remaining)) = text.split_first() else { return pattern.is_empty() };
-        match (match_byte(pattern, byte), last_star) {
-            (Some(rest), _) => (pattern, text) = (rest, remaining),
-            (None, Some((after_star, [_, skipped @ ..]))) => {
-                (pattern, text) = (after_star, skipped);
-                last_star = Some((pattern, text));
-            }
-            (None, _) => return false,
-        }
+    // A host has some 30,000 aliases, and nearly all differ from the text before any wildcard.
+    let is_special = |byte: u8| b"*?[\\-_".contains(&byte);
+    let mut literal = pattern.bytes().take_while(|&byte| !is_special(byte)).zip(text.bytes());
+    if literal.any(|(expected, byte)| expected != byte) {
+        return false;
     }
+    fnmatch(&normalize_alias(pattern), &normalize_alias(text), Flags::default())
 }
 
-/// Returns the rest of the pattern if its first element matches the byte.
-fn match_byte(pattern: &[u8], byte: u8) -> Option<&[u8]> {
-    let (&first, rest) = pattern.split_first()?;
-    if first == b'['
-        && let Some(end) = rest.iter().position(|&byte| byte == b']')
-    {
-        let negated = matches!(rest[0], b'!' | b'^');
-        let mut set = &rest[usize::from(negated)..end];
-        let mut is_member = false;
-        while let [low, tail @ ..] = set {
-            let (high, tail) =
-                if let [b'-', high, tail @ ..] = tail { (high, tail) } else { (low, tail) };
-            is_member |= (*low..=*high).contains(&byte);
-            set = tail;
+/// Turns dashes into underscores, as kmod does, except in brackets, where they are ranges.
+fn normalize_alias(alias: &str) -> Vec<u8> {
+    let mut normalized = alias.as_bytes().to_vec();
+    let mut is_in_brackets = false;
+    for byte in &mut normalized {
+        match byte {
+            b'[' => is_in_brackets = true,
+            b']' => is_in_brackets = false,
+            b'-' if !is_in_brackets => *byte = b'_',
+            _ => {}
         }
-        return (is_member != negated).then(|| &rest[end + 1..]);
     }
-    let is_dash = |byte| matches!(byte, b'-' | b'_');
-    (first == b'?' || first == byte || is_dash(first) && is_dash(byte)).then_some(rest)
+    normalized
 }
 
 #[cfg(test)]

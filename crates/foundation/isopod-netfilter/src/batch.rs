@@ -109,7 +109,7 @@ impl Batch {
 
     fn message(&mut self, kind: u16, flags: u16, body: impl FnOnce(&mut Writer)) {
         let family = self.family;
-        // Failures are told unasked; asking for every success could overrun the socket.
+        // Failures are always reported; asking for every success could overrun the socket.
         self.writer.message((SUBSYSTEM << 8) | kind, flags, |w| {
             w.raw(&header(family, 0));
             body(w);

@@ -8,7 +8,10 @@ const IPCTNL_MSG_CT_GET: u16 = 0x0101;
 const IPCTNL_MSG_CT_DELETE: u16 = 0x0102;
 const CTA_TUPLE_ORIG: u16 = 1;
 const CTA_TUPLE_REPLY: u16 = 2;
+const CTA_STATUS: u16 = 3;
 const CTA_ZONE: u16 = 18;
+const CTA_STATUS_MASK: u16 = 26;
+const IPS_SEEN_REPLY: u32 = 1 << 1;
 const CTA_TUPLE_IP: u16 = 1;
 const CTA_TUPLE_PROTO: u16 = 2;
 const CTA_IP_V4_SRC: u16 = 1;
@@ -43,13 +46,36 @@ pub struct Flow {
 
 /// Deletes the flows that `is_stale` selects. This reads the whole table.
 pub fn delete_where(is_stale: &dyn Fn(&Flow) -> bool) -> Result<()> {
-    let failed = || Error::during("delete conntrack entries");
-    let socket = crate::open()?;
     let mut request = Writer::default();
     request.message(IPCTNL_MSG_CT_GET, netlink::DUMP, |w| w.raw(&[0; HEADER_LENGTH]));
-    for entry in socket.dump(&request).map_err(failed())? {
+    delete_listed(&request, &|_, flow| is_stale(flow))
+}
+
+/// Deletes the flows that have had no reply and that `is_stale` selects.
+#[doc(hidden)]
+pub fn delete_unanswered_where(is_stale: &dyn Fn(&Flow) -> bool) -> Result<()> {
+    let mut request = Writer::default();
+    request.message(IPCTNL_MSG_CT_GET, netlink::DUMP, |w| {
+        w.raw(&[0; HEADER_LENGTH]);
+        w.put(CTA_STATUS, &0_u32.to_be_bytes());
+        w.put(CTA_STATUS_MASK, &IPS_SEEN_REPLY.to_be_bytes());
+    });
+
+    // Linux before 5.15 ignores that filter.
+    let is_unanswered = |entry: &[u8]| {
+        let status = Attributes::find(entry, HEADER_LENGTH, CTA_STATUS);
+        let status = status.and_then(|bytes| Some(u32::from_be_bytes(*bytes.first_chunk()?)));
+        status.is_some_and(|status| status & IPS_SEEN_REPLY == 0)
+    };
+    delete_listed(&request, &|entry, flow| is_unanswered(entry) && is_stale(flow))
+}
+
+fn delete_listed(request: &Writer, is_stale: &dyn Fn(&[u8], &Flow) -> bool) -> Result<()> {
+    let failed = || Error::during("delete conntrack entries");
+    let socket = crate::open()?;
+    for entry in socket.dump(request).map_err(failed())? {
         let tuples = tuple(&entry, CTA_TUPLE_ORIG).zip(tuple(&entry, CTA_TUPLE_REPLY));
-        if !tuples.is_some_and(|(original, reply)| is_stale(&Flow { original, reply })) {
+        if !tuples.is_some_and(|(original, reply)| is_stale(&entry, &Flow { original, reply })) {
             continue;
         }
         match socket.execute(&deletion(&entry)) {

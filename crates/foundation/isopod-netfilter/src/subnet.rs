@@ -135,11 +135,8 @@ impl FromStr for Subnet {
     type Err = SubnetError;
 
     fn from_str(text: &str) -> Result<Self, SubnetError> {
-        let error = || SubnetError(text.to_owned());
-        let (address, prefix) = text.split_once('/').ok_or_else(error)?;
-        let plain = prefix.bytes().all(|byte| byte.is_ascii_digit());
-        let prefix = prefix.parse().ok().filter(|_| plain).ok_or_else(error)?;
-        Self::new(address.parse().map_err(|_| error())?, prefix).ok_or_else(error)
+        let cidr: isopod_base::Cidr = text.parse().map_err(|_| SubnetError(text.to_owned()))?;
+        Ok(Self { address: cidr.address(), prefix: cidr.length() })
     }
 }
 

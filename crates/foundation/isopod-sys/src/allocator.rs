@@ -34,7 +34,7 @@ pub fn share_arenas(count: u8) -> io::Result<()> {
 /// program with many threads looks as if it leaked.
 ///
 /// The C library reads this from the environment alone, at its start. So the program is **executed
-/// anew**, with the same process id, name and arguments: call this before anything else is done.
+/// again**, with the same process id, name and arguments: call this before anything else is done.
 /// Returns when there is such a setting, whoever made it, or with the reason why there cannot be.
 pub fn limit_thread_caches(bytes: u16) -> io::Result<()> {
     let mut tunables = std::env::var_os(TUNABLES).unwrap_or_default();

@@ -44,7 +44,7 @@ thread_local! {
 }
 
 /// The zone (`$TZ`, else /etc/localtime) at a number of seconds since 1970; UTC if that cannot
-/// be told.
+/// be determined.
 #[must_use]
 pub fn zone_at(seconds: i64) -> Zone {
     let wanted = std::env::var_os("TZ");

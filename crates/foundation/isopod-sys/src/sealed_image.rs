@@ -1,4 +1,4 @@
-//! Sealing the running program where it is, without executing it anew.
+//! Sealing the running program where it is, without executing it again.
 //!
 //! What [`crate::sealed_exe`] gives is usually executed, so that `/proc/PID/exe` leads to a file
 //! that nobody can write to. A second exec costs a second start-up of the C library and of the

@@ -261,7 +261,7 @@ impl<'a> Scope<'a> {
             value = Some(self.command(command, dot, last)?);
         }
         let value = value.unwrap_or(Cow::Owned(Value::Null));
-        // The variables of a range are set anew for each item.
+        // The variables of a range are set again for each item.
         if let [name] = pipe.variables.as_slice() {
             self.assign(name, pipe.declares, value.clone().into_owned());
         }

@@ -213,6 +213,7 @@ fn print(values: &[Value]) -> String {
         if at > 0 && !texts(value) && !texts(&values[at - 1]) {
             out.push(' ');
         }
+        // Writing to a `String` cannot fail, here or below.
         let _ = write!(out, "{value}");
     }
     out

@@ -17,7 +17,7 @@ pub struct Followed<T> {
 struct Source<T> {
     files: Vec<PathBuf>,
     read: Box<dyn Fn() -> Result<T, TlsError> + Send + Sync>,
-    told: fn(Result<(), TlsError>),
+    on_reload: fn(Result<(), TlsError>),
 }
 
 struct Current<T> {
@@ -26,20 +26,20 @@ struct Current<T> {
 }
 
 impl<T: Clone> Followed<T> {
-    /// Reads the files for the first time. `told` hears of each later time, and why new files cannot
-    /// be used: most often one of them is replaced and the other not yet.
+    /// Reads the files for the first time. `on_reload` hears of each later time, and why new files
+    /// cannot be used: most often one of them is replaced and the other not yet.
     ///
     /// # Errors
     /// Fails if the first `read` does.
     pub fn new(
         files: Vec<PathBuf>,
         read: impl Fn() -> Result<T, TlsError> + Send + Sync + 'static,
-        told: fn(Result<(), TlsError>),
+        on_reload: fn(Result<(), TlsError>),
     ) -> Result<Self, TlsError> {
         // Before reading: what changes meanwhile is read once more.
         let stamps = stamps(&files);
         let current = Mutex::new(Current { stamps, made: read()? });
-        Ok(Self { source: Some(Source { files, read: Box::new(read), told }), current })
+        Ok(Self { source: Some(Source { files, read: Box::new(read), on_reload }), current })
     }
 
     /// Returns a value that depends on no file and never changes.
@@ -50,10 +50,10 @@ impl<T: Clone> Followed<T> {
     /// Returns the value built from the newest usable files.
     pub fn get(&self) -> T {
         let mut current = self.current.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(Source { files, read, told }) = &self.source {
+        if let Some(Source { files, read, on_reload }) = &self.source {
             let stamps = stamps(files);
             if stamps != current.stamps {
-                told(read().map(|made| *current = Current { stamps, made }));
+                on_reload(read().map(|made| *current = Current { stamps, made }));
             }
         }
         current.made.clone()

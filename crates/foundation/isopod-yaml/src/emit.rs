@@ -35,6 +35,7 @@ impl Emitter {
     /// Writes a node whose first line is already indented, up to its final line break.
     fn node(&mut self, node: &Node, indent: usize) {
         if let Some(tag) = &node.tag {
+            // Writing to a `String` cannot fail, here or below.
             let _ = if tag.starts_with('!') {
                 write!(self.out, "{tag}")
             } else {
