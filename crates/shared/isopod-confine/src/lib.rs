@@ -21,6 +21,7 @@
 //! ```
 
 mod channel;
+mod log_level;
 mod sandbox;
 mod syscalls;
 mod worker;

@@ -45,7 +45,7 @@ pub(crate) fn enter() -> io::Result<Vec<String>> {
 }
 
 fn change_user() -> rustix::io::Result<()> {
-    // The kernel refuses the numbers that it does not know.
+    // The kernel refuses the numbers that it does not know, which is no failure.
     for number in 0..u64::BITS {
         let capability = CapabilitySet::from_bits_retain(1 << number);
         thread::remove_capability_from_bounding_set(capability).ok();

@@ -3,10 +3,8 @@
 use std::io;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::os::unix::net::UnixStream as BlockingStream;
-use std::process::Stdio;
 use std::time::Duration;
 
-use isopod_daemon::log::{self, LevelFilter};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use serde::Serialize;
 use tokio::io::AsyncReadExt;
@@ -15,11 +13,11 @@ use tokio::process::{Child, Command};
 use tokio::runtime::Builder;
 
 use crate::channel::{self, Channel};
+use crate::log_level::{self, Follower};
 use crate::sandbox;
 
 /// The time after which a silent worker counts as hung.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(60);
-const DEBUG_VARIABLE: &str = "ISOPOD_WORKER_DEBUG";
 
 /// The place where a worker runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -81,8 +79,11 @@ impl Worker {
 
     /// Waits until the worker has ended. Cancel safe.
     pub async fn ended(&mut self) {
-        // A worker that speaks unasked is broken too.
+        // A worker that speaks unasked is broken too, so any result means the end.
         self.stream.read_u8().await.ok();
+        if let Some(Ok(Some(status))) = self.process.as_mut().map(Child::try_wait) {
+            tracing::debug!("a worker process has ended with {status}");
+        }
         self.kill();
     }
 
@@ -92,6 +93,7 @@ impl Worker {
 
     fn kill(&mut self) {
         if let Some(process) = &mut self.process {
+            // This fails only if the process has ended.
             process.start_kill().ok();
         }
     }
@@ -103,8 +105,9 @@ pub fn run_worker<F>(name: &str, serve: fn(Channel) -> F) -> io::Result<()>
 where
     F: Future<Output = io::Result<()>>,
 {
-    let (stream, threads) = confine(name)?;
+    let Confined { stream, threads, log } = confine(name)?;
     let runtime = Builder::new_multi_thread().worker_threads(threads).enable_all().build()?;
+    runtime.spawn(log.run());
     runtime.block_on(greet_and_serve(stream, serve))
 }
 
@@ -113,40 +116,48 @@ pub fn run_worker_on_this_thread<F>(name: &str, serve: fn(Channel, usize) -> F) 
 where
     F: Future<Output = io::Result<()>>,
 {
-    let (stream, threads) = confine(name)?;
+    let Confined { stream, threads, log } = confine(name)?;
     let runtime = Builder::new_current_thread().enable_all().build()?;
+    runtime.spawn(log.run());
     runtime.block_on(greet_and_serve(stream, |channel| serve(channel, threads)))
 }
 
-/// Returns the stream to the parent, and the number of CPUs.
-fn confine(name: &str) -> io::Result<(BlockingStream, usize)> {
+/// The things that a process takes with it into confinement.
+struct Confined {
+    /// The channel to the parent.
+    stream: BlockingStream,
+    /// The number of CPUs.
+    threads: usize,
+    log: Follower,
+}
+
+fn confine(name: &str) -> io::Result<Confined> {
     let stream = BlockingStream::from(io::stdin().as_fd().try_clone_to_owned()?);
     if stream.peer_addr().is_err() {
         return Err(io::Error::other(format!("only isopod itself starts the worker of {name}")));
     }
 
-    let is_verbose = std::env::var_os(DEBUG_VARIABLE).is_some();
-    log::to_stderr(if is_verbose { LevelFilter::DEBUG } else { LevelFilter::INFO }, false);
+    let log = Follower::start_log()?;
     let limit = getrlimit(Resource::Nofile);
-    setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, ..limit }).ok();
+    if let Err(error) = setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, ..limit }) {
+        tracing::warn!(%error, "{name} cannot raise its limit of open files");
+    }
     // This reads the files of the cgroup, which are out of reach afterwards.
     let threads = std::thread::available_parallelism().map_or(1, usize::from);
 
     for gap in sandbox::enter()? {
         tracing::warn!("{name} runs {gap}");
     }
-    Ok((stream, threads))
+    Ok(Confined { stream, threads, log })
 }
 
 fn spawn(arguments: &[&str], stream: BlockingStream) -> io::Result<Child> {
     // The path that was started may hold a newer binary by now.
     let mut command = Command::new("/proc/self/exe");
     command.arg0("isopod").args(arguments).env_clear().current_dir("/");
-    if tracing::enabled!(tracing::Level::DEBUG) {
-        command.env(DEBUG_VARIABLE, "1");
-    }
+    command.stdin(OwnedFd::from(stream)).stdout(log_level::publish()?);
     // Ctrl-C reaches only the parent, whose end lets the worker finish its requests.
-    command.stdin(OwnedFd::from(stream)).stdout(Stdio::null()).process_group(0).spawn()
+    command.process_group(0).spawn()
 }
 
 async fn greet_and_serve<F>(

@@ -2,16 +2,23 @@
 
 mod file;
 mod json;
+mod level;
+#[doc(hidden)]
+pub mod request;
 
+use std::fs::File;
 use std::io::{self, IsTerminal, Write};
 use std::path::PathBuf;
 use std::sync::Mutex;
 
 pub use file::Rotation;
+pub use level::Level;
+#[doc(hidden)]
+pub use level::{Levels, inherited_level, pass_level_to, watch_levels};
 pub use tracing::level_filters::LevelFilter;
 use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
-use tracing_subscriber::{Registry, fmt, reload};
+use tracing_subscriber::{fmt, reload};
 
 /// The form of log lines.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -41,18 +48,6 @@ pub struct OpenError {
     source: io::Error,
 }
 
-/// Changes the level while the process runs.
-#[derive(Debug, Clone)]
-pub struct Level(reload::Handle<LevelFilter, Registry>);
-
-impl Level {
-    /// Logs events of `level` and worse from now on.
-    pub fn set(&self, level: LevelFilter) {
-        // Fails only if another logger was there first.
-        let _ = self.0.reload(level);
-    }
-}
-
 /// Reads a level by the names of dockerd and etcd.
 pub fn parse_level(name: &str) -> Option<LevelFilter> {
     Some(match &*name.to_ascii_lowercase() {
@@ -68,6 +63,12 @@ pub fn parse_level(name: &str) -> Option<LevelFilter> {
 /// Logs text to standard error, in colour if `colour` is set and that is a terminal.
 pub fn to_stderr(level: LevelFilter, colour: bool) -> Level {
     install(level, Format::Text, colour && io::stderr().is_terminal(), vec![Box::new(io::stderr())])
+}
+
+/// Logs text to an open file, for a process whose standard error is another's to read.
+#[doc(hidden)]
+pub fn to_file(level: LevelFilter, file: File) -> Level {
+    install(level, Format::Text, false, vec![Box::new(file)])
 }
 
 /// Logs to every one of `outputs`.
@@ -88,14 +89,17 @@ pub fn start(level: LevelFilter, format: Format, outputs: &[Output]) -> Result<L
 type Writer = Box<dyn Write + Send>;
 
 fn install(level: LevelFilter, format: Format, colour: bool, writers: Vec<Writer>) -> Level {
-    let (filter, handle) = reload::Layer::new(level);
-    let registry = tracing_subscriber::registry().with(filter);
+    let (filter, handle) = reload::Layer::new(level::Filter(level));
+    let span_fields = (format == Format::Json).then_some(json::SpanFields);
+    let registry = tracing_subscriber::registry().with(filter).with(span_fields);
     let lines = fmt::layer().with_writer(Mutex::new(Tee(writers))).with_ansi(colour);
+
+    // Fails only if the process has a logger, which then stays.
     let _ = match format {
         Format::Text => registry.with(lines.with_target(level >= LevelFilter::DEBUG)).try_init(),
         Format::Json => registry.with(lines.event_format(json::Lines)).try_init(),
     };
-    Level(handle)
+    Level::new(handle, level)
 }
 
 /// Writes each line to every output. One that fails does not hold up the others.
@@ -104,6 +108,7 @@ struct Tee(Vec<Writer>);
 impl Write for Tee {
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
         for writer in &mut self.0 {
+            // There is nowhere left to report that the log cannot be written.
             let _ = writer.write_all(line);
         }
         Ok(line.len())

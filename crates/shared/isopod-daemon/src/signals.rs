@@ -37,6 +37,7 @@ pub fn stop() -> io::Result<impl Future<Output = Stop> + Send + use<>> {
                 _ = interrupt.recv() => Stop::Interrupt,
             }
         };
+        // The daemon may have stopped waiting for a signal.
         let _ = first.send(next().await);
         next().await;
         std::process::exit(1);
@@ -50,6 +51,7 @@ pub fn forward_hangups(hangups: mpsc::Sender<()>) -> io::Result<()> {
     let mut hangup = signal(SignalKind::hangup())?;
     tokio::spawn(async move {
         while hangup.recv().await.is_some() {
+            // A full channel already asks for a reload.
             let _ = hangups.try_send(());
         }
     });

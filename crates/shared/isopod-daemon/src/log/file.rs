@@ -51,7 +51,7 @@ impl Write for LogFile {
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
         let grown = self.size_bytes + line.len() as u64;
         if let Some(rotation) =
-            self.rotation.filter(|it| self.size_bytes > 0 && grown > it.max_bytes)
+            self.rotation.filter(|limits| self.size_bytes > 0 && grown > limits.max_bytes)
         {
             // A file that cannot be rotated is better than lost lines.
             let _ = self.rotate(rotation);
