@@ -14,7 +14,7 @@ use crate::directory::Directory;
 const RETRY: Duration = Duration::from_secs(60);
 const PARALLEL_ORDERS: usize = 8;
 
-/// The issuer's request to serve the stored certificates and these challenges. The sender is told
+/// The issuer's request to serve the stored certificates and these challenges. The sender learns
 /// when they are in effect.
 pub(crate) type Update = (Vec<Challenge>, oneshot::Sender<()>);
 

@@ -47,7 +47,9 @@ impl Cluster {
         self.link = Some(Link::new(Request::Join.send(&self.exec_root).await.ok()?));
         tracing::info!("the proxy also serves the cluster's Ingresses");
 
-        tokio::time::timeout(JOIN_TIMEOUT, self.changed()).await.ok();
+        if tokio::time::timeout(JOIN_TIMEOUT, self.changed()).await.is_err() {
+            tracing::warn!("the cluster has not sent its routes yet; its hosts get 404 meanwhile");
+        }
         Some(sockets)
     }
 
@@ -73,6 +75,7 @@ impl Cluster {
                 self.lost = None;
             }
             None => {
+                tracing::debug!("the proxy lost the cluster's node, and keeps its last routes");
                 self.link = None;
                 self.lost.get_or_insert_with(Instant::now);
             }

@@ -33,7 +33,9 @@ pub(crate) fn exists(run: &Path) -> bool {
 /// Tells the engine not to start the proxy again.
 pub(crate) fn remove(run: &Path) {
     for name in [HANDOVER, SOCKET] {
-        std::fs::remove_file(run.join(name)).ok();
+        if let Err(error) = std::fs::remove_file(run.join(name)) {
+            tracing::debug!(socket = name, %error, "cannot remove a socket of the proxy");
+        }
     }
 }
 

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use anyhow::Result;
 use isopod_base::Backoff;
+use isopod_client::api::apps::FORWARD_LABEL;
 use isopod_client::{Client, Endpoint};
 use isopod_docker_types::{ContainerSummary, Filters};
 use tokio::sync::Notify;
@@ -157,7 +158,8 @@ fn describe(
     image_labels: Option<&Labels>,
 ) -> Option<Container> {
     let compose = |name: &str| summary.labels.get(&format!("com.docker.compose.{name}"));
-    if compose("oneoff").is_some_and(|value| value.eq_ignore_ascii_case("true")) {
+    let is_one_off = compose("oneoff").is_some_and(|value| value.eq_ignore_ascii_case("true"));
+    if is_one_off && !summary.labels.contains_key(FORWARD_LABEL) {
         return None;
     }
     // In a start-first update, this is the name of the container that must get no new request.

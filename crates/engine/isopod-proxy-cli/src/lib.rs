@@ -53,6 +53,7 @@ pub fn main(arguments: Vec<OsString>) -> i32 {
     };
 
     let Err(error) = result else { return 0 };
+    // If standard error is closed, only the exit code is left.
     writeln!(std::io::stderr(), "isopod: {}", isopod_base::chain(error.as_ref())).ok();
     1
 }

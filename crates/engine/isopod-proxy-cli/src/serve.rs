@@ -32,12 +32,12 @@ struct Started {
 }
 
 pub(crate) fn main(data: &Path, run: &Path, is_rootless: bool) -> Result<()> {
-    log::to_stderr(log::LevelFilter::INFO, false);
+    log::to_stderr(log::inherited_level(), false).follow_requests();
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     runtime.block_on(async {
         let started = start(data, run).await;
 
-        // The engine waits for this line.
+        // The engine waits for this line, unless it has gone meanwhile.
         let error = started.as_ref().err().map(|error| format!("{error:#}").replace('\n', " "));
         writeln!(std::io::stdout(), "{}", error.unwrap_or_default()).ok();
         serve(started?, is_rootless).await

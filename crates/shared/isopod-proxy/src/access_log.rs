@@ -57,6 +57,8 @@ pub(crate) struct Delivery {
     pub(crate) body: Body,
     pub(crate) record: Option<Box<Record>>,
     pub(crate) request: OpenRequest,
+    /// The span of the request, which the body outlives.
+    pub(crate) span: tracing::Span,
 }
 
 impl Record {
@@ -136,6 +138,9 @@ impl hyper::body::Body for Delivery {
         context: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, Cause>>> {
         let frame = ready!(Pin::new(&mut self.body).poll_frame(context));
+        if let Some(Err(error)) = &frame {
+            tracing::debug!(parent: &self.span, "the response has broken off: {}", isopod_base::chain(&**error));
+        }
         match (&mut self.record, &frame) {
             (Some(record), Some(Ok(frame))) => {
                 record.entry.bytes += frame.data_ref().map_or(0, Bytes::len) as u64;

@@ -75,7 +75,8 @@ pub(crate) fn worker_limit() -> usize {
 
 /// Each client may need a second descriptor for its backend.
 fn limit_for(descriptors: Option<u64>) -> usize {
-    let descriptors = descriptors.and_then(|it| usize::try_from(it).ok()).unwrap_or(usize::MAX);
+    let descriptors =
+        descriptors.and_then(|count| usize::try_from(count).ok()).unwrap_or(usize::MAX);
     (descriptors.saturating_sub(SPARE_DESCRIPTORS) / 2).clamp(BATCH_DIVISOR, CONNECTIONS_MAX)
 }
 
@@ -103,6 +104,7 @@ impl Admissions {
                 return Admission { admissions: Arc::clone(self), id };
             }
             hits.record(Limit::Connections, limit);
+            // The next scan comes when a place is free, or when more connections may be idle.
             tokio::time::timeout(RESCAN_INTERVAL, freed).await.ok();
         }
     }
@@ -119,7 +121,8 @@ impl Open {
 
         // Those that were evicted earlier and have not closed yet are among the oldest.
         let now_ms = now_ms();
-        let mut idle = Vec::from_iter(self.by_id.values().map(|it| (it.idle_time(now_ms), it)));
+        let mut idle =
+            Vec::from_iter(self.by_id.values().map(|open| (open.idle_time(now_ms), open)));
         idle.retain(|(time, _)| *time >= EVICTABLE_AFTER);
         idle.sort_unstable_by_key(|(time, _)| std::cmp::Reverse(*time));
         for (_, activity) in idle.into_iter().take(limit.div_ceil(BATCH_DIVISOR)) {
@@ -152,7 +155,8 @@ impl Activity {
 
     /// Waits until the connection has been idle for a time.
     pub(crate) async fn idle_for(&self, time: Duration) {
-        while let Some(rest) = time.checked_sub(self.idle_time(now_ms())).filter(|it| !it.is_zero())
+        while let Some(rest) =
+            time.checked_sub(self.idle_time(now_ms())).filter(|rest| !rest.is_zero())
         {
             tokio::time::sleep(rest).await;
         }

@@ -74,6 +74,21 @@ impl Certificate {
             .then(|| format!("{verb} at {}", description.not_after.rfc3339()))
     }
 
+    fn load_and_log(&self) -> Option<Arc<Loaded>> {
+        match self.load() {
+            Ok(loaded) => {
+                let Description { names, not_after, .. } = &loaded.description;
+                tracing::debug!(?names, expires = %not_after.rfc3339(), "loaded a certificate");
+                Some(Arc::new(loaded))
+            }
+            // The front end checks each certificate, and warns its user.
+            Err(error) => {
+                tracing::debug!(hosts = ?self.hosts, "leaving out a certificate: {error}");
+                None
+            }
+        }
+    }
+
     fn load(&self) -> Result<Loaded, CertificateError> {
         let chain: Result<Vec<_>, _> =
             CertificateDer::pem_slice_iter(self.chain.as_bytes()).collect();
@@ -105,9 +120,7 @@ impl Store {
         let mut in_order = Vec::new();
         for certificate in certificates {
             let known = previous.loaded.get(&certificate).cloned();
-            let Some(loaded) = known.or_else(|| certificate.load().ok().map(Arc::new)) else {
-                continue;
-            };
+            let Some(loaded) = known.or_else(|| certificate.load_and_log()) else { continue };
             store.add(&certificate.hosts, &loaded);
             let address = certificate.hosts.iter().find_map(|host| host.parse().ok());
             store.first_address = store.first_address.or(address);

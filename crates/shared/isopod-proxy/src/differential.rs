@@ -63,6 +63,7 @@ async fn read_requests(stream: impl AsyncRead + AsyncWrite + Unpin) -> Vec<Strin
         Ok::<_, Infallible>(Response::new(Empty::<Bytes>::new()))
     });
     let mut server = hyper::server::conn::http1::Builder::new();
+    // A stream that the server refuses still counts, with the requests before that.
     server.half_close(true).serve_connection(TokioIo::new(stream), service).await.ok();
     std::mem::take(&mut *lock(seen))
 }

@@ -91,7 +91,8 @@ impl<'a> Exchange<'a> {
         interim: Interim<'a>,
         origin: &'a Origin,
     ) -> Result<Self, Refusal> {
-        let (authority, host_text) = authority(&head).ok_or(StatusCode::BAD_REQUEST)?;
+        let (authority, host_text) =
+            authority(&head).ok_or_else(|| bad_request("its host is missing or ambiguous"))?;
 
         let original = head.uri.path();
         let has_target = match original {
@@ -101,14 +102,16 @@ impl<'a> Exchange<'a> {
         let plain = path::normalize(original);
         let may_hide_parent_segment = plain.is_none();
         let normal = plain.or_else(|| path::normalize_doubtful(original).map(Cow::Owned));
-        let normal = normal.filter(|_| has_target).ok_or(StatusCode::BAD_REQUEST)?;
+        let normal =
+            normal.filter(|_| has_target).ok_or_else(|| bad_request("its path is invalid"))?;
         let normalized = (normal != original).then(|| normal.into_owned());
 
         // hyper removes only the last coding, and the backend would take the rest for content.
         let mut codings = head.headers.get_all(TRANSFER_ENCODING).into_iter();
-        if codings.next().is_some_and(|it| !it.as_bytes().eq_ignore_ascii_case(b"chunked"))
+        if codings.next().is_some_and(|coding| !coding.as_bytes().eq_ignore_ascii_case(b"chunked"))
             || codings.next().is_some()
         {
+            tracing::debug!("refusing the request: its transfer coding is not just chunked");
             return Err(StatusCode::NOT_IMPLEMENTED.into());
         }
 
@@ -134,7 +137,8 @@ impl<'a> Exchange<'a> {
     /// Finds the visitor by the route's trust, and replaces the headers of the client's connection.
     pub(crate) fn admit(&mut self, route: &Route) -> Result<(), Refusal> {
         let headers = &mut self.head.headers;
-        self.visitor = self.origin.visitor(headers, route).ok_or(StatusCode::BAD_REQUEST)?;
+        let visitor = self.origin.visitor(headers, route);
+        self.visitor = visitor.ok_or_else(|| bad_request("the route cannot tell its visitor"))?;
 
         let protocol = asked_upgrade(headers);
         let is_trailers = |item: &[u8]| item.eq_ignore_ascii_case(b"trailers");
@@ -357,6 +361,12 @@ impl From<Incident> for Refusal {
     }
 }
 
+/// Logs why a request is malformed, and returns its status.
+pub(crate) fn bad_request(reason: &str) -> StatusCode {
+    tracing::debug!("refusing the request: {reason}");
+    StatusCode::BAD_REQUEST
+}
+
 /// Returns the host and port that the client asked for, also as a header's value. An HTTP/1.0
 /// request may have none (RFC 9112, section 3.2).
 fn authority(request: &Parts) -> Option<(Authority, HeaderValue)> {
@@ -376,7 +386,7 @@ fn authority(request: &Parts) -> Option<(Authority, HeaderValue)> {
 fn asked_upgrade(headers: &HeaderMap) -> Option<HeaderValue> {
     let protocol = headers.get(UPGRADE)?;
     let is_asked =
-        headers.get_all(CONNECTION).iter().flat_map(listed_names).any(|it| it == UPGRADE);
+        headers.get_all(CONNECTION).iter().flat_map(listed_names).any(|name| name == UPGRADE);
     let is_h2c = protocol.as_bytes().windows(3).any(|word| word.eq_ignore_ascii_case(b"h2c"));
     (is_asked && !is_h2c).then(|| protocol.clone())
 }

@@ -6,12 +6,14 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Instant;
 
-use http::header::{CONNECTION, CONTENT_TYPE, SET_COOKIE};
+use http::header::{CONNECTION, CONTENT_TYPE, HOST, SET_COOKIE};
 use http::request::Parts;
 use http::{HeaderValue, Response, StatusCode, Version};
 use http_body_util::LengthLimitError;
 use hyper::upgrade::OnUpgrade;
 use hyper_util::rt::TokioIo;
+use isopod_base::{hex, id};
+use tracing::{Instrument, Level, Span};
 
 use crate::access_log::{Delivery, Record};
 use crate::admission::OpenRequest;
@@ -31,19 +33,41 @@ use crate::{Body, Cause, Protocol, body_of, compress, probe};
 const ATTEMPTS: usize = 4;
 
 impl Session {
-    pub(crate) async fn respond(
+    /// Answers a request. At `debug`, all lines about it carry a random id.
+    pub(crate) fn respond(
+        self: &Arc<Self>,
+        head: Parts,
+        body: Option<Body>,
+        interim: Interim<'_>,
+    ) -> impl Future<Output = Response<Delivery>> {
+        // At other levels the macro evaluates no field, so the id costs nothing.
+        let span = tracing::debug_span!("proxy", request = %hex::encode(id::random_bytes::<4>()));
+        self.deliver(head, body, interim).instrument(span)
+    }
+
+    async fn deliver(
         self: &Arc<Self>,
         head: Parts,
         body: Option<Body>,
         interim: Interim<'_>,
     ) -> Response<Delivery> {
+        tracing::debug!(
+            client = %self.origin.peer,
+            method = %head.method,
+            host = shown_host(&head),
+            path = shown_path(&head),
+            tls = self.origin.is_tls,
+            "received a request"
+        );
         let is_http2 = head.version == Version::HTTP_2;
         self.activity.is_http2.store(is_http2, Ordering::Relaxed);
         let open = OpenRequest::new(&self.activity);
-        let mut delivery = Delivery { body: Body::default(), record: None, request: open };
+        let span = if tracing::enabled!(Level::DEBUG) { Span::current() } else { Span::none() };
+        let mut delivery = Delivery { body: Body::default(), record: None, request: open, span };
 
         let mut response = self.answer(head, body, interim, &mut delivery).await;
         let status = response.status();
+        tracing::debug!(status = status.as_u16(), "responding");
         if let Some(record) = &mut delivery.record {
             record.entry.status = status.as_u16();
         }
@@ -69,11 +93,12 @@ impl Session {
         let began = Instant::now();
         let table = self.proxy.table();
         if let Some(answer) = challenge_answer(&table, head.uri.path()) {
+            tracing::debug!("answering a CA's HTTP-01 challenge");
             return Response::new(body_of(answer));
         }
 
         let is_probe =
-            head.headers.get(probe::MARK).is_some_and(|it| it == self.proxy.probe_secret());
+            head.headers.get(probe::MARK).is_some_and(|mark| mark == self.proxy.probe_secret());
         if table.logs_requests && !is_probe {
             delivery.record = Some(self.record(&head, began, true));
         }
@@ -93,6 +118,13 @@ impl Session {
             }
         };
         exchange.is_probe = is_probe;
+        tracing::debug!(
+            route = active.route.name,
+            backends = ?active.route.endpoints,
+            visitor = %exchange.visitor.address,
+            probe = is_probe.then_some(true),
+            "chose a route"
+        );
         describe(delivery, active, &exchange);
 
         let result = self.forward(active, &mut exchange, &mut delivery.request).await;
@@ -134,13 +166,20 @@ impl Session {
     ) -> Result<Response<Body>, Refusal> {
         let route = &active.route;
         if open.join(&active.state) > active.requests_max {
+            tracing::debug!(limit = active.requests_max, "the route has too many open requests");
             self.proxy.metrics.limits.record(Limit::Requests, active.requests_max);
             return Err(Incident::new(Fault::Overloaded).into());
         }
 
-        let cookie = route.sticky.as_ref().and_then(|it| it.read(&exchange.head.headers));
+        let cookie = route.sticky.as_ref().and_then(|sticky| sticky.read(&exchange.head.headers));
         for middleware in &route.middlewares {
-            middleware.on_request(exchange, self, &active.state).await?;
+            if let Err(refusal) = middleware.on_request(exchange, self, &active.state).await {
+                tracing::debug!(
+                    step = middleware.name(),
+                    "a step of the route answers the request"
+                );
+                return Err(refusal);
+            }
         }
         exchange.count_hop()?;
         if exchange.has_doubtful_body() {
@@ -156,7 +195,7 @@ impl Session {
             let client = exchange.upgrade.take().ok_or_else(unasked)?;
             let mut open = OpenRequest::new(&self.activity);
             open.join(&active.state);
-            tokio::spawn(Arc::clone(self).tunnel(client, backend, open));
+            tokio::spawn(Arc::clone(self).tunnel(client, backend, open).in_current_span());
         }
 
         if let Some(sticky) = &route.sticky {
@@ -190,12 +229,19 @@ impl Session {
                         Err(failure) => failure,
                     };
                     if let Some(status) = client_fault(&failure.cause) {
+                        let cause = isopod_base::chain(&*failure.cause);
+                        tracing::debug!("the client's upload has failed: {cause}");
                         return Err(status.into());
                     }
                     tried.push(endpoint);
                     (Incident::caused(failure.fault(), endpoint, &failure.cause), failure.progress)
                 }
             };
+
+            // A held request tries again every few milliseconds, and logs only its outcome.
+            if hold.is_none() {
+                tracing::debug!(?progress, "an attempt has failed: {}", incident.cause);
+            }
 
             times_sent += usize::from(progress != Progress::Unsent);
             let may_retry = match progress {
@@ -206,13 +252,20 @@ impl Session {
             // During a rollout the table changes. The request has passed only this route's guards.
             let Some(next) = self.proxy.table().successor(&first.route).filter(|_| may_retry)
             else {
+                let reason = match progress {
+                    _ if may_retry => "its route is gone",
+                    Progress::Sent if is_repeatable => "it was sent too often",
+                    _ => "the backend may have acted on it",
+                };
+                tracing::debug!("not repeating the request: {reason}");
                 return Err(incident.into());
             };
 
-            let has_untried = next.route.endpoints.iter().any(|it| !tried.contains(it));
+            let has_untried = next.route.endpoints.iter().any(|address| !tried.contains(address));
             if progress == Progress::Unsent && !(has_untried && tried.len() < ATTEMPTS) {
                 let limits = &self.proxy.metrics.limits;
                 if exchange.is_probe || !Box::pin(Hold::wait(&mut hold, &next, limits)).await {
+                    tracing::debug!(held = hold.is_some(), "giving up: {}", incident.cause);
                     return Err(incident.into());
                 }
                 tried.clear();
@@ -240,7 +293,9 @@ impl Session {
                 Incident { fault: Fault::Timeout, cause }
             })?,
         };
-        if result.is_ok() {
+        if let Ok(reply) = &result {
+            let status = reply.response.status().as_u16();
+            tracing::debug!(backend = %endpoint, ?protocol, status, "the backend has answered");
             active.state.mark_answered();
         }
         Ok(result)
@@ -257,7 +312,9 @@ impl Session {
             && let Ok(client) = client.await
         {
             self.activity.has_unread_body.store(false, Ordering::Relaxed);
-            backend.join(TokioIo::new(client)).await.ok();
+            if let Err(error) = backend.join(TokioIo::new(client)).await {
+                tracing::debug!(%error, "an upgraded connection has broken");
+            }
         }
     }
 
@@ -279,7 +336,8 @@ impl Session {
             Err(Refusal::Incident(incident)) => (fault.status(), incident.cause.clone()),
             Err(_) => return,
             Ok(response) => {
-                let backend = exchange.backend.map(|it| it.to_string()).unwrap_or_default();
+                let backend =
+                    exchange.backend.map(|address| address.to_string()).unwrap_or_default();
                 (response.status(), format!("{backend}: the backend itself sent the status"))
             }
         };
@@ -298,6 +356,19 @@ impl Session {
             record.entry.error = Some(cause);
         }
     }
+}
+
+/// Returns the host that a request names, before it has been checked.
+fn shown_host(head: &Parts) -> Option<&str> {
+    let header = || head.headers.get(HOST)?.to_str().ok();
+    // Anything before an `@` would be a user's name and password.
+    head.uri.host().or_else(header)?.rsplit('@').next()
+}
+
+/// Returns the path without the query, which may hold secrets, and without a challenge's token.
+fn shown_path(head: &Parts) -> &str {
+    let path = head.uri.path();
+    if path.starts_with(Challenge::PATH_PREFIX) { Challenge::PATH_PREFIX } else { path }
 }
 
 /// Adds what is known of a request's way to its line in the access log.

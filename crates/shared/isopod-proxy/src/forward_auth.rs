@@ -44,7 +44,7 @@ impl ForwardAuth {
 
         let (service, port) = authority.split_once(':').unwrap_or((authority, "80"));
         let is_name = !service.is_empty()
-            && service.bytes().all(|it| it.is_ascii_alphanumeric() || b"-_".contains(&it));
+            && service.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte));
         let port = crate::settings::port(port).ok().filter(|_| is_name).ok_or_else(invalid)?;
 
         let query = uri.query().map(|query| format!("?{query}")).unwrap_or_default();
@@ -65,7 +65,7 @@ impl ForwardAuth {
     ) -> Result<(), Refusal> {
         // CGI and WSGI read an underscore as a hyphen.
         let is_ours = |name: &&HeaderName| {
-            self.headers.iter().any(|it| it.replace('_', "-") == name.as_str().replace('_', "-"))
+            self.headers.iter().any(|own| own.replace('_', "-") == name.as_str().replace('_', "-"))
         };
         for forged in Vec::from_iter(exchange.head.headers.keys().filter(is_ours).cloned()) {
             exchange.head.headers.remove(forged);
@@ -73,6 +73,8 @@ impl ForwardAuth {
 
         let asked = tokio::time::timeout(TIMEOUT, self.ask(exchange, session)).await;
         let response = asked.unwrap_or_else(|_| Err(self.failure("no response in time")))?.response;
+        let status = response.status().as_u16();
+        tracing::debug!(service = self.service, status, "the service of forward_auth has answered");
         if response.status().is_informational() {
             return Err(self.failure("it has switched protocols"));
         }

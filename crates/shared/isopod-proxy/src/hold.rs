@@ -38,8 +38,8 @@ impl Restarts {
     /// Returns the record after a route has changed from `old` to `new`.
     pub(crate) fn after(self, old: &Route, new: &Route, now_ms: u64) -> Self {
         let served_ms = if old.endpoints.is_empty() { self.served_ms } else { Some(now_ms) };
-        let was_serving =
-            served_ms.is_some_and(|it| now_ms < it.saturating_add(milliseconds(new.hold)));
+        let was_serving = served_ms
+            .is_some_and(|served_ms| now_ms < served_ms.saturating_add(milliseconds(new.hold)));
 
         let has_successor = new.is_restarting && !old.is_restarting
             || new.is_restarting && new.endpoints.is_empty() && !old.endpoints.is_empty()
@@ -50,8 +50,8 @@ impl Restarts {
 
     /// Returns the time until which requests wait. `outage_ms` is the start of the outage.
     fn deadline_ms(self, hold: Duration, outage_ms: Option<u64>) -> u64 {
-        let grace_ms = outage_ms.map(|it| it + milliseconds(GRACE.min(hold)));
-        let restart_ms = self.began_ms.map(|it| it.saturating_add(milliseconds(hold)));
+        let grace_ms = outage_ms.map(|since_ms| since_ms + milliseconds(GRACE.min(hold)));
+        let restart_ms = self.began_ms.map(|began_ms| began_ms.saturating_add(milliseconds(hold)));
         grace_ms.max(restart_ms).unwrap_or(0)
     }
 }
@@ -72,7 +72,10 @@ impl Hold {
         }
 
         if hold.is_none() {
-            tracing::debug!(route = active.route.name, "holding a request");
+            tracing::debug!(
+                route = active.route.name,
+                "holding the request until a backend is back"
+            );
             let others = active.state.held_requests.fetch_add(1, Ordering::Relaxed);
             *hold = Some(Self { state: Arc::clone(&active.state), began_ms });
             if others >= HELD_MAX {

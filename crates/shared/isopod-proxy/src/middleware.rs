@@ -121,6 +121,27 @@ impl Middleware {
         )
     }
 
+    /// Returns its name for the log.
+    pub(crate) fn name(&self) -> &'static str {
+        match self {
+            Self::Refuse => "refuse (the route's settings are invalid)",
+            Self::RedirectToHttps { .. } => "redirect to HTTPS",
+            Self::Redirect { .. } => "redirect",
+            Self::Allow(_) => "allow list of addresses",
+            Self::Deny(_) => "deny list of addresses",
+            Self::BasicAuth { .. } => "basic auth",
+            Self::BodyLimit(_) => "body limit",
+            Self::StripPrefix(_) => "strip prefix",
+            Self::Rewrite { .. } => "rewrite",
+            Self::RequestHeader(..) => "request header",
+            Self::ResponseHeader(..) => "response header",
+            Self::Hsts(_) => "HSTS",
+            Self::RateLimit { .. } => "rate limit",
+            Self::ForwardAuth(_) => "forward auth",
+            Self::Maintenance(_) => "maintenance page",
+        }
+    }
+
     pub(crate) async fn on_request(
         &self,
         exchange: &mut Exchange<'_>,
@@ -217,7 +238,7 @@ fn expand(location: &str, exchange: &Exchange<'_>) -> String {
     let mut pieces = location.split('$');
     let mut url = pieces.next().unwrap_or_default().to_owned();
     for piece in pieces {
-        let rest = piece.trim_start_matches(|it: char| it.is_ascii_alphanumeric() || it == '_');
+        let rest = piece.trim_start_matches(|c: char| c.is_ascii_alphanumeric() || c == '_');
         url += match &piece[..piece.len() - rest.len()] {
             "args" => uri.query().unwrap_or_default(),
             "host" => &host,
@@ -244,7 +265,7 @@ fn strip_prefix(exchange: &mut Exchange<'_>, prefixes: &[String]) -> Result<(), 
         let normal = exchange.rewritten.as_deref().unwrap_or(exchange.routed_path());
         let Some(rest) = normal.strip_prefix(&prefix) else { continue };
         let rest = format!("/{}", rest.trim_start_matches('/'));
-        let spelled = exchange.path().strip_prefix(&prefix).filter(|it| it.starts_with('/'));
+        let spelled = exchange.path().strip_prefix(&prefix).filter(|rest| rest.starts_with('/'));
         let spelled = spelled.filter(|_| exchange.keeps_path).map(String::from);
 
         set(&mut exchange.head.headers, "x-forwarded-prefix", &prefix);

@@ -45,13 +45,19 @@ impl Proxy {
     pub(crate) async fn probe(&self, probe: &Probe) -> Result<StatusCode, Fault> {
         let exchange = async {
             let target = Target::new(probe.address, probe.protocol, &probe.host);
-            let stream = self.dialer.dial(&target).await.map_err(|cause| Fault::of_dial(&cause))?;
+            let stream = self.dialer.dial(&target).await.map_err(|cause| {
+                tracing::debug!(address = %probe.address, host = probe.host, "a probe cannot connect: {cause}");
+                Fault::of_dial(&cause)
+            })?;
             self.send_probe(probe, stream).await.map_err(|cause| {
                 tracing::debug!(address = %probe.address, "a probe failed: {cause}");
                 Fault::BadResponse
             })
         };
         let response = tokio::time::timeout(TIMEOUT, exchange).await.or(Err(Fault::Timeout))??;
+        let status = response.status().as_u16();
+        tracing::debug!(address = %probe.address, host = probe.host, status, "a probe was answered");
+
         let is_maintenance = response.headers().contains_key(MAINTENANCE_HEADER);
         Ok(if is_maintenance { StatusCode::OK } else { response.status() })
     }

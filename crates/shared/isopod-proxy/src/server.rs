@@ -4,6 +4,7 @@ use std::convert::Infallible;
 use std::fmt;
 use std::fs::File;
 use std::io;
+use std::net::SocketAddr;
 use std::pin::{Pin, pin};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
@@ -181,13 +182,13 @@ impl Proxy {
             };
 
             let Some(thread) = thread else {
-                tokio::spawn(log_error(client.serve(incoming)));
+                tokio::spawn(log_error(incoming.peer, client.serve(incoming)));
                 continue;
             };
             // A socket belongs to the runtime that has registered it.
             let listener::Incoming { stream, peer, tls } = incoming;
             let stream = stream.into_std();
-            thread.runtime.spawn(log_error(async move {
+            thread.runtime.spawn(log_error(peer, async move {
                 let stream = TcpStream::from_std(stream?)?;
                 client.serve(listener::Incoming { stream, peer, tls }).await
             }));
@@ -209,6 +210,7 @@ impl Proxy {
 
     /// Closes idle connections, and waits until the others have finished their requests.
     pub async fn drain(&self) {
+        tracing::debug!(connections = self.open.receiver_count(), "the proxy is draining");
         self.is_draining.store(true, Ordering::Relaxed);
         self.drain_signal.send_replace(true);
         self.open.closed().await;
@@ -219,7 +221,8 @@ impl Proxy {
     }
 
     async fn drain_begins(&self) {
-        self.drain_signal.subscribe().wait_for(|&it| it).await.ok();
+        // The sender is a field of the proxy, so the channel cannot close.
+        self.drain_signal.subscribe().wait_for(|&is_draining| is_draining).await.ok();
     }
 
     pub(crate) fn table(&self) -> Arc<Table> {
@@ -387,9 +390,9 @@ impl Session {
     }
 }
 
-async fn log_error(connection: impl Future<Output = Result<(), Cause>>) {
+async fn log_error(client: SocketAddr, connection: impl Future<Output = Result<(), Cause>>) {
     if let Err(error) = connection.await {
-        tracing::debug!("a connection of the proxy ended: {error}");
+        tracing::debug!(%client, "a connection of the proxy ended: {}", isopod_base::chain(&*error));
     }
 }
 
@@ -398,11 +401,22 @@ impl ResolvesServerCert for Proxy {
         let host = hello.server_name().unwrap_or_default().to_ascii_lowercase();
         let table = self.table();
         if hello.alpn().is_some_and(|protocols| protocols.eq([ACME_PROTOCOL])) {
-            let challenge = table.challenges.iter().find(|challenge| challenge.host == host)?;
-            return certificates::for_challenge(challenge).ok();
+            let challenge = table.challenges.iter().find(|challenge| challenge.host == host);
+            tracing::debug!(
+                host,
+                known = challenge.is_some(),
+                "a CA asks for a TLS-ALPN-01 challenge"
+            );
+            let answer = certificates::for_challenge(challenge?);
+            return answer
+                .inspect_err(|error| tracing::warn!(host, %error, "cannot answer a challenge"))
+                .ok();
         }
-        let fallback = || self.fallback_certificate.get_or_init(|| certificates::fallback().ok());
-        table.certificates.find(&host).or_else(|| fallback().clone())
+
+        table.certificates.find(&host).or_else(|| {
+            tracing::debug!(host, "no certificate covers the host: serving a self-signed one");
+            self.fallback_certificate.get_or_init(|| certificates::fallback().ok()).clone()
+        })
     }
 }
 

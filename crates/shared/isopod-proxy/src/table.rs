@@ -10,7 +10,7 @@ use isopod_netfilter::Subnet;
 
 use crate::clock::now_ms;
 use crate::config::{Challenge, Config, PathMatch, Route};
-use crate::exchange::Exchange;
+use crate::exchange::{Exchange, bad_request};
 use crate::health::RouteState;
 use crate::hold::Restarts;
 use crate::metrics::Responses;
@@ -59,6 +59,12 @@ impl Table {
         // No site can take all connections from the others.
         let requests_max = connections_max - connections_max / 4;
         routes.into_iter().for_each(|route| table.add(route, requests_max, previous));
+
+        for ActiveRoute { route, .. } in previous.routes.iter().map(Arc::as_ref) {
+            if tracing::enabled!(tracing::Level::DEBUG) && table.successor(route).is_none() {
+                tracing::debug!(route = route.name, host = route.host, "removed a route");
+            }
+        }
         table
     }
 
@@ -66,10 +72,17 @@ impl Table {
         let earlier_counts = || previous.responses.get(&route.name).cloned().unwrap_or_default();
         let responses = self.responses.entry(route.name.clone()).or_insert_with(earlier_counts);
         let earlier = previous.successor(&route);
-        let restarts = earlier.as_ref().map(|it| it.restarts.after(&it.route, &route, now_ms()));
+        let restarts = earlier.as_ref().map(|old| old.restarts.after(&old.route, &route, now_ms()));
+        if earlier.as_ref().is_none_or(|old| old.route != route) {
+            log_route(&route);
+        }
 
-        let values =
-            |cookie| route.endpoints.iter().map(move |&it| crate::StickyCookie::value(cookie, it));
+        let values = |cookie| {
+            route
+                .endpoints
+                .iter()
+                .map(move |&endpoint| crate::StickyCookie::value(cookie, endpoint))
+        };
         let cookies = route.sticky.iter().flat_map(values).collect();
 
         for range in &route.proxy_protocol {
@@ -80,7 +93,7 @@ impl Table {
         self.by_identity.entry(identity(&route)).or_default().push(self.routes.len());
         self.routes.push(Arc::new(ActiveRoute {
             responses: Arc::clone(responses),
-            state: earlier.map(|it| Arc::clone(&it.state)).unwrap_or_default(),
+            state: earlier.map(|old| Arc::clone(&old.state)).unwrap_or_default(),
             restarts: restarts.unwrap_or_default(),
             requests_max: route.requests_max.unwrap_or(requests_max),
             cookies,
@@ -92,9 +105,10 @@ impl Table {
     /// Returns this table's version of a route.
     pub(crate) fn successor(&self, route: &Route) -> Option<Arc<ActiveRoute>> {
         let mut candidates =
-            self.by_identity.get(&identity(route))?.iter().map(|&it| &self.routes[it]);
-        let shape =
-            |it: &Route| (it.serves_http, it.serves_https, std::mem::discriminant(&it.path));
+            self.by_identity.get(&identity(route))?.iter().map(|&index| &self.routes[index]);
+        let shape = |route: &Route| {
+            (route.serves_http, route.serves_https, std::mem::discriminant(&route.path))
+        };
         candidates.find(|active| shape(&active.route) == shape(route)).cloned()
     }
 
@@ -110,13 +124,17 @@ impl Table {
         let host = exchange.host();
         let path = exchange.routed_path();
         let is_tls = exchange.origin.is_tls;
-        let index = self.router.find(&host, path, is_tls).ok_or(StatusCode::NOT_FOUND)?;
+        let Some(index) = self.router.find(&host, path, is_tls) else {
+            tracing::debug!("no route: {}", self.why_no_route(&host, path, is_tls));
+            return Err(StatusCode::NOT_FOUND);
+        };
         let active = &self.routes[index];
 
-        let other = path::lenient_reading(path).and_then(|it| self.router.find(&host, &it, is_tls));
+        let other =
+            path::lenient_reading(path).and_then(|path| self.router.find(&host, &path, is_tls));
         let differs = |other: usize| !has_same_guards(&self.routes[other].route, &active.route);
         if other.is_some_and(|other| differs(other) && self.routes[other].route.is_guarded()) {
-            return Err(StatusCode::BAD_REQUEST);
+            return Err(bad_request("a backend could read its path as that of a guarded route"));
         }
         if !exchange.has_odd_path() {
             return Ok(active);
@@ -124,12 +142,24 @@ impl Table {
 
         let prefix = self.free_prefix(&active.route, &host);
         if exchange.may_hide_parent_segment && prefix.as_deref() != Some("") {
-            return Err(StatusCode::BAD_REQUEST);
+            return Err(bad_request("a backend could read `..` in its path"));
         }
         drop(host);
         let original = exchange.head.uri.path();
         exchange.keeps_path = prefix.is_some_and(|prefix| original.starts_with(&prefix));
         Ok(active)
+    }
+
+    fn why_no_route(&self, host: &str, path: &str, is_tls: bool) -> String {
+        if self.router.find(host, path, !is_tls).is_some() {
+            let served = if is_tls { "HTTP" } else { "HTTPS" };
+            return format!("the route for this host and path serves only {served}");
+        }
+        let routes = self.router.routes_of(host).map(|index| &self.routes[index].route);
+        match &Vec::from_iter(routes.map(|route| route.path.text()))[..] {
+            [] => format!("none of the {} routes has the host {host}", self.routes.len()),
+            paths => format!("{host} has only the paths {paths:?}"),
+        }
     }
 
     /// Returns a route's prefix if no guard depends on the rest of the path, so that it does not
@@ -159,13 +189,29 @@ impl ActiveRoute {
         if let [only] = endpoints[..] {
             return Some(only);
         }
-        let named = cookie.and_then(|cookie| self.cookies.iter().position(|it| it == cookie));
+        let named = cookie.and_then(|cookie| self.cookies.iter().position(|value| value == cookie));
         let first = named.unwrap_or_else(|| self.turn.fetch_add(1, Ordering::Relaxed));
         let first = first.checked_rem(endpoints.len())?;
 
         let mut order = endpoints[first..].iter().chain(&endpoints[..first]);
         Some(*order.find(|address| !tried.contains(address)).unwrap_or(&endpoints[first]))
     }
+}
+
+/// Logs a new or changed route. Its steps are only named, since their settings may be secret.
+fn log_route(route: &Route) {
+    tracing::debug!(
+        route = route.name,
+        host = route.host,
+        path = route.path.text(),
+        http = route.serves_http,
+        https = route.serves_https,
+        backends = ?route.endpoints,
+        protocol = ?route.protocol,
+        steps = ?Vec::from_iter(route.middlewares.iter().map(Middleware::name)),
+        restarting = route.is_restarting,
+        "configured a route"
+    );
 }
 
 fn identity(route: &Route) -> Identity {

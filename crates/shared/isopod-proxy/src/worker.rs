@@ -208,6 +208,7 @@ async fn serve(mut channel: Channel, threads: usize) -> io::Result<()> {
             Message::Listen(port) => {
                 let tls = (port == Port::Https).then(|| proxy.tls());
                 let listener = Listener::from_socket(channel.take_descriptor()?.into(), tls)?;
+                tracing::debug!(?port, address = %listener.address(), "the proxy is listening");
                 match port {
                     Port::Metrics => listeners.spawn(Arc::clone(&proxy).serve_metrics(listener)),
                     Port::Http | Port::Https => listeners.spawn(Arc::clone(&proxy).serve(listener)),
@@ -236,13 +237,16 @@ async fn serve(mut channel: Channel, threads: usize) -> io::Result<()> {
 
     // The ports close first, so that the next worker can have them.
     listeners.shutdown().await;
-    tokio::time::timeout(DRAIN_TIMEOUT, proxy.drain()).await.ok();
+    if tokio::time::timeout(DRAIN_TIMEOUT, proxy.drain()).await.is_err() {
+        tracing::warn!("the proxy's old worker cuts off connections that are open after an hour");
+    }
     Ok(())
 }
 
 fn health_numbers(health: &Health) -> Vec<u64> {
     let flags = Limit::ALL.iter().map(|limit| health.limits.contains(limit).into());
-    let route = |it: &RouteHealth| [it.requests, it.errors, Fault::to_code(it.last_fault)];
+    let route =
+        |route: &RouteHealth| [route.requests, route.errors, Fault::to_code(route.last_fault)];
     flags.chain(health.routes.iter().flat_map(route)).collect()
 }
 

@@ -27,6 +27,7 @@ type Later<T> = Pin<Box<dyn Future<Output = T> + Send>>;
 
 impl Controller<'_> {
     pub(super) async fn answer(&mut self, call: ProxyCall, reply: oneshot::Sender<Answer>) {
+        // A caller that has gone needs no answer.
         match self.perform(call).await {
             Ok(report) => drop(tokio::spawn(async move {
                 reply.send(Answer::Status(Box::new(report.await))).ok();

@@ -137,6 +137,7 @@ impl<'a> Controller<'a> {
                     self.challenges = challenges;
                     self.update().await;
                     if self.is_reachable() {
+                        // The issuer may have given the order up.
                         done.send(()).ok();
                     }
                 }
@@ -156,8 +157,10 @@ impl<'a> Controller<'a> {
                     is_stale = self.refresh().await.is_err();
                 }
                 () = sleep_until(last_use + IDLE_TIMEOUT), if is_idle => {
+                    // After a failure, which is logged, the last list decides.
                     self.refresh().await.ok();
                     if self.containers.is_some() && self.plan.routes.is_empty() {
+                        tracing::debug!("the proxy ends: no container has a domain");
                         return End::Idle;
                     }
                     last_use = Instant::now();
@@ -171,9 +174,34 @@ impl<'a> Controller<'a> {
 
     /// Reads the containers again, and updates even if that fails.
     async fn refresh(&mut self) -> Result<()> {
-        let result = self.engine.containers().await.map(|list| self.containers = Some(list));
+        let result = self.engine.containers().await.map(|list| self.set_containers(list));
+        if let Err(error) = &result {
+            tracing::debug!("the proxy cannot list the containers: {error:#}");
+        }
         self.update().await;
         result.context("the proxy cannot list the containers")
+    }
+
+    /// Stores the list, and logs the containers that have changed. Their state explains why a route
+    /// has no backend.
+    fn set_containers(&mut self, list: Vec<Container>) {
+        let earlier = self.containers.as_deref().unwrap_or_default();
+        let is_news = |container: &&Container| {
+            tracing::enabled!(tracing::Level::DEBUG)
+                && !container.labels.is_empty()
+                && !earlier.contains(container)
+        };
+        for container in list.iter().filter(is_news) {
+            tracing::debug!(
+                container = %format_args!("{:.12}", container.id),
+                service = container.service,
+                address = container.address.map(tracing::field::display),
+                exposed = ?container.exposed,
+                "a container of the proxy {}",
+                container.describe_state()
+            );
+        }
+        self.containers = Some(list);
     }
 
     async fn check_files(&mut self) {

@@ -10,6 +10,7 @@ mod traefik;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 
+use isopod_client::api::apps::FORWARD_LABEL;
 use isopod_proxy::issuer::CertificateOptions;
 use isopod_proxy::settings::domain;
 use isopod_proxy::{Middleware, Route};
@@ -157,7 +158,8 @@ fn services(containers: &[Container]) -> Vec<Service<'_>> {
         // One that may not publish can still carry the service's name, and must not displace it.
         let rank = |it: &&Container| {
             let asks = it.labels.contains_key(own::DOMAIN) || traefik::is_enabled(&it.labels);
-            (asks, it.is_ready, it.created_s)
+            // While a service moves back, its visitors must go on reaching the other machine.
+            (asks, it.is_ready, it.labels.contains_key(FORWARD_LABEL), it.created_s)
         };
         let newest: &Container = ready.iter().copied().max_by_key(rank)?;
         let is_starting = ready.iter().any(|container| container.is_starting);
@@ -276,6 +278,19 @@ impl Plan {
 }
 
 impl Container {
+    /// Says whether it gets requests, and why not.
+    pub(crate) fn describe_state(&self) -> &'static str {
+        if self.is_standby {
+            "is on standby, and gets no new requests"
+        } else if self.is_ready {
+            "is ready for requests"
+        } else if self.is_starting {
+            "is starting, and gets no requests yet"
+        } else {
+            "is stopped or unhealthy, and gets no requests"
+        }
+    }
+
     fn only_port(&self) -> Option<u16> {
         self.exposed.first().copied().filter(|_| self.exposed.len() == 1)
     }

@@ -1,19 +1,23 @@
 //! The labels `isopod.proxy.KEY`, which compose makes of a service's `x-isopod`.
 
+use std::net::{IpAddr, SocketAddr};
+
+use isopod_client::api::apps::FORWARD_LABEL;
 use isopod_proxy::settings::{self, RouteSpec};
-use isopod_proxy::{PathMatch, Route};
+use isopod_proxy::{Middleware, PathMatch, Protocol, Route};
 
 use super::claims::Invitation;
 use super::{Plan, Service, Wish, owner_of};
-use crate::settings::DEFAULT_HTTPS_PORT;
+use crate::settings::{DEFAULT_HTTP_PORT, DEFAULT_HTTPS_PORT};
 
 pub(super) const PREFIX: &str = "isopod.proxy.";
 pub(super) const DOMAIN: &str = "isopod.proxy.domain";
 /// The starts of the keys that open a way to a container, or lend it the proxy's trust or files.
-const PUBLISHING_KEYS: [&str; 9] = [
+const PUBLISHING_KEYS: [&str; 10] = [
     "acme_",
     "certificate",
     "domain",
+    "forward_to",
     "proxy_protocol",
     "redirect_from",
     "redirect_to",
@@ -34,7 +38,7 @@ pub(super) fn add_routes(
     all: &[Service<'_>],
     https_port: u16,
 ) {
-    let labels = service.labels.iter();
+    let labels = service.labels.iter().filter(|(name, _)| *name != FORWARD_LABEL);
     let keys =
         labels.filter_map(|(name, value)| Some((name.strip_prefix(PREFIX)?, value.as_str())));
     if !service.labels.contains_key(DOMAIN) {
@@ -72,17 +76,43 @@ pub(super) fn add_routes(
                     options,
                 });
             }
-            if spec.is_faulty {
+            let new_home = service.labels.get(FORWARD_LABEL).map(|text| text.parse());
+            if matches!(new_home, Some(Err(_))) {
+                plan.report(service, format!("it is not served: {FORWARD_LABEL} is no IP address"));
+            }
+            if spec.is_faulty || matches!(new_home, Some(Err(_))) {
                 plan.refuse(service, route);
                 continue;
             }
             spec.options.apply(&mut route, target_port);
-            if spec.options.has_backend() {
-                add_backends(plan, service, all, spec, &mut route);
+            match new_home {
+                _ if !spec.options.has_backend() => {}
+                Some(Ok(address)) => forward(&mut route, address, spec.options.has_automatic_tls),
+                _ => add_backends(plan, service, all, spec, &mut route),
             }
             plan.add(service, route);
         }
     }
+}
+
+/// Leads a route to the proxy of the machine to which its service has moved.
+fn forward(route: &mut Route, address: IpAddr, has_tls: bool) {
+    let (protocol, port) = match has_tls {
+        true => (Protocol::Https, DEFAULT_HTTPS_PORT),
+        false => (Protocol::Http, DEFAULT_HTTP_PORT),
+    };
+    route.protocol = protocol;
+    route.endpoints = vec![SocketAddr::new(address, port)];
+    route.sticky = None;
+
+    // That proxy has the same route, and these must not happen twice. The guards that need the
+    // visitor's address stay, since it sees only this machine's.
+    route.middlewares.retain(|step| {
+        !matches!(
+            step,
+            Middleware::BasicAuth { .. } | Middleware::ForwardAuth(_) | Middleware::StripPrefix(_)
+        )
+    });
 }
 
 fn add_backends(

@@ -98,6 +98,24 @@ fn only_ready_replicas_with_the_labels_in_force_get_requests() {
 }
 
 #[test]
+fn a_service_that_has_moved_is_forwarded_until_it_is_ready_here_again() {
+    let labels = "x.domain=a.test; x.path=api; x.strip_prefix=true; x.allow=10.0.0.0/8";
+    let stopped = |number, more: &str| Container {
+        is_ready: false,
+        ..container("p/web", number, &format!("{labels}; {more}"))
+    };
+    let forwarder = stopped(2, "x.forward_to=192.0.2.9");
+
+    let forwarded = "a.test/api auto RedirectToHttps Allow 192.0.2.9:443";
+    check(&[forwarder.clone(), stopped(3, "")], &[forwarded]);
+    let served = "a.test/api auto RedirectToHttps Allow StripPrefix 172.18.0.3:80";
+    check(&[forwarder, container("p/web", 3, labels)], &[served]);
+    check(&[stopped(2, "x.forward_to=192.0.2.9; x.tls=off")], &["a.test/api Allow 192.0.2.9:80"]);
+    let problem = "p/web: it is not served: isopod.proxy.forward_to is no IP address";
+    check(&[stopped(2, "x.forward_to=b")], &["a.test/api auto Refuse", problem]);
+}
+
+#[test]
 fn traefiks_labels() {
     let shared = container(
         "p/tools",

@@ -254,13 +254,16 @@ async fn answer_challenge<S: Store>(
     let mut authorizations = order.authorizations();
     let Some(mut authorization) = authorizations.next().await.transpose()? else { return Ok(()) };
     if authorization.status != AuthorizationStatus::Pending {
+        tracing::debug!(host, status = ?authorization.status, "the CA asks for no challenge");
         return Ok(());
     }
 
-    let challenge = authorization.challenge(match proof {
+    let kind = match proof {
         Proof::Port(kind, _) => kind.clone(),
         Proof::Dns(..) => ChallengeType::Dns01,
-    });
+    };
+    tracing::debug!(host, ?kind, "answering a challenge");
+    let challenge = authorization.challenge(kind);
     let mut challenge =
         challenge.ok_or("the CA does not offer the challenge; see --acme-challenge")?;
     match proof {

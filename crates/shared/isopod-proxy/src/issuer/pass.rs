@@ -110,6 +110,7 @@ impl<'a, S: Store> Pass<'a, S> {
                 authority
             }
         };
+        tracing::debug!(host, "issuing a certificate from the private CA");
         match authority.issue(host, now_s) {
             Ok((chain, key)) => self.keep(&Issued::new(host, PRIVATE, chain, key)).await?,
             Err(error) => self.fail(host, chain(&*error).to_string()),
@@ -253,6 +254,7 @@ impl<'a, S: Store> Pass<'a, S> {
         lock(&self.state).penalize(key, directory, Penalty::Order, interrupted, (self.clock)());
         self.save_state().await?;
 
+        tracing::debug!(host, ca = directory, "ordering a certificate");
         let result = match acme::sign_in(self, options).await {
             Ok(session) => {
                 lock(&self.state).outages.remove(directory);
@@ -268,6 +270,7 @@ impl<'a, S: Store> Pass<'a, S> {
         let issued = match result {
             Ok((chain, key)) => Some(Issued::new(host, directory, chain, key)),
             Err(Failed { penalty, message }) => {
+                tracing::debug!(host, ca = directory, "the order has failed: {message}");
                 let mut state = lock(&self.state);
                 state.failures.extend(earlier.map(|failure| (key.to_owned(), failure)));
                 state.penalize(key, directory, penalty, message, (self.clock)());
@@ -304,6 +307,8 @@ impl<'a, S: Store> Pass<'a, S> {
         let failure =
             lock(&self.state).failure_of(&job.failure_key, &job.options.directory).cloned();
         let Some(failure) = failure.filter(|it| it.retry_s > (self.clock)()) else { return false };
+        let wait_s = failure.retry_s - (self.clock)();
+        tracing::debug!(host = job.host, wait_s, "the next order waits for the back-off");
         self.wake_at(failure.retry_s);
         self.fail(job.host, failure.to_string());
         true

@@ -80,6 +80,7 @@ pub fn listen(directory: &Path, name: &str) -> io::Result<UnixListener> {
     let path = short_path(&directory, name);
     let draft = format!("{path}.new");
 
+    // A crash may have left one. If it cannot be removed, binding reports that.
     std::fs::remove_file(&draft).ok();
     let listener = UnixListener::bind(&draft)?;
     std::fs::set_permissions(&draft, Permissions::from_mode(0o600))?;

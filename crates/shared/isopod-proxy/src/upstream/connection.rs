@@ -133,6 +133,7 @@ impl Connection {
         let (guard, response_end) = oneshot::channel();
         self.late_upload = Some(guard);
         let patience = async move {
+            // The guard sends nothing: it is dropped at the end of the response.
             response_end.await.ok();
             if status.is_success() {
                 tokio::time::sleep(LINGER).await;
@@ -140,7 +141,7 @@ impl Connection {
         };
         tokio::spawn(async move {
             tokio::select! {
-                // The server must learn that the body was cut off.
+                // The server must learn that the body was cut off, unless it has gone itself.
                 result = sender.send_rest() => if result.is_err() {
                     sender.stream.shutdown().await.ok();
                 },

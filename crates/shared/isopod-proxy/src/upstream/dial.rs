@@ -60,7 +60,9 @@ async fn connect(source: Option<IpAddr>, target: &Target) -> Result<Box<dyn Stre
     let socket = if address.is_ipv6() { TcpSocket::new_v6() } else { TcpSocket::new_v4() }?;
     if let Some(source) = source {
         // The address is missing until the node has its pod network.
-        socket.bind(SocketAddr::new(source, 0)).ok();
+        if let Err(error) = socket.bind(SocketAddr::new(source, 0)) {
+            tracing::debug!(%source, %error, "connecting without the usual source address");
+        }
     }
     let stream = socket.connect(address).await?;
     stream.set_nodelay(true)?;

@@ -57,7 +57,7 @@ pub(crate) struct Failure {
     pub(crate) progress: Progress,
 }
 
-/// The way that a failed request has come.
+/// The point that a failed request has reached, which decides whether it may be repeated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Progress {
     /// The endpoint has seen nothing, and the exchange still has its body.
@@ -74,7 +74,8 @@ enum Idle {
     Http2(http2::SendRequest<Body>),
 }
 
-struct Kept {
+/// An entry of the pool.
+struct Pooled {
     since: Instant,
     connection: Idle,
 }
@@ -83,7 +84,7 @@ struct Kept {
 #[derive(Default)]
 pub(crate) struct Pool {
     /// A task sweeps the map while it is not empty, and only that task removes keys.
-    kept: Mutex<BTreeMap<Target, Vec<Kept>>>,
+    kept: Mutex<BTreeMap<Target, Vec<Pooled>>>,
 }
 
 /// An HTTP/2 body that gives its connection back at its end.
@@ -154,7 +155,7 @@ impl Pool {
         }
         let list = kept.entry(target.clone()).or_default();
         if list.len() < KEPT_PER_ENDPOINT {
-            list.push(Kept { since: Instant::now(), connection });
+            list.push(Pooled { since: Instant::now(), connection });
         }
     }
 
@@ -162,7 +163,7 @@ impl Pool {
         loop {
             tokio::time::sleep(IDLE_TIMEOUT).await;
             let mut kept = lock(&self.kept);
-            kept.values_mut().for_each(|list| list.retain(Kept::is_fresh));
+            kept.values_mut().for_each(|list| list.retain(Pooled::is_fresh));
             kept.retain(|_, list| !list.is_empty());
             if kept.is_empty() {
                 return;
@@ -269,7 +270,7 @@ impl Failure {
     }
 }
 
-impl Kept {
+impl Pooled {
     fn is_fresh(&self) -> bool {
         self.since.elapsed() < IDLE_TIMEOUT
     }

@@ -55,7 +55,10 @@ fn a_wildcard_is_issued_through_a_command() {
         issue_and_renew_by_dns(&pebble, &format!("provider=command\ncommand={}", script.display()))
             .await;
         let calls = "present _acme-challenge.example.com.\ncleanup _acme-challenge.example.com.\n";
-        assert_eq!(std::fs::read_to_string(script.with_extension("log")).unwrap(), calls.repeat(4));
+        let log = std::fs::read_to_string(script.with_extension("log")).unwrap();
+        // Whatever its setting, pebble reuses one authorization in a hundred, and a renewal then
+        // needs no challenge.
+        assert!((2..=4).any(|challenges| log == calls.repeat(challenges)), "{log}");
     });
 }
 
