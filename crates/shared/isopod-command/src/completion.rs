@@ -52,6 +52,7 @@ fn bash(table: &Program) -> String {
         let names = command.lister.map_or(String::new(), |lister| {
             format!(" names=\"$({program} {lister} 2>/dev/null)\"")
         });
+        // Writing to a `String` cannot fail, here or below.
         let _ = writeln!(
             cases,
             "    {}) flags='{}' valued=' {} '{names};;",

@@ -17,6 +17,7 @@ impl Section<'_> {
     /// The block; descriptions begin in one column and are not wrapped.
     pub(crate) fn render(&self, out: &mut String) {
         let width = self.lines.iter().map(|(name, _)| name.len()).max().unwrap_or(0).max(11);
+        // Writing to a `String` cannot fail, here or below.
         let _ = writeln!(out, "\n{}:", self.title);
         for (name, text) in &self.lines {
             let _ = writeln!(out, "  {name:<width$} {text}");

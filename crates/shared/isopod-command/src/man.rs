@@ -80,6 +80,7 @@ impl Program {
 fn command_page(program: &str, path: &str, command: &Spec) -> String {
     let mut out = String::from(".SH SYNOPSIS\n");
     for form in command.usage.split('\n') {
+        // Writing to a `String` cannot fail, here or below.
         let _ = writeln!(out, "\\fB{}\\fR {}\n.br", escape(path), escape(form));
     }
     let description = format!("{}.\n\n{}", command.summary, command.details);

@@ -19,26 +19,9 @@ pub fn suggest<'a>(word: &str, candidates: impl IntoIterator<Item = &'a str>) ->
     prefixed.next().filter(|_| prefixed.next().is_none())
 }
 
-/// Counts insertions, deletions, substitutions and swaps of adjacent bytes, ignoring case.
+/// Counts insertions, deletions, substitutions and swaps of adjacent characters, ignoring case.
 fn distance(left: &str, right: &str) -> usize {
-    let left = left.to_ascii_lowercase();
-    let right = right.to_ascii_lowercase();
-    let left = left.as_bytes();
-    let right = right.as_bytes();
-    let mut rows = vec![(0..=right.len()).collect::<Vec<usize>>()];
-    for i in 0..left.len() {
-        let mut row = vec![i + 1];
-        for j in 0..right.len() {
-            let substitution = rows[i][j] + usize::from(left[i] != right[j]);
-            let mut best = substitution.min(rows[i][j + 1] + 1).min(row[j] + 1);
-            if i > 0 && j > 0 && left[i] == right[j - 1] && left[i - 1] == right[j] {
-                best = best.min(rows[i - 1][j - 1] + 1);
-            }
-            row.push(best);
-        }
-        rows.push(row);
-    }
-    rows[left.len()][right.len()]
+    strsim::osa_distance(&left.to_ascii_lowercase(), &right.to_ascii_lowercase())
 }
 
 #[cfg(test)]

@@ -115,27 +115,8 @@ pub fn closest<'a>(name: &str, candidates: impl IntoIterator<Item = &'a str>) ->
     let limit = if name.len() < 6 { 1 } else { 2 };
     let candidates =
         candidates.into_iter().filter(|other| other.len().abs_diff(name.len()) <= limit);
-    let scored = candidates.map(|other| (distance(name.as_bytes(), other.as_bytes()), other));
+    let scored = candidates.map(|other| (strsim::osa_distance(name, other), other));
     scored.filter(|(edits, _)| (1..=limit).contains(edits)).min().map(|(_, other)| other)
-}
-
-/// Counts insertions, deletions, substitutions and swaps of neighbours (optimal string alignment).
-fn distance(left: &[u8], right: &[u8]) -> usize {
-    let mut table = vec![vec![0; right.len() + 1]; left.len() + 1];
-    for i in 0..=left.len() {
-        for j in 0..=right.len() {
-            if i == 0 || j == 0 {
-                table[i][j] = i + j;
-                continue;
-            }
-            let substituted = table[i - 1][j - 1] + usize::from(left[i - 1] != right[j - 1]);
-            table[i][j] = substituted.min(table[i - 1][j] + 1).min(table[i][j - 1] + 1);
-            if i > 1 && j > 1 && left[i - 1] == right[j - 2] && left[i - 2] == right[j - 1] {
-                table[i][j] = table[i][j].min(table[i - 2][j - 2] + 1);
-            }
-        }
-    }
-    table[left.len()][right.len()]
 }
 
 #[cfg(test)]

@@ -125,6 +125,7 @@ async fn serve_udp(socket: Arc<UdpSocket>, handler: Arc<dyn Handler>, limit: usi
                 forwards.spawn(async move {
                     let _permit = room.acquire().await;
                     if let Some(reply) = perform(action, &query, &*handler, false).await {
+                        // A client that gets no reply asks again.
                         let _ = socket.send_to(&reply, client).await;
                     }
                 });
@@ -145,6 +146,7 @@ async fn serve_tcp(listener: TcpListener, handler: Arc<dyn Handler>, limit: usiz
         while connections.try_join_next().is_some() {}
         let handler = Arc::clone(&handler);
         connections.spawn(async move {
+            // An error ends only this client's connection.
             let _ = serve_connection(stream, &*handler).await;
             drop(permit);
         });

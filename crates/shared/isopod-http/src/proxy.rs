@@ -18,17 +18,7 @@ pub struct Cidr {
 impl Cidr {
     /// Whether an address is within the network.
     pub fn contains(&self, address: IpAddr) -> bool {
-        match (self.address, address) {
-            (IpAddr::V4(network), IpAddr::V4(address)) => {
-                let shift = 32 - u32::from(self.length);
-                (u64::from(network.to_bits()) >> shift) == (u64::from(address.to_bits()) >> shift)
-            }
-            (IpAddr::V6(network), IpAddr::V6(address)) => {
-                let mask = u128::MAX.checked_shl(128 - u32::from(self.length)).unwrap_or(0);
-                (network.to_bits() & mask) == (address.to_bits() & mask)
-            }
-            _ => false,
-        }
+        isopod_base::Cidr::new(self.address, self.length).is_some_and(|cidr| cidr.contains(address))
     }
 }
 
@@ -36,14 +26,8 @@ impl FromStr for Cidr {
     type Err = ();
 
     fn from_str(text: &str) -> Result<Self, ()> {
-        let (address, length) = text.split_once('/').ok_or(())?;
-        let address: IpAddr = address.parse().map_err(drop)?;
-        let length: u8 = length.parse().map_err(drop)?;
-        let most = if address.is_ipv4() { 32 } else { 128 };
-        if length > most {
-            return Err(());
-        }
-        Ok(Self { address, length })
+        let cidr: isopod_base::Cidr = text.parse().map_err(drop)?;
+        Ok(Self { address: cidr.address(), length: cidr.length() })
     }
 }
 

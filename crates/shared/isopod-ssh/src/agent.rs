@@ -42,6 +42,7 @@ impl Forwarding {
 
         reply.accept().await;
         tokio::spawn(async move {
+            // An error ends the forwarding like a close, which both sides see.
             tokio::io::copy_bidirectional(&mut channel.into_stream(), &mut agent).await.ok();
         });
     }

@@ -153,6 +153,7 @@ impl Session {
                 }
             };
             if until == Until::Exited {
+                // The server may have closed the channel first.
                 writer.close().await.ok();
             }
             status
@@ -166,6 +167,7 @@ async fn send(writer: &ChannelWriteHalf<Msg>, input: &mut dyn Read) -> io::Resul
     loop {
         let length = input.read(&mut chunk)?;
         if length == 0 || writer.data_bytes(chunk[..length].to_vec()).await.is_err() {
+            // If the channel is closed, the command's status is what counts.
             writer.eof().await.ok();
             return Ok(());
         }

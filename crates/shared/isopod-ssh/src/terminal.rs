@@ -26,6 +26,7 @@ impl RawMode {
 
 impl Drop for RawMode {
     fn drop(&mut self) {
+        // This fails if the terminal is gone, and then nothing needs restoring.
         termios::tcsetattr(io::stdin(), OptionalActions::Drain, &self.0).ok();
     }
 }
@@ -49,6 +50,7 @@ impl Session {
             let mut print = |stream, bytes: &[u8]| {
                 let out: &mut dyn Write =
                     if stream == Stream::Stdout { &mut io::stdout() } else { &mut io::stderr() };
+                // The session goes on even if local output is closed.
                 out.write_all(bytes).and_then(|()| out.flush()).ok();
             };
             tokio::select! {

@@ -72,6 +72,7 @@ async fn read(
                 let (sender, input) = mpsc::channel(QUEUE_FRAMES);
                 inputs.insert(id, sender);
                 frames.send(Frame::Reply(id)).await.ok()?;
+                // If nobody accepts streams any more, the new one is dropped.
                 let _ =
                     announce.send((headers, Stream { input, output: Output { id, frames } })).await;
             }
@@ -79,6 +80,7 @@ async fn read(
             (HEADERS, _) => drop(spdy_headers::decode(&mut zlib, &body)?),
             (..0x8000_0000, _) if !body.is_empty() => {
                 if let Some(input) = inputs.get(&id) {
+                    // Data for a stream whose reader has gone is discarded.
                     let _ = input.send(body).await;
                 }
             }

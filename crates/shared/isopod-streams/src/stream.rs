@@ -75,5 +75,6 @@ pub(crate) async fn drive(reader: impl Future, writer: impl Future) {
         _ = &mut reader => return,
         _ = writer => {}
     }
+    // Give the peer a moment to close its side. The result no longer matters.
     let _ = tokio::time::timeout(LINGER, reader).await;
 }

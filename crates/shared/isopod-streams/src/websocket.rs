@@ -46,6 +46,7 @@ pub async fn channels(connection: Connection, role: Role, count: u8) -> Vec<Stre
                 [CLOSE_CHANNEL, id] => drop(inputs.get_mut(usize::from(id)).and_then(Option::take)),
                 [id, _, ..] => {
                     if let Some(Some(input)) = inputs.get(usize::from(id)) {
+                        // Data for a stream whose reader has gone is discarded.
                         let _ = input.send(data.slice(1..)).await;
                     }
                 }

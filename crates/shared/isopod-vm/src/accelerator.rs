@@ -94,6 +94,7 @@ fn kvm_works() -> bool {
         return works;
     }
     let Some(works) = probe(&directory) else { return false };
+    // Without the cache, the next start probes again.
     files::replace_volatile(&cache, record(works).as_bytes(), 0o600).ok();
     works
 }
@@ -135,6 +136,7 @@ fn run_probe(bios: &Path, accelerator: &str) -> Option<bool> {
         }
         std::thread::sleep(Duration::from_millis(5));
     };
+    // These fail only if the probe has already exited or been reaped.
     child.kill().ok();
     child.wait().ok();
     verdict

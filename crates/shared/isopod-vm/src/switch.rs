@@ -40,6 +40,7 @@ impl Switch {
     /// Creates the switch's socket, replacing an earlier one.
     pub fn bind(directory: &Path) -> Result<Self, Error> {
         let path = directory.join("switch");
+        // There is usually no earlier socket. If one stays, `bind` reports that.
         std::fs::remove_file(&path).ok();
         let socket = UnixDatagram::bind(&path).and_then(|socket| {
             socket.set_read_timeout(Some(IDLE_TIMEOUT))?;
@@ -95,6 +96,7 @@ impl Switch {
         let Some(sender) = self.senders.remove(&to).or_else(new_sender) else { return };
         let result = sender.send_to(&self.buffer[..length], &to);
         let is_stalled = result.is_err_and(|error| error.kind() == ErrorKind::WouldBlock);
+        // The mode only decides whether the next frame waits for a slow port.
         sender.set_nonblocking(is_stalled).ok();
         self.senders.insert(to, sender);
     }
