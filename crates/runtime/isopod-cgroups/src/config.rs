@@ -13,33 +13,34 @@ use crate::systemd::Unit;
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Driver {
-    /// Directories are made directly.
+    /// The directories are created directly.
     #[default]
     Cgroupfs,
     /// systemd is asked for a transient unit.
     Systemd,
 }
 
-/// The groups of a new container.
+/// The settings for a new container's cgroups.
 #[derive(Debug, Clone, Copy)]
 pub struct Config<'a> {
-    /// The container.
+    /// The container's ID.
     pub id: &'a str,
-    /// `linux.cgroupsPath`: for [`Driver::Cgroupfs`] a path, from the root of the mounts if
-    /// absolute, else from the group of this process; for [`Driver::Systemd`]
-    /// `slice:prefix:name`. Absent or empty: made from `id`.
+    /// `linux.cgroupsPath`, or `None` or empty for a default derived from `id`.
+    ///
+    /// For [`Driver::Cgroupfs`], an absolute path starts at the mount's root, and a relative one at
+    /// this process's cgroup. For [`Driver::Systemd`] it is `slice:prefix:name`.
     pub path: Option<&'a str>,
     /// `linux.resources`.
     pub resources: &'a LinuxResources,
     /// The driver that creates the groups.
     pub driver: Driver,
-    /// Whether missing permission is no error as long as no limit was asked for.
+    /// Whether to tolerate permission errors, as long as no limit is requested.
     pub rootless: bool,
     /// The host user to whom a version 2 group is delegated, for a container with a user
     /// namespace, a cgroup namespace and a writable cgroup mount.
     pub owner: Option<u32>,
-    /// Further properties of the systemd unit, as `(name, value)` with the value in the
-    /// syntax of GVariant text, from the annotations `org.systemd.property.NAME`.
+    /// Additional properties of the systemd unit, from the annotations `org.systemd.property.NAME`.
+    /// The values are in GVariant's text format.
     pub properties: &'a [(String, String)],
 }
 
@@ -54,13 +55,13 @@ pub struct Paths {
     /// The systemd unit that they belong to.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unit: Option<Unit>,
-    /// Whether missing permission is no error.
+    /// Whether to tolerate permission errors.
     #[serde(default)]
     pub rootless: bool,
 }
 
 impl Paths {
-    /// The directory of a controller's group; the version 2 group serves them all.
+    /// Returns the directory of a controller's cgroup. On cgroup v2, all controllers share one.
     pub fn of(&self, controller: &str) -> Option<&Path> {
         match self.mode {
             Mode::V2 => self.groups.get(""),
@@ -69,11 +70,13 @@ impl Paths {
         .map(PathBuf::as_path)
     }
 
+    /// Computes the directories of a new container's cgroups.
     pub(crate) fn plan(hierarchy: &Hierarchy, config: &Config<'_>) -> Result<Self> {
         let given = config.path.unwrap_or("");
         if given.contains('\0') {
             return Err(Error::InvalidPath { path: given.to_owned(), reason: "contains NUL" });
         }
+
         let (unit, path) = match config.driver {
             Driver::Systemd => {
                 let unit = Unit::parse(given, config.id, config.rootless)?;
@@ -83,16 +86,19 @@ impl Paths {
             Driver::Cgroupfs if given.is_empty() => (None, PathBuf::from(config.id)),
             Driver::Cgroupfs => (None, PathBuf::from(given)),
         };
+
         let mut groups = BTreeMap::new();
         for mount in hierarchy.v1_mounts() {
             for controller in &mount.controllers {
                 groups.insert(controller.clone(), mount.directory(&path));
             }
         }
-        if let Some(v2) = hierarchy.v2().filter(|_| v2_is_wanted(hierarchy, config.resources)) {
+        if let Some(v2) = hierarchy.v2().filter(|_| needs_v2(hierarchy, config.resources)) {
             groups.insert(String::new(), v2.directory(&path));
         }
         let planned = Self { mode: hierarchy.mode(), groups, unit, rootless: config.rootless };
+
+        // Limiting, freezing or deleting the root would affect the whole host.
         if planned.groups.values().any(|dir| is_a_mountpoint(hierarchy, dir)) {
             return Err(Error::InvalidPath {
                 path: given.to_owned(),
@@ -103,9 +109,9 @@ impl Paths {
     }
 }
 
-/// Beside version 1 hierarchies the version 2 tree is entered only for a controller that is
-/// nowhere else: it would cost each container a directory for nothing.
-fn v2_is_wanted(hierarchy: &Hierarchy, resources: &LinuxResources) -> bool {
+/// Returns whether the container gets a v2 cgroup. In hybrid mode it does only for a controller
+/// that has no v1 hierarchy, because the directory would otherwise cost time for nothing.
+fn needs_v2(hierarchy: &Hierarchy, resources: &LinuxResources) -> bool {
     let only_there = |controller| hierarchy.v1_mount(controller).is_none();
     match hierarchy.mode() {
         Mode::V1 => false,

@@ -1,4 +1,4 @@
-//! Which devices a container may open or make: rules, and how the two versions enforce them.
+//! Device rules: which devices a container may open or create.
 
 mod program;
 mod rules;
@@ -8,8 +8,8 @@ use isopod_oci::runtime::LinuxDeviceCgroup;
 pub(crate) use program::Program;
 pub(crate) use rules::{Access, Kind, Rules};
 
-/// The rules that every container gets after its own: it may make any device node, and use
-/// the harmless devices of the specification, pseudo-terminals and its console.
+/// Returns the rules that follow every container's own. It may create any device node, and use the
+/// default devices of `config-linux.md`, PTYs and its console.
 pub(crate) fn default_rules() -> impl Iterator<Item = LinuxDeviceCgroup> {
     const MAKE: &str = "m";
     const ALL: &str = "rwm";
@@ -38,16 +38,20 @@ pub(crate) fn default_rules() -> impl Iterator<Item = LinuxDeviceCgroup> {
     })
 }
 
-/// Inode number of the first user namespace (`PROC_USER_INIT_INO` of `linux/proc_ns.h`).
-const FIRST_USER_NAMESPACE: u64 = 0xEFFF_FFFD;
+/// The inode number of the initial user namespace (`PROC_USER_INIT_INO` in `linux/proc_ns.h`).
+const INITIAL_USER_NAMESPACE: u64 = 0xEFFF_FFFD;
 
-/// Whether this process is in a user namespace other than the first one: then it has no rights
-/// over groups that were not given to it, and cannot set device rules.
+/// Returns whether this process is in a user namespace other than the initial one.
+///
+/// It can then change only the cgroups that were delegated to it, and cannot set device rules.
 pub fn in_user_namespace() -> bool {
-    if rustix::fs::stat("/proc/self/ns/user").is_ok_and(|it| it.st_ino == FIRST_USER_NAMESPACE) {
+    if rustix::fs::stat("/proc/self/ns/user")
+        .is_ok_and(|stat| stat.st_ino == INITIAL_USER_NAMESPACE)
+    {
         return false;
     }
-    // One that has all ids of the first one has the same rights over files.
+
+    // A namespace that maps every ID to itself has the same access to files as the initial one.
     std::fs::read_to_string("/proc/self/uid_map").is_ok_and(|map| {
         let fields: Vec<&str> = map.split_ascii_whitespace().collect();
         fields != ["0", "0", "4294967295"]
@@ -60,7 +64,7 @@ pub(crate) fn uid_outside() -> u32 {
     outside(&map, rustix::process::geteuid().as_raw())
 }
 
-/// Lines hold the first id inside, the first outside, and how many there are.
+/// Translates `id` through a `uid_map`, whose lines are `INSIDE OUTSIDE COUNT`.
 fn outside(map: &str, id: u32) -> u32 {
     let find = |line: &str| {
         let mut numbers = line.split_ascii_whitespace().map(|number| number.parse::<u32>().ok());

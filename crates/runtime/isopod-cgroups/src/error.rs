@@ -1,4 +1,4 @@
-//! Errors of control groups. Each describes one level.
+//! The errors of cgroup operations.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -48,7 +48,7 @@ pub enum Error {
     /// No control group file system is mounted.
     #[error("no control group file system is mounted (looked in /proc/self/mountinfo)")]
     NotMounted,
-    /// A group could not be made.
+    /// A cgroup could not be created.
     #[error("creating control group {path}")]
     Create {
         /// The group's directory.
@@ -86,7 +86,7 @@ pub enum Error {
         #[source]
         source: io::Error,
     },
-    /// A limit was asked for that no mounted controller can hold.
+    /// A requested limit needs a controller that is not available.
     #[error(
         "cannot set {controller} limit: the {controller} controller is not available to this container"
     )]
@@ -97,14 +97,14 @@ pub enum Error {
     /// The `devices` controller is needed to confine the container.
     #[error("the devices controller is not mounted, so device access could not be confined")]
     DevicesMissing,
-    /// A limit was asked for although the groups could not be made for want of permission.
+    /// A limit was requested, but the caller may not create the cgroups.
     #[error("rootless needs no limits + no cgrouppath when no permission is granted for cgroups")]
     RootlessLimits {
         /// The error from creating the groups.
         #[source]
         source: Box<Error>,
     },
-    /// A value of the resources makes no sense.
+    /// A value in `linux.resources` is invalid.
     #[error("{field}: {value:?} is not valid, expected {expected}")]
     InvalidValue {
         /// The field, as in `linux.resources`.
@@ -114,7 +114,7 @@ pub enum Error {
         /// The accepted values.
         expected: String,
     },
-    /// `cgroupsPath` or the path of a sub-group makes no sense.
+    /// `cgroupsPath` or the path of a sub-cgroup is invalid.
     #[error("invalid cgroup path {path:?}: {reason}")]
     InvalidPath {
         /// The path as given.
@@ -122,7 +122,7 @@ pub enum Error {
         /// The reason for the refusal.
         reason: &'static str,
     },
-    /// `unified` was asked for where version 1 is mounted.
+    /// `unified` is set on a host with cgroup v1.
     #[error("invalid configuration: cannot use unified on cgroup v1")]
     UnifiedOnV1,
     /// A file of `unified` belongs to a controller that is missing.
@@ -133,7 +133,7 @@ pub enum Error {
         /// The controller.
         controller: String,
     },
-    /// The group was there before and holds processes of somebody else.
+    /// The cgroup already exists, and has processes.
     #[error("container's cgroup is not empty: {count} process(es) found in {path}")]
     NotEmpty {
         /// The group's directory.
@@ -141,7 +141,7 @@ pub enum Error {
         /// The number of processes.
         count: usize,
     },
-    /// The group was there before and is frozen.
+    /// The cgroup already exists, and is frozen.
     #[error("container's cgroup unexpectedly frozen: {path}")]
     Frozen {
         /// The group's directory.
@@ -155,17 +155,17 @@ pub enum Error {
         /// Content of `cgroup.type`.
         kind: String,
     },
-    /// A memory limit below what the container uses now.
+    /// The new memory limit is below the container's current usage.
     #[error("unable to set memory limit to {limit} (current usage: {usage}, peak usage: {peak})")]
     MemoryInUse {
-        /// The limit asked for.
+        /// The requested limit.
         limit: i64,
         /// Bytes in use.
         usage: u64,
-        /// Most bytes ever in use.
+        /// The peak usage in bytes.
         peak: u64,
     },
-    /// The device rules in force are not those asked for.
+    /// The device rules that were read back differ from those that were written.
     #[error("{path}: the device rules in force are not those asked for")]
     DevicesMismatch {
         /// The group's directory.
@@ -180,7 +180,7 @@ pub enum Error {
         #[source]
         source: io::Error,
     },
-    /// The freezer did not reach the state asked for.
+    /// The cgroup did not freeze in time.
     #[error("unable to freeze {path} within {tries} attempts")]
     Freeze {
         /// The group's directory.
@@ -200,7 +200,7 @@ pub enum Error {
     /// The container has no freezer.
     #[error("cannot toggle freezer: cgroups not configured for container")]
     NoFreezer,
-    /// systemd did not do what was asked.
+    /// A request to systemd failed.
     #[error("systemd cgroup driver")]
     Systemd(#[from] systemd::Error),
 }
@@ -222,7 +222,7 @@ impl Error {
         }
     }
 
-    /// The error number behind this error, if the kernel gave one.
+    /// Returns the kernel's error number, if there is one.
     pub fn raw_os_error(&self) -> Option<i32> {
         match self {
             Self::Read { source, .. }
@@ -236,11 +236,13 @@ impl Error {
         }
     }
 
-    /// Whether the kernel refused for want of permission (read-only mounts included).
+    /// Returns whether permission was denied, or the mount is read-only.
     pub(crate) fn is_permission(&self) -> bool {
         use rustix::io::Errno;
         self.raw_os_error().is_some_and(|code| {
-            [Errno::PERM, Errno::ACCESS, Errno::ROFS].iter().any(|e| e.raw_os_error() == code)
+            [Errno::PERM, Errno::ACCESS, Errno::ROFS]
+                .iter()
+                .any(|errno| errno.raw_os_error() == code)
         })
     }
 

@@ -1,4 +1,4 @@
-//! Stopping and continuing all processes of a container at once, and signalling them all.
+//! Freezing, thawing and signalling all of a container's processes.
 
 use std::time::{Duration, Instant};
 
@@ -21,14 +21,14 @@ const FREEZE_TRIES: u32 = 1000;
 /// Whether a container's processes run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum FreezerState {
-    /// They run.
+    /// The processes run.
     Thawed,
-    /// None of them runs.
+    /// The processes are frozen.
     Frozen,
 }
 
 impl Manager {
-    /// Stops every process of the container, and returns when none runs any more.
+    /// Freezes every process of the container, and waits until all have stopped.
     pub fn freeze(&self) -> Result<()> {
         let group = self.freezer().ok_or(Error::NoFreezer)?;
         match self.mode() {
@@ -46,27 +46,29 @@ impl Manager {
         }
     }
 
-    /// Whether the container's processes run. Where there is no freezer, they do.
+    /// Returns the freezer's state. A container without a freezer counts as thawed.
     pub fn freezer_state(&self) -> Result<FreezerState> {
         let Some(group) = self.freezer() else { return Ok(FreezerState::Thawed) };
         let frozen = match self.mode() {
             Mode::V2 => {
                 group.read_optional("cgroup.freeze")?.is_some_and(|text| text.trim() == "1")
             }
-            Mode::V1 | Mode::Hybrid => state_v1(group)?,
+            Mode::V1 | Mode::Hybrid => is_frozen_v1(group)?,
         };
         Ok(if frozen { FreezerState::Frozen } else { FreezerState::Thawed })
     }
 
-    /// Signals every process in the container's groups and those below them. On version 2
-    /// `SIGKILL` is one write to `cgroup.kill`; otherwise the container is frozen meanwhile, so
-    /// that none escapes by forking.
+    /// Signals every process in the container's cgroups and their descendants.
     ///
-    /// Groups that were only planned are left alone: they may be somebody else's.
+    /// On cgroup v2, `SIGKILL` is one write to `cgroup.kill`. Otherwise the container is frozen
+    /// meanwhile, so that no process escapes by forking.
+    ///
+    /// Cgroups that were only planned are left alone, because they may belong to another container.
     pub fn kill_all(&self, signal: Signal) -> Result<()> {
         if !self.is_made() {
             return Ok(());
         }
+
         if signal == Signal::KILL {
             let tree = self.group("").filter(|_| self.mode() == Mode::V2).or(self.hybrid_tree());
             match tree.map(|group| group.write("cgroup.kill", "1")) {
@@ -77,10 +79,14 @@ impl Manager {
                 Some(Err(_)) | None => {}
             }
         }
+
+        // If freezing fails, signalling the processes that can be listed is still better than
+        // nothing.
         let was_frozen = self.freezer_state().is_ok_and(|state| state == FreezerState::Frozen);
         let frozen = was_frozen || self.freeze().is_ok();
         let result = self.signal_each(signal);
-        // A frozen process dies only when thawed, so SIGKILL thaws what was paused too.
+
+        // On cgroup v1 a frozen process dies only once thawed, so `SIGKILL` also ends a pause.
         if frozen && (!was_frozen || signal == Signal::KILL) {
             match self.thaw() {
                 Err(error) if error.is(Errno::NOENT) || error.is(Errno::NODEV) => {}
@@ -112,14 +118,16 @@ impl Manager {
     }
 }
 
-fn state_v1(group: &Group) -> Result<bool> {
-    // A group reads FREEZING while some of its processes still run. Whoever froze it is
-    // still at work, or was killed at it.
+fn is_frozen_v1(group: &Group) -> Result<bool> {
+    // `FREEZING` counts as frozen: another caller is still freezing the group, or was killed while
+    // it did.
     Ok(group.read_optional("freezer.state")?.is_some_and(|text| text.trim() != "THAWED"))
 }
 
-/// A version 1 group may stay half frozen while processes are born into it, and no retry
-/// helps then; thawing it now and again does.
+/// Freezes a v1 cgroup.
+///
+/// A group can stay in `FREEZING` while its processes fork. Retrying alone does not help, but
+/// thawing it from time to time does.
 fn freeze_v1(group: &Group) -> Result<()> {
     let attempt = || -> Result<()> {
         // On a busy host, a process that is exiting can outlast that many attempts.
@@ -143,15 +151,18 @@ fn freeze_v1(group: &Group) -> Result<()> {
         }
         Err(Error::Freeze { path: group.path().to_owned(), tries: try_number })
     };
+
     attempt().inspect_err(|_| {
-        // Half frozen is worse than not at all.
-        let _failed_anyway = group.write("freezer.state", "THAWED");
+        // Half frozen is worse than thawed. The first error is the one to report.
+        let _ = group.write("freezer.state", "THAWED");
     })
 }
 
+/// Freezes a v2 cgroup, and waits until `cgroup.events` confirms it.
 fn freeze_v2(group: &Group) -> Result<()> {
     const EVENTS: &str = "cgroup.events";
     group.write("cgroup.freeze", "1")?;
+
     let path = group.path().join(EVENTS);
     let events = rustix::fs::open(&path, OFlags::RDONLY | OFlags::CLOEXEC, FileMode::empty())
         .map_err(|errno| Error::read(&path, errno))?;
@@ -163,12 +174,15 @@ fn freeze_v2(group: &Group) -> Result<()> {
         if text[..length].split(|b| *b == b'\n').any(|line| line == b"frozen 1") {
             return Ok(());
         }
+
         let left = deadline.saturating_duration_since(Instant::now());
         if left.is_zero() {
-            let _failed_anyway = group.write("cgroup.freeze", "0");
+            // Do not leave it half frozen. The timeout is the error to report.
+            let _ = group.write("cgroup.freeze", "0");
             return Err(Error::Freeze { path: group.path().to_owned(), tries: 1 });
         }
-        // The file becomes "exceptional" when one of its values has changed since the read.
+
+        // The file reports `POLLPRI` when a value has changed since the last read.
         let timeout = Timespec::try_from(left).expect("seconds fit");
         let mut waited = [PollFd::new(&events, PollFlags::PRI)];
         match rustix::event::poll(&mut waited, Some(&timeout)) {

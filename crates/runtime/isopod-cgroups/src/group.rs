@@ -1,7 +1,7 @@
-//! One group: a directory of a control group file system, and its files.
+//! One cgroup's directory and its files.
 //!
-//! Every write error names file and value. Files are opened by their full path: one system call
-//! less than by a directory descriptor where a group has one or two files to write.
+//! Files are opened by their full path. Most groups have only one or two files to write, so a
+//! directory descriptor would cost an extra system call.
 
 use std::io;
 use std::os::fd::OwnedFd;
@@ -12,7 +12,7 @@ use rustix::io::Errno;
 
 use crate::error::{Error, Result};
 
-/// Files of a group are small; what is larger is not one of them.
+/// The size of the largest file that is read.
 const FILE_LIMIT_BYTES: usize = 16 << 20;
 
 /// The directory of a group.
@@ -30,7 +30,7 @@ impl Group {
         &self.path
     }
 
-    /// Makes the directory and its missing parents; appends to `made` what was not there.
+    /// Creates the directory and its missing parents, and appends the new ones to `made`.
     pub(crate) fn create(&self, made: &mut Vec<PathBuf>) -> Result<()> {
         make_directory(&self.path, made)
             .map_err(|errno| Error::Create { path: self.path.clone(), source: errno.into() })
@@ -44,7 +44,7 @@ impl Group {
         rustix::fs::access(self.path.join(file), rustix::fs::Access::EXISTS).is_ok()
     }
 
-    /// Writes one value with one write.
+    /// Writes one value with a single `write(2)`.
     pub(crate) fn write(&self, file: &str, value: &str) -> Result<()> {
         self.open_writable(file)
             .and_then(|fd| write_value(&fd, value))
@@ -83,6 +83,7 @@ impl Group {
         let path = self.path.join(file);
         let fd = rustix::fs::open(&path, OFlags::RDONLY | OFlags::CLOEXEC, Mode::empty())
             .map_err(|errno| Error::read(&path, errno))?;
+
         let mut text = Vec::with_capacity(4096);
         loop {
             match rustix::io::read(&fd, rustix::buffer::spare_capacity(&mut text)) {
@@ -95,11 +96,12 @@ impl Group {
                 Err(errno) => return Err(Error::read(&path, errno)),
             }
         }
+
         String::from_utf8(text)
             .map_err(|_| Error::read(&path, io::Error::from(io::ErrorKind::InvalidData)))
     }
 
-    /// As [`Group::read`], with nothing for a file that this kernel or group does not have.
+    /// Like [`Group::read`], but returns `None` for a file that this kernel or group lacks.
     pub(crate) fn read_optional(&self, file: &str) -> Result<Option<String>> {
         match self.read(file) {
             Ok(text) => Ok(Some(text)),
@@ -114,7 +116,7 @@ impl Group {
         }
     }
 
-    /// A file of one number; `max` is the largest one, and what is below zero counts as zero.
+    /// Reads a file with one number. `max` becomes `u64::MAX`, and a negative number zero.
     pub(crate) fn read_u64(&self, file: &str) -> Result<u64> {
         let text = self.read(file)?;
         parse_u64(text.trim()).ok_or_else(|| self.content(file, text.trim(), "a number"))
@@ -128,12 +130,13 @@ impl Group {
         }
     }
 
-    /// The value of `key` in a file of `KEY VALUE` lines.
+    /// Reads the value of `key` in a file of `KEY VALUE` lines.
     pub(crate) fn read_key(&self, file: &str, key: &str) -> Result<Option<u64>> {
         let Some(text) = self.read_optional(file)? else { return Ok(None) };
         Ok(flat_keyed(&text).find(|(name, _)| *name == key).map(|(_, value)| value))
     }
 
+    /// Returns the error for a file with unexpected content.
     pub(crate) fn content(&self, file: &str, content: &str, expected: &'static str) -> Error {
         Error::Content {
             path: self.path.join(file),
@@ -143,7 +146,7 @@ impl Group {
     }
 }
 
-/// The pairs of a file of `KEY VALUE` lines; lines of another form are passed over.
+/// Iterates over the `KEY VALUE` lines of a file, and skips any others.
 pub(crate) fn flat_keyed(text: &str) -> impl Iterator<Item = (&str, u64)> {
     text.lines().filter_map(|line| {
         let (key, value) = line.split_once(' ')?;

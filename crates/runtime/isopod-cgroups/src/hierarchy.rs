@@ -1,7 +1,7 @@
-//! Which control group file systems are mounted where, and where in them this process is.
+//! The mounted cgroup hierarchies, and this process's place in them.
 //!
-//! Pure text in, values out, except for [`Hierarchy::detect`], which reads the three files of
-//! `/proc` and `/sys` that are needed. It knows nothing of containers.
+//! Only [`Hierarchy::detect`] and [`Hierarchy::delegated_controllers`] look at the host. The rest
+//! parses text, and knows nothing of containers.
 
 use std::io::{self, Read as _};
 use std::os::unix::ffi::OsStringExt as _;
@@ -93,10 +93,10 @@ pub struct ParseError {
 }
 
 impl Hierarchy {
-    /// Looks at the machine.
+    /// Detects the host's hierarchies.
     ///
-    /// A version 2 tree at `/sys/fs/cgroup` answers without a look at the mount table, which
-    /// is long on a machine with many containers.
+    /// If `/sys/fs/cgroup` is a v2 tree, the mount table is not read. It is long on a host with
+    /// many containers.
     pub fn detect() -> Result<Self> {
         let own = read("/proc/self/cgroup")?;
         if rustix::fs::statfs(DEFAULT_ROOT)
@@ -113,13 +113,15 @@ impl Hierarchy {
                 }),
             });
         }
+
         Self::parse(&read("/proc/self/mountinfo")?, &own)?.ok_or(Error::NotMounted)
     }
 
-    /// Reads the text of `/proc/self/mountinfo` and of `/proc/self/cgroup`; nothing if no
-    /// control group is mounted.
+    /// Parses `/proc/self/mountinfo` and `/proc/self/cgroup`. Returns `None` if no cgroup file
+    /// system is mounted.
     pub fn parse(mountinfo: &[u8], cgroup: &[u8]) -> Result<Option<Self>, ParseError> {
         let own = parse_membership(cgroup)?;
+
         let mut v1: Vec<V1Mount> = Vec::new();
         let mut v2: Option<V2Mount> = None;
         for (index, line) in mountinfo.split(|b| *b == b'\n').enumerate() {
@@ -140,9 +142,12 @@ impl Hierarchy {
                 _ => {}
             }
         }
+
+        // A named hierarchy such as `name=systemd` has no controller, so it does not make a host
+        // v1.
         let controlled =
-            v1.iter().any(|m| m.controllers.iter().any(|name| !name.starts_with("name=")));
-        let unified = v2.as_ref().is_some_and(|m| m.mountpoint == Path::new(DEFAULT_ROOT));
+            v1.iter().any(|mount| mount.controllers.iter().any(|name| !name.starts_with("name=")));
+        let unified = v2.as_ref().is_some_and(|mount| mount.mountpoint == Path::new(DEFAULT_ROOT));
         let mode = match (controlled && !unified, v2.is_some()) {
             (true, true) => Mode::Hybrid,
             (true, false) => Mode::V1,
@@ -152,6 +157,7 @@ impl Hierarchy {
         if mode == Mode::V2 {
             v1.clear();
         }
+
         Ok(Some(Self { mode, v1, v2 }))
     }
 
@@ -170,39 +176,42 @@ impl Hierarchy {
         self.v2.as_ref()
     }
 
-    /// The controllers that a process without root's rights can limit containers by: those of the
-    /// group that holds its own, if that was given to its user. `None` if no groups can be made
-    /// there; version 1 knows nothing of the kind.
+    /// Returns the controllers that an unprivileged process can use for containers: those of its
+    /// parent cgroup, if that is delegated to its user.
+    ///
+    /// Returns `None` if it cannot create cgroups there, and always on cgroup v1.
     pub fn delegated_controllers(&self) -> Option<String> {
         let parent = self.v2().filter(|_| self.mode == Mode::V2)?.directory(Path::new(""));
-        let ours = |path: &Path| rustix::fs::access(path, rustix::fs::Access::WRITE_OK).is_ok();
-        (ours(&parent) && ours(&parent.join("cgroup.procs")))
+        let is_writable =
+            |path: &Path| rustix::fs::access(path, rustix::fs::Access::WRITE_OK).is_ok();
+        (is_writable(&parent) && is_writable(&parent.join("cgroup.procs")))
             .then(|| std::fs::read_to_string(parent.join("cgroup.controllers")).unwrap_or_default())
     }
 
     /// The version 1 hierarchy of a controller.
     pub fn v1_mount(&self, controller: &str) -> Option<&V1Mount> {
-        self.v1.iter().find(|m| m.controllers.iter().any(|name| name == controller))
+        self.v1.iter().find(|mount| mount.controllers.iter().any(|name| name == controller))
     }
 }
 
 impl V1Mount {
-    /// The directory of a group given by `path`: absolute is from the mount's root, relative
-    /// from the group of this process.
+    /// Returns the directory for `path`. An absolute path starts at the mount's root, and a
+    /// relative one at this process's cgroup.
     pub(crate) fn directory(&self, path: &Path) -> PathBuf {
         directory(&self.mountpoint, &self.root, &self.own, path)
     }
 }
 
 impl V2Mount {
-    /// As for version 1, but a relative path starts at the parent of this process's group:
-    /// that group holds processes, so it cannot pass controllers on to groups below it.
+    /// Like [`V1Mount::directory`], but a relative path starts at the parent of this process's
+    /// cgroup. A cgroup with processes cannot enable controllers for its children ("no internal
+    /// processes", `cgroups(7)`).
     pub(crate) fn directory(&self, path: &Path) -> PathBuf {
         let parent = self.own.parent().unwrap_or(Path::new("/"));
         directory(&self.mountpoint, &self.root, parent, path)
     }
 
-    /// The directory of a group by its full name in the tree, as `/proc/PID/cgroup` has it.
+    /// Returns the directory of a cgroup by its name in `/proc/PID/cgroup`.
     pub(crate) fn directory_of(&self, name: &Path) -> PathBuf {
         directory(&self.mountpoint, &self.root, name, Path::new(""))
     }
@@ -237,8 +246,8 @@ pub(crate) fn push_confined(base: &mut PathBuf, path: &Path) {
     }
 }
 
-/// Files of `/proc` say that they are empty, so that a reader without a guess of its own begins
-/// with a few bytes at a time.
+/// Reads a file of `/proc`. Those report a size of zero, so without a capacity the first reads
+/// would be tiny.
 pub(crate) fn read(path: &str) -> Result<Vec<u8>> {
     let mut bytes = Vec::with_capacity(8 * 1024);
     std::fs::File::open(path)
@@ -254,11 +263,12 @@ struct Mount<'a> {
     options: &'a [u8],
 }
 
-/// One line of mountinfo: `36 35 98:0 /mnt1 /mnt2 rw master:1 - ext3 /dev/root rw,errors=x`.
+/// Parses a mountinfo line: `36 35 98:0 /mnt1 /mnt2 rw master:1 - ext3 /dev/root rw,errors=x`.
 fn parse_mount(line: &[u8]) -> Option<Mount<'_>> {
     let mut fields = line.split(|b| *b == b' ');
     let root = unescape(fields.nth(3)?);
     let mountpoint = unescape(fields.next()?);
+    // A variable number of optional fields ends with `-`.
     fields.find(|field| *field == b"-")?;
     let kind = fields.next()?;
     let _source = fields.next()?;
@@ -270,8 +280,8 @@ fn unescape(field: &[u8]) -> PathBuf {
     let mut out = Vec::with_capacity(field.len());
     let mut rest = field;
     while let Some((&byte, tail)) = rest.split_first() {
-        let octal =
-            tail.get(..3).filter(|d| byte == b'\\' && d.iter().all(|c| (b'0'..=b'7').contains(c)));
+        let is_octal = |digits: &&[u8]| digits.iter().all(|digit| (b'0'..=b'7').contains(digit));
+        let octal = tail.get(..3).filter(|digits| byte == b'\\' && is_octal(digits));
         match octal {
             Some(digits) => {
                 out.push(digits.iter().fold(0_u8, |n, d| n.wrapping_mul(8).wrapping_add(d - b'0')));
@@ -294,15 +304,19 @@ fn add_v1(mounts: &mut Vec<V1Mount>, mount: Mount<'_>, own: &[(String, PathBuf)]
         .filter(|option| V1_CONTROLLERS.contains(option))
         .map(str::to_owned)
         .collect();
+
     // A later mount over the same directory hides the earlier one; elsewhere the first mount
     // of a controller counts.
     mounts.retain(|known| known.mountpoint != mount.mountpoint);
-    let known = mounts.iter().any(|m| m.controllers.iter().any(|name| controllers.contains(name)));
+    let known =
+        mounts.iter().any(|mount| mount.controllers.iter().any(|name| controllers.contains(name)));
     let Some(first) = controllers.first().filter(|_| !known) else { return };
+
     let own = membership(own, first).unwrap_or_else(|| mount.root.clone());
     mounts.push(V1Mount { controllers, mountpoint: mount.mountpoint, root: mount.root, own });
 }
 
+/// Keeps the best v2 mount: the last one on a mount point, and by preference below the default.
 fn add_v2(v2: &mut Option<V2Mount>, mount: Mount<'_>, own: &[(String, PathBuf)]) {
     let preferred = Path::new(DEFAULT_ROOT);
     let replace = match v2 {
@@ -319,13 +333,14 @@ fn add_v2(v2: &mut Option<V2Mount>, mount: Mount<'_>, own: &[(String, PathBuf)])
     }
 }
 
-/// `/proc/PID/cgroup`: pairs of controller and group; the version 2 tree is the controller "".
+/// Parses `/proc/PID/cgroup` into pairs of controller and cgroup. The v2 tree's controller is `""`.
 pub(crate) fn parse_membership(text: &[u8]) -> Result<Vec<(String, PathBuf)>, ParseError> {
-    let mut found = Vec::new();
+    let mut memberships = Vec::new();
     for (index, line) in text.split(|b| *b == b'\n').enumerate() {
         if line.is_empty() {
             continue;
         }
+
         let mut fields = line.splitn(3, |b| *b == b':');
         let (Some(_id), Some(names), Some(group)) = (fields.next(), fields.next(), fields.next())
         else {
@@ -336,12 +351,13 @@ pub(crate) fn parse_membership(text: &[u8]) -> Result<Vec<(String, PathBuf)>, Pa
                 expected: "ID:CONTROLLERS:PATH",
             });
         };
+
         for name in String::from_utf8_lossy(names).split(',') {
             let group: PathBuf = std::ffi::OsString::from_vec(group.to_owned()).into();
-            found.push((name.to_owned(), group));
+            memberships.push((name.to_owned(), group));
         }
     }
-    Ok(found)
+    Ok(memberships)
 }
 
 pub(crate) fn membership(all: &[(String, PathBuf)], controller: &str) -> Option<PathBuf> {

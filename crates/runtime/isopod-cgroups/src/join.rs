@@ -1,9 +1,9 @@
-//! Entering groups the fast way.
+//! Putting a process into its cgroups without the kernel's global lock.
 //!
-//! Writing a process id to `cgroup.procs` takes a lock of the whole machine and waits for an
-//! RCU grace period: 10 to 20 ms. Two ways avoid it. On version 2 the process is born in its
-//! group (`CLONE_INTO_CGROUP`). On version 1 the process, while it has one thread, writes `0`
-//! to the `tasks` file of each group: the kernel takes no lock for the calling thread.
+//! Writing a PID to `cgroup.procs` takes a host-wide lock and waits for an RCU grace period, which
+//! costs 10 to 20 ms. On cgroup v2, the process is instead cloned into its cgroup
+//! (`CLONE_INTO_CGROUP`). On v1 it writes `0` to each `tasks` file while it has one thread, because
+//! the kernel skips the lock for the calling thread.
 
 use std::io;
 use std::os::fd::{AsFd as _, BorrowedFd, OwnedFd};
@@ -15,7 +15,7 @@ use rustix::io::Errno;
 use crate::error::{Error, Result};
 use crate::group::Group;
 
-/// Open descriptors by which a process that is about to be made gets into its groups.
+/// The open descriptors through which a new process enters its cgroups.
 #[derive(Debug, Default)]
 pub struct Join {
     tree: Option<OwnedFd>,
@@ -23,13 +23,13 @@ pub struct Join {
 }
 
 impl Join {
-    /// The version 2 group for `CLONE_INTO_CGROUP`; nothing where version 1 alone is used.
+    /// Returns the v2 cgroup for `CLONE_INTO_CGROUP`, if there is one.
     pub fn clone_into(&self) -> Option<BorrowedFd<'_>> {
         self.tree.as_ref().map(OwnedFd::as_fd)
     }
 
-    /// Moves the calling thread into the version 1 groups; to be called by the new process
-    /// while it has one thread. What it starts later is born in the same groups.
+    /// Moves the calling thread into the v1 cgroups. The new process must call this while it has
+    /// one thread, so that all its later threads and children inherit them.
     pub fn enter(&self) -> Result<()> {
         for (fd, group) in &self.tasks {
             rustix::io::retry_on_intr(|| rustix::io::write(fd, b"0")).map_err(|errno| {
@@ -66,24 +66,25 @@ impl Join {
     }
 }
 
-/// Moves another process, the slow way, for the systemd driver: systemd wants to see the
-/// process before it makes the unit.
+/// Moves another process through `cgroup.procs`, which is slow. The systemd driver has no choice,
+/// because a scope can be created only for a process that already exists.
 pub(crate) fn move_process(group: &Group, pid: i32) -> Result<()> {
     let value = pid.to_string();
-    let moved = |errno: Errno| Error::Move {
+    let failed = |errno: Errno| Error::Move {
         path: group.path().to_owned(),
         pid,
         source: io::Error::from(errno),
     };
-    let fd = group.open_writable("cgroup.procs").map_err(moved)?;
-    // EINVAL is what the kernel answers for a task that is not fully made yet.
+    let fd = group.open_writable("cgroup.procs").map_err(failed)?;
+
+    // The kernel returns `EINVAL` for a task that has not been fully created yet.
     for _ in 0..5 {
         match rustix::io::write(&fd, value.as_bytes()) {
             Ok(_) => return Ok(()),
             Err(Errno::INVAL) => std::thread::sleep(std::time::Duration::from_millis(30)),
             Err(Errno::INTR) => {}
-            Err(errno) => return Err(moved(errno)),
+            Err(errno) => return Err(failed(errno)),
         }
     }
-    Err(moved(Errno::INVAL))
+    Err(failed(Errno::INVAL))
 }

@@ -1,5 +1,6 @@
-//! Control groups of containers: version 1, version 2 and both beside each other; made directly
-//! or by systemd; limits, device rules, freezer, statistics.
+//! Containers' control groups: limits, device rules, the freezer and statistics.
+//!
+//! Cgroup v1, v2 and hybrid hosts are supported, with the cgroupfs and systemd drivers.
 //!
 //! ```no_run
 //! use isopod_cgroups::{Config, Driver, Hierarchy, Manager};

@@ -1,4 +1,4 @@
-//! The groups of one container: made, joined, changed, watched and removed.
+//! Creating, joining, updating and deleting one container's cgroups.
 
 use std::os::fd::OwnedFd;
 use std::path::{Path, PathBuf};
@@ -26,16 +26,16 @@ pub struct Manager {
     pending: Option<systemd::Pending>,
 }
 
-/// Groups that are settled but not made.
+/// The settings of cgroups that are planned, but not created yet.
 #[derive(Debug)]
 struct Planned {
     resources: LinuxResources,
     owner: Option<u32>,
-    /// Whether the path was asked for.
+    /// Whether the configuration has a `cgroupsPath`.
     explicit: bool,
 }
 
-/// A group, and the controllers that it is of.
+/// One directory, and the controllers that share it.
 #[derive(Debug)]
 pub(crate) struct Member {
     pub(crate) controllers: Vec<String>,
@@ -52,15 +52,15 @@ pub struct SubGroup {
 }
 
 impl Manager {
-    /// [`Manager::plan`] and [`Manager::make`] in one.
+    /// Calls [`Manager::plan`] and then [`Manager::make`].
     pub fn create(hierarchy: &Hierarchy, config: &Config<'_>) -> Result<Self> {
         let mut manager = Self::plan(hierarchy, config)?;
         manager.make()?;
         Ok(manager)
     }
 
-    /// Settles where the groups will be, and refuses what cannot be; makes nothing, so that
-    /// the caller can store the paths before anything is there to be forgotten.
+    /// Validates the configuration and computes the paths. Nothing is created, so the caller can
+    /// store the paths first, and a crash cannot leak a cgroup.
     ///
     /// With [`Driver::Systemd`] there is nothing for [`Manager::make`] to do: the unit needs a
     /// process, so groups and limits follow in [`Manager::attach`].
@@ -69,12 +69,15 @@ impl Manager {
         if paths.mode != Mode::V2 && !config.resources.unified.is_empty() {
             return Err(Error::UnifiedOnV1);
         }
+        // Without the devices controller, the container could open the host's disks.
         if paths.of("devices").is_none() && !config.rootless {
             return Err(Error::DevicesMissing);
         }
+
         let mut resources = config.resources.clone();
         resources.devices.extend(devices::default_rules());
         let mut manager = Self { groups: members(&paths), paths, planned: None, pending: None };
+
         if config.driver == Driver::Systemd {
             if config.rootless && manager.paths.mode != Mode::V2 {
                 return Err(systemd::Error::RootlessV1.into());
@@ -88,6 +91,7 @@ impl Manager {
             });
             return Ok(manager);
         }
+
         if let Some(main) = manager.main().filter(|main| main.exists()) {
             refuse_used(main)?;
         }
@@ -99,7 +103,7 @@ impl Manager {
         Ok(manager)
     }
 
-    /// Makes what was planned, and writes the limits; nothing is left behind when it fails.
+    /// Creates the planned cgroups and writes their limits. A failure leaves nothing behind.
     pub fn make(&mut self) -> Result<()> {
         let Some(planned) = self.planned.take() else { return Ok(()) };
         let mut made = Vec::new();
@@ -109,14 +113,16 @@ impl Manager {
         })
     }
 
-    /// Whether a process can be made before the groups are, and get into them later by what
-    /// [`Join::descriptors`] gives: version 1 only, where that costs nothing, and only where
-    /// none of the groups may be missing.
+    /// Returns whether the process can be cloned before its cgroups exist, and join them later
+    /// through [`Join::descriptors`].
+    ///
+    /// That is cheap only on cgroup v1. It also needs every planned cgroup to be created, which
+    /// rootless mode does not promise.
     pub fn can_be_late(&self) -> bool {
         self.planned.is_some() && !self.paths.rootless && !self.groups.iter().any(Member::is_tree)
     }
 
-    /// The groups of a container that was made before.
+    /// Returns the manager of an existing container's cgroups.
     pub fn load(paths: &Paths) -> Result<Self> {
         Ok(Self { groups: members(paths), paths: paths.clone(), planned: None, pending: None })
     }
@@ -131,33 +137,35 @@ impl Manager {
         self.paths.of(controller)
     }
 
-    /// Whether any of the groups is still there.
+    /// Returns whether any of the cgroups still exists.
     pub fn exists(&self) -> bool {
         self.main().is_some_and(|group| group.exists())
             || self.groups.iter().any(|member| member.group.exists())
     }
 
-    /// Opens what a new process needs to get into the groups.
+    /// Opens the descriptors through which a new process enters the cgroups.
     pub fn join(&self) -> Result<Join> {
         if self.pending.is_some() {
             return Ok(Join::default());
         }
-        self.join_groups(self.groups.iter().map(|m| (m, m.group.clone())))
+        self.join_groups(self.groups.iter().map(|member| (member, member.group.clone())))
     }
 
-    /// The same on the other side of a socket: what [`Join::descriptors`] gave there.
+    /// Rebuilds a [`Join`] from the [`Join::descriptors`] that another process has sent.
     pub fn join_by(&self, descriptors: Vec<OwnedFd>) -> Join {
-        Join::from_tasks(descriptors.into_iter().zip(&self.groups).map(|(fd, m)| (fd, &m.group)))
+        Join::from_tasks(
+            descriptors.into_iter().zip(&self.groups).map(|(fd, member)| (fd, &member.group)),
+        )
     }
 
-    /// As [`Manager::join`], for a process that is added to a running container: into the
-    /// given sub-groups, or on version 2 into the group where the container's init has moved
-    /// itself, if the container's own group has passed its controllers on and may therefore
-    /// hold no process.
+    /// Like [`Manager::join`], for a process that is added to a running container.
+    ///
+    /// The process enters the given sub-cgroups. On cgroup v2, a cgroup that has enabled
+    /// controllers for its children can hold no process, so it then follows the container's init.
     pub fn join_for_exec(&self, sub_groups: &[SubGroup], init: i32) -> Result<Join> {
         for sub in sub_groups {
             for name in &sub.controllers {
-                let known = self.groups.iter().any(|m| m.controllers.contains(name));
+                let known = self.groups.iter().any(|member| member.controllers.contains(name));
                 if self.paths.mode != Mode::V2 && !known {
                     return Err(Error::InvalidPath {
                         path: format!("{name}:{}", sub.path.display()),
@@ -166,6 +174,7 @@ impl Manager {
                 }
             }
         }
+
         let target = |member: &Member| -> Result<Group> {
             let sub = sub_groups.iter().find(|sub| {
                 sub.controllers.is_empty()
@@ -180,6 +189,7 @@ impl Manager {
             }
             Ok(member.group.clone())
         };
+
         let mut targets = Vec::with_capacity(self.groups.len());
         for member in &self.groups {
             targets.push((member, target(member)?));
@@ -187,17 +197,19 @@ impl Manager {
         self.join_groups(targets.into_iter())
     }
 
-    /// Whether the new process must wait until [`Manager::attach`] has returned.
+    /// Returns whether the new process must wait until [`Manager::attach`] has returned.
     pub fn needs_attach(&self) -> bool {
         self.pending.is_some()
     }
 
-    /// Completes the groups around process `pid`, which has not done anything yet; for the
-    /// systemd driver, otherwise there is nothing left to do.
+    /// Creates the systemd unit around the waiting process `pid`, and writes the limits. With the
+    /// cgroupfs driver this does nothing.
     pub fn attach(&mut self, pid: i32) -> Result<()> {
         let Some(pending) = self.pending.take() else { return Ok(()) };
         let unit = self.paths.unit.clone().expect("planned for the systemd driver");
         systemd::start(&unit, &pending, &self.paths, pid)?;
+
+        // systemd manages only some controllers, so the other cgroups are created directly.
         let mut made = Vec::new();
         for member in &self.groups {
             if member.controllers.iter().any(|name| name == "name=systemd") {
@@ -213,21 +225,24 @@ impl Manager {
                 join::move_process(&member.group, pid)?;
             }
         }
+
         self.write_limits(&pending.resources, false)
     }
 
-    /// Changes limits; what is absent in `resources` stays as it is.
+    /// Changes the limits that `resources` sets, and keeps the others.
     pub fn apply(&self, resources: &LinuxResources) -> Result<()> {
         if self.paths.mode != Mode::V2 && !resources.unified.is_empty() {
             return Err(Error::UnifiedOnV1);
         }
+
+        // systemd must know the new limits, or it could restore the old ones.
         if let Some(unit) = &self.paths.unit {
             systemd::update(unit, resources, &self.paths)?;
         }
         self.write_limits(resources, false)
     }
 
-    /// The processes in the groups; those of groups below them too if `recursive`.
+    /// Lists the processes in the cgroups, and with `recursive` those of their descendants.
     pub fn processes(&self, recursive: bool) -> Result<Vec<i32>> {
         match self.main() {
             Some(group) => processes::list(group, recursive),
@@ -242,9 +257,12 @@ impl Manager {
         if !self.is_made() {
             return Ok(());
         }
+
         if let Some(unit) = self.paths.unit.as_ref().filter(|_| self.pending.is_none()) {
             systemd::stop(unit, self.paths.rootless)?;
         }
+
+        // One failure does not keep the other hierarchies from being cleaned up.
         let mut failed = None;
         for member in &self.groups {
             if let Err(error) = remove::tree(&member.group) {
@@ -255,7 +273,7 @@ impl Manager {
         failed.map_or(Ok(()), Err)
     }
 
-    /// Whether nothing is left of what [`Manager::plan`] has settled.
+    /// Returns whether the cgroups are more than planned.
     pub(crate) fn is_made(&self) -> bool {
         self.planned.is_none()
     }
@@ -270,7 +288,7 @@ impl Manager {
         self.member(name).map(|member| &member.group)
     }
 
-    /// The group in which processes are counted and signalled.
+    /// Returns the cgroup whose processes are listed and signalled.
     pub(crate) fn main(&self) -> Option<&Group> {
         ["", "devices", "freezer", "memory", "pids"]
             .into_iter()
@@ -281,12 +299,12 @@ impl Manager {
     }
 
     fn member(&self, name: &str) -> Option<&Member> {
-        self.groups.iter().find(|m| m.controllers.iter().any(|known| known == name))
+        self.groups.iter().find(|member| member.controllers.iter().any(|known| known == name))
     }
 
     fn make_groups(&mut self, planned: &Planned, made: &mut Vec<PathBuf>) -> Result<()> {
         let Planned { resources, owner, explicit } = planned;
-        let mut refused = Vec::new();
+        let mut denied = Vec::new();
         for (index, member) in self.groups.iter().enumerate() {
             let result = if member.is_tree() {
                 v2::create(&member.group, resources, made)
@@ -296,30 +314,35 @@ impl Manager {
             };
             match result {
                 Ok(()) => {}
-                // Without a path of its own a rootless container may do without the group;
-                // limits that need it are refused below.
+                // A rootless container without a `cgroupsPath` can do without this cgroup. A limit
+                // that needs it is refused later.
                 Err(error) if self.paths.rootless && !explicit && error.is_permission() => {
                     if member.is_tree() && v2::needs_controllers(resources) {
                         return Err(Error::RootlessLimits { source: Box::new(error) });
                     }
-                    refused.push(index);
+                    denied.push(index);
                 }
                 Err(error) => return Err(error),
             }
         }
-        for index in refused.into_iter().rev() {
+
+        for index in denied.into_iter().rev() {
             for name in self.groups.remove(index).controllers {
                 self.paths.groups.remove(&name);
             }
         }
+
+        // A cgroup that already existed may be in use.
         let is_new = |group: &Group| made.iter().any(|path| path == group.path());
         if let Some(main) = self.main().filter(|group| !is_new(group)) {
             refuse_used(main)?;
         }
-        // Apart from the others, as it may be the only one that was there.
+
+        // The freezer is checked separately, because it may be the only cgroup that existed.
         if let Some(freezer) = self.freezer().filter(|group| !is_new(group)) {
             self.refuse_frozen(freezer)?;
         }
+
         self.write_limits(resources, self.group("devices").is_some_and(is_new))
     }
 
@@ -355,7 +378,7 @@ impl Manager {
         }
     }
 
-    /// The version 2 group beside version 1 hierarchies.
+    /// Returns the v2 cgroup of a hybrid host.
     pub(crate) fn hybrid_tree(&self) -> Option<&Group> {
         self.member("").map(|member| &member.group)
     }
@@ -375,12 +398,13 @@ impl Manager {
 }
 
 impl Member {
+    /// Returns whether this is the v2 cgroup.
     fn is_tree(&self) -> bool {
         self.controllers.iter().any(String::is_empty)
     }
 }
 
-/// A group that was there before belongs to somebody if it holds processes.
+/// Refuses an existing cgroup that has processes, because they belong to something else.
 fn refuse_used(group: &Group) -> Result<()> {
     match processes::list(group, true)?.len() {
         0 => Ok(()),
@@ -388,6 +412,7 @@ fn refuse_used(group: &Group) -> Result<()> {
     }
 }
 
+/// Groups the controllers by directory.
 fn members(paths: &Paths) -> Vec<Member> {
     let mut members: Vec<Member> = Vec::with_capacity(paths.groups.len());
     for (controller, path) in &paths.groups {
@@ -407,18 +432,20 @@ fn sub_group(group: &Group, path: &Path) -> Result<Group> {
     if path.components().any(|part| part == std::path::Component::ParentDir) {
         return Err(invalid("bad sub cgroup path, it leads out of the container's group"));
     }
+
     let mut full = group.path().to_owned();
     hierarchy::push_confined(&mut full, path);
     let sub = Group::new(full);
     if sub.exists() { Ok(sub) } else { Err(invalid("no such group below the container's")) }
 }
 
-/// The group of the container's init, if the container's own may hold no process.
+/// Returns the v2 cgroup of the container's init, if the container's own can hold no process.
 fn init_group(group: &Group, init: i32) -> Option<Group> {
     let passed_on = group.read("cgroup.subtree_control").ok()?;
     if passed_on.trim().is_empty() {
         return None;
     }
+
     let text = std::fs::read(format!("/proc/{init}/cgroup")).ok()?;
     let membership = hierarchy::parse_membership(&text).ok()?;
     let name = hierarchy::membership(&membership, "")?;

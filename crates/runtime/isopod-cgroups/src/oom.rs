@@ -1,4 +1,4 @@
-//! Learning of processes that the kernel killed for want of memory.
+//! Notifications of out-of-memory events.
 
 use std::io;
 use std::mem::MaybeUninit;
@@ -13,8 +13,7 @@ use crate::group::Group;
 use crate::hierarchy::Mode;
 use crate::manager::Manager;
 
-/// A source of out-of-memory events. Its descriptor is readable when there is news; then
-/// [`OomEvents::read`] says which.
+/// A source of out-of-memory events. When its descriptor is readable, call [`OomEvents::read`].
 #[derive(Debug)]
 pub struct OomEvents {
     fd: OwnedFd,
@@ -31,9 +30,9 @@ enum Version {
 /// An event from the OOM notifier.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum OomNews {
-    /// The kernel ran out of memory for the container so many times.
+    /// The number of out-of-memory events since the last read.
     Events(u64),
-    /// The group has no process any more, or is gone: no more events will come.
+    /// The cgroup is empty or has been removed, so no more events will come.
     Ended,
 }
 
@@ -78,7 +77,7 @@ impl Manager {
 }
 
 impl OomEvents {
-    /// Takes the news; with none there, zero events.
+    /// Reads the pending events without blocking. There may be none.
     pub fn read(&mut self) -> Result<OomNews> {
         match &mut self.version {
             Version::One => read_v1(&self.fd, &self.group),
@@ -87,7 +86,7 @@ impl OomEvents {
     }
 }
 
-/// The kernel is told which descriptor to make readable for which file.
+/// Registers an eventfd for `memory.oom_control`, through `cgroup.event_control`.
 fn watch_v1(group: &Group) -> Result<OomEvents> {
     const CONTROL: &str = "memory.oom_control";
     let fd = eventfd(0, EventfdFlags::CLOEXEC | EventfdFlags::NONBLOCK)
@@ -95,6 +94,7 @@ fn watch_v1(group: &Group) -> Result<OomEvents> {
     let path = group.path().join(CONTROL);
     let control = rustix::fs::open(&path, OFlags::RDONLY | OFlags::CLOEXEC, FileMode::empty())
         .map_err(|errno| Error::read(&path, errno))?;
+
     group.write("cgroup.event_control", &format!("{} {}", fd.as_raw_fd(), control.as_raw_fd()))?;
     Ok(OomEvents { fd, group: group.clone(), version: Version::One })
 }
@@ -110,6 +110,7 @@ fn read_v1(fd: &OwnedFd, group: &Group) -> Result<OomNews> {
     }
 }
 
+/// Watches the files with the OOM counter and the `populated` flag.
 fn watch_v2(group: &Group) -> Result<OomEvents> {
     let fd = inotify::init(inotify::CreateFlags::CLOEXEC | inotify::CreateFlags::NONBLOCK)
         .map_err(|errno| Error::read(group.path(), errno))?;
@@ -118,6 +119,7 @@ fn watch_v2(group: &Group) -> Result<OomEvents> {
         inotify::add_watch(&fd, &path, inotify::WatchFlags::MODIFY)
             .map_err(|errno| Error::read(&path, errno))?;
     }
+
     let killed = group.read_key("memory.events", "oom_kill")?.unwrap_or(0);
     Ok(OomEvents { fd, group: group.clone(), version: Version::Two { killed } })
 }
@@ -125,6 +127,7 @@ fn watch_v2(group: &Group) -> Result<OomEvents> {
 fn read_v2(fd: &OwnedFd, group: &Group, killed: &mut u64) -> Result<OomNews> {
     let mut buffer = [MaybeUninit::<u8>::uninit(); 1024];
     let mut events = inotify::Reader::new(fd, &mut buffer);
+    // The inotify events only show that something has changed. The files have the details.
     let mut changed = false;
     loop {
         match events.next() {
@@ -134,6 +137,7 @@ fn read_v2(fd: &OwnedFd, group: &Group, killed: &mut u64) -> Result<OomNews> {
             Err(errno) => return Err(Error::read(group.path(), io::Error::from(errno))),
         }
     }
+
     if !changed {
         return Ok(OomNews::Events(0));
     }

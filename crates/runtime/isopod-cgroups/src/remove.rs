@@ -10,28 +10,33 @@ use crate::error::{Error, Result};
 use crate::group::Group;
 use crate::processes;
 
-/// Waits between tries, doubling from the first to the last: 10 tries, one second in all.
+/// The first wait between attempts. It doubles each time, so ten attempts take one second.
 const FIRST_WAIT: Duration = Duration::from_millis(1);
 const TRIES: u32 = 10;
 
-/// Removes a group and those below it. Killed processes leave their group a moment after they
-/// are gone from view, hence the retries.
+/// Removes a group and its descendants. It retries, because a killed process leaves its group a
+/// moment after it has disappeared.
 pub(crate) fn tree(group: &Group) -> Result<()> {
+    // The common case is an empty group without children.
     match rustix::fs::rmdir(group.path()) {
         Ok(()) | Err(Errno::NOENT) => return Ok(()),
-        // A read-only mount answers so even for what does not exist.
+        // A read-only mount returns `EROFS` even for a group that does not exist.
         Err(Errno::ROFS) if !group.exists() => return Ok(()),
         Err(_) => {}
     }
+
+    // Killed processes in a frozen v1 group cannot exit. If thawing fails, so does `rmdir` below.
     for file in ["freezer.state", "cgroup.freeze"] {
         if group.has(file) {
             let thawed = if file == "freezer.state" { "THAWED" } else { "0" };
-            let _gone_or_not_frozen = group.write(file, thawed);
+            let _ = group.write(file, thawed);
         }
     }
+
     for below in processes::children(group) {
         tree(&below)?;
     }
+
     let mut backoff = Backoff::without_jitter(FIRST_WAIT, Duration::MAX);
     for _ in 0..TRIES {
         match rustix::fs::rmdir(group.path()) {
@@ -44,10 +49,11 @@ pub(crate) fn tree(group: &Group) -> Result<()> {
     Err(failed(group, Errno::BUSY))
 }
 
-/// Removes the directories that a failed creation has made, last first.
+/// Removes the directories of a failed creation, children first.
 pub(crate) fn undo(made: &[PathBuf]) {
     for path in made.iter().rev() {
-        let _taken_by_another_container = rustix::fs::rmdir(path);
+        // Another container may have started to use a parent.
+        let _ = rustix::fs::rmdir(path);
     }
 }
 

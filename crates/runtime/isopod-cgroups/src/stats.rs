@@ -1,7 +1,7 @@
 //! A container's resource usage, in one form for both cgroup versions.
 //!
-//! Version 2 figures are given in the layout of version 1, as the clients of the runtimes
-//! expect: swap as memory and swap together, disk traffic as `Read` and `Write` entries.
+//! Cgroup v2 statistics are converted to the v1 layout, which the clients of runtimes expect: swap
+//! includes memory, and disk traffic has `Read` and `Write` entries.
 
 mod v1;
 mod v2;
@@ -57,7 +57,7 @@ pub struct CpuStats {
     pub burst_periods: u64,
     /// Time used beyond the quota.
     pub burst_time: u64,
-    /// Stalls for want of a processor.
+    /// CPU pressure.
     pub pressure: Option<Pressure>,
 }
 
@@ -110,7 +110,7 @@ pub struct MemoryStats {
     /// Pages by memory node: total, file, anon, unevictable, and the same with the groups
     /// below (`hierarchical_*`).
     pub numa: BTreeMap<String, NumaPages>,
-    /// Stalls for want of memory.
+    /// Memory pressure.
     pub pressure: Option<Pressure>,
 }
 
@@ -164,11 +164,11 @@ pub struct BlkioStats {
     pub time: Vec<BlkioEntry>,
     /// Sectors.
     pub sectors: Vec<BlkioEntry>,
-    /// Stalls for want of a device.
+    /// I/O pressure.
     pub pressure: Option<Pressure>,
 }
 
-/// One figure of one device.
+/// One counter of one device.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct BlkioEntry {
     /// Major number.
@@ -177,7 +177,7 @@ pub struct BlkioEntry {
     pub minor: u64,
     /// `Read`, `Write`, `Sync`, `Async`, `Discard`, `Total`, or nothing.
     pub op: String,
-    /// The figure.
+    /// The counter's value.
     pub value: u64,
 }
 
@@ -201,16 +201,16 @@ pub struct RdmaStats {
     pub limit: BTreeMap<String, (u32, u32)>,
 }
 
-/// Stalls for want of a resource (PSI).
+/// Pressure stall information (PSI): the time that tasks waited for a resource.
 #[derive(Debug, Clone, Copy, Default, PartialEq)]
 pub struct Pressure {
-    /// Some of the processes waited.
+    /// The time in which some task waited.
     pub some: PressureShare,
-    /// All of them waited.
+    /// The time in which all non-idle tasks waited.
     pub full: PressureShare,
 }
 
-/// A share of stalls.
+/// A share of stalled time.
 #[derive(Debug, Clone, Copy, Default, PartialEq)]
 pub struct PressureShare {
     /// Percent of the last 10 seconds.
@@ -236,8 +236,8 @@ impl Manager {
     }
 }
 
-/// `rdma.current` and `rdma.max`, alike in both versions:
-/// `mlx4_0 hca_handle=2 hca_object=max`.
+/// Reads `rdma.current` and `rdma.max`. In both cgroup versions, their lines look like `mlx4_0
+/// hca_handle=2 hca_object=max`.
 fn rdma(group: &Group) -> Result<RdmaStats> {
     let table = |file: &str| -> Result<BTreeMap<String, (u32, u32)>> {
         let text = group.read_optional(file)?.unwrap_or_default();
@@ -245,6 +245,7 @@ fn rdma(group: &Group) -> Result<RdmaStats> {
         for line in text.lines() {
             let mut fields = line.split_ascii_whitespace();
             let Some(device) = fields.next() else { continue };
+
             let mut pair = (0, 0);
             for field in fields {
                 let Some((key, value)) = field.split_once('=') else { continue };
@@ -255,20 +256,22 @@ fn rdma(group: &Group) -> Result<RdmaStats> {
                     _ => {}
                 }
             }
+
             table.insert(device.to_owned(), pair);
         }
         Ok(table)
     };
+
     Ok(RdmaStats { current: table("rdma.current")?, limit: table("rdma.max")? })
 }
 
-/// The sizes of huge pages that this kernel has, as the names of the files have them.
+/// Returns the kernel's huge page sizes, as they appear in the names of cgroup files.
 fn huge_page_sizes() -> Vec<String> {
     let Ok(entries) = std::fs::read_dir("/sys/kernel/mm/hugepages") else { return Vec::new() };
     entries.flatten().filter_map(|entry| huge_page_size(entry.file_name().to_str()?)).collect()
 }
 
-/// `2MB` for `hugepages-2048kB`.
+/// Converts `hugepages-2048kB` to `2MB`.
 fn huge_page_size(directory: &str) -> Option<String> {
     let kib: u64 = directory.strip_prefix("hugepages-")?.strip_suffix("kB")?.parse().ok()?;
     Some(match kib {

@@ -1,8 +1,7 @@
-//! Groups made by systemd: one transient scope (or slice) for a container.
+//! The systemd driver: one transient scope or slice for each container.
 //!
-//! systemd must know of the groups below its own, or it may move or remove them, so it is
-//! asked to make them, over its private socket (or the bus), by a client of D-Bus that knows
-//! just what is needed. What systemd has no property for is written to the files afterwards.
+//! systemd may move or remove cgroups that it does not know, so it is asked to create them, through
+//! a minimal D-Bus client. Limits for which it has no property are written to the files afterwards.
 
 mod annotation;
 mod dbus;
@@ -58,7 +57,7 @@ pub enum Error {
         #[source]
         source: io::Error,
     },
-    /// systemd said something that is not D-Bus.
+    /// The reply is not valid D-Bus, or has an unexpected type.
     #[error("systemd's answer is not understood: {0}")]
     Protocol(&'static str),
     /// systemd refused.
@@ -93,13 +92,13 @@ pub enum Error {
         /// The path.
         path: String,
     },
-    /// A slice's name makes no sense.
+    /// A slice's name is invalid.
     #[error("invalid slice name: {name:?}")]
     Slice {
         /// The name.
         name: String,
     },
-    /// An annotation for a property makes no sense.
+    /// An `org.systemd.property.*` annotation is invalid.
     #[error("annotation org.systemd.property.{name}: {value:?} is not valid, expected {expected}")]
     Annotation {
         /// The property.
@@ -136,9 +135,11 @@ pub(crate) fn start(
 ) -> std::result::Result<(), crate::Error> {
     let mut connection = Connection::open(paths.rootless)?;
     let version = version(&mut connection);
+
     let mut all = properties::for_start(unit, &pending.id, paths, pid);
     all.extend(properties::for_resources(&pending.resources, paths.mode, version)?);
     all.extend(pending.properties.iter().cloned());
+
     let args = [
         Value::Str(unit.name().to_owned()),
         Value::Str("replace".to_owned()),
@@ -153,6 +154,7 @@ pub(crate) fn start(
         }
         other => other?,
     };
+
     let result = wait(&mut connection, unit.name(), &job.object_path()?)?;
     if result != "done" {
         reset_failed(&mut connection, unit);
@@ -190,11 +192,12 @@ pub(crate) fn stop(unit: &Unit, rootless: bool) -> Result<()> {
         Err(Error::Refused { name, .. }) if name == NO_SUCH_UNIT => {}
         Err(error) => return Err(error),
     }
+
     reset_failed(&mut connection, unit);
     Ok(())
 }
 
-/// The group of the user's own systemd, below which it makes its units.
+/// Returns the cgroup of the user's systemd instance, below which that creates its units.
 pub(crate) fn user_manager_group() -> Result<PathBuf> {
     let mut connection = Connection::open(true)?;
     Ok(property(&mut connection, "ControlGroup")?.into())
@@ -205,7 +208,7 @@ fn property(connection: &mut Connection, name: &str) -> Result<String> {
     connection.call("org.freedesktop.DBus.Properties", "Get", &args)?.string_variant()
 }
 
-/// The number in `252.39-1~deb12u1` or `v245`; 0, the oldest, if it cannot be had.
+/// Returns systemd's version, such as 252 for `252.39-1~deb12u1`, or 0 if it is unknown.
 fn version(connection: &mut Connection) -> u32 {
     property(connection, "Version").map_or(0, |text| parse_version(&text))
 }
@@ -216,13 +219,14 @@ fn parse_version(text: &str) -> u32 {
     text[..end].parse().unwrap_or(0)
 }
 
-/// Lets systemd forget a failed unit; there may be none, so the answer does not matter.
+/// Makes systemd forget a failed unit.
 fn reset_failed(connection: &mut Connection, unit: &Unit) {
     let args = [Value::Str(unit.name().to_owned())];
-    let _none_to_forget = connection.call(MANAGER, "ResetFailedUnit", &args);
+    // This fails if there is no such unit, which is the usual case.
+    let _ = connection.call(MANAGER, "ResetFailedUnit", &args);
 }
 
-/// Waits for `JobRemoved(id, job, unit, result)`.
+/// Waits for the signal `JobRemoved(id, job, unit, result)`, and returns the job's result.
 fn wait(connection: &mut Connection, unit: &str, job: &str) -> Result<String> {
     let deadline = Instant::now() + JOB_TIMEOUT;
     loop {

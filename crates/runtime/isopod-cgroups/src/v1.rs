@@ -1,7 +1,6 @@
 //! Limits of version 1 hierarchies.
 //!
-//! A limit whose controller is not mounted is an error; a controller of which nothing is asked
-//! is not touched.
+//! A limit whose controller is not mounted is an error. A controller without limits is not touched.
 
 mod blkio;
 mod cpu;
@@ -18,25 +17,27 @@ use crate::v2;
 
 pub(crate) use cpuset::inherit as inherit_cpuset;
 
-/// Writes what `resources` asks for. The group of devices may be said to be new: made just
-/// now, and without a process.
+/// Writes the limits that `resources` sets. `new_devices` says that the devices cgroup has just
+/// been created, and has no process.
 pub(crate) fn apply(
     manager: &Manager,
     resources: &LinuxResources,
     rootless: bool,
     new_devices: bool,
 ) -> Result<()> {
-    let of = |controller: &'static str| -> Result<&Group> {
+    let group_of = |controller: &'static str| -> Result<&Group> {
         manager.group(controller).ok_or(Error::ControllerMissing { controller })
     };
+
     if let Some(cpu) = &resources.cpu {
         if cpuset::is_set(cpu) {
-            cpuset::apply(of("cpuset")?, cpu)?;
+            cpuset::apply(group_of("cpuset")?, cpu)?;
         }
         if cpu::is_set(cpu) {
-            cpu::apply(of("cpu")?, cpu)?;
+            cpu::apply(group_of("cpu")?, cpu)?;
         }
     }
+
     if !resources.devices.is_empty() {
         match manager.group("devices") {
             Some(group) => devices::apply(group, &resources.devices, rootless, new_devices)?,
@@ -44,15 +45,17 @@ pub(crate) fn apply(
             None => return Err(Error::DevicesMissing),
         }
     }
-    if let Some(memory) = resources.memory.as_ref().filter(|m| memory::is_set(m)) {
-        memory::apply(of("memory")?, memory)?;
+
+    if let Some(memory) = resources.memory.as_ref().filter(|memory| memory::is_set(memory)) {
+        memory::apply(group_of("memory")?, memory)?;
     }
     if let Some(limit) = v2::pids_limit(resources) {
-        of("pids")?.write("pids.max", &v2::number_or_max(limit))?;
+        group_of("pids")?.write("pids.max", &v2::number_or_max(limit))?;
     }
     if let Some(block_io) = resources.block_io.as_ref().filter(|io| v2::io_is_set(io)) {
-        blkio::apply(of("blkio")?, block_io)?;
+        blkio::apply(group_of("blkio")?, block_io)?;
     }
+
     if !resources.hugepage_limits.is_empty() {
         match (manager.group("hugetlb"), manager.hybrid_tree()) {
             (Some(group), _) => v2::apply_hugetlb(group, resources, "limit_in_bytes")?,
@@ -60,6 +63,7 @@ pub(crate) fn apply(
             (None, None) => return Err(Error::ControllerMissing { controller: "hugetlb" }),
         }
     }
+
     if let Some(network) = &resources.network {
         apply_network(manager, network)?;
     }
@@ -80,8 +84,11 @@ fn apply_network(manager: &Manager, network: &LinuxNetwork) -> Result<()> {
     if !network.priorities.is_empty() {
         let group =
             manager.group("net_prio").ok_or(Error::ControllerMissing { controller: "net_prio" })?;
-        let lines: Vec<String> =
-            network.priorities.iter().map(|p| format!("{} {}", p.name, p.priority)).collect();
+        let lines: Vec<String> = network
+            .priorities
+            .iter()
+            .map(|entry| format!("{} {}", entry.name, entry.priority))
+            .collect();
         group.write_each("net_prio.ifpriomap", lines.iter().map(String::as_str))?;
     }
     Ok(())

@@ -1,4 +1,4 @@
-//! The version 2 tree: making a group with its controllers, delegating it, and its limits.
+//! Cgroup v2: creating a group with its controllers, delegating it, and writing its limits.
 
 mod cpu;
 mod devices;
@@ -20,7 +20,7 @@ pub(crate) use memory::swap_alone;
 const CONTROLLERS: &str = "cgroup.controllers";
 const SUBTREE: &str = "cgroup.subtree_control";
 
-/// Makes a group and hands it every controller that the tree offers.
+/// Creates a group with every controller that the tree offers.
 pub(crate) fn create(
     group: &Group,
     resources: &LinuxResources,
@@ -29,22 +29,24 @@ pub(crate) fn create(
     let parent = Group::new(group.path().parent().unwrap_or(group.path()).to_owned());
     let top = top_of(parent.path());
     let offered = top.read(CONTROLLERS)?;
-    let passed = passes_on_all(&parent, &offered);
-    if !passed {
+    let was_enabled = enables_all(&parent, &offered);
+    if !was_enabled {
         enable_from(&top, &parent, &offered, made)?;
     }
+
     let made_before = made.len();
     group.create(made)?;
-    // Whoever removed the last group below the parent may have removed the parent too, at any
-    // point of the above: what is there now is a new one that passes nothing on.
+    // Another process may have removed the parent along with its last child meanwhile. The parent
+    // that was then created again has no controllers enabled.
     let parent_made = made.len() > made_before + 1;
-    if (!passed || parent_made) && !passes_on_all(&parent, &offered) {
+    if (!was_enabled || parent_made) && !enables_all(&parent, &offered) {
         enable_from(&top, &parent, &offered, made)?;
     }
+
     check_type(group, resources)
 }
 
-/// The highest directory of the tree above `path`.
+/// Returns the root of the cgroup tree that contains `path`.
 fn top_of(path: &Path) -> Group {
     let top = path
         .ancestors()
@@ -54,34 +56,37 @@ fn top_of(path: &Path) -> Group {
     Group::new(top.to_owned())
 }
 
-fn passes_on_all(parent: &Group, offered: &str) -> bool {
-    let Ok(passed) = parent.read(SUBTREE) else { return false };
-    let passed: Vec<&str> = passed.split_ascii_whitespace().collect();
-    offered.split_ascii_whitespace().all(|controller| passed.contains(&controller))
+/// Returns whether `parent` enables all `offered` controllers for its children.
+fn enables_all(parent: &Group, offered: &str) -> bool {
+    let Ok(enabled) = parent.read(SUBTREE) else { return false };
+    let enabled: Vec<&str> = enabled.split_ascii_whitespace().collect();
+    offered.split_ascii_whitespace().all(|controller| enabled.contains(&controller))
 }
 
-/// Makes the groups from `top` down to `parent` and lets each pass its controllers on. One
-/// that cannot is no error here: the limits that need it say so when they are written.
+/// Creates the groups from `top` down to `parent`, and enables the controllers in each.
 fn enable_from(top: &Group, parent: &Group, offered: &str, made: &mut Vec<PathBuf>) -> Result<()> {
-    let wanted: Vec<String> =
+    let changes: Vec<String> =
         offered.split_ascii_whitespace().map(|controller| format!("+{controller}")).collect();
-    let all = wanted.join(" ");
+    let all = changes.join(" ");
+
     let mut chain: Vec<&Path> =
         parent.path().ancestors().take_while(|dir| dir.starts_with(top.path())).collect();
     chain.reverse();
     for directory in chain {
         let group = Group::new(directory.to_owned());
         group.create(made)?;
-        if !wanted.is_empty() && group.write(SUBTREE, &all).is_err() {
-            for one in &wanted {
-                let _unavailable = group.write(SUBTREE, one);
+        // One unavailable controller fails the whole write, so retry them one by one. Those errors
+        // are dropped: a limit that needs the controller reports it.
+        if !changes.is_empty() && group.write(SUBTREE, &all).is_err() {
+            for change in &changes {
+                let _ = group.write(SUBTREE, change);
             }
         }
     }
     Ok(())
 }
 
-/// A group below a threaded one takes only controllers that know threads.
+/// Checks `cgroup.type`. Below a threaded group, only threaded controllers can be used.
 fn check_type(group: &Group, resources: &LinuxResources) -> Result<()> {
     const TYPE: &str = "cgroup.type";
     let Some(kind) = group.read_optional(TYPE)? else { return Ok(()) };
@@ -90,6 +95,7 @@ fn check_type(group: &Group, resources: &LinuxResources) -> Result<()> {
         || resources.block_io.as_ref().is_some_and(io::is_set)
         || resources.cpu.as_ref().is_some_and(cpu::is_set)
         || !resources.hugepage_limits.is_empty();
+
     match kind {
         "domain" => Ok(()),
         _ if needs_domain => {
@@ -100,11 +106,12 @@ fn check_type(group: &Group, resources: &LinuxResources) -> Result<()> {
     }
 }
 
-/// Gives the group to the user who is root in the container.
+/// Delegates the group to `owner`, the host's UID of the container's root.
 pub(crate) fn delegate(group: &Group, owner: u32) -> Result<()> {
     // The kernel lists the files since 4.15; the list before that is in cgroups(7).
     let listed = std::fs::read_to_string("/sys/kernel/cgroup/delegate")
         .unwrap_or_else(|_| "cgroup.procs\ncgroup.subtree_control\ncgroup.threads\n".to_owned());
+
     let uid = Some(rustix::fs::Uid::from_raw(owner));
     let chown = |path: &Path| match rustix::fs::chown(path, uid, None) {
         Ok(()) | Err(Errno::NOENT) => Ok(()),
@@ -114,30 +121,32 @@ pub(crate) fn delegate(group: &Group, owner: u32) -> Result<()> {
             source: errno.into(),
         }),
     };
+
     chown(group.path())?;
     listed.lines().try_for_each(|file| chown(&group.path().join(file)))
 }
 
-/// Whether a limit asks for any controller.
+/// Returns whether any limit needs a controller.
 pub(crate) fn needs_controllers(resources: &LinuxResources) -> bool {
     pids_limit(resources).is_some()
         || resources.memory.as_ref().is_some_and(memory::is_set)
         || resources.block_io.as_ref().is_some_and(io::is_set)
-        || resources.cpu.as_ref().is_some_and(|cpu| cpu::is_set(cpu) || cpu::has_set(cpu))
+        || resources.cpu.as_ref().is_some_and(|cpu| cpu::is_set(cpu) || cpu::has_cpuset(cpu))
         || !resources.hugepage_limits.is_empty()
         || !resources.rdma.is_empty()
         || !resources.unified.is_empty()
 }
 
-/// Most processes, -1 for any number. systemd takes no 0, which with one process in the group means
-/// the same as 1: no other can be made.
+/// Returns the limit on processes, or -1 for none. systemd refuses 0, so that becomes 1, which has
+/// the same effect: the one process cannot fork.
 pub(crate) fn pids_limit(resources: &LinuxResources) -> Option<i64> {
     let limit = resources.pids?.limit?;
     Some(if limit == 0 { 1 } else { limit })
 }
 
-/// Writes what `resources` asks for.
+/// Writes the limits that `resources` sets.
 pub(crate) fn apply(group: &Group, resources: &LinuxResources, rootless: bool) -> Result<()> {
+    // The raw `unified` values are written last, so they override the typed ones.
     if let Some(limit) = pids_limit(resources) {
         write(group, "pids", "pids.max", &number_or_max(limit))?;
     }
@@ -154,7 +163,7 @@ pub(crate) fn apply(group: &Group, resources: &LinuxResources, rootless: bool) -
         devices::apply(group, &resources.devices, rootless)?;
     }
     if let Some(cpu) = &resources.cpu {
-        cpu::apply_set(group, cpu)?;
+        cpu::apply_cpuset(group, cpu)?;
     }
     apply_hugetlb(group, resources, "max")?;
     if !resources.rdma.is_empty() {
@@ -163,7 +172,7 @@ pub(crate) fn apply(group: &Group, resources: &LinuxResources, rootless: bool) -
     apply_unified(group, resources)
 }
 
-/// Writes a limit, and says so when it is the controller that is missing.
+/// Writes a limit. If the controller is missing, the error says so.
 pub(crate) fn write(
     group: &Group,
     controller: &'static str,
@@ -188,7 +197,7 @@ fn has_controller(group: &Group, controller: &str) -> bool {
         .is_ok_and(|list| list.split_ascii_whitespace().any(|name| name == controller))
 }
 
-/// Huge pages of both versions; they differ in the name of the limit's file.
+/// Writes the huge page limits. `limit` is the files' suffix, which depends on the cgroup version.
 pub(crate) fn apply_hugetlb(group: &Group, resources: &LinuxResources, limit: &str) -> Result<()> {
     for (index, pages) in resources.hugepage_limits.iter().enumerate() {
         let size = pages.page_size.as_str();
@@ -200,6 +209,7 @@ pub(crate) fn apply_hugetlb(group: &Group, resources: &LinuxResources, limit: &s
                 "a size such as \"64KB\", \"2MB\" or \"1GB\"",
             ));
         }
+
         let value = pages.limit.to_string();
         write(group, "hugetlb", &format!("hugetlb.{size}.{limit}"), &value)?;
         // Reservations are limited too since kernel 5.7.
@@ -211,7 +221,7 @@ pub(crate) fn apply_hugetlb(group: &Group, resources: &LinuxResources, limit: &s
     Ok(())
 }
 
-/// RDMA devices of both versions.
+/// Writes the RDMA limits, which have the same format in both cgroup versions.
 pub(crate) fn apply_rdma(group: &Group, resources: &LinuxResources) -> Result<()> {
     for (device, limits) in &resources.rdma {
         let mut line = device.clone();
@@ -235,7 +245,8 @@ fn apply_unified(group: &Group, resources: &LinuxResources) -> Result<()> {
         let Some((controller, _)) = file.split_once('.') else {
             return Err(Error::invalid(field, value, "a key of the form CONTROLLER.PARAMETER"));
         };
-        // Files such as io.max take one line for a write.
+
+        // Files such as `io.max` accept only one line in each write.
         for line in value.lines() {
             match group.write(file, line) {
                 Err(error)
@@ -255,7 +266,7 @@ fn apply_unified(group: &Group, resources: &LinuxResources) -> Result<()> {
     Ok(())
 }
 
-/// A limit as the kernel's files have it; below zero is none.
+/// Formats a limit for a v2 file. A negative one means no limit.
 pub(crate) fn number_or_max(limit: i64) -> String {
     if limit < 0 { "max".to_owned() } else { limit.to_string() }
 }

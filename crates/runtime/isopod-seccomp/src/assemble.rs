@@ -37,7 +37,7 @@ pub(crate) struct Assembler {
     returns: HashMap<u32, Label>,
 }
 
-/// Both halves of a 64-bit value.
+/// Splits a 64-bit value into its high and low halves.
 fn halves(value: u64) -> (u32, u32) {
     ((value >> 32) as u32, (value & u64::from(u32::MAX)) as u32)
 }
@@ -59,6 +59,7 @@ impl Assembler {
         if self.distance(target) < usize::from(u8::MAX) {
             return target;
         }
+
         let Instruction { code, k, .. } = self.reversed[target.0 - 1];
         if code == RETURN {
             let copy = self.push(RETURN, 0, 0, k);
@@ -70,10 +71,12 @@ impl Assembler {
         self.push(JUMP, 0, 0, distance)
     }
 
+    /// Adds a conditional jump, unless both targets are the same.
     fn branch(&mut self, code: u16, k: u32, yes: Label, no: Label) -> Label {
         if yes == no {
             return yes;
         }
+
         let yes = self.near(yes);
         let no = self.near(no);
         let skip = |distance: usize| u8::try_from(distance).expect("near() saw to it");
@@ -82,7 +85,7 @@ impl Assembler {
         self.push(code, jt, jf, k)
     }
 
-    /// The return for an action; one is shared by all who ask for it.
+    /// Returns the shared return instruction for an action.
     pub(crate) fn answer(&mut self, action: Action) -> Label {
         let value = action.return_value();
         if let Some(&label) = self.returns.get(&value) {
@@ -194,7 +197,7 @@ impl Assembler {
         self.load(at, test)
     }
 
-    /// `argument > value` or `argument >= value`, by the code for the low words.
+    /// Tests `argument > value` or `argument >= value`. `code` is the jump for the low words.
     fn ordered(&mut self, words: Words, code: u16, value: u64, yes: Label, no: Label) -> Label {
         let (high, low) = halves(value);
         let test = self.branch(code, low, yes, no);
@@ -228,7 +231,7 @@ struct Words {
 }
 
 impl Words {
-    /// `struct seccomp_data` holds native 64-bit words; both our machines are little-endian.
+    /// Locates an argument in `struct seccomp_data`. All supported architectures are little-endian.
     fn of(argument: u8, wide: bool) -> Self {
         let low_at = ARGUMENTS + 8 * u32::from(argument);
         Self { low_at, high_at: wide.then_some(low_at + 4) }

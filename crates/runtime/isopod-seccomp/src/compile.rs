@@ -1,7 +1,7 @@
 //! Lays a filter out: architecture first, then a balanced tree over the numbers of calls.
 //!
 //! Numbers that are next to each other and share a decision are one range, so the tree has as
-//! many leaves as the profile has changes of mind; a call costs about log2 of that in
+//! many leaves as there are changes of decision. A call costs about log2 of that in
 //! comparisons. (For calls that are always allowed, Linux 5.11 and later does not even run the
 //! program: it keeps a bitmap.)
 
@@ -21,7 +21,7 @@ use crate::{Action, Arch, Error, Program, flags};
 /// `-1` is what a tracer sets to skip a call: the default decides, and no range swallows it.
 const SKIPPED: u32 = u32::MAX;
 
-/// The action for one system call.
+/// The decision for one system call, as it is compiled.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Answer {
     decision: Decision,
@@ -54,6 +54,7 @@ impl Answer {
 pub fn compile(profile: &LinuxSeccomp, native: Arch) -> Result<Program, Error> {
     let checked = check(profile)?;
     let mut archs = vec![native];
+    // Architectures that this kernel cannot run are left out.
     for name in &profile.architectures {
         match Arch::parse(name)? {
             Some(arch) if native.family().contains(&arch) && !archs.contains(&arch) => {
@@ -64,9 +65,11 @@ pub fn compile(profile: &LinuxSeccomp, native: Arch) -> Result<Program, Error> {
     }
     let flags = flags::parse(&profile.flags, checked.wants_listener)?;
 
+    // The assembler works backwards, so the trees come before the dispatch that leads to them.
     let mut assembler = Assembler::default();
     let bad_arch = assembler.answer(Action::KillThread);
     let mut entries = Vec::new();
+    // x32 shares the audit architecture of x86_64, and differs only in a bit of the call number.
     for &arch in archs.iter().rev().filter(|&&arch| arch != Arch::X32) {
         let x32 = archs.contains(&Arch::X32);
         let ranges = ranges(&checked, arch, x32);
@@ -76,11 +79,13 @@ pub fn compile(profile: &LinuxSeccomp, native: Arch) -> Result<Program, Error> {
         let entry = assembler.load_number(tree);
         entries.push((arch.audit(), entry));
     }
+
     let mut dispatch = bad_arch;
     for (audit, entry) in entries {
         dispatch = assembler.word_is(audit, entry, dispatch);
     }
     let entry = assembler.load_arch(dispatch);
+
     if assembler.len() > MAX_INSTRUCTIONS {
         return Err(Error::TooLong { instructions: assembler.len(), max: MAX_INSTRUCTIONS });
     }
@@ -88,7 +93,7 @@ pub fn compile(profile: &LinuxSeccomp, native: Arch) -> Result<Program, Error> {
     Ok(Program::new(instructions, flags, checked.wants_listener, checked.ignored(&archs)))
 }
 
-/// The ranges that cover every number of one kernel entry, x32 calls included for x86_64.
+/// Returns the ranges that cover every call number of `arch`, including x32's for x86_64.
 fn ranges(checked: &Checked<'_>, arch: Arch, x32: bool) -> Vec<Range<Answer>> {
     let mut ranges = Vec::new();
     let (decisions, newest) = checked.decisions(arch);
@@ -102,8 +107,7 @@ fn ranges(checked: &Checked<'_>, arch: Arch, x32: bool) -> Vec<Range<Answer>> {
     match arch {
         Arch::X86_64 if x32 => {
             let (decisions, newest) = checked.decisions(Arch::X32);
-            let table = (X32_BIT, SKIPPED);
-            push_table(&mut ranges, checked, Arch::X32, table.0, &decisions, newest, table.1);
+            push_table(&mut ranges, checked, Arch::X32, X32_BIT, &decisions, newest, SKIPPED);
         }
         Arch::X86_64 => {
             let leads_to = Answer::always(Action::KillThread);
@@ -112,8 +116,10 @@ fn ranges(checked: &Checked<'_>, arch: Arch, x32: bool) -> Vec<Range<Answer>> {
         Arch::Arm => push_table(&mut ranges, checked, arch, ARM_PRIVATE, &decisions, None, SKIPPED),
         _ => {}
     }
+
     ranges.push(Range { start: SKIPPED, leads_to: Answer::always(checked.default) });
-    // Of two ranges at the same place the later one counts; neighbours that agree are one.
+
+    // Of two ranges with the same start the later one wins, and equal neighbours are merged.
     let mut merged: Vec<Range<Answer>> = Vec::with_capacity(ranges.len());
     for range in ranges {
         if merged.last().is_some_and(|last| last.start == range.start) {
@@ -142,12 +148,15 @@ fn push_table(
             ranges.push(Range { start, leads_to: Answer::new(decision, wide) });
         }
     };
+
     let default = Decision::Always(checked.default);
     push(begin, default.clone());
     for (&number, decision) in decisions.range(begin..end) {
         push(number, decision.clone());
         push(number + 1, default.clone());
     }
+
+    // The profile's author cannot have known a newer call, so it looks unimplemented.
     if let Some(newest) = newest
         && !checked.default.is_permissive()
     {
@@ -155,11 +164,13 @@ fn push_table(
     }
 }
 
+/// Assembles the tests of one call's arguments, and returns their entry.
 fn decide(assembler: &mut Assembler, answer: &Answer, default: Action) -> Label {
     let alternatives = match &answer.decision {
         Decision::Always(action) => return assembler.answer(*action),
         Decision::FirstOf(alternatives) => alternatives,
     };
+
     let default = assembler.answer(default);
     alternatives.chunk_by(values::alike).rev().fold(default, |otherwise, alternatives| {
         match Values::of(alternatives, answer.wide) {
@@ -174,7 +185,7 @@ fn decide(assembler: &mut Assembler, answer: &Answer, default: Action) -> Label 
     })
 }
 
-/// `action` if all conditions hold, else what is at `otherwise`.
+/// Assembles code that returns `action` if all conditions hold, and else jumps to `otherwise`.
 fn all_of(
     assembler: &mut Assembler,
     conditions: &[Condition],

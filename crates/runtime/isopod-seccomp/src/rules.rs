@@ -47,7 +47,7 @@ pub(crate) struct Rule<'a> {
     alternatives: Vec<Vec<Condition>>,
 }
 
-/// A profile with every string understood.
+/// A profile whose actions and comparisons have been parsed.
 #[derive(Debug)]
 pub(crate) struct Checked<'a> {
     pub(crate) default: Action,
@@ -63,6 +63,7 @@ pub(crate) fn check(profile: &LinuxSeccomp) -> Result<Checked<'_>, Error> {
     if default == Action::Notify {
         return Err(Error::NotifyDefault);
     }
+
     let mut notifies = None;
     let mut rules = Vec::with_capacity(profile.syscalls.len());
     for (index, rule) in profile.syscalls.iter().enumerate() {
@@ -72,12 +73,13 @@ pub(crate) fn check(profile: &LinuxSeccomp) -> Result<Checked<'_>, Error> {
         }
         rules.push(rule);
     }
-    let set = |text: &Option<String>| text.as_deref().is_some_and(|text| !text.is_empty());
+
+    let is_set = |text: &Option<String>| text.as_deref().is_some_and(|text| !text.is_empty());
     match &notifies {
-        Some(field) if !set(&profile.listener_path) => {
+        Some(field) if !is_set(&profile.listener_path) => {
             return Err(Error::ListenerMissing { field: field.clone() });
         }
-        _ if set(&profile.listener_metadata) && !set(&profile.listener_path) => {
+        _ if is_set(&profile.listener_metadata) && !is_set(&profile.listener_path) => {
             return Err(Error::MetadataWithoutListener);
         }
         _ => {}
@@ -96,16 +98,18 @@ fn check_rule(rule: &SeccompRule, index: usize) -> Result<Rule<'_>, Error> {
     if action == Action::Notify && rule.names.iter().any(|name| name == "write") {
         return Err(Error::NotifyWrite { field: field() });
     }
+
     let mut conditions = Vec::with_capacity(rule.args.len());
     for (position, arg) in rule.args.iter().enumerate() {
         conditions
             .push(check_condition(arg, || format!("seccomp.syscalls[{index}].args[{position}]"))?);
     }
-    let arguments: BTreeSet<u8> = conditions.iter().map(|c| c.argument).collect();
-    // Several conditions on one argument are alternatives: profiles have been written for this
-    // reading since libseccomp could once hold only one comparison an argument.
+
+    let arguments: BTreeSet<u8> = conditions.iter().map(|condition| condition.argument).collect();
+    // As in runc, several conditions on one argument are alternatives. libseccomp allows only one
+    // comparison for each argument of a rule, and profiles rely on this reading.
     let alternatives = if arguments.len() < conditions.len() {
-        conditions.into_iter().map(|c| vec![c]).collect()
+        conditions.into_iter().map(|condition| vec![condition]).collect()
     } else if conditions.is_empty() {
         Vec::new()
     } else {
@@ -136,9 +140,8 @@ fn check_condition(arg: &SeccompArg, field: impl Fn() -> String) -> Result<Condi
 }
 
 impl Checked<'_> {
-    /// The decision for every call that the rules name, on one architecture, and the highest
-    /// number among them (redundant rules count for it, too: their author knew the call). No
-    /// decision is about a higher number.
+    /// Returns the decision for every call that the rules name on `arch`, and the highest number
+    /// among those calls. Redundant rules count for that too, because their author knew the call.
     pub(crate) fn decisions(&self, arch: Arch) -> (BTreeMap<u32, Decision>, Option<u32>) {
         let mut decisions = BTreeMap::new();
         let mut newest = None;
@@ -148,6 +151,8 @@ impl Checked<'_> {
                     newest = newest.max(Some(number).filter(|&n| !is_private(n, arch)));
                     self.add(&mut decisions, number, rule.action, &rule.alternatives);
                 }
+
+                // On x86, socket and IPC calls also arrive through `socketcall(2)` and `ipc(2)`.
                 if arch == Arch::X86
                     && rule.alternatives.is_empty()
                     && let Some((entry, call)) = multiplexed(name)
@@ -163,8 +168,8 @@ impl Checked<'_> {
         (decisions, newest)
     }
 
-    /// An unconditional rule outweighs conditional ones wherever it stands, and the first of
-    /// several stays; what would do the same as the default is left out.
+    /// Merges a rule into a call's decision. The first unconditional rule outweighs all others, and
+    /// a rule with the default action is left out.
     fn add(
         &self,
         decisions: &mut BTreeMap<u32, Decision>,
@@ -185,7 +190,7 @@ impl Checked<'_> {
         }
     }
 
-    /// Names that none of `archs` has.
+    /// Returns the names that none of `archs` has.
     pub(crate) fn ignored(&self, archs: &[Arch]) -> Vec<String> {
         let unknown = |name: &&String| archs.iter().all(|&arch| number(name, arch).is_none());
         let names: BTreeSet<&String> = self.rules.iter().flat_map(|rule| rule.names).collect();

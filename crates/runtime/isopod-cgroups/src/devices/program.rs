@@ -36,6 +36,7 @@ const EXIT: u8 = 0x95; // BPF_JMP | BPF_EXIT
 impl Program {
     /// Compiles a set of rules.
     pub(crate) fn compile(rules: &Rules) -> Self {
+        // Load the request's fields into registers.
         let mut code = vec![
             op(LOAD_WORD, TYPE, R1, 0, 0),
             op(AND_IMM, TYPE, 0, 0, 0xffff),
@@ -44,15 +45,17 @@ impl Program {
             op(LOAD_WORD, MAJOR, R1, 4, 0),
             op(LOAD_WORD, MINOR, R1, 8, 0),
         ];
+
         let default = i32::from(rules.allows_by_default());
         for (devices, access) in rules.exceptions() {
             if rules.allows_by_default() {
-                // A denied letter forbids a request that holds it, whatever else it holds.
+                // A request is denied if any one of its access bits is.
                 push_block(&mut code, devices, deny_test(access), 0);
             } else {
                 push_block(&mut code, devices, allow_test(access), 1);
             }
         }
+
         code.extend([op(MOVE_IMM, R0, 0, 0, default), op(EXIT, 0, 0, 0, 0)]);
         Self { instructions: code }
     }
@@ -62,7 +65,7 @@ impl Program {
     }
 }
 
-/// Goes on to the next block unless every letter asked for is in `access`.
+/// Returns the code that skips the block unless all requested bits are in `access`.
 fn allow_test(access: Access) -> Vec<Instruction> {
     if access == Access::ALL {
         return Vec::new();
@@ -74,7 +77,7 @@ fn allow_test(access: Access) -> Vec<Instruction> {
     ]
 }
 
-/// Goes on to the next block unless some letter asked for is in `access`.
+/// Returns the code that skips the block unless some requested bit is in `access`.
 fn deny_test(access: Access) -> Vec<Instruction> {
     const JUMP_EQUAL_IMM: u8 = 0x16; // BPF_JMP32 | BPF_JEQ | BPF_K
     if access == Access::ALL {
@@ -93,6 +96,7 @@ fn push_block(code: &mut Vec<Instruction>, devices: Devices, test: Vec<Instructi
         Kind::Block => 1,
         Kind::Char => 2,
     };
+
     let mut block = vec![op(JUMP_NOT_EQUAL_IMM, TYPE, 0, 0, kind)];
     block.extend(test);
     for (register, number) in [(MAJOR, devices.major), (MINOR, devices.minor)] {
@@ -101,8 +105,11 @@ fn push_block(code: &mut Vec<Instruction>, devices: Devices, test: Vec<Instructi
         }
     }
     block.extend([op(MOVE_IMM, R0, 0, 0, result), op(EXIT, 0, 0, 0, 0)]);
+
+    // Point each jump past the end of the block.
     let end = block.len();
     for (index, instruction) in block.iter_mut().enumerate() {
+        // The low three bits are the instruction class, and 6 is `BPF_JMP32`.
         let jumps = instruction.code & 0x07 == 0x06;
         if jumps {
             instruction.offset = i16::try_from(end - index - 1).expect("a block is short");

@@ -1,9 +1,9 @@
-//! Device rules as the version 1 controller understands them, emulated.
+//! An emulation of the cgroup v1 device controller.
 //!
-//! A set of rules is a default, allow or deny, and exceptions to it. The kernel's semantics are
-//! followed, with one hardening: an exception cannot be taken back in part, which the kernel
-//! would silently ignore ("deny c 1:3" after "allow c *:*"), so that is an error here.
-//! Version 2 programs are made from the same sets, so both versions behave alike.
+//! A rule set is a default, allow or deny, and exceptions to it. The semantics are the kernel's,
+//! with one difference: revoking part of an exception, as with "deny c 1:3" after "allow c *:*", is
+//! an error here, where the kernel would ignore it. The eBPF programs for cgroup v2 are compiled
+//! from the same sets, so both versions behave alike.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -72,7 +72,7 @@ impl Devices {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Step {
     pub(crate) allow: bool,
-    /// Nothing for all devices, which also drops every exception.
+    /// `None` stands for all devices, which also clears every exception.
     devices: Option<Devices>,
     access: Access,
 }
@@ -95,7 +95,7 @@ impl fmt::Display for Step {
     }
 }
 
-/// A default and its exceptions. Starts as "nothing is allowed".
+/// A default and its exceptions. A new set denies everything.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Rules {
     allow: bool,
@@ -103,7 +103,7 @@ pub(crate) struct Rules {
 }
 
 impl Rules {
-    /// The outcome of `linux.resources.devices`, applied in order.
+    /// Applies the rules of `linux.resources.devices` in order.
     pub(crate) fn from_spec(list: &[LinuxDeviceCgroup]) -> Result<Self> {
         let mut rules = Self::default();
         for (index, rule) in list.iter().enumerate() {
@@ -112,7 +112,7 @@ impl Rules {
         Ok(rules)
     }
 
-    /// The content of `devices.list`; the line that was not understood is the error.
+    /// Parses the contents of `devices.list`. The error is the line that was not understood.
     pub(crate) fn from_list(text: &str) -> std::result::Result<Self, &str> {
         let mut rules = Self::default();
         for line in text.lines().filter(|line| !line.is_empty()) {
@@ -125,20 +125,23 @@ impl Rules {
         self.allow
     }
 
-    /// The exceptions, those for single devices and those for many alike.
+    /// Iterates over the exceptions to the default.
     pub(crate) fn exceptions(&self) -> impl Iterator<Item = (Devices, Access)> {
         self.exceptions.iter().map(|(devices, access)| (*devices, *access))
     }
 
-    /// The fewest steps from these rules to `target`.
+    /// Returns the fewest steps that lead from these rules to `target`.
     pub(crate) fn transition_to(&self, target: &Self) -> Vec<Step> {
         let mut steps = Vec::new();
         let none = BTreeMap::new();
         let mut before = &self.exceptions;
+        // Changing the default clears all exceptions.
         if self.allow != target.allow {
             steps.push(Step { allow: target.allow, devices: None, access: Access::ALL });
             before = &none;
         }
+
+        // Remove the exceptions that `target` lacks, then add those that it has.
         let difference =
             |from: &BTreeMap<Devices, Access>, to: &BTreeMap<Devices, Access>, allow| {
                 from.iter()
@@ -155,7 +158,7 @@ impl Rules {
         steps
     }
 
-    /// The steps to these rules whatever was before.
+    /// Returns the steps that lead to these rules from any others.
     pub(crate) fn steps_from_anything(&self) -> Vec<Step> {
         let opposite = Self { allow: !self.allow, exceptions: BTreeMap::new() };
         opposite.transition_to(self)
@@ -174,6 +177,7 @@ impl Rules {
                 return Err(Error::invalid(field("type"), other, "\"a\", \"b\" or \"c\""));
             }
         };
+
         let number = |name, value: Option<i64>| match value {
             None | Some(-1) => Ok(None),
             Some(n) => u32::try_from(n)
@@ -189,6 +193,7 @@ impl Rules {
         let access = Access::parse(access).ok_or_else(|| {
             Error::invalid(field("access"), access, "some of \"r\", \"w\" and \"m\"")
         })?;
+
         self.add(rule.allow, devices, access).map_err(|()| {
             let step = Step { allow: rule.allow, devices: Some(devices), access };
             Error::invalid(
@@ -204,24 +209,27 @@ impl Rules {
         self.exceptions.clear();
     }
 
-    /// Fails if the rule would have to make a hole in a wider exception.
+    /// Adds a rule. Fails if it would punch a hole in another exception.
     fn add(
         &mut self,
         allow: bool,
         devices: Devices,
         access: Access,
     ) -> std::result::Result<(), ()> {
+        // A rule against the default adds an exception, and one that agrees with it removes one.
         if allow != self.allow {
             let known = self.exceptions.entry(devices).or_default();
             known.0 |= access.0;
             return Ok(());
         }
+
         let hole = self.exceptions.iter().any(|(other, theirs)| {
             *other != devices && other.overlaps(devices) && theirs.0 & access.0 != 0
         });
         if hole {
             return Err(());
         }
+
         if let Some(known) = self.exceptions.get_mut(&devices) {
             *known = known.without(access);
             if known.0 == 0 {
@@ -242,6 +250,7 @@ impl Rules {
             "b" => Kind::Block,
             _ => return None,
         };
+
         let (major, minor) = fields.next()?.split_once(':')?;
         let number = |text: &str| match text {
             "*" => Some(None),

@@ -10,7 +10,7 @@ use crate::error::{Error, Result};
 use crate::group::{Group, flat_keyed, parse_u64};
 use crate::manager::Manager;
 
-/// `cpuacct.stat` counts in these units a second on every Linux (`USER_HZ`).
+/// The unit of `cpuacct.stat` (`USER_HZ`).
 const TICKS_PER_SECOND: u64 = 100;
 const NANOSECONDS: u64 = 1_000_000_000;
 
@@ -36,11 +36,12 @@ pub(super) fn read(manager: &Manager) -> Result<Stats> {
     }
     if let Some(group) = manager.group("hugetlb") {
         for size in super::huge_page_sizes() {
-            if let Some(found) = hugetlb(group, &size)? {
-                stats.hugetlb.insert(size, found);
+            if let Some(usage) = hugetlb(group, &size)? {
+                stats.hugetlb.insert(size, usage);
             }
         }
     }
+
     if let Some(group) = manager.group("rdma") {
         stats.rdma = super::rdma(group)?;
     }
@@ -54,6 +55,7 @@ fn cpuset(group: &Group) -> Result<CpusetStats> {
         parse_list(text.trim()).ok_or_else(|| group.content(file, text.trim(), "a list like 0-2,7"))
     };
     let level = group.read_optional("cpuset.sched_relax_domain_level")?;
+
     Ok(CpusetStats {
         cpus: list("cpuset.cpus")?,
         cpu_exclusive: number("cpuset.cpu_exclusive")?,
@@ -69,12 +71,13 @@ fn cpuset(group: &Group) -> Result<CpusetStats> {
     })
 }
 
-/// `0-2,7` as numbers.
+/// Parses a list such as `0-2,7`.
 pub(super) fn parse_list(text: &str) -> Option<Vec<u16>> {
     let mut out = Vec::new();
     for part in text.split(',').filter(|part| !part.is_empty()) {
         let (from, to) = part.split_once('-').unwrap_or((part, part));
-        let (from, to): (u16, u16) = (from.parse().ok()?, to.parse().ok()?);
+        let from: u16 = from.parse().ok()?;
+        let to: u16 = to.parse().ok()?;
         if from > to {
             return None;
         }
@@ -94,12 +97,14 @@ fn memory(group: &Group) -> Result<MemoryStats> {
         use_hierarchy: group.read_u64_optional("memory.use_hierarchy")? == Some(1),
         ..MemoryStats::default()
     };
+
     memory.cache = memory.raw.get("cache").copied().unwrap_or(0);
     memory.swap_only = MemoryData {
         usage: memory.swap.usage.saturating_sub(memory.usage.usage),
         failcnt: memory.swap.failcnt.saturating_sub(memory.usage.failcnt),
         ..MemoryData::default()
     };
+
     for line in group.read_optional("memory.numa_stat")?.unwrap_or_default().lines() {
         if let Some((kind, pages)) = numa_line(line) {
             memory.numa.insert(kind, pages);
@@ -108,7 +113,7 @@ fn memory(group: &Group) -> Result<MemoryStats> {
     Ok(memory)
 }
 
-/// Swap and kernel memory are not accounted by every kernel.
+/// Reads one family of counters. They are zero if the kernel does not account for it.
 fn memory_data(group: &Group, prefix: &str) -> Result<MemoryData> {
     let Some(usage) = group.read_u64_optional(&format!("{prefix}.usage_in_bytes"))? else {
         return Ok(MemoryData::default());
@@ -124,7 +129,7 @@ fn memory_data(group: &Group, prefix: &str) -> Result<MemoryData> {
     })
 }
 
-/// `total=12 N0=10 N1=2`; other lines are of kernels with lines of their own.
+/// Parses a line such as `total=12 N0=10 N1=2`. Returns `None` for any other format.
 pub(super) fn numa_line(line: &str) -> Option<(String, NumaPages)> {
     let mut fields = line.split(' ').filter_map(|field| field.split_once('='));
     let (kind, total) = fields.next()?;
@@ -162,8 +167,10 @@ fn cpuacct(group: &Group, cpu: &mut CpuStats) -> Result<()> {
             _ => {}
         }
     }
+
     let per_cpu = group.read("cpuacct.usage_percpu")?;
     cpu.per_cpu = per_cpu.split_ascii_whitespace().filter_map(parse_u64).collect();
+
     // After a header, each line is `cpu user system`.
     for line in group.read_optional("cpuacct.usage_all")?.unwrap_or_default().lines().skip(1) {
         let mut fields = line.split_ascii_whitespace().skip(1).filter_map(parse_u64);
@@ -183,20 +190,19 @@ fn pids(group: &Group) -> Result<PidsStats> {
 }
 
 /// An accessor for the field of the result that holds a file's statistics.
-type Place = fn(&mut BlkioStats) -> &mut Vec<BlkioEntry>;
+type Field = fn(&mut BlkioStats) -> &mut Vec<BlkioEntry>;
 
-const SECTORS: Place = |stats| &mut stats.sectors;
-const SERVICE_TIME: Place = |stats| &mut stats.service_time;
-const WAIT_TIME: Place = |stats| &mut stats.wait_time;
-const MERGED: Place = |stats| &mut stats.merged;
-const QUEUED: Place = |stats| &mut stats.queued;
-const TIME: Place = |stats| &mut stats.time;
-const SERVICED: Place = |stats| &mut stats.serviced;
-const SERVICE_BYTES: Place = |stats| &mut stats.service_bytes;
+const SECTORS: Field = |stats| &mut stats.sectors;
+const SERVICE_TIME: Field = |stats| &mut stats.service_time;
+const WAIT_TIME: Field = |stats| &mut stats.wait_time;
+const MERGED: Field = |stats| &mut stats.merged;
+const QUEUED: Field = |stats| &mut stats.queued;
+const TIME: Field = |stats| &mut stats.time;
+const SERVICED: Field = |stats| &mut stats.serviced;
+const SERVICE_BYTES: Field = |stats| &mut stats.service_bytes;
 
-/// Which files there are depends on the I/O scheduler and on the kernel; the first set that
-/// is there has the most to say.
-const BLKIO_FILES: [&[(&str, Place)]; 5] = [
+/// The sets of files, most detailed first. Which exist depends on the kernel and I/O scheduler.
+const BLKIO_FILES: [&[(&str, Field)]; 5] = [
     &[
         ("blkio.bfq.sectors_recursive", SECTORS),
         ("blkio.bfq.io_service_time_recursive", SERVICE_TIME),
@@ -228,7 +234,7 @@ const BLKIO_FILES: [&[(&str, Place)]; 5] = [
     &[("blkio.throttle.io_serviced", SERVICED), ("blkio.throttle.io_service_bytes", SERVICE_BYTES)],
 ];
 
-/// A set whose files are there but list no device has nothing to say yet; the next may.
+/// Reads the first set of files in which every file lists a device.
 fn blkio(group: &Group) -> Result<BlkioStats> {
     let mut stats = BlkioStats::default();
     for files in BLKIO_FILES {
@@ -253,7 +259,9 @@ fn blkio(group: &Group) -> Result<BlkioStats> {
     Ok(stats)
 }
 
-/// Lines `8:0 Read 4096`, `8:0 4096`, and a last one `Total 4096`.
+/// Parses lines such as `8:0 Read 4096` and `8:0 4096`, and skips the final `Total 4096`.
+///
+/// The error is the line that was not understood.
 pub(super) fn parse_blkio(text: &str) -> std::result::Result<Vec<BlkioEntry>, &str> {
     let entry = |line: &str| -> Option<Option<BlkioEntry>> {
         let mut fields = line.split_ascii_whitespace();
@@ -272,6 +280,7 @@ pub(super) fn parse_blkio(text: &str) -> std::result::Result<Vec<BlkioEntry>, &s
             value: value.parse().ok()?,
         }))
     };
+
     let mut entries = Vec::new();
     for line in text.lines() {
         entries.extend(entry(line).ok_or(line)?);
@@ -279,6 +288,7 @@ pub(super) fn parse_blkio(text: &str) -> std::result::Result<Vec<BlkioEntry>, &s
     Ok(entries)
 }
 
+/// Reads the counters of one page size, with reservations if the kernel accounts for them.
 fn hugetlb(group: &Group, size: &str) -> Result<Option<HugetlbStats>> {
     for prefix in [format!("hugetlb.{size}.rsvd"), format!("hugetlb.{size}")] {
         let number = |name: &str| group.read_u64_optional(&format!("{prefix}.{name}"));

@@ -17,9 +17,10 @@ pub(super) fn read(group: &Group) -> Result<Stats> {
         rdma: super::rdma(group)?,
         ..Stats::default()
     };
+
     for size in super::huge_page_sizes() {
-        if let Some(found) = hugetlb(group, &size)? {
-            stats.hugetlb.insert(size, found);
+        if let Some(usage) = hugetlb(group, &size)? {
+            stats.hugetlb.insert(size, usage);
         }
     }
     Ok(stats)
@@ -49,6 +50,7 @@ fn memory(group: &Group) -> Result<MemoryStats> {
     let Some(stat) = group.read_optional("memory.stat")? else { return Ok(MemoryStats::default()) };
     let usage = memory_data(group, "memory")?;
     let swap_only = memory_data(group, "memory.swap")?;
+
     let mut memory = MemoryStats {
         raw: flat_keyed(&stat).map(|(key, value)| (key.to_owned(), value)).collect(),
         usage,
@@ -98,7 +100,7 @@ fn io(group: &Group) -> Result<BlkioStats> {
     Ok(stats)
 }
 
-/// Lines `8:0 rbytes=1 wbytes=2 rios=3 wios=4 dbytes=5 dios=6`.
+/// Parses lines such as `8:0 rbytes=1 wbytes=2 rios=3 wios=4 dbytes=5 dios=6`.
 pub(super) fn parse_io(text: &str) -> BlkioStats {
     let mut stats = BlkioStats::default();
     for line in text.lines() {
@@ -107,6 +109,7 @@ pub(super) fn parse_io(text: &str) -> BlkioStats {
             continue;
         };
         let (Ok(major), Ok(minor)) = (major.parse(), minor.parse()) else { continue };
+
         for (key, value) in fields.filter_map(|field| field.split_once('=')) {
             let Ok(value) = value.parse() else { continue };
             let (table, op) = match key {
@@ -132,12 +135,12 @@ fn hugetlb(group: &Group, size: &str) -> Result<Option<HugetlbStats>> {
     Ok(None)
 }
 
-/// Nothing where the kernel does not measure stalls.
+/// Reads a PSI file. Returns `None` if the kernel does not measure stalls.
 fn pressure(group: &Group, file: &str) -> Result<Option<Pressure>> {
     Ok(group.read_optional(file)?.as_deref().and_then(parse_pressure))
 }
 
-/// Lines `some avg10=0.00 avg60=0.00 avg300=0.00 total=0` and the same with `full`.
+/// Parses `some avg10=0.00 avg60=0.00 avg300=0.00 total=0`, and the same line with `full`.
 pub(super) fn parse_pressure(text: &str) -> Option<Pressure> {
     let mut pressure = Pressure::default();
     let mut found = false;

@@ -1,10 +1,11 @@
-//! Properties that a container's annotations ask for: `org.systemd.property.TimeoutStopUSec:
-//! uint64 123456789`, in the text form of GVariant, as far as systemd has use for it.
+//! Unit properties from annotations, such as `org.systemd.property.TimeoutStopUSec: uint64 123`.
+//!
+//! The values are in the subset of GVariant's text format that systemd's properties need.
 
 use super::dbus::Value;
 use super::{Error, Result};
 
-/// Reads name and value of each property.
+/// Parses the name and value of each property.
 pub(crate) fn parse(annotations: &[(String, String)]) -> Result<Vec<(String, Value)>> {
     annotations.iter().map(|(name, text)| property(name, text)).collect()
 }
@@ -18,10 +19,12 @@ fn property(name: &str, text: &str) -> Result<(String, Value)> {
     {
         return Err(invalid("a name of letters that begins with an upper case one"));
     }
+
     let value = value(text.trim())
         .ok_or_else(|| invalid("a string, boolean, number or list of them in GVariant text"))?;
+
     match name.strip_suffix("Sec").filter(|stem| !stem.ends_with("USec") && !stem.ends_with('U')) {
-        // systemd's files know seconds, its bus microseconds.
+        // Unit files have `…Sec` in seconds, but the D-Bus API has `…USec` in microseconds.
         Some(stem) => {
             let seconds = match value {
                 Value::I32(n) => u64::try_from(n).ok(),
@@ -46,6 +49,7 @@ fn value(text: &str) -> Option<Value> {
     if let Some(string) = quoted(text) {
         return Some(Value::Str(string));
     }
+
     if let Some(list) = text.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')) {
         let parts: Vec<&str> =
             list.split(',').map(str::trim).filter(|part| !part.is_empty()).collect();
@@ -58,6 +62,8 @@ fn value(text: &str) -> Option<Value> {
             }
         };
     }
+
+    // A number without a type is an `int32`.
     let (kind, number) = text.rsplit_once(' ').unwrap_or(("int32", text));
     match kind.trim() {
         "int32" => number.parse().ok().map(Value::I32),
@@ -68,7 +74,7 @@ fn value(text: &str) -> Option<Value> {
     }
 }
 
-/// A string in single or double quotes, without escapes: no property of systemd needs them.
+/// Parses a string in single or double quotes. Escapes are not supported.
 fn quoted(text: &str) -> Option<String> {
     let quote = text.chars().next().filter(|c| matches!(c, '\'' | '"'))?;
     let inner = text.strip_prefix(quote)?.strip_suffix(quote)?;

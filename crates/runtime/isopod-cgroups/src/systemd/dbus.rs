@@ -1,7 +1,7 @@
-//! A client of D-Bus that speaks as much of it as systemd needs to hear.
+//! A minimal D-Bus client for systemd.
 //!
-//! Little-endian messages of protocol version 1 over a stream socket, authenticated by the
-//! user id that the kernel tells the other side (`EXTERNAL`). No descriptors are passed.
+//! It sends little-endian messages of protocol version 1 over a stream socket, and authenticates
+//! with the peer credentials (`EXTERNAL`). It passes no descriptors.
 
 use std::io::{self, Read as _, Write as _};
 use std::os::unix::net::UnixStream;
@@ -12,18 +12,28 @@ use super::{Error, Result};
 
 /// The timeout for systemd's reply to a call.
 const CALL_TIMEOUT: Duration = Duration::from_secs(30);
-/// Messages of systemd are small; a longer one is a sign of a confused peer.
+/// The size of the largest message that is accepted.
 const MESSAGE_LIMIT_BYTES: usize = 1 << 20;
-/// Messages set aside while an answer is waited for.
+/// The most signals that are kept while a call waits for its reply.
 const BACKLOG: usize = 1024;
 
 const DESTINATION: &str = "org.freedesktop.systemd1";
 const PATH: &str = "/org/freedesktop/systemd1";
 
+// Message types (D-Bus specification, "Message Format").
 const METHOD_CALL: u8 = 1;
 const METHOD_RETURN: u8 = 2;
 const ERROR: u8 = 3;
 const SIGNAL: u8 = 4;
+
+// Header fields.
+const FIELD_PATH: u8 = 1;
+const FIELD_INTERFACE: u8 = 2;
+const FIELD_MEMBER: u8 = 3;
+const FIELD_ERROR_NAME: u8 = 4;
+const FIELD_REPLY_SERIAL: u8 = 5;
+const FIELD_DESTINATION: u8 = 6;
+const FIELD_SIGNATURE: u8 = 8;
 
 /// A value of a call or of a property.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -64,7 +74,7 @@ impl Value {
     }
 }
 
-/// Bytes of a message or body, each value at its natural alignment.
+/// An encoder that puts each value at its natural alignment.
 #[derive(Debug, Default)]
 pub(super) struct Writer {
     bytes: Vec<u8>,
@@ -104,7 +114,7 @@ impl Writer {
         self.value(value);
     }
 
-    /// An array: its length in bytes, padding that does not count, and its elements.
+    /// Writes an array: its length in bytes, padding that does not count, and its elements.
     fn array(&mut self, alignment: usize, elements: impl FnOnce(&mut Self)) {
         self.u32(0);
         let length_at = self.bytes.len() - 4;
@@ -123,23 +133,25 @@ impl Writer {
             Value::U32(number) => self.u32(*number),
             Value::I64(number) => self.u64(number.cast_unsigned()),
             Value::U64(number) => self.u64(*number),
-            Value::Bytes(bytes) => self.array(1, |w| w.bytes.extend(bytes)),
+            Value::Bytes(bytes) => self.array(1, |writer| writer.bytes.extend(bytes)),
             Value::U32s(numbers) => {
-                self.array(4, |w| numbers.iter().for_each(|number| w.u32(*number)));
+                self.array(4, |writer| numbers.iter().for_each(|number| writer.u32(*number)));
             }
-            Value::Strings(texts) => self.array(4, |w| texts.iter().for_each(|t| w.string(t))),
-            Value::Pairs(pairs) => self.array(8, |w| {
+            Value::Strings(texts) => {
+                self.array(4, |writer| texts.iter().for_each(|text| writer.string(text)))
+            }
+            Value::Pairs(pairs) => self.array(8, |writer| {
                 for (first, second) in pairs {
-                    w.align(8);
-                    w.string(first);
-                    w.string(second);
+                    writer.align(8);
+                    writer.string(first);
+                    writer.string(second);
                 }
             }),
-            Value::Properties(properties) => self.array(8, |w| {
+            Value::Properties(properties) => self.array(8, |writer| {
                 for (name, value) in properties {
-                    w.align(8);
-                    w.string(name);
-                    w.variant(value);
+                    writer.align(8);
+                    writer.string(name);
+                    writer.variant(value);
                 }
             }),
             Value::NoAuxiliaryUnits => self.array(8, |_| {}),
@@ -151,7 +163,7 @@ fn length(bytes: usize) -> u32 {
     u32::try_from(bytes).expect("messages here are far below 4 GiB")
 }
 
-/// The bytes of a method call.
+/// Encodes a method call.
 pub(super) fn call_message(
     serial: u32,
     (destination, path): (&str, &str),
@@ -161,26 +173,30 @@ pub(super) fn call_message(
     let mut body = Writer::default();
     args.iter().for_each(|arg| body.value(arg));
     let signature: String = args.iter().map(Value::signature).collect();
+
+    // The fixed header: byte order, type, flags, protocol version, body length and serial.
     let mut message = Writer { bytes: vec![b'l', METHOD_CALL, 0, 1] };
     message.u32(length(body.bytes.len()));
     message.u32(serial);
-    message.array(8, |w| {
+
+    message.array(8, |writer| {
         for (code, kind, text) in [
-            (1, "o", path),
-            (2, "s", interface),
-            (3, "s", method),
-            (6, "s", destination),
-            (8, "g", signature.as_str()),
+            (FIELD_PATH, "o", path),
+            (FIELD_INTERFACE, "s", interface),
+            (FIELD_MEMBER, "s", method),
+            (FIELD_DESTINATION, "s", destination),
+            (FIELD_SIGNATURE, "g", signature.as_str()),
         ] {
             if text.is_empty() {
                 continue;
             }
-            w.align(8);
-            w.bytes.push(code);
-            w.signature(kind);
-            if kind == "g" { w.signature(text) } else { w.string(text) }
+            writer.align(8);
+            writer.bytes.push(code);
+            writer.signature(kind);
+            if kind == "g" { writer.signature(text) } else { writer.string(text) }
         }
     });
+
     message.align(8);
     message.bytes.extend(body.bytes);
     message.bytes
@@ -197,7 +213,7 @@ pub(super) struct Message {
     body: Vec<u8>,
 }
 
-/// Reads values; running off the end is an error.
+/// A decoder. Reading past the end is an error.
 struct Reader<'a> {
     bytes: &'a [u8],
     at: usize,
@@ -245,17 +261,20 @@ impl Reader<'_> {
 }
 
 impl Message {
-    /// Size of the part with a known length, and of the whole message it announces.
+    /// The size of the header's fixed part.
     pub(super) const FIXED: usize = 16;
 
+    /// Returns the size of the whole message that a fixed header announces.
     pub(super) fn announced(fixed: &[u8; Self::FIXED]) -> Result<usize> {
         if fixed[0] != b'l' || fixed[3] != 1 {
             return Err(Error::Protocol("not a little-endian message of version 1"));
         }
+
         let mut reader = Reader { bytes: fixed, at: 4 };
         let body = reader.u32()? as usize;
         let _serial = reader.u32()?;
         let fields = reader.u32()? as usize;
+
         let whole = fields
             .checked_add(Self::FIXED)
             .map(|n| n.next_multiple_of(8))
@@ -267,22 +286,25 @@ impl Message {
     pub(super) fn parse(bytes: &[u8]) -> Result<Self> {
         let mut reader = Reader { bytes, at: 1 };
         let mut message = Self { kind: reader.byte()?, ..Self::default() };
+
+        // Skip to the array of header fields.
         reader.at = 12;
         let fields_end = reader.u32()? as usize + Self::FIXED;
         while reader.at < fields_end {
             reader.align(8)?;
             let code = reader.byte()?;
             match (code, reader.signature()?.as_str()) {
-                (3, "s") => message.member = reader.string()?,
-                (4, "s") => message.error = reader.string()?,
-                (5, "u") => message.reply_to = reader.u32()?,
-                (8, "g") => message.signature = reader.signature()?,
+                (FIELD_MEMBER, "s") => message.member = reader.string()?,
+                (FIELD_ERROR_NAME, "s") => message.error = reader.string()?,
+                (FIELD_REPLY_SERIAL, "u") => message.reply_to = reader.u32()?,
+                (FIELD_SIGNATURE, "g") => message.signature = reader.signature()?,
                 (_, "s" | "o") => drop(reader.string()?),
                 (_, "u") => drop(reader.u32()?),
                 (_, "g") => drop(reader.signature()?),
                 _ => return Err(Error::Protocol("a header field of unknown type")),
             }
         }
+
         reader.align(8)?;
         message.body = bytes[reader.at..].to_vec();
         Ok(message)
@@ -296,12 +318,12 @@ impl Message {
         }
     }
 
-    /// The path in an answer of type `o`.
+    /// Returns the path in a reply of type `o`.
     pub(super) fn object_path(&self) -> Result<String> {
         self.expect("o")?.string()
     }
 
-    /// The string in an answer of type `v`.
+    /// Returns the string in a reply of type `v`.
     pub(super) fn string_variant(&self) -> Result<String> {
         let mut reader = self.expect("v")?;
         if reader.signature()? != "s" {
@@ -310,7 +332,7 @@ impl Message {
         reader.string()
     }
 
-    /// Job and result of the signal `JobRemoved`.
+    /// Returns the job and the result in a `JobRemoved` signal.
     pub(super) fn job_removed(&self) -> Result<(String, String)> {
         let mut reader = self.expect("uoss")?;
         reader.u32()?;
@@ -328,9 +350,10 @@ pub(super) struct Connection {
     signals: Vec<Message>,
 }
 
-/// A socket, and whether a bus is behind it, which has to be greeted and asked for signals.
+/// A socket through which systemd can be reached.
 struct Address {
     path: PathBuf,
+    /// Whether it is a message bus, which needs `Hello` and a subscription, or systemd itself.
     bus: bool,
 }
 
@@ -351,10 +374,11 @@ impl Connection {
         let during = |during| move |source| Error::Io { during, source };
         stream.set_read_timeout(Some(CALL_TIMEOUT)).map_err(during("setting up"))?;
         stream.set_write_timeout(Some(CALL_TIMEOUT)).map_err(during("setting up"))?;
+
         let uid = crate::devices::uid_outside().to_string();
         let hex = isopod_base::hex::encode(uid);
-        // All in one: systemd does not look at a message that arrives together with the line
-        // BEGIN until something else arrives, so that line must not be the last before one.
+        // `BEGIN` is sent with the authentication. systemd does not process a message that arrives
+        // together with that line until more data follows.
         stream
             .write_all(format!("\0AUTH EXTERNAL {hex}\r\nBEGIN\r\n").as_bytes())
             .map_err(during("authenticating"))?;
@@ -362,6 +386,7 @@ impl Connection {
         if !answer.starts_with("OK ") {
             return Err(Error::Protocol("authentication by user id was refused"));
         }
+
         let mut connection = Self { stream, serial: 0, signals: Vec::new() };
         if bus {
             let daemon = ("org.freedesktop.DBus", "/org/freedesktop/DBus");
@@ -394,6 +419,7 @@ impl Connection {
         self.serial += 1;
         let message = call_message(self.serial, target, (interface, method), args);
         self.stream.write_all(&message).map_err(|source| Error::Io { during: method, source })?;
+
         let deadline = Instant::now() + CALL_TIMEOUT;
         loop {
             let Some(message) = self.receive(deadline)? else {
@@ -410,13 +436,14 @@ impl Connection {
                     };
                     return Err(Error::Refused { method, name: message.error, message: text });
                 }
+                // A job can finish before the reply that names it arrives.
                 SIGNAL if self.signals.len() < BACKLOG => self.signals.push(message),
                 _ => {}
             }
         }
     }
 
-    /// The next signal of a name; nothing if none has come by then.
+    /// Returns the next signal named `member`, or `None` at the deadline.
     pub(super) fn next_signal(
         &mut self,
         member: &str,
@@ -425,6 +452,7 @@ impl Connection {
         if let Some(at) = self.signals.iter().position(|signal| signal.member == member) {
             return Ok(Some(self.signals.remove(at)));
         }
+
         while let Some(message) = self.receive(deadline)? {
             if message.kind == SIGNAL && message.member == member {
                 return Ok(Some(message));
@@ -438,6 +466,7 @@ impl Connection {
         if left.is_zero() {
             return Ok(None);
         }
+
         let failed = |source| Error::Io { during: "waiting for an answer", source };
         self.stream.set_read_timeout(Some(left)).map_err(failed)?;
         let mut fixed = [0; Message::FIXED];
@@ -449,6 +478,7 @@ impl Connection {
             }
             other => other.map_err(failed)?,
         }
+
         let mut bytes = fixed.to_vec();
         bytes.resize(Message::announced(&fixed)?, 0);
         self.stream.read_exact(&mut bytes[Message::FIXED..]).map_err(failed)?;
@@ -456,25 +486,27 @@ impl Connection {
     }
 }
 
+/// Lists the sockets to try, the private one first.
 fn addresses(user: bool) -> Vec<Address> {
     let at = |path: &str, bus| Address { path: path.into(), bus };
     if !user {
         return vec![at("/run/systemd/private", false), at("/run/dbus/system_bus_socket", true)];
     }
+
     let runtime = std::env::var("XDG_RUNTIME_DIR")
         .unwrap_or_else(|_| format!("/run/user/{}", rustix::process::geteuid().as_raw()));
-    let mut found = vec![at(&format!("{runtime}/systemd/private"), false)];
+    let mut addresses = vec![at(&format!("{runtime}/systemd/private"), false)];
     if let Some(bus) = std::env::var("DBUS_SESSION_BUS_ADDRESS")
         .ok()
         .and_then(|address| Some(address.strip_prefix("unix:path=")?.split(',').next()?.to_owned()))
     {
-        found.push(at(&bus, true));
+        addresses.push(at(&bus, true));
     }
-    found.push(at(&format!("{runtime}/bus"), true));
-    found
+    addresses.push(at(&format!("{runtime}/bus"), true));
+    addresses
 }
 
-/// A line of the authentication, byte by byte: what follows it is not text.
+/// Reads a line of the authentication byte by byte, so as not to consume the messages after it.
 fn read_line(stream: &mut UnixStream) -> io::Result<String> {
     let mut line = Vec::new();
     while !line.ends_with(b"\r\n") {

@@ -1,4 +1,4 @@
-//! Device rules in systemd's words: `DevicePolicy` and `DeviceAllow`.
+//! Device rules as systemd's `DevicePolicy` and `DeviceAllow`.
 
 use isopod_oci::runtime::LinuxDeviceCgroup;
 
@@ -6,15 +6,19 @@ use super::dbus::Value;
 use crate::devices::{Access, Kind, Rules};
 use crate::error::Result;
 
-/// systemd can say "these and no others", and "all", but not "all but these"; for that it is
-/// told "all", and the rules written to the group afterwards confine the container.
+/// Translates device rules to properties.
+///
+/// systemd has no deny list. For one it is set to allow everything, and the rules that are written
+/// to the cgroup afterwards confine the container.
 pub(super) fn generate(rules: &[LinuxDeviceCgroup]) -> Result<Vec<(String, Value)>> {
     let rules = Rules::from_spec(rules)?;
     let policy = |text: &str| ("DevicePolicy".to_owned(), Value::Str(text.to_owned()));
     let allow = |list| ("DeviceAllow".to_owned(), Value::Pairs(list));
+
     if rules.allows_by_default() {
         return Ok(vec![policy("auto"), allow(Vec::new())]);
     }
+
     let groups = std::fs::read_to_string("/proc/devices").unwrap_or_default();
     let list = rules
         .exceptions()
@@ -29,13 +33,14 @@ pub(super) fn generate(rules: &[LinuxDeviceCgroup]) -> Result<Vec<(String, Value
                     format!("{word}-{}", driver(&groups, devices.kind, major)?)
                 }
                 (Some(major), Some(minor)) => format!("/dev/{word}/{major}:{minor}"),
-                // "Minor 5 of every major" has no name.
+                // systemd cannot name one minor number of every major.
                 (None, Some(_)) => return None,
             };
             Some((name, letters(access)))
         })
         .collect();
-    // The empty list first drops what an earlier call has set.
+
+    // An empty list first clears the entries of an earlier call.
     Ok(vec![policy("strict"), allow(Vec::new()), allow(list)])
 }
 
@@ -47,7 +52,7 @@ fn letters(access: Access) -> String {
         .collect()
 }
 
-/// The name of a major number in `/proc/devices`.
+/// Returns the name of a major number in `/proc/devices`.
 pub(super) fn driver(text: &str, kind: Kind, major: u32) -> Option<String> {
     let heading = match kind {
         Kind::Block => "Block devices:",

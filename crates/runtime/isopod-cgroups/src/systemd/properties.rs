@@ -1,4 +1,4 @@
-//! Properties of the unit: what it is, and those limits that systemd has a name for.
+//! The properties of a container's unit, including the limits that systemd can express.
 
 use std::collections::BTreeMap;
 
@@ -14,7 +14,7 @@ use crate::v2;
 
 type Properties = Vec<(String, Value)>;
 
-/// Releases of systemd that learned a property.
+/// The systemd versions that introduced a property.
 const QUOTA_PERIOD_SINCE: u32 = 242;
 const CPUSET_SINCE: u32 = 244;
 const IDLE_SINCE: u32 = 252;
@@ -24,37 +24,41 @@ const DEFAULT_PERIOD_US: u64 = 100_000;
 
 /// Returns the properties that define a new unit.
 pub(super) fn for_start(unit: &Unit, id: &str, paths: &Paths, pid: i32) -> Properties {
-    let mut all = vec![property("Description", Value::Str(format!("isopod container {id}")))];
+    let mut properties =
+        vec![property("Description", Value::Str(format!("isopod container {id}")))];
     if unit.is_slice() {
-        all.push(property("Wants", Value::Strings(vec![unit.slice().to_owned()])));
+        properties.push(property("Wants", Value::Strings(vec![unit.slice().to_owned()])));
     } else {
-        all.push(property("Slice", Value::Str(unit.slice().to_owned())));
-        all.push(property("Delegate", Value::Bool(true)));
-        all.push(property("PIDs", Value::U32s(vec![pid.cast_unsigned()])));
+        properties.push(property("Slice", Value::Str(unit.slice().to_owned())));
+        properties.push(property("Delegate", Value::Bool(true)));
+        properties.push(property("PIDs", Value::U32s(vec![pid.cast_unsigned()])));
     }
+
     let io = if paths.mode == Mode::V2 { "IOAccounting" } else { "BlockIOAccounting" };
     for name in ["MemoryAccounting", "CPUAccounting", io, "TasksAccounting"] {
-        all.push(property(name, Value::Bool(true)));
+        properties.push(property(name, Value::Bool(true)));
     }
-    all.push(property("DefaultDependencies", Value::Bool(false)));
-    all
+
+    properties.push(property("DefaultDependencies", Value::Bool(false)));
+    properties
 }
 
-/// The limits.
+/// Returns the properties for the limits that this `version` of systemd supports.
 pub(super) fn for_resources(
     resources: &LinuxResources,
     mode: Mode,
     version: u32,
 ) -> Result<Properties> {
     let v2 = mode == Mode::V2;
-    let mut all = Properties::new();
+    let mut properties = Properties::new();
+
     if !resources.devices.is_empty() {
-        all.extend(device_properties::generate(&resources.devices)?);
+        properties.extend(device_properties::generate(&resources.devices)?);
     }
     if let Some(memory) = &resources.memory {
         let mut bytes = |name: &str, value: Option<i64>| {
             if let Some(value) = value.filter(|value| *value != 0) {
-                all.push(property(name, Value::U64(value.cast_unsigned())));
+                properties.push(property(name, Value::U64(value.cast_unsigned())));
             }
         };
         bytes(if v2 { "MemoryMax" } else { "MemoryLimit" }, memory.limit);
@@ -63,53 +67,57 @@ pub(super) fn for_resources(
             bytes("MemorySwapMax", v2::swap_alone(memory)?);
         }
     }
+
     if let Some(cpu) = &resources.cpu {
-        add_cpu(&mut all, cpu, v2, version);
-        add_sets(&mut all, cpu, version)?;
+        add_cpu(&mut properties, cpu, v2, version);
+        add_sets(&mut properties, cpu, version)?;
     }
+
     if let Some(limit) = v2::pids_limit(resources) {
-        all.push(property("TasksMax", Value::U64(u64::try_from(limit).unwrap_or(u64::MAX))));
+        properties.push(property("TasksMax", Value::U64(u64::try_from(limit).unwrap_or(u64::MAX))));
     }
+
     if !v2
         && let Some(weight) =
-            resources.block_io.as_ref().and_then(|io| io.weight).filter(|w| *w != 0)
+            resources.block_io.as_ref().and_then(|io| io.weight).filter(|weight| *weight != 0)
     {
-        all.push(property("BlockIOWeight", Value::U64(u64::from(weight))));
+        properties.push(property("BlockIOWeight", Value::U64(u64::from(weight))));
     }
     if v2 {
-        add_unified(&mut all, &resources.unified, version)?;
+        add_unified(&mut properties, &resources.unified, version)?;
     }
-    Ok(all)
+    Ok(properties)
 }
 
 fn property(name: &str, value: Value) -> (String, Value) {
     (name.to_owned(), value)
 }
 
-fn add_cpu(all: &mut Properties, cpu: &LinuxCpu, v2: bool, version: u32) {
+fn add_cpu(properties: &mut Properties, cpu: &LinuxCpu, v2: bool, version: u32) {
     let idle = v2 && cpu.idle == Some(1) && version >= IDLE_SINCE;
     match cpu.shares.filter(|shares| *shares != 0) {
-        // Weight 0 is systemd's word for idle.
-        _ if idle => all.push(property("CPUWeight", Value::U64(0))),
+        // A weight of 0 means idle.
+        _ if idle => properties.push(property("CPUWeight", Value::U64(0))),
         Some(shares) if v2 => {
-            all.push(property("CPUWeight", Value::U64(v2::weight_from_shares(shares))));
+            properties.push(property("CPUWeight", Value::U64(v2::weight_from_shares(shares))));
         }
-        Some(shares) => all.push(property("CPUShares", Value::U64(shares))),
+        Some(shares) => properties.push(property("CPUShares", Value::U64(shares))),
         None => {}
     }
-    add_quota(all, cpu.quota.unwrap_or(0), cpu.period.unwrap_or(0), version);
+    add_quota(properties, cpu.quota.unwrap_or(0), cpu.period.unwrap_or(0), version);
 }
 
-/// systemd keeps whole percents and rounds down what it is given, so that the files would be
-/// limited below what was asked for: it is rounded up here.
-fn add_quota(all: &mut Properties, quota: i64, period: u64, version: u32) {
+/// Adds the CPU quota, rounded up to a whole percent. systemd would round it down, below the
+/// requested limit.
+fn add_quota(properties: &mut Properties, quota: i64, period: u64, version: u32) {
     const PERCENT: u64 = 10_000;
     if period != 0 && version >= QUOTA_PERIOD_SINCE {
-        all.push(property("CPUQuotaPeriodUSec", Value::U64(period)));
+        properties.push(property("CPUQuotaPeriodUSec", Value::U64(period)));
     }
     if quota == 0 && period == 0 {
         return;
     }
+
     let per_second = match u64::try_from(quota) {
         Ok(quota) if quota > 0 => {
             let period = if period == 0 { DEFAULT_PERIOD_US } else { period };
@@ -117,22 +125,22 @@ fn add_quota(all: &mut Properties, quota: i64, period: u64, version: u32) {
         }
         _ => u64::MAX,
     };
-    all.push(property("CPUQuotaPerSecUSec", Value::U64(per_second)));
+    properties.push(property("CPUQuotaPerSecUSec", Value::U64(per_second)));
 }
 
-fn add_sets(all: &mut Properties, cpu: &LinuxCpu, version: u32) -> Result<()> {
+fn add_sets(properties: &mut Properties, cpu: &LinuxCpu, version: u32) -> Result<()> {
     for (name, field, list) in
         [("AllowedCPUs", "cpu.cpus", &cpu.cpus), ("AllowedMemoryNodes", "cpu.mems", &cpu.mems)]
     {
         let Some(list) = list.as_ref().filter(|list| !list.is_empty()) else { continue };
         if version >= CPUSET_SINCE {
-            all.push(property(name, Value::Bytes(bits(field, list)?)));
+            properties.push(property(name, Value::Bytes(bits(field, list)?)));
         }
     }
     Ok(())
 }
 
-/// `0-2,7` as a bit mask, lowest byte first.
+/// Converts a list such as `0-2,7` to a bit mask, lowest byte first.
 pub(super) fn bits(field: &str, list: &str) -> Result<Vec<u8>> {
     const LIMIT: usize = 8192;
     let invalid = || Error::invalid(field, list, "a list like 0-2,7");
@@ -144,6 +152,7 @@ pub(super) fn bits(field: &str, list: &str) -> Result<Vec<u8>> {
         if from > to || to >= LIMIT {
             return Err(invalid());
         }
+
         if mask.len() <= to / 8 {
             mask.resize(to / 8 + 1, 0);
         }
@@ -154,10 +163,10 @@ pub(super) fn bits(field: &str, list: &str) -> Result<Vec<u8>> {
     if mask.is_empty() { Err(invalid()) } else { Ok(mask) }
 }
 
-/// Files of the tree that systemd has a property for; all of them are written to the files
-/// afterwards anyway, but systemd would undo those when it applies its own idea of the unit.
+/// Adds the `unified` values for which systemd has a property. They are written to the files too,
+/// but systemd would overwrite those when it next applies the unit's settings.
 fn add_unified(
-    all: &mut Properties,
+    properties: &mut Properties,
     unified: &BTreeMap<String, String>,
     version: u32,
 ) -> Result<()> {
@@ -167,7 +176,9 @@ fn add_unified(
             Error::invalid(format!("linux.resources.unified[{file:?}]"), text, "a number or max")
         }),
     };
-    let idle = unified.get("cpu.idle").is_some_and(|v| v.trim() == "1") && version >= IDLE_SINCE;
+
+    let idle =
+        unified.get("cpu.idle").is_some_and(|value| value.trim() == "1") && version >= IDLE_SINCE;
     for (file, value) in unified {
         let value = value.trim();
         let direct = match file.as_str() {
@@ -180,30 +191,32 @@ fn add_unified(
             "cpu.weight" if !idle => "CPUWeight",
             _ => "",
         };
+
         match file.as_str() {
             _ if !direct.is_empty() => {
-                all.push(property(direct, Value::U64(number(file, value)?)));
+                properties.push(property(direct, Value::U64(number(file, value)?)));
             }
-            "cpu.idle" if idle => all.push(property("CPUWeight", Value::U64(0))),
+            "cpu.idle" if idle => properties.push(property("CPUWeight", Value::U64(0))),
             "cpu.max" => {
                 let mut fields = value.split_ascii_whitespace();
                 let quota = match fields.next() {
                     None | Some("max") => -1,
                     Some(text) => i64::try_from(number(file, text)?).unwrap_or(i64::MAX),
                 };
-                let period = fields.next().map_or(Ok(DEFAULT_PERIOD_US), |t| number(file, t))?;
-                add_quota(all, quota, period, version);
+                let period =
+                    fields.next().map_or(Ok(DEFAULT_PERIOD_US), |text| number(file, text))?;
+                add_quota(properties, quota, period, version);
             }
             "cpuset.cpus" if version >= CPUSET_SINCE => {
-                all.push(property("AllowedCPUs", Value::Bytes(bits(file, value)?)));
+                properties.push(property("AllowedCPUs", Value::Bytes(bits(file, value)?)));
             }
             "cpuset.mems" if version >= CPUSET_SINCE => {
-                all.push(property("AllowedMemoryNodes", Value::Bytes(bits(file, value)?)));
+                properties.push(property("AllowedMemoryNodes", Value::Bytes(bits(file, value)?)));
             }
-            // Cannot be changed once the unit runs, so it has to be known from the start.
+            // `OOMPolicy` cannot be changed once the unit runs.
             "memory.oom.group" if version >= OOM_POLICY_SINCE => {
                 let policy = if value == "1" { "kill" } else { "continue" };
-                all.push(property("OOMPolicy", Value::Str(policy.to_owned())));
+                properties.push(property("OOMPolicy", Value::Str(policy.to_owned())));
             }
             _ => {}
         }

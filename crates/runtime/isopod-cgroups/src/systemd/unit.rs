@@ -12,7 +12,7 @@ pub struct Unit {
 }
 
 impl Unit {
-    /// Reads `slice:prefix:name`; made from the container's id if `path` is empty.
+    /// Parses `slice:prefix:name`. An empty `path` gives a default from the container's ID.
     pub(crate) fn parse(path: &str, id: &str, rootless: bool) -> Result<Self> {
         let default = if rootless { "user.slice" } else { "system.slice" };
         let (slice, prefix, name) = if path.is_empty() {
@@ -26,11 +26,13 @@ impl Unit {
                 _ => return Err(Error::Path { path: path.to_owned() }),
             }
         };
+
         let name = match prefix {
             _ if is_slice(name) => name.to_owned(),
             "" => format!("{name}.scope"),
             prefix => format!("{prefix}-{name}.scope"),
         };
+
         expand(slice)?;
         if name.contains('/') {
             return Err(Error::Path { path: path.to_owned() });
@@ -50,7 +52,7 @@ impl Unit {
         is_slice(&self.name)
     }
 
-    /// The group, from the root of the hierarchies.
+    /// Returns the unit's cgroup, as a path from the root of the hierarchy.
     pub(crate) fn group_path(&self, rootless: bool) -> Result<PathBuf> {
         let mut path = if rootless { super::user_manager_group()? } else { PathBuf::from("/") };
         path.extend(expand(&self.slice)?);
@@ -63,13 +65,14 @@ fn is_slice(name: &str) -> bool {
     name.ends_with(".slice")
 }
 
-/// A slice's name holds its place: `a-b.slice` is in `a.slice`, and `-.slice` is the root.
+/// Expands a slice's name to its path: `a-b.slice` is in `a.slice`, and `-.slice` is the root.
 pub(super) fn expand(slice: &str) -> Result<Vec<String>> {
     let invalid = || Error::Slice { name: slice.to_owned() };
     let stem = slice.strip_suffix(".slice").filter(|stem| !stem.is_empty()).ok_or_else(invalid)?;
     if stem == "-" {
         return Ok(Vec::new());
     }
+
     let mut path = Vec::new();
     let mut prefix = String::new();
     for part in stem.split('-') {

@@ -13,21 +13,24 @@ pub(super) fn apply(group: &Group, io: &LinuxBlockIo) -> Result<()> {
     } else {
         ("blkio.bfq.weight", "blkio.bfq.weight_device")
     };
+
     if let Some(weight) = io.weight.filter(|weight| *weight != 0) {
         group.write(weight_file, &weight.to_string())?;
     }
     if let Some(weight) = io.leaf_weight.filter(|weight| *weight != 0) {
         group.write("blkio.leaf_weight", &weight.to_string())?;
     }
+
     for device in &io.weight_device {
-        let of = |weight: u16| format!("{}:{} {weight}", device.major, device.minor);
+        let line_for = |weight: u16| format!("{}:{} {weight}", device.major, device.minor);
         if let Some(weight) = device.weight.filter(|weight| *weight != 0) {
-            group.write(device_file, &of(weight))?;
+            group.write(device_file, &line_for(weight))?;
         }
         if let Some(weight) = device.leaf_weight.filter(|weight| *weight != 0) {
-            group.write("blkio.leaf_weight_device", &of(weight))?;
+            group.write("blkio.leaf_weight_device", &line_for(weight))?;
         }
     }
+
     for (file, devices) in [
         ("blkio.throttle.read_bps_device", &io.throttle_read_bps_device),
         ("blkio.throttle.write_bps_device", &io.throttle_write_bps_device),

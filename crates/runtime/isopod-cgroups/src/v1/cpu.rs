@@ -20,6 +20,7 @@ pub(super) fn apply(group: &Group, cpu: &LinuxCpu) -> Result<()> {
     if let Some(shares) = nonzero(cpu.shares) {
         apply_shares(group, shares)?;
     }
+
     apply_bandwidth(group, cpu)?;
     if let Some(idle) = cpu.idle {
         group.write("cpu.idle", &idle.to_string())?;
@@ -27,7 +28,7 @@ pub(super) fn apply(group: &Group, cpu: &LinuxCpu) -> Result<()> {
     apply_realtime(group, cpu)
 }
 
-/// The kernel silently moves shares into its range; who asked for more should know.
+/// Writes `cpu.shares`. The kernel clamps the value in silence, which is reported as an error.
 fn apply_shares(group: &Group, shares: u64) -> Result<()> {
     /// The range that every kernel accepts (`kernel/sched/sched.h`, `MIN_SHARES` and `MAX_SHARES`).
     const RANGE: std::ops::RangeInclusive<u64> = 2..=1 << 18;
@@ -35,6 +36,7 @@ fn apply_shares(group: &Group, shares: u64) -> Result<()> {
     if RANGE.contains(&shares) {
         return Ok(());
     }
+
     let actual = group.read_u64("cpu.shares")?;
     let expected = match shares.cmp(&actual) {
         std::cmp::Ordering::Equal => return Ok(()),
@@ -44,16 +46,19 @@ fn apply_shares(group: &Group, shares: u64) -> Result<()> {
     Err(Error::invalid("cpu.shares", shares, expected))
 }
 
-/// Period, burst and quota limit each other, so one that is refused at first may be accepted
-/// once the quota is written.
+/// Writes the CFS period, burst and quota.
+///
+/// The kernel checks them against each other, so a value that it refuses is retried after the
+/// quota.
 fn apply_bandwidth(group: &Group, cpu: &LinuxCpu) -> Result<()> {
     let quota = cpu.quota.filter(|quota| *quota != 0);
-    let later = |error: &Error| error.is(Errno::INVAL) && quota.is_some();
-    let mut again: Vec<(&str, String)> = Vec::new();
+    let may_retry = |error: &Error| error.is(Errno::INVAL) && quota.is_some();
+    let mut retries: Vec<(&str, String)> = Vec::new();
+
     if let Some(period) = nonzero(cpu.period) {
         let period = period.to_string();
         match group.write("cpu.cfs_period_us", &period) {
-            Err(error) if later(&error) => again.push(("cpu.cfs_period_us", period)),
+            Err(error) if may_retry(&error) => retries.push(("cpu.cfs_period_us", period)),
             other => other?,
         }
     }
@@ -62,33 +67,37 @@ fn apply_bandwidth(group: &Group, cpu: &LinuxCpu) -> Result<()> {
         match group.write("cpu.cfs_burst_us", &burst) {
             // Kernels before 5.14 know no burst.
             Err(error) if error.is(Errno::NOENT) => {}
-            Err(error) if later(&error) => again.push(("cpu.cfs_burst_us", burst)),
+            Err(error) if may_retry(&error) => retries.push(("cpu.cfs_burst_us", burst)),
             other => other?,
         }
     }
+
     if let Some(quota) = quota {
         group.write("cpu.cfs_quota_us", &quota.to_string())?;
     }
-    for (file, value) in again {
+    for (file, value) in retries {
         group.write(file, &value)?;
     }
     Ok(())
 }
 
+/// Writes the real-time period and runtime. A refused period is retried after the runtime.
 fn apply_realtime(group: &Group, cpu: &LinuxCpu) -> Result<()> {
     let runtime = cpu.realtime_runtime.filter(|runtime| *runtime != 0);
-    let mut again = None;
+    let mut retry = None;
+
     if let Some(period) = nonzero(cpu.realtime_period) {
         let period = period.to_string();
         match group.write("cpu.rt_period_us", &period) {
-            Err(error) if error.is(Errno::INVAL) && runtime.is_some() => again = Some(period),
+            Err(error) if error.is(Errno::INVAL) && runtime.is_some() => retry = Some(period),
             other => other?,
         }
     }
+
     if let Some(runtime) = runtime {
         group.write("cpu.rt_runtime_us", &runtime.to_string())?;
     }
-    again.map_or(Ok(()), |period| group.write("cpu.rt_period_us", &period))
+    retry.map_or(Ok(()), |period| group.write("cpu.rt_period_us", &period))
 }
 
 fn nonzero(value: Option<u64>) -> Option<u64> {

@@ -24,9 +24,10 @@ pub(super) fn apply(group: &Group, cpu: &LinuxCpu) -> Result<()> {
     Ok(())
 }
 
-/// Fills a group, and those above it that are still empty; one that is `new` is known to be
-/// so. What `resources` sets is not inherited first: it could conflict with an exclusive
-/// neighbour.
+/// Fills a group and its empty ancestors with inherited values. A `new` group is known to be empty.
+///
+/// A value that `resources` sets is written directly, because the inherited one could conflict with
+/// an exclusive sibling.
 pub(crate) fn inherit(group: &Group, resources: &LinuxResources, new: bool) -> Result<()> {
     let cpu = resources.cpu.as_ref();
     for (file, value) in
@@ -39,7 +40,7 @@ pub(crate) fn inherit(group: &Group, resources: &LinuxResources, new: bool) -> R
             }
             None if new => {
                 let inherited = fill(group.path().parent(), file)?;
-                // With `cgroup.clone_children` the kernel has done it, and to the same end.
+                // With `cgroup.clone_children`, the kernel has already written the same value.
                 if !inherited.is_empty() {
                     group.write(file, &inherited)?;
                 }
@@ -52,8 +53,7 @@ pub(crate) fn inherit(group: &Group, resources: &LinuxResources, new: bool) -> R
     Ok(())
 }
 
-/// The value of `file` in `directory`, taken from the nearest group above that has one. The
-/// root always has one.
+/// Returns the value of `file` in `directory`. An empty one is first filled from its parent.
 fn fill(directory: Option<&Path>, file: &str) -> Result<String> {
     let Some(directory) = directory else { return Ok(String::new()) };
     let group = Group::new(directory.to_owned());
@@ -64,6 +64,7 @@ fn fill(directory: Option<&Path>, file: &str) -> Result<String> {
     if !value.is_empty() {
         return Ok(value.to_owned());
     }
+
     let inherited = fill(directory.parent(), file)?;
     if !inherited.is_empty() {
         group.write(file, &inherited)?;

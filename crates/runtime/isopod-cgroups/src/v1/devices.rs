@@ -1,4 +1,4 @@
-//! Device rules: the smallest change from the rules in force to those asked for.
+//! Device rules on cgroup v1, applied as the smallest change from the current ones.
 //!
 //! A change never passes through a state that denies what both the old and the new rules
 //! allow, so a running container does not see its devices vanish for a moment.
@@ -11,9 +11,10 @@ use crate::group::Group;
 
 const LIST: &str = "devices.list";
 
+/// Applies `rules` to a group.
 ///
-/// A group that is `new` has nobody in it to see anything, so its rules are written anew
-/// without a look at those that it inherited.
+/// A `new` group has no process that could notice a gap, so its inherited rules are replaced
+/// without being read.
 pub(super) fn apply(
     group: &Group,
     rules: &[LinuxDeviceCgroup],
@@ -22,8 +23,8 @@ pub(super) fn apply(
 ) -> Result<()> {
     let target = Rules::from_spec(rules)?;
     match change(group, &target, new) {
-        // Rules of the initial user namespace are not ours to change, and devices made in
-        // ours cannot be opened anyway.
+        // Only the initial user namespace may change the rules. Device nodes that are created in
+        // another one cannot be opened anyway.
         Err(error) if error.is_permission() && (rootless || in_user_namespace()) => Ok(()),
         other => other,
     }
@@ -32,9 +33,12 @@ pub(super) fn apply(
 fn change(group: &Group, target: &Rules, new: bool) -> Result<()> {
     let steps =
         if new { target.steps_from_anything() } else { current(group)?.transition_to(target) };
+
     if steps.is_empty() {
         return Ok(());
     }
+
+    // Consecutive steps for the same file share one descriptor.
     let mut rest = steps.as_slice();
     while let Some(first) = rest.first() {
         let count = rest.iter().take_while(|step| step.allow == first.allow).count();
@@ -44,7 +48,9 @@ fn change(group: &Group, target: &Rules, new: bool) -> Result<()> {
         group.write_each(file, lines.iter().map(String::as_str))?;
         rest = tail;
     }
-    // The list shows the exceptions of a deny-by-default group only.
+
+    // Verify the result. `devices.list` shows the exceptions only of a group that denies by
+    // default.
     let now = current(group)?;
     let same = now.allows_by_default() == target.allows_by_default()
         && (target.allows_by_default() || now == *target);

@@ -11,7 +11,7 @@ const SWAP: &str = "memory.memsw.limit_in_bytes";
 const SOFT: &str = "memory.soft_limit_in_bytes";
 const OOM: &str = "memory.oom_control";
 
-/// `ENOTSUPP` of the kernel's inside, which leaks from removed knobs.
+/// The kernel-internal `ENOTSUPP`, which some removed settings return.
 const ENOTSUPP: i32 = 524;
 
 pub(super) fn is_set(memory: &LinuxMemory) -> bool {
@@ -25,6 +25,7 @@ pub(super) fn is_set(memory: &LinuxMemory) -> bool {
 pub(super) fn apply(group: &Group, memory: &LinuxMemory) -> Result<()> {
     apply_limits(group, memory)?;
     apply_kernel(group, memory)?;
+
     if let Some(reservation) = nonzero(memory.reservation) {
         group.write(SOFT, &reservation.to_string())?;
     }
@@ -35,16 +36,17 @@ pub(super) fn apply(group: &Group, memory: &LinuxMemory) -> Result<()> {
         }
         Some(false) | None => {}
     }
+
     match memory.swappiness {
-        // -1, "as it is", arrives as the largest number.
+        // -1, for "unchanged", arrives as the largest number.
         None | Some(u64::MAX) => Ok(()),
         Some(value @ 0..=100) => group.write("memory.swappiness", &value.to_string()),
         Some(value) => Err(Error::invalid("memory.swappiness", value, "0 to 100")),
     }
 }
 
-/// The kernel demands at every moment that memory <= memory+swap, so the order of the two
-/// writes depends on the values before and after.
+/// Writes the memory and swap limits. The kernel requires memory <= memory+swap at all times, so
+/// the order of the writes depends on the old and new values.
 fn apply_limits(group: &Group, memory: &LinuxMemory) -> Result<()> {
     let limit = nonzero(memory.limit);
     let mut swap = nonzero(memory.swap);
@@ -58,10 +60,12 @@ fn apply_limits(group: &Group, memory: &LinuxMemory) -> Result<()> {
             format!("memory and swap together, so not less than memory.limit ({limit})"),
         ));
     }
-    // No limit for memory would be held back by one for memory and swap together.
+
+    // Lifting the memory limit would fail while memory+swap stays limited.
     if limit == Some(-1) && swap.is_none() && group.has(SWAP) {
         swap = Some(-1);
     }
+
     let swap_first = match (limit, swap) {
         (Some(_), Some(-1)) => true,
         (Some(_), Some(swap)) => i128::from(group.read_u64(LIMIT)?) < i128::from(swap),
@@ -93,8 +97,7 @@ fn write_limit(group: &Group, limit: Option<i64>) -> Result<()> {
     }
 }
 
-/// Newer kernels have removed the limit for kernel memory (5.16), and the specification says
-/// that it then has no effect.
+/// Writes the kernel memory limits. Newer kernels have removed them, and they then have no effect.
 fn apply_kernel(group: &Group, memory: &LinuxMemory) -> Result<()> {
     for (file, value) in [
         ("memory.kmem.limit_in_bytes", memory.kernel),

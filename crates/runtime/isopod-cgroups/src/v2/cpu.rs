@@ -7,7 +7,7 @@ use super::write;
 use crate::error::Result;
 use crate::group::Group;
 
-/// Microseconds of a period unless it is given.
+/// The kernel's default CFS period.
 const DEFAULT_PERIOD_US: u64 = 100_000;
 
 pub(super) fn is_set(cpu: &LinuxCpu) -> bool {
@@ -18,7 +18,7 @@ pub(super) fn is_set(cpu: &LinuxCpu) -> bool {
         || cpu.burst.is_some()
 }
 
-pub(super) fn has_set(cpu: &LinuxCpu) -> bool {
+pub(super) fn has_cpuset(cpu: &LinuxCpu) -> bool {
     [&cpu.cpus, &cpu.mems].into_iter().flatten().any(|list| !list.is_empty())
 }
 
@@ -34,11 +34,13 @@ pub(super) fn apply(group: &Group, cpu: &LinuxCpu) -> Result<()> {
             other => other?,
         }
     }
+
+    // The burst must not exceed the quota, so it is written before or after it, whichever works.
     let max = max(cpu, |file| group.read(file).unwrap_or_default());
     let mut burst = cpu.burst.map(|burst| burst.to_string());
     if let Some(value) = &burst {
         match set("cpu.max.burst", value) {
-            // More than the quota in force, but perhaps not more than the new one.
+            // It exceeds the current quota, but perhaps not the new one.
             Err(error) if error.is(Errno::INVAL) && max.is_some() => {}
             other => {
                 other?;
@@ -52,7 +54,7 @@ pub(super) fn apply(group: &Group, cpu: &LinuxCpu) -> Result<()> {
     burst.map_or(Ok(()), |burst| set("cpu.max.burst", &burst))
 }
 
-pub(super) fn apply_set(group: &Group, cpu: &LinuxCpu) -> Result<()> {
+pub(super) fn apply_cpuset(group: &Group, cpu: &LinuxCpu) -> Result<()> {
     for (file, list) in [("cpuset.cpus", &cpu.cpus), ("cpuset.mems", &cpu.mems)] {
         if let Some(list) = list.as_ref().filter(|list| !list.is_empty()) {
             write(group, "cpuset", file, list)?;
@@ -61,14 +63,15 @@ pub(super) fn apply_set(group: &Group, cpu: &LinuxCpu) -> Result<()> {
     Ok(())
 }
 
-/// The value of `cpu.max`. It holds two numbers, so if one is not given the one in force is
-/// read, and stays.
+/// Returns the value for `cpu.max`, which holds both quota and period. If only one of them is set,
+/// the other keeps its current value.
 pub(super) fn max(cpu: &LinuxCpu, read: impl FnOnce(&str) -> String) -> Option<String> {
     let quota = cpu.quota.filter(|quota| *quota != 0);
     let period = cpu.period.filter(|period| *period != 0);
     if quota.is_none() && period.is_none() {
         return None;
     }
+
     let now = if quota.is_some() && period.is_some() { String::new() } else { read("cpu.max") };
     let (quota_now, period_now) = now.trim().split_once(' ').unwrap_or(("max", ""));
     let quota = quota.map_or_else(|| quota_now.to_owned(), super::number_or_max);
@@ -76,7 +79,7 @@ pub(super) fn max(cpu: &LinuxCpu, read: impl FnOnce(&str) -> String) -> Option<S
     Some(format!("{quota} {period}"))
 }
 
-/// Weight (1 to 10000, default 100) for version 1 shares (2 to 262144, default 1024).
+/// Converts v1 shares (2 to 262144, default 1024) to a v2 weight (1 to 10000, default 100).
 ///
 /// A straight line would send the default 1024 to 39. The runtimes have agreed on a curve,
 /// log10(weight) = (l² + 125 l) / 612 - 7 / 34 with l = log2(shares), which meets both ends

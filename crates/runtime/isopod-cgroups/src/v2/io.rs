@@ -22,7 +22,7 @@ pub(crate) fn is_set(io: &LinuxBlockIo) -> bool {
         .any(|count| *count != 0)
 }
 
-/// `leafWeight` is of version 1 alone and has no counterpart here.
+/// Writes the weights and rates. `leafWeight` has no counterpart in cgroup v2.
 pub(super) fn apply(group: &Group, io: &LinuxBlockIo) -> Result<()> {
     let weight = io.weight.filter(|weight| *weight != 0);
     if weight.is_some() || !io.weight_device.is_empty() {
@@ -34,7 +34,8 @@ pub(super) fn apply(group: &Group, io: &LinuxBlockIo) -> Result<()> {
             }
             (None, _) => {}
         }
-        // Kernels before 5.4 have one weight in the file and take none by device.
+
+        // Before Linux 5.4 the file holds a single number, and BFQ has no weights by device.
         let by_device = bfq.is_some_and(|text| text.trim().parse::<u64>().is_err());
         let file = if by_device { BFQ_WEIGHT } else { "io.weight" };
         for device in &io.weight_device {
@@ -43,6 +44,7 @@ pub(super) fn apply(group: &Group, io: &LinuxBlockIo) -> Result<()> {
             write(group, "io", file, &format!("{}:{} {weight}", device.major, device.minor))?;
         }
     }
+
     for (key, devices) in [
         ("rbps", &io.throttle_read_bps_device),
         ("wbps", &io.throttle_write_bps_device),
@@ -62,7 +64,7 @@ pub(super) fn apply(group: &Group, io: &LinuxBlockIo) -> Result<()> {
     Ok(())
 }
 
-/// Weight of `io.weight` (1 to 10000) for a version 1 weight (10 to 1000), on a straight line.
+/// Converts a v1 weight (10 to 1000) linearly to an `io.weight` (1 to 10000).
 pub(crate) fn weight_from_blkio(weight: u16) -> u64 {
     1 + u64::from(weight.saturating_sub(10)) * 9999 / 990
 }

@@ -10,13 +10,14 @@ use crate::group::Group;
 const SWAP: &str = "memory.swap.max";
 
 pub(super) fn is_set(memory: &LinuxMemory) -> bool {
-    [memory.limit, memory.reservation, memory.swap].iter().any(|v| v.is_some_and(|v| v != 0))
+    [memory.limit, memory.reservation, memory.swap].iter().flatten().any(|value| *value != 0)
 }
 
 pub(super) fn apply(group: &Group, memory: &LinuxMemory) -> Result<()> {
     if memory.check_before_update == Some(true) {
         check_usage(group, memory)?;
     }
+
     if let Some(swap) = swap_alone(&with_limit_in_force(group, memory))? {
         let value = number_or_max(swap);
         match write(group, "memory", SWAP, &value) {
@@ -25,6 +26,7 @@ pub(super) fn apply(group: &Group, memory: &LinuxMemory) -> Result<()> {
             other => other?,
         }
     }
+
     if let Some(limit) = memory.limit.filter(|limit| *limit != 0) {
         write(group, "memory", "memory.max", &number_or_max(limit))?;
     }
@@ -34,20 +36,20 @@ pub(super) fn apply(group: &Group, memory: &LinuxMemory) -> Result<()> {
     Ok(())
 }
 
-/// An update of swap alone is counted against the memory limit in force.
+/// Fills in the current memory limit, if an update changes only the swap limit.
 fn with_limit_in_force(group: &Group, memory: &LinuxMemory) -> LinuxMemory {
     let mut whole = memory.clone();
-    let wanting = memory.limit.unwrap_or(0) == 0 && memory.swap.is_some_and(|swap| swap > 0);
+    let needs_limit = memory.limit.unwrap_or(0) == 0 && memory.swap.is_some_and(|swap| swap > 0);
     // `max` reads as a number that has no signed form: then there is no limit to count against.
     let in_force = group.read_u64("memory.max").map(i64::try_from);
-    if wanting && let Ok(Ok(limit)) = in_force {
+    if needs_limit && let Ok(Ok(limit)) = in_force {
         whole.limit = Some(limit);
     }
     whole
 }
 
-/// The limit of swap alone, where the specification's `swap` is memory and swap together;
-/// below zero is no limit.
+/// Returns the limit for swap alone, from the specification's `swap`, which includes memory. A
+/// negative value means no limit.
 pub(crate) fn swap_alone(memory: &LinuxMemory) -> Result<Option<i64>> {
     let limit = memory.limit.unwrap_or(0);
     let swap = memory.swap.unwrap_or(0);
@@ -70,7 +72,8 @@ pub(crate) fn swap_alone(memory: &LinuxMemory) -> Result<Option<i64>> {
     }
 }
 
-/// Version 2 kills processes to reach a new limit; `checkBeforeUpdate` asks not to.
+/// Refuses a limit below the current usage, for `checkBeforeUpdate`. Cgroup v2 would accept it and
+/// kill processes.
 fn check_usage(group: &Group, memory: &LinuxMemory) -> Result<()> {
     let Ok(usage) = group.read_u64("memory.current") else { return Ok(()) };
     for limit in [memory.swap, memory.limit].into_iter().flatten().filter(|limit| *limit > 0) {
