@@ -1,7 +1,8 @@
-//! Mounts: made detached, given their attributes, and attached to a descriptor.
+//! Creating and attaching the container's mounts.
 //!
-//! The mount point is opened inside the container's root once and the mount goes to that
-//! descriptor, so that nothing depends on what the path leads to afterwards.
+//! A mount is created detached, given its attributes, and then attached to a descriptor. The mount
+//! point is resolved inside the container's root only once, so swapping a symlink afterwards cannot
+//! redirect the mount (CVE-2021-30465).
 
 use std::ffi::{CStr, CString};
 use std::io;
@@ -20,11 +21,11 @@ use crate::mount_options::MountOptions;
 use crate::plan::{MountKind, MountPlan};
 use crate::{procfs, resolve};
 
-/// Longest value that `fsconfig(2)` takes, the final zero included.
+/// The size of the longest string that `fsconfig(2)` accepts, including the final NUL.
 const VALUE_LIMIT: usize = 256;
 
-/// The files inside `/proc` that a configuration may mount over: those that user-space file systems
-/// such as LXCFS replace. Anything else could deceive a runtime.
+/// The files inside `/proc` that a configuration may mount over, such as those that LXCFS emulates.
+/// A mount over any other could deceive a runtime that reads or writes there.
 const INSIDE_PROC: [&str; 11] = [
     "/proc/cpuinfo",
     "/proc/diskstats",
@@ -39,9 +40,10 @@ const INSIDE_PROC: [&str; 11] = [
     "/proc/sys/crypto/fips_enabled",
 ];
 
-/// Makes one mount of the configuration.
+/// Creates one mount of the configuration.
 pub(super) fn mount(setup: &Setup<'_>, root: BorrowedFd<'_>, mount: &MountPlan) -> Result<()> {
     check_proc(mount)?;
+
     let failed = || Error::system(format!("mount {} ({})", mount.destination, mount.field));
     match &mount.kind {
         MountKind::Remount => return remount(root, mount).map_err(failed()),
@@ -53,6 +55,7 @@ pub(super) fn mount(setup: &Setup<'_>, root: BorrowedFd<'_>, mount: &MountPlan) 
             file_system(setup, root, mount, kind, source.as_deref())?;
         }
     }
+
     if !mount.options.propagation.is_empty() {
         let target = resolve::handle(root, &mount.destination).map_err(failed())?;
         propagate(target.as_fd(), &mount.options).map_err(failed())?;
@@ -60,9 +63,9 @@ pub(super) fn mount(setup: &Setup<'_>, root: BorrowedFd<'_>, mount: &MountPlan) 
     Ok(())
 }
 
-/// Whether the process must be in its cgroups by then: they are shown, or memory is taken that
-/// is to be counted there.
-pub(super) fn needs_groups(mount: &MountPlan) -> bool {
+/// Returns whether the process must be in its cgroups before this mount: the mount shows them, or
+/// it copies files whose memory must be charged to them.
+pub(super) fn needs_cgroups(mount: &MountPlan) -> bool {
     match &mount.kind {
         MountKind::Cgroup => true,
         MountKind::FileSystem { kind, .. } => kind.starts_with("cgroup") || mount.options.copy_up,
@@ -70,7 +73,8 @@ pub(super) fn needs_groups(mount: &MountPlan) -> bool {
     }
 }
 
-/// Files are still to be made in these, so they become read-only at the end.
+/// Returns whether a read-only mount stays writable until the end of the setup, because devices and
+/// mount points may still have to be created in it.
 pub(super) fn readonly_is_deferred(mount: &MountPlan) -> bool {
     mount.options.attr.set & RDONLY != 0
         && match &mount.kind {
@@ -80,22 +84,12 @@ pub(super) fn readonly_is_deferred(mount: &MountPlan) -> bool {
         }
 }
 
+/// Normalises a mount's destination by its text alone. A relative one counts from the root.
 fn clean(path: &str) -> String {
-    path.split('/').filter(|part| !part.is_empty() && *part != ".").fold(
-        String::new(),
-        |mut clean, part| {
-            if part == ".." {
-                clean.truncate(clean.rfind('/').unwrap_or(0));
-            } else {
-                clean.push('/');
-                clean.push_str(part);
-            }
-            clean
-        },
-    )
+    isopod_base::path::resolve("/", path)
 }
 
-/// Refuses mounts over parts of `/proc` (CVE-2019-16884): protections are written there.
+/// Refuses mounts over parts of `/proc`, through which security labels are set (CVE-2019-16884).
 fn check_proc(mount: &MountPlan) -> Result<()> {
     let destination = clean(&mount.destination);
     let refuse = |reason: &str| {
@@ -107,6 +101,7 @@ fn check_proc(mount: &MountPlan) -> Result<()> {
             ),
         ))
     };
+
     if destination == "/proc" {
         return match &mount.kind {
             MountKind::FileSystem { kind, .. } if kind == "proc" => Ok(()),
@@ -119,6 +114,7 @@ fn check_proc(mount: &MountPlan) -> Result<()> {
             _ => refuse("only a procfs can be mounted there"),
         };
     }
+
     if destination.starts_with("/proc/")
         && !INSIDE_PROC.contains(&destination.as_str())
         && !matches!(mount.kind, MountKind::Remount)
@@ -128,7 +124,7 @@ fn check_proc(mount: &MountPlan) -> Result<()> {
     Ok(())
 }
 
-/// The same for what the path turned out to be: a link may have led into `/proc`.
+/// Repeats [`check_proc`] on the resolved target, because a symlink may have led into `/proc`.
 fn check_target(mount: &MountPlan, target: BorrowedFd<'_>) -> Result<()> {
     let destination = clean(&mount.destination);
     let stat = rustix::fs::fstatfs(target).map_err(Error::file("stat", &mount.destination))?;
@@ -138,13 +134,14 @@ fn check_target(mount: &MountPlan, target: BorrowedFd<'_>) -> Result<()> {
     {
         return Ok(());
     }
+
     Err(Error::Unsafe {
         what: format!("mount point {}", mount.destination),
         reason: "it leads into /proc".into(),
     })
 }
 
-/// Clones the mount at a path of the host, detached.
+/// Returns a detached bind mount of a host path.
 pub(crate) fn open_tree(path: &Path, recursive: bool) -> Result<OwnedFd> {
     let mut flags = OpenTreeFlags::OPEN_TREE_CLONE | OpenTreeFlags::OPEN_TREE_CLOEXEC;
     if recursive {
@@ -153,7 +150,7 @@ pub(crate) fn open_tree(path: &Path, recursive: bool) -> Result<OwnedFd> {
     rustix::mount::open_tree(rustix::fs::CWD, path, flags).map_err(Error::file("bind mount", path))
 }
 
-/// Clones the mount of a descriptor, detached.
+/// Returns a detached bind mount of an open file.
 pub(super) fn open_tree_at(fd: BorrowedFd<'_>, recursive: bool) -> io::Result<OwnedFd> {
     let mut flags = OpenTreeFlags::OPEN_TREE_CLONE
         | OpenTreeFlags::OPEN_TREE_CLOEXEC
@@ -164,19 +161,20 @@ pub(super) fn open_tree_at(fd: BorrowedFd<'_>, recursive: bool) -> io::Result<Ow
     Ok(rustix::mount::open_tree(fd, c"", flags)?)
 }
 
-/// Attaches a detached mount to what `target` refers to.
+/// Attaches a detached mount on top of `target`.
 pub(crate) fn attach(tree: BorrowedFd<'_>, target: BorrowedFd<'_>) -> io::Result<()> {
     let flags = MoveMountFlags::MOVE_MOUNT_F_EMPTY_PATH | MoveMountFlags::MOVE_MOUNT_T_EMPTY_PATH;
     Ok(rustix::mount::move_mount(tree, c"", target, c"", flags)?)
 }
 
-/// A detached read-only directory without anything in it.
+/// Returns a detached tmpfs that is empty and read-only.
 pub(super) fn empty_directory() -> io::Result<OwnedFd> {
     let context = rustix::mount::fsopen(c"tmpfs", FsOpenFlags::FSOPEN_CLOEXEC)?;
     rustix::mount::fsconfig_set_string(&context, c"source", c"tmpfs")?;
     rustix::mount::fsconfig_set_string(&context, c"mode", c"0755")?;
     rustix::mount::fsconfig_set_flag(&context, c"ro")?;
     rustix::mount::fsconfig_create(&context)?;
+
     Ok(rustix::mount::fsmount(
         &context,
         FsMountFlags::FSMOUNT_CLOEXEC,
@@ -190,6 +188,7 @@ pub(super) fn cover(path: &CStr) -> io::Result<()> {
     attach(empty_directory()?.as_fd(), target.as_fd())
 }
 
+/// Creates a bind mount, and its mount point if that is missing.
 fn bind(
     setup: &Setup<'_>,
     root: BorrowedFd<'_>,
@@ -205,6 +204,7 @@ fn bind(
             &opened
         }
     };
+
     let failed = || {
         Error::system(format!(
             "bind mount {} to {} ({})",
@@ -213,12 +213,16 @@ fn bind(
             mount.field
         ))
     };
+
     if mount.prepared.is_some() && !setup.plan.shares_mounts() {
-        // Cloned in the host's namespace, it would share its mounts with the host.
+        // The tree was cloned in the host's namespace, so it may be a peer of the host's mounts.
         let attr = MountAttr { propagation: SLAVE, ..MountAttr::default() };
         mount_setattr(tree.as_fd(), c"", true, &attr, None).map_err(failed())?;
     }
+    // The attributes are set while the mount is detached, so it is never visible without them.
     set_attributes(tree.as_fd(), &mount.options).map_err(failed())?;
+
+    // A directory can be mounted only on a directory, and a file only on a file.
     let directory = resolve::file_type(tree.as_fd()).map_err(failed())? == FileType::Directory;
     let target = if directory {
         resolve::make_directory(root, &mount.destination)
@@ -226,10 +230,12 @@ fn bind(
         resolve::make_file(root, &mount.destination)
     };
     let target = target.map_err(failed())?;
+
     check_target(mount, target.as_fd())?;
     attach(tree.as_fd(), target.as_fd()).map_err(failed())
 }
 
+/// Applies the recursive attributes and then the mount's own, which therefore win.
 pub(crate) fn set_attributes(tree: BorrowedFd<'_>, options: &MountOptions) -> io::Result<()> {
     for (attr, recursive) in [(&options.recursive_attr, true), (&options.attr, false)] {
         if attr.set | attr.clear != 0 {
@@ -240,9 +246,8 @@ pub(crate) fn set_attributes(tree: BorrowedFd<'_>, options: &MountOptions) -> io
 }
 
 fn propagate(target: BorrowedFd<'_>, options: &MountOptions) -> io::Result<()> {
-    for (kind, recursive) in &options.propagation {
-        let attr = MountAttr { propagation: *kind, ..MountAttr::default() };
-        mount_setattr(target, c"", *recursive, &attr, None)?;
+    for propagation in &options.propagation {
+        propagation.apply(target)?;
     }
     Ok(())
 }
@@ -253,6 +258,7 @@ fn remount(root: BorrowedFd<'_>, mount: &MountPlan) -> io::Result<()> {
     propagate(target.as_fd(), &mount.options)
 }
 
+/// Mounts a new file system, such as a tmpfs or procfs.
 fn file_system(
     setup: &Setup<'_>,
     root: BorrowedFd<'_>,
@@ -262,6 +268,7 @@ fn file_system(
 ) -> Result<()> {
     let failed =
         || Error::system(format!("mount {kind} to {} ({})", mount.destination, mount.field));
+
     let present = if matches!(kind, "proc" | "sysfs") {
         plain_directory(root, mount, kind)?
     } else {
@@ -273,33 +280,40 @@ fn file_system(
         None => resolve::make_directory(root, &mount.destination).map_err(failed())?,
     };
     check_target(mount, target.as_fd())?;
+
     let mut data = mount.options.data.clone();
     if kind == "tmpfs" && existed && !data.iter().any(|(key, _)| key == "mode") {
-        // A tmpfs over a directory keeps the directory's permissions.
+        // As in runc, a tmpfs takes the mode of the directory that it covers.
         let stat = rustix::fs::fstat(&target).map_err(Error::file("stat", &mount.destination))?;
         let mode = stat.st_mode & 0o7777;
         data.push(("mode".into(), Some(format!("{mode:04o}"))));
     }
+
     let label = setup.plan.linux.mount_label.as_deref().filter(|label| !label.is_empty());
     if let Some(label) = label
         && !matches!(kind, "proc" | "sysfs" | "mqueue" | "cgroup2")
     {
         data.push(("context".into(), Some(label.to_owned())));
     }
+
     let mut attr = mount.options.attr;
     if readonly_is_deferred(mount) {
         attr.set &= !RDONLY;
     }
-    let special = attr.clear & !isopod_sys::mount_attr::ATIME != 0
+
+    // Try a single `mount(2)` first. If that fails, the slower path below gives the better error.
+    let needs_mount_api = attr.clear & !isopod_sys::mount_attr::ATIME != 0
         || mount.options.recursive_attr.set != 0
         || (mount.options.copy_up && existed)
         || (attr.set & RDONLY != 0 && is_virtual(kind));
-    if !special && in_one_call(target.as_fd(), kind, source, &data, attr.set).is_ok() {
+    if !needs_mount_api && mount_on_cwd(target.as_fd(), kind, source, &data, attr.set).is_ok() {
         return Ok(());
     }
-    if data.iter().any(|(_, value)| value.as_ref().is_some_and(|v| v.len() >= VALUE_LIMIT)) {
-        return by_mount_call(&target, kind, source, &data, attr.set).map_err(failed());
+    if data.iter().any(|(_, value)| value.as_ref().is_some_and(|value| value.len() >= VALUE_LIMIT))
+    {
+        return mount_with_long_options(&target, kind, source, &data, attr.set).map_err(failed());
     }
+
     let tree = new_file_system(kind, source, &data, attr.set).map_err(failed())?;
     if attr.clear & !isopod_sys::mount_attr::ATIME != 0 || mount.options.recursive_attr.set != 0 {
         let options = MountOptions { attr, ..mount.options.clone() };
@@ -312,11 +326,13 @@ fn file_system(
         copy_up::copy(from.as_fd(), tree.as_fd())
             .map_err(Error::file("copy up", &mount.destination))?;
     }
+
     attach(tree.as_fd(), target.as_fd()).map_err(failed())
 }
 
-/// Links in the place of `/proc` and `/sys` are refused, since what they lead to would be
-/// covered in their stead (CVE-2019-19921). Nothing if there is nothing.
+/// Opens the mount point of a procfs or sysfs, or returns `None` if it is missing.
+///
+/// Symlinks are refused, because the image could otherwise redirect the mount (CVE-2019-19921).
 fn plain_directory(root: BorrowedFd<'_>, mount: &MountPlan, kind: &str) -> Result<Option<OwnedFd>> {
     let flags = OFlags::PATH | OFlags::DIRECTORY | OFlags::NOFOLLOW;
     match resolve::open(root, &mount.destination, flags, ResolveFlags::NO_SYMLINKS) {
@@ -332,11 +348,10 @@ fn plain_directory(root: BorrowedFd<'_>, mount: &MountPlan, kind: &str) -> Resul
     }
 }
 
-/// Mounts a file system on the directory of a descriptor by `mount(2)`, which takes a third of
-/// the system calls that a file system in its own descriptor takes. The directory is named by
-/// making it the working directory, so that no path is followed. What goes wrong is for
-/// [`new_file_system`] to explain.
-fn in_one_call(
+/// Mounts a file system with `mount(2)`, in a third of the system calls of the new mount API.
+///
+/// The target becomes the working directory and is named as `.`, so no path is resolved.
+fn mount_on_cwd(
     target: BorrowedFd<'_>,
     kind: &str,
     source: Option<&str>,
@@ -345,12 +360,13 @@ fn in_one_call(
 ) -> io::Result<()> {
     let flags = mount_flags(attributes)?;
     let data = joined(data)?;
+
     rustix::process::fchdir(target)?;
     let source = source.filter(|source| !source.is_empty()).unwrap_or("none");
     Ok(rustix::mount::mount(source, c".", kind, flags, data.as_c_str())?)
 }
 
-/// Attributes of a mount as `mount(2)` has them.
+/// Translates `MOUNT_ATTR_*` bits to `MS_*` flags. Fails with `EINVAL` on any other bit.
 pub(crate) fn mount_flags(attributes: u64) -> io::Result<MountFlags> {
     use isopod_sys::mount_attr as attr;
     const KNOWN: [(u64, MountFlags); 7] = [
@@ -362,19 +378,21 @@ pub(crate) fn mount_flags(attributes: u64) -> io::Result<MountFlags> {
         (attr::STRICTATIME, MountFlags::STRICTATIME),
         (attr::NODIRATIME, MountFlags::NODIRATIME),
     ];
+
     let known = KNOWN.iter().filter(|(bit, _)| attributes & bit != 0);
     let (bits, flags) = known
         .fold((0, MountFlags::empty()), |(bits, flags), (bit, flag)| (bits | bit, flags | *flag));
     if bits == attributes { Ok(flags) } else { Err(rustix::io::Errno::INVAL.into()) }
 }
 
-/// Options as `mount(2)` has them; a comma cannot be in one.
+/// Joins options into the data argument of `mount(2)`. Fails with `EINVAL` if one has a comma.
 pub(crate) fn joined(data: &[(String, Option<String>)]) -> io::Result<CString> {
     let mut text = String::new();
     for (key, value) in data {
         if key.contains(',') || value.as_deref().is_some_and(|value| value.contains(',')) {
             return Err(rustix::io::Errno::INVAL.into());
         }
+
         if !text.is_empty() {
             text.push(',');
         }
@@ -387,7 +405,7 @@ pub(crate) fn joined(data: &[(String, Option<String>)]) -> io::Result<CString> {
     Ok(CString::new(text)?)
 }
 
-/// Makes a file system and mounts it, detached.
+/// Creates a file system, and returns a detached mount of it.
 pub(crate) fn new_file_system(
     kind: &str,
     source: Option<&str>,
@@ -395,6 +413,7 @@ pub(crate) fn new_file_system(
     attributes: u64,
 ) -> io::Result<OwnedFd> {
     let context = rustix::mount::fsopen(kind, FsOpenFlags::FSOPEN_CLOEXEC)?;
+
     let configured = (|| {
         if let Some(source) = source.filter(|source| !source.is_empty()) {
             rustix::mount::fsconfig_set_string(&context, c"source", source)?;
@@ -413,6 +432,7 @@ pub(crate) fn new_file_system(
         rustix::mount::fsconfig_create(&context)
     })();
     configured.map_err(|error| explain(&context, error))?;
+
     let attributes = u32::try_from(attributes).map_err(|_| rustix::io::Errno::INVAL)?;
     Ok(rustix::mount::fsmount(
         &context,
@@ -421,8 +441,8 @@ pub(crate) fn new_file_system(
     )?)
 }
 
-/// File systems that share one super block with the host, or hold nothing on a disk: only the
-/// mount is made read-only.
+/// Returns whether a file system type has no disk behind it. Its superblock may be shared with the
+/// host, so `ro` applies only to the mount.
 fn is_virtual(kind: &str) -> bool {
     matches!(
         kind,
@@ -443,10 +463,11 @@ fn is_virtual(kind: &str) -> bool {
     )
 }
 
-/// The kernel's own words about a failed configuration, if it left any.
+/// Adds the kernel's message from the file system context to an error, if there is one.
 fn explain(context: &OwnedFd, error: rustix::io::Errno) -> io::Error {
     let mut log = [0; 512];
     match rustix::io::read(context, &mut log) {
+        // A message starts with a letter for its severity and a space (`fsopen(2)`).
         Ok(length) if length > 2 => {
             let text = String::from_utf8_lossy(&log[2..length]);
             io::Error::other(format!("{}: {}", text.trim_end(), error))
@@ -455,8 +476,8 @@ fn explain(context: &OwnedFd, error: rustix::io::Errno) -> io::Error {
     }
 }
 
-/// `mount(2)`, for values that are too long for `fsconfig(2)`.
-fn by_mount_call(
+/// Mounts with `mount(2)`, for option values that are too long for `fsconfig(2)`.
+fn mount_with_long_options(
     target: &OwnedFd,
     kind: &str,
     source: Option<&str>,
@@ -473,7 +494,8 @@ fn by_mount_call(
         .collect();
     let flags = mount_flags(attributes)?;
     let data = CString::new(joined.join(","))?;
-    // The host's procfs is still in place, and the number is this process's own.
+
+    // This runs before `pivot_root(2)`, so `/proc` is still the host's and can be trusted.
     let path = format!("/proc/self/fd/{}", target.as_raw_fd());
     Ok(rustix::mount::mount(source.unwrap_or(kind), path, kind, flags, data.as_c_str())?)
 }
@@ -489,7 +511,7 @@ mod tests {
             ("//proc/./self/", "/proc/self"),
             ("/a/../proc", "/proc"),
             ("../../proc", "/proc"),
-            ("/", ""),
+            ("/", "/"),
         ] {
             assert_eq!(clean(path), expected, "{path}");
         }

@@ -13,7 +13,7 @@ use crate::error::{Error, Result};
 use crate::plan::{MountKind, MountPlan};
 use crate::resolve;
 
-/// Mounts version 2 as one tree, or a directory with one mount for every version 1 hierarchy.
+/// Mounts cgroup v2 as one tree, or cgroup v1 as a directory with a mount for each hierarchy.
 pub(super) fn mount(setup: &Setup<'_>, root: BorrowedFd<'_>, mount: &MountPlan) -> Result<()> {
     let hierarchy = setup.hierarchy.ok_or_else(|| {
         Error::unsupported(format!("{}.type", mount.field), "no cgroups are mounted on the host")
@@ -27,24 +27,26 @@ pub(super) fn mount(setup: &Setup<'_>, root: BorrowedFd<'_>, mount: &MountPlan) 
 fn unified(setup: &Setup<'_>, root: BorrowedFd<'_>, mount: &MountPlan) -> Result<()> {
     let failed = || Error::system(format!("mount cgroup2 to {}", mount.destination));
     let attr = mount.options.attr.set;
-    // A user namespace without a cgroup namespace of its own may not mount the tree; it gets
-    // the container's group alone then.
+
+    // In a user namespace, mounting cgroup2 needs a cgroup namespace too. Without one, bind mount
+    // the container's own cgroup instead, as runc does.
     let tree =
         attach::new_file_system("cgroup2", None, &mount.options.data, attr).or_else(|error| {
             match setup.cgroup.and_then(|cgroup| cgroup.paths().of("")) {
                 Some(group) => {
                     let tree = attach::open_tree(group, true)?;
-                    set(tree.as_fd(), attr).map_err(failed())?;
+                    set_attributes(tree.as_fd(), attr).map_err(failed())?;
                     Ok(tree)
                 }
                 None => Err(failed()(error)),
             }
         })?;
+
     let target = resolve::make_directory(root, &mount.destination).map_err(failed())?;
     attach::attach(tree.as_fd(), target.as_fd()).map_err(failed())
 }
 
-fn set(tree: BorrowedFd<'_>, attributes: u64) -> std::io::Result<()> {
+fn set_attributes(tree: BorrowedFd<'_>, attributes: u64) -> std::io::Result<()> {
     let attr = MountAttr { set: attributes, ..MountAttr::default() };
     if attr.set == 0 { Ok(()) } else { mount_setattr(tree, c"", false, &attr, None) }
 }
@@ -57,18 +59,20 @@ fn legacy(
 ) -> Result<()> {
     let failed = || Error::system(format!("mount cgroups to {}", mount.destination));
     let target = resolve::make_directory(root, &mount.destination).map_err(failed())?;
-    if let Some(tree) = setup.shown_groups.take() {
+    if let Some(tree) = setup.cgroup_tree.take() {
         return attach::attach(tree.as_fd(), target.as_fd()).map_err(failed());
     }
+
     let base = directory().map_err(failed())?;
     attach::attach(base.as_fd(), target.as_fd()).map_err(failed())?;
     fill(base.as_fd(), hierarchy, setup.cgroup, mount)
 }
 
-/// Builds the cgroup mount's tree in advance, so that the busier container process need not.
-/// Returns `None` if there is nothing to show, and before Linux 6.15, which cannot mount onto a
-/// detached mount.
-pub(crate) fn ahead(
+/// Builds the cgroup v1 mount tree in the parent, which has less to do than the child.
+///
+/// Returns `None` if there is no cgroup mount, or on any error, such as before Linux 6.15, which
+/// cannot mount onto a detached mount. The child then builds the tree and reports errors.
+pub(crate) fn prebuild(
     hierarchy: &Hierarchy,
     cgroup: &Manager,
     mounts: &[MountPlan],
@@ -79,12 +83,13 @@ pub(crate) fn ahead(
     Some(base)
 }
 
-/// The file system that has a directory for each hierarchy.
+/// Creates the tmpfs that holds a directory for each hierarchy.
 fn directory() -> std::io::Result<OwnedFd> {
     let mode = [("mode".to_owned(), Some("0755".to_owned()))];
     attach::new_file_system("tmpfs", Some("cgroup"), &mode, NOSUID | NODEV | NOEXEC)
 }
 
+/// Mounts the container's cgroup of each hierarchy below `base`.
 fn fill(
     base: BorrowedFd<'_>,
     hierarchy: &Hierarchy,
@@ -92,10 +97,11 @@ fn fill(
     mount: &MountPlan,
 ) -> Result<()> {
     for v1 in hierarchy.v1_mounts() {
-        controller(base, cgroup, mount, v1)?;
+        mount_hierarchy(base, cgroup, mount, v1)?;
     }
-    // All get their attributes at once. Nothing that the host mounts below one of its groups
-    // appears here, nor the other way round.
+
+    // One recursive call sets the attributes of all mounts. They are private, so that no mount
+    // propagates between the host's cgroups and these.
     let set = mount.options.attr.set;
     let clear = if set & ATIME == 0 { 0 } else { ATIME };
     let attr = MountAttr { set, clear, propagation: PRIVATE };
@@ -103,9 +109,9 @@ fn fill(
     mount_setattr(base, c"", true, &attr, None).map_err(failed)
 }
 
-/// Makes a directory for a hierarchy and opens it. The one that it is made in is fresh and
-/// nobody else's, so that names in it can be trusted.
-fn place(base: BorrowedFd<'_>, name: &str) -> std::io::Result<OwnedFd> {
+/// Creates and opens a hierarchy's mount point. `base` is a new tmpfs that only this process can
+/// reach, so names in it can be trusted.
+fn make_mount_point(base: BorrowedFd<'_>, name: &str) -> std::io::Result<OwnedFd> {
     match rustix::fs::mkdirat(base, name, rustix::fs::Mode::from_raw_mode(0o755)) {
         Ok(()) | Err(Errno::EXIST) => {}
         Err(error) => return Err(error.into()),
@@ -114,7 +120,8 @@ fn place(base: BorrowedFd<'_>, name: &str) -> std::io::Result<OwnedFd> {
     Ok(rustix::fs::openat(base, name, flags, rustix::fs::Mode::empty())?)
 }
 
-fn controller(
+/// Bind mounts the container's cgroup in one v1 hierarchy below `base`.
+fn mount_hierarchy(
     base: BorrowedFd<'_>,
     cgroup: Option<&Manager>,
     mount: &MountPlan,
@@ -124,16 +131,18 @@ fn controller(
         return Ok(());
     };
     let failed = || Error::system(format!("mount cgroup {name} to {}", mount.destination));
+
     let group = v1.controllers.first().and_then(|controller| cgroup?.paths().of(controller));
-    // A hierarchy that the container has no group in stays out of its sight.
+    // A hierarchy in which the container has no cgroup stays hidden.
     let Some(group) = group else { return Ok(()) };
-    // With a cgroup namespace a mount of the hierarchy would show the same, at the price of a
-    // file system of its own that is made and torn down for each.
+
+    // In a cgroup namespace a new mount would show the same tree, but a bind mount is cheaper.
     let tree = attach::open_tree(group, true)?;
-    let target = place(base, name).map_err(failed())?;
+    let target = make_mount_point(base, name).map_err(failed())?;
     attach::attach(tree.as_fd(), target.as_fd()).map_err(failed())?;
+
     if v1.controllers.len() > 1 {
-        // `cpu` leads to `cpu,cpuacct`, as programs expect.
+        // Link `cpu` to `cpu,cpuacct`, as programs expect.
         for controller in v1.controllers.iter().filter(|controller| *controller != name) {
             match rustix::fs::symlinkat(name, base, controller.as_str()) {
                 Ok(()) | Err(Errno::EXIST) => {}

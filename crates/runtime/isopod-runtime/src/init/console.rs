@@ -14,10 +14,10 @@ use crate::resolve;
 /// `DEVPTS_SUPER_MAGIC`.
 const DEVPTS_MAGIC: i64 = 0x1cd1;
 
-/// Opens a new terminal of the container's own devpts: master and slave.
+/// Opens a new PTY on the container's own devpts, and returns its master and slave.
 ///
-/// The directory must really be a devpts, where nobody can put a file of their choice, and the
-/// slave is opened through the master, not by its name (CVE-2025-52565).
+/// The directory must be a real devpts, in which nobody can plant a file, and the slave is opened
+/// through the master instead of by name (CVE-2025-52565).
 pub(crate) fn open(
     root: &OwnedFd,
     size: Option<ConsoleSize>,
@@ -33,6 +33,7 @@ pub(crate) fn open(
             reason: "a terminal needs a devpts mounted there".into(),
         });
     }
+
     let failed = || Error::system("open a terminal");
     let flags = OFlags::RDWR | OFlags::NOCTTY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
     let master = rustix::fs::openat(&pts, c"ptmx", flags, Mode::empty()).map_err(failed())?;
@@ -42,6 +43,7 @@ pub(crate) fn open(
         OpenptFlags::RDWR | OpenptFlags::NOCTTY | OpenptFlags::CLOEXEC,
     )
     .map_err(failed())?;
+
     if let Some(size) = size.filter(|size| (size.height, size.width) != (0, 0)) {
         let size = Winsize { ws_row: size.height, ws_col: size.width, ws_xpixel: 0, ws_ypixel: 0 };
         rustix::termios::tcsetwinsize(&slave, size).map_err(failed())?;
@@ -51,15 +53,17 @@ pub(crate) fn open(
         settings.output_modes.remove(OutputModes::ONLCR);
         rustix::termios::tcsetattr(&slave, OptionalActions::Now, &settings).map_err(failed())?;
     }
+
     Ok((master, slave))
 }
 
-/// Mounts the slave at `/dev/console`.
+/// Bind mounts the PTY slave on `/dev/console` (`config-linux.md`, "Default Devices").
 pub(super) fn mount(root: &OwnedFd, slave: &OwnedFd) -> Result<()> {
     let failed = || Error::file("mount the terminal at", "/dev/console");
     let flags = OFlags::PATH | OFlags::NOFOLLOW;
     let open = || resolve::open(root.as_fd(), "/dev/console", flags, ResolveFlags::empty());
-    // Made only where nothing is: a link would have the image choose what is covered.
+
+    // A symlink is not followed, or the image could choose which file is covered.
     let target = match open() {
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => {
             resolve::make_file(root.as_fd(), "/dev/console").and_then(|_| open())
@@ -67,6 +71,7 @@ pub(super) fn mount(root: &OwnedFd, slave: &OwnedFd) -> Result<()> {
         opened => opened,
     };
     let target = target.map_err(failed())?;
+
     let kind = resolve::file_type(target.as_fd()).map_err(failed())?;
     if kind == FileType::Directory || kind == FileType::Symlink {
         return Err(Error::Unsafe {
@@ -74,6 +79,7 @@ pub(super) fn mount(root: &OwnedFd, slave: &OwnedFd) -> Result<()> {
             reason: "it is neither a file nor a device".into(),
         });
     }
+
     let tree = attach::open_tree_at(slave.as_fd(), false).map_err(failed())?;
     attach::attach(tree.as_fd(), target.as_fd()).map_err(failed())
 }

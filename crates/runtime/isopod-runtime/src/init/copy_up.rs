@@ -1,4 +1,4 @@
-//! `tmpcopyup`: a new tmpfs begins with what lies under its mount point.
+//! The `tmpcopyup` option: a new tmpfs starts with the contents of the directory that it covers.
 
 use std::ffi::CStr;
 use std::fs::File;
@@ -7,14 +7,14 @@ use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 
 use rustix::fs::{AtFlags, Dir, FileType, Gid, Mode, OFlags, Stat, Timespec, Timestamps, Uid};
 
-/// Deepest directory that is copied.
-const DEPTH: usize = 256;
+/// The deepest nesting that is copied, which bounds the recursion.
+const DEPTH_MAX: usize = 256;
 
 /// Copies everything in the directory `from` to the directory `to`.
 pub(super) fn copy(from: BorrowedFd<'_>, to: BorrowedFd<'_>) -> io::Result<()> {
-    // `to` may be the handle of a detached mount.
+    // `to` may be a detached mount's `O_PATH` descriptor, so it is opened again.
     let to = directory(to, c".")?;
-    copy_entries(from, to.as_fd(), DEPTH)
+    copy_entries(from, to.as_fd(), DEPTH_MAX)
 }
 
 fn directory(at: BorrowedFd<'_>, name: &CStr) -> io::Result<OwnedFd> {
@@ -36,6 +36,7 @@ fn copy_entries(from: BorrowedFd<'_>, to: BorrowedFd<'_>, depth: usize) -> io::R
     Ok(())
 }
 
+/// Copies one entry, without following symlinks.
 fn copy_entry(
     from: BorrowedFd<'_>,
     to: BorrowedFd<'_>,
@@ -44,32 +45,44 @@ fn copy_entry(
 ) -> io::Result<()> {
     let stat = rustix::fs::statat(from, name, AtFlags::SYMLINK_NOFOLLOW)?;
     let mode = Mode::from_raw_mode(stat.st_mode & 0o7777);
-    match FileType::from_raw_mode(stat.st_mode) {
+
+    let opened = match FileType::from_raw_mode(stat.st_mode) {
         FileType::Directory => {
             rustix::fs::mkdirat(to, name, mode)?;
             let source = directory(from, name)?;
             let target = directory(to, name)?;
             copy_entries(source.as_fd(), target.as_fd(), depth - 1)?;
-            copy_xattrs(source.as_fd(), target.as_fd())?;
+            Some((source, target))
         }
         FileType::RegularFile => {
             let flags = OFlags::NOFOLLOW | OFlags::CLOEXEC;
             let source = rustix::fs::openat(from, name, flags | OFlags::RDONLY, Mode::empty())?;
             let create = flags | OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL;
             let target = rustix::fs::openat(to, name, create, mode)?;
-            copy_xattrs(source.as_fd(), target.as_fd())?;
-            io::copy(&mut File::from(source), &mut File::from(target))?;
+
+            let mut source = File::from(source);
+            let mut target = File::from(target);
+            io::copy(&mut source, &mut target)?;
+            Some((source.into(), target.into()))
         }
         FileType::Symlink => {
             let target = rustix::fs::readlinkat(from, name, Vec::new())?;
             rustix::fs::symlinkat(target.as_c_str(), to, name)?;
+            None
         }
-        kind => rustix::fs::mknodat(to, name, kind, mode, stat.st_rdev)?,
-    }
-    copy_owner(to, name, &stat)
+        kind => {
+            rustix::fs::mknodat(to, name, kind, mode, stat.st_rdev)?;
+            None
+        }
+    };
+    copy_metadata(to, name, &stat)?;
+
+    // The attributes come last, because a write or a change of owner clears file capabilities.
+    opened.map_or(Ok(()), |(source, target)| copy_xattrs(source.as_fd(), target.as_fd()))
 }
 
-fn copy_owner(to: BorrowedFd<'_>, name: &CStr, stat: &Stat) -> io::Result<()> {
+/// Copies the owner, mode and times.
+fn copy_metadata(to: BorrowedFd<'_>, name: &CStr, stat: &Stat) -> io::Result<()> {
     rustix::fs::chownat(
         to,
         name,
@@ -77,8 +90,10 @@ fn copy_owner(to: BorrowedFd<'_>, name: &CStr, stat: &Stat) -> io::Result<()> {
         Some(Gid::from_raw(stat.st_gid)),
         AtFlags::SYMLINK_NOFOLLOW,
     )?;
+
     if FileType::from_raw_mode(stat.st_mode) != FileType::Symlink {
-        // The change of owner takes set-user-id bits away, and the mask others.
+        // `chown(2)` clears the set-user-ID and set-group-ID bits, and the umask may have cleared
+        // others.
         rustix::fs::chmodat(
             to,
             name,
@@ -86,6 +101,7 @@ fn copy_owner(to: BorrowedFd<'_>, name: &CStr, stat: &Stat) -> io::Result<()> {
             AtFlags::empty(),
         )?;
     }
+
     let time = |seconds, nanoseconds| Timespec { tv_sec: seconds, tv_nsec: nanoseconds };
     rustix::fs::utimensat(
         to,
@@ -99,10 +115,11 @@ fn copy_owner(to: BorrowedFd<'_>, name: &CStr, stat: &Stat) -> io::Result<()> {
     Ok(())
 }
 
-/// Extended attributes that the new file system does not take are left.
+/// Copies the extended attributes that can be read, and that the new file system accepts.
 fn copy_xattrs(from: BorrowedFd<'_>, to: BorrowedFd<'_>) -> io::Result<()> {
     let mut names = vec![0; 64 * 1024];
     let Ok(length) = rustix::fs::flistxattr(from, &mut names[..]) else { return Ok(()) };
+
     let mut value = vec![0; 64 * 1024];
     for name in names[..length].split_inclusive(|byte| *byte == 0) {
         let Ok(name) = CStr::from_bytes_with_nul(name) else { continue };

@@ -1,4 +1,4 @@
-//! `/dev`: the device nodes that every container has, those asked for, and the usual links.
+//! Populating `/dev`: the default devices, the configured ones and the usual symlinks.
 
 use std::os::fd::{AsFd, BorrowedFd};
 use std::path::Path;
@@ -12,7 +12,7 @@ use crate::error::{Error, Result};
 use crate::plan::{Plan, UserNamespace};
 use crate::resolve;
 
-/// Name, major and minor number; all for everybody (`config-linux.md`, "Default Devices").
+/// The path, major and minor number of each default device (`config-linux.md`, "Default Devices").
 const DEFAULTS: [(&str, i64, i64); 6] = [
     ("/dev/null", 1, 3),
     ("/dev/zero", 1, 5),
@@ -23,7 +23,7 @@ const DEFAULTS: [(&str, i64, i64); 6] = [
 ];
 const DEFAULT_MODE: u32 = 0o666;
 
-/// Links of `/dev`, and what they lead to.
+/// The symlinks in `/dev` and their targets.
 const LINKS: [(&str, &str); 5] = [
     ("fd", "/proc/self/fd"),
     ("stdin", "/proc/self/fd/0"),
@@ -34,6 +34,7 @@ const LINKS: [(&str, &str); 5] = [
 
 /// Fills `/dev`.
 pub(super) fn make(root: BorrowedFd<'_>, plan: &Plan) -> Result<()> {
+    // The nodes must get exactly the configured modes.
     let old_mask = rustix::process::umask(Mode::empty());
     let result = make_all(root, plan);
     rustix::process::umask(old_mask);
@@ -42,8 +43,10 @@ pub(super) fn make(root: BorrowedFd<'_>, plan: &Plan) -> Result<()> {
 
 fn make_all(root: BorrowedFd<'_>, plan: &Plan) -> Result<()> {
     let dev = resolve::make_directory(root, "/dev").map_err(Error::file("make", "/dev"))?;
-    let foreign = plan.user != UserNamespace::Own;
+    let in_user_namespace = plan.user != UserNamespace::Own;
+
     for (path, major, minor) in DEFAULTS {
+        // A configured device replaces the default one.
         if plan.linux.devices.iter().any(|device| device.path == path) {
             continue;
         }
@@ -56,28 +59,34 @@ fn make_all(root: BorrowedFd<'_>, plan: &Plan) -> Result<()> {
             uid: None,
             gid: None,
         };
-        node(root, dev.as_fd(), &device, foreign).map_err(Error::file("make device", path))?;
+        node(root, dev.as_fd(), &device, in_user_namespace)
+            .map_err(Error::file("make device", path))?;
     }
+
     for device in &plan.linux.devices {
         let parent = device.path.rsplit_once('/').map_or("", |(parent, _)| parent);
         resolve::make_directory(root, parent)
-            .and_then(|parent| node(root, parent.as_fd(), device, foreign))
+            .and_then(|parent| node(root, parent.as_fd(), device, in_user_namespace))
             .map_err(Error::file("make device", &device.path))?;
     }
+
     links(dev.as_fd())
 }
 
-/// Makes one node in the directory `parent`; where the kernel does not allow that, as in a user
-/// namespace, the host's own is bind mounted instead.
+/// Creates one device node in `parent`.
+///
+/// `mknod(2)` needs `CAP_MKNOD` in the initial user namespace for anything but a FIFO. Without
+/// that, the host's node is bind mounted instead.
 fn node(
     root: BorrowedFd<'_>,
     parent: BorrowedFd<'_>,
     device: &LinuxDevice,
-    foreign: bool,
+    in_user_namespace: bool,
 ) -> std::io::Result<()> {
-    if foreign && device.kind != "p" {
+    if in_user_namespace && device.kind != "p" {
         return bind(root, device);
     }
+
     let name = device.path.rsplit_once('/').map_or(device.path.as_str(), |(_, name)| name);
     let kind = match device.kind.as_str() {
         "b" => FileType::BlockDevice,
@@ -87,13 +96,15 @@ fn node(
     let number = |number: Option<i64>| number.and_then(|n| u32::try_from(n).ok()).unwrap_or(0);
     let device_number = rustix::fs::makedev(number(device.major), number(device.minor));
     let mode = Mode::from_raw_mode(device.file_mode.unwrap_or(DEFAULT_MODE) & 0o7777);
+
     match rustix::fs::mknodat(parent, name, kind, mode, device_number) {
         Ok(()) => {}
-        // What the image or a mount brings along is left.
+        // A node from the image or from a mount is kept.
         Err(Errno::EXIST) => return Ok(()),
         Err(Errno::PERM) => return bind(root, device),
         Err(error) => return Err(error.into()),
     }
+
     let uid = device.uid.unwrap_or(0);
     let gid = device.gid.unwrap_or(0);
     if (uid, gid) != (0, 0) {
@@ -108,6 +119,7 @@ fn node(
     Ok(())
 }
 
+/// Bind mounts the host's device at the same path in the container.
 fn bind(root: BorrowedFd<'_>, device: &LinuxDevice) -> std::io::Result<()> {
     let tree = attach::open_tree(Path::new(&device.path), false).map_err(|error| match error {
         Error::File { source, .. } => source,
@@ -117,8 +129,10 @@ fn bind(root: BorrowedFd<'_>, device: &LinuxDevice) -> std::io::Result<()> {
     attach::attach(tree.as_fd(), target.as_fd())
 }
 
+/// Creates the standard symlinks, and points `/dev/ptmx` at the container's devpts.
 fn links(dev: BorrowedFd<'_>) -> Result<()> {
     for (name, target) in LINKS {
+        // A kernel without `CONFIG_PROC_KCORE` has no `/proc/kcore`.
         if name == "core" && !Path::new(target).exists() {
             continue;
         }
@@ -127,10 +141,11 @@ fn links(dev: BorrowedFd<'_>) -> Result<()> {
             Err(error) => return Err(Error::file("make", format!("/dev/{name}"))(error)),
         }
     }
-    // Terminals of this container only: its own devpts, not whatever the image has here.
+
+    // Replace the image's `ptmx`, so that terminals come from the container's own devpts.
     match rustix::fs::unlinkat(dev, "ptmx", AtFlags::empty()) {
         Ok(()) | Err(Errno::NOENT) => {}
-        // A mount lies there on purpose.
+        // The configuration mounts something there.
         Err(Errno::BUSY) => return Ok(()),
         Err(error) => return Err(Error::file("replace", "/dev/ptmx")(error)),
     }

@@ -1,4 +1,4 @@
-//! Entering namespaces and what is set once inside them.
+//! Joining namespaces, and the settings that apply inside them.
 
 use std::ffi::CString;
 use std::os::fd::AsFd;
@@ -20,7 +20,7 @@ pub(crate) fn enter(joined: &Joined) -> Result<()> {
     )))
 }
 
-/// The flag of a kind for `clone3(2)` and `setns(2)`.
+/// Returns a namespace's `CLONE_NEW*` flag, for `clone3(2)` and `setns(2)`.
 pub(crate) fn flag(kind: NamespaceKind) -> u64 {
     match kind {
         NamespaceKind::Pid => clone::NEW_PID,
@@ -34,8 +34,9 @@ pub(crate) fn flag(kind: NamespaceKind) -> u64 {
     }
 }
 
-/// Becomes root of a user namespace that was just entered, where it maps root: the process's
-/// old ids stand for nobody there.
+/// Switches to root in a user namespace that was just entered, if root is mapped there.
+///
+/// The process's old IDs may have no mapping, and it cannot create files under such IDs.
 pub(crate) fn become_root(linux: &Linux) -> Result<()> {
     if mapping::to_host(&linux.gid_mappings, 0).is_some() {
         rustix::thread::set_thread_res_gid(Gid::ROOT, Gid::ROOT, Gid::ROOT)
@@ -48,7 +49,7 @@ pub(crate) fn become_root(linux: &Linux) -> Result<()> {
     Ok(())
 }
 
-/// The same for a user namespace whose mappings are not known.
+/// Like [`become_root`], for a namespace whose maps are unknown. `EINVAL` means an unmapped ID.
 pub(crate) fn become_root_if_mapped() -> Result<()> {
     let groups = rustix::thread::set_thread_res_gid(Gid::ROOT, Gid::ROOT, Gid::ROOT);
     let users = rustix::thread::set_thread_res_uid(Uid::ROOT, Uid::ROOT, Uid::ROOT);
@@ -63,23 +64,24 @@ pub(crate) fn become_root_if_mapped() -> Result<()> {
     Ok(())
 }
 
-/// Makes the cgroup namespace, whose root are the groups that the process is in by now.
-pub(super) fn hide_cgroups(plan: &Plan) -> Result<()> {
+/// Creates the cgroup namespace, if there is to be one. Its root is the process's current cgroups.
+pub(super) fn unshare_cgroups(plan: &Plan) -> Result<()> {
     if plan.is_new(NamespaceKind::Cgroup) {
         clone::unshare(clone::NEW_CGROUP).map_err(Error::system("make a cgroup namespace"))?;
     }
     Ok(())
 }
 
-/// Makes a time namespace whose clocks are to be set, which its future inhabitant has to do.
+/// Creates and enters a time namespace with clock offsets, if the configuration has any.
 pub(super) fn set_clocks(plan: &Plan) -> Result<()> {
     if let Some(offsets) = &plan.time_offsets {
-        // The namespace is made for children first; its clocks can be set until somebody
-        // enters it, which this process then does.
+        // `unshare(2)` creates the namespace only for future children. Its offsets can be written
+        // until the first process enters it (`time_namespaces(7)`).
         let failed = || Error::system("make a time namespace");
         clone::unshare(clone::NEW_TIME).map_err(failed())?;
         std::fs::write("/proc/self/timens_offsets", offsets)
             .map_err(Error::file("write", "/proc/self/timens_offsets"))?;
+
         let path = "/proc/self/ns/time_for_children";
         let file = std::fs::File::open(path).map_err(Error::file("open", path))?;
         clone::enter_namespaces(file.as_fd(), clone::NEW_TIME).map_err(failed())?;
@@ -87,14 +89,13 @@ pub(super) fn set_clocks(plan: &Plan) -> Result<()> {
     Ok(())
 }
 
-/// Leaves the caller's session keyring, so that its keys are out of reach.
+/// Joins a new session keyring, so that the container does not inherit the caller's keys.
 pub(super) fn new_session_keyring(id: &str) -> Result<()> {
     let name = CString::new(format!("_ses.{id}")).expect("ids hold no NUL");
     match isopod_sys::keyring::join_session_keyring(&name) {
-        // A kernel without keyrings has none to leave. Where a filter forbids the call, as in a
-        // container that we run in, or the quota is used up, the container shares the keyring
-        // as it would with every other runtime.
         Ok(_) => Ok(()),
+        // A kernel without keyrings has no keys to hide. If an outer container's seccomp filter
+        // forbids the call, or the key quota is used up, the keyring stays shared.
         Err(error) => match error.raw_os_error().map(rustix::io::Errno::from_raw_os_error) {
             Some(
                 rustix::io::Errno::NOSYS
@@ -107,7 +108,7 @@ pub(super) fn new_session_keyring(id: &str) -> Result<()> {
     }
 }
 
-/// Sets host and domain name.
+/// Sets the host name and the domain name.
 pub(super) fn set_names(plan: &Plan) -> Result<()> {
     if let Some(name) = plan.spec.hostname.as_deref().filter(|name| !name.is_empty()) {
         rustix::system::sethostname(name.as_bytes())

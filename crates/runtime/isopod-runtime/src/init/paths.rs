@@ -1,4 +1,4 @@
-//! Paths that the container must not read or not write.
+//! `linux.maskedPaths` and `linux.readonlyPaths`.
 
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 
@@ -12,19 +12,20 @@ use super::attach;
 use crate::error::{Error, Result};
 use crate::resolve;
 
-/// The host's `/dev/null`, known to be that device.
+/// Returns a detached mount of the host's `/dev/null`, verified to be that device.
 ///
-/// What masks a path must come from outside the container: a link in the place of the
-/// container's own `/dev/null` would have an attacker choose what is mounted (CVE-2025-31133).
+/// The mask must come from outside the container. A symlink in place of the container's own
+/// `/dev/null` would let an attacker choose what is mounted (CVE-2025-31133).
 pub(super) fn host_null() -> Result<OwnedFd> {
     let flags = OFlags::PATH | OFlags::NOFOLLOW | OFlags::CLOEXEC;
     let null = rustix::fs::open(c"/dev/null", flags, Mode::empty())
         .map_err(Error::file("open", "/dev/null"))?;
     check_null(null.as_fd())?;
+
     let failed = || Error::file("clone the mount of", "/dev/null");
     let tree = attach::open_tree_at(null.as_fd(), false).map_err(failed())?;
-    // A device can be written to on a read-only mount, but its owner and permissions, which are
-    // those of the host's file, cannot be changed.
+    // A device stays writable on a read-only mount, but the container cannot change the owner and
+    // mode of the host's file.
     let attr = MountAttr { set: RDONLY | NOSUID | NOEXEC, ..MountAttr::default() };
     mount_setattr(tree.as_fd(), c"", false, &attr, None).map_err(failed())?;
     Ok(tree)
@@ -66,13 +67,15 @@ impl Mask {
     }
 }
 
-/// Masks and protects what `linux` lists. Paths that do not exist need neither.
+/// Applies the read-only and masked paths. Those that do not exist are skipped.
 pub(super) fn restrict(root: BorrowedFd<'_>, linux: &Linux, null: OwnedFd) -> Result<()> {
     for path in &linux.readonly_paths {
         if let Some(target) = existing(root, path)? {
             protect(target.as_fd()).map_err(Error::file("make read-only", path))?;
         }
     }
+
+    // A directory is masked by an empty tmpfs, and any other file by `/dev/null`.
     let mut null = Mask::new(null);
     let mut empty = None;
     for (index, path) in linux.masked_paths.iter().enumerate() {
@@ -80,6 +83,7 @@ pub(super) fn restrict(root: BorrowedFd<'_>, linux: &Linux, null: OwnedFd) -> Re
             continue;
         }
         let Some(target) = existing(root, path)? else { continue };
+
         let failed = || Error::file("mask", path);
         if resolve::file_type(target.as_fd()).map_err(failed())? == FileType::Directory {
             let mask = match &mut empty {
@@ -104,6 +108,7 @@ fn verify_mask(root: BorrowedFd<'_>, path: &str) -> Result<()> {
     })
 }
 
+/// Opens `path` inside the root, or returns `None` if it does not exist.
 fn existing(root: BorrowedFd<'_>, path: &str) -> Result<Option<OwnedFd>> {
     match resolve::handle(root, path) {
         Ok(target) => Ok(Some(target)),
@@ -114,12 +119,14 @@ fn existing(root: BorrowedFd<'_>, path: &str) -> Result<Option<OwnedFd>> {
     }
 }
 
+/// Makes `target` read-only by bind mounting it on itself.
 fn protect(target: BorrowedFd<'_>) -> std::io::Result<()> {
     let flags = OpenTreeFlags::OPEN_TREE_CLONE
         | OpenTreeFlags::OPEN_TREE_CLOEXEC
         | OpenTreeFlags::AT_EMPTY_PATH
         | OpenTreeFlags::AT_RECURSIVE;
     let tree = rustix::mount::open_tree(target, c"", flags)?;
+
     let attr = MountAttr { set: RDONLY, ..MountAttr::default() };
     mount_setattr(tree.as_fd(), c"", false, &attr, None)?;
     attach::attach(tree.as_fd(), target)

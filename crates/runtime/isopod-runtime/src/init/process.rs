@@ -1,9 +1,15 @@
-//! The last steps: who the process is, what it may do, and the program itself.
+//! The last steps before `execve(2)`: limits, labels, user, capabilities and seccomp.
 //!
-//! Shared by the container's own process and by those that join it. The order matters: labels
-//! are set while the rights to do so are there, ids change with capabilities kept, capabilities
-//! are cut down last but for the filter, which is loaded as late as possible so that the
-//! fewest system calls of ours run under it.
+//! The container's init and exec'd processes share them. The order matters:
+//!
+//! 1. Scheduling, rlimits and security labels, while the process is still privileged.
+//! 2. Close the host's descriptors, before any path in the container is used.
+//! 3. Drop the bounding set and change the user, keeping the permitted capabilities.
+//! 4. Set the capabilities.
+//! 5. Load the seccomp filter, last, so that a profile need allow few of the runtime's calls.
+//!
+//! Without `no_new_privs`, loading a filter needs `CAP_SYS_ADMIN` (`seccomp(2)`). That one
+//! capability is then dropped after step 5.
 
 use std::convert::Infallible;
 use std::ffi::CString;
@@ -15,7 +21,7 @@ use rustix::fs::{FileType, Mode};
 use rustix::process::{Gid, Resource, Rlimit, Uid};
 use rustix::thread::{CapabilitySet, CapabilitySets};
 
-use super::{ChildStdio, Setup, gone, program, wait};
+use super::{ChildStdio, Setup, parent_exited, program, wait};
 use crate::capabilities;
 use crate::channel::{Channel, ToParent};
 use crate::error::{Error, Result};
@@ -24,30 +30,42 @@ use crate::plan::{ProcessPlan, UserNamespace};
 use crate::procfs::ProcFs;
 use crate::seccomp::Filter;
 
-/// A process that is about to become its program.
-pub(crate) struct Becoming<'a> {
+/// The inputs of the last steps.
+pub(crate) struct ExecContext<'a> {
     pub(crate) process: &'a ProcessPlan,
-    /// The channel for error reports; replaced by the starter's once there is one.
+    /// The channel for errors. After `start`, it is the connection to the process that sent it.
     pub(crate) channel: &'a mut Channel,
     pub(crate) proc: &'a ProcFs,
+    /// The container's root directory.
     pub(crate) root: OwnedFd,
     pub(crate) filter: Option<&'a Filter>,
     pub(crate) preserve_fds: u32,
-    /// Whether limits must be set by the parent, which has rights that this process gave up.
+    /// Whether the parent sets the rlimits. Raising a hard limit needs `CAP_SYS_RESOURCE` in the
+    /// initial user namespace.
     pub(crate) limits_by_parent: bool,
+    /// The socket on which to wait for `start`.
     pub(crate) start: Option<OwnedFd>,
-    /// Says that it is ready as soon as nothing of the host is open any more, so that the parent
-    /// can do its part meanwhile. What fails after that is heard in the place of success.
+    /// Whether to report `Ready` as soon as the host's descriptors are closed, so that the parent
+    /// works in parallel. A later failure is then reported in place of `Executing`.
     pub(crate) ready_early: bool,
-    /// Hooks before the program, and the state for them.
+    /// The `startContainer` hooks, and the state for them.
     pub(crate) start_hooks: Option<(&'a [Hook], State)>,
 }
 
-/// The end of the container's own process.
+/// The point at which the process gets its final capabilities.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum FinalCapabilities {
+    AlreadySet,
+    /// The process holds `CAP_SYS_ADMIN` until it has loaded the seccomp filter.
+    AfterFilter,
+}
+
+/// Runs the last steps for the container's init process.
 pub(super) fn run(setup: &mut Setup<'_>, terminal: Option<OwnedFd>) -> Result<Infallible> {
     let plan = setup.plan;
     let stdio = std::mem::replace(&mut setup.stdio, ChildStdio::Inherit);
-    take_streams(stdio, terminal, &plan.process)?;
+    set_up_stdio(stdio, terminal, &plan.process)?;
+
     let root = rustix::fs::open(
         c"/",
         rustix::fs::OFlags::PATH | rustix::fs::OFlags::DIRECTORY | rustix::fs::OFlags::CLOEXEC,
@@ -55,7 +73,7 @@ pub(super) fn run(setup: &mut Setup<'_>, terminal: Option<OwnedFd>) -> Result<In
     )
     .map_err(Error::file("open", "/"))?;
     let hooks = plan.spec.hooks.as_ref().map(|hooks| hooks.start_container.as_slice());
-    let mut becoming = Becoming {
+    let mut context = ExecContext {
         process: &plan.process,
         channel: &mut setup.channel,
         proc: setup.proc,
@@ -69,27 +87,30 @@ pub(super) fn run(setup: &mut Setup<'_>, terminal: Option<OwnedFd>) -> Result<In
             .filter(|hooks| !hooks.is_empty())
             .map(|hooks| (hooks, setup.state.clone())),
     };
-    become_program(&mut becoming)
+    exec_program(&mut context)
 }
 
-/// Hooks that name no environment have the process's: the specification does not ask for it, but
-/// those that were written for runc count on it.
+/// Gives the process's environment to the hooks that have none. The specification does not ask for
+/// this, but runc does it, and hooks rely on it.
 fn with_environment(hooks: &[Hook], environment: &[CString]) -> Vec<Hook> {
     let mut hooks = hooks.to_vec();
     for hook in hooks.iter_mut().filter(|hook| hook.env.is_empty()) {
-        hook.env = environment.iter().map(|v| v.to_string_lossy().into_owned()).collect();
+        hook.env =
+            environment.iter().map(|variable| variable.to_string_lossy().into_owned()).collect();
     }
     hooks
 }
 
-/// Makes the given streams the process's own, in a session of its own.
-pub(crate) fn take_streams(
+/// Starts a new session, and installs the standard streams.
+pub(crate) fn set_up_stdio(
     stdio: ChildStdio,
     terminal: Option<OwnedFd>,
     process: &ProcessPlan,
 ) -> Result<()> {
     let failed = || Error::system("set up the standard streams");
+    // Only a session leader can acquire a controlling terminal.
     rustix::process::setsid().map_err(Error::system("make a session"))?;
+
     match (stdio, terminal) {
         (_, Some(slave)) => {
             for to in 0..3 {
@@ -99,7 +120,7 @@ pub(crate) fn take_streams(
                 .map_err(Error::system("make the terminal the controlling one"))?;
         }
         (ChildStdio::Fds(streams), None) => {
-            // Moved above the targets first, so that none is overwritten before it is used.
+            // Duplicate all three above 2 first, so that none is overwritten before it is used.
             let mut moved = Vec::with_capacity(streams.len());
             for stream in &streams {
                 let above = rustix::io::fcntl_dupfd_cloexec(stream, 3);
@@ -111,22 +132,25 @@ pub(crate) fn take_streams(
         }
         _ => {}
     }
-    own_streams(process)
+
+    chown_stdio(process)
 }
 
-/// Lets the user open `/dev/stdout` again: the streams are made theirs.
-fn own_streams(process: &ProcessPlan) -> Result<()> {
+/// Gives the standard streams to the container's user, so that it can reopen `/dev/stdout`.
+fn chown_stdio(process: &ProcessPlan) -> Result<()> {
     for stream in [rustix::stdio::stdin(), rustix::stdio::stdout(), rustix::stdio::stderr()] {
         let Ok(stat) = rustix::fs::fstat(stream) else { continue };
         let device = (rustix::fs::major(stat.st_rdev), rustix::fs::minor(stat.st_rdev));
+        // The host's `/dev/null` must keep its owner.
         let null =
             FileType::from_raw_mode(stat.st_mode) == FileType::CharacterDevice && device == (1, 3);
         if null || stat.st_uid == process.uid {
             continue;
         }
+
         let uid = Uid::from_raw(process.uid);
         match rustix::fs::fchown(stream, Some(uid), None) {
-            // Owned by nobody who is known here, or on a file system that does not allow it.
+            // The ID is not mapped, or the file system forbids the change. The stream still works.
             Ok(())
             | Err(
                 rustix::io::Errno::INVAL
@@ -142,34 +166,43 @@ fn own_streams(process: &ProcessPlan) -> Result<()> {
     Ok(())
 }
 
-/// Everything from here to the program. `becoming.channel` is the one to report errors on.
-pub(crate) fn become_program(becoming: &mut Becoming<'_>) -> Result<Infallible> {
-    let process = becoming.process;
+/// Drops privileges and executes the program. Returns only an error that it has not reported.
+pub(crate) fn exec_program(context: &mut ExecContext<'_>) -> Result<Infallible> {
+    let process = context.process;
+
     schedule(process)?;
-    limit(becoming)?;
-    label(becoming)?;
+    limit(context)?;
+    label(context)?;
     if process.no_new_privileges {
         rustix::thread::set_no_new_privs(true).map_err(Error::system("set no_new_privs"))?;
     }
-    let env = program::environment(&becoming.root, process);
-    // Nothing of the host may stay open from here on: the working directory and the program
-    // could be named by way of it (CVE-2024-21626), and whoever enters the container while this
-    // process waits for start could reach it.
-    let mut kept = vec![becoming.channel.as_fd()];
-    kept.extend(becoming.start.as_ref().map(AsFd::as_fd));
-    let first = becoming.preserve_fds.saturating_add(3);
-    execute::close_others(first, &kept).map_err(Error::system("close descriptors"))?;
-    // The owners of what was closed must not be dropped, so there is no way back.
-    let Err(error) = go_on(becoming, &env);
-    let _ = becoming.channel.tell_by_write(&ToParent::failed(&error));
+
+    let env = program::environment(&context.root, process);
+
+    // No host descriptor may stay open from here on. The working directory or the program could be
+    // named through `/proc/self/fd` (CVE-2024-21626), and a process that enters the container
+    // before `start` could reach it.
+    let mut keep_open = vec![context.channel.as_fd()];
+    keep_open.extend(context.start.as_ref().map(AsFd::as_fd));
+    let first = context.preserve_fds.saturating_add(3);
+    execute::close_others(first, &keep_open).map_err(Error::system("close descriptors"))?;
+
+    // Returning would drop the owners of the closed descriptors, so errors are reported here. If
+    // the parent has exited, nobody is left to report to.
+    let Err(error) = exec_after_close(context, &env);
+    let _ = context.channel.write_message(&ToParent::failed(&error));
     isopod_sys::clone::exit_now(1)
 }
 
-fn go_on(becoming: &mut Becoming<'_>, env: &[CString]) -> Result<Infallible> {
-    let process = becoming.process;
-    if becoming.ready_early {
-        becoming.channel.tell(&ToParent::Ready, None)?;
+/// Runs the steps that follow the closing of the host's descriptors.
+fn exec_after_close(context: &mut ExecContext<'_>, env: &[CString]) -> Result<Infallible> {
+    let process = context.process;
+    if context.ready_early {
+        context.channel.send_message(&ToParent::Ready, None)?;
     }
+
+    // Enter the working directory before the change of user, because the user may lack access to
+    // it. If root is refused, try again as the user.
     let refused = match enter_directory(process) {
         Err(error) if may_need_user(&error) => true,
         result => result.map(|()| false)?,
@@ -179,43 +212,53 @@ fn go_on(becoming: &mut Becoming<'_>, env: &[CString]) -> Result<Infallible> {
         enter_directory(process)?;
     }
     check_directory(process)?;
+
     rustix::process::umask(Mode::from_raw_mode(process.umask));
-    let late = prepare_capabilities(becoming)?;
+    let final_capabilities = prepare_capabilities(context)?;
+    // Look the program up now, so that a missing one fails `create` and not `start`.
     let path = program::find(process)?;
-    if !becoming.ready_early {
-        becoming.channel.tell(&ToParent::Ready, None)?;
+
+    if !context.ready_early {
+        context.channel.send_message(&ToParent::Ready, None)?;
     }
-    if !becoming.channel.wait_go()? {
-        return Err(gone());
+    // Wait for the parent to store the state, and then for `start`.
+    if !context.channel.wait_to_proceed()? {
+        return Err(parent_exited());
     }
-    if let Some(listener) = becoming.start.take() {
-        *becoming.channel = wait::for_start(listener)?;
+    if let Some(listener) = context.start.take() {
+        *context.channel = wait::for_start(listener)?;
     }
-    let start_hooks = becoming.start_hooks.take();
+
+    let start_hooks = context.start_hooks.take();
     let restricted = start_hooks.is_some();
     if let Some((hooks, mut state)) = start_hooks {
-        // They run what is in the container, so no more is allowed to them than to its program.
-        restrict(becoming, late)?;
+        // These hooks run the image's files, so they are confined like the program.
+        restrict(context, final_capabilities)?;
         state.pid = Some(rustix::process::getpid().as_raw_nonzero().get());
         state.status = Status::Created;
         let hooks = with_environment(hooks, env);
         hooks::run_all("startContainer", &hooks, &state)?;
     }
+
     late_limits(process)?;
     execute::reset_signals().map_err(Error::system("reset signals"))?;
-    let kept = becoming.preserve_fds.saturating_add(3);
-    execute::close_on_exec_from(kept).map_err(Error::system("close descriptors on exec"))?;
-    becoming.channel.tell(&ToParent::Executing, None)?;
+    let first = context.preserve_fds.saturating_add(3);
+    execute::close_on_exec_from(first).map_err(Error::system("close descriptors on exec"))?;
+    context.channel.send_message(&ToParent::Executing, None)?;
+
     if !restricted {
-        restrict(becoming, late)?;
+        restrict(context, final_capabilities)?;
     }
     execute(&path, process, env)
 }
 
-/// Loads the filter; capabilities that it needs are given up `late`, after it.
-fn restrict(becoming: &mut Becoming<'_>, late: bool) -> Result<()> {
-    load_filter(becoming)?;
-    if late { set_capabilities(becoming.process) } else { Ok(()) }
+/// Loads the seccomp filter, and then drops the capability that was held for it.
+fn restrict(context: &mut ExecContext<'_>, capabilities: FinalCapabilities) -> Result<()> {
+    load_filter(context)?;
+    match capabilities {
+        FinalCapabilities::AlreadySet => Ok(()),
+        FinalCapabilities::AfterFilter => set_capabilities(context.process),
+    }
 }
 
 fn execute(path: &CString, process: &ProcessPlan, env: &[CString]) -> Result<Infallible> {
@@ -223,6 +266,7 @@ fn execute(path: &CString, process: &ProcessPlan, env: &[CString]) -> Result<Inf
     Err(program::failed_exec(path, &error))
 }
 
+/// Applies the memory policy, personality, scheduler and I/O priority.
 fn schedule(process: &ProcessPlan) -> Result<()> {
     if let Some(policy) = &process.execution.memory_policy {
         scheduling::set_memory_policy(policy.mode, &policy.nodes)
@@ -241,20 +285,21 @@ fn schedule(process: &ProcessPlan) -> Result<()> {
     Ok(())
 }
 
-fn limit(becoming: &Becoming<'_>) -> Result<()> {
-    if becoming.process.rlimits.is_empty() {
+/// Sets the [`early_limits`], or has the parent set them.
+fn limit(context: &ExecContext<'_>) -> Result<()> {
+    if context.process.rlimits.is_empty() {
         return Ok(());
     }
-    if becoming.limits_by_parent {
-        becoming.channel.tell(&ToParent::Limits, None)?;
-        return if becoming.channel.wait_go()? { Ok(()) } else { Err(gone()) };
+    if context.limits_by_parent {
+        context.channel.send_message(&ToParent::Limits, None)?;
+        return if context.channel.wait_to_proceed()? { Ok(()) } else { Err(parent_exited()) };
     }
-    early_limits(&becoming.process.rlimits)
+    early_limits(&context.process.rlimits)
         .try_for_each(|(resource, limit)| set_limit(resource, limit))
 }
 
-/// The limits that are set while this process still prepares itself: the number of files may
-/// only be cut down at the very end.
+/// Returns the limits to set during the setup. The soft `RLIMIT_NOFILE` is lowered only at the end,
+/// because the setup itself needs descriptors.
 pub(crate) fn early_limits(
     limits: &[(Resource, Rlimit)],
 ) -> impl Iterator<Item = (Resource, Rlimit)> + '_ {
@@ -264,6 +309,7 @@ pub(crate) fn early_limits(
     })
 }
 
+/// Sets the configured `RLIMIT_NOFILE`.
 fn late_limits(process: &ProcessPlan) -> Result<()> {
     process
         .rlimits
@@ -277,17 +323,18 @@ fn set_limit(resource: Resource, limit: Rlimit) -> Result<()> {
     rustix::process::setrlimit(resource, limit).map_err(Error::system(text))
 }
 
-/// Security labels for the program, taken up by the exec.
-fn label(becoming: &Becoming<'_>) -> Result<()> {
-    if let Some(profile) = &becoming.process.apparmor_profile {
+/// Sets the AppArmor profile or SELinux label that takes effect at the next `execve(2)`.
+fn label(context: &ExecContext<'_>) -> Result<()> {
+    if let Some(profile) = &context.process.apparmor_profile {
         let value = format!("exec {profile}");
-        becoming
+        // Older kernels have only the attribute that all security modules share.
+        context
             .proc
             .write("self/attr/apparmor/exec", value.as_bytes())
-            .or_else(|_| becoming.proc.write("self/attr/exec", value.as_bytes()))?;
+            .or_else(|_| context.proc.write("self/attr/exec", value.as_bytes()))?;
     }
-    if let Some(label) = &becoming.process.selinux_label {
-        becoming.proc.write("self/attr/exec", label.as_bytes())?;
+    if let Some(label) = &context.process.selinux_label {
+        context.proc.write("self/attr/exec", label.as_bytes())?;
     }
     Ok(())
 }
@@ -299,24 +346,28 @@ fn enter_directory(process: &ProcessPlan) -> Result<()> {
     )))
 }
 
-/// A directory on a network file system may be closed to root but open to the user.
+/// Returns whether the user might succeed where root was denied, as on NFS with root squashing.
 fn may_need_user(error: &Error) -> bool {
     matches!(error, Error::System { source, .. }
         if source.kind() == std::io::ErrorKind::PermissionDenied)
 }
 
-/// The working directory must be inside the root: one that was reached through a descriptor
-/// of the host would let the container walk out (CVE-2024-21626).
+/// Checks that the working directory is inside the root. One that was reached through a host
+/// descriptor would let the container escape (CVE-2024-21626).
 fn check_directory(process: &ProcessPlan) -> Result<()> {
     let outside = |reason: String| Error::Unsafe {
         what: format!("working directory {:?}", process.cwd),
         reason,
     };
+
     let cwd = rustix::process::getcwd(Vec::new()).map_err(|error| {
         outside(format!(
             "current working directory is outside of container mount namespace root: {error}"
         ))
     })?;
+
+    // For a directory outside the root, `getcwd(2)` returns a path that starts with
+    // `(unreachable)`.
     if cwd.as_bytes().first() == Some(&b'/') {
         Ok(())
     } else {
@@ -326,14 +377,18 @@ fn check_directory(process: &ProcessPlan) -> Result<()> {
     }
 }
 
-/// Groups, group and user, with capabilities kept.
+/// Switches to the configured user and groups, and keeps the permitted capabilities.
 fn change_user(process: &ProcessPlan) -> Result<()> {
+    // This needs an effective `CAP_SETPCAP`, which the change of UID clears.
     drop_bounding(process)?;
+    // Without `PR_SET_KEEPCAPS`, leaving UID 0 would clear the permitted set too.
     rustix::thread::set_keep_capabilities(true).map_err(Error::system("keep capabilities"))?;
+
+    // The groups come before the UID, while `CAP_SETGID` is still effective.
     let groups: Vec<Gid> = process.groups.iter().map(|gid| Gid::from_raw(*gid)).collect();
     match rustix::thread::set_thread_groups(&groups) {
         Ok(()) => {}
-        // In a user namespace made without privileges groups cannot be set; none were asked for.
+        // An unprivileged user namespace denies `setgroups(2)`, but no groups were requested.
         Err(rustix::io::Errno::PERM) if groups.is_empty() => {}
         Err(rustix::io::Errno::PERM) => {
             return Err(Error::config(
@@ -345,12 +400,14 @@ fn change_user(process: &ProcessPlan) -> Result<()> {
             return Err(Error::system(format!("set groups {:?}", process.groups))(error));
         }
     }
+
     let gid = Gid::from_raw(process.gid);
     rustix::thread::set_thread_res_gid(gid, gid, gid)
         .map_err(Error::system(format!("set group id {}", process.gid)))?;
     let uid = Uid::from_raw(process.uid);
     rustix::thread::set_thread_res_uid(uid, uid, uid)
         .map_err(Error::system(format!("set user id {}", process.uid)))?;
+
     rustix::thread::set_keep_capabilities(false).map_err(Error::system("keep capabilities"))
 }
 
@@ -361,7 +418,7 @@ fn drop_bounding(process: &ProcessPlan) -> Result<()> {
         }
         match rustix::thread::remove_capability_from_bounding_set(capability) {
             Ok(()) => {}
-            // The first number that the kernel does not know.
+            // This is the first capability that the kernel does not know.
             Err(rustix::io::Errno::INVAL) => break,
             Err(error) => return Err(Error::system("drop from the bounding set")(error)),
         }
@@ -369,34 +426,34 @@ fn drop_bounding(process: &ProcessPlan) -> Result<()> {
     Ok(())
 }
 
-/// Sets capabilities now if nothing later needs more; tells whether it is still to be done.
-///
-/// A filter without `no_new_privs` can only be loaded with CAP_SYS_ADMIN, so that right is
-/// kept until then.
-fn prepare_capabilities(becoming: &Becoming<'_>) -> Result<bool> {
-    let process = becoming.process;
-    let keeps_admin = process.no_new_privileges
+/// Sets the capabilities, plus `CAP_SYS_ADMIN` if loading the seccomp filter will need it.
+fn prepare_capabilities(context: &ExecContext<'_>) -> Result<FinalCapabilities> {
+    let process = context.process;
+    let can_load_filter = process.no_new_privileges
         || process.capabilities.thread.effective.contains(CapabilitySet::SYS_ADMIN);
-    if becoming.filter.is_none() || keeps_admin {
+    if context.filter.is_none() || can_load_filter {
         set_capabilities(process)?;
         raise_ambient(process)?;
-        return Ok(false);
+        return Ok(FinalCapabilities::AlreadySet);
     }
+
+    // Refuse now what the final `capset(2)` would refuse, so that `create` reports it.
     let failed = || Error::system("unable to apply caps");
     let current = rustix::thread::capabilities(None).map_err(failed())?;
-    let wanted = process.capabilities.thread;
-    if !current.permitted.contains(wanted.permitted) {
+    let requested = process.capabilities.thread;
+    if !current.permitted.contains(requested.permitted) {
         return Err(failed()(rustix::io::Errno::PERM));
     }
-    let kept = wanted.permitted | CapabilitySet::SYS_ADMIN;
+
+    let with_admin = requested.permitted | CapabilitySet::SYS_ADMIN;
     let sets = CapabilitySets {
-        effective: kept & current.permitted,
-        permitted: kept & current.permitted,
-        inheritable: wanted.inheritable,
+        effective: with_admin & current.permitted,
+        permitted: with_admin & current.permitted,
+        inheritable: requested.inheritable,
     };
     rustix::thread::set_capabilities(None, sets).map_err(failed())?;
     raise_ambient(process)?;
-    Ok(true)
+    Ok(FinalCapabilities::AfterFilter)
 }
 
 fn set_capabilities(process: &ProcessPlan) -> Result<()> {
@@ -404,6 +461,7 @@ fn set_capabilities(process: &ProcessPlan) -> Result<()> {
         .map_err(Error::system("unable to apply caps"))
 }
 
+/// Sets the ambient set, which needs the permitted and inheritable sets to be in place.
 fn raise_ambient(process: &ProcessPlan) -> Result<()> {
     rustix::thread::clear_ambient_capability_set()
         .map_err(Error::system("unable to clear ambient caps"))?;
@@ -416,20 +474,23 @@ fn raise_ambient(process: &ProcessPlan) -> Result<()> {
     Ok(())
 }
 
-/// Loads the filter; with a listener its descriptor is handed to the parent by number, since
-/// only `write(2)` and `read(2)` may be counted on under the filter.
-fn load_filter(becoming: &Becoming<'_>) -> Result<()> {
-    let Some(filter) = becoming.filter else { return Ok(()) };
+/// Loads the seccomp filter.
+///
+/// The parent is sent only the number of a notify descriptor, and fetches it itself. Under the
+/// filter, this process relies on nothing but `read(2)` and `write(2)`.
+fn load_filter(context: &ExecContext<'_>) -> Result<()> {
+    let Some(filter) = context.filter else { return Ok(()) };
     let mut flags = filter.flags;
     if filter.wants_listener {
         flags |= isopod_sys::seccomp::NEW_LISTENER;
     }
     let listener = isopod_sys::seccomp::load_filter(&filter.program, flags)
         .map_err(Error::system("load the seccomp filter"))?;
+
     if let Some(listener) = listener {
-        becoming.channel.tell_by_write(&ToParent::Listener { fd: listener.as_raw_fd() })?;
-        if !becoming.channel.wait_go()? {
-            return Err(gone());
+        context.channel.write_message(&ToParent::Listener { fd: listener.as_raw_fd() })?;
+        if !context.channel.wait_to_proceed()? {
+            return Err(parent_exited());
         }
     }
     Ok(())

@@ -1,4 +1,4 @@
-//! Finding the program to execute, in the words in which callers know the failures.
+//! Finding the program to execute. The errors use Go's wording, because callers match on it.
 
 use std::ffi::{CString, OsStr};
 use std::os::fd::{AsFd, OwnedFd};
@@ -15,16 +15,19 @@ use crate::resolve;
 /// The largest `/etc/passwd` that is searched.
 const PASSWD_LIMIT: u64 = 1024 * 1024;
 
-/// Path of the program. Called in the container, as the user that will execute it.
+/// Resolves the program's path through `PATH`. Call it in the container, as the final user.
 pub(super) fn find(process: &ProcessPlan) -> Result<CString> {
     let name = &process.args[0];
     let quoted = format!("exec: {:?}", name.to_string_lossy());
+
     if name.as_bytes().contains(&b'/') {
         let path = Path::new(OsStr::from_bytes(name.as_bytes()));
         return check(path)
             .map(|()| name.clone())
             .map_err(|errno| refusal(&quoted, Some(name.as_bytes()), errno));
     }
+
+    // As in `execvp(3)`, a denied candidate is reported only if no later one can be executed.
     let mut denied = None;
     for directory in process.variable("PATH").unwrap_or_default().split(|byte| *byte == b':') {
         // An empty element is the working directory.
@@ -41,6 +44,7 @@ pub(super) fn find(process: &ProcessPlan) -> Result<CString> {
             Err(_) => {}
         }
     }
+
     Err(match denied {
         Some(errno) => refusal(&quoted, None, errno),
         None => Error::Init {
@@ -50,6 +54,7 @@ pub(super) fn find(process: &ProcessPlan) -> Result<CString> {
     })
 }
 
+/// Checks that the effective user may execute `path`.
 fn check(path: &Path) -> std::result::Result<(), Errno> {
     let stat = rustix::fs::stat(path)?;
     if FileType::from_raw_mode(stat.st_mode) == FileType::Directory {
@@ -58,34 +63,34 @@ fn check(path: &Path) -> std::result::Result<(), Errno> {
     rustix::fs::accessat(rustix::fs::CWD, path, Access::EXEC_OK, AtFlags::EACCESS)
 }
 
-/// Text and kind of a program that cannot be executed.
+/// Returns the error for a program that cannot be executed.
 fn refusal(quoted: &str, stat_of: Option<&[u8]>, errno: Errno) -> Error {
     let (text, kind) = match (errno, stat_of) {
         (Errno::NOENT | Errno::NOTDIR, Some(path)) => (
-            format!("{quoted}: stat {}: {}", String::from_utf8_lossy(path), words(errno)),
+            format!("{quoted}: stat {}: {}", String::from_utf8_lossy(path), errno_text(errno)),
             ErrorKind::CommandNotFound,
         ),
-        _ => (format!("{quoted}: {}", words(errno)), ErrorKind::CommandNotExecutable),
+        _ => (format!("{quoted}: {}", errno_text(errno)), ErrorKind::CommandNotExecutable),
     };
     Error::Init { text, kind }
 }
 
-/// Text and kind of an `execve(2)` that failed.
+/// Returns the error for a failed `execve(2)`.
 pub(super) fn failed_exec(path: &CString, error: &std::io::Error) -> Error {
     let errno = Errno::from_raw_os_error(error.raw_os_error().unwrap_or(0));
     let kind = match errno {
         Errno::NOENT | Errno::NOTDIR => ErrorKind::CommandNotFound,
         _ => ErrorKind::CommandNotExecutable,
     };
-    Error::Init { text: format!("exec {}: {}", path.to_string_lossy(), words(errno)), kind }
+    Error::Init { text: format!("exec {}: {}", path.to_string_lossy(), errno_text(errno)), kind }
 }
 
-/// The texts that callers look for.
-fn words(errno: Errno) -> String {
+/// Returns Go's text for an error number.
+fn errno_text(errno: Errno) -> String {
     match errno {
         Errno::NOENT => "no such file or directory".into(),
         Errno::NOTDIR => "not a directory".into(),
-        // The kernel's own answer comes last: older clients know only that one.
+        // Older clients look only for "permission denied", which is what `execve(2)` reports.
         Errno::ISDIR => "is a directory: permission denied".into(),
         Errno::ACCESS => "permission denied".into(),
         Errno::PERM => "operation not permitted".into(),
@@ -94,7 +99,7 @@ fn words(errno: Errno) -> String {
     }
 }
 
-/// The environment, with `HOME` added from the container's `/etc/passwd` if it is missing.
+/// Returns the environment, with a missing `HOME` taken from the container's `/etc/passwd`.
 pub(super) fn environment(root: &OwnedFd, process: &ProcessPlan) -> Vec<CString> {
     let mut env = process.env.clone();
     if process.variable("HOME").is_none_or(<[u8]>::is_empty) {
@@ -107,14 +112,15 @@ pub(super) fn environment(root: &OwnedFd, process: &ProcessPlan) -> Vec<CString>
     env
 }
 
-/// The home directory that the container's files know for a user.
+/// Looks up a user's home directory in the container. After any error, the caller uses `/`.
 fn home(root: &OwnedFd, uid: u32) -> Option<Vec<u8>> {
     let flags = OFlags::RDONLY | OFlags::NONBLOCK | OFlags::NOCTTY;
     let handle = resolve::handle(root.as_fd(), "/etc/passwd").ok()?;
-    // A fifo or device in its place is not read.
+    // Opening a FIFO or a device could block, or have side effects.
     if resolve::file_type(handle.as_fd()).ok()? != FileType::RegularFile {
         return None;
     }
+
     let file = resolve::open(root.as_fd(), "/etc/passwd", flags, ResolveFlags::empty()).ok()?;
     let mut text = Vec::new();
     std::io::Read::read_to_end(
@@ -128,10 +134,11 @@ fn home(root: &OwnedFd, uid: u32) -> Option<Vec<u8>> {
 fn home_in(passwd: &[u8], uid: u32) -> Option<Vec<u8>> {
     let uid = uid.to_string();
     passwd.split(|byte| *byte == b'\n').find_map(|line| {
+        // The fields are NAME:PASSWORD:UID:GID:GECOS:HOME:SHELL.
         let mut fields = line.split(|byte| *byte == b':');
-        let found = fields.nth(2)? == uid.as_bytes();
+        let is_user = fields.nth(2)? == uid.as_bytes();
         let home = fields.nth(2)?;
-        (found && !home.is_empty()).then(|| home.to_vec())
+        (is_user && !home.is_empty()).then(|| home.to_vec())
     })
 }
 

@@ -13,17 +13,19 @@ use rustix::process::Signal;
 use crate::channel::Channel;
 use crate::error::{Error, Result};
 
-/// Signals that end a container which was not started yet, as they would end its program.
-const ENDING: [Signal; 5] = [Signal::HUP, Signal::INT, Signal::QUIT, Signal::ABORT, Signal::TERM];
+/// The signals that terminate a created container, as they would terminate its program.
+const TERMINATING: [Signal; 5] =
+    [Signal::HUP, Signal::INT, Signal::QUIT, Signal::ABORT, Signal::TERM];
 
-/// Waits until a starter connects and says go; gives the channel to it.
+/// Waits for `start` to connect and send its byte, and returns the connection.
 ///
-/// Signals are looked at meanwhile: this process may be the first of its process id namespace,
-/// which the kernel spares every signal that it has no handler for.
+/// Signals are read from a signalfd meanwhile. This process may be PID 1 of its namespace, and the
+/// kernel drops the signals for which PID 1 has no handler (`pid_namespaces(7)`).
 pub(super) fn for_start(listener: OwnedFd) -> Result<Channel> {
     let failed = || Error::system("wait for start");
     let mask = hold_signals().map_err(failed())?;
     let signals = SignalFd::new().map_err(failed())?;
+
     loop {
         let mut waited =
             [PollFd::new(&listener, PollFlags::IN), PollFd::new(&signals, PollFlags::IN)];
@@ -31,11 +33,15 @@ pub(super) fn for_start(listener: OwnedFd) -> Result<Channel> {
             Ok(_) | Err(Errno::INTR) => {}
             Err(errno) => return Err(failed()(errno.into())),
         }
+
         while let Some(arrived) = signals.take().map_err(failed())? {
-            if let Some(signal) = ENDING.iter().find(|signal| signal.as_raw() == arrived.number) {
+            if let Some(signal) =
+                TERMINATING.iter().find(|signal| signal.as_raw() == arrived.number)
+            {
                 clone::exit_now(128 + signal.as_raw());
             }
         }
+
         if waited[0].revents().is_empty() {
             continue;
         }
@@ -43,8 +49,8 @@ pub(super) fn for_start(listener: OwnedFd) -> Result<Channel> {
             rustix::io::retry_on_intr(|| rustix::net::accept_with(&listener, SocketFlags::CLOEXEC))
                 .map_err(Error::system("wait for start"))?;
         let channel = Channel::over(connection);
-        // A starter that was killed before it said a word does not count.
-        if channel.wait_go()? {
+        // If the caller died before it sent the byte, keep waiting.
+        if channel.wait_to_proceed()? {
             set_mask(mask).map_err(failed())?;
             return Ok(channel);
         }

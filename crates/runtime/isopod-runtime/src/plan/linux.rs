@@ -1,18 +1,22 @@
-//! Namespaces and the other fields of `linux` that are only checked or translated.
+//! Validating the namespaces and the simple fields of `linux`.
 
 use isopod_oci::runtime::{Linux, Namespace, NamespaceKind, Spec};
 use rustix::fs::{Mode, OFlags};
 
 use super::{Joined, UserNamespace};
 use crate::error::{Error, Result};
-use crate::{mapping, mount_options};
+use crate::mapping;
+use crate::mount_options::{self, Propagation};
 
 /// `NSFS_MAGIC`.
 const NAMESPACE_MAGIC: i64 = 0x6e73_6673;
 
-/// Sorts namespaces into those to make and those to join; the latter are opened.
+/// Splits the namespaces into those to create and those to join.
+///
+/// The latter are opened now, because their paths may be out of reach after the first `setns(2)`.
 pub(super) fn namespaces(list: &[Namespace]) -> Result<(Vec<NamespaceKind>, Vec<Joined>)> {
-    let (mut new, mut joined) = (Vec::new(), Vec::<Joined>::new());
+    let mut new = Vec::new();
+    let mut joined = Vec::<Joined>::new();
     for (index, namespace) in list.iter().enumerate() {
         let kind = namespace.kind;
         if new.contains(&kind) || joined.iter().any(|joined| joined.kind == kind) {
@@ -21,6 +25,7 @@ pub(super) fn namespaces(list: &[Namespace]) -> Result<(Vec<NamespaceKind>, Vec<
                 format!("malformed spec file: duplicated ns {:?}", kind.proc_name()),
             ));
         }
+
         match namespace.path.as_deref().filter(|path| !path.is_empty()) {
             None => {
                 check_known(index, kind)?;
@@ -29,7 +34,8 @@ pub(super) fn namespaces(list: &[Namespace]) -> Result<(Vec<NamespaceKind>, Vec<
             Some(path) => {
                 let namespace = open(index, kind, path)?;
                 if kind == NamespaceKind::User && is_own(&namespace, kind) {
-                    // To enter it again is refused by the kernel, and changes nothing.
+                    // `setns(2)` refuses the caller's own user namespace, and there is nothing to
+                    // do.
                     continue;
                 }
                 joined.push(namespace);
@@ -39,6 +45,7 @@ pub(super) fn namespaces(list: &[Namespace]) -> Result<(Vec<NamespaceKind>, Vec<
     Ok((new, joined))
 }
 
+/// Checks that the kernel supports a kind of namespace.
 fn check_known(index: usize, kind: NamespaceKind) -> Result<()> {
     // The older kinds are in every kernel that can run this code.
     if !matches!(kind, NamespaceKind::Time | NamespaceKind::User | NamespaceKind::Cgroup)
@@ -57,6 +64,7 @@ fn open(index: usize, kind: NamespaceKind, path: &str) -> Result<Joined> {
     if !path.starts_with('/') {
         return Err(Error::config(field(), format!("{path:?}: expected an absolute path")));
     }
+
     let file = rustix::fs::open(path, OFlags::RDONLY | OFlags::CLOEXEC, Mode::empty())
         .map_err(|error| Error::config(field(), format!("{path}: {error}")))?;
     let magic = rustix::fs::fstatfs(&file).map_err(Error::file("stat", path))?.f_type;
@@ -66,7 +74,7 @@ fn open(index: usize, kind: NamespaceKind, path: &str) -> Result<Joined> {
     Ok(Joined { kind, path: path.to_owned(), file })
 }
 
-/// Whether a namespace is the one that the calling process is in.
+/// Returns whether the calling process is already in a namespace.
 pub(super) fn is_own(joined: &Joined, kind: NamespaceKind) -> bool {
     let own = rustix::fs::stat(format!("/proc/self/ns/{}", kind.proc_name()));
     match (own, rustix::fs::fstat(&joined.file)) {
@@ -75,6 +83,7 @@ pub(super) fn is_own(joined: &Joined, kind: NamespaceKind) -> bool {
     }
 }
 
+/// Validates the ID maps, and determines where the user namespace comes from.
 pub(super) fn user_namespace(
     linux: &Linux,
     new: &[NamespaceKind],
@@ -84,6 +93,7 @@ pub(super) fn user_namespace(
     mapping::check("linux.uidMappings", &linux.uid_mappings)?;
     mapping::check("linux.gidMappings", &linux.gid_mappings)?;
     let mapped = !linux.uid_mappings.is_empty() || !linux.gid_mappings.is_empty();
+
     if new.contains(&NamespaceKind::User) {
         for (name, list) in [("uid", &linux.uid_mappings), ("gid", &linux.gid_mappings)] {
             if list.is_empty() {
@@ -95,6 +105,7 @@ pub(super) fn user_namespace(
         }
         return Ok(UserNamespace::New);
     }
+
     if joined.iter().any(|joined| joined.kind == NamespaceKind::User) {
         return Ok(UserNamespace::Joined);
     }
@@ -113,7 +124,7 @@ pub(super) fn user_namespace(
     Ok(UserNamespace::Own)
 }
 
-/// Fields that depend on a namespace, and fields that are not offered.
+/// Refuses unsupported fields, and those that would change the host for lack of a namespace.
 pub(super) fn check(
     spec: &Spec,
     linux: &Linux,
@@ -132,6 +143,7 @@ pub(super) fn check(
             "unable to set domainname without a private UTS namespace",
         ));
     }
+
     if (!linux.masked_paths.is_empty() || !linux.readonly_paths.is_empty())
         && !isolated(NamespaceKind::Mount)
     {
@@ -140,6 +152,7 @@ pub(super) fn check(
             "unable to restrict sys entries without a private MNT namespace",
         ));
     }
+
     if linux.intel_rdt.is_some() {
         return Err(Error::unsupported("linux.intelRdt", "Intel RDT is not supported"));
     }
@@ -157,6 +170,7 @@ pub(super) fn check(
             "selinux label is specified in config, but selinux is disabled or not supported",
         ));
     }
+
     for (index, device) in linux.devices.iter().enumerate() {
         check_device(index, device)?;
     }
@@ -183,6 +197,7 @@ fn check_device(index: usize, device: &isopod_oci::runtime::LinuxDevice) -> Resu
             format!("{:?}: expected the absolute path of a file", device.path),
         ));
     }
+
     match device.kind.as_str() {
         "p" => return Ok(()),
         "c" | "u" | "b" => {}
@@ -193,6 +208,7 @@ fn check_device(index: usize, device: &isopod_oci::runtime::LinuxDevice) -> Resu
             ));
         }
     }
+
     for (name, number) in [("major", device.major), ("minor", device.minor)] {
         if number.is_none_or(|number| u32::try_from(number).is_err()) {
             return Err(Error::config(
@@ -204,6 +220,7 @@ fn check_device(index: usize, device: &isopod_oci::runtime::LinuxDevice) -> Resu
     Ok(())
 }
 
+/// Formats the clock offsets for `/proc/self/timens_offsets`.
 pub(super) fn time_offsets(linux: &Linux, new: &[NamespaceKind]) -> Result<Option<String>> {
     let Some(offsets) = &linux.time_offsets else { return Ok(None) };
     if !new.contains(&NamespaceKind::Time) {
@@ -212,6 +229,7 @@ pub(super) fn time_offsets(linux: &Linux, new: &[NamespaceKind]) -> Result<Optio
             "time namespace offsets specified, but time namespace isn't enabled in the config",
         ));
     }
+
     let mut text = String::new();
     for (name, offset) in [("monotonic", offsets.monotonic), ("boottime", offsets.boottime)] {
         let Some(offset) = offset else { continue };
@@ -226,7 +244,7 @@ pub(super) fn time_offsets(linux: &Linux, new: &[NamespaceKind]) -> Result<Optio
     Ok((!text.is_empty()).then_some(text))
 }
 
-pub(super) fn propagation(linux: &Linux) -> Result<Option<(u64, bool)>> {
+pub(super) fn propagation(linux: &Linux) -> Result<Option<Propagation>> {
     match linux.rootfs_propagation.as_deref() {
         None | Some("") => Ok(None),
         Some(word) => mount_options::propagation(word).map(Some).ok_or_else(|| {
@@ -241,6 +259,7 @@ pub(super) fn propagation(linux: &Linux) -> Result<Option<(u64, bool)>> {
     }
 }
 
+/// Returns the argument for `personality(2)`.
 pub(super) fn personality(linux: &Linux) -> Result<Option<u32>> {
     /// `PER_LINUX32`.
     const LINUX32: u32 = 8;
@@ -251,6 +270,7 @@ pub(super) fn personality(linux: &Linux) -> Result<Option<u32>> {
             "additional flags are not supported by the specification",
         ));
     }
+
     match personality.domain.as_str() {
         "LINUX" => Ok(Some(0)),
         "LINUX32" => Ok(Some(LINUX32)),

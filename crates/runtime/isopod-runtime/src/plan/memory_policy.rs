@@ -1,4 +1,4 @@
-//! `linux.memoryPolicy`: on which nodes of the machine memory is taken (`set_mempolicy(2)`).
+//! `linux.memoryPolicy`: the NUMA memory policy (`set_mempolicy(2)`).
 
 use isopod_oci::runtime::{Linux, LinuxMemoryPolicy};
 use serde::{Deserialize, Serialize};
@@ -23,7 +23,7 @@ const FLAGS: [(&str, i32); 3] = [
     ("MPOL_F_RELATIVE_NODES", 1 << 14),
     ("MPOL_F_NUMA_BALANCING", 1 << 13),
 ];
-/// Most nodes that a kernel is built for.
+/// The most NUMA nodes that a kernel can be built for.
 const NODES: usize = 1024;
 
 /// The arguments of the system call.
@@ -43,6 +43,7 @@ fn translate(policy: &LinuxMemoryPolicy) -> Result<MemoryPolicy> {
     let refuse = |name: &str, reason: String| {
         Err(Error::config(format!("linux.memoryPolicy.{name}"), reason))
     };
+
     let Some(mode) = MODES.iter().position(|known| *known == policy.mode) else {
         return refuse("mode", format!("invalid memory policy mode {:?}", policy.mode));
     };
@@ -53,6 +54,7 @@ fn translate(policy: &LinuxMemoryPolicy) -> Result<MemoryPolicy> {
             None => return refuse("flags", format!("invalid memory policy flag {flag:?}")),
         }
     }
+
     let nodes = match policy.nodes.trim() {
         "" => Vec::new(),
         list => match numbers(list, NODES) {
@@ -64,6 +66,7 @@ fn translate(policy: &LinuxMemoryPolicy) -> Result<MemoryPolicy> {
         let count = nodes.len();
         return refuse("nodes", format!("{} mode requires 0 nodes but got {count}", policy.mode));
     }
+
     let mut mask = vec![0; if nodes.is_empty() { 0 } else { NODES / 64 }];
     nodes.iter().for_each(|node| mask[node / 64] |= 1 << (node % 64));
     Ok(MemoryPolicy { mode, nodes: mask })

@@ -1,5 +1,5 @@
-//! The configuration, checked as a whole and translated to what the kernel is told, before
-//! anything is made.
+//! Validating the whole configuration and translating it for the kernel, before anything is
+//! created.
 
 mod linux;
 mod memory_policy;
@@ -14,6 +14,7 @@ use isopod_oci::runtime::{Linux, NamespaceKind, Spec};
 use isopod_sys::clone;
 
 use crate::error::{Error, Result};
+use crate::mount_options::Propagation;
 use crate::options::Config;
 
 pub(crate) use memory_policy::MemoryPolicy;
@@ -24,7 +25,7 @@ pub(crate) use sysctl::Sysctl;
 /// The source of the container's user namespace.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum UserNamespace {
-    /// It stays in the runtime's.
+    /// The container stays in the runtime's user namespace.
     Own,
     /// A new one, with mappings.
     New,
@@ -49,15 +50,15 @@ pub(crate) struct Plan {
     pub(crate) bundle: PathBuf,
     pub(crate) rootfs: PathBuf,
     pub(crate) readonly_root: bool,
-    /// Namespaces to make.
+    /// The namespaces to create.
     pub(crate) new: Vec<NamespaceKind>,
     /// Namespaces to join.
     pub(crate) joined: Vec<Joined>,
     pub(crate) user: UserNamespace,
     /// Text for `timens_offsets`.
     pub(crate) time_offsets: Option<String>,
-    /// Propagation of the root: kind, and whether recursive.
-    pub(crate) propagation: Option<(u64, bool)>,
+    /// `linux.rootfsPropagation`.
+    pub(crate) propagation: Option<Propagation>,
     pub(crate) mounts: Vec<MountPlan>,
     pub(crate) sysctls: Vec<Sysctl>,
     pub(crate) process: ProcessPlan,
@@ -65,7 +66,7 @@ pub(crate) struct Plan {
 }
 
 impl Plan {
-    /// Checks a configuration. Whoever is `rootless` needs a user namespace.
+    /// Validates a configuration. A `rootless` caller needs a user namespace.
     pub(crate) fn new(config: Config, rootless: bool) -> Result<Self> {
         let (mut spec, bundle) = read(config)?;
         check_version(&spec.oci_version)?;
@@ -74,28 +75,33 @@ impl Plan {
             .process
             .take()
             .ok_or_else(|| Error::config("process", "process property must not be empty"))?;
+
         let root = spec.root.as_ref().filter(|root| !root.path.is_empty()).ok_or_else(|| {
             Error::config("root.path", "expected the path of the root file system")
         })?;
         let rootfs = bundle.join(&root.path);
         check_rootfs(&rootfs)?;
         let readonly_root = root.readonly;
+
         let mut warnings = Vec::new();
         let (new, joined) = linux::namespaces(&linux.namespaces)?;
         let user = linux::user_namespace(&linux, &new, &joined, rootless)?;
         linux::check(&spec, &linux, &|kind| isolated(&new, &joined, kind))?;
         let time_offsets = linux::time_offsets(&linux, &new)?;
+
         let propagation = linux::propagation(&linux)?;
         let mounts = mounts::plan(&spec.mounts, (&bundle, &rootfs), &linux, &mut warnings)?;
         if !mounts.is_empty() && !isolated(&new, &joined, NamespaceKind::Mount) {
             return Err(Error::config("mounts", "unable to mount without a private MNT namespace"));
         }
+
         let sysctls = sysctl::plan(&linux, &spec, &|kind| isolated(&new, &joined, kind), &joined)?;
         let execution = Execution {
             personality: linux::personality(&linux)?,
             memory_policy: memory_policy::plan(&linux)?,
         };
         let process = ProcessPlan::new("process", &process, execution, &mut warnings)?;
+
         Ok(Self {
             spec,
             linux,
@@ -114,7 +120,7 @@ impl Plan {
         })
     }
 
-    /// Whether the container has a namespace of that kind apart from the runtime's.
+    /// Returns whether the container creates or joins a namespace of this kind.
     pub(crate) fn isolated(&self, kind: NamespaceKind) -> bool {
         isolated(&self.new, &self.joined, kind)
     }
@@ -123,10 +129,10 @@ impl Plan {
         self.new.contains(&kind)
     }
 
-    /// Flags for `clone3(2)`.
+    /// Returns the namespace flags for `clone3(2)`.
     ///
-    /// The cgroup namespace is made later, when the process is in its group; so is a time
-    /// namespace whose clocks are to be set, which is possible only as long as nobody is in it.
+    /// The cgroup namespace is created later, once the process is in its cgroups. So is a time
+    /// namespace with offsets, which can be written only while it has no process.
     pub(crate) fn clone_flags(&self) -> u64 {
         self.new
             .iter()
@@ -143,9 +149,11 @@ impl Plan {
             .fold(0, |flags, flag| flags | flag)
     }
 
-    /// Whether namespaces must be entered by a process of its own before the container's is
-    /// made: a user or process id namespace that is joined, or any that is joined from outside
-    /// a new user namespace.
+    /// Returns whether an intermediate process must join namespaces before the container's is
+    /// cloned.
+    ///
+    /// A PID namespace applies only to later children. A joined user namespace must be entered
+    /// before it can own the new namespaces, and a new one has no rights over existing ones.
     pub(crate) fn needs_intermediate(&self) -> bool {
         self.joined
             .iter()
@@ -153,7 +161,7 @@ impl Plan {
             || (self.user == UserNamespace::New && !self.joined.is_empty())
     }
 
-    /// Host user id of the container's root.
+    /// Returns the host UID of the container's root, if it is known.
     pub(crate) fn host_root(&self) -> Option<u32> {
         match self.user {
             UserNamespace::Own => Some(0),
@@ -162,9 +170,9 @@ impl Plan {
         }
     }
 
-    /// Whether mounts made for the container shall be shared with the host.
+    /// Returns whether the container's mounts are to propagate to the host.
     pub(crate) fn shares_mounts(&self) -> bool {
-        self.propagation.is_some_and(|(kind, _)| kind == isopod_sys::mount_attr::SHARED)
+        self.propagation.is_some_and(|root| root.kind == isopod_sys::mount_attr::SHARED)
     }
 }
 
@@ -172,6 +180,7 @@ fn isolated(new: &[NamespaceKind], joined: &[Joined], kind: NamespaceKind) -> bo
     new.contains(&kind) || joined.iter().any(|joined| joined.kind == kind)
 }
 
+/// Returns the configuration and the bundle's absolute path.
 fn read(config: Config) -> Result<(Spec, PathBuf)> {
     let (spec, bundle) = match config {
         Config::Parsed { spec, bundle } => (*spec, bundle),
@@ -186,7 +195,7 @@ fn read(config: Config) -> Result<(Spec, PathBuf)> {
     Ok((spec, bundle))
 }
 
-/// Versions of the specification are compatible within the first number.
+/// Accepts any 1.x version, because the specification is compatible within a major version.
 fn check_version(version: &str) -> Result<()> {
     if version.is_empty() || version.starts_with("1.") {
         return Ok(());

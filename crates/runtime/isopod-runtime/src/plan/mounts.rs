@@ -1,4 +1,4 @@
-//! `mounts`: what is mounted from where.
+//! Validating `mounts`.
 
 use std::os::fd::OwnedFd;
 use std::path::{Path, PathBuf};
@@ -7,12 +7,12 @@ use isopod_oci::runtime::{IdMapping, Linux, Mount, Namespace, NamespaceKind};
 
 use crate::error::{Error, Result};
 use crate::mapping;
-use crate::mount_options::MountOptions;
+use crate::mount_options::{MountOptions, Scope};
 
 /// The kind of mount.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum MountKind {
-    /// Something of the host, with the mounts below it or without.
+    /// A bind mount of a host path.
     Bind {
         /// Its path on the host.
         source: PathBuf,
@@ -20,7 +20,7 @@ pub(crate) enum MountKind {
     },
     /// The container's view of the cgroups.
     Cgroup,
-    /// A change of what is mounted at the destination.
+    /// A change to the attributes of an existing mount.
     Remount,
     /// A file system.
     FileSystem { kind: String, source: Option<String> },
@@ -34,7 +34,7 @@ pub(crate) struct MountPlan {
     pub(crate) destination: String,
     pub(crate) kind: MountKind,
     pub(crate) options: MountOptions,
-    /// Ids are shifted by these; those of the container's user namespace if both are empty.
+    /// The maps of an ID-mapped mount. If both are empty, those of the user namespace apply.
     pub(crate) uid_mappings: Vec<IdMapping>,
     pub(crate) gid_mappings: Vec<IdMapping>,
     /// The tree to attach, where it has to be opened outside the container's user namespace.
@@ -42,9 +42,9 @@ pub(crate) struct MountPlan {
 }
 
 impl MountPlan {
-    /// Whether ids are shifted, and whether for the mounts below too.
-    pub(crate) fn idmap(&self) -> Option<bool> {
-        self.options.idmap.or((!self.uid_mappings.is_empty()).then_some(false))
+    /// Returns the scope of the ID mapping, or `None` if this is not an ID-mapped mount.
+    pub(crate) fn idmap(&self) -> Option<Scope> {
+        self.options.idmap.or((!self.uid_mappings.is_empty()).then_some(Scope::Single))
     }
 }
 
@@ -57,11 +57,11 @@ pub(super) fn plan(
     mounts
         .iter()
         .enumerate()
-        .map(|(index, mount)| one(index, mount, (bundle, rootfs), linux, warnings))
+        .map(|(index, mount)| plan_mount(index, mount, (bundle, rootfs), linux, warnings))
         .collect()
 }
 
-fn one(
+fn plan_mount(
     index: usize,
     mount: &Mount,
     (bundle, rootfs): (&Path, &Path),
@@ -82,6 +82,7 @@ fn one(
             mount.destination
         ));
     }
+
     let options = MountOptions::parse(&mount.options);
     let kind = match mount.kind.as_deref().unwrap_or("") {
         _ if options.remount => MountKind::Remount,
@@ -93,7 +94,7 @@ fn one(
                 .ok_or_else(|| refuse("source", "a bind mount needs a source".into()))?;
             MountKind::Bind {
                 source: bundle.join(source),
-                recursive: options.bind.unwrap_or(false),
+                recursive: options.bind == Some(Scope::Recursive),
             }
         }
         "cgroup" => MountKind::Cgroup,
@@ -105,10 +106,12 @@ fn one(
         }
         kind => MountKind::FileSystem { kind: kind.to_owned(), source: mount.source.clone() },
     };
+
     check_idmap(&field, mount, &options, &kind, linux)?;
     if options.copy_up && !matches!(&kind, MountKind::FileSystem { kind, .. } if kind == "tmpfs") {
         return Err(refuse("options", "tmpcopyup is for tmpfs only".into()));
     }
+
     Ok(MountPlan {
         field,
         destination: inside(rootfs, &mount.destination),
@@ -120,7 +123,7 @@ fn one(
     })
 }
 
-/// Some callers write a path as the host sees it, with that of the root file system in front.
+/// Strips the root file system's path from a destination, as some callers give the host's path.
 fn inside(rootfs: &Path, destination: &str) -> String {
     match Path::new(destination).strip_prefix(rootfs) {
         Ok(inside) => format!("/{}", inside.display()),
@@ -138,6 +141,7 @@ fn check_idmap(
     if mount.uid_mappings.is_empty() != mount.gid_mappings.is_empty() {
         return Err(Error::config(field, "both uidMappings and gidMappings must be given"));
     }
+
     let mapped = !mount.uid_mappings.is_empty();
     if !mapped && options.idmap.is_none() {
         return Ok(());
@@ -145,6 +149,7 @@ fn check_idmap(
     if !matches!(kind, MountKind::Bind { .. }) {
         return Err(Error::config(field, "id-mapped mounts are only supported for bind-mounts"));
     }
+
     let joins =
         |namespace: &Namespace| namespace.kind == NamespaceKind::User && namespace.path.is_some();
     if !mapped && linux.uid_mappings.is_empty() && !linux.namespaces.iter().any(joins) {
@@ -153,6 +158,7 @@ fn check_idmap(
             "idmap without mappings needs a user namespace with mappings",
         ));
     }
+
     mapping::check(&format!("{field}.uidMappings"), &mount.uid_mappings)?;
     mapping::check(&format!("{field}.gidMappings"), &mount.gid_mappings)
 }

@@ -1,4 +1,4 @@
-//! `process`: everything about a process, translated; for the container's own and for exec.
+//! Validating and translating `process`, for the container's init and for exec.
 
 use std::ffi::CString;
 
@@ -12,14 +12,23 @@ use crate::capabilities::Sets;
 use crate::error::{Error, Result};
 use crate::{rlimits, state::ProcessDefaults};
 
-/// File mode creation mask of processes that name none.
+/// The umask of a process that sets none.
 const UMASK: u32 = 0o022;
+
+// Scheduling policies (`linux/sched.h`).
+const SCHED_OTHER: u32 = 0;
+const SCHED_FIFO: u32 = 1;
+const SCHED_RR: u32 = 2;
+const SCHED_BATCH: u32 = 3;
+const SCHED_ISO: u32 = 4;
+const SCHED_IDLE: u32 = 5;
+const SCHED_DEADLINE: u32 = 6;
 
 /// A checked process.
 #[derive(Debug, Clone)]
 pub(crate) struct ProcessPlan {
     pub(crate) args: Vec<CString>,
-    /// Without doubles; the last of a name has won.
+    /// The environment without duplicates. The last value of a name wins.
     pub(crate) env: Vec<CString>,
     pub(crate) cwd: String,
     pub(crate) uid: u32,
@@ -53,6 +62,7 @@ pub(crate) struct Execution {
 }
 
 impl ProcessPlan {
+    /// Validates `process`. `field` is its path in errors.
     pub(crate) fn new(
         field: &str,
         process: &Process,
@@ -72,9 +82,11 @@ impl ProcessPlan {
         if process.command_line.is_some() {
             return Err(refuse("commandLine", "is for Windows only, expected args"));
         }
+
         let capabilities = process.capabilities.clone().unwrap_or_default();
         let (capabilities, unknown) = Sets::parse(&capabilities);
         warnings.extend(unknown);
+
         let apparmor_profile = named(&process.apparmor_profile);
         let selinux_label = named(&process.selinux_label);
         if apparmor_profile.is_some() && !lsm_is_enabled("apparmor") {
@@ -89,9 +101,11 @@ impl ProcessPlan {
                 "selinux label is specified in config, but selinux is disabled or not supported",
             ));
         }
+
         if process.oom_score_adj.is_some_and(|score| !(-1000..=1000).contains(&score)) {
             return Err(refuse("oomScoreAdj", "expected -1000 to 1000"));
         }
+
         let at = |name: &str| format!("{field}.{name}");
         Ok(Self {
             args: strings(&at("args"), &process.args)?,
@@ -130,7 +144,7 @@ impl ProcessPlan {
         })
     }
 
-    /// The value of a variable of the environment.
+    /// Returns the value of an environment variable.
     pub(crate) fn variable(&self, name: &str) -> Option<&[u8]> {
         self.env.iter().find_map(|variable| {
             variable.as_bytes().strip_prefix(name.as_bytes())?.strip_prefix(b"=")
@@ -152,8 +166,9 @@ fn strings(field: &str, list: &[String]) -> Result<Vec<CString>> {
         .collect()
 }
 
+/// Validates the environment. A repeated name keeps its first position and its last value.
 fn environment(field: &str, list: &[String]) -> Result<Vec<CString>> {
-    let mut kept: Vec<(&str, &String)> = Vec::with_capacity(list.len());
+    let mut unique: Vec<(&str, &String)> = Vec::with_capacity(list.len());
     for (index, variable) in list.iter().enumerate() {
         let name = match variable.split_once('=') {
             Some((name, _)) if !name.is_empty() => name,
@@ -164,16 +179,17 @@ fn environment(field: &str, list: &[String]) -> Result<Vec<CString>> {
                 ));
             }
         };
-        match kept.iter_mut().find(|(known, _)| *known == name) {
+        match unique.iter_mut().find(|(known, _)| *known == name) {
             Some((_, value)) => *value = variable,
-            None => kept.push((name, variable)),
+            None => unique.push((name, variable)),
         }
     }
-    let list: Vec<String> = kept.into_iter().map(|(_, variable)| variable.clone()).collect();
+
+    let list: Vec<String> = unique.into_iter().map(|(_, variable)| variable.clone()).collect();
     strings(field, &list)
 }
 
-/// Whether the security module is there and switched on.
+/// Returns whether a Linux security module, `apparmor` or `selinux`, is enabled.
 pub(crate) fn lsm_is_enabled(name: &str) -> bool {
     match name {
         "apparmor" => std::fs::read("/sys/module/apparmor/parameters/enabled")
@@ -182,27 +198,29 @@ pub(crate) fn lsm_is_enabled(name: &str) -> bool {
     }
 }
 
+/// Translates `process.scheduler` to the argument of `sched_setattr(2)`.
 fn scheduling(field: &str, scheduler: &Scheduler) -> Result<SchedAttr> {
     let refuse = |name: &str, reason: String| Error::config(format!("{field}.{name}"), reason);
     let policy = match scheduler.policy.as_str() {
-        "SCHED_OTHER" => 0,
-        "SCHED_FIFO" => 1,
-        "SCHED_RR" => 2,
-        "SCHED_BATCH" => 3,
-        "SCHED_ISO" => 4,
-        "SCHED_IDLE" => 5,
-        "SCHED_DEADLINE" => 6,
+        "SCHED_OTHER" => SCHED_OTHER,
+        "SCHED_FIFO" => SCHED_FIFO,
+        "SCHED_RR" => SCHED_RR,
+        "SCHED_BATCH" => SCHED_BATCH,
+        "SCHED_ISO" => SCHED_ISO,
+        "SCHED_IDLE" => SCHED_IDLE,
+        "SCHED_DEADLINE" => SCHED_DEADLINE,
         other => {
             return Err(refuse("policy", format!("invalid scheduler policy: {other:?}")));
         }
     };
+
     if !(-20..=19).contains(&scheduler.nice) {
         return Err(refuse(
             "nice",
             format!("invalid scheduler.nice: {}, expected -20 to 19", scheduler.nice),
         ));
     }
-    let real_time = matches!(policy, 1 | 2);
+    let real_time = matches!(policy, SCHED_FIFO | SCHED_RR);
     if scheduler.priority != 0 && !real_time {
         return Err(refuse(
             "priority",
@@ -211,12 +229,15 @@ fn scheduling(field: &str, scheduler: &Scheduler) -> Result<SchedAttr> {
     }
     let priority = u32::try_from(scheduler.priority)
         .map_err(|_| refuse("priority", format!("{} is negative", scheduler.priority)))?;
-    if policy != 6 && (scheduler.runtime, scheduler.deadline, scheduler.period) != (0, 0, 0) {
+    if policy != SCHED_DEADLINE
+        && (scheduler.runtime, scheduler.deadline, scheduler.period) != (0, 0, 0)
+    {
         return Err(refuse(
             "runtime",
             "runtime, deadline and period can only be specified for SCHED_DEADLINE policy".into(),
         ));
     }
+
     let mut flags = 0;
     for (index, flag) in scheduler.flags.iter().enumerate() {
         flags |= match flag.as_str() {
@@ -235,6 +256,7 @@ fn scheduling(field: &str, scheduler: &Scheduler) -> Result<SchedAttr> {
             }
         };
     }
+
     Ok(SchedAttr {
         policy,
         flags,
@@ -246,6 +268,7 @@ fn scheduling(field: &str, scheduler: &Scheduler) -> Result<SchedAttr> {
     })
 }
 
+/// Translates `process.ioPriority` to the class and level of `ioprio_set(2)`.
 fn io_priority(field: &str, process: &Process) -> Result<Option<(u8, u8)>> {
     let Some(io) = &process.io_priority else { return Ok(None) };
     let priority =
@@ -263,6 +286,7 @@ fn io_priority(field: &str, process: &Process) -> Result<Option<(u8, u8)>> {
     Ok(Some((class, priority)))
 }
 
+/// Parses `execCPUAffinity` into its initial and final masks.
 fn affinity(
     field: &str,
     affinity: Option<&CpuAffinity>,
@@ -278,6 +302,7 @@ fn affinity(
             )
         })
     };
+
     match affinity {
         None => Ok((None, Some(every_cpu()))),
         Some(affinity) => {
@@ -300,7 +325,7 @@ fn cpu_list(list: &str) -> Option<CpuSet> {
     Some(set)
 }
 
-/// Numbers below a limit and ranges of them, such as `0-2,7`.
+/// Parses a list such as `0-2,7`, whose numbers must be below `limit`.
 pub(super) fn numbers(list: &str, limit: usize) -> Option<Vec<usize>> {
     let mut all = Vec::new();
     for range in list.split(',') {

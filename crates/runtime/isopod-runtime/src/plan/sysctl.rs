@@ -1,4 +1,4 @@
-//! Kernel parameters: only those that the container has for itself may be set.
+//! Validating `linux.sysctl`. Only the parameters of the container's own namespaces may be set.
 
 use isopod_oci::defaults::IPC_SYSCTLS;
 use isopod_oci::runtime::{Linux, NamespaceKind, Spec};
@@ -24,10 +24,12 @@ pub(super) fn plan(
     for (name, value) in &linux.sysctl {
         let dotted = dotted(name);
         let refuse = |reason: String| Error::config(format!("linux.sysctl[{name:?}]"), reason);
+        // The name becomes a path, which must stay below `/proc/sys`.
         if path(&dotted).split('/').any(|part| matches!(part, "" | "." | "..")) {
             return Err(refuse("expected names separated by dots".into()));
         }
-        let separate = |kind| {
+
+        let require_namespace = |kind| {
             if isolated(kind) {
                 Ok(())
             } else {
@@ -37,12 +39,14 @@ pub(super) fn plan(
                 )))
             }
         };
+
         match dotted.as_str() {
             ipc if IPC_SYSCTLS.contains(&ipc) || ipc.starts_with("fs.mqueue.") => {
-                separate(NamespaceKind::Ipc)?;
+                require_namespace(NamespaceKind::Ipc)?;
             }
             net if net.starts_with("net.") => {
-                separate(NamespaceKind::Network)?;
+                require_namespace(NamespaceKind::Network)?;
+                // A namespace that is joined by path may still be the host's.
                 let host = joined.iter().any(|joined| {
                     joined.kind == NamespaceKind::Network && is_own(joined, joined.kind)
                 });
@@ -52,29 +56,30 @@ pub(super) fn plan(
                     )));
                 }
             }
-            "kernel.domainname" => separate(NamespaceKind::Uts)?,
+            "kernel.domainname" => require_namespace(NamespaceKind::Uts)?,
             "kernel.hostname" => {
-                separate(NamespaceKind::Uts)?;
+                require_namespace(NamespaceKind::Uts)?;
                 if spec.hostname.as_deref().is_some_and(|name| !name.is_empty()) {
                     return Err(refuse(format!(
                         "sysctl {name:?} is not allowed as it conflicts with the OCI hostname field"
                     )));
                 }
             }
-            user if user.starts_with("user.") => separate(NamespaceKind::User)?,
+            user if user.starts_with("user.") => require_namespace(NamespaceKind::User)?,
             _ => {
                 return Err(refuse(format!(
                     "sysctl {name:?} is not in a separate kernel namespace"
                 )));
             }
         }
+
         sysctls.push(Sysctl { path: path(&dotted), value: value.clone() });
     }
     Ok(sysctls)
 }
 
-/// The name with dots between its parts; sysctl(8) also takes slashes, in which case dots are
-/// part of names (`net/ipv4/conf/eth0.1/forwarding`).
+/// Returns the name with dots as separators. `sysctl(8)` also accepts slashes, and dots are then
+/// part of a component, as in `net/ipv4/conf/eth0.1/forwarding`.
 fn dotted(name: &str) -> String {
     match name.find(['.', '/']) {
         Some(at) if name.as_bytes()[at] == b'/' => swap(name),
@@ -86,6 +91,7 @@ fn path(dotted: &str) -> String {
     format!("sys/{}", swap(dotted))
 }
 
+/// Exchanges dots and slashes.
 fn swap(name: &str) -> String {
     name.chars()
         .map(|character| match character {
