@@ -13,7 +13,7 @@ use crate::error::Error;
 /// Bytes that are moved at once.
 const CHUNK: usize = 32 * 1024;
 
-/// The terminal of who calls us, raw while this value lives.
+/// The caller's terminal. Its settings are restored on drop.
 #[derive(Debug)]
 pub(crate) struct HostTerminal {
     fd: OwnedFd,
@@ -50,7 +50,7 @@ impl HostTerminal {
     pub(crate) fn copy_size(&self, to: BorrowedFd<'_>) {
         if let Ok(size) = rustix::termios::tcgetwinsize(&self.fd) {
             // A terminal of the wrong size is no reason to stop.
-            let _kept = rustix::termios::tcsetwinsize(to, size);
+            let _ = rustix::termios::tcsetwinsize(to, size);
         }
     }
 }
@@ -60,12 +60,13 @@ impl Drop for HostTerminal {
         if !self.raw.get() {
             return;
         }
-        let _gone = rustix::termios::tcsetattr(&self.fd, OptionalActions::Now, &self.before);
+        // This fails if the terminal is gone, and then nothing needs restoring.
+        let _ = rustix::termios::tcsetattr(&self.fd, OptionalActions::Now, &self.before);
     }
 }
 
-/// The size of the caller's terminal, for the container's to have it from the start: a program
-/// may ask for it before the two are connected.
+/// Returns the size of the caller's terminal. The container's starts with it, because a program may
+/// ask before the two are connected.
 pub(crate) fn caller_size() -> Option<ConsoleSize> {
     let terminal = HostTerminal::find().ok()?;
     let size = rustix::termios::tcgetwinsize(&terminal.fd).ok()?;
@@ -83,7 +84,7 @@ pub(crate) enum Moved {
     End,
 }
 
-/// Moves what is there from one descriptor to another; waits for the receiver if need be.
+/// Copies the available bytes from one descriptor to another, and waits until all are written.
 pub(crate) fn move_bytes(from: BorrowedFd<'_>, to: BorrowedFd<'_>) -> Moved {
     let mut buffer = [0_u8; CHUNK];
     let count = match rustix::io::read(from, &mut buffer) {
@@ -93,6 +94,7 @@ pub(crate) fn move_bytes(from: BorrowedFd<'_>, to: BorrowedFd<'_>) -> Moved {
         // A terminal whose last user has closed it reads as EIO.
         Err(_) => return Moved::End,
     };
+
     let mut rest = &buffer[..count];
     while !rest.is_empty() {
         match rustix::io::write(to, rest) {
@@ -108,7 +110,6 @@ pub(crate) fn move_bytes(from: BorrowedFd<'_>, to: BorrowedFd<'_>) -> Moved {
 fn wait_writable(fd: BorrowedFd<'_>) {
     use rustix::event::{PollFd, PollFlags, Timespec, poll};
     let timeout = Timespec { tv_sec: 1, tv_nsec: 0 };
-    // Whatever comes of it, the write is tried again.
-    let _tried_again =
-        poll(&mut [PollFd::from_borrowed_fd(fd.as_fd(), PollFlags::OUT)], Some(&timeout));
+    // The write is retried whatever the result.
+    let _ = poll(&mut [PollFd::from_borrowed_fd(fd.as_fd(), PollFlags::OUT)], Some(&timeout));
 }

@@ -1,6 +1,6 @@
-//! Staying with a process until it ends: signals, terminal, readiness, exit status.
+//! Running a process in the foreground: signals, terminal, readiness and exit status.
 //!
-//! One loop over descriptors; there is no thread and no signal handler.
+//! This is one `poll(2)` loop, without threads or signal handlers.
 
 use std::os::fd::{AsFd as _, BorrowedFd, OwnedFd};
 
@@ -16,10 +16,10 @@ use crate::notify::Notify;
 
 const SIGCHLD: i32 = rustix::process::Signal::CHILD.as_raw();
 const SIGWINCH: i32 = rustix::process::Signal::WINCH.as_raw();
-/// Goes to and fro inside language runtimes and is none of the container's business.
+/// Go's runtime uses this signal for preemption, so it is not forwarded.
 const SIGURG: i32 = rustix::process::Signal::URG.as_raw();
 
-/// Signals from before the process is made, so that none is lost.
+/// The caller's signals and terminal, taken over before the process is created.
 #[derive(Debug)]
 pub(crate) struct Foreground {
     signals: SignalFd,
@@ -27,8 +27,7 @@ pub(crate) struct Foreground {
 }
 
 impl Foreground {
-    /// To be made before the process: holds signals back from now on, and finds the caller's
-    /// terminal if the process is to have one.
+    /// Blocks signals, and finds the caller's terminal if the process is to have one.
     pub(crate) fn prepare(with_terminal: bool) -> Result<Self, Error> {
         let terminal = with_terminal.then(HostTerminal::find).transpose()?;
         isopod_sys::signals::hold_signals().map_err(Error::system("hold back signals"))?;
@@ -36,8 +35,8 @@ impl Foreground {
         Ok(Self { signals, terminal })
     }
 
-    /// Stays until process `pid` ends, and gives its exit status, or 128 and its signal.
-    pub(crate) fn stay(
+    /// Serves process `pid` until it exits. Returns its exit code, or 128 plus its signal.
+    pub(crate) fn wait(
         self,
         pid: i32,
         master: Option<OwnedFd>,
@@ -49,9 +48,10 @@ impl Foreground {
             terminal.copy_size(master);
             terminal.make_raw()?;
         }
+
         let mut input = master.is_some();
         let mut output = master.is_some();
-        // A process may have ended before its signal was held back by someone else's handler.
+        // The process may have exited already.
         let mut status = reap(pid)?;
         while status.is_none() {
             let stdin = rustix::stdio::stdin();
@@ -63,31 +63,35 @@ impl Foreground {
                 Ok(_) | Err(Errno::INTR) => {}
                 Err(errno) => return Err(Error::system("wait for events")(errno)),
             }
+
             let ready =
                 |index: Option<usize>| index.is_some_and(|i| !waited[i].revents().is_empty());
-            let container = ready(from_container);
-            let caller = ready(from_caller);
-            let told = ready(from_notify);
+            let has_output = ready(from_container);
+            let has_input = ready(from_caller);
+            let has_notification = ready(from_notify);
             drop(waited);
+
             if let Some(master) = master {
-                if container {
+                if has_output {
                     output = console::move_bytes(master, rustix::stdio::stdout()) != Moved::End;
                 }
-                if caller {
+                if has_input {
                     input = console::move_bytes(stdin, master) != Moved::End;
                 }
             }
-            if told && let Some(waiting) = notify.take() {
+            if has_notification && let Some(waiting) = notify.take() {
                 notify = waiting.step(std::process::id().cast_signed(), log);
             }
             status = self.take_signals(pid, master)?;
         }
+
         if let Some(master) = master.filter(|_| output) {
             drain(master);
         }
         Ok(status.unwrap_or(1))
     }
 
+    /// Handles the pending signals. Returns the exit status of `pid` once it has exited.
     fn take_signals(&self, pid: i32, master: Option<BorrowedFd<'_>>) -> Result<Option<i32>, Error> {
         let mut ended = None;
         while let Some(signal) = self.signals.take().map_err(Error::system("read signals"))? {
@@ -108,7 +112,7 @@ impl Foreground {
     }
 }
 
-/// Waits for one more descriptor, if there is one; gives its place in the list.
+/// Adds a descriptor to the poll set, if there is one, and returns its index.
 fn add<'fd>(waited: &mut Vec<PollFd<'fd>>, fd: Option<BorrowedFd<'fd>>) -> Option<usize> {
     waited.push(PollFd::from_borrowed_fd(fd?, PollFlags::IN));
     Some(waited.len() - 1)
@@ -116,22 +120,22 @@ fn add<'fd>(waited: &mut Vec<PollFd<'fd>>, fd: Option<BorrowedFd<'fd>>) -> Optio
 
 fn forward(pid: i32, number: i32) {
     if let (Some(pid), Some(signal)) = (Pid::from_raw(pid), signal_fd::from_number(number)) {
-        // It may just have ended; its status is on the way then.
-        let _ended = rustix::process::kill_process(pid, signal);
+        // If the process has just exited, `SIGCHLD` follows.
+        let _ = rustix::process::kill_process(pid, signal);
     }
 }
 
-/// Collects ended children, those that were left to us by their parents included; gives the
-/// status of `pid` if it is among them.
+/// Reaps every exited child, including adopted orphans. Returns the status of `pid` if it is among
+/// them.
 fn reap(pid: i32) -> Result<Option<i32>, Error> {
-    let mut found = None;
+    let mut status_of_pid = None;
     loop {
         match rustix::process::wait(WaitOptions::NOHANG) {
             Ok(Some((ended, status))) if ended.as_raw_nonzero().get() == pid => {
-                found = Some(exit_status(status));
+                status_of_pid = Some(exit_status(status));
             }
             Ok(Some(_)) => {}
-            Ok(None) | Err(Errno::CHILD) => return Ok(found),
+            Ok(None) | Err(Errno::CHILD) => return Ok(status_of_pid),
             Err(Errno::INTR) => {}
             Err(errno) => return Err(Error::system("wait for a child")(errno)),
         }
@@ -151,6 +155,6 @@ fn exit_status(status: WaitStatus) -> i32 {
 fn drain(master: BorrowedFd<'_>) {
     // Should this fail, the first read that finds nothing blocks until the last user of the
     // terminal is gone, as it would without.
-    let _blocks = rustix::io::ioctl_fionbio(master, true);
+    let _ = rustix::io::ioctl_fionbio(master, true);
     while console::move_bytes(master, rustix::stdio::stdout()) == Moved::Some {}
 }

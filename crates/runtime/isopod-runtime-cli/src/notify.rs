@@ -1,5 +1,7 @@
-//! `sd_notify(3)` from inside a container: a socket of its own is mounted into it, and when it
-//! says `READY=1` the service manager outside is told so, and which process to watch.
+//! Forwarding `sd_notify(3)` from a container.
+//!
+//! The container gets a socket of its own. When it sends `READY=1`, that is passed to the host's
+//! service manager, with the PID to watch.
 
 use std::io::{self, IoSlice, Read as _};
 use std::mem::MaybeUninit;
@@ -30,20 +32,21 @@ pub(crate) fn directory(root: &Path, id: &str) -> PathBuf {
     root.join(".notify").join(id)
 }
 
-/// The service manager's socket, if there is one to tell.
+/// Returns the service manager's socket, if there is one.
 pub(crate) fn host() -> Option<String> {
     std::env::var("NOTIFY_SOCKET").ok().filter(|path| !path.is_empty())
 }
 
-/// Lets the container see a socket, before it is made.
+/// Adds the socket's mount and environment variable to the configuration.
 pub(crate) fn set_up(spec: &mut Spec, root: &Path, id: &str) -> Result<(), Error> {
     let directory = directory(root, id);
     std::fs::create_dir_all(&directory).map_err(Error::file("create", &directory))?;
-    // Containers with mapped users look into it too.
+    // A container with a user namespace must be able to enter both directories.
     for open in [directory.parent().unwrap_or(&directory), &directory] {
         std::fs::set_permissions(open, std::fs::Permissions::from_mode(0o755))
             .map_err(Error::file("set permissions of", open))?;
     }
+
     spec.mounts.push(Mount {
         destination: IN_CONTAINER.to_owned(),
         source: Some(directory.to_string_lossy().into_owned()),
@@ -61,12 +64,13 @@ pub(crate) fn clean_up(root: &Path, id: &str) {
     let directory = directory(root, id);
     if directory.exists() {
         // A leftover is an empty socket that the next container of that id replaces.
-        let _leftover = std::fs::remove_dir_all(&directory);
-        let _used_by_others = directory.parent().map(std::fs::remove_dir);
+        let _ = std::fs::remove_dir_all(&directory);
+        // This fails while other containers use the parent.
+        let _ = directory.parent().map(std::fs::remove_dir);
     }
 }
 
-/// A bound socket that has not heard `READY=` yet.
+/// A bound socket that has not received `READY=` yet.
 #[derive(Debug)]
 pub(crate) struct Notify {
     socket: UnixDatagram,
@@ -74,18 +78,20 @@ pub(crate) struct Notify {
 }
 
 impl Notify {
-    /// Binds the container's socket. Nothing if the container was made without one.
+    /// Binds the container's socket. Returns `None` if it was created without one.
     pub(crate) fn bind(root: &Path, id: &str, host: String) -> Result<Option<Self>, Error> {
         let path = directory(root, id).join(SOCKET);
         if !path.parent().is_some_and(Path::exists) {
             return Ok(None);
         }
+
         match std::fs::remove_file(&path) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => {
                 return Err(Error::file("remove", &path)(error));
             }
             _ => {}
         }
+
         let socket = UnixDatagram::bind(&path).map_err(Error::file("bind", &path))?;
         std::fs::set_permissions(&path, std::fs::Permissions::from_mode(0o777))
             .map_err(Error::file("set permissions of", &path))?;
@@ -97,15 +103,17 @@ impl Notify {
         self.socket.as_fd()
     }
 
-    /// Reads one message; once the container is ready, tells the host, whose service is
-    /// process `main` from then on. Gives itself back while there is more to wait for.
+    /// Reads one message. If it reports readiness, passes that on with `main` as the main PID.
+    ///
+    /// Returns `self` while the container is not ready yet.
     pub(crate) fn step(self, main: i32, log: &Log) -> Option<Self> {
         let mut buffer = [0; MESSAGE_BYTES];
         let Ok(length) = self.socket.recv(&mut buffer) else { return Some(self) };
         let ready =
             buffer[..length].split(|b| *b == b'\n').find(|line| line.starts_with(b"READY="));
         let Some(ready) = ready else { return Some(self) };
-        if let Err(error) = self.tell(ready, main) {
+
+        if let Err(error) = self.forward(ready, main) {
             log.warn(&format!("telling {} that the container is ready: {error}", self.host));
         }
         None
@@ -128,7 +136,7 @@ impl Notify {
         }
     }
 
-    fn tell(&self, ready: &[u8], main: i32) -> io::Result<()> {
+    fn forward(&self, ready: &[u8], main: i32) -> io::Result<()> {
         let client = UnixDatagram::unbound()?;
         match self.host.strip_prefix('@') {
             Some(name) => {
@@ -138,6 +146,7 @@ impl Notify {
             }
             None => client.connect(&self.host)?,
         }
+
         client.send(&[ready, b"\n"].concat())?;
         client.send(format!("MAINPID={main}\n").as_bytes())?;
         barrier(&client)
@@ -161,6 +170,7 @@ fn barrier(client: &UnixDatagram) -> io::Result<()> {
         )?;
     }
     drop(writer);
+
     let timeout = Timespec::try_from(BARRIER_TIMEOUT).expect("seconds fit");
     let ready = rustix::event::poll(&mut [PollFd::new(&reader, PollFlags::IN)], Some(&timeout))?;
     if ready == 0 {

@@ -48,13 +48,13 @@ const NAMES: [&str; 41] = [
     "CHECKPOINT_RESTORE",
 ];
 
-/// Every capability known, by name (`CAP_CHOWN` ...), in the kernel's order.
+/// Returns the names of all known capabilities, such as `CAP_CHOWN`, in the kernel's order.
 #[must_use]
 pub fn known_capabilities() -> Vec<String> {
     NAMES.iter().map(|name| format!("CAP_{name}")).collect()
 }
 
-/// The highest capability that both this code and the running kernel know.
+/// Returns the highest capability number that both this code and the running kernel know.
 #[must_use]
 pub fn last_capability() -> u32 {
     let known = NAMES.len() as u32 - 1;
@@ -64,7 +64,7 @@ pub fn last_capability() -> u32 {
         .map_or(known, |kernel: u32| kernel.min(known))
 }
 
-/// The five sets, ready to be applied.
+/// The five capability sets of a process (`capabilities(7)`).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Sets {
     pub(crate) bounding: CapabilitySet,
@@ -84,8 +84,9 @@ impl Default for Sets {
 }
 
 impl Sets {
-    /// Translates names to sets; those unknown are left aside and come back as warnings, since
-    /// a configuration written for a newer kernel should still run.
+    /// Translates names to sets, and returns a warning for each capability that is left out.
+    ///
+    /// An unknown name is no error: a configuration written for a newer kernel should still run.
     pub(crate) fn parse(names: &LinuxCapabilities) -> (Self, Vec<String>) {
         let mut unknown = Vec::new();
         let mut set = |names: &[String]| {
@@ -99,6 +100,7 @@ impl Sets {
             }
             set
         };
+
         let mut sets = Self {
             bounding: set(&names.bounding),
             ambient: set(&names.ambient),
@@ -108,11 +110,14 @@ impl Sets {
                 inheritable: set(&names.inheritable),
             },
         };
+
         let mut warnings: Vec<String> = unknown
             .into_iter()
             .map(|name| format!("ignoring unknown or unavailable capability {name:?}"))
             .collect();
-        // The kernel refuses others, but configurations made by older tools name them.
+
+        // An ambient capability must be both permitted and inheritable (`capabilities(7)`).
+        // Configurations from older tools break that rule, so this is only a warning.
         let possible = sets.thread.permitted & sets.thread.inheritable;
         warnings.extend((sets.ambient - possible).iter().map(|refused| {
             let name = NAMES[refused.bits().trailing_zeros() as usize];
@@ -121,16 +126,18 @@ impl Sets {
             )
         }));
         sets.ambient &= possible;
+
         (sets, warnings)
     }
 }
 
+/// Returns the number of a capability. The prefix `CAP_` is optional.
 fn number(name: &str) -> Option<usize> {
     let bare = name.strip_prefix("CAP_").unwrap_or(name);
     NAMES.iter().position(|known| *known == bare)
 }
 
-/// Every single capability of the kernel, as sets of one.
+/// Iterates over every possible capability bit, including those that the kernel does not know.
 pub(crate) fn each() -> impl Iterator<Item = CapabilitySet> {
     (0..64).map(|bit| CapabilitySet::from_bits_retain(1 << bit))
 }

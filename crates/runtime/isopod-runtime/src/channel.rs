@@ -1,9 +1,10 @@
-//! The typed channel between a runtime and the process that it prepares.
+//! The typed channel between the runtime and the process that it sets up.
 //!
-//! A pair of `SOCK_SEQPACKET` sockets: one message, one packet, with at most one descriptor.
-//! The closing of either end is a message too: the child that is gone without a word has died
-//! (or, after [`ToParent::Executing`], has become the program); the parent that is gone makes
-//! the child leave.
+//! It is a pair of `SOCK_SEQPACKET` sockets, with one message in each packet. The child sends
+//! [`ToParent`] messages, and the parent answers some of them with a single byte.
+//!
+//! Closing an end is a message too. A child whose end closes has died, or has executed its program
+//! if it sent [`ToParent::Executing`] first. A child exits when the parent's end closes.
 
 use std::io::{self, IoSlice, IoSliceMut};
 use std::mem::MaybeUninit;
@@ -17,40 +18,39 @@ use serde::{Deserialize, Serialize};
 
 use crate::error::{Error, ErrorKind, Result};
 
-/// Longest message; an error text above it is cut.
-const LIMIT: usize = 32 * 1024;
-/// Most descriptors that come with one message: one for every version 1 hierarchy.
-const FDS: usize = 16;
-/// Longest error text, which JSON may make up to six times longer.
-const TEXT_LIMIT: usize = LIMIT / 8;
+/// The size of the largest message.
+const MESSAGE_BYTES_MAX: usize = 32 * 1024;
+/// The most descriptors in one message: enough for one in each cgroup v1 hierarchy.
+const FDS_MAX: usize = 16;
+/// The length at which an error text is truncated. JSON escapes can make it six times longer.
+const ERROR_BYTES_MAX: usize = MESSAGE_BYTES_MAX / 8;
 
 /// A message from the child to the parent.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum ToParent {
-    /// A user namespace was made: its ids are to be mapped. Answered.
+    /// Asks the parent to write the ID maps of the child's new user namespace. Answered.
     Map,
-    /// The intermediate process has made the final one.
+    /// The intermediate process has cloned the final one.
     Final {
-        /// In the parent's process id namespace.
+        /// The final process's PID, in the parent's PID namespace.
         pid: i32,
     },
-    /// The namespaces are there: the hooks of the runtime's own namespaces may run. Answered.
+    /// Asks the parent to run the `prestart` and `createRuntime` hooks. Answered.
     RuntimeHooks,
-    /// Limits that only the parent may set are due now. Answered.
+    /// Asks the parent to set the child's rlimits. Answered.
     Limits,
-    /// The master end of the terminal comes with this message.
+    /// Carries the PTY master.
     Terminal,
-    /// Everything that can fail early was done. Answered: by then the state is stored.
+    /// The setup is complete. Answered once the parent has stored the state.
     Ready,
-    /// The filter is loaded and its notify descriptor has this number in the child. Answered
-    /// once it was fetched.
+    /// The seccomp filter is loaded. Answered once the parent has fetched its notify descriptor.
     Listener {
-        /// Number of the descriptor.
+        /// The descriptor's number in the child.
         fd: i32,
     },
-    /// The program is executed now; only an error or the end of the channel may follow.
+    /// The child is about to call `execve(2)`. Only an error or end-of-file may follow.
     Executing,
-    /// It did not work out; the child ends.
+    /// The setup has failed, and the child exits.
     Failed {
         /// The whole chain of causes.
         text: String,
@@ -59,7 +59,7 @@ pub(crate) enum ToParent {
     },
 }
 
-/// [`ErrorKind`] as it travels.
+/// The wire form of [`ErrorKind`].
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
 pub(crate) enum FailureKind {
     CommandNotFound,
@@ -84,13 +84,15 @@ impl From<FailureKind> for ErrorKind {
 }
 
 impl ToParent {
-    /// Packs an error with all its causes.
+    /// Builds the message for an error and its causes.
     pub(crate) fn failed(error: &Error) -> Self {
         let mut text = isopod_base::chain(error).to_string();
-        if text.len() > TEXT_LIMIT {
-            let cut = (0..=TEXT_LIMIT).rev().find(|at| text.is_char_boundary(*at)).unwrap_or(0);
+        if text.len() > ERROR_BYTES_MAX {
+            let cut =
+                (0..=ERROR_BYTES_MAX).rev().find(|at| text.is_char_boundary(*at)).unwrap_or(0);
             text.truncate(cut);
         }
+
         let kind = match error.kind() {
             ErrorKind::CommandNotFound => FailureKind::CommandNotFound,
             ErrorKind::CommandNotExecutable => FailureKind::CommandNotExecutable,
@@ -99,6 +101,7 @@ impl ToParent {
             ErrorKind::Invalid => FailureKind::Invalid,
             _ => FailureKind::System,
         };
+
         Self::Failed { text, kind }
     }
 }
@@ -108,38 +111,43 @@ impl ToParent {
 pub(crate) struct Channel(OwnedFd);
 
 impl Channel {
-    /// Both ends, close-on-exec.
+    /// Creates both ends, with close-on-exec set.
     pub(crate) fn pair() -> Result<(Self, Self)> {
-        let (a, b) = rustix::net::socketpair(
+        let (parent, child) = rustix::net::socketpair(
             AddressFamily::UNIX,
             SocketType::SEQPACKET,
             SocketFlags::CLOEXEC,
             None,
         )
         .map_err(Error::system("make a channel to the container's process"))?;
-        Ok((Self(a), Self(b)))
+        Ok((Self(parent), Self(child)))
     }
 
-    /// An end made by connecting or accepting.
+    /// Wraps a connected socket.
     pub(crate) fn over(socket: OwnedFd) -> Self {
         Self(socket)
     }
 
     /// Sends a message to the parent, with a descriptor if there is one.
-    pub(crate) fn tell(&self, message: &ToParent, fd: Option<BorrowedFd<'_>>) -> Result<()> {
+    pub(crate) fn send_message(
+        &self,
+        message: &ToParent,
+        fd: Option<BorrowedFd<'_>>,
+    ) -> Result<()> {
         let bytes = serde_json::to_vec(message).expect("plain data");
         let fds: Vec<BorrowedFd<'_>> = fd.into_iter().collect();
         send_all(self.0.as_fd(), &bytes, &fds).map_err(Error::system("write to the runtime"))
     }
 
-    /// The child's next message; `None` once its end is closed.
-    pub(crate) fn hear(&self) -> Result<Option<(ToParent, Option<OwnedFd>)>> {
-        let mut bytes = vec![0; LIMIT];
+    /// Receives the child's next message, or `None` once its end is closed.
+    pub(crate) fn receive_message(&self) -> Result<Option<(ToParent, Option<OwnedFd>)>> {
+        let mut bytes = vec![0; MESSAGE_BYTES_MAX];
         let (length, mut fds) = receive(self.0.as_fd(), &mut bytes)
             .map_err(Error::system("read from the container's process"))?;
         if length == 0 {
             return Ok(None);
         }
+
         let fd = fds.pop();
         let message = serde_json::from_slice(&bytes[..length]).map_err(|error| {
             Error::system("read from the container's process")(io::Error::from(error))
@@ -147,30 +155,32 @@ impl Channel {
         Ok(Some((message, fd)))
     }
 
-    /// Lets the child go on. One byte, so that a child under a seccomp filter can read it
-    /// with `read(2)`.
-    pub(crate) fn go(&self) -> Result<()> {
+    /// Lets the child proceed.
+    ///
+    /// The answer is one byte, so that a child under a seccomp filter needs only `read(2)`.
+    pub(crate) fn proceed(&self) -> Result<()> {
         send(self.0.as_fd(), b"g", None).map_err(Error::system("write to the container's process"))
     }
 
-    /// Lets the child go on with these descriptors, at most [`FDS`]. A child that is gone is no
-    /// error here: what it said last is still to be heard.
-    pub(crate) fn give(&self, fds: &[BorrowedFd<'_>]) -> Result<()> {
+    /// Lets the child proceed, and passes it up to [`FDS_MAX`] descriptors.
+    ///
+    /// A dead child is no error here, because its last message may still be waiting to be read.
+    pub(crate) fn send_fds(&self, fds: &[BorrowedFd<'_>]) -> Result<()> {
         match send_all(self.0.as_fd(), b"g", fds) {
             Err(error) if is_gone(&error) => Ok(()),
             other => other.map_err(Error::system("write to the container's process")),
         }
     }
 
-    /// Waits for [`Channel::give`]; `None` if the parent is gone.
-    pub(crate) fn take(&self) -> Result<Option<Vec<OwnedFd>>> {
+    /// Waits for [`Channel::send_fds`]. Returns `None` if the parent has exited.
+    pub(crate) fn receive_fds(&self) -> Result<Option<Vec<OwnedFd>>> {
         let (length, fds) =
             receive(self.0.as_fd(), &mut [0]).map_err(Error::system("read from the runtime"))?;
         Ok((length == 1).then_some(fds))
     }
 
-    /// Waits for [`Channel::go`]; `false` if the parent is gone.
-    pub(crate) fn wait_go(&self) -> Result<bool> {
+    /// Waits for [`Channel::proceed`]. Returns `false` if the parent has exited.
+    pub(crate) fn wait_to_proceed(&self) -> Result<bool> {
         let mut byte = [0];
         match rustix::io::retry_on_intr(|| rustix::io::read(&self.0, &mut byte)) {
             Ok(count) => Ok(count == 1),
@@ -179,8 +189,8 @@ impl Channel {
         }
     }
 
-    /// Like [`Channel::tell`] for processes whose filter may not allow `sendmsg(2)`.
-    pub(crate) fn tell_by_write(&self, message: &ToParent) -> Result<()> {
+    /// Sends a message with `write(2)`, because a seccomp filter may forbid `sendmsg(2)`.
+    pub(crate) fn write_message(&self, message: &ToParent) -> Result<()> {
         let bytes = serde_json::to_vec(message).expect("plain data");
         rustix::io::retry_on_intr(|| rustix::io::write(&self.0, &bytes))
             .map(|_| ())
@@ -205,11 +215,12 @@ pub(crate) fn send(
 }
 
 fn send_all(socket: BorrowedFd<'_>, bytes: &[u8], fds: &[BorrowedFd<'_>]) -> io::Result<()> {
-    let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(FDS))];
+    let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(FDS_MAX))];
     let mut control = SendAncillaryBuffer::new(&mut space);
     if !fds.is_empty() && !control.push(SendAncillaryMessage::ScmRights(fds)) {
         return Err(io::Error::from(io::ErrorKind::InvalidInput));
     }
+
     rustix::io::retry_on_intr(|| {
         rustix::net::sendmsg(socket, &[IoSlice::new(bytes)], &mut control, SendFlags::NOSIGNAL)
     })?;
@@ -220,10 +231,12 @@ fn is_gone(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::BrokenPipe | io::ErrorKind::ConnectionReset)
 }
 
+/// Receives one packet and its descriptors. A length of zero means that the peer has closed.
 fn receive(socket: BorrowedFd<'_>, bytes: &mut [u8]) -> io::Result<(usize, Vec<OwnedFd>)> {
-    let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(FDS))];
+    let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(FDS_MAX))];
     let mut control = RecvAncillaryBuffer::new(&mut space);
-    let mut once = || {
+
+    let mut receive_once = || {
         rustix::io::retry_on_intr(|| {
             rustix::net::recvmsg(
                 socket,
@@ -233,22 +246,24 @@ fn receive(socket: BorrowedFd<'_>, bytes: &mut [u8]) -> io::Result<(usize, Vec<O
             )
         })
     };
-    let received = match once() {
-        // The other end was closed with something unread in it. The kernel says so once, and
-        // before it gives what the other end had sent.
-        Err(rustix::io::Errno::CONNRESET) => match once() {
+
+    let received = match receive_once() {
+        // If the peer closed with unread data in its queue, the kernel reports `ECONNRESET` once,
+        // before it delivers what the peer had sent.
+        Err(rustix::io::Errno::CONNRESET) => match receive_once() {
             Err(rustix::io::Errno::CONNRESET) => return Ok((0, Vec::new())),
             other => other?,
         },
         other => other?,
     };
-    let mut all = Vec::new();
+
+    let mut passed_fds = Vec::new();
     for message in control.drain() {
         if let RecvAncillaryMessage::ScmRights(fds) = message {
-            all.extend(fds);
+            passed_fds.extend(fds);
         }
     }
-    Ok((received.bytes, all))
+    Ok((received.bytes, passed_fds))
 }
 
 #[cfg(test)]
@@ -259,42 +274,45 @@ mod tests {
     fn messages_and_descriptors_arrive_and_the_end_is_noticed() {
         let (parent, child) = Channel::pair().expect("pair");
         let file = std::fs::File::open("/dev/null").expect("opens");
-        child.tell(&ToParent::Terminal, Some(file.as_fd())).expect("tells");
-        let (message, fd) = parent.hear().expect("hears").expect("a message");
+        child.send_message(&ToParent::Terminal, Some(file.as_fd())).expect("sends");
+        let (message, fd) = parent.receive_message().expect("receives").expect("a message");
         assert!(matches!(message, ToParent::Terminal) && fd.is_some());
-        parent.go().expect("goes");
-        assert!(child.wait_go().expect("hears"));
+        parent.proceed().expect("sends");
+        assert!(child.wait_to_proceed().expect("receives"));
         drop(child);
-        assert!(parent.hear().expect("hears").is_none());
+        assert!(parent.receive_message().expect("receives").is_none());
     }
 
     #[test]
     fn the_last_words_of_a_child_are_heard_although_it_did_not_listen() {
         let (parent, child) = Channel::pair().expect("pair");
-        parent.go().expect("goes");
-        child.tell(&ToParent::Ready, None).expect("tells");
+        parent.proceed().expect("sends");
+        child.send_message(&ToParent::Ready, None).expect("sends");
         drop(child);
-        assert!(matches!(parent.hear().expect("hears"), Some((ToParent::Ready, None))));
-        assert!(parent.hear().expect("hears").is_none());
-        parent.give(&[]).expect("nobody is there to take it");
+        assert!(matches!(
+            parent.receive_message().expect("receives"),
+            Some((ToParent::Ready, None))
+        ));
+        assert!(parent.receive_message().expect("receives").is_none());
+        parent.send_fds(&[]).expect("nobody is there to take it");
     }
 
     #[test]
     fn many_descriptors_are_given_at_once() {
         let (parent, child) = Channel::pair().expect("pair");
         let file = std::fs::File::open("/dev/null").expect("opens");
-        parent.give(&[file.as_fd(); FDS]).expect("gives");
-        assert_eq!(child.take().expect("takes").map(|fds| fds.len()), Some(FDS));
-        assert!(parent.give(&[file.as_fd(); 2 * FDS]).is_err());
+        parent.send_fds(&[file.as_fd(); FDS_MAX]).expect("sends");
+        assert_eq!(child.receive_fds().expect("receives").map(|fds| fds.len()), Some(FDS_MAX));
+        assert!(parent.send_fds(&[file.as_fd(); 2 * FDS_MAX]).is_err());
         drop(parent);
-        assert!(child.take().expect("takes").is_none());
+        assert!(child.receive_fds().expect("receives").is_none());
     }
 
     #[test]
     fn a_long_error_is_cut() {
         let (parent, child) = Channel::pair().expect("pair");
-        let error = Error::config("x", "\u{1}".repeat(LIMIT));
-        child.tell(&ToParent::failed(&error), None).expect("tells");
-        assert!(parent.hear().expect("hears").is_some());
+        let error = Error::config("x", "\u{1}".repeat(MESSAGE_BYTES_MAX));
+        child.send_message(&ToParent::failed(&error), None).expect("sends");
+        assert!(parent.receive_message().expect("receives").is_some());
     }
 }

@@ -10,10 +10,10 @@ use crate::options::{CreateOptions, Created, Exec, ExecOptions};
 use crate::state::State;
 use crate::{create, exec, lifecycle};
 
-/// Longest id accepted; its directory and the groups named after it must be possible.
+/// The length of the longest ID. An ID names a directory and cgroups, so this is `NAME_MAX`.
 const ID_LIMIT: usize = 255;
 
-/// The containers whose state lies under one directory.
+/// The containers whose state is stored under one directory.
 #[derive(Debug, Clone)]
 pub struct Runtime {
     root: PathBuf,
@@ -22,22 +22,23 @@ pub struct Runtime {
 }
 
 impl Runtime {
-    /// A runtime that keeps its state under `root`; nothing is touched yet.
+    /// Returns a runtime that stores its state under `root`. The directory is created on first use.
     #[must_use]
     pub fn new(root: impl Into<PathBuf>) -> Self {
         Self { root: root.into(), systemd_cgroup: false, rootless: None }
     }
 
-    /// Asks systemd for cgroups instead of making them in the file system.
+    /// Selects the systemd cgroup driver instead of cgroupfs.
     #[must_use]
     pub fn systemd_cgroup(mut self, on: bool) -> Self {
         self.systemd_cgroup = on;
         self
     }
 
-    /// Overrides what is found out by the effective user id and the user namespace: whether
-    /// failures that come from not being root are to be expected and, where nothing was asked for,
-    /// ignored.
+    /// Overrides the detection of rootless mode, which looks at the effective UID and the user
+    /// namespace.
+    ///
+    /// In rootless mode, a permission error is ignored unless it concerns a requested setting.
     #[must_use]
     pub fn rootless(mut self, on: Option<bool>) -> Self {
         self.rootless = on;
@@ -50,17 +51,17 @@ impl Runtime {
         &self.root
     }
 
-    /// Makes a container; its process waits for [`Container::start`].
+    /// Creates a container, whose process waits for [`Container::start`].
     pub fn create(&self, id: &str, options: CreateOptions) -> Result<Created> {
         create::create(self, id, options, create::Mode::Create)
     }
 
-    /// Makes a container and starts its process.
+    /// Creates a container and starts its process.
     pub fn run(&self, id: &str, options: CreateOptions) -> Result<Created> {
         create::create(self, id, options, create::Mode::Run)
     }
 
-    /// Finds a container, whole or half-made.
+    /// Loads a container, including one that is still being created.
     pub fn load(&self, id: &str) -> Result<Container> {
         check_id(id)?;
         let directory = self.directory(id);
@@ -70,20 +71,21 @@ impl Runtime {
         }
     }
 
-    /// Removes what a crash during `create` left of a container that [`Runtime::load`] does
-    /// not find. Gives whether there was anything.
+    /// Removes the directory that a crash during `create` left without a state, which
+    /// [`Runtime::load`] does not find. Returns whether there was one.
     pub fn delete_remains(&self, id: &str) -> Result<bool> {
         check_id(id)?;
         lifecycle::delete_remains(&self.directory(id))
     }
 
-    /// Every container, by id; those whose state cannot be read come with the error.
+    /// Lists the containers, sorted by ID. A state that cannot be read gives an error in its place.
     pub fn list(&self) -> Result<Vec<(String, Result<Container>)>> {
         let entries = match std::fs::read_dir(&self.root) {
             Ok(entries) => entries,
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(Vec::new()),
             Err(error) => return Err(Error::file("read", &self.root)(error)),
         };
+
         let mut ids = Vec::new();
         for entry in entries {
             let entry = entry.map_err(Error::file("read", &self.root))?;
@@ -95,11 +97,13 @@ impl Runtime {
             }
         }
         ids.sort_unstable();
+
         Ok(ids
             .into_iter()
             .filter_map(|id| match self.load(&id) {
+                // It was deleted meanwhile, or has no state yet.
                 Err(Error::NotFound { .. }) => None,
-                found => Some((id, found)),
+                loaded => Some((id, loaded)),
             })
             .collect())
     }
@@ -127,7 +131,7 @@ pub struct Container {
 }
 
 impl Container {
-    /// Its id.
+    /// Returns the container's ID.
     #[must_use]
     pub fn id(&self) -> &str {
         &self.state.id
@@ -139,29 +143,29 @@ impl Container {
         &self.state
     }
 
-    /// The directory that holds its state.
+    /// Returns the directory that holds the container's state.
     #[must_use]
     pub fn directory(&self) -> &Path {
         &self.directory
     }
 
-    /// The current lifecycle status.
+    /// Returns the current lifecycle status.
     pub fn status(&self) -> Result<Status> {
         lifecycle::status(self)
     }
 
-    /// The state as the specification has it, for `state` and for hooks.
+    /// Returns the state in the OCI format, for the `state` command and for hooks.
     pub fn oci_state(&self) -> Result<isopod_oci::runtime::State> {
         let status = self.status()?;
         Ok(lifecycle::oci_state(&self.state, status, self.state.pid))
     }
 
-    /// Process id of the init; `None` once it has ended.
+    /// Returns the PID of the init process, or `None` once it has exited.
     pub fn init(&self) -> Result<Option<i32>> {
         Ok(lifecycle::live_init(&self.state)?.map(|_| self.state.pid))
     }
 
-    /// Lets the process of a created container go.
+    /// Starts the process of a created container.
     pub fn start(&self) -> Result<()> {
         lifecycle::start(self)
     }
@@ -171,38 +175,45 @@ impl Container {
         lifecycle::kill(self, signal, all)
     }
 
-    /// Removes a stopped container; with `force` its processes are killed first, and one that
-    /// is gone already is no error.
+    /// Deletes a stopped or created container. With `force`, a running one is killed first.
+    ///
+    /// Use [`Container::delete_with_warnings`] if the container may have `poststop` hooks.
     pub fn delete(self, force: bool) -> Result<()> {
+        self.delete_with_warnings(force).map(drop)
+    }
+
+    /// Like [`Container::delete`], and returns a warning for each `poststop` hook that failed. The
+    /// specification requires the caller to log them.
+    pub fn delete_with_warnings(self, force: bool) -> Result<Vec<String>> {
         lifecycle::delete(self, force)
     }
 
-    /// Runs one more process in the container.
+    /// Runs an additional process in the container.
     pub fn exec(&self, options: ExecOptions) -> Result<Exec> {
         exec::exec(self, options)
     }
 
-    /// Freezes its processes.
+    /// Freezes the container's processes.
     pub fn pause(&self) -> Result<()> {
         lifecycle::pause(self)
     }
 
-    /// Thaws its processes.
+    /// Thaws the container's processes.
     pub fn resume(&self) -> Result<()> {
         lifecycle::resume(self)
     }
 
-    /// Changes its limits.
+    /// Changes the container's resource limits.
     pub fn update(&self, resources: &LinuxResources) -> Result<()> {
         Ok(self.cgroup()?.apply(resources)?)
     }
 
-    /// Process ids of all its processes, in sub-groups too.
+    /// Returns the PIDs of all the container's processes, including those in sub-cgroups.
     pub fn processes(&self) -> Result<Vec<i32>> {
         lifecycle::processes(self)
     }
 
-    /// Its cgroups: statistics, OOM events and paths are read there.
+    /// Returns the manager of the container's cgroups, which has statistics, OOM events and paths.
     pub fn cgroup(&self) -> Result<isopod_cgroups::Manager> {
         match &self.state.cgroup {
             Some(paths) => Ok(isopod_cgroups::Manager::load(paths)?),
@@ -214,7 +225,7 @@ impl Container {
     }
 }
 
-/// Whether `id` may name a container: what runc accepts, so that ids and directories are one.
+/// Checks that `id` is safe as a directory name. The allowed characters are runc's.
 pub(crate) fn check_id(id: &str) -> Result<()> {
     let reason = if id.is_empty() {
         "expected at least one character"

@@ -1,4 +1,4 @@
-//! The runtime's errors, in the words that callers of runtimes match on.
+//! The runtime's errors.
 
 use std::io;
 use std::path::PathBuf;
@@ -21,21 +21,21 @@ pub enum ErrorKind {
     WrongState,
     /// The container has no process to act on.
     NotRunning,
-    /// The program to execute does not exist (shells say 127).
+    /// The program does not exist. Shells report this as 127.
     CommandNotFound,
-    /// The program to execute cannot be executed (shells say 126).
+    /// The program cannot be executed. Shells report this as 126.
     CommandNotExecutable,
-    /// The kernel or this build lacks what was asked for.
+    /// The kernel or this build lacks a requested feature.
     Unsupported,
     /// A hook failed.
     Hook,
-    /// The system refused.
+    /// A system call or a safety check failed.
     System,
 }
 
 /// A failed operation.
 ///
-/// The texts of the states are those of runc, since its callers match on them.
+/// The messages about a container's status are runc's, because callers match on them.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
@@ -67,7 +67,7 @@ pub enum Error {
         /// The fault, and the expected input.
         reason: String,
     },
-    /// `config.json` or the state is not what it should be.
+    /// `config.json` or the state cannot be parsed.
     #[error("parse {}", path.display())]
     Parse {
         /// The file.
@@ -76,7 +76,7 @@ pub enum Error {
         #[source]
         source: isopod_oci::ParseError,
     },
-    /// The kernel or this build lacks what was asked for.
+    /// The kernel or this build lacks a requested feature.
     #[error("{field}: {reason}")]
     Unsupported {
         /// The field that asked for it.
@@ -84,10 +84,10 @@ pub enum Error {
         /// The reason that it is unsupported.
         reason: String,
     },
-    /// Start of a container that runs already.
+    /// The container to start is already running.
     #[error("cannot start an already running container")]
     AlreadyRunning,
-    /// Start of a container whose process has ended.
+    /// The container to start has stopped.
     #[error("cannot start a container that has stopped")]
     Stopped,
     /// An operation needs a running process.
@@ -96,7 +96,7 @@ pub enum Error {
         /// The id.
         id: String,
     },
-    /// Delete without force of a container that is not stopped.
+    /// The container to delete has not stopped, and `force` was not given.
     #[error("cannot delete container {id} that is not stopped: {status}")]
     NotStopped {
         /// The id.
@@ -110,16 +110,16 @@ pub enum Error {
     /// Exec in a paused container.
     #[error("cannot exec in a paused container (use --ignore-paused to override)")]
     ExecPaused,
-    /// Resume of a container that is not paused.
+    /// The container to resume is not paused.
     #[error("container not paused")]
     NotPaused,
-    /// The caller has threads, so that no Rust code may run in a clone of it.
+    /// The caller has several threads, so it is not safe to run Rust code in a clone of it.
     #[error("{operation} needs a single-threaded process")]
     Threads {
         /// The requested operation.
         operation: &'static str,
     },
-    /// A process could not be made ready or executed; told by the process itself.
+    /// The child reported that its setup or its exec failed.
     #[error("{text}")]
     Init {
         /// The whole chain of causes.
@@ -127,7 +127,7 @@ pub enum Error {
         /// The category of the failure.
         kind: ErrorKind,
     },
-    /// The container's process ended before it was ready, without a word.
+    /// The child exited during its setup without reporting an error.
     #[error("container init exited prematurely: {how}")]
     InitDied {
         /// Exit status or signal.
@@ -160,7 +160,7 @@ pub enum Error {
         #[source]
         source: io::Error,
     },
-    /// A call on something that is not a file failed.
+    /// A system call failed on something other than a file.
     #[error("{what}")]
     System {
         /// The operation and its object.
@@ -169,7 +169,7 @@ pub enum Error {
         #[source]
         source: io::Error,
     },
-    /// A rule of the runtime's own safety was broken: something was not what it seemed.
+    /// A safety check failed, such as that `/proc` is a procfs.
     #[error("{what} is not safe to use: {reason}")]
     Unsafe {
         /// The object.
@@ -209,7 +209,7 @@ impl Error {
         }
     }
 
-    /// For `map_err` on operations on files.
+    /// Returns a `map_err` adapter for an operation on a file.
     pub(crate) fn file<E: Into<io::Error>>(
         action: &'static str,
         path: impl Into<PathBuf>,
@@ -217,17 +217,17 @@ impl Error {
         move |source| Self::File { action, path: path.into(), source: source.into() }
     }
 
-    /// For `map_err` on other system calls.
+    /// Returns a `map_err` adapter for any other system call.
     pub(crate) fn system<E: Into<io::Error>>(what: impl Into<String>) -> impl FnOnce(E) -> Self {
         move |source| Self::System { what: what.into(), source: source.into() }
     }
 
-    /// A field of the configuration that is wrong.
+    /// Returns the error for an invalid field of the configuration.
     pub(crate) fn config(field: impl Into<String>, reason: impl Into<String>) -> Self {
         Self::InvalidConfig { field: field.into(), reason: reason.into() }
     }
 
-    /// A field of the configuration that cannot be honoured here.
+    /// Returns the error for a field that this host or build cannot honour.
     pub(crate) fn unsupported(field: impl Into<String>, reason: impl Into<String>) -> Self {
         Self::Unsupported { field: field.into(), reason: reason.into() }
     }

@@ -1,8 +1,8 @@
-//! One more process in a running container.
+//! Running an additional process in a container.
 //!
-//! Two processes are made: the first enters the container's cgroups and then, by the pidfd of
-//! the init and in one call, all of its namespaces; the second, made from there as a child of
-//! the caller, is in the process id namespace too and becomes the program.
+//! This takes two clones. An intermediate process enters the container's cgroups, and then all its
+//! namespaces with one `setns(2)` on the init's pidfd. A PID namespace applies only to later
+//! children, so it then clones the final process, as a child of the caller.
 
 use std::convert::Infallible;
 use std::os::fd::{AsFd, OwnedFd};
@@ -15,10 +15,10 @@ use rustix::process::DumpableBehavior;
 
 use crate::channel::{Channel, ToParent};
 use crate::container::Container;
-use crate::conversation::{self, Child, Conversation, Listening};
 use crate::create::{child_stdio, set_oom_score};
 use crate::error::{Error, Result};
-use crate::init::process::{Becoming, become_program, take_streams};
+use crate::handshake::{self, Child, Handshake, SeccompListener};
+use crate::init::process::{ExecContext, exec_program, set_up_stdio};
 use crate::init::{self, ChildStdio};
 use crate::lifecycle;
 use crate::options::{Exec, ExecOptions};
@@ -28,22 +28,25 @@ use crate::seccomp::{self, Filter};
 use crate::state::ProcessDefaults;
 
 /// The inputs of a child that joins a container.
-struct Joining<'a> {
+struct ExecSetup<'a> {
     process: &'a ProcessPlan,
     channel: Channel,
     stdio: ChildStdio,
     proc: &'a ProcFs,
     filter: Option<&'a Filter>,
+    /// The pidfd of the container's init process.
     init: &'a OwnedFd,
-    /// Namespaces of the init that the caller is not in, as flags.
+    /// The `CLONE_NEW*` flags of the namespaces to join.
     namespaces: u64,
     preserve_fds: u32,
 }
 
+/// Starts a process in a running or created container.
 pub(crate) fn exec(container: &Container, options: ExecOptions) -> Result<Exec> {
     if !clone::is_single_threaded() {
         return Err(Error::Threads { operation: "executing in a container" });
     }
+
     let state = container.state();
     let (status, init) = lifecycle::status_and_init(container)?;
     match status {
@@ -53,17 +56,21 @@ pub(crate) fn exec(container: &Container, options: ExecOptions) -> Result<Exec> 
         Status::Stopped | Status::Creating => return Err(Error::ExecStopped),
     }
     let init = init.ok_or(Error::ExecStopped)?;
+
+    // Validate the process before anything is cloned.
     let mut warnings = Vec::new();
-    let process = take_over(options.process, &state.defaults);
+    let process = inherit_defaults(options.process, &state.defaults);
     let execution = Execution {
         personality: state.defaults.personality,
         memory_policy: state.defaults.memory_policy.clone(),
     };
     let process = ProcessPlan::new("process", &process, execution, &mut warnings)?;
     let (stdio, console_socket) = child_stdio(&process, options.stdio)?;
+
     let proc = ProcFs::open()?;
+    // Fail closed: a process that joined without the filter would be less confined than the init.
     let filter = match &state.seccomp {
-        Some(stored) => Some(seccomp::kept(stored).ok_or_else(|| Error::Unsafe {
+        Some(stored) => Some(seccomp::from_state(stored).ok_or_else(|| Error::Unsafe {
             what: format!("state of container {:?}", state.id),
             reason: "it lacks the filter that the container was made with".into(),
         })?),
@@ -73,8 +80,9 @@ pub(crate) fn exec(container: &Container, options: ExecOptions) -> Result<Exec> 
         Some(_) => container.cgroup()?.join_for_exec(&options.sub_groups, state.pid)?,
         None => Join::default(),
     };
+
     let (ours, theirs) = Channel::pair()?;
-    let joining = Joining {
+    let setup = ExecSetup {
         process: &process,
         channel: theirs,
         stdio,
@@ -84,8 +92,9 @@ pub(crate) fn exec(container: &Container, options: ExecOptions) -> Result<Exec> 
         namespaces: foreign_namespaces(&state.namespaces, state.pid)?,
         preserve_fds: options.preserve_fds,
     };
-    let (child, ours) = spawn(joining, &join, ours)?;
-    let mut conversation = Conversation {
+    let (child, ours) = spawn(setup, &join, ours)?;
+
+    let mut handshake = Handshake {
         channel: &ours,
         proc: &proc,
         child: Some(child),
@@ -94,43 +103,48 @@ pub(crate) fn exec(container: &Container, options: ExecOptions) -> Result<Exec> 
         rlimits: process.rlimits.clone(),
         terminal: None,
     };
-    conversation.until_ready(
+    handshake.until_ready(
         &mut |child, channel| {
             set_oom_score(&proc, child.pid, process.oom_score_adj)?;
-            channel.go()
+            channel.proceed()
         },
         &mut |_| Ok(()),
     )?;
-    let child = conversation.child.take().expect("there until it is taken here");
+    let child = handshake.child.take().expect("a successful handshake leaves the child");
+
+    // Give the caller its handles before the program can run.
     if let Some(socket) = &console_socket
-        && let Some(master) = conversation.terminal.take()
+        && let Some(master) = handshake.terminal.take()
     {
-        conversation::send_terminal(socket, &master)?;
+        handshake::send_terminal(socket, &master)?;
     }
     if let Some(path) = &options.pid_file {
-        conversation::write_pid_file(path, child.pid)?;
+        handshake::write_pid_file(path, child.pid)?;
     }
     if let Some(socket) = &options.pidfd_socket {
-        conversation::send_pidfd(socket, child.pidfd())?;
+        handshake::send_pidfd(socket, child.pidfd())?;
     }
-    ours.go()?;
-    let listening = Listening {
+
+    ours.proceed()?;
+    let seccomp_listener = SeccompListener {
         seccomp: state.seccomp.as_ref(),
         pid: child.pid,
         state: lifecycle::oci_state(state, Status::Running, state.pid),
     };
-    conversation::until_executed(&ours, child.pidfd(), &listening)?;
-    Ok(Exec { pid: child.pid, pidfd: child.release(), terminal: conversation.terminal, warnings })
+    handshake::until_executed(&ours, child.pidfd(), &seccomp_listener)?;
+
+    Ok(Exec { pid: child.pid, pidfd: child.release(), terminal: handshake.terminal, warnings })
 }
 
 /// Fills the process's unset fields from the container's own process.
-fn take_over(mut process: Process, defaults: &ProcessDefaults) -> Process {
+fn inherit_defaults(mut process: Process, defaults: &ProcessDefaults) -> Process {
     if process.capabilities.is_none() {
         process.capabilities.clone_from(&defaults.capabilities);
     }
     if process.rlimits.is_empty() {
         process.rlimits.clone_from(&defaults.rlimits);
     }
+
     let missing = |text: &Option<String>| text.as_deref().is_none_or(str::is_empty);
     if missing(&process.apparmor_profile) {
         process.apparmor_profile.clone_from(&defaults.apparmor_profile);
@@ -142,13 +156,16 @@ fn take_over(mut process: Process, defaults: &ProcessDefaults) -> Process {
     process
 }
 
-/// Flags of the namespaces to join: those of the container, and where one of them is of users only
-/// those in which the init differs from the caller. Nobody may join the user namespace that he is
-/// in, nor from another one those that he came from.
+/// Returns the `CLONE_NEW*` flags of the namespaces to join.
+///
+/// With a user namespace, those that the caller is already in are left out: `setns(2)` refuses to
+/// re-enter the caller's user namespace, and from the container's it has no rights over the host's
+/// namespaces.
 fn foreign_namespaces(kinds: &[NamespaceKind], pid: i32) -> Result<u64> {
     if !kinds.contains(&NamespaceKind::User) {
         return Ok(kinds.iter().fold(0, |flags, kind| flags | init::namespace_flag(*kind)));
     }
+
     let mut flags = 0;
     for kind in kinds {
         let name = kind.proc_name();
@@ -162,88 +179,99 @@ fn foreign_namespaces(kinds: &[NamespaceKind], pid: i32) -> Result<u64> {
     Ok(flags)
 }
 
-fn spawn(joining: Joining<'_>, join: &Join, ours: Channel) -> Result<(Child, Channel)> {
+/// Clones the intermediate process.
+fn spawn(setup: ExecSetup<'_>, join: &Join, ours: Channel) -> Result<(Child, Channel)> {
     let side = clone::clone(0, join.clone_into())
         .map_err(Error::system("clone a process for the container"))?;
     match side {
         Side::Parent { pid, pidfd } => Ok((Child::new(pid, pidfd), ours)),
         Side::Child(_guard) => {
             drop(ours);
-            first(joining, join)
+            run_intermediate(setup, join)
         }
     }
 }
 
-/// Enters the container and makes the process there.
-fn first(joining: Joining<'_>, join: &Join) -> ! {
-    let result = enter(&joining, join).and_then(|()| {
+/// Runs the intermediate process: enters the container, then clones the final process there.
+fn run_intermediate(setup: ExecSetup<'_>, join: &Join) -> ! {
+    let result = enter(&setup, join).and_then(|()| {
         clone::clone(clone::SIBLING, None)
             .map_err(Error::system("clone a process in the container"))
     });
-    let told = match result {
-        Ok(Side::Child(_guard)) => second(joining),
-        Ok(Side::Parent { pid, .. }) => joining.channel.tell(&ToParent::Final { pid }, None),
-        Err(error) => joining.channel.tell(&ToParent::failed(&error), None),
+
+    let sent = match result {
+        Ok(Side::Child(_guard)) => run_final(setup),
+        Ok(Side::Parent { pid, .. }) => setup.channel.send_message(&ToParent::Final { pid }, None),
+        Err(error) => setup.channel.send_message(&ToParent::failed(&error), None),
     };
-    clone::exit_now(i32::from(told.is_err()))
+    clone::exit_now(i32::from(sent.is_err()))
 }
 
-fn enter(joining: &Joining<'_>, join: &Join) -> Result<()> {
-    let (before, after) = &joining.process.affinity;
-    let set = |cpus: &Option<rustix::thread::CpuSet>| match cpus {
+/// Enters the container's cgroups and namespaces.
+fn enter(setup: &ExecSetup<'_>, join: &Join) -> Result<()> {
+    let (before, after) = &setup.process.affinity;
+    let set_affinity = |cpus: &Option<rustix::thread::CpuSet>| match cpus {
         Some(cpus) => rustix::thread::sched_setaffinity(None, cpus)
             .map_err(Error::system("set the CPU affinity")),
         None => Ok(()),
     };
-    set(before)?;
+
+    // `execCPUAffinity` has one mask for before the move into the cgroup, and one for after it.
+    set_affinity(before)?;
     join.enter()?;
-    set(after)?;
-    // Nobody in the container may look into this process, which still has files of the host
-    // open; the exec makes it visible again.
+    set_affinity(after)?;
+
+    // This process still has host files open. While it is not dumpable, the container cannot reach
+    // them through `ptrace(2)` or `/proc/PID/fd` (CVE-2016-9962). `execve(2)` resets the flag.
     rustix::process::set_dumpable_behavior(DumpableBehavior::NotDumpable)
         .map_err(Error::system("become undumpable"))?;
-    if joining.namespaces != 0 {
-        clone::enter_namespaces(joining.init.as_fd(), joining.namespaces)
+
+    if setup.namespaces != 0 {
+        clone::enter_namespaces(setup.init.as_fd(), setup.namespaces)
             .map_err(Error::system("join the container's namespaces"))?;
     }
-    if joining.namespaces & clone::NEW_USER != 0 {
+    if setup.namespaces & clone::NEW_USER != 0 {
         init::become_root_if_mapped()?;
     }
     Ok(())
 }
 
-fn second(mut joining: Joining<'_>) -> ! {
-    let Err(error) = become_joined(&mut joining);
-    let _ = joining.channel.tell_by_write(&ToParent::failed(&error));
+/// Runs the final process, which either executes the program or reports why it could not.
+fn run_final(mut setup: ExecSetup<'_>) -> ! {
+    let Err(error) = set_up_and_exec(&mut setup);
+    // If the parent has exited, nobody is left to report to.
+    let _ = setup.channel.write_message(&ToParent::failed(&error));
     clone::exit_now(1)
 }
 
-fn become_joined(joining: &mut Joining<'_>) -> Result<Infallible> {
-    // Until the parent knows this process; it might be faster with its own words.
-    if !joining.channel.wait_go()? {
-        return Err(init::gone());
+fn set_up_and_exec(setup: &mut ExecSetup<'_>) -> Result<Infallible> {
+    // Wait until the parent has read `Final`, which this process's messages must not overtake.
+    if !setup.channel.wait_to_proceed()? {
+        return Err(init::parent_exited());
     }
+
     let flags = OFlags::PATH | OFlags::DIRECTORY | OFlags::CLOEXEC;
     let root = rustix::fs::open(c"/", flags, Mode::empty()).map_err(Error::file("open", "/"))?;
-    let terminal = match joining.stdio {
+    let terminal = match setup.stdio {
         ChildStdio::Terminal { raw_output } => {
-            let size = joining.process.console_size;
+            let size = setup.process.console_size;
             let (master, slave) = init::console::open(&root, size, raw_output)?;
-            joining.channel.tell(&ToParent::Terminal, Some(master.as_fd()))?;
+            setup.channel.send_message(&ToParent::Terminal, Some(master.as_fd()))?;
             Some(slave)
         }
         _ => None,
     };
-    let stdio = std::mem::replace(&mut joining.stdio, ChildStdio::Inherit);
-    take_streams(stdio, terminal, joining.process)?;
-    become_program(&mut Becoming {
-        process: joining.process,
-        channel: &mut joining.channel,
-        proc: joining.proc,
+    let stdio = std::mem::replace(&mut setup.stdio, ChildStdio::Inherit);
+    set_up_stdio(stdio, terminal, setup.process)?;
+
+    exec_program(&mut ExecContext {
+        process: setup.process,
+        channel: &mut setup.channel,
+        proc: setup.proc,
         root,
-        filter: joining.filter,
-        preserve_fds: joining.preserve_fds,
-        limits_by_parent: joining.namespaces & clone::NEW_USER != 0,
+        filter: setup.filter,
+        preserve_fds: setup.preserve_fds,
+        limits_by_parent: setup.namespaces & clone::NEW_USER != 0,
         start: None,
         ready_early: false,
         start_hooks: None,

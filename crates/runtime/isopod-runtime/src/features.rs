@@ -1,12 +1,12 @@
-//! The output of `features`.
+//! The lists that the `features` command prints.
 
-/// Names of all mount options with a meaning of their own.
+/// Returns the mount options that the runtime itself interprets.
 #[must_use]
 pub fn mount_option_names() -> Vec<String> {
     crate::mount_options::names()
 }
 
-/// Names of all kinds of namespaces.
+/// Returns the supported kinds of namespace.
 #[must_use]
 pub fn namespace_names() -> [&'static str; 8] {
     ["cgroup", "ipc", "mount", "network", "pid", "time", "user", "uts"]

@@ -1,4 +1,6 @@
-//! Running hooks: state on standard input, a time limit, what they print kept for the error.
+//! Running OCI hooks.
+//!
+//! A hook gets the container's state on standard input. Its output is captured for the error.
 
 use std::io::{Read, Write};
 use std::os::fd::AsFd;
@@ -15,11 +17,12 @@ use crate::error::{Error, Result};
 /// The limit on the captured output of a hook, for each stream.
 const OUTPUT_LIMIT: usize = 64 * 1024;
 
-/// Runs the hooks of one list in order; the first that fails ends it.
+/// Runs the hooks of one list in order, and stops at the first failure.
 pub(crate) fn run_all(name: &'static str, hooks: &[Hook], state: &State) -> Result<()> {
     if hooks.is_empty() {
         return Ok(());
     }
+
     let json = serde_json::to_vec(state).expect("maps with string keys only");
     for (index, hook) in hooks.iter().enumerate() {
         run(hook, &json).map_err(|reason| Error::Hook { hook: name, index, reason })?;
@@ -27,7 +30,7 @@ pub(crate) fn run_all(name: &'static str, hooks: &[Hook], state: &State) -> Resu
     Ok(())
 }
 
-/// Runs every hook of a list, whatever becomes of the others, and gives what went wrong.
+/// Runs every hook of a list, even after a failure, and returns the errors.
 pub(crate) fn run_every(name: &'static str, hooks: &[Hook], state: &State) -> Vec<Error> {
     (0..hooks.len())
         .filter_map(|index| {
@@ -39,8 +42,10 @@ pub(crate) fn run_every(name: &'static str, hooks: &[Hook], state: &State) -> Ve
         .collect()
 }
 
+/// Runs one hook to its end or its timeout.
 fn run(hook: &Hook, state: &[u8]) -> Result<(), String> {
     let mut command = Command::new(&hook.path);
+    // As in `execv(3)`, `args` includes the program's own name.
     if let Some((arg0, rest)) = hook.args.split_first() {
         command.arg0(arg0).args(rest);
     }
@@ -50,6 +55,7 @@ fn run(hook: &Hook, state: &[u8]) -> Result<(), String> {
             command.env(name, value);
         }
     }
+
     let mut child = command
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
@@ -60,12 +66,13 @@ fn run(hook: &Hook, state: &[u8]) -> Result<(), String> {
         .timeout
         .and_then(|seconds| u64::try_from(seconds).ok())
         .map(|seconds| Instant::now() + Duration::from_secs(seconds));
-    let result = converse(&mut child, state, deadline);
+
+    let result = communicate(&mut child, state, deadline);
     match result {
         Ok((status, _)) if status.success() => Ok(()),
         Ok((status, output)) => Err(format!("{}: {}{output}", hook.path, describe(status))),
         Err(error) => {
-            // It may have ended by itself meanwhile; either way it is reaped.
+            // These fail only if the hook has already exited or been reaped.
             let _ = child.kill();
             let _ = child.wait();
             Err(format!("{}: {error}", hook.path))
@@ -73,11 +80,11 @@ fn run(hook: &Hook, state: &[u8]) -> Result<(), String> {
     }
 }
 
-/// Feeds the state and collects output until the hook ends.
+/// Writes the state to a hook and collects its output, until the hook exits.
 ///
-/// The end of the process counts, not that of its output: a hook may leave a process behind
-/// that keeps the pipes.
-fn converse(
+/// This waits for the process and not for end-of-file, because a hook may leave a daemon behind
+/// that holds the pipes open.
+fn communicate(
     child: &mut Child,
     mut state: &[u8],
     deadline: Option<Instant>,
@@ -86,6 +93,7 @@ fn converse(
     let pid = rustix::process::Pid::from_child(child);
     let process =
         rustix::process::pidfd_open(pid, rustix::process::PidfdFlags::empty()).map_err(text)?;
+
     let mut stdin = child.stdin.take();
     let mut outputs = [
         (child.stdout.take().map(|stream| Box::new(stream) as Box<dyn Output>), Vec::new()),
@@ -97,6 +105,7 @@ fn converse(
     for stream in outputs.iter().filter_map(|(stream, _)| stream.as_ref()) {
         rustix::io::ioctl_fionbio(stream.as_fd(), true).map_err(text)?;
     }
+
     loop {
         let left = match deadline {
             Some(deadline) => Some(
@@ -111,7 +120,9 @@ fn converse(
             fds.extend(stdin.as_ref().map(|fd| PollFd::new(fd, PollFlags::OUT)));
             for (stream, _) in &outputs {
                 fds.extend(
-                    stream.as_ref().map(|s| PollFd::from_borrowed_fd(s.as_fd(), PollFlags::IN)),
+                    stream
+                        .as_ref()
+                        .map(|pipe| PollFd::from_borrowed_fd(pipe.as_fd(), PollFlags::IN)),
                 );
             }
             let timeout = left.map(|left| {
@@ -123,6 +134,8 @@ fn converse(
             }
             !fds[0].revents().is_empty()
         };
+
+        // Write as much of the state as the pipe takes, and close it after the last byte.
         if let Some(pipe) = &mut stdin {
             match pipe.write(state) {
                 Ok(count) => state = &state[count..],
@@ -134,31 +147,34 @@ fn converse(
         if state.is_empty() {
             stdin = None;
         }
-        for (stream, kept) in &mut outputs {
-            drain(stream, kept);
+
+        for (stream, captured) in &mut outputs {
+            drain(stream, captured);
         }
+
         if ended {
             let status = child.wait().map_err(|error| error.to_string())?;
-            let words = |bytes: &[u8]| String::from_utf8_lossy(bytes).trim_end().to_owned();
+            let trimmed = |bytes: &[u8]| String::from_utf8_lossy(bytes).trim_end().to_owned();
             let output =
-                format!(", stdout: {}, stderr: {}", words(&outputs[0].1), words(&outputs[1].1));
+                format!(", stdout: {}, stderr: {}", trimmed(&outputs[0].1), trimmed(&outputs[1].1));
             return Ok((status, output));
         }
     }
 }
 
+/// A hook's standard output or standard error.
 trait Output: Read + AsFd {}
 impl<T: Read + AsFd> Output for T {}
 
-/// Reads what is there; what is above the limit is thrown away so that the hook never blocks.
-fn drain(stream: &mut Option<Box<dyn Output>>, kept: &mut Vec<u8>) {
+/// Reads the available output. Anything over the limit is discarded, so the hook never blocks.
+fn drain(stream: &mut Option<Box<dyn Output>>, captured: &mut Vec<u8>) {
     let mut buffer = [0; 4096];
     while let Some(pipe) = stream {
         match pipe.read(&mut buffer) {
             Ok(0) => *stream = None,
             Ok(count) => {
-                let room = OUTPUT_LIMIT.saturating_sub(kept.len());
-                kept.extend_from_slice(&buffer[..count.min(room)]);
+                let room = OUTPUT_LIMIT.saturating_sub(captured.len());
+                captured.extend_from_slice(&buffer[..count.min(room)]);
             }
             Err(error) if error.kind() == std::io::ErrorKind::Interrupted => {}
             Err(error) if error.kind() == std::io::ErrorKind::WouldBlock => return,

@@ -13,20 +13,19 @@
 //! ```
 //!
 //! [`Runtime::create`], [`Runtime::run`] and [`Container::exec`] clone the calling process and
-//! run Rust code in the child, so they refuse a caller with more than one thread. Everything
-//! else may be called from anywhere. The caller is the parent of the processes made and reaps
-//! them.
+//! run Rust code in the child, so they refuse a caller with more than one thread. Everything else
+//! may be called from anywhere. The caller is the parent of the new processes, and must reap them.
 //!
-//! What this crate does not know: command lines, images, networks, logs, restarts.
+//! This crate knows nothing of command lines, images, networks, logs or restarts.
 
 mod capabilities;
 mod channel;
 mod container;
-mod conversation;
 mod create;
 mod error;
 mod exec;
 mod features;
+mod handshake;
 mod hooks;
 pub mod host;
 mod init;

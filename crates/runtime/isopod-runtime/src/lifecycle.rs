@@ -14,16 +14,16 @@ use rustix::process::{Pid, PidfdFlags, Signal};
 
 use crate::channel::Channel;
 use crate::container::Container;
-use crate::conversation::{self, Listening};
 use crate::create::{START_SOCKET, start_address};
 use crate::error::{Error, Result};
+use crate::handshake::{self, SeccompListener};
 use crate::state::{self, State};
 use crate::{hooks, procfs};
 
 /// The timeout for a killed process to exit.
 const KILL_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The state as the specification has it.
+/// Converts the stored state to the OCI format (`runtime.md`, "State").
 pub(crate) fn oci_state(state: &State, status: Status, pid: i32) -> OciState {
     OciState {
         oci_version: state.oci_version.clone(),
@@ -35,10 +35,9 @@ pub(crate) fn oci_state(state: &State, status: Status, pid: i32) -> OciState {
     }
 }
 
-/// A descriptor of the init, if it is still the process that was made and has not ended.
+/// Returns a pidfd of the init process, or `None` if it has exited or its PID has been reused.
 ///
-/// The descriptor is opened before the start time is compared, so that what is then done with
-/// it meets that process and no other.
+/// The pidfd is opened before the start time is compared, so it cannot refer to a later process.
 pub(crate) fn live_init(state: &State) -> Result<Option<OwnedFd>> {
     let Some(pid) = Pid::from_raw(state.pid).filter(|_| state.pid > 0) else { return Ok(None) };
     let pidfd = match rustix::process::pidfd_open(pid, PidfdFlags::empty()) {
@@ -53,7 +52,7 @@ pub(crate) fn status(container: &Container) -> Result<Status> {
     Ok(status_and_init(container)?.0)
 }
 
-/// The status, with the init that it is about if there is one.
+/// Returns the container's status, and a pidfd of its init process if that is alive.
 pub(crate) fn status_and_init(container: &Container) -> Result<(Status, Option<OwnedFd>)> {
     let state = container.state();
     if state.pid == 0 || state.is_draft {
@@ -62,6 +61,8 @@ pub(crate) fn status_and_init(container: &Container) -> Result<(Status, Option<O
     let Some(init) = live_init(state)? else {
         return Ok((Status::Stopped, None));
     };
+
+    // The status is derived and never stored, so it cannot go stale.
     let status = if state.cgroup.is_some()
         && container.cgroup()?.freezer_state().is_ok_and(|state| state == FreezerState::Frozen)
     {
@@ -74,6 +75,7 @@ pub(crate) fn status_and_init(container: &Container) -> Result<(Status, Option<O
     Ok((status, Some(init)))
 }
 
+/// Lets a created container execute its program, and runs the `poststart` hooks.
 pub(crate) fn start(container: &Container) -> Result<()> {
     match status(container)? {
         Status::Created => {}
@@ -81,20 +83,22 @@ pub(crate) fn start(container: &Container) -> Result<()> {
         Status::Creating => return Err(not_running(container)),
         Status::Running | Status::Paused => return Err(Error::AlreadyRunning),
     }
+
     let state = container.state();
     let pidfd = live_init(state)?.ok_or(Error::Stopped)?;
     let channel = connect(container.directory())?;
-    match channel.go() {
+    match channel.proceed() {
         Ok(()) => {}
-        // Somebody else's start came first, or the process is gone.
+        // Another `start` came first, or the process has exited.
         Err(_) => return Err(not_waiting(container)),
     }
-    let listening = Listening {
+
+    let seccomp_listener = SeccompListener {
         seccomp: state.seccomp.as_ref(),
         pid: state.pid,
         state: oci_state(state, Status::Created, state.pid),
     };
-    match conversation::until_executed(&channel, &pidfd, &listening) {
+    match handshake::until_executed(&channel, &pidfd, &seccomp_listener) {
         Ok(()) => {}
         Err(Error::InitDied { how }) => {
             return Err(match status(container)? {
@@ -104,17 +108,22 @@ pub(crate) fn start(container: &Container) -> Result<()> {
         }
         Err(error) => return Err(error),
     }
+
+    // The container counts as running once the socket is gone.
     let socket = container.directory().join(START_SOCKET);
     std::fs::remove_file(&socket).map_err(Error::file("remove", socket))?;
+
     let running = oci_state(state, Status::Running, state.pid);
     if let Err(error) = hooks::run_all("poststart", &state.poststart, &running) {
-        // A container whose hooks failed must not run on.
+        // A failed hook stops the container (`runtime.md`, "Lifecycle"). The signal fails only if
+        // it has already exited.
         let _ = rustix::process::pidfd_send_signal(&pidfd, Signal::KILL);
         return Err(error);
     }
     Ok(())
 }
 
+/// Connects to a created container's start socket.
 fn connect(directory: &Path) -> Result<Channel> {
     let (_fd, address) = start_address(directory)?;
     let failed = || Error::file("connect to the start socket in", directory);
@@ -125,14 +134,16 @@ fn connect(directory: &Path) -> Result<Channel> {
         None,
     )
     .map_err(failed())?;
+
     match rustix::io::retry_on_intr(|| rustix::net::connect(&socket, &address)) {
         Ok(()) => Ok(Channel::over(socket)),
-        // Its process has been started or is gone.
+        // The process has already been started, or has exited.
         Err(Errno::CONNREFUSED | Errno::NOENT) => Err(Error::AlreadyRunning),
         Err(error) => Err(failed()(error)),
     }
 }
 
+/// Returns the error for a container that no longer waits for `start`.
 fn not_waiting(container: &Container) -> Error {
     match status(container) {
         Ok(Status::Stopped) => Error::Stopped,
@@ -145,23 +156,27 @@ fn not_running(container: &Container) -> Error {
     Error::NotRunning { id: container.id().to_owned() }
 }
 
+/// Sends a signal to the init process, or with `all` to every process in the cgroups.
 pub(crate) fn kill(container: &Container, signal: Signal, all: bool) -> Result<()> {
     let state = container.state();
     let init = live_init(state)?;
     let shares_pids = !state.namespaces.contains(&NamespaceKind::Pid);
-    // Without a namespace of its own the end of the init is not that of the others.
+
+    // The kernel kills the other processes with the init only if they have their own PID namespace.
     if (all || (shares_pids && signal == Signal::KILL))
-        && let Some(cgroup) = groups(container)?
+        && let Some(cgroup) = cgroups(container)?
     {
         if all && init.is_none() && cgroup.processes(true)?.is_empty() {
             return Err(not_running(container));
         }
         cgroup.kill_all(signal)?;
         if signal == Signal::KILL {
+            // On cgroup v1, a frozen process dies only once thawed. The cgroup may be gone already.
             let _ = cgroup.thaw();
         }
         return Ok(());
     }
+
     let Some(init) = init else { return Err(not_running(container)) };
     match rustix::process::pidfd_send_signal(&init, signal) {
         Ok(()) => {}
@@ -170,9 +185,10 @@ pub(crate) fn kill(container: &Container, signal: Signal, all: bool) -> Result<(
             return Err(Error::system(format!("send {signal:?} to process {}", state.pid))(error));
         }
     }
+
     if signal == Signal::KILL && state.cgroup.is_some() {
-        // A frozen process does not die before it is thawed. One that is not frozen, or whose
-        // group is gone with it, needs nothing.
+        // On cgroup v1, a frozen process dies only once it is thawed. Thawing fails if the cgroup
+        // has already gone with the process.
         let cgroup = container.cgroup()?;
         if cgroup.freezer_state().is_ok_and(|state| state != FreezerState::Thawed) {
             let _ = cgroup.thaw();
@@ -185,7 +201,7 @@ pub(crate) fn pause(container: &Container) -> Result<()> {
     match status(container)? {
         Status::Running | Status::Created => {
             let frozen = container.cgroup().and_then(|cgroup| Ok(cgroup.freeze()?));
-            // It may have ended before it was frozen, and its groups with it.
+            // If the container exited meanwhile, report that instead of the freezer's error.
             live_init(container.state())?.ok_or_else(|| not_running(container))?;
             frozen
         }
@@ -200,10 +216,12 @@ pub(crate) fn resume(container: &Container) -> Result<()> {
     }
 }
 
+/// Lists the container's processes, from its cgroups or else by their PID namespace.
 pub(crate) fn processes(container: &Container) -> Result<Vec<i32>> {
-    if let Some(cgroup) = groups(container)? {
+    if let Some(cgroup) = cgroups(container)? {
         return Ok(cgroup.processes(true)?);
     }
+
     let state = container.state();
     if live_init(state)?.is_none() {
         return Ok(Vec::new());
@@ -211,6 +229,7 @@ pub(crate) fn processes(container: &Container) -> Result<Vec<i32>> {
     if !state.namespaces.contains(&NamespaceKind::Pid) {
         return Ok(vec![state.pid]);
     }
+
     let namespace = |pid: i32| Some(rustix::fs::stat(format!("/proc/{pid}/ns/pid")).ok()?.st_ino);
     let own = namespace(state.pid);
     let all = std::fs::read_dir("/proc").map_err(Error::file("read", "/proc"))?.flatten();
@@ -218,45 +237,55 @@ pub(crate) fn processes(container: &Container) -> Result<Vec<i32>> {
     Ok(pids.filter(|pid| own.is_some() && namespace(*pid) == own).collect())
 }
 
-/// The container's control groups; without root's rights it may have none.
-fn groups(container: &Container) -> Result<Option<Manager>> {
-    let groups = container.state().cgroup.as_ref().map(|_| container.cgroup()).transpose()?;
-    Ok(groups.filter(Manager::exists))
+/// Returns the container's cgroups if they exist. A rootless container may have none.
+fn cgroups(container: &Container) -> Result<Option<Manager>> {
+    let cgroups = container.state().cgroup.as_ref().map(|_| container.cgroup()).transpose()?;
+    Ok(cgroups.filter(Manager::exists))
 }
 
-pub(crate) fn delete(container: Container, force: bool) -> Result<()> {
+/// Kills what still runs, removes the cgroups and the state, and runs the `poststop` hooks.
+///
+/// Returns a warning for each hook that failed.
+pub(crate) fn delete(container: Container, force: bool) -> Result<Vec<String>> {
     let state = container.state();
     let status = status(&container)?;
     let stopped = status == Status::Stopped || status == Status::Created;
     if !stopped && !force {
         return Err(Error::NotStopped { id: state.id.clone(), status });
     }
+
     if let Some(init) = live_init(state)? {
-        end(&container, &init)?;
+        kill_and_wait(&container, &init)?;
     }
+
     if state.cgroup.is_some() {
         let cgroup = container.cgroup()?;
         let shares_pids = !state.namespaces.contains(&NamespaceKind::Pid);
         if cgroup.exists() {
+            // These processes have not died with an init.
             if shares_pids || status == Status::Creating {
                 cgroup.kill_all(Signal::KILL)?;
             }
             cgroup.delete()?;
         }
     }
+
     state::remove(container.directory())?;
-    let gone = oci_state(state, Status::Stopped, 0);
-    // The specification has their failures logged at most, and there is nothing left to undo.
-    let _ = hooks::run_every("poststop", &state.poststop, &gone);
-    Ok(())
+
+    let stopped_state = oci_state(state, Status::Stopped, 0);
+    // A failed `poststop` hook is only a warning, and the others still run (`runtime.md`,
+    // "Lifecycle").
+    let failures = hooks::run_every("poststop", &state.poststop, &stopped_state);
+    Ok(failures.iter().map(Error::to_string).collect())
 }
 
-/// Kills the init and waits for its end, which needs no reaping.
-fn end(container: &Container, init: &OwnedFd) -> Result<()> {
+/// Kills the init process and waits for it to exit. A pidfd shows that even to a non-parent.
+fn kill_and_wait(container: &Container, init: &OwnedFd) -> Result<()> {
     match kill(container, Signal::KILL, false) {
         Ok(()) | Err(Error::NotRunning { .. }) => {}
         Err(error) => return Err(error),
     }
+
     let deadline = Instant::now() + KILL_TIMEOUT;
     loop {
         let left = deadline.saturating_duration_since(Instant::now());
@@ -275,7 +304,7 @@ fn end(container: &Container, init: &OwnedFd) -> Result<()> {
     }
 }
 
-/// Removes a directory in which `create` was cut before it wrote a state.
+/// Removes the directory of a `create` that crashed before it wrote a state.
 pub(crate) fn delete_remains(directory: &Path) -> Result<bool> {
     match File::open(directory) {
         Ok(_) => state::remove(directory).map(|()| true),

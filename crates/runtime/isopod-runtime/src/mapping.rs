@@ -1,4 +1,5 @@
-//! Id mappings of user namespaces: checked, and written directly or by the set-uid helpers.
+//! The ID maps of user namespaces: validating them, and writing them directly or through
+//! `newuidmap(1)`.
 
 use std::os::fd::OwnedFd;
 use std::process::Command;
@@ -7,8 +8,8 @@ use isopod_oci::runtime::IdMapping;
 use isopod_sys::clone::{self, Side};
 use rustix::fs::{Mode, OFlags};
 
-use crate::conversation::Child;
 use crate::error::{Error, Result};
+use crate::handshake::Child;
 use crate::procfs::ProcFs;
 
 /// The kind of IDs.
@@ -34,23 +35,26 @@ impl Ids {
     }
 }
 
-/// Maps the ids of the user namespace that process `pid` is in.
+/// Writes the ID maps of the user namespace of process `pid`.
 ///
-/// With root's rights the maps are written directly. Otherwise one range of size one that
-/// stands for the caller may be written directly (at the price of `setgroups(2)`), and all else
-/// is asked of `newuidmap` and `newgidmap`, which consult `/etc/subuid` and `/etc/subgid`.
+/// Root writes them directly. Other users may write only a map of their own single ID
+/// (`user_namespaces(7)`). Larger maps go through `newuidmap` and `newgidmap`, which check them
+/// against `/etc/subuid` and `/etc/subgid`.
 pub(crate) fn write(proc: &ProcFs, pid: i32, uids: &[IdMapping], gids: &[IdMapping]) -> Result<()> {
     let privileged = rustix::process::geteuid().is_root();
     let uid = rustix::process::geteuid().as_raw();
     let gid = rustix::process::getegid().as_raw();
+
     if privileged || is_own(uids, uid) {
         proc.write(&format!("{pid}/uid_map"), lines(uids).as_bytes())?;
     } else {
         ask_helper(Ids::User, pid, uids)?;
     }
+
     if privileged {
         proc.write(&format!("{pid}/gid_map"), lines(gids).as_bytes())
     } else if is_own(gids, gid) {
+        // The kernel requires this first, so that nobody can drop a group that denies access.
         proc.write(&format!("{pid}/setgroups"), b"deny")?;
         proc.write(&format!("{pid}/gid_map"), lines(gids).as_bytes())
     } else {
@@ -58,17 +62,18 @@ pub(crate) fn write(proc: &ProcFs, pid: i32, uids: &[IdMapping], gids: &[IdMappi
     }
 }
 
-/// A user namespace with these mappings, held by nothing but the descriptor.
+/// Creates a user namespace with these maps, which only the returned descriptor keeps alive.
 ///
 /// Clones the calling process, which must have one thread.
 pub fn user_namespace(uids: &[IdMapping], gids: &[IdMapping]) -> Result<OwnedFd> {
     const WHAT: &str = "make a user namespace";
     let (parked, release) =
         rustix::pipe::pipe_with(rustix::pipe::PipeFlags::CLOEXEC).map_err(Error::system(WHAT))?;
+
     match clone::clone(clone::NEW_USER, None).map_err(Error::system(WHAT))? {
         Side::Child(_guard) => {
             drop(release);
-            // Until the parent is done or gone.
+            // Block until the parent kills this process or dies. The result does not matter.
             let _ = rustix::io::read(&parked, &mut [0]);
             clone::exit_now(0)
         }
@@ -82,11 +87,12 @@ pub fn user_namespace(uids: &[IdMapping], gids: &[IdMapping]) -> Result<OwnedFd>
     }
 }
 
-/// Whether the mapping is the one that the kernel lets anybody write.
+/// Returns whether `mappings` covers only the caller's own `id`, which needs no privilege.
 pub(crate) fn is_own(mappings: &[IdMapping], id: u32) -> bool {
     matches!(mappings, [one] if one.size == 1 && one.host_id == id)
 }
 
+/// Formats mappings as the lines of a `uid_map` or `gid_map`.
 fn lines(mappings: &[IdMapping]) -> String {
     mappings
         .iter()
@@ -100,6 +106,7 @@ fn ask_helper(ids: Ids, pid: i32, mappings: &[IdMapping]) -> Result<()> {
     for map in mappings {
         command.args([map.container_id, map.host_id, map.size].map(|number| number.to_string()));
     }
+
     let output = command.output().map_err(|error| {
         Error::unsupported(
             format!("linux.{}", if ids == Ids::User { "uidMappings" } else { "gidMappings" }),
@@ -109,13 +116,14 @@ fn ask_helper(ids: Ids, pid: i32, mappings: &[IdMapping]) -> Result<()> {
     if output.status.success() {
         return Ok(());
     }
+
     Err(Error::System {
         what: format!("{} for {}", ids.helper(), ids.file()),
         source: std::io::Error::other(String::from_utf8_lossy(&output.stderr).trim().to_owned()),
     })
 }
 
-/// Checks ranges: not empty, within 32 bits, none overlapping another on either side.
+/// Checks that each range is non-empty, fits in 32 bits and overlaps no other on either side.
 pub(crate) fn check(field: &str, mappings: &[IdMapping]) -> Result<()> {
     let end = |start: u32, size: u32| u64::from(start) + u64::from(size);
     for (index, map) in mappings.iter().enumerate() {
@@ -126,6 +134,7 @@ pub(crate) fn check(field: &str, mappings: &[IdMapping]) -> Result<()> {
         if end(map.container_id, map.size) > 1 << 32 || end(map.host_id, map.size) > 1 << 32 {
             return Err(Error::config(at(), "the range reaches beyond 32 bits"));
         }
+
         for other in &mappings[..index] {
             let overlap = |a: u32, b: u32| {
                 u64::from(a) < end(b, other.size) && u64::from(b) < end(a, map.size)

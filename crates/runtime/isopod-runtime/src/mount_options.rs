@@ -1,27 +1,55 @@
-//! Mount options: which are attributes, which propagation, which go to the file system.
+//! Sorting mount options into attributes, propagation and file system data.
+
+use std::io;
+use std::os::fd::BorrowedFd;
 
 use isopod_sys::mount_attr::{
     ATIME, MountAttr, NOATIME, NODEV, NODIRATIME, NOEXEC, NOSUID, NOSYMFOLLOW, PRIVATE, RDONLY,
-    SHARED, SLAVE, STRICTATIME, UNBINDABLE,
+    SHARED, SLAVE, STRICTATIME, UNBINDABLE, mount_setattr,
 };
+
+/// The mounts to which an option applies.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Scope {
+    /// Only the mount itself, as with `bind`.
+    Single,
+    /// The mount and all below it, as with `rbind`.
+    Recursive,
+}
+
+/// A propagation option, such as `rslave` (`mount_namespaces(7)`).
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Propagation {
+    /// `MS_PRIVATE`, `MS_SHARED`, `MS_SLAVE` or `MS_UNBINDABLE`.
+    pub(crate) kind: u64,
+    pub(crate) recursive: bool,
+}
+
+impl Propagation {
+    /// Sets this propagation on a mount.
+    pub(crate) fn apply(self, mount: BorrowedFd<'_>) -> io::Result<()> {
+        let attr = MountAttr { propagation: self.kind, ..MountAttr::default() };
+        mount_setattr(mount, c"", self.recursive, &attr, None)
+    }
+}
 
 /// The options of one mount, sorted by what they act on.
 #[derive(Debug, Default, Clone, PartialEq, Eq)]
 pub(crate) struct MountOptions {
-    /// `bind` (false) or `rbind` (true).
-    pub(crate) bind: Option<bool>,
+    /// `bind` or `rbind`.
+    pub(crate) bind: Option<Scope>,
     /// Changes an existing mount instead of making one.
     pub(crate) remount: bool,
     /// Attributes of the mount itself.
     pub(crate) attr: MountAttr,
     /// Attributes of the mount and all below it.
     pub(crate) recursive_attr: MountAttr,
-    /// Propagations to set in order: kind and whether recursive.
-    pub(crate) propagation: Vec<(u64, bool)>,
+    /// The propagation changes, in order.
+    pub(crate) propagation: Vec<Propagation>,
     /// Copies what lies under the mount point into the new file system.
     pub(crate) copy_up: bool,
-    /// `idmap` (false) or `ridmap` (true).
-    pub(crate) idmap: Option<bool>,
+    /// `idmap` or `ridmap`.
+    pub(crate) idmap: Option<Scope>,
     /// Options for the file system: key, and value if there is one.
     pub(crate) data: Vec<(String, Option<String>)>,
 }
@@ -31,11 +59,11 @@ pub(crate) struct MountOptions {
 enum Effect {
     Set(u64),
     Clear(u64),
-    /// One of the exclusive ways to keep access times.
+    /// Selects one of the mutually exclusive access time modes.
     Atime(u64),
 }
 
-/// Words about attributes; each also exists with an `r` before it, for the whole tree.
+/// The options that change attributes. With the prefix `r`, each applies to the whole tree.
 const ATTRIBUTES: [(&str, Effect); 18] = [
     ("ro", Effect::Set(RDONLY)),
     ("rw", Effect::Clear(RDONLY)),
@@ -60,8 +88,8 @@ const ATTRIBUTES: [(&str, Effect); 18] = [
 const PROPAGATION: [(&str, u64); 4] =
     [("private", PRIVATE), ("shared", SHARED), ("slave", SLAVE), ("unbindable", UNBINDABLE)];
 
-/// Words that file systems take as flags of the super block, and those that undo them (which
-/// are what a new super block has anyway, so nothing is passed on).
+/// The superblock flags, each with the option that undoes it. The latter are the defaults, so they
+/// are not passed to the kernel.
 const SUPER_BLOCK: [(&str, &str); 5] = [
     ("sync", "async"),
     ("dirsync", ""),
@@ -70,18 +98,20 @@ const SUPER_BLOCK: [(&str, &str); 5] = [
     ("iversion", "noiversion"),
 ];
 
-/// Words without meaning for a container's mounts.
+/// The options that have no effect on a container's mounts.
 const IGNORED: [&str; 3] = ["defaults", "silent", "loud"];
 
-/// The kind that a word such as `rslave` names, and whether it is recursive.
-pub(crate) fn propagation(word: &str) -> Option<(u64, bool)> {
-    let named = |word: &str| PROPAGATION.iter().find(|(name, _)| *name == word).map(|(_, p)| *p);
-    named(word)
-        .map(|kind| (kind, false))
-        .or_else(|| word.strip_prefix('r').and_then(named).map(|kind| (kind, true)))
+/// Parses a propagation option, such as `rslave`.
+pub(crate) fn propagation(word: &str) -> Option<Propagation> {
+    let named = |word: &str, recursive| {
+        let &(_, kind) = PROPAGATION.iter().find(|(name, _)| *name == word)?;
+        Some(Propagation { kind, recursive })
+    };
+    named(word, false).or_else(|| named(word.strip_prefix('r')?, true))
 }
 
 impl MountOptions {
+    /// Parses a mount's options. Of two that conflict, the later one wins.
     pub(crate) fn parse(words: &[String]) -> Self {
         let mut options = Self::default();
         for word in words {
@@ -91,17 +121,20 @@ impl MountOptions {
     }
 
     fn take(&mut self, word: &str) {
-        let attribute =
-            |word: &str| ATTRIBUTES.iter().find(|(name, _)| *name == word).map(|(_, e)| *e);
+        let attribute = |word: &str| {
+            ATTRIBUTES.iter().find(|(name, _)| *name == word).map(|(_, effect)| *effect)
+        };
+
         match word {
-            "bind" => self.bind = Some(self.bind.unwrap_or(false)),
-            "rbind" => self.bind = Some(true),
+            "bind" => self.bind = Some(self.bind.unwrap_or(Scope::Single)),
+            "rbind" => self.bind = Some(Scope::Recursive),
             "remount" => self.remount = true,
             "tmpcopyup" => self.copy_up = true,
-            "idmap" => self.idmap = Some(false),
-            "ridmap" => self.idmap = Some(true),
+            "idmap" => self.idmap = Some(Scope::Single),
+            "ridmap" => self.idmap = Some(Scope::Recursive),
             _ if IGNORED.contains(&word) => {}
             _ => {
+                // Whole names come first: `ro` and `relatime` are not recursive options.
                 if let Some(effect) = attribute(word) {
                     apply(&mut self.attr, effect);
                 } else if let Some(kind) = propagation(word) {
@@ -117,7 +150,8 @@ impl MountOptions {
         }
     }
 
-    /// One element may hold several options separated by commas, as fstab has them.
+    /// Adds file system data. One element may hold several options separated by commas, as in
+    /// fstab.
     fn take_data(&mut self, word: &str) {
         for option in split_unquoted(word) {
             if option.is_empty() {
@@ -130,7 +164,7 @@ impl MountOptions {
         }
     }
 
-    /// Whether the mount is to be read-only by either kind of attribute.
+    /// Returns whether the mount is read-only, by `ro` or by `rro`.
     pub(crate) fn is_readonly(&self) -> bool {
         (self.attr.set | self.recursive_attr.set) & RDONLY != 0
     }
@@ -147,6 +181,7 @@ fn apply(attr: &mut MountAttr, effect: Effect) {
             attr.clear |= bit;
         }
         Effect::Atime(value) => {
+            // `mount_setattr(2)` changes the mode only if the whole field is cleared.
             attr.set = attr.set & !ATIME | value;
             attr.clear |= ATIME;
         }
@@ -175,13 +210,14 @@ fn split_unquoted(text: &str) -> Vec<&str> {
     parts
 }
 
-/// Every word with a meaning of its own, for `features`.
+/// Returns every option that the runtime interprets, for `features`.
 pub(crate) fn names() -> Vec<String> {
     let mut names: Vec<String> = ["bind", "rbind", "remount", "tmpcopyup", "idmap", "ridmap"]
         .into_iter()
         .chain(IGNORED)
         .map(str::to_owned)
         .collect();
+
     for name in ATTRIBUTES.iter().map(|(name, _)| *name).chain(PROPAGATION.map(|(name, _)| name)) {
         names.push(name.to_owned());
         names.push(format!("r{name}"));
@@ -192,6 +228,7 @@ pub(crate) fn names() -> Vec<String> {
             names.push(off.to_owned());
         }
     }
+
     names.sort_unstable();
     names.dedup();
     names
@@ -208,10 +245,10 @@ mod tests {
     #[test]
     fn words_are_sorted() {
         let options = parse("rbind ro nosuid rnoexec rslave mode=755 size=64k,nr_inodes=5");
-        assert_eq!(options.bind, Some(true));
+        assert_eq!(options.bind, Some(Scope::Recursive));
         assert_eq!(options.attr.set, RDONLY | NOSUID);
         assert_eq!(options.recursive_attr.set, NOEXEC);
-        assert_eq!(options.propagation, [(SLAVE, true)]);
+        assert_eq!(options.propagation, [Propagation { kind: SLAVE, recursive: true }]);
         let keys: Vec<&str> = options.data.iter().map(|(key, _)| key.as_str()).collect();
         assert_eq!(keys, ["mode", "size", "nr_inodes"]);
     }
@@ -230,7 +267,7 @@ mod tests {
         assert_eq!(options.attr.clear, ATIME | RDONLY);
         assert_eq!(options.recursive_attr.clear, ATIME);
         assert_eq!(options.recursive_attr.set, RDONLY);
-        assert_eq!(options.propagation, [(PRIVATE, true)]);
+        assert_eq!(options.propagation, [Propagation { kind: PRIVATE, recursive: true }]);
         assert!(options.data.is_empty());
     }
 

@@ -1,4 +1,4 @@
-//! Mounts outside of containers, with options that mean what they mean in a configuration.
+//! Mounts outside containers, with the same options as in an OCI configuration.
 
 use std::io;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
@@ -10,7 +10,7 @@ use rustix::fs::FileType;
 
 use crate::error::{Error, Result};
 use crate::init::attach;
-use crate::mount_options::MountOptions;
+use crate::mount_options::{MountOptions, Scope};
 use crate::resolve;
 
 /// Mounts a file system of type `kind` on the directory `target`; `options` are fstab's.
@@ -21,8 +21,9 @@ pub fn mount(kind: &str, source: &str, options: &[String], target: &Path) -> io:
         let data = attach::joined(&data)?;
         Ok(rustix::mount::mount(source, target, kind, flags, data.as_c_str())?)
     };
+
     match in_one_call() {
-        // This way takes no long values, but commas in them, and it says which option is wrong.
+        // The new mount API accepts commas in values, and says which option is wrong.
         Err(error) if error.kind() == io::ErrorKind::InvalidInput => {
             let tree = attach::new_file_system(kind, Some(source), &data, attr.set)?;
             attach::attach(tree.as_fd(), std::fs::File::open(target)?.as_fd())
@@ -31,15 +32,17 @@ pub fn mount(kind: &str, source: &str, options: &[String], target: &Path) -> io:
     }
 }
 
-/// A bind mount of a configuration, detached: of its source, or of `prepared`. Whatever it says of
-/// propagation, nothing that is mounted in it reaches the original.
+/// Returns a detached bind mount of the mount's source, or of `prepared`.
+///
+/// It is always private, so nothing that is mounted in it reaches the original.
 pub fn open_bind(mount: &Mount, prepared: Option<OwnedFd>) -> Result<OwnedFd> {
     let options = MountOptions::parse(&mount.options);
     let source = Path::new(mount.source.as_deref().unwrap_or_default());
     let tree = match prepared {
         Some(tree) => tree,
-        None => attach::open_tree(source, options.bind == Some(true))?,
+        None => attach::open_tree(source, options.bind == Some(Scope::Recursive))?,
     };
+
     let private = MountAttr { propagation: PRIVATE, ..MountAttr::default() };
     mount_setattr(tree.as_fd(), c"", true, &private, None)
         .and_then(|()| attach::set_attributes(tree.as_fd(), &options))
@@ -47,8 +50,7 @@ pub fn open_bind(mount: &Mount, prepared: Option<OwnedFd>) -> Result<OwnedFd> {
     Ok(tree)
 }
 
-/// Attaches a detached mount at a path below `root`, which no link leads out of. A mount point
-/// that is missing is made.
+/// Attaches a detached mount at `path`, which is resolved inside `root` and created if missing.
 pub fn attach_below(root: BorrowedFd<'_>, path: &str, tree: BorrowedFd<'_>) -> Result<()> {
     let target = resolve::file_type(tree).and_then(|kind| match kind {
         FileType::Directory => resolve::make_directory(root, path),

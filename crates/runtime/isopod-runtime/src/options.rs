@@ -40,8 +40,8 @@ pub enum Stdio {
     Terminal {
         /// The socket to which the master end is sent, as with `--console-socket`.
         console_socket: Option<OwnedFd>,
-        /// Whether line feeds pass as they are, instead of after a carriage return each: for a
-        /// caller that copies the output to a raw terminal, or into a file.
+        /// Whether to clear `ONLCR`, so that line feeds get no carriage return. This is for a
+        /// caller that copies the output to a raw terminal or a file.
         raw_output: bool,
     },
 }
@@ -57,8 +57,8 @@ pub struct CreateOptions {
     /// the root file system. It is attached to `root.path` in the container's own mount
     /// namespace only, so that it never exists on the host.
     pub rootfs_mount: Option<OwnedFd>,
-    /// Detached mounts that take the place of what a bind mount names as its source, by the
-    /// mount's destination: for sources that the container's process could not reach.
+    /// Detached mounts that replace the sources of bind mounts, by destination. This is for sources
+    /// that the container's process cannot reach.
     pub prepared_mounts: Vec<(String, OwnedFd)>,
     /// File that the init's process id is written to.
     pub pid_file: Option<PathBuf>,
@@ -73,13 +73,13 @@ pub struct CreateOptions {
 }
 
 impl CreateOptions {
-    /// Options for a bundle directory, everything else as it is by default.
+    /// Returns the default options for a bundle directory.
     #[must_use]
     pub fn bundle(bundle: impl Into<PathBuf>) -> Self {
         Self::new(Config::Bundle(bundle.into()))
     }
 
-    /// Options for a parsed configuration, everything else as it is by default.
+    /// Returns the default options for a parsed configuration.
     #[must_use]
     pub fn parsed(spec: Spec, bundle: impl Into<PathBuf>) -> Self {
         Self::new(Config::Parsed { spec: Box::new(spec), bundle: bundle.into() })
@@ -100,12 +100,12 @@ impl CreateOptions {
     }
 }
 
-/// A container that was made.
+/// A newly created container.
 #[derive(Debug)]
 pub struct Created {
-    /// Process id of its init, a child of the caller.
+    /// The PID of its init process, which is a child of the caller.
     pub pid: i32,
-    /// The same process as a descriptor.
+    /// A pidfd of that process.
     pub pidfd: OwnedFd,
     /// Master end of the terminal, unless it was sent elsewhere.
     pub terminal: Option<OwnedFd>,
@@ -129,12 +129,12 @@ pub struct ExecOptions {
     pub preserve_fds: u32,
     /// Goes ahead although the container is paused (the process runs once it is resumed).
     pub ignore_paused: bool,
-    /// Groups below the container's own that the process joins.
+    /// The sub-cgroups of the container that the process joins.
     pub sub_groups: Vec<SubGroup>,
 }
 
 impl ExecOptions {
-    /// Options for a process, everything else as it is by default.
+    /// Returns the default options for a process.
     #[must_use]
     pub fn new(process: Process) -> Self {
         Self {
@@ -152,9 +152,9 @@ impl ExecOptions {
 /// A process that was started in a container.
 #[derive(Debug)]
 pub struct Exec {
-    /// Its process id, a child of the caller.
+    /// Its PID. The process is a child of the caller.
     pub pid: i32,
-    /// The same process as a descriptor.
+    /// A pidfd of the process.
     pub pidfd: OwnedFd,
     /// Master end of the terminal, unless it was sent elsewhere.
     pub terminal: Option<OwnedFd>,

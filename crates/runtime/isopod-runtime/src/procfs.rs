@@ -1,10 +1,10 @@
-//! Reading and writing `/proc` files that really are those.
+//! Verified access to `/proc`.
 //!
-//! Whoever controls a path can put a link or another file system in the place of
-//! `/proc/self/attr/exec` or of a kernel parameter, so that a write meant as a protection goes
-//! nowhere or does harm (CVE-2019-16884, CVE-2019-19921, CVE-2025-52881). So the root of procfs
-//! is opened and recognised once, before the container's files are in reach, and every access
-//! goes through that descriptor without crossing into another mount.
+//! An attacker who controls a path can put a symlink or another file system in place of
+//! `/proc/self/attr/exec` or a sysctl. A write that should confine the container then has no
+//! effect, or does harm (CVE-2019-16884, CVE-2019-19921, CVE-2025-52881). So the root of procfs is
+//! opened and verified once, before the container's files are in reach, and every write goes
+//! through that descriptor without crossing a mount.
 
 use std::io;
 use std::os::fd::{AsFd, OwnedFd};
@@ -16,10 +16,10 @@ use crate::error::{Error, Result};
 
 /// `PROC_SUPER_MAGIC`.
 pub(crate) const MAGIC: i64 = 0x9fa0;
-/// Inode number of the root of every procfs.
+/// `PROC_ROOT_INO`, the inode number of the root of every procfs.
 const ROOT_INODE: u64 = 1;
 
-/// A procfs known to be one.
+/// The verified root of a procfs.
 #[derive(Debug)]
 pub(crate) struct ProcFs(OwnedFd);
 
@@ -32,10 +32,10 @@ impl ProcFs {
             Mode::empty(),
         )
         .map_err(Error::file("open", "/proc"))?;
-        Self::recognise(root)
+        Self::verify(root)
     }
 
-    /// Mounts a procfs of the calling process's namespaces that nobody else can reach.
+    /// Mounts a new, detached procfs, which no other process can reach.
     fn private() -> io::Result<Self> {
         let context = rustix::mount::fsopen(c"proc", FsOpenFlags::FSOPEN_CLOEXEC)?;
         rustix::mount::fsconfig_create(&context)?;
@@ -49,13 +49,15 @@ impl ProcFs {
         Ok(Self(root))
     }
 
-    fn recognise(root: OwnedFd) -> Result<Self> {
+    fn verify(root: OwnedFd) -> Result<Self> {
         let unsafe_proc =
             |reason: &str| Error::Unsafe { what: "/proc".into(), reason: reason.into() };
+
         let magic = rustix::fs::fstatfs(&root).map_err(Error::file("stat", "/proc"))?.f_type;
         if magic != MAGIC {
             return Err(unsafe_proc("it is not a procfs"));
         }
+
         let inode = rustix::fs::fstat(&root).map_err(Error::file("stat", "/proc"))?.st_ino;
         if inode != ROOT_INODE {
             return Err(unsafe_proc("it is not the root of a procfs"));
@@ -73,15 +75,16 @@ impl ProcFs {
         )?)
     }
 
-    /// Writes a file given by its path below `/proc`, in one call.
+    /// Writes a file below `/proc`. Such files need their whole value in one `write(2)`.
     pub(crate) fn write(&self, path: &str, value: &[u8]) -> Result<()> {
         let file = match self.open_file(path, OFlags::WRONLY) {
-            // Something is mounted over it, as in a container that we run in ourselves.
+            // A mount covers the file, as when the runtime itself runs in a container.
             Err(error) if is_covered(&error) => Self::private()
                 .and_then(|private| private.open_file(path, OFlags::WRONLY))
                 .map_err(|_| error),
             other => other,
         };
+
         let full = || format!("/proc/{path}");
         let file = file.map_err(Error::file("open", full()))?;
         let written = rustix::io::write(&file, value).map_err(Error::file("write", full()))?;
@@ -110,7 +113,7 @@ fn is_covered(error: &io::Error) -> bool {
         .any(|errno| error.raw_os_error() == Some(errno.raw_os_error()))
 }
 
-/// Start time of a process in clock ticks since boot; `None` when there is none of that id.
+/// Returns a process's start time in clock ticks since boot, or `None` if it has exited.
 pub(crate) fn start_time(pid: i32) -> Result<Option<u64>> {
     Ok(stat(pid)?.and_then(|stat| (stat.state != 'Z' && stat.state != 'X').then_some(stat.start)))
 }
@@ -125,8 +128,9 @@ fn stat(pid: i32) -> Result<Option<Stat>> {
     if pid <= 0 {
         return Ok(None);
     }
+
     let path = format!("/proc/{pid}/stat");
-    // The file says that it is empty, so a reader without a guess would begin with a few bytes.
+    // procfs reports a size of zero, so without a capacity the first reads would be tiny.
     let mut text = String::with_capacity(1024);
     let read = std::fs::File::open(&path)
         .and_then(|mut file| io::Read::read_to_string(&mut file, &mut text));
@@ -140,6 +144,7 @@ fn stat(pid: i32) -> Result<Option<Stat>> {
         }
         Err(error) => return Err(Error::file("read", path)(error)),
     }
+
     parse_stat(&text).map(Some).ok_or_else(|| Error::Unsafe {
         what: path,
         reason: "it does not look like a procfs file".into(),

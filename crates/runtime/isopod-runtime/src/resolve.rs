@@ -10,8 +10,8 @@ use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use rustix::fs::{FileType, Mode, OFlags, ResolveFlags};
 use rustix::io::Errno;
 
-/// The maximum number of dangling links that are followed to create their targets.
-const LINKS: usize = 16;
+/// The most dangling symlinks that are followed to create their targets.
+const SYMLINKS_MAX: usize = 16;
 /// Permissions of directories made for mount points.
 const DIRECTORY_MODE: u32 = 0o755;
 /// Permissions of files made for mount points.
@@ -36,7 +36,7 @@ pub(crate) fn handle(root: BorrowedFd<'_>, path: &str) -> io::Result<OwnedFd> {
     open(root, path, OFlags::PATH, ResolveFlags::empty())
 }
 
-/// Opens the directory `path` below `root` as a handle; nothing if it is not there.
+/// Opens the directory `path` below `root` as a handle, or returns `None` if it is missing.
 pub(crate) fn directory(root: BorrowedFd<'_>, path: &str) -> io::Result<Option<OwnedFd>> {
     match open(root, path, OFlags::PATH | OFlags::DIRECTORY, ResolveFlags::empty()) {
         Ok(directory) => Ok(Some(directory)),
@@ -45,7 +45,7 @@ pub(crate) fn directory(root: BorrowedFd<'_>, path: &str) -> io::Result<Option<O
     }
 }
 
-/// Opens the directory `path` below `root` as a handle; what is missing of it is made.
+/// Opens the directory `path` below `root` as a handle, creating it and its parents if needed.
 pub(crate) fn make_directory(root: BorrowedFd<'_>, path: &str) -> io::Result<OwnedFd> {
     let directory =
         |path: &str| open(root, path, OFlags::PATH | OFlags::DIRECTORY, ResolveFlags::empty());
@@ -53,25 +53,28 @@ pub(crate) fn make_directory(root: BorrowedFd<'_>, path: &str) -> io::Result<Own
         Err(error) if error.raw_os_error() == Some(Errno::NOENT.raw_os_error()) => {}
         result => return result,
     }
+
+    // If the fast path fails for any reason, the walk either succeeds or reports the error.
     match make_last(root, path) {
         Ok(Some(made)) => Ok(made),
-        _ => walk(root, path, LINKS),
+        _ => walk(root, path, SYMLINKS_MAX),
     }
 }
 
-/// As is most often the case, only the last name is missing; nothing if more is.
+/// Creates only the last component of `path`, which is usually all that is missing.
 fn make_last(root: BorrowedFd<'_>, path: &str) -> io::Result<Option<OwnedFd>> {
     let Some((parent, name)) = path.trim_end_matches('/').rsplit_once('/') else { return Ok(None) };
     if matches!(name, "" | "." | "..") {
         return Ok(None);
     }
+
     let flags = OFlags::PATH | OFlags::DIRECTORY;
     let parent = open(root, parent, flags, ResolveFlags::empty())?;
     rustix::fs::mkdirat(&parent, name, Mode::from_raw_mode(DIRECTORY_MODE))?;
     open(parent.as_fd(), name, flags | OFlags::NOFOLLOW, ResolveFlags::NO_SYMLINKS).map(Some)
 }
 
-/// Makes a directory name by name, each below the descriptor of the one before.
+/// Creates a directory component by component, each through its parent's descriptor.
 fn walk(root: BorrowedFd<'_>, path: &str, links: usize) -> io::Result<OwnedFd> {
     let mut prefix = String::new();
     let mut current = handle(root, "")?;
@@ -80,12 +83,13 @@ fn walk(root: BorrowedFd<'_>, path: &str, links: usize) -> io::Result<OwnedFd> {
         let parent = prefix.clone();
         prefix.push('/');
         prefix.push_str(name);
+
         let flags = OFlags::PATH | OFlags::DIRECTORY;
         current = match open(root, &prefix, flags, ResolveFlags::empty()) {
             Err(error) if error.raw_os_error() == Some(Errno::NOENT.raw_os_error()) => {
                 match rustix::fs::mkdirat(&current, name, Mode::from_raw_mode(DIRECTORY_MODE)) {
                     Ok(()) => open(root, &prefix, flags, ResolveFlags::empty())?,
-                    // Made by somebody else meanwhile, or a link to what does not exist yet.
+                    // Another process created it meanwhile, or it is a dangling symlink.
                     Err(Errno::EXIST) => {
                         let Some(target) = link_target(current.as_fd(), &parent, name)? else {
                             current = open(root, &prefix, flags, ResolveFlags::empty())?;
@@ -106,7 +110,7 @@ fn walk(root: BorrowedFd<'_>, path: &str, links: usize) -> io::Result<OwnedFd> {
     Ok(current)
 }
 
-/// The path, seen from the root, that a link leads to; `None` for what is no link.
+/// Returns a symlink's target as a path from the root, or `None` if `name` is not a symlink.
 fn link_target(directory: BorrowedFd<'_>, parent: &str, name: &str) -> io::Result<Option<String>> {
     let target = match rustix::fs::readlinkat(directory, name, Vec::new()) {
         Ok(target) => target.into_string().map_err(|_| Errno::ILSEQ)?,
@@ -116,14 +120,15 @@ fn link_target(directory: BorrowedFd<'_>, parent: &str, name: &str) -> io::Resul
     Ok(Some(if target.starts_with('/') { target } else { format!("{parent}/{target}") }))
 }
 
-/// Opens the file `path` below `root` as a handle; made empty if missing, with its directories.
+/// Opens the file `path` below `root` as a handle, creating it and its parents if needed.
 pub(crate) fn make_file(root: BorrowedFd<'_>, path: &str) -> io::Result<OwnedFd> {
     let mut path = path.trim_end_matches('/').to_owned();
-    for _ in 0..=LINKS {
+    for _ in 0..=SYMLINKS_MAX {
         match handle(root, &path) {
             Err(error) if error.raw_os_error() == Some(Errno::NOENT.raw_os_error()) => {}
             result => return result,
         }
+
         let (parent, name) = path.rsplit_once('/').unwrap_or(("", &path));
         if matches!(name, "" | "." | "..") {
             return Err(Errno::ISDIR.into());
@@ -136,7 +141,7 @@ pub(crate) fn make_file(root: BorrowedFd<'_>, path: &str) -> io::Result<OwnedFd>
             flags | OFlags::WRONLY,
             Mode::from_raw_mode(FILE_MODE),
         ) {
-            // Opened again as a handle below.
+            // The next iteration opens it as a handle.
             Ok(_) => {}
             Err(Errno::EXIST) => {
                 if let Some(target) = link_target(directory.as_fd(), parent, name)? {

@@ -23,6 +23,8 @@ pub(crate) fn parse(
                 format!("soft limit {} is above the hard limit {}", limit.soft, limit.hard),
             ));
         }
+
+        // The largest value stands for `RLIM_INFINITY`.
         let value = |limit: u64| (limit != u64::MAX).then_some(limit);
         parsed.push((resource, Rlimit { current: value(limit.soft), maximum: value(limit.hard) }));
     }

@@ -1,5 +1,4 @@
-//! Filters: compiled once per profile, kept in each container's state, loaded, and their notify
-//! descriptors handed to the listener.
+//! Seccomp filters: compiling and caching them, and passing notify descriptors to a listener.
 //!
 //! A compiled program is kept as `<root>/.seccomp/<key>`, where the key is a digest over the
 //! profile, the architecture and this code's version. Layout of the file, little-endian:
@@ -10,7 +9,7 @@
 //! | 4 | flags for `seccomp(2)` |
 //! | 4 | 1 if a listener is wanted |
 //! | n × 8 | the program, in the machine's byte order |
-//! | 32 | SHA-256 over all before, as 64 hexadecimal digits' bytes |
+//! | 64 | the SHA-256 of all of the above, in hexadecimal |
 
 use std::hash::Hash;
 use std::os::fd::{AsFd, OwnedFd};
@@ -30,7 +29,7 @@ const HEADER: usize = 16;
 const TRAILER: usize = 64;
 /// Name of the cache's directory; no container's id begins with a dot.
 const CACHE: &str = ".seccomp";
-/// Most programs kept; the cache is emptied when it is full.
+/// The most programs in the cache. It is emptied when it is full.
 const CACHE_LIMIT: usize = 256;
 
 /// A program ready to be loaded.
@@ -48,18 +47,20 @@ impl Filter {
         bytes.extend_from_slice(&self.flags.to_le_bytes());
         bytes.extend_from_slice(&u32::from(self.wants_listener).to_le_bytes());
         bytes.extend_from_slice(&self.program);
+
         let digest = Digest::sha256(&bytes);
         bytes.extend_from_slice(digest.hex().as_bytes());
         bytes
     }
 
-    /// `None` for anything that was not written by [`Filter::encode`] as a whole.
+    /// Decodes a cache file. Returns `None` if it is truncated or corrupt.
     fn decode(bytes: &[u8]) -> Option<Self> {
         let body = bytes.len().checked_sub(TRAILER).filter(|body| *body >= HEADER)?;
         let (body, trailer) = bytes.split_at(body);
         if !body.starts_with(MAGIC) || Digest::sha256(body).hex().as_bytes() != trailer {
             return None;
         }
+
         let number = |at: usize| {
             body[at..at + 4].try_into().map(u32::from_le_bytes).expect("four bytes of the header")
         };
@@ -71,18 +72,19 @@ impl Filter {
     }
 }
 
-/// The filter of a profile, from the cache below `root` if it is there.
+/// Returns the compiled filter for a profile, from the cache below `root` if possible.
 ///
-/// System calls that this machine's architecture does not have are left aside without a word,
-/// since profiles are written for all architectures.
+/// System calls that this architecture lacks are skipped, because profiles cover all architectures.
 pub(crate) fn prepare(root: &Path, profile: &LinuxSeccomp) -> Result<Filter> {
     let native = Arch::native().ok_or_else(|| {
         Error::unsupported("linux.seccomp", "this machine's architecture is not known")
     })?;
+
     let path = root.join(CACHE).join(key(profile, native).hex());
     if let Some(filter) = std::fs::read(&path).ok().as_deref().and_then(Filter::decode) {
         return Ok(filter);
     }
+
     let program = isopod_seccomp::compile(profile, native).map_err(Error::Seccomp)?;
     let filter = Filter {
         program: program.as_bytes().to_vec(),
@@ -93,7 +95,7 @@ pub(crate) fn prepare(root: &Path, profile: &LinuxSeccomp) -> Result<Filter> {
     Ok(filter)
 }
 
-/// A cache that cannot be written costs time, nothing else.
+/// Adds a filter to the cache. Errors are dropped, because a miss only costs a compilation.
 fn store(path: &Path, filter: &Filter) {
     if let Some(parent) = path.parent() {
         let _ = std::fs::create_dir_all(parent);
@@ -108,14 +110,17 @@ fn make_room(directory: &Path) {
     let paths: Vec<_> = entries.flatten().map(|entry| entry.path()).collect();
     if paths.len() >= CACHE_LIMIT {
         for path in paths {
+            // Another runtime may be emptying the cache too.
             let _ = std::fs::remove_file(path);
         }
     }
 }
 
+/// Returns the cache key of a profile.
 fn key(profile: &LinuxSeccomp, native: Arch) -> Digest {
-    struct Feed(Hasher);
-    impl std::hash::Hasher for Feed {
+    /// Adapts SHA-256 to [`Hash`]. Its own `finish` is never used.
+    struct DigestHasher(Hasher);
+    impl std::hash::Hasher for DigestHasher {
         fn write(&mut self, bytes: &[u8]) {
             self.0.update(bytes);
         }
@@ -123,15 +128,16 @@ fn key(profile: &LinuxSeccomp, native: Arch) -> Digest {
             0
         }
     }
-    let mut feed = Feed(Hasher::new(Algorithm::Sha256));
+
+    let mut hasher = DigestHasher(Hasher::new(Algorithm::Sha256));
     // Another build may compile the same profile differently.
-    (isopod_base::version::current(), native.scmp_name()).hash(&mut feed);
-    profile.hash(&mut feed);
-    feed.0.finish()
+    (isopod_base::version::current(), native.scmp_name()).hash(&mut hasher);
+    profile.hash(&mut hasher);
+    hasher.0.finish()
 }
 
 /// Returns a filter's stored form, for processes that join later.
-pub(crate) fn keep(profile: &LinuxSeccomp, filter: &Filter) -> SeccompState {
+pub(crate) fn to_state(profile: &LinuxSeccomp, filter: &Filter) -> SeccompState {
     let (instructions, _) = filter.program.as_chunks();
     SeccompState {
         flags: filter.flags,
@@ -142,8 +148,8 @@ pub(crate) fn keep(profile: &LinuxSeccomp, filter: &Filter) -> SeccompState {
     }
 }
 
-/// The filter of a container's state; `None` if it is not there, as in an older state.
-pub(crate) fn kept(state: &SeccompState) -> Option<Filter> {
+/// Returns the filter in a container's state, or `None` if an older version stored none.
+pub(crate) fn from_state(state: &SeccompState) -> Option<Filter> {
     (!state.program.is_empty()).then(|| Filter {
         program: state.program.iter().flat_map(|instruction| instruction.to_ne_bytes()).collect(),
         flags: state.flags,
@@ -151,7 +157,7 @@ pub(crate) fn kept(state: &SeccompState) -> Option<Filter> {
     })
 }
 
-/// Sends a notify descriptor and the state of its process to the listener.
+/// Sends a notify descriptor to `listenerPath` (`config-linux.md`, "The Container Process State").
 pub(crate) fn send_listener(
     seccomp: &SeccompState,
     listener: &OwnedFd,
@@ -164,6 +170,7 @@ pub(crate) fn send_listener(
             "must be set for a profile with SCMP_ACT_NOTIFY",
         ));
     };
+
     let message = ContainerProcessState {
         oci_version: state.oci_version.clone(),
         fds: vec!["seccompFd".into()],
@@ -172,6 +179,7 @@ pub(crate) fn send_listener(
         state,
     };
     let bytes = serde_json::to_vec(&message).expect("maps with string keys only");
+
     let address = SocketAddrUnix::new(path.as_str()).map_err(Error::file("connect", path))?;
     let socket = rustix::net::socket_with(
         AddressFamily::UNIX,

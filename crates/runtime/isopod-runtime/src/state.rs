@@ -1,12 +1,10 @@
-//! `state.json`: what is known of a container between two calls.
+//! A container's stored state, `<root>/<id>/state.json`.
 //!
-//! One JSON document, `<root>/<id>/state.json`, replaced as a whole by rename so that a reader
-//! never sees half of it. It is not synced to the disk: after a power cut no process that it
-//! speaks of exists any more. [`State::version`] tells the layout; a newer one is refused.
+//! The file is replaced by rename, so a reader never sees half of it. It is not synced, because no
+//! container survives a power cut. A state with a newer [`State::version`] is refused.
 //!
-//! While a container is being made, the same document is called `creating.json`. It is there
-//! before anything that would have to be removed by somebody else after a crash. A reader may
-//! find it half written, which is before that, and counts as none.
+//! During `create` the file is called `creating.json`. It is written before anything that would
+//! need cleaning up after a crash, so a half-written one counts as absent.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -18,19 +16,19 @@ use crate::error::{Error, Result};
 use crate::plan::MemoryPolicy;
 use crate::procfs;
 
-/// Layout of the state that this code writes.
+/// The format version that this code writes.
 pub(crate) const VERSION: u32 = 2;
 
 /// Name of the state's file in the container's directory.
 const FILE: &str = "state.json";
-/// Its name while the container is being made.
+/// Its name while the container is being created.
 const DRAFT: &str = "creating.json";
 
 /// Everything durable about a container.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct State {
-    /// Layout of this document.
+    /// The format version.
     pub version: u32,
     /// `ociVersion` of the configuration.
     pub oci_version: String,
@@ -50,13 +48,13 @@ pub struct State {
     /// Annotations of the configuration.
     #[serde(default)]
     pub annotations: BTreeMap<String, String>,
-    /// User id of who made it.
+    /// The effective UID of its creator.
     pub owner: u32,
-    /// Whether it was made without the host's root rights.
+    /// Whether it was created in rootless mode.
     pub rootless: bool,
-    /// Its cgroups; absent where there are none to be had.
+    /// Its cgroups, if it has any.
     pub cgroup: Option<isopod_cgroups::Paths>,
-    /// Namespaces that it does not share with who made it.
+    /// The namespaces that it created or joined.
     pub namespaces: Vec<NamespaceKind>,
     /// The defaults for processes that join the container.
     pub defaults: ProcessDefaults,
@@ -68,7 +66,7 @@ pub struct State {
     pub poststop: Vec<Hook>,
     /// The loaded filter, if there is one.
     pub seccomp: Option<SeccompState>,
-    /// Whether the container is still being made.
+    /// Whether the container is still being created.
     #[serde(skip)]
     pub(crate) is_draft: bool,
 }
@@ -109,14 +107,14 @@ pub struct SeccompState {
     pub wants_listener: bool,
     /// Socket for the notify descriptor.
     pub listener_path: Option<String>,
-    /// Data sent along.
+    /// `listenerMetadata`, which is sent with the descriptor.
     pub listener_metadata: Option<String>,
 }
 
 impl State {
     /// Reads the state from a container's directory; `None` when there is none.
     pub(crate) fn read(directory: &Path) -> Result<Option<Self>> {
-        // In this order again: it may have been renamed between the two looks.
+        // `FILE` is tried again, because the draft may be renamed between the first two reads.
         for name in [FILE, DRAFT, FILE] {
             let path = directory.join(name);
             match std::fs::read(&path) {
@@ -143,6 +141,7 @@ impl State {
                 message: error.to_string(),
             },
         })?;
+
         if parsed.version > VERSION {
             return Err(Error::unsupported(
                 path.display().to_string(),
@@ -155,7 +154,7 @@ impl State {
         Ok(parsed)
     }
 
-    /// Notes the process that was made.
+    /// Records the init process's PID and start time.
     pub(crate) fn set_process(&mut self, pid: i32) -> Result<()> {
         self.pid = pid;
         self.start_time = procfs::start_time(pid)?
@@ -167,10 +166,11 @@ impl State {
         serde_json::to_vec(self).expect("maps with string keys only")
     }
 
-    /// Stores the state of a container that is being made, in its fresh directory.
+    /// Writes the state as the draft of a container that is being created.
     pub(crate) fn draft(&self, directory: &Path) -> Result<Draft> {
         use std::io::Write as _;
         use std::os::unix::fs::OpenOptionsExt as _;
+
         let path = directory.join(DRAFT);
         let bytes = self.encode();
         std::fs::OpenOptions::new()
@@ -184,7 +184,7 @@ impl State {
     }
 }
 
-/// A state that was stored while its container was being made.
+/// A written `creating.json`.
 #[derive(Debug)]
 pub(crate) struct Draft {
     path: PathBuf,
@@ -192,13 +192,14 @@ pub(crate) struct Draft {
 }
 
 impl Draft {
-    /// From now on the container is made, and this is its state.
+    /// Replaces the draft by the final state. If nothing has changed, a rename is enough.
     pub(crate) fn publish(self, state: &State, directory: &Path) -> Result<()> {
         let path = directory.join(FILE);
         let bytes = state.encode();
         if bytes == self.bytes {
             return std::fs::rename(&self.path, &path).map_err(Error::file("rename", self.path));
         }
+
         isopod_base::files::replace_volatile(&path, &bytes, 0o600).map_err(|error| {
             Error::File { action: error.action, path: error.path, source: error.source }
         })?;
@@ -206,10 +207,11 @@ impl Draft {
     }
 }
 
-/// Removes a container's directory; one that is gone already is no error.
+/// Removes a container's directory. A missing one is no error.
 pub(crate) fn remove(directory: &Path) -> Result<()> {
-    // Usually there is nothing but the state, and nothing to look for.
-    let _other_files = std::fs::remove_file(directory.join(FILE));
+    // Usually the state is the only file, so this avoids listing the directory. If it fails,
+    // `remove_dir_all` below tries again and reports the error.
+    let _ = std::fs::remove_file(directory.join(FILE));
     match std::fs::remove_dir(directory) {
         Err(error) if error.kind() == std::io::ErrorKind::DirectoryNotEmpty => {
             std::fs::remove_dir_all(directory)

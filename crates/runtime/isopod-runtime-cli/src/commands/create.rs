@@ -33,8 +33,9 @@ pub(crate) fn run_container(invocation: &Invocation, globals: &Globals) -> Resul
     let id = invocation.id()?;
     let detached = invocation.is_on("detach");
     let options = options(invocation, globals, detached)?;
+
     if !invocation.is_on("no-subreaper") {
-        // Without it, what a container leaves behind goes to the machine's init instead.
+        // Otherwise the container's orphans go to the host's init.
         let subreaper = rustix::process::getpid();
         if let Err(errno) = rustix::process::set_child_subreaper(Some(subreaper)) {
             globals.log.warn(&format!("becoming the reaper of the container's orphans: {errno}"));
@@ -44,7 +45,9 @@ pub(crate) fn run_container(invocation: &Invocation, globals: &Globals) -> Resul
         Some(host) => Notify::bind(globals.runtime.root(), id, host)?,
         None => None,
     };
+
     let terminal = matches!(options.stdio, Stdio::Terminal { .. });
+    // Signals are blocked before the process exists, so that none is lost.
     let foreground = (!detached).then(|| Foreground::prepare(terminal)).transpose()?;
     let created = match globals.runtime.run(id, options) {
         Ok(created) => created,
@@ -54,27 +57,30 @@ pub(crate) fn run_container(invocation: &Invocation, globals: &Globals) -> Resul
         }
     };
     warn(&created, globals);
+
     let Some(foreground) = foreground else {
         if let Some(notify) = notify {
             notify.wait(created.pid, &globals.log);
         }
         return Ok(0);
     };
-    // While the process runs there is nothing else to do.
+
+    // Release the sealed executable's descriptor while there is nothing else to do.
     drop(globals.own_file.take());
     let container = globals.runtime.load(id);
-    let status = foreground.stay(created.pid, created.terminal, notify, &globals.log);
+    let status = foreground.wait(created.pid, created.terminal, notify, &globals.log);
+
     if !invocation.is_on("keep") {
-        let removed = container.and_then(|container| container.delete(true));
-        if let Err(error) = removed {
-            globals.log.warn(&isopod_base::chain(&error).to_string());
+        match container.and_then(|container| container.delete_with_warnings(true)) {
+            Ok(warnings) => warnings.iter().for_each(|warning| globals.log.warn(warning)),
+            Err(error) => globals.log.warn(&isopod_base::chain(&error).to_string()),
         }
         notify::clean_up(globals.runtime.root(), id);
     }
     status
 }
 
-/// A container that was there before keeps its socket.
+/// Removes the notify socket of a failed creation, unless it is an existing container's.
 fn clean_up_after(error: &isopod_runtime::Error, globals: &Globals, id: &str) {
     if error.kind() != isopod_runtime::ErrorKind::AlreadyExists {
         notify::clean_up(globals.runtime.root(), id);
@@ -87,6 +93,7 @@ fn warn(created: &Created, globals: &Globals) {
     }
 }
 
+/// Builds the runtime's options from the bundle and the command line.
 fn options(
     invocation: &Invocation,
     globals: &Globals,
@@ -97,10 +104,13 @@ fn options(
     let process = spec.process.as_mut().ok_or(Error::NoProcess)?;
     let socket = invocation.value("console-socket").filter(|path| !path.is_empty());
     check_terminal(process.terminal, detached, socket.is_some())?;
+
+    // Pass socket activation on to the container (`sd_listen_fds(3)`).
     let Preserved { listening, total } = super::preserved(invocation)?;
     if listening > 0 {
         process.env.extend([format!("LISTEN_FDS={listening}"), "LISTEN_PID=1".to_owned()]);
     }
+
     let terminal = process.terminal;
     if terminal && !detached {
         process.console_size = console::caller_size().or(process.console_size.take());
@@ -108,6 +118,7 @@ fn options(
     if notify::host().is_some() {
         notify::set_up(&mut spec, globals.runtime.root(), invocation.id()?)?;
     }
+
     let mut options = CreateOptions::parsed(spec, bundle);
     if terminal {
         let console_socket = streams::connect(socket, "connect to console socket")?;
@@ -122,7 +133,7 @@ fn options(
     Ok(options)
 }
 
-/// The file for the process id, absolute.
+/// Returns the absolute path of `--pid-file`.
 pub(super) fn pid_file(invocation: &Invocation) -> Result<Option<PathBuf>, Error> {
     invocation
         .value("pid-file")

@@ -54,7 +54,7 @@ fn execute(invocation: &Invocation, globals: &Globals) -> Result<i32, Error> {
         globals.log.warn(warning);
     }
     match foreground {
-        Some(foreground) => foreground.stay(started.pid, started.terminal, None, &globals.log),
+        Some(foreground) => foreground.wait(started.pid, started.terminal, None, &globals.log),
         None => Ok(0),
     }
 }

@@ -15,7 +15,7 @@ use crate::parse::Invocation;
 /// A container as `state` and `list` show it; the order of the fields is runc's.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
-struct Shown {
+struct ContainerSummary {
     oci_version: String,
     id: String,
     pid: i32,
@@ -28,7 +28,7 @@ struct Shown {
     owner: String,
 }
 
-impl Shown {
+impl ContainerSummary {
     fn new(container: &Container, owner: String) -> Result<Self, Error> {
         let status = container.status()?;
         let state = container.state();
@@ -48,8 +48,8 @@ impl Shown {
 
 pub(crate) fn state(invocation: &Invocation, globals: &Globals) -> Result<i32, Error> {
     let container = globals.container(invocation)?;
-    let shown = Shown::new(&container, String::new())?;
-    print(&serde_json::to_string_pretty(&shown).expect("strings and numbers"))?;
+    let summary = ContainerSummary::new(&container, String::new())?;
+    print(&serde_json::to_string_pretty(&summary).expect("strings and numbers"))?;
     Ok(0)
 }
 
@@ -64,29 +64,29 @@ pub(crate) fn list(invocation: &Invocation, globals: &Globals) -> Result<i32, Er
         // The default one is made when it is needed; another that is missing is a mistake.
         std::fs::read_dir(root).map_err(Error::file("open", root))?;
     }
-    let shown = containers(globals)?;
+    let summaries = containers(globals)?;
     if quiet {
-        print(&shown.iter().map(|item| format!("{}\n", item.id)).collect::<String>())?;
+        print(&summaries.iter().map(|item| format!("{}\n", item.id)).collect::<String>())?;
     } else if format == "json" {
         // runc prints null for none, and its callers know it.
-        let shown = Some(shown).filter(|shown| !shown.is_empty());
-        print(&format!("{}\n", serde_json::to_string(&shown).expect("strings and numbers")))?;
+        let summaries = Some(summaries).filter(|summaries| !summaries.is_empty());
+        print(&format!("{}\n", serde_json::to_string(&summaries).expect("strings and numbers")))?;
     } else {
-        print(&table(&shown))?;
+        print(&table(&summaries))?;
     }
     Ok(0)
 }
 
 /// Those that cannot be read are reported, and do not hide the others.
-fn containers(globals: &Globals) -> Result<Vec<Shown>, Error> {
-    let mut shown = Vec::new();
+fn containers(globals: &Globals) -> Result<Vec<ContainerSummary>, Error> {
+    let mut summaries = Vec::new();
     for (id, found) in globals.runtime.list()? {
         let item = found.map_err(Error::from).and_then(|container| {
             let owner = owner(container.state().owner);
-            Shown::new(&container, owner)
+            ContainerSummary::new(&container, owner)
         });
         match item {
-            Ok(item) => shown.push(item),
+            Ok(item) => summaries.push(item),
             // Deleted meanwhile.
             Err(Error::Runtime(error)) if error.kind() == isopod_runtime::ErrorKind::NotFound => {}
             Err(error) => {
@@ -94,7 +94,7 @@ fn containers(globals: &Globals) -> Result<Vec<Shown>, Error> {
             }
         }
     }
-    Ok(shown)
+    Ok(summaries)
 }
 
 /// The user's name from `/etc/passwd`, else `#` and the number.
@@ -109,10 +109,10 @@ fn owner(uid: u32) -> String {
 }
 
 /// Columns at least 12 wide, 3 blanks apart; the last one as it is.
-fn table(shown: &[Shown]) -> String {
+fn table(summaries: &[ContainerSummary]) -> String {
     let heading = ["ID", "PID", "STATUS", "BUNDLE", "CREATED", "OWNER"].map(str::to_owned);
     let mut rows = vec![heading];
-    rows.extend(shown.iter().map(|item| {
+    rows.extend(summaries.iter().map(|item| {
         [
             item.id.clone(),
             item.pid.to_string(),
@@ -151,7 +151,7 @@ mod tests {
             table(&[]),
             "ID          PID         STATUS      BUNDLE      CREATED     OWNER\n"
         );
-        let item = Shown {
+        let item = ContainerSummary {
             oci_version: "1.2.0".into(),
             id: "a-rather-long-id".into(),
             pid: 42,

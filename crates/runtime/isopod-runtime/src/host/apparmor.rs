@@ -25,7 +25,7 @@ pub enum Support {
     Available(PathBuf),
 }
 
-/// Finds out whether the caller can load profiles.
+/// Detects whether the caller can load profiles.
 #[must_use]
 pub fn support() -> Support {
     if !crate::plan::lsm_is_enabled("apparmor") {
@@ -34,6 +34,7 @@ pub fn support() -> Support {
     if isopod_cgroups::in_user_namespace() || std::fs::File::open(LOADED_PROFILES).is_err() {
         return Support::NoAccess;
     }
+
     let parsers = ["/usr/sbin/apparmor_parser", "/sbin/apparmor_parser"].map(PathBuf::from);
     parsers.into_iter().find(|path| path.is_file()).map_or(Support::NoParser, Support::Available)
 }
@@ -50,18 +51,21 @@ pub fn load_default(parser: &Path) -> io::Result<()> {
     // Without a pinned ABI, each release of AppArmor may deny kinds of access that it learns.
     let pinned = Path::new("/etc/apparmor.d/abi/3.0").exists();
     let text = format!("{}{PROFILE_TEXT}", if pinned { "abi <abi/3.0>,\n" } else { "" });
+
     let mut child = Command::new(parser)
         .args(["--replace", "--skip-cache"])
         .stdin(Stdio::piped())
         .stdout(Stdio::null())
         .stderr(Stdio::piped())
         .spawn()?;
-    // A parser that ends early explains itself below.
+
+    // A write fails only if the parser has exited, and its status and message are reported below.
     let _ = child.stdin.take().expect("piped above").write_all(text.as_bytes());
     let output = child.wait_with_output()?;
     if output.status.success() {
         return Ok(());
     }
+
     let message = String::from_utf8_lossy(&output.stderr);
     Err(io::Error::other(format!("{}: {}: {}", parser.display(), output.status, message.trim())))
 }

@@ -90,11 +90,13 @@ fn check_release(
     release: String,
     is_blocked: impl Fn(&Feature) -> bool,
 ) -> Result<(), Unsupported> {
+    // A release that cannot be parsed is left to the probes.
     let mut numbers = release.split(|c: char| !c.is_ascii_digit()).map(str::parse);
     let version = match (numbers.next(), numbers.next()) {
         (Some(Ok(major)), Some(Ok(minor))) => (major, minor),
         _ => MINIMUM,
     };
+
     let missing = FEATURES.iter().filter(|feature| feature.since > version || is_blocked(feature));
     let missing: Vec<_> = missing.map(|feature| feature.name).collect();
     if missing.is_empty() { Ok(()) } else { Err(Unsupported { release, missing }) }

@@ -6,8 +6,8 @@ use std::path::Path;
 use isopod_oci::runtime::IdMapping;
 use rustix::process::{getegid, geteuid};
 
-/// Kernel settings that keep ordinary users from being root in a namespace: the value that does
-/// so, and the command that lifts it.
+/// The kernel settings that forbid unprivileged user namespaces: the path below `/proc/sys`, the
+/// value that forbids them, and the command that lifts the restriction.
 const RESTRICTIONS: [(&str, &str, &str); 3] = [
     ("kernel/unprivileged_userns_clone", "0", "sysctl -w kernel.unprivileged_userns_clone=1"),
     ("user/max_user_namespaces", "0", "sysctl -w user.max_user_namespaces=15000"),
@@ -24,7 +24,7 @@ const RESTRICTIONS: [(&str, &str, &str); 3] = [
 pub struct Missing {
     file: &'static str,
     user: String,
-    /// The first id above every range that is given out.
+    /// The first ID above all allocated ranges.
     free: u32,
 }
 
@@ -43,6 +43,7 @@ pub fn mappings() -> Result<(Vec<IdMapping>, Vec<IdMapping>), Missing> {
     let user = user_name();
     let [uids, gids] =
         ["/etc/subuid", "/etc/subgid"].map(|file| read_to_string(file).unwrap_or_default());
+
     let map = |file, text: &str, own| {
         mapping(text, &user, uid, own).ok_or_else(|| Missing {
             file,
@@ -88,6 +89,7 @@ fn mapping(text: &str, user: &str, uid: u32, own: u32) -> Option<Vec<IdMapping>>
     (mappings.len() > 1).then_some(mappings)
 }
 
+/// Returns the first ID above all ranges. 100000 is the default `SUB_UID_MIN` (`login.defs(5)`).
 fn first_free(text: &str) -> u32 {
     entries(text).map(|(_, first, size)| first.saturating_add(size)).fold(100_000, u32::max)
 }

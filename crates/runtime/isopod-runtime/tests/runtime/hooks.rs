@@ -12,6 +12,7 @@ pub(crate) const CASES: &[Case] = &[
         a_failing_start_hook_is_told_to_the_starter,
     ),
     ("hooks::failing_poststart_kills", failing_poststart_kills),
+    ("hooks::failing_poststop_warns", failing_poststop_warns),
 ];
 
 /// A hook that appends a word and the state to a file of the host, in one write.
@@ -112,4 +113,20 @@ fn failing_poststart_kills() {
         Fixture::new("sleep 60").with(r#"{"hooks":{"poststart":[{"path":"/bin/false"}]}}"#);
     let error = fixture.refused();
     assert!(error.contains("poststart hook #0"), "{error}");
+}
+
+fn failing_poststop_warns() {
+    let fixture = Fixture::new("sleep 60").with(
+        r#"{"hooks":{"poststop":[{"path":"/bin/false"},{"path":"/bin/true"},{"path":"/bin/false"}]}}"#,
+    );
+    let created = fixture.start();
+
+    let container = fixture.runtime.load(&fixture.id).unwrap();
+    let warnings = container.delete_with_warnings(true).unwrap();
+    crate::fixture::wait(&created.pidfd);
+
+    let [first, last] = &warnings[..] else { panic!("{warnings:?}") };
+    assert!(first.contains("poststop hook #0: /bin/false: exit status 1"), "{first}");
+    assert!(last.contains("poststop hook #2"), "{last}");
+    fixture.assert_gone();
 }

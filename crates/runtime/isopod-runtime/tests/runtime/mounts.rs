@@ -11,6 +11,7 @@ pub(crate) const CASES: &[Case] = &[
     ("mounts::recursive_attributes", recursive_attributes),
     ("mounts::files_are_bind_mounted", files_are_bind_mounted),
     ("mounts::tmpfs_keeps_permissions_and_copies_up", tmpfs_keeps_permissions_and_copies_up),
+    ("mounts::copy_up_keeps_file_capabilities", copy_up_keeps_file_capabilities),
     ("mounts::read_only_root", read_only_root),
     ("mounts::read_only_tmpfs_holds_mount_points", read_only_tmpfs_holds_mount_points),
     ("mounts::propagation", propagation),
@@ -74,6 +75,25 @@ fn tmpfs_keeps_permissions_and_copies_up() {
     assert!(output.starts_with("2750"), "{output}");
     assert!(output.contains(" 7 ") && output.contains("link -> a/file"), "{output}");
     assert!(output.ends_with("content"), "{output}");
+}
+
+fn copy_up_keeps_file_capabilities() {
+    const NAME: &str = "security.capability";
+    // `struct vfs_cap_data`, revision 2, with `CAP_NET_RAW` permitted and effective.
+    let capability = [0x0200_0001_u32, 1 << 13, 0, 0, 0].map(u32::to_le_bytes).concat();
+
+    let fixture = Fixture::new("sleep 60").mount(
+        r#"{"destination":"/keep","type":"tmpfs","source":"tmpfs","options":["tmpcopyup"]}"#,
+    );
+    let file = fixture.rootfs().join("keep/ping");
+    std::fs::create_dir(file.parent().unwrap()).unwrap();
+    std::fs::write(&file, "program").unwrap();
+    rustix::fs::setxattr(&file, NAME, &capability, rustix::fs::XattrFlags::empty()).unwrap();
+
+    let copy = format!("/proc/{}/root/keep/ping", fixture.start().pid);
+    let mut value = [0; 64];
+    let length = rustix::fs::getxattr(copy, NAME, &mut value).unwrap();
+    assert_eq!(value[..length], capability);
 }
 
 fn read_only_root() {

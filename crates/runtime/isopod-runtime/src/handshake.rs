@@ -1,5 +1,5 @@
-//! The parent's side of the channel: serves what the child asks for until it is ready, and
-//! until it has become its program.
+//! The parent's side of the channel: serves the child's requests until it is ready, and then until
+//! it has executed its program.
 
 use std::os::fd::{AsFd, OwnedFd};
 
@@ -12,7 +12,7 @@ use crate::procfs::ProcFs;
 use crate::seccomp;
 use crate::state::SeccompState;
 
-/// A child process and a descriptor of it; killed and reaped on drop unless let go.
+/// A child process, which is killed and reaped on drop unless it has been released.
 #[derive(Debug)]
 pub(crate) struct Child {
     pub(crate) pid: i32,
@@ -24,7 +24,7 @@ impl Child {
         Self { pid, pidfd: Some(pidfd) }
     }
 
-    /// Opens a process that is a child of the caller, so that its id cannot have been reused.
+    /// Opens a child of the caller. Its PID cannot be reused before the caller reaps it.
     fn open(pid: i32) -> Result<Self> {
         let failed = || Error::system(format!("open process {pid}"));
         let id =
@@ -34,15 +34,15 @@ impl Child {
     }
 
     pub(crate) fn pidfd(&self) -> &OwnedFd {
-        self.pidfd.as_ref().expect("taken only when the child is let go")
+        self.pidfd.as_ref().expect("taken only when the child is released")
     }
 
-    /// It is the caller's from now on.
+    /// Gives up ownership of the process, and returns its pidfd.
     pub(crate) fn release(mut self) -> OwnedFd {
-        self.pidfd.take().expect("taken only when the child is let go")
+        self.pidfd.take().expect("taken only when the child is released")
     }
 
-    /// Waits for its end and says how it ended.
+    /// Waits for the process to exit, and describes its exit status.
     fn reap(mut self) -> String {
         match self.pidfd.take() {
             Some(pidfd) => reap(&pidfd),
@@ -54,6 +54,7 @@ impl Child {
 impl Drop for Child {
     fn drop(&mut self) {
         if let Some(pidfd) = &self.pidfd {
+            // This fails only if the process has already exited.
             let _ = rustix::process::pidfd_send_signal(pidfd, rustix::process::Signal::KILL);
             reap(pidfd);
         }
@@ -75,56 +76,62 @@ fn reap(pidfd: &OwnedFd) -> String {
 }
 
 /// The parent's side of the exchange while the child prepares the container.
-pub(crate) struct Conversation<'a> {
+pub(crate) struct Handshake<'a> {
     pub(crate) channel: &'a Channel,
     pub(crate) proc: &'a ProcFs,
     pub(crate) child: Option<Child>,
-    /// Whether `child` only prepares the way for the one that stays.
+    /// Whether `child` is an intermediate process, which clones the final one and exits.
     pub(crate) intermediate: bool,
+    /// The UID and GID maps to write on [`ToParent::Map`].
     pub(crate) mappings: (&'a [IdMapping], &'a [IdMapping]),
+    /// The limits to set on [`ToParent::Limits`].
     pub(crate) rlimits: Vec<(Resource, Rlimit)>,
+    /// The PTY master, once the child has sent it.
     pub(crate) terminal: Option<OwnedFd>,
 }
 
-impl Conversation<'_> {
-    /// Serves the child until it is ready. `arrived` is called once with the process that
-    /// stays; `hooks` runs the hooks of the runtime's namespaces.
+impl Handshake<'_> {
+    /// Serves the child's requests until it is ready.
+    ///
+    /// `on_final` is called once, with the container's final process. `hooks` runs the hooks that
+    /// belong in the runtime's namespaces.
     pub(crate) fn until_ready(
         &mut self,
-        arrived: &mut dyn FnMut(&Child, &Channel) -> Result<()>,
+        on_final: &mut dyn FnMut(&Child, &Channel) -> Result<()>,
         hooks: &mut dyn FnMut(i32) -> Result<()>,
     ) -> Result<()> {
         if !self.intermediate {
-            match arrived(self.child(), self.channel) {
-                // What it said last is still to be heard.
+            match on_final(self.child(), self.channel) {
+                // The child's last message, which has the cause, is read below.
                 Err(Error::InitDied { .. }) => {}
                 other => other?,
             }
         }
+
         loop {
-            let Some((message, fd)) = self.channel.hear()? else {
+            let Some((message, fd)) = self.channel.receive_message()? else {
                 return Err(self.died());
             };
             match message {
                 ToParent::Map => {
                     let (uids, gids) = self.mappings;
                     crate::mapping::write(self.proc, self.child().pid, uids, gids)?;
-                    self.channel.go()?;
+                    self.channel.proceed()?;
                 }
                 ToParent::Final { pid } => {
                     let child = Child::open(pid)?;
                     if let Some(intermediate) = self.child.replace(child) {
                         intermediate.reap();
                     }
-                    arrived(self.child(), self.channel)?;
+                    on_final(self.child(), self.channel)?;
                 }
                 ToParent::RuntimeHooks => {
                     hooks(self.child().pid)?;
-                    self.channel.go()?;
+                    self.channel.proceed()?;
                 }
                 ToParent::Limits => {
                     self.set_limits()?;
-                    self.channel.go()?;
+                    self.channel.proceed()?;
                 }
                 ToParent::Terminal => self.terminal = fd,
                 ToParent::Ready => return Ok(()),
@@ -141,9 +148,10 @@ impl Conversation<'_> {
     }
 
     fn child(&self) -> &Child {
-        self.child.as_ref().expect("there from the start, and replaced but never taken")
+        self.child.as_ref().expect("the child is taken only after the handshake")
     }
 
+    /// Reaps a child that closed the channel without reporting an error.
     fn died(&mut self) -> Error {
         let how = self.child.take().map_or_else(String::new, Child::reap);
         Error::InitDied { how }
@@ -159,38 +167,40 @@ impl Conversation<'_> {
     }
 }
 
-/// The listener that receives a seccomp filter's notification descriptor.
-pub(crate) struct Listening<'a> {
+/// The destination of a seccomp notify descriptor, and the state that is sent with it.
+pub(crate) struct SeccompListener<'a> {
     pub(crate) seccomp: Option<&'a SeccompState>,
     pub(crate) pid: i32,
     pub(crate) state: isopod_oci::runtime::State,
 }
 
-/// Serves a child that was let go until it has become its program.
+/// Serves a released child until it has executed its program.
 pub(crate) fn until_executed(
     channel: &Channel,
     pidfd: &OwnedFd,
-    listening: &Listening<'_>,
+    seccomp_listener: &SeccompListener<'_>,
 ) -> Result<()> {
     let mut executing = false;
     loop {
-        match channel.hear()? {
-            // The channel was closed by the exec, or by death, which is the program's own.
+        match channel.receive_message()? {
+            // The exec closed the channel. If the process died instead, its exit status will show
+            // that.
             None if executing => return Ok(()),
             None => return Err(Error::InitDied { how: "before it executed its program".into() }),
             Some((ToParent::Executing, _)) => executing = true,
             Some((ToParent::Listener { fd }, _)) => {
+                // The child is already under the filter, which may forbid `sendmsg(2)`.
                 let listener = rustix::process::pidfd_getfd(pidfd, fd, PidfdGetfdFlags::empty())
                     .map_err(Error::system("fetch the seccomp notify descriptor"))?;
-                if let Some(seccomp) = listening.seccomp {
+                if let Some(seccomp) = seccomp_listener.seccomp {
                     seccomp::send_listener(
                         seccomp,
                         &listener,
-                        listening.pid,
-                        listening.state.clone(),
+                        seccomp_listener.pid,
+                        seccomp_listener.state.clone(),
                     )?;
                 }
-                channel.go()?;
+                channel.proceed()?;
             }
             Some((ToParent::Failed { text, kind }, _)) => {
                 return Err(Error::Init { text, kind: kind.into() });
@@ -204,7 +214,7 @@ pub(crate) fn until_executed(
     }
 }
 
-/// Sends the master end of a terminal over `socket`, with a name as runc sends it.
+/// Sends the PTY master over the console socket. As in runc, the payload is a file name.
 pub(crate) fn send_terminal(socket: &OwnedFd, master: &OwnedFd) -> Result<()> {
     channel::send(socket.as_fd(), b"/dev/ptmx", Some(master.as_fd()))
         .map_err(Error::system("send the terminal over the console socket"))
@@ -216,7 +226,7 @@ pub(crate) fn send_pidfd(socket: &OwnedFd, pidfd: &OwnedFd) -> Result<()> {
         .map_err(Error::system("send the pidfd over its socket"))
 }
 
-/// Writes the process id, whole or not at all.
+/// Writes the PID file atomically.
 pub(crate) fn write_pid_file(path: &std::path::Path, pid: i32) -> Result<()> {
     isopod_base::files::replace_volatile(path, pid.to_string().as_bytes(), 0o644).map_err(|error| {
         Error::File { action: error.action, path: error.path, source: error.source }
