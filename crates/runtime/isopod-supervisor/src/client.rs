@@ -1,4 +1,4 @@
-//! A connection of the engine's: requests and replies, or an attached stream.
+//! A connection from the engine, which carries either requests and replies or attached streams.
 
 use crate::protocol::{self, Message};
 use crate::session::Key;
@@ -16,15 +16,18 @@ const QUEUE_LIMIT_BYTES: usize = 1 << 20;
 /// The time a client with a full queue may stall before it is disconnected.
 const STALL_LIMIT: Duration = Duration::from_secs(60);
 
-/// Most bytes read at once.
+/// The most bytes read at once.
 const READ_BYTES: usize = 16 << 10;
+
+/// The size of a stream frame's header.
+const HEADER_BYTES: usize = 8;
 
 /// A connection's purpose.
 #[derive(Debug)]
 pub(crate) enum Mode {
-    /// Requests and replies, and events if it subscribed.
+    /// Requests and replies, and events if the client has subscribed.
     Control { subscribed: bool },
-    /// Streams of a process.
+    /// The standard streams of a process.
     Stream(Streams),
 }
 
@@ -33,33 +36,36 @@ pub(crate) enum Mode {
 pub(crate) struct Streams {
     pub(crate) session: Key,
     pub(crate) stdin: bool,
-    /// Stdout and stderr.
+    /// Whether stdout and stderr are attached, by lane.
     pub(crate) outputs: [bool; 2],
 }
 
-/// A connection.
+/// A non-blocking connection and its buffers.
 #[derive(Debug)]
 pub(crate) struct Client {
     socket: OwnedFd,
     pub(crate) mode: Mode,
+    /// Bytes that were read, but not parsed yet.
     received: Vec<u8>,
+    /// Bytes that wait to be sent.
     queue: VecDeque<u8>,
     /// File descriptors to pass with the next bytes.
     passing: Vec<OwnedFd>,
-    /// Since when it has taken nothing, while its queue is full.
+    /// The time since which the client has read nothing, while its queue is full or it is
+    /// finishing.
     stalled: Option<Instant>,
     /// Nothing more will be queued: close when the queue is empty.
     finishing: bool,
-    /// Its own side is closed: it sends nothing any more, but may still read.
+    /// Whether the client has shut down its sending side. It may still read.
     half_closed: bool,
 }
 
 /// The state of a connection after a read.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Received {
-    /// Something may have come.
+    /// The connection is open, and may have delivered bytes.
     Bytes,
-    /// The peer is gone or has closed its side.
+    /// The peer has closed the connection or its sending side.
     End,
 }
 
@@ -90,7 +96,7 @@ impl Client {
         &self.socket
     }
 
-    /// Queues a message, with a file descriptor to go along.
+    /// Queues a message, and a file descriptor to pass with it.
     pub(crate) fn send(&mut self, message: &Message, fd: Option<OwnedFd>) {
         let mut bytes = Vec::new();
         protocol::encode(message, &mut bytes);
@@ -99,11 +105,13 @@ impl Client {
         self.flush();
     }
 
-    /// Queues output of its session.
+    /// Queues a frame of the session's output.
     pub(crate) fn send_output(&mut self, stream: u8, bytes: &[u8]) {
         let was_empty = self.queue.is_empty();
         self.queue.extend(protocol::stream_header(stream, bytes.len()));
         self.queue.extend(bytes);
+
+        // A queue that was not empty already waits for `POLLOUT`.
         if was_empty {
             self.flush();
         }
@@ -112,7 +120,7 @@ impl Client {
         }
     }
 
-    /// Whether so much waits for it that its session must wait as well.
+    /// Returns whether the queue is so long that reading from the session must pause.
     pub(crate) fn is_full(&self) -> bool {
         self.queue.len() > QUEUE_LIMIT_BYTES
     }
@@ -121,12 +129,12 @@ impl Client {
         !self.queue.is_empty()
     }
 
-    /// The time at which it is disconnected unless it reads something.
+    /// Returns the time at which the client is disconnected unless it reads something.
     pub(crate) fn deadline(&self) -> Option<Instant> {
         self.stalled.map(|since| since + STALL_LIMIT)
     }
 
-    /// Closes it when everything was sent.
+    /// Closes the connection once the queue has been sent.
     pub(crate) fn finish(&mut self) {
         self.finishing = true;
         if self.stalled.is_none() && self.has_output() {
@@ -134,23 +142,23 @@ impl Client {
         }
     }
 
-    /// The peer will send nothing any more.
+    /// Records that the peer will send nothing more.
     pub(crate) fn close_half(&mut self) {
         self.half_closed = true;
     }
 
-    /// Closes it at once.
+    /// Closes the connection, and discards its queue.
     pub(crate) fn abandon(&mut self) {
         self.queue.clear();
         self.finishing = true;
     }
 
-    /// Whether it is done with.
+    /// Returns whether the connection can be dropped.
     pub(crate) fn is_finished(&self) -> bool {
         self.finishing && self.queue.is_empty()
     }
 
-    /// Sends what the socket takes; returns `false` when the peer is gone.
+    /// Sends as much as the socket accepts. Returns `false` if the peer is gone.
     pub(crate) fn flush(&mut self) -> bool {
         while !self.queue.is_empty() {
             match self.send_some() {
@@ -168,6 +176,8 @@ impl Client {
                 }
             }
         }
+
+        // Give back the memory of a burst.
         if self.queue.capacity() > QUEUE_LIMIT_BYTES / 16 {
             self.queue.shrink_to(0);
         }
@@ -179,22 +189,25 @@ impl Client {
         let (first, second) = self.queue.as_slices();
         let data = [IoSlice::new(first), IoSlice::new(second)];
         let flags = SendFlags::NOSIGNAL | SendFlags::DONTWAIT;
+
         let fds: Vec<_> = self.passing.iter().map(AsFd::as_fd).collect();
         let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(4))];
         let mut control = SendAncillaryBuffer::new(&mut space);
         if !fds.is_empty() {
             control.push(SendAncillaryMessage::ScmRights(&fds));
         }
+
         rustix::net::sendmsg(&self.socket, &data, &mut control, flags)
     }
 
-    /// Reads what has come.
+    /// Reads the available bytes into the buffer.
     pub(crate) fn receive(&mut self) -> Received {
         let start = self.received.len();
         self.received.resize(start + READ_BYTES, 0);
         let outcome = rustix::io::read(&self.socket, &mut self.received[start..]);
         let read = outcome.unwrap_or(0);
         self.received.truncate(start + read);
+
         match outcome {
             Ok(0) => Received::End,
             Ok(_) | Err(Errno::AGAIN | Errno::INTR) => Received::Bytes,
@@ -202,44 +215,46 @@ impl Client {
         }
     }
 
-    /// The next request, if it has come whole.
+    /// Returns the next request, if all of it has arrived.
     pub(crate) fn next_request(&mut self) -> io::Result<Option<protocol::Request>> {
         protocol::decode(&mut self.received)
             .map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))
     }
 
-    /// The next piece of stdin that has come, at most `room` bytes of it.
+    /// Returns the next piece of stdin that has arrived, up to `room` bytes.
     pub(crate) fn next_input(&mut self, room: usize) -> io::Result<Option<Input>> {
-        let Some(header) = self.received.first_chunk::<8>() else {
+        let Some(header) = self.received.first_chunk::<HEADER_BYTES>() else {
             return Ok(None);
         };
         let Some((0, length)) = protocol::parse_stream_header(*header) else {
             return Err(io::ErrorKind::InvalidData.into());
         };
         if length == 0 {
-            self.received.drain(..8);
+            self.received.drain(..HEADER_BYTES);
             return Ok(Some(Input::End));
         }
-        let taken = length.min(self.received.len() - 8).min(room);
+
+        let taken = length.min(self.received.len() - HEADER_BYTES).min(room);
         if taken == 0 {
             return Ok(None);
         }
-        let bytes = self.received[8..8 + taken].to_vec();
-        self.received.drain(..8 + taken);
+
+        let bytes = self.received[HEADER_BYTES..HEADER_BYTES + taken].to_vec();
+        self.received.drain(..HEADER_BYTES + taken);
         if taken < length {
-            // The rest is a frame of its own.
+            // Put a new header in front of the rest of the frame.
             let header = protocol::stream_header(0, length - taken);
             self.received.splice(..0, header);
         }
         Ok(Some(Input::Bytes(bytes)))
     }
 
-    /// Whether more should be read from it, given the room that its session's stdin has.
+    /// Returns whether to poll for input, given the `room` in the session's stdin queue.
     pub(crate) fn wants_to_read(&self, room: usize) -> bool {
         match &self.mode {
             _ if self.half_closed => false,
             Mode::Control { .. } => true,
-            // The end of the connection is to be noticed even when stdin is full.
+            // Read a little even when stdin is full, to notice the end of the connection.
             Mode::Stream(_) => self.received.len() < READ_BYTES || room > 0,
         }
     }

@@ -1,11 +1,11 @@
-//! The files in a container's run-time directory, which the engine and the supervisor leave for
-//! each other.
+//! The files in a container's runtime directory, through which the engine and the supervisor share
+//! state.
 
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
-/// Names of the files in a container's run-time directory.
+/// The names of the files in a container's runtime directory.
 pub mod file {
     /// The supervisor's [`Config`](super::Config), written by the engine.
     pub const CONFIG: &str = "supervisor.json";
@@ -13,7 +13,7 @@ pub mod file {
     pub const SPEC: &str = "config.json";
     /// The control socket.
     pub const SOCKET: &str = "control.sock";
-    /// Held locked by the supervisor; holds its process id.
+    /// The supervisor's PID. It is locked while the supervisor runs.
     pub const LOCK: &str = "supervisor.pid";
     /// The container's process, written once it runs: [`Running`](crate::protocol::Running).
     pub const RUNNING: &str = "running.json";
@@ -21,9 +21,9 @@ pub mod file {
     pub const EXITED: &str = "exited.json";
     /// Output on its way from the FIFOs to the log.
     pub const SPOOL: &str = "spool";
-    /// The FIFOs of the container.
+    /// The FIFO of the container's standard output.
     pub const STDOUT: &str = "stdout";
-    /// See above.
+    /// The FIFO of the container's standard error.
     pub const STDERR: &str = "stderr";
     /// The mount point to which the root file system is moved, in the container's own namespace.
     pub const ROOTFS: &str = "rootfs";
@@ -37,24 +37,23 @@ pub struct Config {
     pub id: String,
     /// OCI runtime's state directory.
     pub runtime_root: PathBuf,
-    /// Whether cgroups are made by systemd.
+    /// Whether to use the systemd cgroup driver.
     pub systemd_cgroup: bool,
     /// Whether stdin is open.
     pub open_stdin: bool,
-    /// Whether the container is removed when it ends: then how it ended need not survive a power
-    /// cut, which it would otherwise be synced for.
+    /// Whether the container is removed when it exits. Its exit status is then not synced to disk.
     pub removed_at_end: bool,
-    /// Destinations of the mounts that are passed along at the start, in order.
+    /// The destinations of the detached mounts that are passed at the start, in order.
     pub mounts: Vec<String>,
     /// The log configuration; `None` drops output that no attached client reads.
     pub log: Option<LogConfig>,
 }
 
-/// A log.
+/// The settings of a container's log.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct LogConfig {
-    /// The file; empty for none. Older ones are beside it, `.1` being the newest of them.
+    /// The log file, or empty for none. Rotated files are beside it, and `.1` is the newest.
     pub path: PathBuf,
     /// The file's format.
     pub format: LogFormat,
@@ -84,7 +83,7 @@ pub enum LogFormat {
     Cri,
 }
 
-/// A daemon for logs.
+/// The settings of a log collector.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct OutletConfig {
     /// The kind of log destination.
@@ -94,7 +93,7 @@ pub struct OutletConfig {
     pub buffer_bytes: Option<u64>,
 }
 
-/// The kinds of daemons for logs.
+/// The kinds of log collector.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum OutletKind {
     /// The journal of systemd.
@@ -177,7 +176,7 @@ pub struct FluentdConfig {
 }
 
 impl OutletKind {
-    /// Whether the daemon can be reached.
+    /// Checks that the collector accepts a connection.
     pub fn check(&self) -> std::io::Result<()> {
         crate::outlet::check(self)
     }
@@ -203,9 +202,9 @@ pub enum SyslogFormat {
     Unix,
     /// RFC 3164.
     Rfc3164,
-    /// RFC 5424, with microseconds if so wished.
+    /// RFC 5424.
     Rfc5424 {
-        /// Microseconds.
+        /// Whether times have microseconds.
         micro: bool,
     },
 }

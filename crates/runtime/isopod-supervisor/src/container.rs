@@ -1,17 +1,18 @@
-//! The container behind the OCI runtime library.
+//! The supervisor's calls to the OCI runtime library.
 
 use crate::config::{Config, file};
 use crate::protocol::{Failure, FailureKind};
+use crate::server::log_error;
 use isopod_oci::runtime::{Process, Spec};
 use isopod_runtime::{CreateOptions, ErrorKind, ExecOptions, Runtime, Stdio};
 use std::os::fd::OwnedFd;
 
-/// Detached mounts that the engine passed along.
+/// The detached mounts that the engine has passed to the supervisor.
 #[derive(Debug, Default)]
-pub(crate) struct Passed {
+pub(crate) struct PassedMounts {
     /// The root file system.
     pub(crate) rootfs: Option<OwnedFd>,
-    /// Those that [`Config::mounts`] names.
+    /// The mounts that [`Config::mounts`] names, in the same order.
     pub(crate) mounts: Vec<OwnedFd>,
 }
 
@@ -22,7 +23,7 @@ pub(crate) struct Container {
     id: String,
 }
 
-/// A process that was started; who started it reaps it.
+/// A newly started process, which the caller must reap.
 #[derive(Debug)]
 pub(crate) struct Spawned {
     pub(crate) pid: i32,
@@ -31,11 +32,11 @@ pub(crate) struct Spawned {
 }
 
 impl Container {
-    /// Makes and starts the container in one go; the working directory is its bundle.
+    /// Creates and starts the container. The working directory is its bundle.
     pub(crate) fn start(
         config: &Config,
         spec: Spec,
-        passed: Passed,
+        passed: PassedMounts,
         stdio: Stdio,
     ) -> Result<(Self, Spawned), Failure> {
         let runtime = runtime(config);
@@ -43,20 +44,22 @@ impl Container {
             Failure::other(format!("cannot access the runtime directory: {error}"))
         })?;
         if passed.rootfs.is_some() {
-            // The place that the mount is moved to, in the container's mount namespace only.
+            // The mount point may exist from an earlier start. The runtime reports a missing one.
             let _ = std::fs::create_dir(file::ROOTFS);
         }
+
         let mut options = CreateOptions::parsed(spec, bundle);
         options.stdio = stdio;
         options.rootfs_mount = passed.rootfs;
         options.prepared_mounts = config.mounts.iter().cloned().zip(passed.mounts).collect();
+
         let created = runtime.run(&config.id, options).map_err(failure)?;
         let spawned =
             Spawned { pid: created.pid, pidfd: created.pidfd, terminal: created.terminal };
         Ok((Self::existing(config), spawned))
     }
 
-    /// The container of a predecessor.
+    /// Returns a handle of a container that has already been started.
     pub(crate) fn existing(config: &Config) -> Self {
         Self { runtime: runtime(config), id: config.id.clone() }
     }
@@ -69,7 +72,7 @@ impl Container {
         Ok(Spawned { pid: exec.pid, pidfd: exec.pidfd, terminal: exec.terminal })
     }
 
-    /// The number of its processes that the OOM killer killed.
+    /// Returns the number of processes that the OOM killer has killed, or 0 if that is unknown.
     pub(crate) fn oom_kills(&self) -> u64 {
         self.runtime
             .load(&self.id)
@@ -79,13 +82,17 @@ impl Container {
             .unwrap_or(0)
     }
 
-    /// Removes what is left of it once its process has ended.
+    /// Deletes the container's cgroups and state. A container that is already gone is no error.
     pub(crate) fn delete(&self) -> Result<(), Failure> {
-        match self.runtime.load(&self.id) {
-            Ok(container) => container.delete(true).map_err(failure),
-            Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
-            Err(error) => Err(failure(error)),
+        let container = match self.runtime.load(&self.id) {
+            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
+            loaded => loaded.map_err(failure)?,
+        };
+
+        for warning in container.delete_with_warnings(true).map_err(failure)? {
+            log_error(&self.id, &warning);
         }
+        Ok(())
     }
 }
 

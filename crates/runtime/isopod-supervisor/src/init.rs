@@ -1,4 +1,4 @@
-//! The init of a container with `--init`: process 1 that passes signals on and reaps orphans.
+//! The init process of a container with `--init`: a PID 1 that forwards signals and reaps orphans.
 
 use isopod_sys::signals::{hold_signals, spawn_with_mask, wait_for_signal};
 use rustix::process::{Pid, Signal, WaitOptions, WaitStatus, kill_process, wait};
@@ -7,11 +7,14 @@ use std::io;
 use std::os::unix::process::CommandExt;
 use std::process::Command;
 
-/// The name that stands for no program. The init then only keeps its namespaces, until SIGTERM.
+/// The program name that makes the init only hold its namespaces open, until `SIGTERM`.
 const PAUSE: &str = "isopod-pause";
 
-/// Runs `[--env NAME=VALUE]… [--] PROGRAM [ARGUMENT…]` and returns its exit code; 127 when the
-/// program does not exist, 126 when it cannot be run.
+/// The exit codes that shells use for a program that cannot be run.
+const NOT_EXECUTABLE: i32 = 126;
+const NOT_FOUND: i32 = 127;
+
+/// Runs `[--env NAME=VALUE]… [--] PROGRAM [ARGUMENT…]` and returns its exit code.
 pub(crate) fn run(mut args: &[OsString]) -> i32 {
     let mut env = Vec::new();
     while let [flag, variable, rest @ ..] = args
@@ -20,19 +23,21 @@ pub(crate) fn run(mut args: &[OsString]) -> i32 {
         env.extend(variable.to_str().and_then(|variable| variable.split_once('=')));
         args = rest;
     }
+
     let args = match args {
         [first, rest @ ..] if first == "--" => rest,
         other => other,
     };
     let Some((program, rest)) = args.split_first() else {
-        return complain("no command specified", &io::ErrorKind::InvalidInput.into(), 127);
+        return report("no command specified", &io::ErrorKind::InvalidInput.into(), NOT_FOUND);
     };
+
     match if program == PAUSE { pause() } else { run_program(program, rest, &env) } {
         Ok(code) => code,
         Err(error) if error.kind() == io::ErrorKind::NotFound => {
-            complain(&program.to_string_lossy(), &error, 127)
+            report(&program.to_string_lossy(), &error, NOT_FOUND)
         }
-        Err(error) => complain(&program.to_string_lossy(), &error, 126),
+        Err(error) => report(&program.to_string_lossy(), &error, NOT_EXECUTABLE),
     }
 }
 
@@ -42,24 +47,30 @@ fn pause() -> io::Result<i32> {
     Ok(0)
 }
 
+/// Runs the program in its own process group, and forwards signals to it until it exits.
 fn run_program(program: &OsString, args: &[OsString], env: &[(&str, &str)]) -> io::Result<i32> {
+    // Signals are blocked before the spawn, so that none is missed. The child gets the old mask.
     let mask = hold_signals()?;
     let mut command = Command::new(program);
     command.args(args).envs(env.iter().copied()).process_group(0);
     let child = spawn_with_mask(&mut command, mask)?;
     let pid =
         i32::try_from(child.id()).ok().and_then(Pid::from_raw).ok_or(io::ErrorKind::InvalidData)?;
-    // With a terminal its keys are for the program. SIGTTOU is held back, so this cannot stop us.
+
+    // Make the program the terminal's foreground group. This fails if there is no terminal.
+    // `SIGTTOU` is blocked, so the call cannot stop this process.
     let _ = rustix::termios::tcsetpgrp(rustix::stdio::stdin(), pid);
+
     loop {
         match wait_for_signal() {
-            Ok(libc_signal) if libc_signal == Signal::CHILD.as_raw() => {
+            Ok(number) if number == Signal::CHILD.as_raw() => {
                 if let Some(code) = reap(pid) {
                     return Ok(code);
                 }
             }
             Ok(number) => {
                 if let Some(signal) = Signal::from_named_raw(number) {
+                    // If the program has just exited, `SIGCHLD` follows.
                     let _ = kill_process(pid, signal);
                 }
             }
@@ -69,7 +80,7 @@ fn run_program(program: &OsString, args: &[OsString], env: &[(&str, &str)]) -> i
     }
 }
 
-/// Reaps all who have ended; returns the exit code once `main` is among them.
+/// Reaps every child that has exited. Returns the exit code of `main` if it is among them.
 fn reap(main: Pid) -> Option<i32> {
     let mut code = None;
     while let Ok(Some((pid, status))) = wait(WaitOptions::NOHANG) {
@@ -87,9 +98,10 @@ fn exit_code(status: WaitStatus) -> i32 {
         .unwrap_or(255)
 }
 
-/// Reports an error on the program's own standard error.
-fn complain(what: &str, error: &io::Error, code: i32) -> i32 {
+/// Prints an error, and returns `code`.
+fn report(what: &str, error: &io::Error, code: i32) -> i32 {
     use io::Write as _;
+    // There is nowhere else to report to.
     let _ = writeln!(io::stderr(), "init: {what}: {error}");
     code
 }

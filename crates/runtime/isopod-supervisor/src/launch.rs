@@ -1,8 +1,8 @@
-//! From `exec` to the loop: what a supervisor does before it serves.
+//! A supervisor's start-up, from its command line to its event loop.
 
 use crate::config::{Config, file};
-use crate::container::Passed;
-use crate::server::{Server, note};
+use crate::container::PassedMounts;
+use crate::server::{Server, log_error};
 use rustix::fs::{FileType, FlockOperation, Mode as FileMode, OFlags};
 use rustix::io::Errno;
 use rustix::net::{
@@ -20,7 +20,7 @@ use std::time::{Duration, Instant};
 /// The timeout for a predecessor to exit.
 const LOCK_LIMIT: Duration = Duration::from_secs(2);
 
-/// The most mounts that can be passed along.
+/// The most mounts that can be passed. One message holds at most 253 descriptors (`unix(7)`).
 const PASSED_MOUNTS: usize = 200;
 
 /// The reason for starting a supervisor.
@@ -32,12 +32,12 @@ pub enum Mode {
     StartOnMount,
     /// To take over a running container.
     Adopt,
-    /// Likewise, and standard output is its terminal's master or the writing end of its stdin.
+    /// Like [`Mode::Adopt`], and standard output is the PTY master or the write end of stdin.
     AdoptInput,
 }
 
 impl Mode {
-    /// The word for it on the command line.
+    /// Returns the mode's name on the command line.
     #[must_use]
     pub fn as_str(self) -> &'static str {
         match self {
@@ -62,16 +62,18 @@ pub(crate) fn main(args: &[OsString]) -> i32 {
     let Some(mode) = Mode::parse(mode) else {
         return usage();
     };
+
     match supervise(mode, Path::new(directory)) {
         Ok(()) => 0,
         Err(error) => {
-            note("supervisor", &error.to_string());
+            log_error("supervisor", &error.to_string());
             1
         }
     }
 }
 
 fn usage() -> i32 {
+    // The exit code reports the misuse even if this cannot be printed.
     let _ = writeln!(
         io::stderr(),
         "Usage: isopod supervisor {{start|start-on-mount|adopt|adopt-input}} DIRECTORY\n\
@@ -81,21 +83,25 @@ fn usage() -> i32 {
 }
 
 fn supervise(mode: Mode, directory: &Path) -> io::Result<()> {
+    // The engine passes descriptors as the standard streams, which `detach` then replaces.
     let listener = io::stdin().as_fd().try_clone_to_owned()?;
     let passed = match mode {
         Mode::Start | Mode::Adopt => None,
         Mode::StartOnMount | Mode::AdoptInput => Some(io::stdout().as_fd().try_clone_to_owned()?),
     };
-    let mounts = received_mounts(io::stderr().as_fd())?;
+    let mounts = receive_mounts(io::stderr().as_fd())?;
+
     detach()?;
     rustix::process::chdir(directory)?;
     let _lock = lock()?;
+
     let config = read_config()?;
     let (rootfs, input) = match mode {
         Mode::Start | Mode::StartOnMount => (passed, None),
         Mode::Adopt | Mode::AdoptInput => (None, passed),
     };
-    let mut server = Server::new(config, listener, Passed { rootfs, mounts })?;
+
+    let mut server = Server::new(config, listener, PassedMounts { rootfs, mounts })?;
     if matches!(mode, Mode::Adopt | Mode::AdoptInput) {
         server.adopt(input)?;
     }
@@ -110,6 +116,7 @@ pub fn send_mounts(socket: BorrowedFd<'_>, mounts: &[OwnedFd]) -> io::Result<()>
             format!("{} mounts are to be passed, {PASSED_MOUNTS} can be", mounts.len()),
         ));
     }
+
     let fds: Vec<BorrowedFd<'_>> = mounts.iter().map(AsFd::as_fd).collect();
     let mut space = vec![MaybeUninit::uninit(); SendAncillaryMessage::ScmRights(&fds).size()];
     let mut control = SendAncillaryBuffer::new(&mut space);
@@ -118,17 +125,19 @@ pub fn send_mounts(socket: BorrowedFd<'_>, mounts: &[OwnedFd]) -> io::Result<()>
     Ok(())
 }
 
-/// Takes them; whoever has no socket as its standard error gets none.
-fn received_mounts(stderr: BorrowedFd<'_>) -> io::Result<Vec<OwnedFd>> {
+/// Receives the mounts from [`send_mounts`]. There are none unless standard error is a socket.
+fn receive_mounts(stderr: BorrowedFd<'_>) -> io::Result<Vec<OwnedFd>> {
     let mut mounts = Vec::new();
     if FileType::from_raw_mode(rustix::fs::fstat(stderr)?.st_mode) != FileType::Socket {
         return Ok(mounts);
     }
+
     let mut space = vec![MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(PASSED_MOUNTS))];
     let mut control = RecvAncillaryBuffer::new(&mut space);
     let mut byte = [0];
     let flags = RecvFlags::CMSG_CLOEXEC;
     recvmsg(stderr, &mut [io::IoSliceMut::new(&mut byte)], &mut control, flags)?;
+
     for message in control.drain() {
         if let RecvAncillaryMessage::ScmRights(fds) = message {
             mounts.extend(fds);
@@ -137,23 +146,25 @@ fn received_mounts(stderr: BorrowedFd<'_>) -> io::Result<Vec<OwnedFd>> {
     Ok(mounts)
 }
 
-/// Nothing of the engine's session, terminal or streams is kept.
+/// Detaches from the engine's session, terminal and streams.
 fn detach() -> io::Result<()> {
     let null = rustix::fs::open("/dev/null", OFlags::RDWR | OFlags::CLOEXEC, FileMode::empty())?;
     rustix::stdio::dup2_stdin(&null)?;
     rustix::stdio::dup2_stdout(&null)?;
     rustix::stdio::dup2_stderr(&null)?;
-    // It fails for the leader of a process group, which a started program is not usually.
+
+    // The container can run without any of the following, so errors are ignored. `setsid(2)` fails
+    // only in a process group leader.
     let _ = rustix::process::setsid();
     let _ = rustix::thread::set_name(c"isopod-super");
-    // Orphans of a container without a PID namespace of its own come to us.
+    // Adopt the orphans of a container that has no PID namespace of its own.
     let _ = rustix::process::set_child_subreaper(Some(rustix::process::getpid()));
-    // The kernel should look elsewhere for memory; without the right to say so it is not said.
+    // Make the OOM killer prefer other processes. This needs `CAP_SYS_RESOURCE`.
     let _ = std::fs::write("/proc/self/oom_score_adj", "-999");
     Ok(())
 }
 
-/// One supervisor for a container at a time.
+/// Takes the lock that allows only one supervisor for a container, and writes the PID into it.
 fn lock() -> io::Result<OwnedFd> {
     let mut file = std::fs::File::options()
         .write(true)
@@ -161,14 +172,16 @@ fn lock() -> io::Result<OwnedFd> {
         .truncate(false)
         .mode(0o600)
         .open(file::LOCK)?;
-    // A predecessor that is being killed needs a moment to let go.
-    let limit = Instant::now() + LOCK_LIMIT;
+
+    // A predecessor that is being killed may hold the lock for another moment.
+    let deadline = Instant::now() + LOCK_LIMIT;
     while let Err(error) = rustix::fs::flock(&file, FlockOperation::NonBlockingLockExclusive) {
-        if error != Errno::WOULDBLOCK || Instant::now() > limit {
+        if error != Errno::WOULDBLOCK || Instant::now() > deadline {
             return Err(error.into());
         }
         std::thread::sleep(Duration::from_millis(2));
     }
+
     file.set_len(0)?;
     write!(file, "{}", std::process::id())?;
     Ok(file.into())

@@ -1,13 +1,12 @@
-//! The process that stays with a container: it starts it through the OCI runtime library, holds
-//! its standard streams, keeps its log, records how it ended, and runs exec sessions.
+//! The supervisor of one container. It starts the container through the OCI runtime library, holds
+//! its standard streams, writes its log, records its exit status and runs its exec sessions.
 //!
-//! One process a container, one thread, no async runtime. It is started by the engine but does
-//! not need it: when the engine dies it goes on, and an engine that starts again connects to its
-//! socket. When the supervisor itself dies the engine starts another, which takes the container
-//! over without losing a line of its log or its exit status. `DESIGN.md` tells how.
+//! It has one thread and no async runtime. It outlives the engine that started it, and a restarted
+//! engine reconnects to its socket. If the supervisor dies, the engine starts another, which adopts
+//! the container without losing a log line or the exit status. `DESIGN.md` explains how.
 //!
-//! For the engine this crate holds the shapes of both sides: [`Config`] and the names in [`file`]
-//! for the run-time directory, [`protocol`] for the socket.
+//! The engine uses [`Config`] and the names in [`mod@file`] for the runtime directory, and
+//! [`protocol`] for the socket.
 //!
 //! ```
 //! use isopod_supervisor::protocol::{Message, Reply, Request, decode, encode};
@@ -21,7 +20,7 @@
 mod client;
 mod config;
 mod container;
-mod ends;
+mod exit;
 mod init;
 mod launch;
 pub mod local_log;
@@ -33,7 +32,7 @@ mod requests;
 mod server;
 mod session;
 mod spool;
-mod starts;
+mod start;
 mod stdio;
 mod streams;
 
@@ -47,15 +46,15 @@ pub use session::start_ticks;
 
 use std::ffi::OsString;
 
-/// `isopod supervisor MODE DIRECTORY`: see [`Mode`]. Standard input is the listening control
-/// socket, standard output what the mode says. Returns the exit code.
+/// Runs `isopod supervisor MODE DIRECTORY`, and returns the exit code.
+///
+/// Standard input is the listening control socket. The [`Mode`] says what standard output is.
 #[must_use]
 pub fn main(args: Vec<OsString>) -> i32 {
     launch::main(&args)
 }
 
-/// `isopod container-init [--] PROGRAM [ARGUMENT…]`: the init of a container. Returns the
-/// program's exit code.
+/// Runs `isopod container-init [--] PROGRAM [ARGUMENT…]`, and returns the program's exit code.
 #[must_use]
 pub fn init_main(args: Vec<OsString>) -> i32 {
     init::run(args.get(1..).unwrap_or_default())

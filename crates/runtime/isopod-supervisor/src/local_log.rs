@@ -4,27 +4,35 @@
 //! u32 length (big-endian) | message | u32 length
 //! ```
 //!
-//! The length stands on both sides so that a file can be read backwards. The message is protobuf:
-//! 1 source (text), 2 time in nanoseconds (varint), 3 line without its line feed (bytes),
-//! 4 partial (varint: the line feed is missing), and of our own 15, once for each attribute, a
-//! message of 1 key and 2 value. Unknown fields are passed over.
+//! The length is on both sides, so that a file can be read backwards. The message is protobuf,
+//! and unknown fields are skipped:
+//!
+//! | field | type | contents |
+//! | --- | --- | --- |
+//! | 1 | string | the source, `stdout` or `stderr` |
+//! | 2 | varint | the time in nanoseconds |
+//! | 3 | bytes | the line, without its line feed |
+//! | 4 | varint | 1 if the line has no line feed |
+//! | 15 | message | isopod's own: an attribute, with the key in field 1 and the value in field 2 |
 
 use isopod_base::varint;
 use std::collections::BTreeMap;
 
-/// The largest message; longer ones are damage.
+/// The size of the largest message. A greater length means that the file is corrupt.
 pub const MESSAGE_LIMIT_BYTES: usize = 1 << 20;
 
+// Field numbers.
 const SOURCE: u64 = 1;
 const TIME: u64 = 2;
 const LINE: u64 = 3;
 const PARTIAL: u64 = 4;
 const ATTRIBUTE: u64 = 15;
 
+// Protobuf wire types.
 const VARINT: u64 = 0;
 const BYTES: u64 = 2;
 
-/// A record as it is read.
+/// A decoded record.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Entry {
     /// `stdout` or `stderr`.
@@ -46,36 +54,39 @@ pub(crate) fn encode(
     out: &mut Vec<u8>,
 ) {
     let start = out.len();
+    // The length is filled in at the end.
     out.extend_from_slice(&[0; 4]);
-    bytes(SOURCE, source.as_bytes(), out);
+
+    put_bytes(SOURCE, source.as_bytes(), out);
     varint::put(out, TIME << 3 | VARINT);
     varint::put(out, time_ns.cast_unsigned());
     let whole = line.strip_suffix(b"\n");
-    bytes(LINE, whole.unwrap_or(line), out);
+    put_bytes(LINE, whole.unwrap_or(line), out);
     if whole.is_none() {
         varint::put(out, PARTIAL << 3 | VARINT);
         varint::put(out, 1);
     }
     out.extend_from_slice(attributes);
+
     // A line has at most 16 KiB and the attributes are the container's own few.
     let length = u32::try_from(out.len() - start - 4).unwrap_or(u32::MAX).to_be_bytes();
     out[start..start + 4].copy_from_slice(&length);
     out.extend_from_slice(&length);
 }
 
-/// The fields that every record of a container carries.
+/// Encodes the attributes that every record of a container carries.
 pub(crate) fn attributes(attributes: &BTreeMap<String, String>) -> Vec<u8> {
     let mut out = Vec::new();
     for (key, value) in attributes {
         let mut pair = Vec::new();
-        bytes(1, key.as_bytes(), &mut pair);
-        bytes(2, value.as_bytes(), &mut pair);
-        bytes(ATTRIBUTE, &pair, &mut out);
+        put_bytes(1, key.as_bytes(), &mut pair);
+        put_bytes(2, value.as_bytes(), &mut pair);
+        put_bytes(ATTRIBUTE, &pair, &mut out);
     }
     out
 }
 
-/// Reads a message; `None` when it is damaged.
+/// Decodes a message. Returns `None` if it is corrupt.
 #[must_use]
 pub fn decode(message: &[u8]) -> Option<Entry> {
     let mut entry = Entry::default();
@@ -86,18 +97,19 @@ pub fn decode(message: &[u8]) -> Option<Entry> {
             (TIME, Value::Number(time)) => entry.time_ns = time.cast_signed(),
             (LINE, Value::Bytes(line)) => entry.line = line.to_vec(),
             (PARTIAL, Value::Number(number)) => partial = number != 0,
-            (ATTRIBUTE, Value::Bytes(pair)) => entry.attributes.push(pair_of(pair)?),
+            (ATTRIBUTE, Value::Bytes(pair)) => entry.attributes.push(decode_attribute(pair)?),
             _ => {}
         }
         Some(())
     })?;
+
     if !partial {
         entry.line.push(b'\n');
     }
     Some(entry)
 }
 
-fn pair_of(message: &[u8]) -> Option<(String, String)> {
+fn decode_attribute(message: &[u8]) -> Option<(String, String)> {
     let mut pair = (String::new(), String::new());
     each_field(message, |field, value| {
         if let Value::Bytes(text) = value {
@@ -114,7 +126,8 @@ enum Value<'a> {
     Bytes(&'a [u8]),
 }
 
-fn each_field(mut rest: &[u8], mut take: impl FnMut(u64, Value<'_>) -> Option<()>) -> Option<()> {
+/// Calls `visit` with each field's number and value. Returns `None` if the message is corrupt.
+fn each_field(mut rest: &[u8], mut visit: impl FnMut(u64, Value<'_>) -> Option<()>) -> Option<()> {
     while !rest.is_empty() {
         let key = varint::take(&mut rest).ok()?;
         let value = match key & 7 {
@@ -127,12 +140,13 @@ fn each_field(mut rest: &[u8], mut take: impl FnMut(u64, Value<'_>) -> Option<()
             }
             _ => return None,
         };
-        take(key >> 3, value)?;
+        visit(key >> 3, value)?;
     }
     Some(())
 }
 
-fn bytes(field: u64, value: &[u8], out: &mut Vec<u8>) {
+/// Appends a length-delimited field.
+fn put_bytes(field: u64, value: &[u8], out: &mut Vec<u8>) {
     varint::put(out, field << 3 | BYTES);
     varint::put(out, value.len() as u64);
     out.extend_from_slice(value);

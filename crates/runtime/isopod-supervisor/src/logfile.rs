@@ -1,8 +1,8 @@
 //! The container's log file: appends, rotation by size and age, compression.
 //!
-//! A file that is rotated out gets the number 1, those before it the next ones. With compression
-//! number 1 becomes `.1.gz` at once; the comment in its header tells which file it was
-//! ([`identity`]), so that a reader who was in the middle of it finds the one that comes next.
+//! A rotated file gets the suffix `.1`, and older ones move up by one. With compression it becomes
+//! `.1.gz` at once. Its gzip comment then holds its former [`identity`], so that a reader that was
+//! in the middle of it can find the next file.
 
 use crate::config::{LogConfig, LogFormat};
 use crate::local_log;
@@ -16,26 +16,29 @@ use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
-/// A log: a file, an outlet to a daemon for logs, both, or neither.
+/// A container's log: a file, a collector, both or neither.
 #[derive(Debug)]
 pub(crate) struct Log {
-    target: Option<Target>,
+    target: Option<LogFile>,
     pub(crate) outlet: Option<Outlet>,
+    /// The encoded records that wait for [`Log::write_composed`].
     composed: Vec<u8>,
-    /// Lengths of the lines that were composed.
+    /// The length of each input line in `composed`.
     pieces: Vec<usize>,
 }
 
+/// The current log file.
 #[derive(Debug)]
-struct Target {
+struct LogFile {
     config: LogConfig,
     writer: Writer,
     file: File,
     length: u64,
-    /// The time the file was started.
-    begun: SystemTime,
+    /// The time at which the file was created or last emptied.
+    started: SystemTime,
 }
 
+/// The encoder of a [`LogFormat`].
 #[derive(Debug)]
 enum Writer {
     Json(RecordWriter),
@@ -54,6 +57,7 @@ impl Writer {
         }
     }
 
+    /// Appends one record. `now` is the time as RFC 3339 text and in nanoseconds.
     fn write(&self, line: &[u8], stream: &str, now: (&str, i64), out: &mut Vec<u8>) {
         match self {
             Self::Json(writer) => writer.write(line, stream, now.0, out),
@@ -64,13 +68,13 @@ impl Writer {
 }
 
 impl Log {
-    /// Opens the file for appending, making it when absent.
+    /// Opens the log. A missing file is created.
     pub(crate) fn open(config: Option<&LogConfig>) -> io::Result<Self> {
         let mut log = Self { target: None, outlet: None, composed: Vec::new(), pieces: Vec::new() };
         if let Some(config) = config {
             log.outlet = config.outlet.clone().map(Outlet::new);
             if !config.path.as_os_str().is_empty() {
-                log.target = Some(Target::open(config)?);
+                log.target = Some(LogFile::open(config)?);
             }
         }
         Ok(log)
@@ -79,25 +83,29 @@ impl Log {
     /// Opens the file again by its path, after another program has renamed it.
     pub(crate) fn reopen(&mut self) -> io::Result<()> {
         if let Some(target) = &mut self.target {
-            (target.file, target.length, target.begun) = open_file(&target.config.path)?;
+            (target.file, target.length, target.started) = open_file(&target.config.path)?;
         }
         Ok(())
     }
 
-    /// Bytes in the present file.
+    /// Returns the size of the current file.
     pub(crate) fn length(&self) -> u64 {
         self.target.as_ref().map_or(0, |target| target.length)
     }
 
-    /// Makes records of the whole lines at the start of `bytes`, with `all` of every byte, for
-    /// [`Log::write_composed`]: as many as one file takes. Tells how many bytes they are made of.
+    /// Encodes the complete lines at the start of `bytes`, as many as fit in one file, for
+    /// [`Log::write_composed`]. With `all`, an incomplete last line is included.
+    ///
+    /// Returns the number of bytes consumed.
     pub(crate) fn compose(&mut self, bytes: &[u8], stream: &str, all: bool) -> usize {
         self.composed.clear();
         self.pieces.clear();
-        let room = self.target.as_ref().map_or(u64::MAX, Target::room);
+
+        let room = self.target.as_ref().map_or(u64::MAX, LogFile::room);
         let now = Timestamp::now();
         let text = now.rfc3339_nanos();
         let nanos = i64::try_from(now.nanos()).unwrap_or(i64::MAX);
+
         let mut taken = 0;
         while taken < bytes.len() {
             let rest = &bytes[taken..];
@@ -106,30 +114,36 @@ impl Log {
                 None if all => rest.len(),
                 None => break,
             };
+
             let before = self.composed.len();
             if let Some(target) = &self.target {
                 target.writer.write(&rest[..length], stream, (&text, nanos), &mut self.composed);
             }
+            // A record that does not fit waits for the next file, unless it is the first.
             if before > 0 && self.composed.len() as u64 > room {
                 self.composed.truncate(before);
                 break;
             }
+
             self.pieces.push(length);
             taken += length;
             if self.composed.len() as u64 > room {
-                // It goes into a file of its own, or begins the next one.
+                // This record alone fills the file.
                 break;
             }
         }
         taken
     }
 
-    /// Writes what was composed of `bytes`.
+    /// Writes the composed records to the file, and their lines in `bytes` to the collector.
+    ///
+    /// A failure of one destination does not keep the lines from the other.
     pub(crate) fn write_composed(&mut self, bytes: &[u8], stream: &str) -> io::Result<()> {
         let written = match &mut self.target {
             Some(target) => target.write(&self.composed),
             None => Ok(()),
         };
+
         let mut sent = Ok(());
         if let Some(outlet) = &mut self.outlet {
             let mut at = 0;
@@ -139,11 +153,12 @@ impl Log {
                 sent = sent.and(outlet.send(line, stream));
             }
         }
+
         written.and(sent)
     }
 
-    /// Cuts the file to `length`, if it is longer.
-    pub(crate) fn cut(&mut self, length: u64) -> io::Result<()> {
+    /// Truncates the file to `length`, if it is longer.
+    pub(crate) fn truncate(&mut self, length: u64) -> io::Result<()> {
         if let Some(target) = &mut self.target
             && length < target.length
         {
@@ -153,7 +168,7 @@ impl Log {
         Ok(())
     }
 
-    /// Begins a new file when what was composed would make this one too long or too old.
+    /// Rotates the file if it is too old, or if the composed records would make it too large.
     pub(crate) fn rotate_if_full(&mut self) -> io::Result<()> {
         let added = self.composed.len() as u64;
         match &mut self.target {
@@ -163,19 +178,20 @@ impl Log {
     }
 }
 
-impl Target {
+impl LogFile {
     fn open(config: &LogConfig) -> io::Result<Self> {
-        let (file, length, begun) = open_file(&config.path)?;
+        let (file, length, started) = open_file(&config.path)?;
         if compressed(&config.path, 1).exists() {
-            // A predecessor was killed before the last step of [`compress`]. Both would be renamed
-            // one after the other, and a kill between would leave the lines in two places.
-            rename(None, &numbered(&config.path, 1))?;
+            // A predecessor may have been killed before the last step of `compress`. If both copies
+            // were rotated, a kill between the two renames would duplicate the lines.
+            remove_if_exists(&numbered(&config.path, 1))?;
         }
+
         remove_old(&config.path, config);
-        Ok(Self { writer: Writer::new(config), config: config.clone(), file, length, begun })
+        Ok(Self { writer: Writer::new(config), config: config.clone(), file, length, started })
     }
 
-    /// Bytes that the present file still takes, or the next one when this one takes nothing.
+    /// Returns the bytes that still fit in the current file, or in the next if this one is full.
     fn room(&self) -> u64 {
         match self.config.max_size_bytes {
             0 => u64::MAX,
@@ -189,10 +205,12 @@ impl Target {
         if limit > 0 && self.length + added > limit {
             return true;
         }
-        // Each file holds its share of the time, so that what is too old goes a file at a time.
+
+        // Each file covers an equal share of the retention period, so old lines expire file by
+        // file.
         let share = self.config.max_age_s / u64::from(self.config.max_files.max(1));
         self.config.max_age_s > 0
-            && self.begun.elapsed().is_ok_and(|age| age > Duration::from_secs(share.max(1)))
+            && self.started.elapsed().is_ok_and(|age| age > Duration::from_secs(share.max(1)))
     }
 
     fn write(&mut self, bytes: &[u8]) -> io::Result<()> {
@@ -202,7 +220,7 @@ impl Target {
                 Ok(())
             }
             Err(error) => {
-                // Half a record would spoil the one after it.
+                // Half a record would corrupt the next one. The write's error is the one to report.
                 let _ = self.file.set_len(self.length);
                 Err(error)
             }
@@ -214,62 +232,69 @@ impl Target {
         if self.config.max_files <= 1 {
             self.file.set_len(0)?;
             self.length = 0;
-            self.begun = SystemTime::now();
+            self.started = SystemTime::now();
             return Ok(());
         }
-        // Only what stands before the first free number moves: a rotation that was cut short has
-        // left one, and going on from there costs no file.
+
+        // Only the files below the first free number move. An interrupted rotation leaves such a
+        // gap, and filling it loses no file.
         let last = self.config.max_files - 1;
         let is_free =
             |&number: &u32| !numbered(path, number).exists() && !compressed(path, number).exists();
         let free = (1..=last).find(is_free).unwrap_or(last);
         for name in [numbered(path, free), compressed(path, free)] {
-            rename(None, &name)?;
+            remove_if_exists(&name)?;
         }
         for number in (1..free).rev() {
-            rename(Some(&numbered(path, number)), &numbered(path, number + 1))?;
-            rename(Some(&compressed(path, number)), &compressed(path, number + 1))?;
+            rename_if_exists(&numbered(path, number), &numbered(path, number + 1))?;
+            rename_if_exists(&compressed(path, number), &compressed(path, number + 1))?;
         }
+
         let newest = numbered(path, 1);
-        rename(Some(path), &newest)?;
+        rename_if_exists(path, &newest)?;
         if self.config.compress {
             compress(&newest, &compressed(path, 1))?;
         }
+
         remove_old(path, &self.config);
-        (self.file, self.length, self.begun) = open_file(path)?;
+        (self.file, self.length, self.started) = open_file(path)?;
         Ok(())
     }
 }
 
-/// Renames what may be there; without a new name it is removed.
-fn rename(from: Option<&Path>, to: &Path) -> io::Result<()> {
-    let outcome = match from {
-        Some(from) => fs::rename(from, to),
-        None => fs::remove_file(to),
-    };
+fn rename_if_exists(from: &Path, to: &Path) -> io::Result<()> {
+    ignore_not_found(fs::rename(from, to))
+}
+
+fn remove_if_exists(path: &Path) -> io::Result<()> {
+    ignore_not_found(fs::remove_file(path))
+}
+
+fn ignore_not_found(outcome: io::Result<()>) -> io::Result<()> {
     match outcome {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
         _ => Ok(()),
     }
 }
 
-/// Compresses a file that nobody writes to any more. The plain one goes last, so that a crash
-/// leaves at least one of them.
+/// Compresses a rotated file. The original is removed last, so a crash leaves at least one copy.
 fn compress(plain: &Path, packed: &Path) -> io::Result<()> {
     let mut from = File::open(plain)?;
     let mut temporary = packed.as_os_str().to_owned();
     temporary.push(".tmp");
     let to =
         File::options().write(true).create(true).truncate(true).mode(0o640).open(&temporary)?;
+
     let comment = identity(&from.metadata()?);
     let mut encoder = GzBuilder::new().comment(comment).write(to, Compression::fast());
     io::copy(&mut from, &mut encoder)?;
     encoder.finish()?;
+
     fs::rename(&temporary, packed)?;
     fs::remove_file(plain)
 }
 
-/// Removes files of the log that are older than it keeps anything.
+/// Removes the rotated files that are older than the retention period.
 fn remove_old(path: &Path, config: &LogConfig) {
     if config.max_age_s == 0 {
         return;
@@ -279,13 +304,14 @@ fn remove_old(path: &Path, config: &LogConfig) {
         for name in [numbered(path, number), compressed(path, number)] {
             let modified = fs::metadata(&name).and_then(|metadata| metadata.modified());
             if modified.is_ok_and(|time| time.elapsed().is_ok_and(|age| age > limit)) {
+                // The next rotation tries again.
                 let _ = fs::remove_file(&name);
             }
         }
     }
 }
 
-/// The name of an older file of the log at `path`.
+/// Returns the path of a rotated file of the log at `path`.
 #[must_use]
 pub fn numbered(path: &Path, number: u32) -> PathBuf {
     let mut name = path.as_os_str().to_owned();
@@ -293,7 +319,7 @@ pub fn numbered(path: &Path, number: u32) -> PathBuf {
     name.into()
 }
 
-/// Its name when it is compressed.
+/// Returns the path of a rotated and compressed file of the log at `path`.
 #[must_use]
 pub fn compressed(path: &Path, number: u32) -> PathBuf {
     let mut name = path.as_os_str().to_owned();
@@ -304,26 +330,28 @@ pub fn compressed(path: &Path, number: u32) -> PathBuf {
 /// Identifies a log file by its inode and creation time, because inode numbers are reused.
 #[must_use]
 pub fn identity(metadata: &fs::Metadata) -> String {
-    let made = metadata.created().ok();
-    let since = made.and_then(|time| time.duration_since(SystemTime::UNIX_EPOCH).ok());
+    // Some file systems record no creation time. The inode alone must do there.
+    let created = metadata.created().ok();
+    let since = created.and_then(|time| time.duration_since(SystemTime::UNIX_EPOCH).ok());
     format!("inode {} of {}", metadata.ino(), since.unwrap_or_default().as_nanos())
 }
 
-/// The identity that a compressed file of a log had before; empty when it does not say.
+/// Returns the [`identity`] that a file had before it was compressed, or an empty string.
 pub fn identity_of_compressed(packed: &Path) -> io::Result<String> {
     let decoder = GzDecoder::new(File::open(packed)?);
     let comment = decoder.header().and_then(|header| header.comment()).unwrap_or_default();
     Ok(String::from_utf8_lossy(comment).into_owned())
 }
 
+/// Opens a file for appending, and returns it with its size and creation time.
 fn open_file(path: &Path) -> io::Result<(File, u64, SystemTime)> {
     let file =
         File::options().append(true).create(true).mode(0o640).open(path).map_err(|error| {
             io::Error::new(error.kind(), format!("open log {}: {error}", path.display()))
         })?;
     let metadata = file.metadata()?;
-    let begun = metadata.created().or_else(|_| metadata.modified());
-    Ok((file, metadata.len(), begun.unwrap_or_else(|_| SystemTime::now())))
+    let started = metadata.created().or_else(|_| metadata.modified());
+    Ok((file, metadata.len(), started.unwrap_or_else(|_| SystemTime::now())))
 }
 
 #[cfg(test)]

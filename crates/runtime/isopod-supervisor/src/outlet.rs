@@ -26,6 +26,7 @@ const BUSY_RETRY: Duration = Duration::from_millis(10);
 /// Size of the queue in blocking mode.
 const BACKLOG_BYTES: u64 = 1 << 20;
 
+// Syslog severities (RFC 5424, section 6.2.1).
 const INFORMATION: u8 = 6;
 const ERROR: u8 = 3;
 
@@ -71,6 +72,7 @@ impl Outlet {
             self.queued_bytes += packet.bytes.len() as u64;
             self.queue.push_back(packet);
         }
+
         let outcome = self.flush();
         // The first packet stays: part of it may have been sent.
         while self.queued_bytes > self.config.buffer_bytes.unwrap_or(BACKLOG_BYTES)
@@ -92,10 +94,11 @@ impl Outlet {
         if self.retry_at.is_some_and(|at| begin < at) {
             return Ok(());
         }
+
         let blocking = self.config.buffer_bytes.is_none();
-        let patience = if blocking { SEND_LIMIT } else { Duration::ZERO };
+        let timeout = if blocking { SEND_LIMIT } else { Duration::ZERO };
         self.retry_at = None;
-        match self.drain(|| Instant::now() + patience) {
+        match self.drain(|| Instant::now() + timeout) {
             Ok(()) => Ok(()),
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
                 self.retry_at = Some(Instant::now() + if blocking { RETRY } else { BUSY_RETRY });
@@ -116,6 +119,7 @@ impl Outlet {
         self.drain(|| deadline)
     }
 
+    /// Sends packets until the queue is empty. `deadline` is called for each packet.
     fn drain(&mut self, deadline: impl Fn() -> Instant) -> io::Result<()> {
         while let Some(packet) = self.queue.front() {
             let connection = match self.connection.take().filter(|open| !open.is_closed()) {
@@ -123,6 +127,7 @@ impl Outlet {
                 None => self.connection.insert(Connection::open(&self.config.kind)?),
             };
             let outcome = connection.deliver(&packet.bytes, packet.ack.as_deref(), deadline());
+
             // A datagram that is too large would block the queue for ever.
             let too_large = Some(rustix::io::Errno::MSGSIZE.raw_os_error());
             if outcome.as_ref().err().is_none_or(|error| error.raw_os_error() == too_large) {
@@ -134,6 +139,7 @@ impl Outlet {
         Ok(())
     }
 
+    /// Encodes one line in the collector's format.
     fn encode(&mut self, line: &[u8], stream: &str) -> io::Result<Vec<Packet>> {
         let is_stderr = stream == "stderr";
         let severity = if is_stderr { ERROR } else { INFORMATION };
@@ -141,6 +147,7 @@ impl Outlet {
         let text = whole.unwrap_or(line);
         let now = Timestamp::now();
         let mut ack = None;
+
         let packets = match &self.config.kind {
             OutletKind::Journal { fields, .. } => {
                 vec![syslog::journal_message(line, severity, fields)]

@@ -7,8 +7,8 @@
 //! big-endian length), then the bytes. Stream 0 is stdin, 1 stdout, 2 stderr; a frame of stream 0
 //! without bytes closes stdin.
 //!
-//! Both sides ignore fields and refuse requests that they do not know, and the version in
-//! [`State`] tells an engine what an older supervisor can do.
+//! Both sides ignore unknown fields and refuse unknown requests. The version in [`State`] shows an
+//! engine what an older supervisor can do.
 
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -16,28 +16,29 @@ use serde::{Deserialize, Serialize};
 /// Version of the protocol that this crate speaks.
 pub const VERSION: u32 = 1;
 
-/// Most bytes of a message.
+/// The size of the largest message.
 pub const MESSAGE_LIMIT_BYTES: usize = 1 << 20;
 
-/// Most bytes of a stream frame that a peer accepts.
+/// The size of the largest stream frame.
 pub const STREAM_FRAME_LIMIT_BYTES: usize = 1 << 20;
 
 /// A request from the engine.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum Request {
-    /// Start the container. Answered by `Started`; a terminal's master or stdin's pipe comes with the reply
-    /// as a file descriptor, so that the engine can keep it open should the supervisor die.
+    /// Starts the container. Answered by `Started`.
+    ///
+    /// The reply carries the PTY master or stdin's pipe, so that the engine can keep it open if the
+    /// supervisor dies.
     Start,
-    /// Tell the state, and from then on events. Answered by `State`; that descriptor comes
-    /// along as with `Start`.
+    /// Subscribes to events. Answered by `State`, with the same descriptor as for `Start`.
     Subscribe,
-    /// Attach streams of the container or of an exec session. Answered by `Attached`; the
-    /// connection is then a stream.
+    /// Attaches to the container or an exec session. Answered by `Attached`, after which the
+    /// connection is a stream.
     Attach(Attach),
-    /// Run a further process in the container. Answered by `ExecStarted`; unless detached, the
-    /// connection is then a stream.
+    /// Runs an additional process. Answered by `ExecStarted`, after which the connection is a
+    /// stream unless the process is detached.
     Exec(Box<Exec>),
-    /// Set the size of a terminal. Answered by `Done`.
+    /// Sets the size of a terminal. Answered by `Done`.
     Resize {
         /// The exec session; `None` is the container itself.
         exec: Option<String>,
@@ -46,7 +47,7 @@ pub enum Request {
         /// Columns.
         width: u16,
     },
-    /// Open the log file again by its path. Answered by `Done`.
+    /// Reopens the log file by its path. Answered by `Done`.
     ReopenLog,
 }
 
@@ -64,7 +65,7 @@ pub struct Attach {
     pub stderr: bool,
 }
 
-/// A further process to run in the container.
+/// An additional process to run in the container.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Exec {
@@ -85,7 +86,7 @@ pub struct Exec {
 /// A supervisor's reply.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum Reply {
-    /// It was done.
+    /// The request succeeded.
     Done,
     /// The container runs.
     Started(Running),
@@ -93,15 +94,15 @@ pub enum Reply {
     State(State),
     /// Streams are attached.
     Attached {
-        /// Length of the log at that moment: what the log has up to there was printed before.
+        /// The size of the log at that moment. Output up to there is not sent on the stream.
         log_bytes: u64,
     },
     /// The process runs.
     ExecStarted {
-        /// Its id on the host.
+        /// Its PID on the host.
         pid: i32,
     },
-    /// It was not done.
+    /// The request failed.
     Failed(Failure),
 }
 
@@ -111,7 +112,7 @@ pub enum Reply {
 pub struct Running {
     /// Process id on the host.
     pub pid: i32,
-    /// Start time of the process in clock ticks since boot, to know it from a later one.
+    /// The process's start time in clock ticks since boot, which detects a reused PID.
     pub start_ticks: u64,
     /// The start time, in nanoseconds since 1970.
     pub started_at_ns: i64,
@@ -129,9 +130,9 @@ pub struct State {
     pub exited: Option<Exited>,
     /// Whether its stdin is open.
     pub stdin_open: bool,
-    /// Exec sessions that run: id and process id.
+    /// The ID and PID of each running exec session.
     pub execs: Vec<(String, i32)>,
-    /// Exec sessions that ended, the last 64: id and exit code.
+    /// The ID and exit code of the last 64 exec sessions that exited.
     pub ended_execs: Vec<(String, i32)>,
 }
 
@@ -139,20 +140,20 @@ pub struct State {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Exited {
-    /// Exit code; 128 and the signal's number for one that a signal ended.
+    /// The exit code, or 128 plus the number of the signal that killed the process.
     pub exit_code: i32,
     /// The exit time, in nanoseconds since 1970.
     pub finished_at_ns: i64,
-    /// Whether the kernel killed a process of it for lack of memory.
+    /// Whether the OOM killer killed any of its processes.
     pub oom_killed: bool,
-    /// Set when the exit code could not be learned.
+    /// Whether the exit code could not be determined.
     pub unknown: bool,
 }
 
 /// A notification from a supervisor.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum Event {
-    /// The container ended; its status is recorded and everything of it is cleaned up.
+    /// The container has exited. Its status is recorded, and it has been deleted.
     Exited(Exited),
     /// An exec session ended.
     ExecExited {
@@ -165,12 +166,12 @@ pub enum Event {
     StdinClosed,
 }
 
-/// Either of what a supervisor sends.
+/// A message from a supervisor.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum Message {
     /// The answer to the oldest open request.
     Reply(Reply),
-    /// Something happened.
+    /// An event, for subscribers.
     Event(Event),
 }
 
@@ -179,7 +180,7 @@ pub enum Message {
 pub struct Failure {
     /// The category of the failure, for the engine.
     pub kind: FailureKind,
-    /// For people.
+    /// The message for the user.
     pub message: String,
 }
 
@@ -226,15 +227,15 @@ pub fn encode<T: Serialize>(message: &T, out: &mut Vec<u8>) {
 /// A message that cannot be read.
 #[derive(Debug, thiserror::Error)]
 pub enum DecodeError {
-    /// It claims to be longer than any is.
+    /// The length exceeds [`MESSAGE_LIMIT_BYTES`].
     #[error("a message of {0} bytes, more than {MESSAGE_LIMIT_BYTES}")]
     TooLong(usize),
-    /// It is not of this protocol.
+    /// The JSON is not a known message.
     #[error("malformed message")]
     Malformed(#[source] serde_json::Error),
 }
 
-/// Takes the first message off `buffer`, if it is there whole.
+/// Removes the first message from `buffer`. Returns `None` until all of it has arrived.
 pub fn decode<T: DeserializeOwned>(buffer: &mut Vec<u8>) -> Result<Option<T>, DecodeError> {
     let Some(header) = buffer.first_chunk::<4>() else {
         return Ok(None);
@@ -246,19 +247,21 @@ pub fn decode<T: DeserializeOwned>(buffer: &mut Vec<u8>) -> Result<Option<T>, De
     let Some(body) = buffer.get(4..4 + length) else {
         return Ok(None);
     };
+
+    // A malformed message is consumed too.
     let message = serde_json::from_slice(body).map_err(DecodeError::Malformed);
     buffer.drain(..4 + length);
     message.map(Some)
 }
 
-/// The header of a stream frame.
+/// Returns the header of a stream frame.
 #[must_use]
 pub fn stream_header(stream: u8, length: usize) -> [u8; 8] {
     let length = u32::try_from(length).expect("frames are small").to_be_bytes();
     [stream, 0, 0, 0, length[0], length[1], length[2], length[3]]
 }
 
-/// Stream and length of a stream frame's header; `None` if it is none or too long.
+/// Returns the stream and length in a frame's header, or `None` if the header is invalid.
 #[must_use]
 pub fn parse_stream_header(header: [u8; 8]) -> Option<(u8, usize)> {
     let length = u32::from_be_bytes([header[4], header[5], header[6], header[7]]) as usize;
@@ -266,7 +269,7 @@ pub fn parse_stream_header(header: [u8; 8]) -> Option<(u8, usize)> {
         .then_some((header[0], length))
 }
 
-/// Whether the descriptor that came with a reply is stdin's pipe, not a terminal's master.
+/// Returns whether the descriptor that came with a reply is stdin's pipe, and not a PTY master.
 pub fn is_pipe(input: impl std::os::fd::AsFd) -> bool {
     use rustix::fs::{FileType, fstat};
     fstat(input).is_ok_and(|stat| FileType::from_raw_mode(stat.st_mode) == FileType::Fifo)

@@ -6,8 +6,8 @@ use std::io::Write;
 /// Longest piece of a line that one record holds, as in Docker.
 pub(crate) const RECORD_LIMIT_BYTES: usize = 16 << 10;
 
-/// The length of the next record at the start of `bytes`: a line with its line feed, or the most
-/// that a record holds. `None` when there is only the beginning of a line.
+/// Returns the length of the record at the start of `bytes`: a line with its line feed, or the most
+/// that a record holds. Returns `None` if the line is incomplete.
 pub(crate) fn next_record(bytes: &[u8]) -> Option<usize> {
     let window = &bytes[..bytes.len().min(RECORD_LIMIT_BYTES)];
     match memchr::memchr(b'\n', window) {
@@ -79,6 +79,7 @@ fn escape(bytes: &[u8], out: &mut Vec<u8>) {
             out.extend_from_slice(&text[done..at]);
             done = at + escape_one(byte, &text[at..], out);
         }
+
         // A three-byte escape at the very end leaves `done` within bounds: its bytes were there.
         out.extend_from_slice(&text[done..]);
         for _ in chunk.invalid() {
@@ -87,7 +88,7 @@ fn escape(bytes: &[u8], out: &mut Vec<u8>) {
     }
 }
 
-/// Escapes the character at the start of `rest`, and tells how many bytes it had.
+/// Escapes the character at the start of `rest`, and returns its length in bytes.
 fn escape_one(byte: u8, rest: &[u8], out: &mut Vec<u8>) -> usize {
     match byte {
         b'"' => out.extend_from_slice(b"\\\""),

@@ -1,4 +1,4 @@
-//! Handles clients' requests and their standard input.
+//! Handling clients' requests and their standard input.
 
 use crate::client::{Client, Input as ClientInput, Mode, Received, Streams};
 use crate::protocol::{self, Attach, Event, Failure, FailureKind, Message, Reply, Request, State};
@@ -9,6 +9,7 @@ use std::io;
 use std::os::fd::OwnedFd;
 
 impl Server {
+    /// Handles a client's poll events.
     pub(crate) fn handle_client(&mut self, index: usize, flags: PollFlags) {
         if flags.contains(PollFlags::OUT) && !self.clients[index].flush() {
             return;
@@ -16,17 +17,20 @@ impl Server {
         if !flags.intersects(PollFlags::IN | PollFlags::HUP | PollFlags::ERR) {
             return;
         }
+
         let received = self.clients[index].receive();
         let outcome = match self.clients[index].mode {
             Mode::Control { .. } => self.handle_requests(index),
             Mode::Stream(_) => self.handle_stream(index),
         };
+
         let is_stream = matches!(self.clients[index].mode, Mode::Stream(_));
         if outcome.is_err() || flags.intersects(PollFlags::HUP | PollFlags::ERR) {
-            // A peer that is gone has no use for what is still queued.
+            // The peer is gone or has broken the protocol, so its queued output is of no use.
             self.clients[index].abandon();
         } else if received == Received::End {
             if is_stream {
+                // It has closed its stdin, but may still want the output.
                 self.clients[index].close_half();
             } else {
                 self.clients[index].abandon();
@@ -34,6 +38,7 @@ impl Server {
         }
     }
 
+    /// Answers the complete requests that a client has sent.
     pub(crate) fn handle_requests(&mut self, index: usize) -> io::Result<()> {
         while let Some(request) = self.clients[index].next_request()? {
             let (reply, fd) = match self.answer(index, request) {
@@ -41,6 +46,8 @@ impl Server {
                 Err(failure) => (Reply::Failed(failure), None),
             };
             self.clients[index].send(&Message::Reply(reply), fd);
+
+            // Whatever follows an attach is already stream data.
             if matches!(self.clients[index].mode, Mode::Stream(_)) {
                 return self.handle_stream(index);
             }
@@ -48,6 +55,7 @@ impl Server {
         Ok(())
     }
 
+    /// Carries out a request, and returns the reply with the descriptor to pass.
     pub(crate) fn answer(
         &mut self,
         index: usize,
@@ -91,29 +99,35 @@ impl Server {
         }
     }
 
+    /// Moves a client's input to its session's stdin, as far as there is room.
     pub(crate) fn handle_stream(&mut self, index: usize) -> io::Result<()> {
         let Mode::Stream(streams) = &self.clients[index].mode else {
             return Ok(());
         };
         let streams = streams.clone();
+
         loop {
             let room = self.room_for(&self.clients[index]);
             let Some(piece) = self.clients[index].next_input(room)? else {
                 break;
             };
+
+            // Input that has no destination is discarded.
             if !streams.stdin {
                 continue;
             }
-            let Some(at) = self.sessions.iter().position(|s| s.key == streams.session) else {
+            let Some(at) = self.sessions.iter().position(|session| session.key == streams.session)
+            else {
                 continue;
             };
             let is_terminal = self.sessions[at].terminal.is_some();
             let Some(input) = &mut self.sessions[at].input else {
                 continue;
             };
+
             match piece {
                 ClientInput::Bytes(bytes) => input.push(&bytes),
-                // A terminal has no end; who types sends ^D.
+                // A terminal has no end-of-file to send. Its user types Ctrl-D instead.
                 ClientInput::End if is_terminal => {}
                 ClientInput::End => input.close_when_empty(),
             }
@@ -124,8 +138,9 @@ impl Server {
         Ok(())
     }
 
-    /// Goes on with stdin that clients have sent while there was no room for it: it is here
-    /// already, so that no event of theirs would tell of it.
+    /// Resumes the input that clients sent while stdin was full.
+    ///
+    /// It has already been read from their sockets, so no poll event would announce it.
     pub(crate) fn resume_input(&mut self, session: usize) {
         let key = self.sessions[session].key.clone();
         for index in 0..self.clients.len() {
@@ -139,7 +154,7 @@ impl Server {
         }
     }
 
-    /// The remaining capacity for a client's stdin.
+    /// Returns the number of bytes that a client's stdin can still take.
     pub(crate) fn room_for(&self, client: &Client) -> usize {
         let Mode::Stream(streams) = &client.mode else {
             return 0;
@@ -159,6 +174,7 @@ impl Server {
                 message: format!("container {} has exited", self.config.id),
             });
         }
+
         self.session(&attach.exec)?;
         Ok(Streams {
             session: attach.exec,
@@ -186,13 +202,17 @@ impl Server {
             execs: self
                 .sessions
                 .iter()
-                .filter_map(|s| Some((s.key.clone()?, s.process.as_ref().map_or(0, |p| p.pid))))
+                .filter_map(|session| {
+                    let pid = session.process.as_ref().map_or(0, |process| process.pid);
+                    Some((session.key.clone()?, pid))
+                })
                 .collect(),
             ended_execs: self.ended_execs.clone(),
         }
     }
 
-    pub(crate) fn tell(&mut self, event: Event) {
+    /// Sends an event to every subscriber.
+    pub(crate) fn publish(&mut self, event: Event) {
         let message = Message::Event(event);
         for client in &mut self.clients {
             if matches!(client.mode, Mode::Control { subscribed: true }) {

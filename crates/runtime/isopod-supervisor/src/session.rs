@@ -1,4 +1,4 @@
-//! A process of the container that is watched: its own one, or an exec session's.
+//! A supervised process and its streams: the container's init, or an exec session.
 
 use rustix::io::Errno;
 use rustix::process::{Pid, PidfdFlags, WaitId, WaitIdOptions, pidfd_open, waitid};
@@ -7,7 +7,7 @@ use std::io;
 use std::os::fd::{AsFd, OwnedFd};
 use std::time::Instant;
 
-/// Most bytes of stdin that wait for the process to read them.
+/// The most bytes of stdin that are queued for a process.
 const INPUT_LIMIT_BYTES: usize = 64 << 10;
 
 /// A process's key: `None` is the container's own, otherwise an exec session by ID.
@@ -18,8 +18,8 @@ pub(crate) type Key = Option<String>;
 pub(crate) struct Session {
     pub(crate) key: Key,
     /// The process, once it runs.
-    pub(crate) process: Option<Watched>,
-    /// Stdout (or the terminal) and stderr; absent when not wanted or at their end.
+    pub(crate) process: Option<WatchedProcess>,
+    /// Stdout (or the terminal) and stderr. Each is `None` if it is not attached or has ended.
     pub(crate) outputs: [Option<OwnedFd>; 2],
     /// Stdin, while it is open.
     pub(crate) input: Option<Input>,
@@ -29,20 +29,20 @@ pub(crate) struct Session {
     pub(crate) drain_deadline: Option<Instant>,
 }
 
-/// A process that was started.
+/// A process, and the pidfd that is polled for its exit.
 #[derive(Debug)]
-pub(crate) struct Watched {
+pub(crate) struct WatchedProcess {
     pub(crate) pid: i32,
     pub(crate) pidfd: OwnedFd,
 }
 
-/// Stdin with what waits for it.
+/// The write end of a process's stdin, and the bytes that wait for it.
 #[derive(Debug)]
 pub(crate) struct Input {
     /// Absent before the start.
     fd: Option<OwnedFd>,
     queue: VecDeque<u8>,
-    /// Close it when the queue is empty.
+    /// Whether to close it once the queue is empty.
     closing: bool,
 }
 
@@ -58,7 +58,7 @@ impl Session {
         }
     }
 
-    /// Takes over a terminal's master as its only output and its input.
+    /// Uses a PTY master as the only output, and with `with_input` as the input too.
     pub(crate) fn set_terminal(&mut self, master: OwnedFd, with_input: bool) -> io::Result<()> {
         rustix::io::ioctl_fionbio(&master, true)?;
         self.outputs = [Some(master.try_clone()?), None];
@@ -69,17 +69,17 @@ impl Session {
         Ok(())
     }
 
-    /// Takes over our end of stdin; what came before the process is kept for it.
+    /// Sets the write end of stdin. Input that arrived before the start stays queued.
     pub(crate) fn set_input(&mut self, fd: OwnedFd) {
         self.input.get_or_insert_with(Input::before_start).fd = Some(fd);
     }
 
-    /// A copy of what no successor could open by a name: the terminal's master, or our end of stdin.
+    /// Duplicates the PTY master or stdin's write end, which a successor could not open by name.
     pub(crate) fn input_to_pass(&self) -> Option<OwnedFd> {
         self.terminal.as_ref().or_else(|| self.input.as_ref()?.fd.as_ref())?.try_clone().ok()
     }
 
-    /// Whether nothing can happen to it any more.
+    /// Returns whether the process has exited and its outputs are closed.
     pub(crate) fn is_over(&self) -> bool {
         self.process.is_none() && self.outputs.iter().all(Option::is_none)
     }
@@ -94,17 +94,17 @@ impl Session {
     }
 }
 
-impl Watched {
-    /// Watches a process by its id; the caller knows that it is the right one.
+impl WatchedProcess {
+    /// Opens a process by its PID. The caller must check that the PID has not been reused.
     pub(crate) fn open(pid: i32) -> io::Result<Self> {
         let raw = Pid::from_raw(pid).ok_or(io::ErrorKind::InvalidInput)?;
         Ok(Self { pid, pidfd: pidfd_open(raw, PidfdFlags::empty())? })
     }
 
-    /// The exit code of a process whose pidfd is readable; `None` when it cannot be learned.
+    /// Returns the exit code of a process whose pidfd is readable, if it can be determined.
     ///
-    /// A child of ours is reaped. For one that we adopted there are the kernel's record of
-    /// reaped processes (6.15) and, while it waits to be reaped by another, its stat file.
+    /// A child is reaped. An adopted process is not a child, so its status comes from `/proc` while
+    /// it is a zombie, and afterwards from `PIDFD_GET_INFO` (Linux 6.15).
     pub(crate) fn exit_code(&self) -> Option<i32> {
         let options = WaitIdOptions::EXITED | WaitIdOptions::NOHANG;
         loop {
@@ -118,12 +118,14 @@ impl Watched {
                 Ok(None) | Err(_) => break,
             }
         }
+
+        // Its parent may reap it between the first two attempts, hence the third.
         let recorded = || isopod_sys::exit_info::exit_status(self.pidfd.as_fd()).ok().flatten();
         recorded().or_else(|| zombie_status(self.pid)).or_else(recorded).map(decode_wait_status)
     }
 }
 
-/// The wait status of a process that nobody has reaped yet.
+/// Returns the wait status of a process that has not been reaped yet.
 fn zombie_status(pid: i32) -> Option<i32> {
     let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
     let (_, fields) = stat.rsplit_once(')')?;
@@ -135,21 +137,22 @@ fn zombie_status(pid: i32) -> Option<i32> {
     fields.nth(48)?.parse().ok()
 }
 
+/// Converts a wait status to an exit code, as a shell does.
 fn decode_wait_status(status: i32) -> i32 {
     let signal = status & 0x7f;
     if signal == 0 { (status >> 8) & 0xff } else { 128 + signal }
 }
 
 impl Input {
-    /// A stdin whose process does not run yet.
+    /// Returns a stdin whose process has not started yet.
     pub(crate) fn before_start() -> Self {
         Self { fd: None, queue: VecDeque::new(), closing: false }
     }
 
-    /// The remaining capacity of the queue, in bytes.
+    /// Returns the remaining capacity of the queue, in bytes.
     pub(crate) fn room(&self) -> usize {
         if self.closing {
-            // What comes after the end is dropped, so it may come.
+            // Input after the end is discarded, so it never has to wait.
             INPUT_LIMIT_BYTES
         } else {
             INPUT_LIMIT_BYTES.saturating_sub(self.queue.len())
@@ -174,12 +177,13 @@ impl Input {
         self.fd.is_some() && (!self.queue.is_empty() || self.closing)
     }
 
-    /// Writes what it can; returns whether stdin is at its end: closed by its last client, or
-    /// not read by anybody any more.
+    /// Writes as much as the pipe accepts. Returns whether stdin has ended, because a client closed
+    /// it or the process no longer reads it.
     pub(crate) fn write(&mut self) -> bool {
         let Some(fd) = &self.fd else {
             return false;
         };
+
         while !self.queue.is_empty() {
             match rustix::io::write(fd, self.queue.as_slices().0) {
                 Ok(written) => {
@@ -194,7 +198,7 @@ impl Input {
     }
 }
 
-/// Start time of a process in clock ticks since boot, which with the id names it uniquely.
+/// Returns a live process's start time in clock ticks since boot. With the PID, it is unique.
 #[must_use]
 pub fn start_ticks(pid: i32) -> Option<u64> {
     let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
@@ -203,6 +207,7 @@ pub fn start_ticks(pid: i32) -> Option<u64> {
     if matches!(fields.next()?, "Z" | "X") {
         return None;
     }
+    // The start time is field 22 of `proc(5)`; the state was field 3.
     fields.nth(18)?.parse().ok()
 }
 
@@ -225,7 +230,7 @@ mod tests {
                 .spawn()
                 .expect("spawns");
             let pid = i32::try_from(child.id()).expect("small");
-            let watched = Watched::open(pid).expect("opens");
+            let watched = WatchedProcess::open(pid).expect("opens");
             if reap_first {
                 child.wait().expect("waits");
                 if isopod_sys::exit_info::exit_status(watched.pidfd.as_fd()).is_err() {

@@ -1,12 +1,12 @@
 //! Output between the FIFO and the log, in memory that outlives its process.
 //!
-//! `read(2)` takes bytes out of the FIFO for good, so a supervisor that is killed between the
-//! read and the write to the log would lose them. The buffers are therefore a shared mapping of
-//! a file in the run-time directory, together with a note of what was about to happen; a
-//! successor finishes it, and no byte is lost or logged twice.
+//! `read(2)` removes bytes from the FIFO, so a supervisor that is killed before it has logged them
+//! would lose them. The buffers are therefore a shared mapping of a file in the runtime directory,
+//! with a header that records the operation in progress. A successor completes it, and no byte is
+//! lost or logged twice.
 //!
-//! Layout of the file: two lanes (stdout or the terminal, stderr) of [`LANE_BYTES`], each a page
-//! of notes (little-endian `u64`s, below) and [`BUFFER_BYTES`] of buffer.
+//! The file has two lanes of [`LANE_BYTES`]: stdout or the terminal, and stderr. Each is a header
+//! page, with little-endian `u64`s at the offsets below, and [`BUFFER_BYTES`] of buffer.
 
 use crate::logfile::Log;
 use crate::record::RECORD_LIMIT_BYTES;
@@ -17,30 +17,30 @@ use std::io;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::path::Path;
 
-const NOTES_BYTES: usize = 4096;
+const HEADER_BYTES: usize = 4096;
 const BUFFER_BYTES: usize = 64 << 10;
-const LANE_BYTES: usize = NOTES_BYTES + BUFFER_BYTES;
+const LANE_BYTES: usize = HEADER_BYTES + BUFFER_BYTES;
 
 /// The range of unlogged bytes: head in the upper half, tail in the lower, so that one store moves
 /// both.
 const RANGE: usize = 0;
-/// A read in flight: the tail before it in the upper half, how many bytes it will bring in the lower;
-/// 0 when there is none. Once the tail has moved the read is over, whatever this says.
+/// The read in progress, or 0: the tail before it in the upper half, and its expected length in the
+/// lower. Once the tail has moved, the read is over whatever this says.
 const EXPECTED: usize = 8;
 /// The number of bytes being logged; 0 when none are.
 const LOGGING: usize = 16;
-/// Value of the head while they are; a different head means that they were logged.
+/// The head while bytes are being logged. A different head means that they have been.
 const LOGGING_HEAD: usize = 24;
-/// Length of the log before that.
+/// The size of the log before that write.
 const LOG_BEFORE: usize = 32;
-/// The length of the nonce that marks the last bytes of a read in flight.
+/// The nonce that marks the last bytes of the read in progress.
 const NONCE: usize = 40;
 const NONCE_BYTES: usize = 16;
 
 /// Most bytes of one read.
 const READ_BYTES: usize = RECORD_LIMIT_BYTES;
 
-/// The two lanes.
+/// The mapping of both lanes.
 #[derive(Debug)]
 pub(crate) struct Spool {
     mapping: SharedMapping,
@@ -48,7 +48,7 @@ pub(crate) struct Spool {
 }
 
 impl Spool {
-    /// Opens the file, making it when absent, and finishes what a predecessor had begun.
+    /// Opens or creates the file, and completes what a predecessor had begun.
     pub(crate) fn open(path: &Path, log: &mut Log) -> io::Result<Self> {
         let flags = OFlags::RDWR | OFlags::CREATE | OFlags::CLOEXEC | OFlags::NOFOLLOW;
         let file = rustix::fs::open(path, flags, Mode::from_raw_mode(0o600))?;
@@ -56,6 +56,7 @@ impl Spool {
         rustix::fs::ftruncate(&file, 2 * LANE_BYTES as u64)?;
         let mapping = SharedMapping::new(file.as_fd(), 2 * LANE_BYTES)?;
         let mut spool = Self { mapping, _file: file };
+
         // A new file stays untouched, so that a silent container needs none of its pages.
         if has_predecessor {
             for lane in 0..2 {
@@ -65,20 +66,24 @@ impl Spool {
         Ok(spool)
     }
 
-    /// Reads once from `fd` and returns what came, `None` at its end; `WouldBlock` when there is
-    /// nothing now. What was read is unlogged until [`Spool::log`].
+    /// Reads once from `fd`, and returns the new bytes, or `None` at end-of-file. Fails with
+    /// `WouldBlock` if there are none yet. The bytes stay in the spool until [`Spool::log`].
     pub(crate) fn read(&mut self, lane: usize, fd: BorrowedFd<'_>) -> io::Result<Option<&[u8]>> {
         let tail = self.make_room(lane);
-        // A terminal's master that was hung up fails here, and the read below says so.
+        // This fails on a PTY master that was hung up, which the read below reports.
         let waiting = rustix::io::ioctl_fionread(fd).unwrap_or(0);
         let expected = usize::try_from(waiting).unwrap_or(READ_BYTES).clamp(1, READ_BYTES);
+
+        // Put a nonce where the read will end, and record the intent. A successor that finds the
+        // nonce overwritten knows that the read has happened.
         let nonce: [u8; NONCE_BYTES] = isopod_base::id::random_bytes();
         let nonce_length = expected.min(NONCE_BYTES);
-        let note = notes(lane) + NONCE;
-        self.mapping.bytes_mut()[note..note + NONCE_BYTES].copy_from_slice(&nonce);
+        let nonce_at = header(lane) + NONCE;
+        self.mapping.bytes_mut()[nonce_at..nonce_at + NONCE_BYTES].copy_from_slice(&nonce);
         let end = buffer(lane) + tail + expected;
         self.mapping.bytes_mut()[end - nonce_length..end].copy_from_slice(&nonce[..nonce_length]);
-        self.mapping.store(notes(lane) + EXPECTED, (tail as u64) << 32 | expected as u64);
+        self.mapping.store(header(lane) + EXPECTED, (tail as u64) << 32 | expected as u64);
+
         let target = &mut self.mapping.bytes_mut()[end - expected..end];
         let outcome = loop {
             match rustix::io::read(fd, &mut *target) {
@@ -91,13 +96,15 @@ impl Spool {
         let read = match outcome {
             Ok(read) => read,
             Err(error) => {
-                self.mapping.store(notes(lane) + EXPECTED, 0);
+                self.mapping.store(header(lane) + EXPECTED, 0);
                 return Err(error.into());
             }
         };
+
+        // Commit the bytes, and only then clear the intent.
         let (head, _) = self.range(lane);
         self.set_range(lane, head, tail + read);
-        self.mapping.store(notes(lane) + EXPECTED, 0);
+        self.mapping.store(header(lane) + EXPECTED, 0);
         if read == 0 {
             return Ok(None);
         }
@@ -105,10 +112,10 @@ impl Spool {
         Ok(Some(&self.mapping.bytes()[start..start + read]))
     }
 
-    /// Logs all whole lines of a lane, and with `all` the beginning of one as well.
+    /// Logs all complete lines of a lane, and with `all` an incomplete last line too.
     pub(crate) fn log(&mut self, lane: usize, log: &mut Log, all: bool) -> io::Result<()> {
         let mut outcome = Ok(());
-        // As many steps as there are files to spread the lines over.
+        // Each iteration fills at most one file.
         loop {
             match self.log_some(lane, log, all) {
                 Ok(false) => return outcome,
@@ -118,7 +125,7 @@ impl Spool {
         }
     }
 
-    /// Logs what goes into one file; tells whether there was anything.
+    /// Logs as much as fits in one file. Returns whether there was anything to log.
     fn log_some(&mut self, lane: usize, log: &mut Log, all: bool) -> io::Result<bool> {
         let (head, tail) = self.range(lane);
         let base = buffer(lane);
@@ -128,29 +135,34 @@ impl Spool {
         if taken == 0 {
             return Ok(false);
         }
+
         // A log that cannot be rotated grows instead.
         let rotated = log.rotate_if_full();
-        let at = notes(lane);
+
+        // Record the intent, so that a successor can undo a write that was not committed.
+        let at = header(lane);
         self.mapping.store(at + LOG_BEFORE, log.length());
         self.mapping.store(at + LOGGING_HEAD, head as u64);
         self.mapping.store(at + LOGGING, taken as u64);
         let bytes = &self.mapping.bytes()[base + head..base + tail];
         let outcome = log.write_composed(bytes, stream);
-        // Also when the disk is full: the container goes on, and the error is told once.
+
+        // Commit even if the write failed: a full disk must not block the container.
         self.set_range(lane, head + taken, tail);
         self.mapping.store(at + LOGGING, 0);
         rotated.and(outcome).map(|()| true)
     }
 
-    /// Whether a lane holds the beginning of a line.
+    /// Returns the bytes of a lane that have not been logged.
     #[cfg(test)]
     fn unlogged(&self, lane: usize) -> &[u8] {
         let (head, tail) = self.range(lane);
         &self.mapping.bytes()[buffer(lane) + head..buffer(lane) + tail]
     }
 
+    /// Completes the read, and repeats the write, that a killed predecessor left in progress.
     fn recover(&mut self, lane: usize, log: &mut Log) -> io::Result<()> {
-        let at = notes(lane);
+        let at = header(lane);
         let (head, tail) = self.range(lane);
         if head > tail || tail > BUFFER_BYTES {
             return Err(io::Error::new(
@@ -158,6 +170,8 @@ impl Spool {
                 format!("the spool's notes are damaged: head {head}, tail {tail}"),
             ));
         }
+
+        // If the nonce was overwritten, the read happened but was not committed.
         let word = self.mapping.load(at + EXPECTED);
         let tail_before = (word >> 32) as usize;
         let expected = (word & 0xFFFF_FFFF) as usize;
@@ -170,24 +184,28 @@ impl Spool {
             }
         }
         self.mapping.store(at + EXPECTED, 0);
+
+        // If the head has not moved, the write may be partial. Undo it, and log the lines again.
         let logging = self.mapping.load(at + LOGGING);
         if logging != 0 {
             if self.mapping.load(at + LOGGING_HEAD) == head as u64 {
-                log.cut(self.mapping.load(at + LOG_BEFORE))?;
+                log.truncate(self.mapping.load(at + LOG_BEFORE))?;
             }
             self.mapping.store(at + LOGGING, 0);
         }
+
         self.log(lane, log, false)
     }
 
-    /// Makes room for a read behind the tail, which it returns.
+    /// Makes room for a read after the tail, and returns the tail.
     fn make_room(&mut self, lane: usize) -> usize {
         let (head, tail) = self.range(lane);
         if tail + READ_BYTES <= BUFFER_BYTES {
             return tail;
         }
-        // At most the beginning of a line is left, and it is shorter than what is in front of
-        // it, so that the copy does not overlap and the old bytes hold until the range moves.
+
+        // At most one incomplete line is left, which is shorter than the space before it. So the
+        // copy does not overlap, and the old bytes stay valid until the range moves.
         let base = buffer(lane);
         let length = tail - head;
         assert!(length <= head, "whole lines are logged before more is read");
@@ -197,22 +215,24 @@ impl Spool {
     }
 
     fn range(&self, lane: usize) -> (usize, usize) {
-        let word = self.mapping.load(notes(lane) + RANGE);
+        let word = self.mapping.load(header(lane) + RANGE);
         ((word >> 32) as usize, (word & 0xFFFF_FFFF) as usize)
     }
 
     fn set_range(&mut self, lane: usize, head: usize, tail: usize) {
         let word = (head as u64) << 32 | tail as u64;
-        self.mapping.store(notes(lane) + RANGE, word);
+        self.mapping.store(header(lane) + RANGE, word);
     }
 }
 
-fn notes(lane: usize) -> usize {
+/// Returns the offset of a lane's header.
+fn header(lane: usize) -> usize {
     lane * LANE_BYTES
 }
 
+/// Returns the offset of a lane's buffer.
 fn buffer(lane: usize) -> usize {
-    lane * LANE_BYTES + NOTES_BYTES
+    lane * LANE_BYTES + HEADER_BYTES
 }
 
 #[cfg(test)]
@@ -298,7 +318,7 @@ mod tests {
         let (mut spool, log) = bench.open();
         let nonce = *b"0123456789abcdef";
         spool.mapping.bytes_mut()[NONCE..NONCE + 16].copy_from_slice(&nonce);
-        spool.mapping.bytes_mut()[NOTES_BYTES..NOTES_BYTES + 16].copy_from_slice(&nonce);
+        spool.mapping.bytes_mut()[HEADER_BYTES..HEADER_BYTES + 16].copy_from_slice(&nonce);
         spool.mapping.store(EXPECTED, 16);
         drop((spool, log));
         let (spool, _log) = bench.open();
@@ -311,7 +331,7 @@ mod tests {
         let bench = Bench::new();
         let (mut spool, log) = bench.open();
         // What an earlier turn round the buffer left behind the bytes that come now.
-        spool.mapping.bytes_mut()[NOTES_BYTES + 5..NOTES_BYTES + 10].copy_from_slice(b"past\n");
+        spool.mapping.bytes_mut()[HEADER_BYTES + 5..HEADER_BYTES + 10].copy_from_slice(b"past\n");
         bench.print("once\n");
         spool.read(0, bench.reader.as_fd()).expect("reads");
         // As if the process had died before it noted that the read was over.
@@ -340,7 +360,7 @@ mod tests {
             spool.mapping.store(LOGGING, 7);
             if !logged {
                 spool.set_range(0, range.0, range.1);
-                log.cut(before + 5).expect("cuts");
+                log.truncate(before + 5).expect("cuts");
             }
             drop((spool, log));
             bench.open();

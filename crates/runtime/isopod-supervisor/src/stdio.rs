@@ -1,7 +1,7 @@
 //! The FIFOs and pipes of a container's processes.
 //!
-//! The container's own process gets its output FIFOs opened for reading and writing. So it never
-//! sees a broken pipe, whoever of ours dies, and a new supervisor opens them again by name.
+//! The container's init gets its output FIFOs opened read-write. So it never sees a broken pipe
+//! when a supervisor dies, and a successor can reopen them by name.
 
 use crate::config::file;
 use rustix::fs::{CWD, FileType, Mode, OFlags};
@@ -9,7 +9,7 @@ use rustix::fs::{Gid, Uid};
 use std::io;
 use std::os::fd::{AsFd, OwnedFd};
 
-/// Whose process it is: the FIFOs are its user's, who may thus open `/dev/stdout` again.
+/// The host's IDs of a process's user. It owns the pipes, so that it can reopen `/dev/stdout`.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Owner {
     pub(crate) uid: u32,
@@ -19,13 +19,13 @@ pub(crate) struct Owner {
 /// Both ends of a FIFO.
 #[derive(Debug)]
 pub(crate) struct Ends {
-    /// For the container's process: blocking.
+    /// The process's end, which blocks.
     pub(crate) theirs: OwnedFd,
-    /// For us: not blocking.
+    /// The supervisor's end, which does not block.
     pub(crate) ours: OwnedFd,
 }
 
-/// Makes and opens a FIFO that a process writes to. Relative names are in the run-time directory.
+/// Creates and opens an output FIFO in the runtime directory.
 pub(crate) fn output(name: &str, owner: Owner) -> io::Result<Ends> {
     make(name)?;
     let theirs = open(name, OFlags::RDWR)?;
@@ -33,14 +33,14 @@ pub(crate) fn output(name: &str, owner: Owner) -> io::Result<Ends> {
     Ok(Ends { theirs, ours: reopen_output(name)? })
 }
 
-/// Opens our end of an output FIFO. For writing as well, so that it never reports an end while
-/// the process has closed its own.
+/// Opens the supervisor's end of an output FIFO. It is read-write, so that it does not report
+/// end-of-file when the process closes its own end.
 pub(crate) fn reopen_output(name: &str) -> io::Result<OwnedFd> {
     open(name, OFlags::RDWR | OFlags::NONBLOCK)
 }
 
-/// Makes a pipe that a process reads from. It has no name: opening a FIFO waits for a writer, so
-/// that `cat /dev/stdin` would hang once the input has ended.
+/// Creates the pipe for a process's stdin. It is anonymous, because opening a FIFO waits for a
+/// writer, and `cat /dev/stdin` would hang once the input has ended.
 pub(crate) fn input(owner: Owner) -> io::Result<Ends> {
     let (theirs, ours) = rustix::pipe::pipe_with(rustix::pipe::PipeFlags::CLOEXEC)?;
     chown(&theirs, owner)?;
@@ -48,8 +48,8 @@ pub(crate) fn input(owner: Owner) -> io::Result<Ends> {
     Ok(Ends { theirs, ours })
 }
 
-/// Makes a pipe that an exec's process writes to. It is closed soon after that process's end: what it
-/// leaves behind finds the pipe broken, as with docker, and does not wait for room for ever.
+/// Creates an output pipe for an exec session. It is closed soon after the process exits, so
+/// background processes get a broken pipe, as with Docker, instead of blocking for ever.
 pub(crate) fn exec_output(owner: Owner) -> io::Result<Ends> {
     let (ours, theirs) = rustix::pipe::pipe_with(rustix::pipe::PipeFlags::CLOEXEC)?;
     chown(&theirs, owner)?;
@@ -57,18 +57,19 @@ pub(crate) fn exec_output(owner: Owner) -> io::Result<Ends> {
     Ok(Ends { theirs, ours })
 }
 
-/// `/dev/null` for one who gets no stream.
+/// Opens `/dev/null`, for a stream that is not connected.
 pub(crate) fn null() -> io::Result<OwnedFd> {
     open("/dev/null", OFlags::RDWR)
 }
 
-/// Removes the container's FIFOs; that they are gone already is fine.
+/// Removes the container's FIFOs, if they exist.
 pub(crate) fn remove_fifos() {
     remove(file::STDOUT);
     remove(file::STDERR);
 }
 
 fn remove(name: &str) {
+    // The FIFO is usually absent. If one remains, the next `make` reports it.
     let _ = rustix::fs::unlink(name);
 }
 

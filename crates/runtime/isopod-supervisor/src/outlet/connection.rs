@@ -38,8 +38,10 @@ impl Connection {
             OutletKind::Syslog { address, .. } => address,
             OutletKind::Fluentd(config) => &config.address,
         };
+
         match address {
             SyslogAddress::Unixgram(path) => Self::unix_datagram(path),
+            // The path does not show the socket's type, so both are tried.
             SyslogAddress::Unix(path) => Self::unix_datagram(path)
                 .or_else(|_| Ok(Self::new(UnixStream::connect(path)?, true))),
             SyslogAddress::Udp(address) => Self::udp(address),
@@ -101,6 +103,7 @@ impl Connection {
                 Err(error) => return Err(error.into()),
             }
         }
+
         if let Some(id) = ack {
             self.await_ack(id.as_bytes(), deadline)?;
         }
@@ -144,12 +147,14 @@ fn first_address(
     if let Ok(literal) = address.parse() {
         return connect(literal);
     }
+
     let invalid = || io::Error::other(format!("cannot resolve {address}"));
     let (host, port) = address.rsplit_once(':').ok_or_else(invalid)?;
     let port: u16 = port.parse().map_err(|_| invalid())?;
     let mut addresses = isopod_dns::lookup(host)
         .map_err(|failure| io::Error::other(format!("cannot resolve {host}: {failure}")))?;
     addresses.sort_by_key(IpAddr::is_ipv6);
+
     let mut outcome = Err(invalid());
     for ip in addresses {
         outcome = outcome.or_else(|_| connect(SocketAddr::new(ip, port)));

@@ -27,6 +27,7 @@ pub(super) struct Entry<'a> {
     pub(super) chunk: Option<&'a str>,
 }
 
+/// Encodes one entry.
 pub(super) fn message(
     config: &FluentdConfig,
     entry: &Entry<'_>,
@@ -45,6 +46,7 @@ pub(super) fn message(
             ("partial_last", partial.last.to_string()),
         ]);
     }
+
     let mut out = Vec::new();
     write_array_len(&mut out, 4)?;
     write_str(&mut out, &config.tag)?;
@@ -56,6 +58,7 @@ pub(super) fn message(
     } else {
         write_uint(&mut out, seconds.into())?;
     }
+
     write_map(&mut out, &record)?;
     write_map(&mut out, &entry.chunk.map(|id| ("chunk", id.to_owned())).into_iter().collect())?;
     Ok(out)

@@ -24,6 +24,7 @@ pub(super) fn packets(
     if text.is_empty() {
         return Ok(Vec::new());
     }
+
     let extra = config.fields.iter().map(|(key, value)| (key.clone(), value.as_str().into()));
     let mut message: Map<String, Value> = extra.collect();
     message.insert("version".into(), "1.1".into());
@@ -32,6 +33,7 @@ pub(super) fn packets(
     message.insert("timestamp".into(), ((now.nanos() / 1_000_000) as f64 / 1000.0).into());
     message.insert("level".into(), level.into());
     let mut json = serde_json::to_vec(&message)?;
+
     match config.transport {
         GelfTransport::Tcp => {
             json.push(0);
@@ -55,15 +57,18 @@ fn compress(json: Vec<u8>, compression: GelfCompression, level: u32) -> io::Resu
     }
 }
 
+/// Splits a payload that does not fit in one datagram into GELF chunks.
 fn chunks(payload: Vec<u8>) -> io::Result<Vec<Vec<u8>>> {
     if payload.len() <= DATAGRAM_BYTES {
         return Ok(vec![payload]);
     }
+
     let pieces = payload.chunks(DATAGRAM_BYTES - CHUNK_HEADER_BYTES);
     let count = u8::try_from(pieces.len())
         .ok()
         .filter(|count| *count <= MAX_CHUNKS)
         .ok_or_else(|| io::Error::other("the GELF message needs more than 128 chunks"))?;
+
     let id: [u8; 8] = isopod_base::id::random_bytes();
     let chunk = |(piece, number)| [&CHUNK_MAGIC[..], &id, &[number, count], piece].concat();
     Ok(pieces.zip(0..count).map(chunk).collect())

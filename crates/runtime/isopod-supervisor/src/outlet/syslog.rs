@@ -3,12 +3,13 @@
 use crate::config::SyslogFormat;
 use isopod_base::times::Timestamp;
 
-/// A message in the journal's native format.
+/// Encodes a line in journald's native protocol.
 pub(super) fn journal_message(line: &[u8], severity: u8, fields: &[(String, String)]) -> Vec<u8> {
     let whole = line.strip_suffix(b"\n");
     let mut message = Vec::with_capacity(line.len() + 256);
     let mut field = |key: &str, value: &[u8]| {
         message.extend_from_slice(key.as_bytes());
+        // A value with a line feed needs the binary form, which has a length instead of `=`.
         if value.contains(&b'\n') {
             message.push(b'\n');
             message.extend_from_slice(&(value.len() as u64).to_le_bytes());
@@ -18,6 +19,7 @@ pub(super) fn journal_message(line: &[u8], severity: u8, fields: &[(String, Stri
         message.extend_from_slice(value);
         message.push(b'\n');
     };
+
     field("MESSAGE", whole.unwrap_or(line));
     field("PRIORITY", severity.to_string().as_bytes());
     if whole.is_none() {
@@ -29,6 +31,7 @@ pub(super) fn journal_message(line: &[u8], severity: u8, fields: &[(String, Stri
     message
 }
 
+/// Encodes a line as a syslog message. `priority` is the facility times 8, plus the severity.
 pub(super) fn syslog_message(
     line: &[u8],
     priority: u8,
@@ -45,25 +48,27 @@ pub(super) fn syslog_message(
         }
         SyslogFormat::Rfc5424 { micro } => {
             let time = now.rfc3339_nanos();
-            // `2026-11-24T16:31:12` and the fraction, if it is wanted.
+            // Split `2026-11-24T16:31:12` from its fraction.
             let (seconds, nanos) =
                 time.trim_end_matches('Z').split_once('.').unwrap_or((&time, ""));
             let fraction = if micro { format!(".{:0<6.6}", nanos) } else { String::new() };
             format!("<{priority}>1 {seconds}{fraction}Z {hostname} {tag} {process} {tag} - ")
         }
     };
+
     let mut message = head.into_bytes();
     message.extend_from_slice(line.strip_suffix(b"\n").unwrap_or(line));
     message.push(b'\n');
     message
 }
 
-/// `Nov  4 16:31:12`, in UTC.
+/// Formats an RFC 3164 timestamp in UTC, such as `Nov  4 16:31:12`.
 fn stamp(now: &Timestamp) -> String {
     const MONTHS: [&str; 12] =
         ["Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec"];
     let text = now.rfc3339_nanos();
-    let number = |range: std::ops::Range<usize>| text.get(range).and_then(|t| t.parse().ok());
+    let number =
+        |range: std::ops::Range<usize>| text.get(range).and_then(|digits| digits.parse().ok());
     let month: usize = number(5..7).unwrap_or(1);
     let day: usize = number(8..10).unwrap_or(1);
     format!("{} {day:2} {}", MONTHS[(month - 1).min(11)], text.get(11..19).unwrap_or_default())

@@ -1,9 +1,9 @@
-//! The ends of the container and of exec sessions.
+//! Handling the exit of the container and of exec sessions.
 
 use crate::client::Mode;
 use crate::config::file;
 use crate::protocol::{Event, Exited};
-use crate::server::{Server, note};
+use crate::server::{Server, log_error};
 use crate::session::Key;
 use crate::stdio;
 use isopod_base::times::Timestamp;
@@ -23,7 +23,9 @@ const LAST_READS: usize = 1024;
 const NOT_EXECUTABLE: i32 = 126;
 
 impl Server {
+    /// Handles the exit of a session's process.
     pub(crate) fn end_session(&mut self, index: usize) {
+        // An earlier event of the same poll may have ended it already.
         if self.sessions.get(index).is_none_or(|session| session.process.is_none()) {
             return;
         }
@@ -31,14 +33,17 @@ impl Server {
             self.end_container();
             return;
         }
+
         let exit_code = self.reap(index).unwrap_or(255);
         self.sessions[index].drain_deadline = Some(Instant::now() + DRAIN_LIMIT);
+
         let id = self.sessions[index].key.clone().unwrap_or_default();
         self.ended_execs.push((id.clone(), exit_code));
         if self.ended_execs.len() > ENDED_EXECS {
             self.ended_execs.remove(0);
         }
-        self.tell(Event::ExecExited { id, exit_code });
+
+        self.publish(Event::ExecExited { id, exit_code });
     }
 
     /// Ends the streams of exited execs whose output has reached its end or its deadline.
@@ -55,7 +60,7 @@ impl Server {
         }
     }
 
-    /// Takes the exit code of a session's process and closes its stdin.
+    /// Returns the exit code of a session's process, and closes its stdin.
     fn reap(&mut self, index: usize) -> Option<i32> {
         self.sessions[index].input = None;
         self.sessions[index].process.take().and_then(|process| process.exit_code())
@@ -73,16 +78,22 @@ impl Server {
         }
     }
 
-    /// The order of this is the promise: the status is on record before anybody is told, and
-    /// everything is cleaned up by then.
+    /// Handles the exit of the container's init process.
+    ///
+    /// The order is a promise to the engine: by the time a client hears of the exit, the log is
+    /// complete, the status is on disk and the container has been deleted.
     pub(crate) fn end_container(&mut self) {
         let exit_code = self.reap(0).or(self.exec_failed.then_some(NOT_EXECUTABLE));
+
+        // Log all remaining output, including a last line without a line feed.
         self.close_outputs(0);
         self.sessions[0].terminal = None;
         for lane in 0..2 {
             self.write_log(lane, true);
         }
         self.flush_outlet(true);
+
+        // Record the status. The OOM count must be read while the cgroups exist.
         let oom_killed = self.container.as_ref().is_some_and(|container| container.oom_kills() > 0);
         let exited = Exited {
             exit_code: exit_code.unwrap_or(255),
@@ -90,6 +101,7 @@ impl Server {
             oom_killed,
             unknown: exit_code.is_none(),
         };
+
         let bytes = serde_json::to_vec(&exited).expect("plain data");
         let write = if self.config.removed_at_end {
             isopod_base::files::replace_volatile
@@ -97,25 +109,28 @@ impl Server {
             isopod_base::files::replace
         };
         if let Err(error) = write(Path::new(file::EXITED), &bytes, 0o600) {
-            note(&self.config.id, &error.to_string());
+            log_error(&self.config.id, &error.to_string());
         }
+
         if let Some(container) = &self.container
             && let Err(failure) = container.delete()
         {
-            note(&self.config.id, &failure.message);
+            log_error(&self.config.id, &failure.message);
         }
         stdio::remove_fifos();
+
         self.exited = Some(exited.clone());
         self.end_leftover_execs();
         self.finish_streams(&None);
-        self.tell(Event::Exited(exited));
+        self.publish(Event::Exited(exited));
+
         self.done = true;
         for client in &mut self.clients {
             client.finish();
         }
     }
 
-    /// Exec sessions die with the container; those that nobody has reaped are told as killed.
+    /// Ends the exec sessions that have not been reaped yet.
     pub(crate) fn end_leftover_execs(&mut self) {
         for index in (1..self.sessions.len()).rev() {
             if self.sessions[index].process.is_some() {
@@ -125,6 +140,7 @@ impl Server {
         self.close_drained_execs();
     }
 
+    /// Closes the connections attached to a session, once their queues have been sent.
     pub(crate) fn finish_streams(&mut self, key: &Key) {
         for client in &mut self.clients {
             if matches!(&client.mode, Mode::Stream(streams) if &streams.session == key) {
@@ -134,6 +150,7 @@ impl Server {
     }
 }
 
+/// Returns the current time in nanoseconds since the Unix epoch.
 pub(crate) fn now_ns() -> i64 {
     i64::try_from(Timestamp::now().nanos()).unwrap_or(i64::MAX)
 }
