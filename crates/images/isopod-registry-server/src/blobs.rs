@@ -6,7 +6,7 @@ use isopod_base::Digest;
 use crate::api::{Api, ApiResult, CONTENT_DIGEST, Call, bare, is_known, set};
 use crate::body::Body;
 use crate::error::{ApiError, Code};
-use crate::query::Wanted;
+use crate::query::ByteRange;
 
 impl Api {
     /// `GET` and `HEAD` of a blob, whole or in part.
@@ -27,10 +27,10 @@ impl Api {
         // A part of something else is of no use to the client.
         let same = call.header(&header::IF_RANGE).is_none_or(|tag| tag == format!("\"{digest}\""));
         let range = call.header(&header::RANGE).filter(|_| same);
-        let (start, end, partial) = match Wanted::parse(range, size) {
-            Wanted::All => (0, size, false),
-            Wanted::Part(start, end) => (start, end, true),
-            Wanted::Unsatisfiable => {
+        let (start, end, partial) = match ByteRange::parse(range, size) {
+            ByteRange::All => (0, size, false),
+            ByteRange::Part(start, end) => (start, end, true),
+            ByteRange::Unsatisfiable => {
                 return Err(ApiError::new(
                     Code::RangeInvalid,
                     format!("range not satisfiable: the blob has {size} bytes"),

@@ -51,6 +51,7 @@ impl Body {
                         piece
                     }
                     Err(error) => {
+                        // A client that has left needs no error.
                         let _ = sender.send(Err(error)).await;
                         return;
                     }

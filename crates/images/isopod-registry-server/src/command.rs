@@ -14,7 +14,7 @@ use isopod_daemon::log::{self, LevelFilter};
 use isopod_daemon::{notify, signals};
 use isopod_images::{Images, Options};
 
-use crate::ride::Started;
+use crate::embedded::Started;
 use crate::server::Registry;
 use crate::settings::{AuthKind, Settings};
 
@@ -74,7 +74,7 @@ pub fn main(args: Vec<OsString>) -> i32 {
         Ok(given) => given,
         Err(reply) => return reply.print(),
     };
-    log::to_stderr(given.log_level, true);
+    log::to_stderr(given.log_level, true).follow_requests();
     match run(given) {
         Ok(()) => 0,
         Err(error) => {

@@ -48,7 +48,7 @@ impl Query {
 
 /// The requested byte range of a blob.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Wanted {
+pub enum ByteRange {
     /// All of them.
     All,
     /// From one position up to, and without, another.
@@ -57,7 +57,7 @@ pub enum Wanted {
     Unsatisfiable,
 }
 
-impl Wanted {
+impl ByteRange {
     /// Reads a `Range` header for content of `size` bytes. Several ranges, and units other than
     /// bytes, are answered by the whole, as RFC 9110 allows.
     #[must_use]
@@ -116,23 +116,23 @@ mod tests {
     #[test]
     fn ranges() {
         for (header, wanted) in [
-            ("bytes=0-0", Wanted::Part(0, 1)),
-            ("bytes=2-5", Wanted::Part(2, 6)),
-            ("bytes=2-", Wanted::Part(2, 10)),
-            ("bytes=2-99", Wanted::Part(2, 10)),
-            ("bytes=-3", Wanted::Part(7, 10)),
-            ("bytes=-99", Wanted::Part(0, 10)),
-            ("bytes=-0", Wanted::Unsatisfiable),
-            ("bytes=10-", Wanted::Unsatisfiable),
-            ("bytes=10-12", Wanted::Unsatisfiable),
-            ("bytes=5-2", Wanted::All),
-            ("bytes=0-1,4-5", Wanted::All),
-            ("lines=0-1", Wanted::All),
-            ("bytes=x-1", Wanted::All),
+            ("bytes=0-0", ByteRange::Part(0, 1)),
+            ("bytes=2-5", ByteRange::Part(2, 6)),
+            ("bytes=2-", ByteRange::Part(2, 10)),
+            ("bytes=2-99", ByteRange::Part(2, 10)),
+            ("bytes=-3", ByteRange::Part(7, 10)),
+            ("bytes=-99", ByteRange::Part(0, 10)),
+            ("bytes=-0", ByteRange::Unsatisfiable),
+            ("bytes=10-", ByteRange::Unsatisfiable),
+            ("bytes=10-12", ByteRange::Unsatisfiable),
+            ("bytes=5-2", ByteRange::All),
+            ("bytes=0-1,4-5", ByteRange::All),
+            ("lines=0-1", ByteRange::All),
+            ("bytes=x-1", ByteRange::All),
         ] {
-            assert_eq!(Wanted::parse(Some(header), 10), wanted, "{header}");
+            assert_eq!(ByteRange::parse(Some(header), 10), wanted, "{header}");
         }
-        assert_eq!(Wanted::parse(None, 10), Wanted::All);
+        assert_eq!(ByteRange::parse(None, 10), ByteRange::All);
     }
 
     #[test]

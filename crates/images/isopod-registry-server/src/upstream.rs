@@ -53,7 +53,12 @@ impl Upstream {
         }
         let authority = url.authority();
         let mut config = Config::from_environment().map_err(|error| refuse(error.to_string()))?;
-        config.docker_config = DockerConfig::load_default().ok();
+        config.docker_config = DockerConfig::load_default()
+            .inspect_err(|error| {
+                let error = isopod_base::chain(error);
+                tracing::warn!(%error, "cannot read Docker's logins; the upstream is asked without");
+            })
+            .ok();
         if url.scheme() == Scheme::Http {
             let insecure = authority.parse().map_err(|_| refuse(format!("{text:?}: bad host")))?;
             config.insecure.push(insecure);
@@ -193,6 +198,7 @@ impl Upstream {
             drop(turn);
             if let Err(error) = result {
                 tracing::warn!(%digest, error = %error, "a blob could not be fetched");
+                // The client may have left.
                 let _ = sender.send(Err(std::io::Error::other(error))).await;
             }
         });
@@ -286,6 +292,7 @@ async fn fetch_into(
         repositories.put_blob(name, sealed).map_err(|error| words(&error))
     })?;
     if let Some(last) = last {
+        // The client may have left.
         let _ = sender.send(Ok(last)).await;
     }
     Ok(())

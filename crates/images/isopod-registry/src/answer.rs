@@ -2,6 +2,7 @@
 
 use http::{HeaderMap, StatusCode};
 use isopod_http::is_transient_status;
+use isopod_oci::keys::Keys;
 use serde::Deserialize;
 
 use crate::challenge;
@@ -59,7 +60,14 @@ impl Answer {
                 Self::new(status, "UNAUTHORIZED", "authentication required")
             }
             StatusCode::FORBIDDEN => {
-                Self::new(status, "DENIED", "requested access to the resource is denied")
+                let mut answer =
+                    Self::new(status, "DENIED", "requested access to the resource is denied");
+                // Plain text is often a proxy's, and the only hint at who refused.
+                let text = excerpt(body);
+                if !text.is_empty() && !text.starts_with('{') {
+                    answer.text += &format!(": error parsing HTTP 403 response body: {text}");
+                }
+                answer
             }
             StatusCode::TOO_MANY_REQUESTS => {
                 Self::new(status, "TOOMANYREQUESTS", "too many requests")
@@ -70,10 +78,10 @@ impl Answer {
                     text.push(' ');
                     text.push_str(reason);
                 }
-                let excerpt = printable(&String::from_utf8_lossy(body));
-                if !excerpt.is_empty() && !excerpt.starts_with('<') {
+                let excerpt = excerpt(body);
+                if !excerpt.is_empty() {
                     text.push_str(": ");
-                    text.push_str(&excerpt.chars().take(200).collect::<String>());
+                    text.push_str(&excerpt);
                 }
                 Self { status: status.as_u16(), code: String::new(), text }
             }
@@ -84,6 +92,12 @@ impl Answer {
     pub(crate) fn is_transient(&self) -> bool {
         is_transient_status(self.status)
     }
+}
+
+/// Returns the beginning of a body, unless it is HTML.
+fn excerpt(body: &[u8]) -> String {
+    let text = printable(&String::from_utf8_lossy(body));
+    if text.starts_with('<') { String::new() } else { text.chars().take(200).collect() }
 }
 
 fn words(code: &str, message: &str) -> String {
@@ -129,7 +143,9 @@ fn body_errors(body: &[u8]) -> Vec<(String, String)> {
         #[serde(default)]
         message: String,
     }
-    let Ok(parsed) = serde_json::from_slice::<Body>(body) else { return Vec::new() };
+    const KEYS: Keys = Keys { fields: "errors details message code", maps: "" };
+
+    let Ok(parsed) = serde_json::from_slice::<Body>(&KEYS.respell(body)) else { return Vec::new() };
     if parsed.errors.is_empty() {
         let text = parsed.details.or(parsed.message).unwrap_or_default();
         return match text.is_empty() {
@@ -183,6 +199,13 @@ mod tests {
             "",
             "oh\x1b[31m no",
             "received unexpected HTTP status: 500 Internal Server Error: oh [31m no",
+        );
+        check(401, "", r#"{"Errors":[{"Code":"DENIED","Message":"x"}]}"#, "denied: x");
+        check(
+            403,
+            "",
+            "blocked",
+            "denied: requested access to the resource is denied: error parsing HTTP 403 response body: blocked",
         );
         check(502, "", "<html>", "received unexpected HTTP status: 502 Bad Gateway");
         check(

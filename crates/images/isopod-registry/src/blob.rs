@@ -155,7 +155,7 @@ impl BlobReader {
         self.blob.size
     }
 
-    /// The next bytes, or none at the end. A broken connection is made anew and the transfer
+    /// The next bytes, or none at the end. A broken connection is opened again and the transfer
     /// resumed, so an error is final.
     pub async fn chunk(&mut self) -> Result<Option<Bytes>, Error> {
         while self.position < self.blob.size {
@@ -218,7 +218,7 @@ impl BlobReader {
         let Some(stream) = &mut self.stream else { return Ok(Some(chunk)) };
         let passed = usize::try_from(stream.skip).unwrap_or(usize::MAX).min(chunk.len());
         stream.skip -= passed as u64;
-        let _ = chunk.split_to(passed);
+        drop(chunk.split_to(passed));
         let after = self.position + chunk.len() as u64;
         if after > stream.end {
             let digest = self.blob.digest.clone();
@@ -304,7 +304,7 @@ async fn append(
     }
 }
 
-/// The first byte and, where it is told, the length of the whole: `bytes 0-9/100`.
+/// The first byte and, where it is given, the length of the whole: `bytes 0-9/100`.
 fn content_range(reply: &Reply) -> Result<(u64, Option<u64>), Error> {
     let text = reply.response.header("content-range").unwrap_or_default();
     parse_content_range(text).ok_or_else(|| {

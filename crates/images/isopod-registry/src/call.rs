@@ -175,9 +175,20 @@ impl Shared {
             Target::Path(path) => server.base.with_target(format!("{}{path}", endpoint.prefix)),
             Target::Url(url) => url.clone(),
         };
+
         let mut refused = None;
+        let mut may_be_stale = true;
         loop {
-            let header = self.authorize(endpoint, &server, call, refused.as_ref(), &url).await?;
+            let challenges = server.challenges();
+            let authorized = self.authorize(endpoint, &server, call, refused.as_ref(), &url).await;
+            if std::mem::take(&mut may_be_stale)
+                && authorized.is_err()
+                && server.refresh_challenges(&challenges, self).await
+            {
+                continue;
+            }
+
+            let header = authorized?;
             let reply = self.follow(&server, call, url.clone(), header.clone()).await?;
             if reply.response.status != StatusCode::UNAUTHORIZED
                 || refused.is_some()

@@ -76,6 +76,9 @@ impl Client {
     ) -> Result<Login, Error> {
         let endpoint = self.endpoint(domain, credentials);
         let server = self.shared.servers.find(&endpoint, &self.shared).await?;
+        // A password must not go to a token server that the registry no longer names.
+        server.refresh_challenges(&server.challenges(), &self.shared).await;
+
         let credentials = self.shared.credentials(&endpoint).await?;
         if let Some(challenge) = bearer(&server.challenges()) {
             let request = TokenRequest {

@@ -198,7 +198,7 @@ impl FromStr for InsecureRegistry {
 /// The policy for transient failures: broken connections, 429 and 5xx.
 #[derive(Debug, Clone)]
 pub struct RetryPolicy {
-    /// Tries in all, at least 1. Progress within a blob starts the count anew.
+    /// Tries in all, at least 1. Progress within a blob resets the count.
     pub attempts: u32,
     /// The first wait; the next ones double.
     pub first_wait: Duration,

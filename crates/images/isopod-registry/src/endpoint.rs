@@ -134,6 +134,20 @@ impl Server {
         lock(&self.challenges).clone()
     }
 
+    /// Asks `/v2/` again, and returns whether its challenges differ from `known`. A registry may
+    /// have been given another token server, or no authentication at all, since they were cached.
+    pub(crate) async fn refresh_challenges(&self, known: &[Challenge], shared: &Shared) -> bool {
+        match ping(&self.base, &self.trust, self.transport(shared)).await {
+            Ok(current) if current != known => {
+                tracing::debug!(server = %self.base, "the registry's authentication has changed");
+                *lock(&self.challenges) = current.into();
+                true
+            }
+            // The caller has an error of its own to report.
+            Ok(_) | Err(_) => false,
+        }
+    }
+
     /// Learns from an answer with status 401.
     pub(crate) fn learn(&self, headers: &HeaderMap) {
         let challenges = challenge::from_headers(headers);

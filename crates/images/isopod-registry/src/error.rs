@@ -68,7 +68,7 @@ pub enum Error {
         source: RequestError,
     },
     /// The content did not have the digest that it was asked for by.
-    #[error("{what} from {registry}: expected digest {expected}, got {actual}")]
+    #[error("{what} verification failed for digest {expected}: {registry} sent {actual}")]
     DigestMismatch {
         /// `manifest` or `blob`.
         what: &'static str,

@@ -186,6 +186,7 @@ impl Upload<'_> {
     async fn cancel(&self, session: Session) {
         let mut call = self.call_to(Method::DELETE, Target::Url(session.url));
         call.retry = false;
+        // A registry expires the sessions that it cannot cancel.
         let _ = self.repository.call(&call).await;
     }
 

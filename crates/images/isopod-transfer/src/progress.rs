@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::sync::mpsc;
 
-/// Byte counts of one item are told at most that often.
+/// Byte counts of one item are reported at most that often.
 const INTERVAL: Duration = Duration::from_millis(100);
 
 /// A step of a pull, push, load or import, in Docker's vocabulary.
@@ -39,6 +39,7 @@ impl<E: Send> Sink for mpsc::Sender<Result<Progress, E>> {
     }
 
     fn offer(&self, step: Progress) {
+        // A slow reader misses byte counts, and does not slow the transfer.
         let _ = self.try_send(Ok(step));
     }
 }
@@ -95,8 +96,8 @@ impl Reporter {
 
     /// Byte counts of one item. They are left out when the client does not keep up.
     pub fn counter(&self, id: &str, status: &'static str, total: u64) -> Counter {
-        let told = Instant::now().checked_sub(INTERVAL);
-        Counter { reporter: self.clone(), id: id.to_owned(), status, total, told }
+        let reported_at = Instant::now().checked_sub(INTERVAL);
+        Counter { reporter: self.clone(), id: id.to_owned(), status, total, reported_at }
     }
 }
 
@@ -106,16 +107,18 @@ pub struct Counter {
     id: String,
     status: &'static str,
     total: u64,
-    told: Option<Instant>,
+    reported_at: Option<Instant>,
 }
 
 impl Counter {
-    /// Tells how far it is, unless that was told a moment ago.
+    /// Reports how far it is, unless that was reported a moment ago.
     pub fn at(&mut self, done: u64) {
-        if done < self.total && self.told.is_some_and(|told| told.elapsed() < INTERVAL) {
+        if done < self.total
+            && self.reported_at.is_some_and(|reported_at| reported_at.elapsed() < INTERVAL)
+        {
             return;
         }
-        self.told = Some(Instant::now());
+        self.reported_at = Some(Instant::now());
         self.reporter.0.offer(Progress {
             id: self.id.clone(),
             status: self.status.to_owned(),

@@ -51,10 +51,13 @@ impl Transfer {
         let wanted = options.platform.as_ref();
         let remote = self.client.repository(reference, options.credentials.clone());
         let target = remote.resolve(reference).await?;
+        tracing::debug!(image = %reference, digest = %target.digest, "resolved the image");
+
         let selector = reference.tag().map_or_else(|| target.digest.to_string(), str::to_owned);
         let from = format!("Pulling from {}", reference.path());
         let shown = reference.familiar();
         if let Some(image) = current(store, reference, wanted, &target).await? {
+            tracing::debug!(image = %reference, "the image is up to date");
             report.item(&selector, from).await;
             report.line(format!("Digest: {}", target.digest)).await;
             report.line(format!("Status: Image is up to date for {shown}")).await;
@@ -64,6 +67,8 @@ impl Transfer {
         let documents = pull.documents(&target, store.limits().index_depth).await?;
         report.item(&selector, from).await;
         let image = pull.content(&target, documents, report).await?;
+        tracing::debug!(image = %reference, id = %image.id, "pulled the image");
+
         report.line(format!("Digest: {}", target.digest)).await;
         report.line(format!("Status: Downloaded newer image for {shown}")).await;
         Ok(Pulled { image, up_to_date: false })
@@ -194,7 +199,9 @@ impl Pull {
         })
         .await?;
         for group in &groups {
-            let done = group.present && group.unpacked;
+            let (is_present, is_unpacked) = (group.present, group.unpacked);
+            tracing::debug!(blob = %group.blob.digest, is_present, is_unpacked, "planned a layer");
+            let done = is_present && is_unpacked;
             let status = if done { "Already exists" } else { "Pulling fs layer" };
             report.item(&short(&group.blob.digest), status).await;
         }

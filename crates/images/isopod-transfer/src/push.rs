@@ -89,12 +89,17 @@ impl Transfer {
             Ok((image, plan, transaction))
         })
         .await?;
+        let (blobs, manifests) = (plan.blobs.len(), plan.manifests.len());
+        tracing::debug!(image = %reference, blobs, manifests, "pushing the image");
+
         let remote = self.client.repository(reference, options.credentials.clone());
         let store = images.clone();
         let uploads = Arc::clone(&self.uploads);
         let push = Push { store, uploads, remote, plan, report: report.clone() };
         push.blobs().await?;
         let top = push.manifests(reference).await?;
+        tracing::debug!(image = %reference, digest = %top.digest, "pushed the image");
+
         let tag = reference.tag().unwrap_or_default().to_owned();
         let digest = top.digest.to_string();
         report.line(format!("{tag}: digest: {digest} size: {}", top.size)).await;
@@ -132,6 +137,7 @@ impl Plan {
         let mut plan = Self { blobs: Vec::new(), manifests: Vec::new() };
         let whole = !one_platform && plan.add(store, &image.target)?;
         if !whole {
+            tracing::debug!(image = %reference, "only one platform's manifest is pushed");
             plan = Self { blobs: Vec::new(), manifests: Vec::new() };
             if !plan.add(store, &image.manifest)? {
                 return Err(Error::not_found(format_args!(

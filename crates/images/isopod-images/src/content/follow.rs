@@ -60,7 +60,7 @@ impl Arrival {
         self.changed.notify_all();
     }
 
-    /// The writer begins anew. Whoever has followed so far has read what may not come again.
+    /// The writer starts over. Whoever has followed so far has read what may not come again.
     pub(crate) fn restart(&self) {
         let mut state = self.lock();
         state.written = 0;

@@ -31,7 +31,7 @@ pub struct Ingest {
     offset: u64,
     expected: Option<(Digest, u64)>,
     arrival: Writer,
-    /// Up to where the disk has been told to write.
+    /// Up to where the disk has been asked to write.
     write_back: u64,
 }
 
@@ -133,7 +133,7 @@ impl Ingest {
         self.expected.as_ref().map(|(digest, size)| (digest, *size))
     }
 
-    /// Throws away what is here and begins anew.
+    /// Throws away what is here and starts over.
     pub fn restart(&mut self) -> Result<(), ContentError> {
         let path = &self.place.path;
         self.file.set_len(0).map_err(FileError::at("truncate", path))?;

@@ -43,11 +43,20 @@ pub(super) struct DockerImage {
     pub(super) repo_tags: Option<Vec<String>>,
     #[serde(default)]
     pub(super) layers: Option<Vec<String>>,
+    /// ID of the image of the same archive that this one was committed from.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) parent: Option<String>,
 }
 
 impl DockerImage {
+    /// Returns whether this entry describes the image `id`. Every dialect names the configuration's
+    /// file after its digest.
+    pub(super) fn describes(&self, id: &Digest) -> bool {
+        self.config.contains(id.hex())
+    }
+
     pub(super) fn parse_list(bytes: &[u8]) -> Result<Vec<Self>, ImageError> {
-        const KEYS: Keys = Keys { fields: "Config RepoTags Layers", maps: "" };
+        const KEYS: Keys = Keys { fields: "Config RepoTags Layers Parent", maps: "" };
 
         let images: Vec<Self> = serde_json::from_slice(&KEYS.respell(bytes))
             .map_err(|error| ImageError::Archive { reason: format!("manifest.json: {error}") })?;
@@ -148,6 +157,7 @@ pub(super) fn link_target(path: &str, link: &[u8]) -> Result<String, ImageError>
     })
 }
 
+/// Unlike `isopod_base::path::resolve`, this refuses a path that climbs above the root.
 fn join(dir: &str, path: &str) -> Option<String> {
     let mut parts: Vec<&str> = dir.split('/').filter(|part| !part.is_empty()).collect();
     for part in path.split('/') {

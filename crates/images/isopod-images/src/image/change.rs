@@ -82,6 +82,12 @@ mod tests {
     }
 
     #[test]
+    fn a_trigger_is_stored_unparsed() {
+        let config = changed(&["ONBUILD /usr/bin/make all"]).expect("valid");
+        assert_eq!(config.on_build, ["/usr/bin/make all"]);
+    }
+
+    #[test]
     fn a_shell_runs_what_comes_after_it() {
         let config = changed(&[r#"SHELL ["/bin/bash", "-ec"]"#, "CMD echo"]).expect("valid");
         assert_eq!(config.cmd.expect("set"), ["/bin/bash", "-ec", "echo"]);

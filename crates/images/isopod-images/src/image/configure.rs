@@ -113,6 +113,9 @@ impl Configuration<'_> {
             let ports = exposed_ports(port)?;
             self.config.exposed_ports.extend(ports.into_iter().map(|port| (port, Empty {})));
         }
+
+        // As in Docker, the order of the ports changes neither the history nor the cache's key.
+        all.sort();
         Ok(all.join(" "))
     }
 
@@ -155,19 +158,7 @@ pub fn in_shell(command: &Command, shell: &[String]) -> Vec<String> {
 
 /// A path, relative to a directory if it is not absolute, without `.` and `..`.
 pub fn absolute(directory: &str, path: &str) -> String {
-    let joined =
-        if path.starts_with('/') { path.to_owned() } else { format!("{directory}/{path}") };
-    let mut parts: Vec<&str> = Vec::new();
-    for part in joined.split('/') {
-        match part {
-            "" | "." => {}
-            ".." => {
-                parts.pop();
-            }
-            part => parts.push(part),
-        }
-    }
-    format!("/{}", parts.join("/"))
+    isopod_base::path::resolve(directory, path)
 }
 
 /// A variable of an environment of `NAME=value`.

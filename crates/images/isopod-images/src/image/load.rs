@@ -82,6 +82,7 @@ impl Images {
         progress: &dyn Fn(Progress<'_>),
     ) -> Result<Vec<Loaded>, ImageError> {
         let transaction = self.begin("load")?;
+        transaction.lock().is_load = true;
         let (_, input) = decompress(input).map_err(ImageError::ArchiveTar)?;
         let mut loader = Loader::new(self, &transaction, options);
         let archive = loader.read(input, progress)?;
@@ -234,9 +235,39 @@ impl<'a> Loader<'a> {
             .bytes("manifest.json")?
             .map(|bytes| archive::DockerImage::parse_list(&bytes))
             .transpose()?;
+
+        let loaded = self.publish_all(archive, docker.as_deref())?;
+        self.link_parents(&loaded, docker.as_deref().unwrap_or_default())?;
+        Ok(loaded)
+    }
+
+    /// Records the parents that `manifest.json` names among the loaded images.
+    fn link_parents(
+        &self,
+        loaded: &[Loaded],
+        listed: &[archive::DockerImage],
+    ) -> Result<(), ImageError> {
+        let images = || loaded.iter().map(|loaded| &loaded.image);
+        for entry in listed {
+            let Some(parent_id) = &entry.parent else { continue };
+            let child = images().find(|image| entry.describes(&image.id));
+            let parent = images().find(|image| image.id.to_string() == *parent_id);
+            if let Some((child, parent)) = child.zip(parent) {
+                self.images.set_parent(child, parent)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Publishes the images of the OCI layout, or else those of `manifest.json`.
+    fn publish_all(
+        &mut self,
+        archive: &Archive,
+        docker: Option<&[archive::DockerImage]>,
+    ) -> Result<Vec<Loaded>, ImageError> {
         if let Some(index) = archive.layout_index()? {
             let mut names = BTreeMap::new();
-            for image in docker.iter().flatten() {
+            for image in docker.unwrap_or_default() {
                 if let Some(digest) = archive::blob_digest(&image.config) {
                     let tags = image.repo_tags.clone().unwrap_or_default();
                     names.insert(digest, tags);

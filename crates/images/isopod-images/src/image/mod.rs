@@ -157,6 +157,16 @@ impl ImageRecord {
 pub(crate) struct NameRecord {
     pub(crate) target: Digest,
     pub(crate) tagged: Timestamp,
+    /// The time at which the name came to this image, if only loads have renewed it since.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) first_tagged: Option<Timestamp>,
+}
+
+impl NameRecord {
+    /// Returns Docker's `LastTagTime`, which loading an image again does not change.
+    fn last_tag_time(&self) -> Timestamp {
+        self.first_tagged.unwrap_or(self.tagged)
+    }
 }
 
 /// An image, for one platform.

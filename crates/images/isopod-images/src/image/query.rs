@@ -135,7 +135,7 @@ impl Images {
         let _naming = self.naming_lock();
         let target =
             self.find(source)?.ok_or_else(|| ImageError::NotFound { name: source.to_owned() })?;
-        let record = NameRecord { target, tagged: Timestamp::now() };
+        let record = NameRecord { target, tagged: Timestamp::now(), first_tagged: None };
         let batch = Batch::new().put(format!("{}{name}", records::NAME), records::encode(&record));
         Ok(self.inner.journal.commit(batch)?)
     }
@@ -223,18 +223,20 @@ impl Images {
         Ok(images)
     }
 
-    /// Returns a target's names, each with the time at which it was given.
-    pub(super) fn names_of(&self, target: &Digest) -> Result<Vec<(String, Timestamp)>, ImageError> {
+    /// Returns a target's names, each with its record.
+    pub(super) fn names_of(
+        &self,
+        target: &Digest,
+    ) -> Result<Vec<(String, NameRecord)>, ImageError> {
         let journal = &self.inner.journal;
         let found = records::scan_containing::<NameRecord>(journal, records::NAME, target.hex())?;
-        let own = found.into_iter().filter(|(_, record)| record.target == *target);
-        Ok(own.map(|(name, record)| (name, record.tagged)).collect())
+        Ok(found.into_iter().filter(|(_, record)| record.target == *target).collect())
     }
 
-    fn names_by_target(&self) -> Result<BTreeMap<Digest, Vec<(String, Timestamp)>>, ImageError> {
-        let mut names: BTreeMap<Digest, Vec<(String, Timestamp)>> = BTreeMap::new();
+    fn names_by_target(&self) -> Result<BTreeMap<Digest, Vec<(String, NameRecord)>>, ImageError> {
+        let mut names: BTreeMap<Digest, Vec<(String, NameRecord)>> = BTreeMap::new();
         for (name, record) in records::scan::<NameRecord>(&self.inner.journal, records::NAME)? {
-            names.entry(record.target).or_default().push((name, record.tagged));
+            names.entry(record.target.clone()).or_default().push((name, record));
         }
         Ok(names)
     }
@@ -243,7 +245,7 @@ impl Images {
         &self,
         record: &ImageRecord,
         platform: Option<&Platform>,
-        own: &[(String, Timestamp)],
+        own: &[(String, NameRecord)],
     ) -> Result<Image, ImageError> {
         let label =
             own.first().map_or_else(|| record.target.digest.to_string(), |(name, _)| name.clone());
@@ -278,7 +280,7 @@ impl Images {
             names: own.iter().map(|(name, _)| name.clone()).collect(),
             stored: record.stored,
             used: record.used,
-            tagged: own.iter().map(|(_, tagged)| *tagged).max(),
+            tagged: own.iter().map(|(_, record)| record.last_tag_time()).max(),
             size,
             artifact_type: (!is_image).then(|| {
                 resolved.manifest.artifact_type.unwrap_or(resolved.manifest.config.media_type)

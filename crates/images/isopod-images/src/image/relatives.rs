@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use isopod_base::Digest;
+use isopod_journal::Batch;
 
 use super::{Image, ImageRecord, Images};
 use crate::error::ImageError;
@@ -21,6 +22,23 @@ impl Images {
             forms.retain(|form| form.id == image.id || is_target(&form.target.digest));
             Ok(forms)
         })
+    }
+
+    /// Records that `child` was committed from `parent`, if it is one step longer than that. The
+    /// claim comes from an archive, and the check also keeps the relation free of cycles.
+    pub(super) fn set_parent(&self, child: &Image, parent: &Image) -> Result<(), ImageError> {
+        let is_next_step = child.config.history.len() == parent.config.history.len() + 1
+            && child.diff_ids.starts_with(&parent.diff_ids);
+        if !is_next_step {
+            tracing::warn!(image = %child.id, parent = %parent.id, "ignoring an image's false parent");
+            return Ok(());
+        }
+
+        let _naming = self.naming_lock();
+        let Some(record) = self.record_of(&child.target.digest)? else { return Ok(()) };
+        let record = ImageRecord { parent: Some(parent.id.clone()), ..record };
+        let key = format!("{}{}", records::IMAGE, child.target.digest);
+        Ok(self.inner.journal.commit(Batch::new().put(key, records::encode(&record)))?)
     }
 
     /// Maps the ID of each committed image to the ID of its parent, if the parent is still stored.

@@ -55,10 +55,14 @@ impl Images {
         let names: BTreeSet<String> =
             siblings.iter().flat_map(|image| image.names.iter().cloned()).collect();
         let containers = used(&image.id);
+        let same = |known: &&String| repository(known) == repository(name);
         let meant: Vec<String> = if names.contains(name) {
-            vec![name.to_owned()]
+            // A repository's last tag takes the names with a digest along.
+            let is_other_tag = |known: &String| known != name && !known.contains('@');
+            let is_last_tag = digest.is_none() && !names.iter().filter(same).any(is_other_tag);
+            let digests = names.iter().filter(same).filter(|known| is_last_tag && *known != name);
+            std::iter::once(name.to_owned()).chain(digests.cloned()).collect()
         } else if digest.is_some() {
-            let same = |known: &&String| repository(known) == repository(name);
             names.iter().filter(same).cloned().collect()
         } else {
             Vec::new()

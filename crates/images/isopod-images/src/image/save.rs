@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use std::io::Write;
 
 use isopod_base::Digest;
+use isopod_base::times::Timestamp;
 use isopod_oci::image::{ANNOTATION_REF_NAME, Descriptor, Index, media_type};
 
 use super::archive::{ANNOTATION_IMAGE_NAME, DockerImage};
@@ -48,6 +49,9 @@ impl Images {
             Ok(SaveItem { image: transaction.keep(&item.image)?, names: item.names.clone() })
         };
         let items = items.iter().map(keep).collect::<Result<Vec<_>, _>>()?;
+        let parents = if items.len() > 1 { self.parents()? } else { Default::default() };
+        let is_saved = |id: &&Digest| items.iter().any(|item| item.image.id == **id);
+
         for item in &items {
             let target = self.whole_target(&item.image)?;
             self.write_blobs(&mut writer, &item.image, &target, omitted_layers, &mut written)?;
@@ -55,14 +59,14 @@ impl Images {
             for referrer in self.all_referrers(&target)? {
                 let label = referrer.digest.to_string();
                 for descriptor in self.documents().reachable(&label, &referrer)? {
-                    self.write_blob(&mut writer, &descriptor.digest, &mut written)?;
+                    self.write_blob(&mut writer, &descriptor.digest, 0, &mut written)?;
                 }
                 if !index.iter().any(|known: &Descriptor| known.digest == referrer.digest) {
                     index.push(referrer);
                 }
             }
             if item.image.artifact_type.is_none() {
-                add_docker(&mut docker, item);
+                add_docker(&mut docker, item, parents.get(&item.image.id).filter(is_saved));
             }
         }
         let index = Index {
@@ -136,10 +140,14 @@ impl Images {
         written: &mut BTreeSet<Digest>,
     ) -> Result<(), ImageError> {
         let label = image.target.digest.to_string();
+        // As in Docker, an image's files have its creation time, which keeps the archive reproducible.
+        let created = image.config.created.as_deref().and_then(|text| Timestamp::parse(text).ok());
+        let mtime = created.map_or(0, |created| created.seconds().max(0));
+
         for descriptor in self.documents().reachable(&label, target)? {
             let mut omitted = image.layers.iter().take(omitted_layers);
             if !omitted.any(|layer| layer.digest == descriptor.digest) {
-                self.write_blob(writer, &descriptor.digest, written)?;
+                self.write_blob(writer, &descriptor.digest, mtime, written)?;
             }
         }
         Ok(())
@@ -149,6 +157,7 @@ impl Images {
         &self,
         writer: &mut Writer<W>,
         digest: &Digest,
+        mtime: i64,
         written: &mut BTreeSet<Digest>,
     ) -> Result<(), ImageError> {
         if written.contains(digest) {
@@ -164,7 +173,11 @@ impl Images {
         }
         let mut blob = self.content().blob(digest)?;
         let path = format!("blobs/{}/{}", algorithm.name(), digest.hex());
-        let entry = Entry { size: blob.size(), ..Entry::plain(path.as_bytes(), Kind::File, 0o644) };
+        let entry = Entry {
+            size: blob.size(),
+            mtime: (mtime, 0),
+            ..Entry::plain(path.as_bytes(), Kind::File, 0o644)
+        };
         writer.copy(&entry, &mut blob).map_err(write())?;
         written.insert(digest.clone());
         Ok(())
@@ -204,7 +217,7 @@ fn index_entries(target: &Descriptor, names: &[(String, String)]) -> Vec<Descrip
         .collect()
 }
 
-fn add_docker(docker: &mut Vec<DockerImage>, item: &SaveItem) {
+fn add_docker(docker: &mut Vec<DockerImage>, item: &SaveItem, parent: Option<&Digest>) {
     let path = |digest: &Digest| format!("blobs/{}/{}", digest.algorithm().name(), digest.hex());
     let config = path(&item.image.id);
     let tags = item.names.iter().map(|(_, familiar)| familiar.clone());
@@ -217,5 +230,6 @@ fn add_docker(docker: &mut Vec<DockerImage>, item: &SaveItem) {
         config,
         repo_tags: (!tags.is_empty()).then_some(tags),
         layers: Some(item.image.layers.iter().map(|layer| path(&layer.digest)).collect()),
+        parent: parent.map(Digest::to_string),
     });
 }

@@ -44,6 +44,8 @@ pub(super) struct Pending {
     replaced: Option<Digest>,
     /// ID of the image that the new one is committed from.
     pub(super) parent: Option<Digest>,
+    /// Whether the images come from an archive.
+    pub(super) is_load: bool,
 }
 
 /// Layers with the names of the snapshots that they become.
@@ -551,8 +553,8 @@ impl Transaction {
                 .delete(format!("{}{old}", records::IMAGE))
                 .put(format!("{}{}", records::IMAGE, new.digest), records::encode(&record));
         }
-        for (name, tagged) in self.images.names_of(old)? {
-            let record = NameRecord { target: new.digest.clone(), tagged };
+        for (name, record) in self.images.names_of(old)? {
+            let record = NameRecord { target: new.digest.clone(), ..record };
             batch = batch.put(format!("{}{name}", records::NAME), records::encode(&record));
         }
         let mut replacements = self.images.replacements();
@@ -585,9 +587,14 @@ impl Transaction {
         if before.as_ref() != Some(&record) {
             batch = batch.put(key, records::encode(&record));
         }
+
+        let is_load = self.lock().is_load;
         for name in names {
-            let record = NameRecord { target: target.digest.clone(), tagged: now };
             let key = format!("{}{name}", records::NAME);
+            let earlier = if is_load { records::get::<NameRecord>(journal, &key)? } else { None };
+            let unmoved = earlier.filter(|earlier| earlier.target == target.digest);
+            let first_tagged = unmoved.as_ref().map(NameRecord::last_tag_time);
+            let record = NameRecord { target: target.digest.clone(), tagged: now, first_tagged };
             batch = batch.put(key, records::encode(&record));
         }
         Ok(batch)

@@ -1,4 +1,4 @@
-//! Which compression a layer has, told by its first bytes, and its decoder.
+//! Which compression a layer has, detected by its first bytes, and its decoder.
 
 use std::io::{self, BufRead, BufReader, Read};
 

@@ -107,6 +107,15 @@ fn removal_is_as_dockers() {
     images.tag("a:1", "b:2").unwrap();
     let removed = images.remove(&format!("b@{}", image.target.digest), force, &unused).unwrap();
     assert_eq!(removed, ["b:1", "b:2"].map(|name| Removal::Untagged(name.to_owned())));
+    // Only a repository's last tag takes its names with a digest along.
+    let pinned = format!("b@{}", image.target.digest);
+    for name in ["b:1", "b:2", &pinned] {
+        images.tag("a:1", name).unwrap();
+    }
+    let removed = images.remove("b:1", options, &unused).unwrap();
+    assert_eq!(removed, [Removal::Untagged("b:1".to_owned())]);
+    let removed = images.remove("b:2", options, &unused).unwrap();
+    assert_eq!(removed, ["b:2".to_owned(), pinned].map(Removal::Untagged));
     let missing = images.remove(&format!("c@{}", image.target.digest), force, &unused);
     assert!(matches!(missing, Err(ImageError::NotFound { .. })), "{missing:?}");
     let conflict = images.remove("a:1", options, &container(false)).unwrap_err();

@@ -43,6 +43,29 @@ async fn logins_of_docker_are_used() {
     assert_eq!(client.catalog(&registry.address, None).await.unwrap(), [""; 0]);
 }
 
+#[tokio::test]
+async fn a_changed_token_server_is_followed() {
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = listener.local_addr().unwrap();
+    let pings = AtomicUsize::new(0);
+    let server = Server::bound(listener, move |seen| match seen.target.split('?').next() {
+        Some("/v2/") => {
+            let realm = if pings.fetch_add(1, Ordering::Relaxed) == 0 { "old" } else { "new" };
+            let challenge = format!("Bearer realm=\"http://{address}/{realm}\"");
+            Act::status(401).header("WWW-Authenticate", &challenge)
+        }
+        Some("/old") => Act::status(404),
+        Some("/new") => Act::ok(r#"{"token":"t"}"#),
+        _ if seen.header("authorization") == Some("Bearer t") => {
+            Act::ok(r#"{"repositories":["a"]}"#)
+        }
+        _ => Act::status(403),
+    });
+
+    assert_eq!(client(quick()).catalog(&server.address, None).await.unwrap(), ["a"]);
+    assert_eq!(server.count("GET", "/old"), 1);
+}
+
 /// A registry and its token server in one. `check` sees the requests for tokens.
 async fn token_server(
     life_seconds: u64,

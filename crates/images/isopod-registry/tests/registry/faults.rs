@@ -107,7 +107,10 @@ async fn lengths_are_checked() {
     let server = blob_server(noise(1000, 4), |_, _| None).await;
     let wrong = layer(&noise(1000, 7));
     let failure = message(repository(&server.name("a")).fetch_blob(&wrong, 4096).await);
-    assert!(failure.contains("expected digest") && failure.contains("got sha256:"), "{failure}");
+    assert!(
+        failure.contains("verification failed") && failure.contains("sent sha256:"),
+        "{failure}"
+    );
 }
 
 #[tokio::test]
@@ -162,8 +165,8 @@ async fn manifests_are_checked() {
     let pinned = format!("@{}", Digest::sha256(text));
     assert_eq!(ask(&pinned).await.unwrap().bytes, &text[..]);
     let failure = message(ask(&format!("@{}", Digest::sha256(b"other"))).await);
-    assert!(failure.starts_with("manifest from 127.0.0.1:"), "{failure}");
-    assert!(message(ask(":stated").await).contains("expected digest"));
+    assert!(failure.starts_with("manifest verification failed"), "{failure}");
+    assert!(message(ask(":stated").await).contains("verification failed"));
     assert!(message(ask(":large").await).contains("is larger than 4194304 bytes"));
 }
 

@@ -24,7 +24,7 @@ pub(crate) enum Started {
 }
 
 /// Serves a registry with the settings in `request`. Ends when it is dropped.
-pub fn ride(
+pub fn serve_embedded(
     images: Arc<Images>,
     request: Bytes,
     lines: mpsc::Sender<Bytes>,
