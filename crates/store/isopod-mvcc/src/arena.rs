@@ -32,12 +32,20 @@ struct Cursor {
     offset: usize,
 }
 
+/// A position among the records of one revision, for [`Arena::next_at`].
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct HistoryPosition {
+    /// The segment's place in the history.
+    segment: usize,
+    offset: usize,
+}
+
 struct Segment {
     data: Data,
     /// Offsets of records that nothing refers to any more.
     dead: Vec<u32>,
     dead_bytes: usize,
-    /// Of the first record; 0 in the base.
+    /// The revision of the first record; 0 in the base.
     first_revision: Revision,
     is_base: bool,
 }
@@ -194,6 +202,9 @@ impl Arena {
             if self.history.len() == 1 {
                 return None;
             }
+
+            // The segment is through, and joins the base. The last one stays, since it may still be
+            // written.
             self.history.pop_front();
             self.cleaned = Cursor::default();
             self.segment_mut(slot).is_base = true;
@@ -201,34 +212,36 @@ impl Arena {
         }
     }
 
-    /// The next record of exactly `revision`, after all older ones are cleaned. `cursor` begins at
-    /// its default: a segment of the history, and a place in it.
+    /// Returns the next record of exactly `revision`, after all older ones are cleaned. `cursor`
+    /// begins at its default.
     pub(crate) fn next_at(
         &self,
         revision: Revision,
-        cursor: &mut (usize, usize),
+        cursor: &mut HistoryPosition,
     ) -> Option<Location> {
         loop {
-            let slot = *self.history.get(cursor.0)?;
-            if cursor.0 == 0 {
-                cursor.1 = cursor.1.max(self.cleaned.offset);
+            let slot = *self.history.get(cursor.segment)?;
+            if cursor.segment == 0 {
+                cursor.offset = cursor.offset.max(self.cleaned.offset);
             }
+
             let bytes = self.data(slot).bytes();
-            let offset = cursor.1;
+            let offset = cursor.offset;
             if offset >= bytes.len() {
-                *cursor = (cursor.0 + 1, 0);
+                *cursor = HistoryPosition { segment: cursor.segment + 1, offset: 0 };
                 continue;
             }
+
             let record = record::read(bytes, offset).expect("segments hold records");
             if record.stamp.revision != revision {
                 return None;
             }
-            cursor.1 = record.end;
+            cursor.offset = record.end;
             return Some(Location { slot, offset: offset as u32 });
         }
     }
 
-    /// Nothing refers to this record any more.
+    /// Marks a record as dead.
     pub(crate) fn kill(&mut self, location: Location) {
         let (record, _) = self.record(location);
         let size = record.end - location.offset as usize;
@@ -253,6 +266,7 @@ impl Arena {
                 self.moving = Some((slot, record.end));
                 return Some(Location { slot, offset: offset as u32 });
             }
+
             self.moving = None;
             self.release(slot);
         }
@@ -279,12 +293,13 @@ impl Arena {
                 slot
             }
         };
+
         let place = self.write(slot, |buffer| buffer.extend_from_slice(&copy));
         self.kill(location);
         place
     }
 
-    /// All segments: those of the base in no order, those of the history in theirs.
+    /// Returns the segments of the base, in no order, and those of the history, in theirs.
     pub(crate) fn seal_all(&self) -> (Vec<SealedSegment>, Vec<SealedSegment>) {
         let sealed = |segment: &Segment| SealedSegment {
             bytes: match &segment.data {
@@ -293,6 +308,7 @@ impl Arena {
             },
             dead: segment.dead.clone(),
         };
+
         let base = self.slots.iter().flatten().filter(|segment| segment.is_base);
         let history = self.history.iter().map(|slot| self.segment(*slot));
         (base.map(sealed).collect(), history.map(sealed).collect())

@@ -51,8 +51,10 @@ impl Auth {
         users: impl IntoIterator<Item = (String, User)>,
         roles: impl IntoIterator<Item = (String, Role)>,
     ) -> Self {
-        let (users, mut roles): (_, BTreeMap<_, Role>) =
-            (users.into_iter().collect(), roles.into_iter().collect());
+        let users = users.into_iter().collect();
+        let mut roles: BTreeMap<_, Role> = roles.into_iter().collect();
+
+        // Grants find a role's permissions by binary search.
         for role in roles.values_mut() {
             role.permissions.sort_by(|one, other| one.range.cmp(&other.range));
             role.permissions.dedup_by(|one, other| one.range == other.range);
@@ -60,12 +62,12 @@ impl Auth {
         Self { enabled, revision, users, roles }
     }
 
-    /// Whether users count.
+    /// Returns whether authentication is on.
     pub fn is_enabled(&self) -> bool {
         self.enabled
     }
 
-    /// Rises with every change of users and roles; 1 at first.
+    /// Returns the auth revision, which starts at 1 and rises with every change of users and roles.
     pub fn revision(&self) -> u64 {
         self.revision
     }
@@ -90,7 +92,7 @@ impl Auth {
         self.roles.iter().map(|(name, role)| (name.as_str(), role))
     }
 
-    /// Carries out a change.
+    /// Applies a change. Each step below returns whether it raises the auth revision.
     pub(crate) fn change(&mut self, change: &AuthCommand) -> Result<(), Error> {
         let changed = match change {
             AuthCommand::Enable => self.enable()?,
@@ -190,6 +192,7 @@ impl Auth {
         if key.is_empty() || matches!(end, RangeEnd::Before(end) if end <= key) {
             return Err(Error::InvalidAuthManagement);
         }
+
         let permissions = &mut self.role_mut(role)?.permissions;
         match permissions.binary_search_by(|each| each.range.cmp(&permission.range)) {
             Ok(at) => permissions[at].kind = permission.kind,
@@ -217,7 +220,7 @@ impl Auth {
     }
 }
 
-/// A copy of its own: a command's bytes share the memory of a whole batch.
+/// Copies a hash, since a command's bytes share the memory of a whole batch.
 fn detached(bytes: &PasswordHash) -> PasswordHash {
     PasswordHash::copy_from_slice(bytes)
 }

@@ -1,4 +1,4 @@
-//! Forgetting what is superseded, a little at a time.
+//! Compaction, a little at a time.
 //!
 //! A compaction takes effect at once: what it forbids to read cannot be read, but for those who ask
 //! for history, which has a budget ([`crate::Timeline`]). Memory of what is over that comes back in
@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex, PoisonError, Weak};
 
 use isopod_base::lock;
 
-use crate::arena::Location;
+use crate::arena::{HistoryPosition, Location};
 use crate::state::State;
 use crate::{Error, Revision};
 
@@ -45,6 +45,7 @@ impl State {
         if revision > self.revision.newest {
             return Err(Error::FutureRevision);
         }
+
         self.revision.compacted = revision;
         self.cut_history();
         Ok(())
@@ -55,11 +56,14 @@ impl State {
         self.cleaned >= self.revision.retained
     }
 
-    /// Carries on with forgetting what was compacted: `budget` records at most, about a microsecond
-    /// each. True when nothing is left to do for now.
+    /// Frees compacted records: at most `budget`, at about a microsecond each. Returns true when
+    /// nothing is left to do for now.
     pub fn compact_step(&mut self, budget: usize) -> bool {
         let pinned = self.pins.oldest().unwrap_or(Revision::MAX);
         let before = self.revision.retained.min(pinned);
+
+        // Three stages, in order: drop what older revisions superseded, then what the compacted
+        // revision superseded, and then empty the sparse segments.
         for _ in 0..budget {
             if let Some(location) = self.arena.next_to_clean(before) {
                 self.drop_before(location, false);
@@ -82,7 +86,7 @@ impl State {
 
     fn next_at_boundary(&mut self, revision: Revision) -> Option<Location> {
         if self.boundary.0 != revision {
-            self.boundary = (revision, (0, 0));
+            self.boundary = (revision, HistoryPosition::default());
         }
         self.arena.next_at(revision, &mut self.boundary.1)
     }

@@ -1,4 +1,4 @@
-//! A number that two members with the same history have in common, to find one that differs.
+//! The hash of a history, by which the corruption check finds a member that differs.
 //!
 //! It covers every version that can be read between the compaction and a revision, as it lies in
 //! memory, so that a flipped bit shows too. What a member has or has not cleaned up is left out.
@@ -15,9 +15,9 @@ use crate::{Error, KeyRange, Revision};
 pub struct Hash {
     /// The number. Only those with the same revisions below can be compared.
     pub hash: u32,
-    /// Up to which revision.
+    /// The newest revision that it covers.
     pub revision: Revision,
-    /// After which compaction.
+    /// The compaction after which it begins.
     pub compact_revision: Revision,
 }
 
@@ -41,8 +41,9 @@ impl State {
         self.hash_scan_after(revision, self.revision.compacted)
     }
 
-    /// The same as if this state were compacted at `compact_revision`, as the one is that it is to
-    /// be compared with: [`State::retained_revision`] has it cover the history that is kept.
+    /// Like [`Self::hash_scan`], as if this state were compacted at `compact_revision`, as the one
+    /// that it is compared with is. [`State::retained_revision`] makes it cover the history that is
+    /// kept.
     ///
     /// # Errors
     /// The same, and a state that keeps less.
@@ -55,13 +56,14 @@ impl State {
         if compact_revision < self.revision.retained {
             return Err(Error::Compacted { compact_revision: self.revision.retained });
         }
+
         let _pin = self.pins.pin(compact_revision);
         // An empty store has a hash too: 0 would look like none.
         let sum = spread(0);
         Ok(HashScan { revision, compact_revision, rest: KeyRange::all(), sum, _pin })
     }
 
-    /// Goes on for so many keys. The hash, once it is whole.
+    /// Hashes this many more keys. Returns the hash once it is complete.
     pub fn hash_next(&self, scan: &mut HashScan, keys: usize) -> Option<Hash> {
         let mut left = keys.max(1);
         let mut next = None;
@@ -75,6 +77,7 @@ impl State {
             scan.sum = scan.sum.wrapping_add(sum);
             true
         });
+
         if let Some(next) = next {
             scan.rest.key = Bytes::copy_from_slice(next);
             return None;
@@ -84,7 +87,7 @@ impl State {
     }
 }
 
-/// Of a key's versions: all after the compaction, and the one that it left.
+/// Sums a key's versions: all after the compaction, and the one that the compaction left.
 fn key_sum(
     arena: &Arena,
     versions: &mut dyn DoubleEndedIterator<Item = Location>,

@@ -110,6 +110,7 @@ impl Block {
     fn new(arena: &Arena, entries: Vec<Entry>, skipped: Option<usize>, all_alive: bool) -> Self {
         let is_alive = |entry: &&Entry| !arena.stamp(entry.newest()).deleted;
         let alive = if all_alive { entries.len() } else { entries.iter().filter(is_alive).count() };
+
         let mut block = Self { entries, prefix: Box::default(), alive };
         if let [first, .., last] = &block.entries[..] {
             let first = arena.key(first.newest());
@@ -136,6 +137,9 @@ impl Block {
             Ordering::Greater => return Err(self.entries.len()),
             Ordering::Equal => {}
         }
+
+        // The fragments narrow the search, and only entries with an equal one need a look at their
+        // records.
         let wanted = fragment(key, self.prefix.len());
         let start = self.entries.partition_point(|entry| entry.fragment() < wanted);
         let alike = self.entries[start..].iter().take_while(|entry| entry.fragment() == wanted);
@@ -159,6 +163,7 @@ impl Block {
             self.prefix = key[..common].into();
             self.set_fragments(arena);
         }
+
         self.entries.insert(at, Entry::One(fragment(key, self.prefix.len()), location));
         self.alive += usize::from(!arena.stamp(location).deleted);
     }
@@ -169,6 +174,7 @@ impl Block {
         let at = if inserted + 1 == self.entries.len() { inserted } else { self.seam() };
         let skipped = Some(self.prefix.len());
         let all_alive = self.alive == self.entries.len();
+
         let upper = Block::new(arena, self.entries.split_off(at), skipped, all_alive);
         let mut lower = std::mem::take(&mut self.entries);
         lower.shrink_to_fit();
@@ -274,6 +280,7 @@ impl Index {
         let key: Box<[u8]> = arena.key(location).into();
         let block = self.block_mut(&key);
         let Ok(at) = block.find(arena, &key) else { return };
+
         let entry = &mut block.entries[at];
         let revision = arena.stamp(location).revision;
         while entry.oldest() != location && arena.stamp(entry.oldest()).revision <= revision {
@@ -282,6 +289,8 @@ impl Index {
                 None => break,
             }
         }
+
+        // A deletion with nothing before it hides nothing, and can go too.
         if keep || entry.oldest() != location || !arena.stamp(location).deleted {
             return;
         }
@@ -289,6 +298,7 @@ impl Index {
             dropped(arena, oldest);
             return;
         }
+
         block.entries.remove(at);
         let few = block.entries.len() < MIN_BLOCK;
         dropped(arena, location);
@@ -378,6 +388,7 @@ impl Index {
         let from = (Bound::Included(self.bound_of(&range.key)), Bound::Unbounded);
         let mut blocks = self.blocks.range::<[u8], _>(from).map(|(_, block)| block);
         let mut bounds = self.blocks.range::<[u8], _>(from).map(|(bound, _)| bound).skip(1);
+
         let empty = matches!(&range.end, RangeEnd::Before(end) if *end <= range.key);
         let mut first = true;
         let mut ended = empty;
@@ -386,6 +397,7 @@ impl Index {
             let start = if first { block.lower_bound(arena, &range.key) } else { 0 };
             first = false;
             ended = !bounds.next().is_some_and(|bound| range.is_before_end(bound));
+
             let rest = &block.entries[start..];
             let length = if ended && range.end != RangeEnd::Unbounded {
                 rest.partition_point(|entry| range.is_before_end(arena.key(entry.newest())))
@@ -419,11 +431,13 @@ impl Index {
             self.blocks.remove(&bound);
             return;
         }
+
         let after = (Bound::Excluded(&*bound), Bound::Unbounded);
         let Some((next_bound, next)) = self.blocks.range::<[u8], _>(after).next() else { return };
         if entries + next.entries.len() > MAX_BLOCK / 2 {
             return;
         }
+
         let next_bound = next_bound.clone();
         let next = self.blocks.remove(&next_bound).expect("it was just found");
         let block = self.block_mut(key);

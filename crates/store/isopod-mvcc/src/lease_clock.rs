@@ -7,7 +7,7 @@ use std::time::Duration;
 use crate::lease::Leases;
 use crate::{Error, LeaseCheckpoint, LeaseId};
 
-/// After so long a lease that ran out is reported again, should its end have been lost.
+/// The time after which an expired lease is reported again, in case its revocation was lost.
 const RETRY: Duration = Duration::from_secs(3);
 /// A new leader lets no more leases than this run out in the same second.
 const EXPIRIES_PER_SECOND: usize = 750;
@@ -57,6 +57,8 @@ impl LeaseClock {
             .map(|(id, lease)| (now.saturating_add(seconds(lease.time_left())), id))
             .collect();
         ends.sort_unstable();
+
+        // A lease whose second is full moves to the next one with room.
         let mut per_second: BTreeMap<u64, usize> = BTreeMap::new();
         let mut earliest = 0;
         for (end, id) in ends {
@@ -73,12 +75,12 @@ impl LeaseClock {
         clock
     }
 
-    /// A lease was granted, or known anew.
+    /// Starts a lease's timer, or starts it again.
     pub fn granted(&mut self, id: LeaseId, ttl: i64, now: Duration) {
         self.set(id, now.saturating_add(seconds(ttl)), now);
     }
 
-    /// A lease is gone.
+    /// Removes a lease's timer.
     pub fn revoked(&mut self, id: LeaseId) {
         if let Some(timer) = self.timers.remove(&id) {
             self.expiries.remove(&(timer.report, id));
@@ -97,6 +99,7 @@ impl LeaseClock {
         if self.timers.get(&id).is_some_and(|timer| timer.end <= now) {
             return Err(Error::LeaseNotFound(id));
         }
+
         self.granted(id, lease.ttl, now);
         let reset = lease.remaining_ttl > 0;
         let checkpoint = reset.then_some(LeaseCheckpoint { id, remaining_ttl: 0 });
@@ -130,12 +133,14 @@ impl LeaseClock {
     pub fn checkpoints(&mut self, now: Duration, max: usize) -> Vec<LeaseCheckpoint> {
         let due: Vec<(Duration, LeaseId)> =
             self.checkpoints.iter().take_while(|(at, _)| *at <= now).take(max).copied().collect();
+
         let mut notes = Vec::with_capacity(due.len());
         for (at, id) in due {
             self.checkpoints.remove(&(at, id));
             let Some(timer) = self.timers.get_mut(&id) else { continue };
             timer.checkpoint = checkpoint_due(self.checkpoint_interval, timer.end, now);
             self.checkpoints.extend(timer.checkpoint.map(|due| (due, id)));
+
             let left = timer.end.saturating_sub(now).as_secs();
             if left > 0 {
                 let remaining_ttl = i64::try_from(left).unwrap_or(i64::MAX);

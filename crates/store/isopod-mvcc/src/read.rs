@@ -34,6 +34,8 @@ impl State {
         request: &RangeRequest,
     ) -> Result<RangeResponse, Error> {
         let revision = self.check_revision_since(oldest, request.revision)?;
+
+        // Only without a filter and a sort can the search stop at the limit.
         let plain = !request.is_filtered() && request.order().is_none();
         let wanted = match usize::try_from(request.limit) {
             _ if request.count_only => 0,
@@ -41,6 +43,7 @@ impl State {
             _ => usize::MAX,
         };
         let (mut locations, count) = self.find(&request.range, revision, wanted);
+
         let mut more = false;
         if plain {
             more = !request.count_only && locations.len() < count;
@@ -51,6 +54,7 @@ impl State {
                 locations.truncate(limit);
             }
         }
+
         let kvs = locations.into_iter();
         Ok(RangeResponse {
             revision: self.revision.newest,
@@ -68,6 +72,7 @@ impl State {
     pub fn changes(&self, revision: Revision) -> Result<Vec<Event>, Error> {
         let oldest = self.revision.retained;
         let revision = self.check_revision_since(oldest, revision)?;
+
         let mut events = Vec::new();
         self.arena.walk_history(revision, |stamp, key, location| {
             if stamp.revision != revision {
@@ -111,6 +116,7 @@ impl State {
         if scan.done {
             return kvs;
         }
+
         scan.done = true;
         let mut bytes = 0;
         self.index.visit(&self.arena, &scan.range, scan.revision, |location| {
@@ -123,6 +129,7 @@ impl State {
             kvs.push(kv);
             true
         });
+
         if let Some(last) = kvs.last().filter(|_| !scan.done) {
             // The first key after this one.
             let mut next = last.key.to_vec();
@@ -162,6 +169,9 @@ impl State {
             locations.truncate(wanted);
             return (locations, count);
         }
+
+        // The index counts the keys of the newest revision without visiting them. At an older one,
+        // the count takes a visit to every key.
         let countable = revision == self.revision.newest;
         let mut count = 0;
         if !(countable && wanted == 0) {
@@ -173,6 +183,7 @@ impl State {
                 !countable || locations.len() < wanted
             });
         }
+
         if countable && locations.len() == wanted {
             count = self.index.count_newest(&self.arena, range);
         }
@@ -184,6 +195,7 @@ impl State {
         if request.is_filtered() {
             locations.retain(|location| request.admits(&self.arena.record(*location).0));
         }
+
         let Some(target) = request.order() else { return };
         let number = |location: &Location| {
             let (record, _) = self.arena.record(*location);
@@ -215,7 +227,7 @@ impl RangeRequest {
             || self.max_create_revision != 0
     }
 
-    /// By what must be sorted; none where the order is that of the keys.
+    /// Returns the field to sort by, or `None` if the order is that of the keys.
     fn order(&self) -> Option<SortTarget> {
         let as_stored =
             self.sort_target == SortTarget::Key && self.sort_order != SortOrder::Descending;

@@ -103,12 +103,14 @@ pub(crate) fn read(bytes: &[u8], offset: usize) -> Option<Record> {
         *at += size;
         Some(value)
     };
+
     let key_length = usize::try_from(number(&mut at)?).ok()?;
     let key = at..at.checked_add(key_length)?;
     let flags = *bytes.get(key.end)?;
     if flags > DELETED {
         return None;
     }
+
     at = key.end + 1;
     let revision = number(&mut at)? as Revision;
     let sub = number(&mut at)?;
@@ -126,6 +128,7 @@ pub(crate) fn read(bytes: &[u8], offset: usize) -> Option<Record> {
             end,
         });
     }
+
     let create_revision = revision.checked_sub(number(&mut at)? as i64)?;
     let version = number(&mut at)? as i64;
     let lease = number(&mut at)? as LeaseId;

@@ -68,7 +68,7 @@ impl State {
     }
 }
 
-/// Which keys a lease holds follows from the keys.
+/// Returns each lease's id, TTL and remaining TTL. Its keys follow from the records.
 fn leases(leases: &Leases) -> Vec<(i64, i64, i64)> {
     leases.iter().map(|(id, lease)| (id, lease.ttl, lease.remaining_ttl)).collect()
 }
@@ -103,6 +103,7 @@ impl Snapshot {
                 chunk.into()
             })
         });
+
         let leases = self.leases.chunks(LEASES_PER_CHUNK).map(leases_chunk);
         let timeline = self.timeline.chunks(tag::TIMELINE, self.revision.retained);
         let head = [self.head_chunk(), self.auth_chunk()].into_iter();
@@ -125,6 +126,7 @@ impl Snapshot {
     fn auth_chunk(&self) -> Bytes {
         let mut chunk = vec![tag::AUTH, u8::from(self.auth.enabled)];
         put(&mut chunk, self.auth.revision);
+
         put(&mut chunk, self.auth.users.len() as u64);
         for (name, user) in &self.auth.users {
             put_bytes(&mut chunk, name.as_bytes());
@@ -132,6 +134,7 @@ impl Snapshot {
             put(&mut chunk, user.roles.len() as u64);
             user.roles.iter().for_each(|role| put_bytes(&mut chunk, role.as_bytes()));
         }
+
         put(&mut chunk, self.auth.roles.len() as u64);
         for (name, role) in &self.auth.roles {
             put_bytes(&mut chunk, name.as_bytes());

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use crate::arena::Arena;
+use crate::arena::{Arena, HistoryPosition};
 use crate::auth::Auth;
 use crate::compact::Pins;
 use crate::index::Index;
@@ -32,7 +32,7 @@ pub struct State {
     /// The revision before which nothing is kept any more.
     pub(crate) cleaned: Revision,
     /// The scan position among the records of the compacted revision itself.
-    pub(crate) boundary: (Revision, (usize, usize)),
+    pub(crate) boundary: (Revision, HistoryPosition),
 }
 
 /// The newest revision and the oldest.
@@ -41,7 +41,7 @@ pub(crate) struct Revisions {
     pub(crate) newest: Revision,
     /// Reads below are refused. -1 before the first compaction.
     pub(crate) compacted: Revision,
-    /// But for who asks for history: down to here.
+    /// The oldest revision that a request for history may read.
     pub(crate) retained: Revision,
 }
 
@@ -61,10 +61,12 @@ impl State {
     /// index; that none comes twice is the caller's duty.
     pub fn apply(&mut self, index: u64, term: u64, command: &Command) -> Outcome {
         self.applied = (index, term);
+
         let mut events = Vec::new();
         let allowed =
             self.check_command(command).and_then(|()| self.check_alarms(&command.request));
         let result = allowed.and_then(|()| self.carry_out(&command.request, &mut events));
+
         let revision = self.revision.newest;
         let events = (!events.is_empty()).then(|| Arc::new(EventBatch { revision, events }));
         Outcome { revision, result, events }
@@ -75,9 +77,9 @@ impl State {
         self.applied = (index, term);
     }
 
-    /// Goes on `count` revisions later, and compacts all before: for a state that clients may have
-    /// seen more of than is left. None of them then takes a new revision for one that it knows, and
-    /// those that watch have to read anew.
+    /// Skips `count` revisions and compacts all earlier ones, for a state that has lost writes
+    /// which clients may have seen. No client then mistakes a new revision for one that it knows,
+    /// and watchers must list again.
     pub fn leap(&mut self, count: Revision) {
         self.revision.newest += count;
         self.revision.compacted = self.revision.newest;
@@ -174,6 +176,7 @@ impl State {
         if self.alarms.is_empty() {
             return Ok(());
         }
+
         let harmless = matches!(request, Request::Alarm(_) | Request::Nothing | Request::Date(_));
         if raised(AlarmKind::Corrupt) && !harmless {
             return Err(Error::Corrupt);

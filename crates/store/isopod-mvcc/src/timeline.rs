@@ -59,7 +59,7 @@ impl Timeline {
         after.checked_sub(1).map(|at| self.moments[at])
     }
 
-    /// Nothing needs this version any more but the history.
+    /// Counts a version that only the history still needs.
     pub(crate) fn supersede(&mut self, key: &[u8], value: &[u8]) {
         if self.budget_bytes > 0 {
             self.superseded_bytes += key.len() as u64 + value.len() as u64 + RECORD_BYTES;
@@ -72,6 +72,7 @@ impl Timeline {
             *self = Self::default();
             return;
         }
+
         self.budget_bytes = history_bytes;
         let last = self.moments.back();
         if last.is_none_or(|last| last.revision < newest) {
@@ -100,6 +101,7 @@ impl Timeline {
             .moments
             .partition_point(|moment| moment.revision < compacted && kept(moment) > budget);
         self.moments.drain(..first);
+
         let first = self.moments.front().filter(|moment| moment.revision < compacted);
         self.kept_bytes = first.map_or(0, kept);
         first.map_or(compacted, |moment| moment.revision)
@@ -118,6 +120,8 @@ impl Timeline {
             put(&mut chunk, self.superseded_bytes);
             put(&mut chunk, self.kept_bytes);
             put(&mut chunk, rest.len().min(MOMENTS_PER_CHUNK) as u64);
+
+            // Differences make short varints.
             for moment in rest.by_ref().take(MOMENTS_PER_CHUNK) {
                 put(&mut chunk, moment.time_s - before.time_s);
                 put_signed(&mut chunk, moment.revision - before.revision);
@@ -135,6 +139,7 @@ impl Timeline {
         self.budget_bytes = reader.number("budget of the history")?;
         self.superseded_bytes = reader.number("superseded bytes")?;
         self.kept_bytes = reader.number("kept bytes")?;
+
         let mut before = self.moments.back().copied().unwrap_or(START);
         let moments = reader.list("moments", |reader| {
             let offset = reader.offset();
@@ -176,7 +181,8 @@ impl State {
         self.timeline.kept_bytes
     }
 
-    /// Whether there is nothing to date for who wants so many bytes of history.
+    /// Returns whether the state has this budget and, unless that is 0, a date for its newest
+    /// revision.
     pub fn is_dated(&self, history_bytes: u64) -> bool {
         let Timeline { budget_bytes, moments, .. } = &self.timeline;
         let last = moments.back().map(|moment| moment.revision);

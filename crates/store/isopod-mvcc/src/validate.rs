@@ -62,6 +62,7 @@ impl TxnRequest {
         if longest > max_ops {
             return Err(Error::TooManyOps);
         }
+
         self.compare.iter().try_for_each(|compare| not_empty(&compare.range.key))?;
         for operation in self.success.iter().chain(&self.failure) {
             match operation {
@@ -91,6 +92,8 @@ impl<'a> Writes<'a> {
                 writes.add_delete(&delete.range);
             }
         }
+
+        // All deletions are known by now, so the order within the branch does not matter.
         for operation in branch {
             if let Operation::Put(put) = operation
                 && (!writes.puts.insert(&put.key) || writes.deletes_key(&put.key))
@@ -98,6 +101,8 @@ impl<'a> Writes<'a> {
                 return Err(Error::DuplicateKey);
             }
         }
+
+        // A nested transaction's two branches may write the same key, since only one runs.
         for operation in branch {
             let Operation::Txn(txn) = operation else { continue };
             let mut inner = Self::of(&txn.success)?;
@@ -113,7 +118,7 @@ impl<'a> Writes<'a> {
         Ok(writes)
     }
 
-    /// Of branches of which only one will be done.
+    /// Adds another set of writes, without checking for a clash.
     fn absorb(&mut self, other: Self) {
         self.puts.extend(other.puts);
         other.deletes.into_values().for_each(|range| self.add_delete(range));

@@ -47,14 +47,17 @@ impl<'a> Write<'a> {
             change = Some((kv, previous));
             location
         });
+
         self.state.revision.newest = revision;
         let (kv, previous) = change.expect("a version is added");
         previous.iter().for_each(|old| self.state.supersede(old));
+
         let old_lease = previous.as_ref().map_or(0, |kv| kv.lease);
         if old_lease != kv.lease {
             self.state.leases.detach(old_lease, &put.key);
             self.state.leases.attach(kv.lease, &put.key);
         }
+
         let answer = if put.prev_kv { previous.clone() } else { None };
         self.events.push(Event { kind: EventKind::Put, kv, previous });
         PutResponse { revision: self.revision, previous: answer }
@@ -67,6 +70,7 @@ impl<'a> Write<'a> {
             locations.push(location);
             true
         });
+
         let mut answer = DeleteResponse { deleted: locations.len() as i64, ..Default::default() };
         for location in locations {
             let previous = self.state.arena.key_value(location, true);
@@ -120,11 +124,13 @@ impl<'a> Write<'a> {
                 record::put_deleted(buffer, revision, sub, &key);
             })
         });
+
         self.state.revision.newest = revision;
         self.state.supersede(&previous);
         // The deletion itself is of use to the history only.
         self.state.timeline.supersede(&key, &[]);
         self.state.leases.detach(previous.lease, &key);
+
         let kv = KeyValue { key, mod_revision: revision, ..KeyValue::default() };
         self.events.push(Event { kind: EventKind::Delete, kv, previous: Some(previous) });
     }
@@ -223,6 +229,9 @@ impl State {
             all = relates(compare, &self.arena.key_value(location, with_value));
             all
         });
+
+        // As in etcd, a missing key has zero for each number, and fails every comparison of its
+        // value.
         match &compare.target {
             _ if found => all,
             CompareTarget::Value(_) => false,

@@ -49,7 +49,7 @@ impl State {
         }
     }
 
-    /// Whether the caller is somebody, which suffices to ask for what is nobody's.
+    /// Checks that the caller is authenticated, which is enough for requests that touch no key.
     ///
     /// # Errors
     /// The reason that it is not.
@@ -113,12 +113,13 @@ impl State {
         if matches!(caller, Caller::Unbounded) {
             return Ok(());
         }
+
         let key = KeyRange::single(put.key.clone());
         caller.check(&self.auth, Access::Write, &key)?;
         if put.prev_kv {
             caller.check(&self.auth, Access::Read, &key)?;
         }
-        // Who puts a key into a lease could see to the end of all the lease's keys.
+        // Attaching a key to a lease needs the right to write all of the lease's keys.
         self.check_lease(caller, Access::Write, put.lease)
     }
 
@@ -135,6 +136,7 @@ impl State {
         for compare in &txn.compare {
             caller.check(&self.auth, Access::Read, &compare.range)?;
         }
+
         for operation in txn.success.iter().chain(&txn.failure) {
             match operation {
                 Operation::Range(range) => caller.check(&self.auth, Access::Read, &range.range)?,
@@ -163,6 +165,7 @@ impl Auth {
         if actor.auth_revision < self.revision {
             return Err(Error::AuthOldRevision);
         }
+
         let user = self.users.get(&actor.user).ok_or(Error::PermissionDenied)?;
         Ok(if user.roles.contains(ROOT) { Caller::Unbounded } else { Caller::User(user) })
     }
@@ -174,9 +177,11 @@ impl Auth {
             let permissions = roles.flat_map(|role| &role.permissions);
             permissions.filter(|each| each.kind.allows(access)).map(|each| &each.range)
         };
+
         if permissions().any(|permission| permission.covers(range)) {
             return true;
         }
+
         let (RangeEnd::Before(_) | RangeEnd::Unbounded) = range.end else { return false };
         // Several may cover it one after the other: go on from the end of each that reaches
         // furthest.

@@ -19,12 +19,14 @@ pub(super) fn command(bytes: &Bytes) -> Result<Command> {
     if version != VERSION {
         return Err(DecodeError::Version(version));
     }
+
     let tag = reader.byte("kind")?;
     let actor = if tag & kind::WITH_ACTOR != 0 {
         Some(Actor { user: reader.string("user")?, auth_revision: reader.number("auth revision")? })
     } else {
         None
     };
+
     let request = request(&mut reader, tag & !kind::WITH_ACTOR)?;
     reader.finish()?;
     Ok(Command { actor, request })
@@ -100,6 +102,7 @@ fn operation(reader: &mut Reader<'_>, depth: usize) -> Result<Operation> {
 
 fn range(reader: &mut Reader<'_>) -> Result<RangeRequest> {
     let flags = reader.flags("flags of a range", 2)?;
+    // The order is in the low half of the byte, and the target in the high half.
     let sort = reader.byte("order of a range")?;
     let sort_order = match sort & 0xf {
         0 => SortOrder::None,
@@ -115,6 +118,7 @@ fn range(reader: &mut Reader<'_>) -> Result<RangeRequest> {
         4 => SortTarget::Value,
         _ => return Err(reader.unknown("order of a range", sort)),
     };
+
     Ok(RangeRequest {
         range: key_range(reader)?,
         limit: reader.signed("limit")?,
@@ -131,6 +135,7 @@ fn range(reader: &mut Reader<'_>) -> Result<RangeRequest> {
 }
 
 fn compare(reader: &mut Reader<'_>) -> Result<Compare> {
+    // The relation is in the low half of the byte, and the target in the high half.
     let tag = reader.byte("comparison")?;
     let result = match tag & 0xf {
         0 => CompareResult::Equal,
@@ -142,6 +147,7 @@ fn compare(reader: &mut Reader<'_>) -> Result<Compare> {
     if tag >> 4 > 4 {
         return Err(reader.unknown("comparison", tag));
     }
+
     let range = key_range(reader)?;
     let target = match tag >> 4 {
         0 => CompareTarget::Version(reader.signed("version")?),
@@ -168,6 +174,7 @@ pub(crate) fn key_range(reader: &mut Reader<'_>) -> Result<KeyRange> {
 }
 
 pub(crate) fn alarm(reader: &mut Reader<'_>) -> Result<AlarmRequest> {
+    // The kind is in the high half of the byte, and whether it is raised in the low half.
     let tag = reader.byte("alarm")?;
     let kind = match tag >> 4 {
         1 => AlarmKind::NoSpace,
@@ -179,6 +186,7 @@ pub(crate) fn alarm(reader: &mut Reader<'_>) -> Result<AlarmRequest> {
         1 => true,
         _ => return Err(reader.unknown("alarm", tag)),
     };
+
     let alarm = AlarmMember { kind, member: reader.number("member")? };
     Ok(if raise { AlarmRequest::Activate(alarm) } else { AlarmRequest::Deactivate(alarm) })
 }

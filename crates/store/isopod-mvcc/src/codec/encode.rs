@@ -13,6 +13,7 @@ type Buffer = Vec<u8>;
 pub(super) fn command(buffer: &mut Buffer, command: &Command) {
     buffer.reserve(size_hint(&command.request));
     buffer.push(VERSION);
+
     let actor_flag = if command.actor.is_some() { kind::WITH_ACTOR } else { 0 };
     buffer.push(kind_of(&command.request) | actor_flag);
     if let Some(actor) = &command.actor {
@@ -134,6 +135,7 @@ fn range(buffer: &mut Buffer, request: &RangeRequest) {
         SortTarget::ModRevision => 3,
         SortTarget::Value => 4,
     };
+
     buffer.push(u8::from(request.keys_only) | u8::from(request.count_only) << 1);
     buffer.push(order | target << 4);
     key_range(buffer, &request.range);
@@ -163,6 +165,7 @@ fn compare(buffer: &mut Buffer, compare: &Compare) {
         CompareTarget::Value(_) => (3, 0),
         CompareTarget::Lease(number) => (4, *number),
     };
+
     buffer.push(result | target << 4);
     key_range(buffer, &compare.range);
     match &compare.target {
@@ -202,6 +205,7 @@ fn auth(buffer: &mut Buffer, change: &AuthCommand) {
         buffer.push(tag);
         strings.iter().for_each(|string| put_bytes(buffer, string));
     };
+
     match change {
         AuthCommand::Enable => tagged(auth_kind::ENABLE, &[]),
         AuthCommand::Disable => tagged(auth_kind::DISABLE, &[]),

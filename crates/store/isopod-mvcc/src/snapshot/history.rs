@@ -65,6 +65,7 @@ impl Snapshot {
             base.extend(places);
         }
         base.sort_unstable();
+
         let mut left = HashMap::new();
         if self.revision.retained < self.revision.compacted {
             for segment in &self.history {
@@ -96,7 +97,8 @@ impl History<'_> {
         base.chain(history).filter(|version| self.is_left(version))
     }
 
-    /// Whether a version is there for others than who asks for history.
+    /// Returns whether a version survives the compaction, as opposed to being kept only for
+    /// history.
     fn is_left(&self, Version { kind, sub, kv }: &Version) -> bool {
         let compacted = self.snapshot.revision.compacted;
         match self.left.get(&kv.key[..]) {
@@ -193,12 +195,14 @@ impl Import {
             return Err(ImportError::Order { revision, before: self.last });
         }
         self.last = revision;
+
         let deleted = *kind == EventKind::Delete;
         if !deleted && !(1..=revision).contains(&kv.create_revision) || kv.version < 0 {
             let version = kv.version;
             let create_revision = kv.create_revision;
             return Err(ImportError::Numbers { revision, version, create_revision });
         }
+
         let State { arena, index, leases, .. } = &mut self.state;
         let mut old_lease = 0;
         index.add(arena, &kv.key, |arena, before| {
@@ -213,6 +217,7 @@ impl Import {
                 record::put_written(buffer, revision, *sub, &kv.key, &kv.value, written);
             })
         });
+
         if old_lease != kv.lease {
             leases.detach(old_lease, &kv.key);
             leases.attach(kv.lease, &kv.key);

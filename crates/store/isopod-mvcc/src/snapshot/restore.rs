@@ -65,7 +65,7 @@ pub struct Restore {
 }
 
 impl Restore {
-    /// Begins.
+    /// Creates an empty one.
     pub fn new() -> Self {
         Self::default()
     }
@@ -88,6 +88,7 @@ impl Restore {
         if !in_order {
             return Err(RestoreError::Misplaced { chunk: self.chunks, tag });
         }
+
         let body = chunk.slice(1..);
         match tag {
             tag::BASE | tag::HISTORY => self.take_records(body, tag == tag::HISTORY)?,
@@ -100,6 +101,7 @@ impl Restore {
                     .map_err(|source| RestoreError::Malformed { chunk, source })?;
             }
         }
+
         self.last = tag;
         self.chunks += 1;
         Ok(())
@@ -164,6 +166,8 @@ impl Restore {
             if is_history {
                 self.history = revision;
             }
+
+            // The chunk itself becomes a segment, without a copy.
             let slot = *slot.get_or_insert_with(|| {
                 self.state.arena.adopt(body.clone(), is_history.then_some(revision))
             });
@@ -202,6 +206,7 @@ fn auth(reader: &mut Reader<'_>) -> Result<Auth, DecodeError> {
         let name = reader.string("role")?;
         Ok((name, Role { permissions: reader.list("permissions", decode::permission)? }))
     })?;
+
     Ok(Auth {
         enabled,
         revision,

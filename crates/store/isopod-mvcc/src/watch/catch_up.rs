@@ -36,6 +36,7 @@ impl WatchHub {
         if watches.is_empty() {
             return (deliveries, false);
         }
+
         let mut members: BTreeMap<usize, Vec<WatchId>> = BTreeMap::new();
         for id in &watches {
             members.entry(self.watches[id].group).or_default().push(*id);
@@ -48,7 +49,10 @@ impl WatchHub {
             full: Vec::new(),
             deliveries,
         };
+
         let reached = self.walk(&mut pass, from, budget);
+
+        // Each watch is now synced, or goes to the end of the queue.
         for id in watches {
             if pass.full.contains(&id) {
                 self.behind.push_back(id);
@@ -62,6 +66,7 @@ impl WatchHub {
                 self.behind.push_back(id);
             }
         }
+
         let more = !pass.deliveries.is_empty() || reached < state.revision() || self.anyone_ready();
         (pass.deliveries, more)
     }
@@ -84,12 +89,14 @@ impl WatchHub {
                 self.cancel(id);
                 continue;
             }
+
             let is_ready = watch.window.has_room() || !watch.window.wait_for_room();
             let on_the_way = chosen.is_empty() || watch.next >= from;
             if !is_ready || !on_the_way {
                 self.behind.push_back(id);
                 continue;
             }
+
             if chosen.is_empty() {
                 from = watch.next;
             }
@@ -107,7 +114,7 @@ impl WatchHub {
         waiting.next().is_some()
     }
 
-    /// Reads the history; up to which revision.
+    /// Reads the history from `from` on, and returns the last revision that it has read whole.
     fn walk(&mut self, pass: &mut Pass<'_>, from: Revision, budget: usize) -> Revision {
         let state = pass.state;
         let mut read = 0;
@@ -121,6 +128,7 @@ impl WatchHub {
                 }
                 pass.revision = stamp.revision;
             }
+
             read += 1;
             let kind = if stamp.deleted { EventKind::Delete } else { EventKind::Put };
             for group in pass.members.keys() {
@@ -156,6 +164,7 @@ impl WatchHub {
                 given.push(*id);
                 true
             });
+
             if members.is_empty() {
                 pass.members.remove(&group);
             }

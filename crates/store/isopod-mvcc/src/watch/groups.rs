@@ -1,4 +1,4 @@
-//! Watches that want the same are a group: what it gets is worked out once.
+//! Groups of watches with the same request, whose events are computed once.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -40,13 +40,14 @@ pub(super) struct Groups {
 }
 
 impl Groups {
-    /// The group for a request; it counts another watch.
+    /// Adds a watch to the group of its request, and returns the group's number.
     pub(super) fn join(&mut self, request: &WatchRequest) -> usize {
         let mut request = WatchRequest { start_revision: 0, ..request.clone() };
         if let Some(number) = self.by_request.get(&request).copied() {
             self.get_mut(number).watches += 1;
             return number;
         }
+
         // The caller's bytes may share a buffer that need not live as long as the watch.
         request.range = request.range.detached();
         let group = Group { request: request.clone(), synced: Vec::new(), watches: 1 };
@@ -60,6 +61,7 @@ impl Groups {
                 self.slots.len() - 1
             }
         };
+
         if request.range.is_single() {
             self.keys.entry(request.range.key.clone()).or_default().push(number);
         } else {
@@ -77,6 +79,7 @@ impl Groups {
         if group.watches > 0 {
             return;
         }
+
         let group = self.slots[number].take().expect("a group that is left exists");
         let range = &group.request.range;
         if !range.is_single() {

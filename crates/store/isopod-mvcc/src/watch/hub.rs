@@ -47,11 +47,13 @@ impl WatchHub {
     pub fn watch(&mut self, state: &State, request: &WatchRequest, window: Arc<Window>) -> WatchId {
         let id = self.next_id;
         self.next_id += 1;
+
         let now = state.revision();
         let next = if request.start_revision > 0 { request.start_revision } else { now + 1 };
         let group = self.groups.join(request);
         let watch = Watch { group, next, window, synced_at: None };
         self.watches.insert(id, watch);
+
         if next > now {
             self.mark_synced(id, now);
         } else {
@@ -73,19 +75,20 @@ impl WatchHub {
         (self.watches.len(), behind)
     }
 
-    /// Up to which revision the watch was given everything: none while it is behind. A progress
-    /// notification that is sent after all deliveries so far overtakes none.
+    /// Returns the revision up to which a watch has been given everything, or `None` while it is
+    /// behind. A progress notification that is sent after all deliveries so far overtakes none.
     pub fn progress(&self, id: WatchId) -> Option<Revision> {
         let synced_at = self.watches.get(&id)?.synced_at?;
         Some(self.revision.max(synced_at))
     }
 
-    /// Whether nothing is to be caught up by anyone.
+    /// Returns whether no watch is behind.
     pub fn is_idle(&self) -> bool {
         self.behind.is_empty()
     }
 
-    /// The changes of the next revision: what to send. Every revision must be published, in order.
+    /// Returns the deliveries for the next revision's changes. Every revision must be published, in
+    /// order.
     pub fn publish(&mut self, batch: &Arc<EventBatch>) -> Vec<Delivery> {
         self.revision = batch.revision;
         let mut matches: BTreeMap<usize, Matches> = BTreeMap::new();
@@ -96,6 +99,7 @@ impl WatchHub {
                 }
             });
         }
+
         // Most groups get the whole batch, with previous keys or without: one delivery for each.
         let mut whole = Vec::new();
         let mut bare = Vec::new();
@@ -109,12 +113,14 @@ impl WatchHub {
                 self.admit(group, batch.revision, count, list);
                 continue;
             }
+
             let part = events.into_iter().map(|at| request.shape(&batch.events[at])).collect();
             let part = Arc::new(EventBatch { revision: batch.revision, events: part });
             let mut list = Vec::new();
             self.admit(group, batch.revision, count, &mut list);
             deliveries.extend(delivery(part, list));
         }
+
         deliveries.extend(delivery(batch.clone(), whole));
         if !bare.is_empty() {
             let strip =
@@ -135,6 +141,7 @@ impl WatchHub {
                 behind.push(*id);
             }
         }
+
         behind.sort_unstable();
         for id in behind {
             let group = self.watches[&id].group;
@@ -158,6 +165,7 @@ impl WatchHub {
                 list.push(member.id);
                 return true;
             }
+
             let watch = watches.get_mut(&member.id).expect("groups hold watches that exist");
             watch.next = revision;
             watch.synced_at = None;

@@ -57,6 +57,7 @@ impl Ranges {
             self.blocks.push(Block::new(vec![(range.clone(), vec![number])]));
             return;
         }
+
         let at = self.block_of(range);
         let block = &mut self.blocks[at];
         match block.ranges.binary_search_by(|(each, _)| each.cmp(range)) {
@@ -66,6 +67,7 @@ impl Ranges {
                 block.reach = block.reach.clone().max(reach(range));
             }
         }
+
         if block.ranges.len() > MAX_BLOCK {
             let upper = block.ranges.split_off(MAX_BLOCK / 2);
             let lower = std::mem::take(&mut block.ranges);

@@ -1,5 +1,6 @@
 //! The state against a model of it, and against scripts of what it must answer.
 
+mod auth;
 mod large;
 mod model;
 mod properties;
