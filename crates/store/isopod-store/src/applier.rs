@@ -12,10 +12,10 @@ use raft::eraftpb::{ConfState, Entry};
 
 use crate::checkpoint::Metadata;
 use crate::dates::Dates;
+use crate::disk_worker::Job;
 use crate::driver::Role;
 use crate::error::StoreError;
 use crate::incoming::Received;
-use crate::keeper::Job;
 use crate::member::Input;
 use crate::network::Offer;
 use crate::replica::{Change, Committed};
@@ -72,12 +72,12 @@ const COMPACTION_PAUSE: Duration = Duration::from_micros(500);
 /// After this time a step does twice as much, and so on up to sixteen times, so that no rate of writes
 /// leaves compaction behind for ever.
 const COMPACTION_PATIENCE: Duration = Duration::from_secs(10);
-/// With nothing to do, the thread looks around this often.
+/// The longest sleep of the thread.
 const IDLE: Duration = Duration::from_secs(3600);
 
 pub(crate) struct Applier {
     shared: Arc<Shared>,
-    keeper: SyncSender<Job>,
+    disk_worker: SyncSender<Job>,
     member: SyncSender<Input>,
     lease_extension: Duration,
     dates: Dates,
@@ -87,7 +87,7 @@ pub(crate) struct Applier {
     role: Option<(Role, bool, u64)>,
     /// Reads that wait for an index.
     reads: BTreeMap<u64, Vec<Reply<()>>>,
-    /// Since when there has been something to compact.
+    /// The time at which the pending compaction began.
     compacting: Option<Duration>,
     /// The time at which compaction may resume.
     compacts_at: Duration,
@@ -96,7 +96,7 @@ pub(crate) struct Applier {
 impl Applier {
     pub(crate) fn new(
         shared: Arc<Shared>,
-        keeper: SyncSender<Job>,
+        disk_worker: SyncSender<Job>,
         member: SyncSender<Input>,
         lease_extension: Duration,
         history_bytes: u64,
@@ -109,7 +109,7 @@ impl Applier {
         Self {
             past: is_witness.then(past),
             shared,
-            keeper,
+            disk_worker,
             member,
             lease_extension,
             dates,
@@ -125,7 +125,7 @@ impl Applier {
     /// Works until the other side hangs up.
     pub(crate) fn run(mut self, tasks: &Receiver<Task>) {
         loop {
-            let wait = self.look_around();
+            let wait = self.do_due_work();
             match tasks.recv_timeout(wait) {
                 Ok(task) => self.carry_out(task),
                 Err(RecvTimeoutError::Timeout) => {}
@@ -134,17 +134,20 @@ impl Applier {
         }
     }
 
-    /// Does what is due without being asked for. How long until the next time.
-    pub(crate) fn look_around(&mut self) -> Duration {
+    /// Expires leases, records dates and compacts, as far as each is due. Returns the time until
+    /// the next is.
+    pub(crate) fn do_due_work(&mut self) -> Duration {
         let due = self.shared.leases.next_due();
         if due.is_some_and(|due| due.is_zero()) {
             self.propose_due();
         }
+
         let date = self.dates.next_due(&self.shared.leases);
         if date.is_some_and(|due| due.is_zero()) {
             let request = self.dates.request();
             self.propose(request);
         }
+
         let due = due.unwrap_or(IDLE).min(date.unwrap_or(IDLE));
         let Some(since) = self.compacting else { return due };
         if self.compacts_at <= self.shared.clock.now() {
@@ -159,6 +162,7 @@ impl Applier {
         let doublings = (lasted.as_secs() / COMPACTION_PATIENCE.as_secs()).min(4);
         let mut state = self.shared.write();
         if state.compact_step(COMPACTION_STEP << doublings) {
+            tracing::debug!(?lasted, "compaction has caught up");
             self.compacting = None;
         }
         self.shared.note(&state);
@@ -172,6 +176,7 @@ impl Applier {
                 if let Some(past) = &mut self.past {
                     past.push(entry.index, conf_state.clone(), Arc::clone(&membership));
                 }
+
                 self.conf_state = conf_state;
                 self.shared.write().skip(entry.index, entry.term);
                 self.shared.set_membership(membership);
@@ -191,22 +196,24 @@ impl Applier {
                 if !leads_on {
                     self.shared.leases.demote();
                 }
+
                 self.role = Some((role, sole_voter, epoch));
                 let (index, term) = self.shared.read().applied();
                 self.applied(index, term);
             }
             Task::Checkpoint => {
                 let (metadata, snapshot) = self.snapshot();
-                // A keeper that is gone means that the store stops.
-                let _ = self.keeper.send(Job::Checkpoint(Box::new((metadata, snapshot))));
+                // The disk worker is gone only when the store stops.
+                let _ = self.disk_worker.send(Job::Checkpoint(Box::new((metadata, snapshot))));
             }
             Task::WitnessCheckpoint(applied) => {
                 let Some(past) = &mut self.past else { return };
                 let checkpoint = past.checkpoint(self.shared.member_id, applied);
-                let _ = self.keeper.send(Job::Checkpoint(Box::new(checkpoint)));
+                // As above.
+                let _ = self.disk_worker.send(Job::Checkpoint(Box::new(checkpoint)));
             }
             Task::Install(received) => self.install(*received),
-            // Nobody else is to have what may be wrong.
+            // Data that may be corrupt must not spread.
             Task::Offer if !self.shared.trust.is_sound() => {}
             Task::Offer => {
                 let (metadata, snapshot) = self.snapshot();
@@ -221,19 +228,22 @@ impl Applier {
         let Received { metadata, state, .. } = received;
         self.shared.note(&state);
         self.dates.look_at(&state);
+
         let old = {
             let mut current = self.shared.write();
             self.shared.replacements.fetch_add(1, Ordering::Relaxed);
             std::mem::replace(&mut *current, state)
         };
-        // Freeing it takes its time: nobody is locked out meanwhile.
+        // Freeing the old state is slow, so it happens outside the lock.
         drop(old);
+
         self.conf_state = metadata.conf_state;
         let membership = Arc::new(metadata.membership);
         if let Some(past) = &mut self.past {
             *past = Past::new(metadata.applied.0, self.conf_state.clone(), Arc::clone(&membership));
         }
         self.shared.set_membership(membership);
+
         self.compacting = Some(self.shared.clock.now());
         self.shared.trust.replaced();
         self.shared.watches.tell(News::Replaced);
@@ -245,12 +255,15 @@ impl Applier {
             Some(Waiting::Commands(replies)) => replies.into_iter(),
             _ => Vec::new().into_iter(),
         };
+
         // A witness carries nothing out.
         let data = if self.past.is_some() { Bytes::new() } else { entry.data.clone() };
         let mut commands = batch::commands(&data).peekable();
         if commands.peek().is_none() {
             self.shared.write().skip(entry.index, entry.term);
         }
+
+        // The lock is released between groups of commands, so that a large entry starves no reader.
         let mut outcomes = Vec::with_capacity(replies.len().min(COMMANDS_PER_LOCK));
         while commands.peek().is_some() {
             let mut state = self.shared.write();
@@ -264,6 +277,7 @@ impl Applier {
                         return;
                     }
                 };
+
                 let outcome = state.apply(entry.index, entry.term, &command);
                 self.shared.leases.applied(&command, &outcome);
                 self.shared.counters.applied(&outcome);
@@ -274,12 +288,15 @@ impl Applier {
                 }
                 outcomes.push(outcome);
             }
+
             self.shared.note(&state);
             self.dates.look_at(&state);
             if !state.is_cleaned() && self.compacting.is_none() {
                 self.compacting = Some(self.shared.clock.now());
             }
             drop(state);
+
+            // Callers and watchers are woken outside the lock.
             let changes: Vec<_> =
                 outcomes.iter().filter_map(|outcome| outcome.events.clone()).collect();
             for outcome in outcomes.drain(..) {
@@ -292,10 +309,11 @@ impl Applier {
                 self.shared.watches.tell(News::Changes(changes));
             }
         }
+
         self.applied(entry.index, entry.term);
     }
 
-    /// Notes how far the state is, and answers who waited for it.
+    /// Publishes the applied index, and answers the reads that waited for it.
     fn applied(&mut self, index: u64, term: u64) {
         self.shared.applied.store(index, Ordering::Release);
         if let Some((role, sole_voter, epoch)) = self.role {
@@ -321,6 +339,7 @@ impl Applier {
     /// Proposes a request. If the queue is full, it becomes due again later.
     fn propose(&self, request: Request) {
         let command = Command::internal(request);
+        // The next look at the leases and dates finds it due again.
         let _ = self.member.try_send(Input::Propose(command, Reply::nobody()));
     }
 

@@ -74,7 +74,7 @@ pub(crate) fn io_error<'a>(
 /// A checkpoint's fields besides the state.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Metadata {
-    /// Whose it is.
+    /// The member that wrote it.
     pub member_id: u64,
     /// Index and term of the last entry that it includes.
     pub applied: (u64, u64),
@@ -143,10 +143,12 @@ pub fn write(
     let unfinished = dir.join(UNFINISHED);
     let outcome = write_file(disk, &unfinished, metadata, snapshot);
     if let Err(error) = outcome {
-        // Above all when space is lacking, what was written so far must not keep it.
+        // The partial file must not keep the space whose lack may be the cause. If it stays, the
+        // next attempt empties it.
         let _ = disk.remove(&unfinished);
         return Err(io_error("write", &unfinished)(error));
     }
+
     put_in_force(disk, dir, &unfinished, metadata.applied.0)?;
     remove_older(disk, dir, metadata.applied.0)
 }
@@ -215,6 +217,7 @@ impl Writer {
         self.buffer.extend_from_slice(&crc32fast::hash(bytes).to_le_bytes());
         self.buffer.extend_from_slice(bytes);
         self.blocks += 1;
+
         if self.buffer.len() >= PORTION_BYTES { self.flush() } else { Ok(()) }
     }
 
@@ -237,7 +240,8 @@ pub fn read_newest(
     dir: &Path,
 ) -> Result<Option<(Metadata, State)>, CheckpointError> {
     let unfinished = dir.join(UNFINISHED);
-    // What a crash left of one that was being written.
+    // A crash may have left one. Usually there is none, and one that stays is emptied by the next
+    // write.
     let _ = disk.remove(&unfinished);
     let Some(index) = indexes(disk, dir)?.into_iter().max() else { return Ok(None) };
     read(disk, &path(dir, index)).map(Some)
@@ -253,16 +257,18 @@ fn read(disk: &dyn Disk, path: &Path) -> Result<(Metadata, State), CheckpointErr
     let size = file.size_bytes().map_err(io_error("read", path))?;
     let mut blocks = Blocks { file: file.as_ref(), path, size, at: 0, count: 0 };
     blocks.magic()?;
+
     let metadata_at = blocks.at;
     let metadata = blocks.next()?.and_then(|bytes| Metadata::decode(&bytes));
     let metadata =
         metadata.ok_or_else(|| blocks.damaged(metadata_at, "invalid checkpoint header"))?;
+
     let state_error = |source| CheckpointError::State { path: path.to_path_buf(), source };
     // The next chunks are read while the state takes one.
     let (sender, chunks) = sync_channel(CHUNKS_AHEAD);
     let restored = std::thread::scope(|scope| {
         scope.spawn(move || {
-            // Whoever does not want more has found an error.
+            // The receiver hangs up once it has found an error.
             while let Some(chunk) = blocks.next().transpose()
                 && sender.send(chunk).is_ok()
             {}
@@ -313,6 +319,7 @@ impl Blocks<'_> {
         let [a, b, c, d, e, f, g, h] = header;
         let length = u32::from_le_bytes([a, b, c, d]);
         let crc = u32::from_le_bytes([e, f, g, h]);
+
         if length == 0 {
             let all = crc == crc32fast::hash(&self.count.to_le_bytes()) && self.at == self.size;
             return if all {
@@ -321,14 +328,17 @@ impl Blocks<'_> {
                 Err(self.damaged(start, "not all blocks are there"))
             };
         }
+
         if length > BLOCK_LIMIT_BYTES || u64::from(length) > self.size - self.at {
             return Err(self.damaged(start, "a block's length is wrong"));
         }
+
         let mut bytes = vec![0; length as usize];
         self.file.read_at(&mut bytes, self.at).map_err(io_error("read", self.path))?;
         if crc32fast::hash(&bytes) != crc {
             return Err(self.damaged(start, "a block's checksum is wrong"));
         }
+
         self.at += u64::from(length);
         self.count += 1;
         Ok(Some(bytes.into()))

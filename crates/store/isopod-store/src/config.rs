@@ -39,9 +39,9 @@ pub struct StoreConfig {
     /// The other members are lost for good: this one goes on alone with what it has. What only they
     /// had is lost, and they are refused should they come back.
     pub force_new_cluster: bool,
-    /// Between two heartbeats of the leader.
+    /// The interval of the leader's heartbeats.
     pub heartbeat: Duration,
-    /// Without a heartbeat for so long, a member stands for election.
+    /// The election timeout.
     pub election: Duration,
     /// Whether a member first asks whether it could win an election.
     pub pre_vote: bool,
@@ -64,11 +64,11 @@ pub struct StoreConfig {
     pub checkpoint_bytes: u64,
     /// Sizes of the log's files.
     pub log: LogOptions,
-    /// The files.
+    /// The file system.
     pub disk: Arc<dyn Disk>,
-    /// The way to the other members.
+    /// The transport to the other members.
     pub network: Arc<dyn Network>,
-    /// The time.
+    /// The clock.
     pub clock: Arc<dyn Clock>,
 }
 

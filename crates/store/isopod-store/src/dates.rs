@@ -1,5 +1,5 @@
-//! When the state is to be dated. Whoever leads does it, at the next full second after something has
-//! changed, as long as somebody wants history: at most one small entry of the log a second.
+//! Schedules the entries that date revisions. While history is kept, the leader proposes one at the
+//! next full second after a change, so the log gains at most one small entry a second.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -32,13 +32,14 @@ impl Dates {
         self.wanted = !state.is_dated(self.history_bytes);
     }
 
-    /// The time until [`Dates::request`] is to be proposed; none while nothing is to be dated, or
-    /// another member is to do it. The leader is who looks after the leases.
+    /// Returns the time until [`Dates::request`] is due, or `None` if nothing needs a date or
+    /// another member leads. The lease timer runs exactly while this member leads.
     pub(crate) fn next_due(&mut self, leases: &LeaseTimer) -> Option<Duration> {
         if !self.wanted || !leases.is_running() {
             self.at = None;
             return None;
         }
+
         let now = self.clock.now();
         let since_full_second = Duration::from_nanos(self.clock.wall().subsec_nanos().into());
         let at = *self.at.get_or_insert(now + SECOND - since_full_second);

@@ -1,7 +1,7 @@
 //! The consensus of one member, without IO: inputs go in, effects come out.
 //!
 //! Wraps the `raft` crate. No clock (time is [`Driver::tick`]), no file, no socket, no thread, no
-//! randomness but the seed. Who drives it must carry effects out in the order that
+//! randomness but the seed. Its caller must carry effects out in the order that
 //! [`Effects`] documents; everything else about Raft is in here.
 
 mod memory;
@@ -125,8 +125,8 @@ const COMMITTED_BYTES: u64 = 16 << 20;
 impl Driver {
     /// Continues where the member stopped; `Err` says what in `recovery` contradicts itself.
     pub fn new(options: &DriverOptions, recovery: Recovery) -> Result<Self, raft::Error> {
-        // Without a vote ahead, those who cannot win make everyone begin to wait anew: whoever is
-        // patient then waits for ever.
+        // Without pre-vote, candidates that cannot win restart everyone's election timer, so a
+        // member with a longer timeout would wait for ever.
         let is_patient = options.last_resort && options.pre_vote;
         let patience_ticks = if is_patient { options.election_ticks } else { 0 };
         let config = Config {
@@ -143,8 +143,11 @@ impl Driver {
             max_committed_size_per_ready: COMMITTED_BYTES,
             ..Config::default()
         };
+
+        // The member logs elections itself, from the messages and roles that pass through it.
         let logger = slog::Logger::root(slog::Discard, slog::o!());
         let node = RawNode::new(&config, Memory::new(recovery), &logger)?;
+
         let mut driver = Self {
             node,
             id: options.id,
@@ -160,13 +163,15 @@ impl Driver {
         Ok(driver)
     }
 
-    /// One unit of time passed.
+    /// Advances time by one heartbeat.
     pub fn tick(&mut self) {
         self.node.tick();
         self.set_election_timeout();
+
         // A member wants a state that is as far as its own log, whose end may never be committed. Where
         // nobody writes, it would wait for ever.
         if self.node.store().take_beyond() && self.role().leading {
+            // If it is dropped, the member asks again.
             let _ = self.propose(Bytes::new(), Bytes::new());
         }
     }
@@ -222,8 +227,9 @@ impl Driver {
         Ok(conf_state)
     }
 
-    /// A leader that was removed cannot go on: the `raft` crate has no leaders that are no members,
-    /// nor one that steps down between effects. The others hear how far it came.
+    /// Steps down if this leader was removed. The `raft` crate supports neither a leader that is no
+    /// member nor stepping down between effects. A last heartbeat gives the others its commit
+    /// index.
     fn leave(&mut self) {
         let Some(change) = self.leaving.take() else { return };
         self.node.raft.ping();
@@ -243,6 +249,7 @@ impl Driver {
     /// Asks the leader for its whole state, to have it in place of this member's, which takes no
     /// entries until then. Nothing comes of it while there is no leader: ask again.
     pub fn request_state(&mut self) {
+        // It fails without a leader, and the caller repeats it.
         let _ = self.node.request_snapshot();
     }
 
@@ -258,6 +265,7 @@ impl Driver {
         {
             return true;
         }
+
         let dropped = matches!(self.node.step(message), Err(raft::Error::ProposalDropped));
         self.set_election_timeout();
         !dropped
@@ -274,12 +282,12 @@ impl Driver {
         self.node.transfer_leader(to);
     }
 
-    /// The member that is best up to leading in this one's place.
+    /// Returns the active voter with the longest log, which could lead in this one's place.
     pub fn successor(&self) -> Option<u64> {
         let progress = self.node.raft.prs();
         let able = progress
             .iter()
-            .filter(|(id, it)| **id != self.id && it.recent_active && self.may_lead(**id));
+            .filter(|(id, peer)| **id != self.id && peer.recent_active && self.may_lead(**id));
         able.map(|(id, progress)| (progress.matched, *id)).max().map(|(_, id)| id)
     }
 
@@ -292,12 +300,12 @@ impl Driver {
         successor.is_some()
     }
 
-    /// A message to the member could not be delivered.
+    /// Reports that a message to a member could not be delivered.
     pub fn unreachable(&mut self, id: u64) {
         self.node.report_unreachable(id);
     }
 
-    /// A snapshot was delivered to the member, or not.
+    /// Reports whether a snapshot was delivered to a member.
     pub fn snapshot_sent(&mut self, id: u64, delivered: bool) {
         let status = if delivered { SnapshotStatus::Finish } else { SnapshotStatus::Failure };
         self.node.report_snapshot(id, status);
@@ -311,7 +319,9 @@ impl Driver {
         if !self.node.has_ready() {
             return None;
         }
+
         let mut ready = self.node.ready();
+        // A read's context is the member's id and then the number: see `read`.
         let number = |context: Vec<u8>| {
             let number = context.get(8..16).and_then(|bytes| bytes.try_into().ok());
             number.map_or(0, u64::from_le_bytes)
@@ -326,6 +336,7 @@ impl Driver {
         for read in ready.take_read_states() {
             effects.reads.push((number(read.request_ctx), read.index));
         }
+
         let snapshot = (!ready.snapshot().is_empty()).then(|| ready.snapshot().clone());
         let persist = Persist {
             hard_state: ready.hs().cloned(),
@@ -334,6 +345,8 @@ impl Driver {
             must_sync: ready.must_sync(),
             messages: ready.take_persisted_messages(),
         };
+
+        // Raft reads these back from memory while the caller writes them to the disk.
         let store = self.node.mut_store();
         if let Some(state) = &persist.hard_state {
             store.set_hard_state(state.clone());
@@ -342,12 +355,14 @@ impl Driver {
             store.install(snapshot);
         }
         store.append(&persist.entries);
+
         effects.persist = Some(persist);
         self.unpersisted = Some(ready);
         Some(effects)
     }
 
-    /// The effects' `persist` is durable. What follows needs nothing further on the disk.
+    /// Reports that the effects' `persist` is durable. The effects that follow need nothing further
+    /// on the disk.
     pub fn persisted(&mut self) -> Effects {
         let ready = self.unpersisted.take().expect("effects with something to persist came first");
         let mut light = self.node.advance_append(ready);
@@ -362,8 +377,8 @@ impl Driver {
         }
     }
 
-    /// The committed entries up to `index` were handed to the state, and their changes of the
-    /// cluster made.
+    /// Reports that the committed entries up to `index` were handed to the state, and their
+    /// membership changes made.
     pub fn handed_over(&mut self, index: u64) {
         if index > self.node.raft.raft_log.applied {
             self.node.advance_apply_to(index);
@@ -394,7 +409,7 @@ impl Driver {
         self.node.mut_store().offer_snapshot(index, term, conf_state);
     }
 
-    /// The snapshot that was offered is not to be had any more.
+    /// Withdraws the snapshot that was offered.
     pub fn withdraw_snapshot(&mut self) {
         self.node.mut_store().withdraw_snapshot();
     }
@@ -471,9 +486,11 @@ impl Driver {
     /// has another, so that two members do not stand against each other for ever.
     fn set_election_timeout(&mut self) {
         let raft = &mut self.node.raft;
+        // The finalizer of SplitMix64.
         let mut mixed = self.seed ^ ((raft.term << 2) | raft.state as u64);
         mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
         mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
+
         let ticks = self.election_ticks;
         let timeout = ticks + self.patience_ticks + (mixed >> 33) as usize % ticks;
         raft.set_randomized_election_timeout(timeout);

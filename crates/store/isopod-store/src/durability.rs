@@ -21,7 +21,7 @@ pub enum Durability {
 pub struct DurabilityRules(Vec<(Bytes, Durability)>);
 
 impl DurabilityRules {
-    /// Has another prefix count; false if it does already.
+    /// Adds a rule. Returns false if the prefix already has one.
     pub fn add(&mut self, prefix: impl Into<Bytes>, durability: Durability) -> bool {
         let prefix = prefix.into();
         let is_new = self.0.iter().all(|(known, _)| *known != prefix);
@@ -36,7 +36,7 @@ impl DurabilityRules {
         self.0.iter().map(|(prefix, durability)| (prefix, *durability))
     }
 
-    /// Whether no prefix counts.
+    /// Returns whether there is no rule.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
@@ -66,11 +66,13 @@ impl DurabilityRules {
         if range.end == RangeEnd::Single {
             return self.of_key(&range.key);
         }
+
         let around =
             self.0.iter().filter(|(prefix, _)| KeyRange::prefix(prefix.clone()).covers(range));
         let Some((outer, durability)) = around.max_by_key(|(prefix, _)| prefix.len()) else {
             return Durability::Fsync;
         };
+
         // Longer prefixes may begin within the range.
         let inner = self
             .0

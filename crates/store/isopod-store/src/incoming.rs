@@ -106,6 +106,7 @@ impl Incoming {
         if shared.receiving.swap(true, Ordering::AcqRel) {
             return None;
         }
+
         let part = lock(&shared.part).take();
         let begun = part.filter(|part| (part.from, part.id) == (from, id)).map(|part| part.begun);
         let turn = Some(Turn(shared));
@@ -118,17 +119,19 @@ impl Incoming {
         self.begun.as_ref().map_or(0, |begun| begun.blocks)
     }
 
-    /// Takes the next of the sender's blocks. After an error, the state begins anew.
+    /// Takes the next of the sender's blocks. After an error, the transfer starts again.
     pub fn push(&mut self, block: Bytes) -> Result<(), CheckpointError> {
         let mut begun = match self.begun.take() {
             None => self.first(&block)?,
-            // Who did not know yet that this member wants no data sends it all the same.
+            // A sender that does not know yet that this member is a witness sends the data all the
+            // same.
             Some(begun) if begun.metadata.witness => begun,
             Some(mut begun) => {
                 begun.take(block, &self.path)?;
                 begun
             }
         };
+
         begun.blocks += 1;
         self.begun = Some(begun);
         Ok(())
@@ -137,12 +140,15 @@ impl Incoming {
     fn first(&self, block: &[u8]) -> Result<Begun, CheckpointError> {
         let (term, mut metadata) = head(block)
             .ok_or_else(|| checkpoint::damaged(&self.path, "invalid snapshot header"))?;
+
         let shared = self.turn.as_ref().map(|turn| &turn.0);
         metadata.member_id = shared.map_or(0, |shared| shared.member_id);
         metadata.witness = shared.is_some_and(|shared| shared.trust.is_witness());
+
         let io = |source| checkpoint::io_error("write", &self.path)(source);
         let mut writer = Writer::create(self.disk.as_ref(), &self.path).map_err(io)?;
         writer.block(&metadata.encode()).map_err(io)?;
+
         let mut begun = Begun { term, metadata, writer, restore: Restore::new(), blocks: 0 };
         if begun.metadata.witness {
             let nothing = without_data(begun.metadata.applied).snapshot();
@@ -157,10 +163,12 @@ impl Incoming {
         let (Some(begun), Some(turn)) = (self.begun.take(), self.turn.take()) else {
             return Err(checkpoint::damaged(&path, "no state came"));
         };
+
         let Begun { term, metadata, writer, restore, .. } = begun;
         let state = |source| CheckpointError::State { path: path.clone(), source };
         let state = restore.finish().map_err(state)?;
         writer.finish().map_err(checkpoint::io_error("write", &path))?;
+
         let received = Received { from: self.from, term, metadata, state, path, _turn: turn };
         // A member that is gone needs no state.
         let _ = self.member.send(Input::Install(Box::new(received)));

@@ -1,4 +1,4 @@
-//! The leader's clock for leases, kept by the thread that applies and asked by everyone.
+//! The leader's clock for leases. The applier keeps it current, and any thread may read it.
 
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
@@ -19,7 +19,7 @@ pub struct LeaseTimes {
     pub remaining: i64,
 }
 
-/// Leases that are ended, or noted, in one go.
+/// The most leases that expire, or are checkpointed, at once.
 const AT_ONCE: usize = 500;
 /// The interval between checkpoints of long leases' remaining time.
 const CHECKPOINTS: Duration = Duration::from_secs(300);
@@ -44,13 +44,13 @@ impl LeaseTimer {
         lock(&self.clock)
     }
 
-    /// This member leads from now on. Nobody could keep a lease alive for `extend`.
+    /// Starts the clock. Each lease gains `extend`, the time for which no leader could renew it.
     pub(crate) fn promote(&self, leases: &Leases, extend: Duration) {
         let clock = LeaseClock::promote(leases, self.now(), extend, Some(CHECKPOINTS));
         *self.lock() = Some(clock);
     }
 
-    /// Another member leads.
+    /// Stops the clock, since another member leads.
     pub(crate) fn demote(&self) {
         *self.lock() = None;
     }
@@ -60,7 +60,7 @@ impl LeaseTimer {
         self.lock().is_some()
     }
 
-    /// A command was applied.
+    /// Follows a grant or a revocation.
     pub(crate) fn applied(&self, command: &Command, outcome: &Outcome) {
         match (&command.request, &outcome.result) {
             (Request::LeaseGrant(LeaseGrant { id, ttl }), Ok(Response::LeaseGrant(_))) => {
@@ -113,6 +113,7 @@ impl LeaseTimer {
         let now = self.now();
         let mut clock = self.lock();
         let Some(clock) = clock.as_mut() else { return Vec::new() };
+
         let expired = clock.expired(now, AT_ONCE).into_iter().map(Request::LeaseRevoke);
         let mut due: Vec<Request> = expired.collect();
         let notes = clock.checkpoints(now, AT_ONCE);

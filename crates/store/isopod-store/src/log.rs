@@ -1,6 +1,6 @@
 //! The write-ahead log: what Raft must not forget, in preallocated segments.
 //!
-//! One append is one frame, one write and one sync; who has more to write meanwhile gathers it for
+//! One append is one frame, one write and one sync; whatever arrives meanwhile is gathered for
 //! the next. Frames that need not be durable yet leave the sync to a later one. `DESIGN.md` draws
 //! the bytes and lists the order of syncs. The log knows entries by index and term only, not what is
 //! in them.
@@ -14,7 +14,7 @@ mod segments;
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use raft::eraftpb::{Entry, HardState};
 
@@ -25,6 +25,11 @@ pub use recovery::Recovered;
 use segment::Header;
 use segments::Sealed;
 pub use segments::Segments;
+
+/// A sync that takes this long can cost the leader its term. etcd warns at the same time.
+const SYNC_WARNING: Duration = Duration::from_secs(1);
+/// A sync that takes this long delays writes noticeably.
+const SYNC_SLOW: Duration = Duration::from_millis(100);
 
 /// Sizes of a log's files.
 #[derive(Debug, Clone, Copy)]
@@ -57,7 +62,7 @@ pub struct Log {
     dir: PathBuf,
     options: LogOptions,
     active: Active,
-    /// All others.
+    /// The sealed segments and the spare.
     segments: Segments,
     /// Sequence number of the last frame.
     sequence: u64,
@@ -129,14 +134,15 @@ impl Log {
         self.append_frame(hard_state, entries, true)
     }
 
-    /// The same without waiting for the disk: what was appended outlives this process, and is
-    /// durable with the next append that is, or once [`Log::sync`] returns.
+    /// Like [`Log::append`], without waiting for the disk. The entries outlive this process, and
+    /// are durable after the next synced append or [`Log::sync`].
     pub fn append_unsynced(
         &mut self,
         hard_state: Option<&HardState>,
         entries: &[Entry],
     ) -> Result<(), LogError> {
-        // Without a mark nobody could tell later that something is missing.
+        // Without the mark, recovery could not know that a power cut may have cost frames. So if it
+        // cannot be set, the frame is synced.
         self.marked = self.marked || mark::set(self.disk.as_ref(), &self.dir).is_ok();
         self.append_frame(hard_state, entries, !self.marked)
     }
@@ -156,6 +162,7 @@ impl Log {
         }
         self.write(frame, sync)?;
         self.proven = false;
+
         if let Some(state) = hard_state {
             self.hard_state = state.clone();
         }
@@ -177,6 +184,7 @@ impl Log {
         frame.restart(index, term);
         self.write(frame, true)?;
         self.proven = false;
+
         self.hard_state = hard_state.clone();
         (self.last_index, self.last_term) = (index, term);
         Ok(())
@@ -210,8 +218,8 @@ impl Log {
         Ok(())
     }
 
-    /// The same, for good: whoever opens the log next finds all of it, unless something is appended
-    /// unsynced again.
+    /// Syncs, and removes the mark of unsynced frames, so that the next open expects a complete
+    /// log.
     pub fn settle(&mut self) -> Result<(), LogError> {
         self.sync()?;
         if self.marked {
@@ -284,22 +292,27 @@ impl Log {
         if self.broken {
             return Err(LogError::Broken { path: self.active.path.clone() });
         }
+
         let began = Instant::now();
         if self.active.size_bytes - self.active.end < frame.size_bytes() as u64 {
             self.rotate(frame.size_bytes() as u64)?;
         }
+
+        // After a failed write or sync, nobody knows what the file holds, so the log takes no more.
         let frame = frame.finish(self.active.number, self.sequence + 1);
         let outcome = (self.active.file.write_at(&frame, self.active.end))
             .map_err(LogError::unknown("write to", &self.active.path))
             .and_then(|()| if sync { self.sync_active() } else { Ok(()) });
         self.broken = outcome.is_err();
         outcome?;
+
         self.active.end += frame.len() as u64;
         self.sequence += 1;
         if sync {
             self.timings.appends.add(began.elapsed());
             self.synced = Synced { sequence: self.sequence, end: self.active.end };
         }
+
         self.buffer = frame;
         // One large frame must not hold memory for ever.
         self.buffer.shrink_to(256 << 10);
@@ -309,13 +322,21 @@ impl Log {
     fn sync_active(&self) -> Result<(), LogError> {
         let began = Instant::now();
         let synced = self.active.file.sync();
-        self.timings.syncs.add(began.elapsed());
+        let took = began.elapsed();
+        self.timings.syncs.add(took);
+
+        if took >= SYNC_WARNING {
+            tracing::warn!(?took, path = %self.active.path.display(), "the disk is too slow: slow fdatasync");
+        } else if took >= SYNC_SLOW {
+            tracing::debug!(?took, path = %self.active.path.display(), "slow fdatasync");
+        }
         synced.map_err(LogError::unknown("sync", &self.active.path))
     }
 
     /// Begins the next segment, with room for a frame of `needed_bytes`.
     fn rotate(&mut self, needed_bytes: u64) -> Result<(), LogError> {
         self.sync()?;
+
         let header = Header {
             number: self.active.number + 1,
             first_sequence: self.sequence + 1,
@@ -326,6 +347,7 @@ impl Log {
         let size_bytes = self.options.segment_bytes.max(segment::HEADER_BYTES + needed_bytes);
         let next = Active::begin(&self.segments, &header, size_bytes)
             .inspect_err(|error| self.broken = matches!(error, LogError::Unknown { .. }))?;
+
         let full = std::mem::replace(&mut self.active, next);
         self.synced.end = self.active.end;
         self.segments.seal(Sealed {

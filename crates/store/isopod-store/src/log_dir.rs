@@ -39,7 +39,9 @@ pub(crate) fn is_separate(config: &StoreConfig) -> bool {
 /// Returns whether the directory that the data directory points to holds segments.
 pub(crate) fn has_log(config: &StoreConfig) -> bool {
     let pointer = read(config.disk.as_ref(), &config.data_dir, POINTER).ok().flatten();
-    pointer.and_then(|it| config.disk.list(&it.path).ok()).is_some_and(|names| has_segments(&names))
+    pointer
+        .and_then(|pointer| config.disk.list(&pointer.path).ok())
+        .is_some_and(|names| has_segments(&names))
 }
 
 fn has_segments(names: &[String]) -> bool {
@@ -56,6 +58,7 @@ pub(crate) fn resolve(config: &StoreConfig, wanted: Option<&Path>) -> Result<Pat
             _ => Ok(data_dir.clone()),
         };
     };
+
     let dir = wanted.unwrap_or(&pointer.path);
     if read(disk, dir, OWNER)?.is_none_or(|owner| owner.id != pointer.id) {
         return Err(refuse(format!(
@@ -65,6 +68,7 @@ pub(crate) fn resolve(config: &StoreConfig, wanted: Option<&Path>) -> Result<Pat
             pointer.path.display()
         )));
     }
+    // The operator has moved the directory.
     if absolute(dir) != pointer.path {
         write(disk, data_dir, POINTER, &Record { id: pointer.id, path: absolute(dir) })?;
     }
@@ -83,6 +87,7 @@ fn claim(config: &StoreConfig, dir: &Path) -> Result<(), OpenError> {
              log-* (and unsynced, if it exists) from there to {to}, or leave the flag out"
         )));
     }
+
     disk.create_dir(dir).map_err(failed(dir))?;
     let names = disk.list(dir).map_err(failed(dir))?;
     let is_owned = names.iter().any(|name| name == OWNER);
@@ -92,6 +97,7 @@ fn claim(config: &StoreConfig, dir: &Path) -> Result<(), OpenError> {
             "{to} holds the write-ahead log of another member or of etcd: use an empty directory"
         )));
     }
+
     let id = isopod_base::hex::encode(isopod_base::id::random_bytes::<16>());
     write(disk, dir, OWNER, &Record { id: id.clone().into(), path: PathBuf::new() })?;
     write(disk, data_dir, POINTER, &Record { id: id.into(), path: absolute(dir) })
@@ -107,6 +113,7 @@ fn read(disk: &dyn Disk, dir: &Path, name: &str) -> Result<Option<Record>, OpenE
     file.read_at(&mut bytes, 0)
         .and_then(|()| refuse_newer(&bytes, MAGIC))
         .map_err(failed(&path))?;
+
     match bytes.splitn(3, |byte| *byte == b'\n').collect::<Vec<_>>()[..] {
         [magic, id, target] if magic == MAGIC => {
             Ok(Some(Record { id: id.to_vec(), path: OsStr::from_bytes(target).into() }))

@@ -2,6 +2,7 @@
 //! committed. While it waits for the disk the next batch gathers.
 
 mod comparison;
+mod events;
 mod outbox;
 mod peers;
 mod pending;
@@ -15,22 +16,24 @@ use std::sync::atomic::Ordering;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender};
 use std::time::Duration;
 
+use isopod_base::chain;
 use isopod_mvcc::Command;
 
 use crate::applier::{Applied, Task};
 use crate::checkpoint::CheckpointError;
 use crate::config::StoreConfig;
+use crate::disk_worker::Job;
 use crate::error::StoreError;
 use crate::incoming::Received;
-use crate::keeper::Job;
 use crate::log::Log;
 use crate::membership::MemberChange;
 use crate::network::Offer;
 use crate::replica::Replica;
 use crate::reply::Reply;
 use crate::shared::Shared;
-use crate::wire::{Answer, Found, PeerMessage, Question};
+use crate::wire::{Answer, HashOutcome, PeerMessage, Question};
 use comparison::Comparison;
+use events::Silence;
 use outbox::MemberOutbox;
 use pending::Pending;
 use questions::Questions;
@@ -38,31 +41,31 @@ use snapshots::Snapshots;
 
 /// An event that a member handles.
 pub(crate) enum Input {
-    /// Somebody proposes.
+    /// A proposal of a local caller.
     Propose(Command, Reply<Applied>),
-    /// This member says something about itself to all.
+    /// A change of this member's own entry, such as its name.
     Change(MemberChange, Reply<()>),
-    /// Somebody asks what only the leader can answer.
+    /// A request that only the leader can answer.
     Ask(Question, Reply<Answer>),
-    /// Another member says something.
+    /// A message from another member.
     Receive(u64, PeerMessage),
     /// A message to another member could not be delivered.
     Unreachable(u64),
     /// Another member's state is on this one's disk.
     Install(Box<Received>),
-    /// The state that was asked for, for a member that needs all of it.
+    /// The snapshot that was requested for a member that needs the whole state.
     Offered(Arc<Offer>),
     /// The state was delivered to a member, or not.
     SnapshotSent(u64, bool),
     /// The others say that this member was removed.
     Removed,
-    /// Somebody wants to read the newest state.
+    /// A linearizable read.
     Read(Reply<()>),
     /// The hash of a span, with the member that asked for it and the request's number.
-    Hashed(u64, u64, Found),
-    /// Leadership shall go to this member.
+    Hashed(u64, u64, HashOutcome),
+    /// A request to transfer leadership to this member.
     Transfer(u64, Reply<()>),
-    /// Somebody else shall lead, if this member does.
+    /// A request to transfer leadership to any other member.
     StepAside(Reply<()>),
     /// The log's next segment is laid out, or could not be.
     SpareDone(bool),
@@ -72,7 +75,7 @@ pub(crate) enum Input {
     Stop,
 }
 
-/// Inputs that wait, at most; whoever comes then is told that there are too many.
+/// The most inputs that wait. Further callers get [`StoreError::TooManyRequests`].
 pub(crate) const QUEUE: usize = 16 << 10;
 /// Inputs taken at once.
 const ROUND: usize = 4 << 10;
@@ -80,7 +83,7 @@ const ROUND: usize = 4 << 10;
 const GATHERED_BYTES: usize = 1 << 20;
 /// Room in the log that proposals leave to Raft's own needs.
 const RESERVED_BYTES: u64 = 256 << 10;
-/// Until a checkpoint or a segment that could not be written is tried again.
+/// The pause before a checkpoint or a segment that could not be written is tried again.
 const RETRY: Duration = Duration::from_secs(2);
 
 pub(crate) struct MemberLoop {
@@ -88,11 +91,12 @@ pub(crate) struct MemberLoop {
     pub(crate) shared: Arc<Shared>,
     pub(crate) replica: Replica,
     pub(crate) applier: SyncSender<Task>,
-    pub(crate) keeper: SyncSender<Job>,
+    pub(crate) disk_worker: SyncSender<Job>,
     pending: Pending,
     questions: Questions,
     snapshots: Snapshots,
     comparison: Comparison,
+    silence: Silence,
     /// The time of the last contact with each of the other members.
     heard: BTreeMap<u64, Duration>,
     /// On a witness, the last entry that all other voters are known to have.
@@ -101,8 +105,8 @@ pub(crate) struct MemberLoop {
     removed: Option<Duration>,
     /// Whether a leader has shown that this member's log was once longer.
     is_rolled_back: bool,
-    spare: Errand,
-    checkpoint: Errand,
+    spare: BackgroundJob,
+    checkpoint: BackgroundJob,
     /// Bytes of the log when the last checkpoint was done.
     log_bytes_at_checkpoint: u64,
     sequence_at_tick: u64,
@@ -114,35 +118,37 @@ impl MemberLoop {
         shared: Arc<Shared>,
         replica: Replica,
         applier: SyncSender<Task>,
-        keeper: SyncSender<Job>,
+        disk_worker: SyncSender<Job>,
         run: u64,
     ) -> Self {
         let clock = Arc::clone(&shared.clock);
         let timeout = config.request_timeout();
         let patience = 2 * config.heartbeat;
         let pending = Pending::new(shared.member_id, clock, timeout, patience, run);
+
         Self {
             held: replica.driver.forgotten().0,
             config,
             shared,
             replica,
             applier,
-            keeper,
+            disk_worker,
             pending,
             questions: Questions::default(),
             snapshots: Snapshots::default(),
             comparison: Comparison::default(),
+            silence: Silence::default(),
             heard: BTreeMap::new(),
             removed: None,
             is_rolled_back: false,
-            spare: Errand::default(),
-            checkpoint: Errand::default(),
+            spare: BackgroundJob::default(),
+            checkpoint: BackgroundJob::default(),
             log_bytes_at_checkpoint: 0,
             sequence_at_tick: 0,
         }
     }
 
-    /// Works until told to stop, or until the log fails.
+    /// Works until [`Input::Stop`], or until the log fails.
     pub(crate) fn run(mut self, inputs: &Receiver<Input>) {
         let outcome = self.work(inputs);
         self.end(outcome, inputs);
@@ -157,6 +163,7 @@ impl MemberLoop {
                 next_tick = now + self.config.heartbeat;
                 self.tick()?;
             }
+
             match inputs.recv_timeout(next_tick.saturating_sub(self.now())) {
                 Ok(input) => {
                     if !self.round(input, inputs)? {
@@ -184,7 +191,8 @@ impl MemberLoop {
         self.advance()
     }
 
-    /// Takes an input and what else waits, and does what follows from it. False when told to stop.
+    /// Handles an input and those that wait behind it as one batch. Returns false at
+    /// [`Input::Stop`].
     pub(crate) fn round(
         &mut self,
         first: Input,
@@ -195,9 +203,13 @@ impl MemberLoop {
             let Some(input) = next else { break };
             if matches!(input, Input::Stop) {
                 let log = &mut self.replica.log;
-                let _ = log.settle().and_then(|()| log.seal());
+                if let Err(error) = log.settle().and_then(|()| log.seal()) {
+                    // The next start treats the log as after a crash.
+                    tracing::warn!("cannot close the write-ahead log: {}", chain(&error));
+                }
                 return Ok(false);
             }
+
             self.take(input);
             if self.pending.gathered_bytes() > GATHERED_BYTES {
                 break;
@@ -207,20 +219,24 @@ impl MemberLoop {
         if self.is_rolled_back {
             return Err(StoreError::RolledBack);
         }
+
         self.ask_leader();
         self.pending.step(&mut self.replica.driver);
         self.advance()?;
-        self.keep_house();
+        self.maintain();
         Ok(true)
     }
 
-    /// After the end of the work: says why, to all who wait.
+    /// Records why the member has ended, and refuses all callers that wait.
     pub(crate) fn end(&mut self, outcome: Result<(), StoreError>, inputs: &Receiver<Input>) {
         if let Err(error) = outcome {
+            tracing::warn!("the store's member has ended: {error}");
             self.shared.fail(error);
         }
+
         let error = self.shared.failure().unwrap_or(StoreError::Stopped);
         self.shared.fail(error.clone());
+
         self.pending.refuse_all(&error);
         self.questions.refuse_all(&error);
         while let Ok(input) = inputs.try_recv() {
@@ -274,20 +290,20 @@ impl MemberLoop {
             }
             Input::Hashed(asker, number, found) => self.hashed(asker, number, found),
             Input::Removed => self.removed = Some(Duration::ZERO),
-            Input::SpareDone(laid_out) => self.spare.returned(laid_out, self.shared.clock.now()),
+            Input::SpareDone(laid_out) => self.spare.finish(laid_out, self.shared.clock.now()),
             Input::CheckpointDone(Ok(())) => {
-                self.checkpoint.returned(true, self.shared.clock.now());
+                self.checkpoint.finish(true, self.shared.clock.now());
                 self.log_bytes_at_checkpoint = self.replica.log.used_bytes();
             }
             Input::CheckpointDone(Err(_)) => {
-                self.checkpoint.returned(false, self.shared.clock.now());
+                self.checkpoint.finish(false, self.shared.clock.now());
             }
             Input::Stop => {}
         }
     }
 
-    /// Whether what is gathered and a request more fit into the log for certain. Nothing may come
-    /// to Raft that then cannot be written.
+    /// Returns whether the gathered proposals and one more request are sure to fit into the log.
+    /// Raft cannot take back an entry that then cannot be written.
     fn has_room(&mut self) -> bool {
         let needed = self.pending.gathered_bytes() as u64
             + self.config.max_request_bytes as u64
@@ -295,32 +311,39 @@ impl MemberLoop {
             + RESERVED_BYTES;
         let log = &self.replica.log;
         let now = self.shared.clock.now();
-        // When writers outrun the keeper they wait here for the next segment.
-        let room = log.room_bytes() >= needed
-            || (!self.spare.failed_lately(now) && log.segments().prepare_spare().is_ok());
+        // When writers outrun the disk worker, they wait here for the next segment.
+        let prepare = || log.segments().prepare_spare().inspect_err(log_no_segment).is_ok();
+        let room = log.room_bytes() >= needed || (!self.spare.failed_lately(now) && prepare());
         if !room && !self.spare.failed_lately(now) {
-            self.spare.returned(false, now);
+            self.spare.finish(false, now);
         }
-        self.shared.disk_full.store(!room, Ordering::Relaxed);
+
+        self.shared.set_disk_full(!room);
         room
     }
 
-    /// A heartbeat's time has passed.
+    /// Does the work of one heartbeat interval.
     pub(crate) fn tick(&mut self) -> Result<(), StoreError> {
         let now = self.now();
         self.replica.driver.tick();
+        self.report_silent_peers(now);
         self.ask_leader();
+
+        // Gives up what has taken too long.
         self.shared.drop_old_part();
         self.pending.tick(now, &mut self.replica.driver);
         let pending = &self.pending;
         let since = now.saturating_sub(self.config.request_timeout());
         self.questions.tick(since, |since| pending.too_late(since));
+
         match self.config.witness {
             true => self.bear_witness(),
             false => self.compare()?,
         }
         self.replica.pay_sync().map_err(|error| log_failed(&error))?;
-        self.keep_house();
+        self.maintain();
+
+        // A log that was idle for a whole tick is sealed. That can wait while the disk is full.
         if self.replica.log.sequence() == self.sequence_at_tick {
             match self.replica.log.seal() {
                 Err(error) if !error.is_no_space() => return Err(log_failed(&error)),
@@ -328,7 +351,9 @@ impl MemberLoop {
             }
         }
         self.sequence_at_tick = self.replica.log.sequence();
+
         self.advance()?;
+
         // One that is removed stays for a moment, so that the others hear of it.
         match self.removed {
             Some(removed) if now.saturating_sub(removed) >= self.config.election => {
@@ -348,6 +373,8 @@ impl MemberLoop {
         };
         self.replica.advance(&mut outbox).map_err(|error| log_failed(&error))?;
         self.snapshots.drop_refused();
+
+        // Drops the entries that no other member will need from memory.
         if self.config.witness {
             self.forget_as_witness();
         } else {
@@ -355,6 +382,7 @@ impl MemberLoop {
             let kept = if alone { 0 } else { self.snapshots.kept_bytes() };
             self.replica.driver.forget(kept);
         }
+
         let membership = &self.replica.membership;
         if self.removed.is_none() && membership.removed.contains(&self.shared.member_id) {
             self.removed = Some(self.shared.clock.now());
@@ -362,48 +390,51 @@ impl MemberLoop {
         Ok(())
     }
 
-    /// Asks the keeper for what is lacking.
-    fn keep_house(&mut self) {
+    /// Publishes the log's metrics, and starts the background jobs that are due.
+    fn maintain(&mut self) {
         let now = self.shared.clock.now();
-        self.snapshots.keep_house(now, &mut self.replica.driver, &self.applier);
+        self.snapshots.maintain(now, &mut self.replica.driver, &self.applier);
+
         let log = &self.replica.log;
         let (_, committed) = self.replica.driver.indexes();
         self.shared.committed.store(committed, Ordering::Relaxed);
         self.shared.log_bytes.store(log.used_bytes(), Ordering::Relaxed);
         self.shared.unsynced_bytes.store(log.unsynced_bytes(), Ordering::Relaxed);
+
         if log.segments().spare_bytes() == 0
             && self.spare.is_due(now)
-            && self.keeper.try_send(Job::Spare).is_ok()
+            && self.disk_worker.try_send(Job::Spare).is_ok()
         {
-            self.spare.went();
+            self.spare.start();
         }
+
         let grown = log.used_bytes().saturating_sub(self.log_bytes_at_checkpoint);
         if grown >= self.config.checkpoint_bytes
             && self.checkpoint.is_due(now)
             && let Some(task) = self.checkpoint_task()
             && self.applier.try_send(task).is_ok()
         {
-            self.checkpoint.went();
+            self.checkpoint.start();
         }
     }
 
     fn checkpoint_task(&self) -> Option<Task> {
         match self.config.witness {
             true => Some(Task::WitnessCheckpoint(self.replica.driver.forgotten())),
-            // What may be wrong is not to be on the disk too.
+            // Data that may be corrupt must not replace the last checkpoint.
             false => self.shared.trust.is_sound().then_some(Task::Checkpoint),
         }
     }
 }
 
-/// Work of another thread that is asked for once at a time, and again some time after it failed.
+/// A job of another thread, of which one runs at a time. After a failure it waits for [`RETRY`].
 #[derive(Debug, Default)]
-struct Errand {
+struct BackgroundJob {
     under_way: bool,
     failed: Option<Duration>,
 }
 
-impl Errand {
+impl BackgroundJob {
     fn is_due(&self, now: Duration) -> bool {
         !self.under_way && !self.failed_lately(now)
     }
@@ -412,21 +443,25 @@ impl Errand {
         self.failed.is_some_and(|failed| now.saturating_sub(failed) < RETRY)
     }
 
-    fn went(&mut self) {
+    fn start(&mut self) {
         self.under_way = true;
     }
 
-    fn returned(&mut self, done: bool, now: Duration) {
+    fn finish(&mut self, done: bool, now: Duration) {
         self.under_way = false;
         self.failed = (!done).then_some(now);
     }
 }
 
 fn log_failed(error: &crate::log::LogError) -> StoreError {
-    StoreError::LogFailed(isopod_base::chain(error).to_string())
+    StoreError::LogFailed(chain(error).to_string())
 }
 
-/// Tells whoever waits that nothing comes of it.
+pub(crate) fn log_no_segment(error: &std::io::Error) {
+    tracing::warn!("cannot prepare the next segment of the write-ahead log: {}", chain(error));
+}
+
+/// Sends an error to the caller that waits for an input, if it has one.
 fn refuse(input: Input, error: &StoreError) {
     match input {
         Input::Propose(_, reply) => reply.send(Err(error.clone())),

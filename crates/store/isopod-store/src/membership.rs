@@ -53,7 +53,7 @@ pub enum MemberChange {
         /// URLs at which the others reach it.
         peer_urls: Vec<String>,
     },
-    /// A member that has started says who it is.
+    /// A member that has started publishes its attributes.
     Publish {
         /// The member's id.
         id: u64,
@@ -73,9 +73,8 @@ const MOVE: u8 = 4;
 const PUBLISH: u8 = 5;
 const PUBLISH_WITNESS: u8 = 6;
 
-/// The id of a member with these addresses in the cluster of this name: as etcd computes it, so
-/// that configurations which name ids keep meaning the same. `salt` tells members apart that are
-/// added later; the first ones have none.
+/// Returns a member's id as etcd computes it, so that configurations which name ids keep their
+/// meaning. `salt` distinguishes members that are added later; founders have none.
 #[must_use]
 pub fn member_id(peer_urls: &[String], cluster_token: &str, salt: Option<u64>) -> u64 {
     let mut sorted = peer_urls.to_vec();
@@ -129,7 +128,7 @@ impl Membership {
             }
             MemberChange::Remove(id) => {
                 known(id)?;
-                let has_data = |it: &Member| it.id != *id && !it.learner && !it.witness;
+                let has_data = |other: &Member| other.id != *id && !other.learner && !other.witness;
                 match self.witness().is_some_and(|witness| witness != *id)
                     && !self.members.values().any(has_data)
                 {
@@ -139,7 +138,7 @@ impl Membership {
             }
             MemberChange::Publish { id, witness, .. } => {
                 let own = known(id)?;
-                // Who has started with data has told where clients reach it.
+                // Client URLs show that a member has started with data.
                 if own.witness != *witness && (own.witness || !own.client_urls.is_empty()) {
                     return Err(StoreError::RoleIsFixed);
                 }
@@ -209,7 +208,7 @@ impl Membership {
             .find(|member| member.peer_urls.iter().collect::<BTreeSet<_>>() == wanted)
     }
 
-    /// The same as bytes, for a member that is about to join.
+    /// Encodes the membership for a member that is about to join.
     #[must_use]
     pub fn to_bytes(&self) -> Vec<u8> {
         let mut bytes = Vec::new();
@@ -240,6 +239,7 @@ impl Membership {
             let member = Member::decode(reader)?;
             members.insert(member.id, member);
         }
+
         let count = reader.u32()?;
         let removed = (0..count).map(|_| reader.u64()).collect::<Option<_>>()?;
         Some(Self { cluster_id, members, removed })
@@ -274,6 +274,7 @@ impl MemberChange {
             bytes.push(kind);
             bytes.extend_from_slice(&id.to_le_bytes());
         };
+
         match self {
             Self::Add(member) => {
                 bytes.push(ADD);
@@ -315,7 +316,7 @@ impl MemberChange {
         })
     }
 
-    /// The same as Raft sees it; none if who votes and who learns stays as it is.
+    /// Returns the change as Raft sees it, or `None` if the voters and learners stay the same.
     pub(crate) fn conf_change(&self) -> Option<ConfChange> {
         let (kind, node_id) = match self {
             Self::Add(member) if member.learner => (ConfChangeType::AddLearnerNode, member.id),

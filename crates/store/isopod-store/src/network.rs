@@ -1,4 +1,4 @@
-//! How a member reaches the others: what the store asks of whoever carries its messages.
+//! The interface to the transport that carries a member's messages.
 
 use std::fmt::{self, Debug};
 use std::sync::Arc;
@@ -21,7 +21,7 @@ pub trait Network: Debug + Send + Sync {
     /// Sends a message, or drops it.
     fn send(&self, to: u64, message: Bytes);
 
-    /// Sends the whole state to a member that lacks too much of the log. How it went is told to
+    /// Sends a snapshot to a member that lacks too much of the log. The outcome must be reported to
     /// [`crate::Store::snapshot_sent`].
     fn send_snapshot(&self, to: u64, snapshot: Outgoing);
 }
@@ -74,7 +74,7 @@ impl Outgoing {
         std::iter::once(head.into()).chain(self.offer.snapshot.chunks())
     }
 
-    /// By this the receiver knows whether it has its first blocks already.
+    /// Returns the id by which a receiver recognises a transfer that it has begun.
     #[must_use]
     pub fn id(&self) -> StateId {
         self.id

@@ -15,9 +15,9 @@ use raft::eraftpb::ConfState;
 use crate::applier::{Applier, Task};
 use crate::checkpoint::{self, Metadata};
 use crate::config::StoreConfig;
+use crate::disk_worker::{DiskWorker, Job};
 use crate::driver::{Driver, DriverOptions, Recovery};
 use crate::error::OpenError;
-use crate::keeper::{Job, Keeper};
 use crate::log::{Log, Recovered};
 use crate::member::{Input, MemberLoop, QUEUE};
 use crate::membership::{Member, Membership, cluster_id, member_id};
@@ -38,12 +38,12 @@ const JOBS: usize = 8;
 /// Index and term of what a cluster begins with: an entry that every founder has.
 const BEGINNING: (u64, u64) = (1, 1);
 
-/// A member that is read back and ready to work: its parts, for threads or for whoever steps them.
+/// The parts of a recovered member, for threads or for a simulation to drive.
 pub(crate) struct Parts {
     pub(crate) shared: Arc<Shared>,
     pub(crate) member: MemberLoop,
     pub(crate) applier: Applier,
-    pub(crate) keeper: Keeper,
+    pub(crate) disk_worker: DiskWorker,
     pub(crate) inputs: Receiver<Input>,
     pub(crate) tasks: Receiver<Task>,
     pub(crate) jobs: Receiver<Job>,
@@ -52,12 +52,13 @@ pub(crate) struct Parts {
 
 /// Opens a member whose threads work until its last handle is dropped.
 pub(crate) fn open(config: StoreConfig, log_dir: Option<&Path>) -> Result<Store, OpenError> {
-    // Another number for each run.
+    // A random number that tells this run's proposals from those of earlier runs.
     let run = RandomState::new().hash_one(0);
     let (inner, parts) = read_back(config, log_dir, run)?;
-    let Parts { shared, member, applier, keeper, inputs, tasks, jobs, news } = parts;
+    let Parts { shared, member, applier, disk_worker, inputs, tasks, jobs, news } = parts;
+
     let threads = vec![
-        spawn("store-disk", move || keeper.run(&jobs))?,
+        spawn("store-disk", move || disk_worker.run(&jobs))?,
         spawn("store-watch", move || Watches::run(&shared, &news))?,
         spawn("store-apply", move || applier.run(&tasks))?,
         spawn("store-raft", move || member.run(&inputs))?,
@@ -81,15 +82,18 @@ fn read_back(
     let dir = config.data_dir.clone();
     let folder = |source| OpenError::Folder { dir: dir.clone(), source };
     config.disk.create_dir(&dir).map_err(folder)?;
+
     // etcd's default for its own log, member/wal, may have been given as this member's.
     let member = dir.join("member");
     if member.is_dir() && (member.join("snap").exists() || !log_dir::is_separate(&config)) {
         return Err(OpenError::Foreign { dir });
     }
+
     let lock = lock(&config, &dir)?;
     let log_dir = log_dir::resolve(&config, log_dir)?;
     let log_lock = (log_dir != dir).then(|| self::lock(&config, &log_dir)).transpose()?;
     let lock = Box::new((lock, log_lock));
+
     let begun = config.has_begun();
     let (mut metadata, mut state) = recover_state(&config)?;
     if metadata.witness != config.witness {
@@ -98,11 +102,23 @@ fn read_back(
     if config.force_new_cluster && begun {
         (metadata, state) = recovery::go_on_alone(&config, &log_dir, metadata, state)?;
     }
+
     let recovered = Log::open(Arc::clone(&config.disk), &log_dir, config.log, metadata.applied)?;
     let Recovered { mut log, hard_state, mut entries, lacks_end, .. } = recovered;
     let has_leapt =
         lacks_end && recovery::leap_over_lost(&config, &mut metadata, &mut state, &mut entries)?;
     log.settle()?;
+    tracing::debug!(
+    member = %format_args!("{:x}", metadata.member_id),
+    cluster = %format_args!("{:x}", metadata.membership.cluster_id),
+    members = metadata.membership.members.len(),
+    term = hard_state.term,
+    checkpoint = metadata.applied.0,
+    entries = entries.len(),
+    data_dir = %dir.display(),
+    "recovered the store"
+    );
+
     let options = DriverOptions {
         id: metadata.member_id,
         election_ticks: election_ticks(&config),
@@ -125,11 +141,12 @@ fn read_back(
     let (task_sender, tasks) = sync_channel(TASKS);
     let (job_sender, jobs) = sync_channel(JOBS);
     let (news_sender, news) = sync_channel(NEWS);
+
     let network = Arc::clone(&config.network);
     let clock = Arc::clone(&config.clock);
     let id = metadata.member_id;
     let shared = Arc::new(Shared::new(id, state, membership, news_sender, network, clock));
-    // Who asks before anything has happened is told what there is already.
+    // The status is right even before the threads have run.
     shared.committed.store(replica.driver.indexes().1, Ordering::Relaxed);
     shared.log_bytes.store(replica.log.used_bytes(), Ordering::Relaxed);
     if config.witness {
@@ -137,10 +154,12 @@ fn read_back(
     } else if config.compare_first && shared.membership().members.len() > 1 {
         shared.trust.set(Trust::Unproven);
     }
+
     let timings = replica.log.timings();
     let segments = replica.log.segments();
     let member = SyncSender::clone(&input_sender);
-    let keeper = Keeper::new(Arc::clone(&shared), Arc::clone(&config.disk), dir, segments, member);
+    let disk_worker =
+        DiskWorker::new(Arc::clone(&shared), Arc::clone(&config.disk), dir, segments, member);
     let applier = Applier::new(
         Arc::clone(&shared),
         SyncSender::clone(&job_sender),
@@ -152,8 +171,17 @@ fn read_back(
     );
     let member =
         MemberLoop::new(config.clone(), Arc::clone(&shared), replica, task_sender, job_sender, run);
-    let parts =
-        Parts { shared: Arc::clone(&shared), member, applier, keeper, inputs, tasks, jobs, news };
+    let parts = Parts {
+        shared: Arc::clone(&shared),
+        member,
+        applier,
+        disk_worker,
+        inputs,
+        tasks,
+        jobs,
+        news,
+    };
+
     let threads = Mutex::default();
     let inputs = input_sender;
     Ok((Inner { config, shared, inputs, threads, timings, has_leapt, _lock: lock }, parts))
@@ -193,6 +221,7 @@ fn check_founders(config: &StoreConfig) -> Result<(), OpenError> {
         let reason = format!("couldn't find local name {:?} among {names:?}", config.name);
         return setting("initial-cluster", reason);
     }
+
     let urls: BTreeSet<&String> = founders.iter().flat_map(|(_, urls)| urls).collect();
     if urls.len() != founders.iter().map(|(_, urls)| urls.len()).sum::<usize>() {
         return setting("initial-cluster", "two members have the same peer URL".to_owned());
@@ -209,7 +238,7 @@ fn election_ticks(config: &StoreConfig) -> usize {
     usize::try_from(ticks).unwrap_or(usize::MAX / 4)
 }
 
-/// Held as long as the data folder is in use.
+/// Locks a directory for as long as the result lives.
 fn lock(config: &StoreConfig, dir: &Path) -> Result<Box<dyn Send + Sync>, OpenError> {
     config.disk.lock(dir).map_err(|source| match source.kind() {
         io::ErrorKind::WouldBlock => OpenError::InUse { dir: dir.to_owned() },
@@ -217,18 +246,21 @@ fn lock(config: &StoreConfig, dir: &Path) -> Result<Box<dyn Send + Sync>, OpenEr
     })
 }
 
-/// The newest checkpoint, or the first one of a cluster that begins here.
+/// Returns the newest checkpoint, or writes the first one of a new member.
 fn recover_state(config: &StoreConfig) -> Result<(Metadata, State), OpenError> {
     let dir = &config.data_dir;
     let disk = config.disk.as_ref();
     if let Some(found) = checkpoint::read_newest(disk, dir)? {
         return Ok(found);
     }
+
+    // A log without a checkpoint is damaged data, which a new cluster must not replace.
     let names = disk.list(dir);
     let names = names.map_err(|source| OpenError::Folder { dir: dir.clone(), source })?;
     if names.iter().any(|name| name.starts_with("log-")) || log_dir::has_log(config) {
         return Err(OpenError::NoCheckpoint { dir: dir.clone() });
     }
+
     let metadata = match &config.joins {
         Some(membership) => join(config, membership)?,
         None => found(config),
@@ -260,12 +292,13 @@ pub fn begin(config: &StoreConfig, state: State) -> Result<(), OpenError> {
     if !config.disk.list(dir).map_err(folder)?.is_empty() {
         return Err(OpenError::NotEmpty { dir: dir.clone() });
     }
+
     let _lock = lock(config, dir)?;
     begin_with(config, found(config), state).map(drop)
 }
 
-/// The beginning of a member of a cluster that is there: it knows nothing yet but who it is, and
-/// the leader sends it everything.
+/// Returns the first metadata of a member that joins a cluster. It knows only its id, and the
+/// leader sends it the rest.
 fn join(config: &StoreConfig, membership: &Membership) -> Result<Metadata, OpenError> {
     let own = membership.at(&config.peer_urls);
     let own = own.ok_or_else(|| OpenError::NotAdded { peer_urls: config.peer_urls.clone() })?;
@@ -282,7 +315,7 @@ fn join(config: &StoreConfig, membership: &Membership) -> Result<Metadata, OpenE
     })
 }
 
-/// The beginning of a cluster: every founder computes the same.
+/// Returns the first metadata of a new cluster. Every founder computes the same membership.
 fn found(config: &StoreConfig) -> Metadata {
     let mut members = BTreeMap::new();
     let mut own_id = 0;
@@ -299,6 +332,7 @@ fn found(config: &StoreConfig) -> Metadata {
         member.name = name;
         members.insert(id, member);
     }
+
     let conf_state =
         ConfState { voters: members.keys().copied().collect(), ..ConfState::default() };
     Metadata {

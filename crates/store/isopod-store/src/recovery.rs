@@ -1,5 +1,5 @@
-//! Going on with less than there was: when a cluster has lost its majority for good, and when a sole
-//! member may have lost writes that did not wait for the disk.
+//! Recovery with loss: after a cluster has lost its quorum for good, and after a sole member may
+//! have lost writes that did not wait for the disk.
 //!
 //! Everything in the log counts as committed, for what was acknowledged may be there without
 //! a note that it was.
@@ -31,6 +31,7 @@ pub(crate) fn go_on_alone(
     let dir = &config.data_dir;
     let entries = Log::open(Arc::clone(disk), log_dir, config.log, metadata.applied)?.entries;
     replay(config, &entries, &mut metadata, &mut state)?;
+
     let own_id = metadata.member_id;
     let membership = &mut metadata.membership;
     let others: Vec<u64> = membership.members.keys().copied().filter(|id| *id != own_id).collect();
@@ -39,6 +40,7 @@ pub(crate) fn go_on_alone(
     if let Some(own) = membership.members.get_mut(&own_id) {
         own.learner = false;
     }
+
     metadata.conf_state = alone(own_id);
     checkpoint::write(disk.as_ref(), dir, &metadata, &state.snapshot())?;
     Ok((metadata, state))
@@ -58,9 +60,11 @@ pub(crate) fn leap_over_lost(
         // The log was durable before the first of the others came, and ever since.
         return Ok(false);
     }
+
     replay(config, entries, metadata, state)?;
     entries.clear();
     metadata.conf_state = alone(metadata.member_id);
+
     // All that was lost was in one segment, and every change takes some bytes there.
     state.leap(Revision::try_from(config.log.segment_bytes).unwrap_or(Revision::from(u32::MAX)));
     checkpoint::write(config.disk.as_ref(), &config.data_dir, metadata, &state.snapshot())?;
@@ -88,6 +92,7 @@ fn replay(
             })?;
             state.apply(entry.index, entry.term, &command);
         }
+
         follow(&mut metadata.membership, entry);
         metadata.applied = (entry.index, entry.term);
     }

@@ -97,9 +97,11 @@ impl Replica {
             if let Some(role) = effects.role.take() {
                 out.role(role, self.driver.sole_voter());
             }
+            // These messages promise nothing about the disk, so they travel while it works.
             effects.messages.drain(..).for_each(|message| out.send(message));
             let persist = effects.persist.take();
             self.hand_over(effects.committed, out);
+
             if let Some(persist) = persist {
                 if let Some(snapshot) = &persist.snapshot {
                     self.install(persist.hard_state.clone(), snapshot, out)?;
@@ -111,6 +113,8 @@ impl Replica {
                 {
                     self.append(&persist.entries, out)?;
                 }
+
+                // Votes and acknowledgements leave only now that their subject is durable.
                 persist.messages.into_iter().for_each(|message| out.send(message));
                 let after = self.driver.persisted();
                 self.secure_changes(&after.committed, out)?;
@@ -123,6 +127,7 @@ impl Replica {
                 after.messages.into_iter().for_each(|message| out.send(message));
                 self.hand_over(after.committed, out);
             }
+
             for (number, index) in effects.reads {
                 out.read(number, index);
             }
@@ -130,7 +135,8 @@ impl Replica {
         Ok(())
     }
 
-    /// The checkpoint first, then the log: a crash in between is mended when the log is opened.
+    /// Installs a snapshot: the checkpoint first, then the log. A crash in between is repaired when
+    /// the log is opened.
     fn install(
         &mut self,
         hard_state: Option<HardState>,
@@ -143,6 +149,7 @@ impl Replica {
         let hard_state = hard_state
             .or_else(|| self.unwritten.clone())
             .unwrap_or_else(|| self.log.hard_state().clone());
+
         loop {
             match self.log.restart(&hard_state, metadata.index, metadata.term) {
                 Err(error) if error.is_no_space() && out.out_of_space(&error) => {}
@@ -170,14 +177,15 @@ impl Replica {
         }
     }
 
-    /// The durability that entries require. Consensus relies on what a member once said it has, and
-    /// on its term and vote: only who is alone may forget entries.
+    /// Returns the durability that entries require. Raft relies on a member's term, vote and
+    /// acknowledged entries, so only a sole member may lose entries.
     fn durability(&self, entries: &[Entry], out: &impl Outbox) -> Durability {
         let written = self.log.hard_state();
         let promises = self
             .unwritten
             .as_ref()
             .is_some_and(|state| (state.term, state.vote) != (written.term, written.vote));
+
         let is_alone = self.driver.sole_voter() && self.membership.members.len() == 1;
         if promises || !is_alone {
             return Durability::Fsync;
@@ -193,8 +201,8 @@ impl Replica {
         }
     }
 
-    /// Makes all durable before a change of the members: one that comes relies on what is here, and
-    /// one that leaves is the last that could tell that this was decided.
+    /// Makes the log durable before a membership change. A member that joins relies on it, and one
+    /// that leaves may be the last that knows of the decision.
     fn secure_changes(
         &mut self,
         committed: &[Entry],
@@ -204,6 +212,7 @@ impl Replica {
             BatchId::split(&entry.context).is_some_and(|(_, change)| !change.is_empty())
         };
         let Some(last) = committed.iter().rfind(is_change) else { return Ok(()) };
+
         let state = self.unwritten.get_or_insert_with(|| self.log.hard_state().clone());
         state.commit = state.commit.max(last.index);
         self.append(&[], out)?;
@@ -219,6 +228,7 @@ impl Replica {
                 None => Committed::Entry(entry),
             });
         }
+
         self.driver.handed_over(last);
         let role = self.driver.role();
         out.role(role, self.driver.sole_voter());

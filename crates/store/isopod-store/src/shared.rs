@@ -40,7 +40,7 @@ pub(crate) struct Shared {
     pub(crate) unsynced_bytes: AtomicU64,
     /// Bytes that keys, values and history take.
     pub(crate) state_bytes: AtomicU64,
-    /// The revision of users and roles while they do not count; [`CLOSED`] while they do.
+    /// The auth revision while authentication is off, and [`CLOSED`] while it is on.
     open_at: AtomicU64,
     /// Counts changes of the role. Written by the thread of consensus only.
     role_epoch: AtomicU64,
@@ -117,13 +117,26 @@ impl Shared {
         self.state.write().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Notes what is asked so often that nobody should wait for the state because of it.
+    /// Copies the values that every request needs out of the state, so that reading them takes no
+    /// lock.
     pub(crate) fn note(&self, state: &State) {
         self.state_bytes.store(state.size_bytes().0 as u64, Ordering::Relaxed);
         self.open_at.store(open_at(state), Ordering::Release);
     }
 
-    /// The revision of users and roles while everybody may do everything.
+    /// Records whether the log has room, and logs a change.
+    pub(crate) fn set_disk_full(&self, is_full: bool) {
+        if self.disk_full.load(Ordering::Relaxed) == is_full {
+            return;
+        }
+        self.disk_full.store(is_full, Ordering::Relaxed);
+        match is_full {
+            true => tracing::warn!("the write-ahead log has no room: refusing writes"),
+            false => tracing::info!("the write-ahead log has room again"),
+        }
+    }
+
+    /// Returns the auth revision while authentication is off.
     pub(crate) fn open_at(&self) -> Option<u64> {
         Some(self.open_at.load(Ordering::Acquire)).filter(|revision| *revision != CLOSED)
     }
@@ -136,7 +149,7 @@ impl Shared {
         *self.membership.write().unwrap_or_else(PoisonError::into_inner) = membership;
     }
 
-    /// Begins a new role; the number of its epoch.
+    /// Begins a new role, and returns the number of its epoch.
     pub(crate) fn begin_role(&self, role: Role) -> u64 {
         self.term.store(role.term, Ordering::Relaxed);
         if self.leader.swap(role.leader, Ordering::Relaxed) != role.leader && role.leader != 0 {
@@ -145,7 +158,7 @@ impl Shared {
         self.role_epoch.fetch_add(1, Ordering::SeqCst) + 1
     }
 
-    /// The state is the newest there is for as long as `epoch` lasts.
+    /// Records that the local state is the newest for as long as `epoch` lasts.
     pub(crate) fn state_is_newest(&self, epoch: u64) {
         self.newest_in.store(epoch, Ordering::SeqCst);
     }
@@ -160,7 +173,7 @@ impl Shared {
         self.failure.borrow().clone()
     }
 
-    /// Notes why; the first reason stays.
+    /// Records the cause of a failure. The first one stays.
     pub(crate) fn fail(&self, error: StoreError) {
         self.failure.send_if_modified(|failure| {
             let first = failure.is_none();

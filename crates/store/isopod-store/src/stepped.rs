@@ -1,5 +1,5 @@
-//! A member without threads: whoever holds it decides when time passes and when it works. For
-//! simulations of whole clusters, which run the very code that the threads run.
+//! A member without threads, whose owner decides when time passes and when it works. Simulations of
+//! whole clusters use it to run the same code as the threads.
 
 use std::fmt;
 
@@ -40,24 +40,28 @@ impl Stepped {
 
     /// Each thread's work once. False if there was none.
     fn turn(&mut self) -> Result<bool, StoreError> {
-        let Parts { shared, member, applier, keeper, inputs, tasks, jobs, news } = &mut self.parts;
+        let Parts { shared, member, applier, disk_worker, inputs, tasks, jobs, news } =
+            &mut self.parts;
         if let Ok(input) = inputs.try_recv() {
             let outcome = member.round(input, inputs).map(drop);
             self.ended(outcome)?;
             return Ok(true);
         }
+
         let mut worked = false;
         while let Ok(task) = tasks.try_recv() {
             worked = true;
             applier.carry_out(task);
         }
-        worked |= applier.look_around().is_zero();
+        worked |= applier.do_due_work().is_zero();
+
         while let Ok(job) = jobs.try_recv() {
             worked = true;
-            keeper.carry_out(job);
+            disk_worker.carry_out(job);
         }
-        worked |= keeper.is_hashing();
-        keeper.hash();
+        worked |= disk_worker.is_hashing();
+        disk_worker.hash();
+
         while let Ok(next) = news.try_recv() {
             worked = true;
             self.behind |= Watches::take(shared, &next);
@@ -66,6 +70,7 @@ impl Stepped {
             self.behind = Watches::catch_up(shared);
             worked |= self.behind;
         }
+
         if let Some(error) = shared.failure() {
             self.ended(Err(error))?;
         }

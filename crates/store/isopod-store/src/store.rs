@@ -117,8 +117,8 @@ impl Store {
         crate::open::open(config, Some(log_dir))
     }
 
-    /// The same without threads: the member does something only when [`Stepped`] is told to. `run`
-    /// is another number for each time that a member is opened.
+    /// Opens a member without threads, which works only when [`Stepped`] is called. `run` must
+    /// differ each time that a member is opened.
     pub fn open_stepped(config: StoreConfig, run: u64) -> Result<(Self, Stepped), OpenError> {
         crate::open::open_stepped(config, run)
     }
@@ -168,6 +168,11 @@ impl Store {
         if self.with_state(|state| state.alarms().any(|raised| raised == alarm)) {
             return Ok(());
         }
+        tracing::warn!(
+            used_bytes = self.inner.shared.state_bytes.load(Ordering::Relaxed),
+            quota_bytes = self.inner.config.quota_bytes,
+            "the quota is used up: raising the NOSPACE alarm, which refuses writes"
+        );
         let request = Request::Alarm(AlarmRequest::Activate(alarm));
         self.ask(|reply| Input::Propose(Command::internal(request), reply)).await.map(drop)
     }
@@ -179,7 +184,7 @@ impl Store {
         self.catch_up().await
     }
 
-    /// The same for what is known of the members, which a witness knows too.
+    /// Like [`Self::barrier`], without the check of trust: a witness knows the membership too.
     pub async fn catch_up(&self) -> Result<(), StoreError> {
         if self.inner.shared.has_newest_state() {
             return self.inner.shared.failure().map_or(Ok(()), Err);
@@ -211,7 +216,7 @@ impl Store {
         self.inner.shared.trust.subscribe()
     }
 
-    /// Looks at the state as this member has it. Nothing is written meanwhile: `look` is short.
+    /// Reads this member's state. Writes wait meanwhile, so `look` must be short.
     pub fn with_state<R>(&self, look: impl FnOnce(&State) -> R) -> R {
         look(&self.inner.shared.read())
     }
@@ -312,7 +317,7 @@ impl Store {
         self.change(MemberChange::Move { id, peer_urls }).await
     }
 
-    /// The leader decides; once this returns, the change is known here too.
+    /// Has the leader make a change. Once this returns, it is known here too.
     async fn change(&self, change: MemberChange) -> Result<(), StoreError> {
         let leaves = change == MemberChange::Remove(self.member_id());
         self.ask(|reply| Input::Ask(Question::Change(change.clone()), reply)).await?;
@@ -331,12 +336,13 @@ impl Store {
         if self.membership().shows(&change) {
             return Ok(());
         }
-        let told = self.ask(|reply| Input::Change(change, reply)).await;
-        if let Err(error @ (StoreError::TooManyWitnesses | StoreError::RoleIsFixed)) = &told {
+
+        let published = self.ask(|reply| Input::Change(change, reply)).await;
+        if let Err(error @ (StoreError::TooManyWitnesses | StoreError::RoleIsFixed)) = &published {
             // Saying it again does not help: this member must not go on.
             self.inner.shared.fail(error.clone());
         }
-        told
+        published
     }
 
     /// Takes a message that another member gave to its [`crate::Network`]. What does not read back
@@ -358,16 +364,19 @@ impl Store {
 
     /// Says how it went to send the whole state to a member.
     pub fn snapshot_sent(&self, to: u64, delivered: bool) {
+        // This fails only once the member has stopped.
         let _ = self.inner.inputs.send(Input::SnapshotSent(to, delivered));
     }
 
     /// Says that messages to a member were lost.
     pub fn unreachable(&self, id: u64) {
+        // If the queue is full, the next failed attempt reports it again.
         let _ = self.inner.inputs.try_send(Input::Unreachable(id));
     }
 
     /// Says that the others do not know this member any more: it stops.
     pub fn removed(&self) {
+        // If the queue is full, the links to the other members still report it.
         let _ = self.inner.inputs.try_send(Input::Removed);
     }
 
@@ -386,6 +395,7 @@ impl Store {
         let Some(renewed) = renewed else {
             return Ok(self.ask(|reply| Input::Ask(Question::Renew(id), reply)).await?.granted);
         };
+
         let renewal = renewed?;
         if let Some(checkpoint) = renewal.checkpoint {
             let note = Request::LeaseCheckpoint(vec![checkpoint]);
@@ -403,6 +413,7 @@ impl Store {
         if let Some(times) = times {
             return Ok(times?);
         }
+
         let answer = self.ask(|reply| Input::Ask(Question::Times(id), reply)).await?;
         Ok(LeaseTimes { granted: answer.granted, remaining: answer.remaining })
     }
@@ -458,9 +469,11 @@ impl Inner {
         if threads.is_empty() {
             return;
         }
+
         // Failing to send means that the thread is gone already.
         let _ = self.inputs.send(Input::Stop);
         self.shared.watches.tell(News::Stop);
+
         // The last handle may be one that the network held while a thread of ours was in it.
         let own = std::thread::current().id();
         for thread in threads.drain(..).rev().filter(|thread| thread.thread().id() != own) {

@@ -64,7 +64,7 @@ pub(crate) enum News {
     Changes(Vec<Arc<EventBatch>>),
     /// Another state took the place of this member's: all go on from its history.
     Replaced,
-    /// Somebody may go on who was behind.
+    /// A reader that was behind has room again.
     Room,
     /// The store stops.
     Stop,
@@ -87,7 +87,7 @@ struct Routed {
     awaited: Vec<Awaited>,
 }
 
-/// A reader who wants to know how far watches have come.
+/// A request for a progress notification.
 #[derive(Debug)]
 struct Awaited {
     stream: Arc<Stream>,
@@ -112,7 +112,8 @@ impl Stream {
         lock(&self.items)
     }
 
-    /// True if nothing else waits.
+    /// Queues events for a watch. Returns true if the queue was empty, so that its reader must be
+    /// woken.
     fn push_events(
         &self,
         id: WatchId,
@@ -121,12 +122,14 @@ impl Stream {
         store_revision: Revision,
     ) -> bool {
         let mut items = self.lock();
+        // Watches that get the same events share one item.
         if let Some(WatchItem::Events { encoded: last, watches, .. }) = items.back_mut()
             && Arc::ptr_eq(last, encoded)
         {
             watches.push(id);
             return false;
         }
+
         items.push_back(WatchItem::Events {
             batch: Arc::clone(batch),
             encoded: Arc::clone(encoded),
@@ -138,10 +141,10 @@ impl Stream {
 }
 
 impl Routed {
-    /// Gives deliveries to their readers, who are told when all of them are there: each then finds
-    /// more than the first revision to answer with.
+    /// Queues deliveries, and only then wakes their readers, so that each can answer with several
+    /// revisions at once.
     fn route(&mut self, deliveries: Vec<Delivery>) {
-        // Whoever has something waiting was told already, and reads until there is nothing more.
+        // A reader with waiting items was woken already, and reads until its queue is empty.
         let mut idle: Vec<Arc<Stream>> = Vec::new();
         for delivery in deliveries {
             match delivery {
@@ -163,6 +166,7 @@ impl Routed {
                 }
             }
         }
+
         idle.iter().for_each(|stream| stream.arrived.notify_one());
     }
 
@@ -176,6 +180,7 @@ impl Routed {
         if revision < awaited.revision {
             return false;
         }
+
         let mut items = awaited.stream.lock();
         let same = |item: &WatchItem| {
             matches!(item, WatchItem::Progress { watch, revision: at }
@@ -236,7 +241,7 @@ impl Watches {
         }
     }
 
-    /// Does what the news are about. True if somebody is behind then.
+    /// Handles news. Returns true if a watch is then behind.
     pub(crate) fn take(shared: &Shared, news: &News) -> bool {
         match news {
             News::Changes(batches) => {
@@ -245,7 +250,7 @@ impl Watches {
                 let deliveries = deliveries.collect();
                 routed.route(deliveries);
                 routed.tell_awaited();
-                // Somebody who could not be given them has come to be behind.
+                // A watch whose window was full has fallen behind.
                 !routed.hub.is_idle()
             }
             News::Replaced => {
@@ -274,7 +279,7 @@ impl Watches {
         let _ = self.news.send(news);
     }
 
-    /// Tells that somebody may go on. Where other news wait, that is looked at with them.
+    /// Reports that a reader has room. If the queue is full, the news in it cause the same look.
     fn room(&self) {
         let _ = self.news.try_send(News::Room);
     }
@@ -322,10 +327,12 @@ impl Watcher {
         let id = routed.hub.watch(&state, request, Arc::clone(&self.stream.window));
         routed.streams.insert(id, Arc::clone(&self.stream));
         self.shared.watches.count(&routed);
+
         let behind = !routed.hub.is_idle();
         let revision = state.revision();
         drop(routed);
         drop(state);
+
         self.own().push(id);
         if behind {
             self.shared.watches.room();
@@ -349,11 +356,13 @@ impl Watcher {
         let revision = self.shared.read().revision();
         let stream = Arc::clone(&self.stream);
         let awaited = Awaited { stream, watch, watches, revision };
+
         let mut routed = self.shared.watches.lock();
         if !routed.tell_progress(&awaited) {
-            let again =
-                |it: &Awaited| it.watch == watch && Arc::ptr_eq(&it.stream, &awaited.stream);
-            routed.awaited.retain(|it| !again(it));
+            let again = |other: &Awaited| {
+                other.watch == watch && Arc::ptr_eq(&other.stream, &awaited.stream)
+            };
+            routed.awaited.retain(|earlier| !again(earlier));
             routed.awaited.push(awaited);
         }
     }

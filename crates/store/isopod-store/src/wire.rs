@@ -17,7 +17,7 @@ pub(crate) use question::{Answer, Question};
 /// A message between members.
 #[derive(Debug, PartialEq)]
 pub(crate) enum PeerMessage {
-    /// Of consensus.
+    /// A message of Raft.
     Raft(Box<Message>),
     /// To the leader, who answers with the same number.
     Question(u64, Question),
@@ -28,7 +28,7 @@ pub(crate) enum PeerMessage {
     /// A request for a span's hash.
     HashWanted(u64, Span),
     /// The reply: the sender's hash of that span.
-    Hash(u64, Found),
+    Hash(u64, HashOutcome),
     /// The receiver's data is not that of most members.
     Differs(Difference),
     /// The sender is a witness: it wants no data, and to know which entries it may drop.
@@ -39,7 +39,7 @@ pub(crate) enum PeerMessage {
 
 /// A member's result for a span of the history.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Found {
+pub(crate) enum HashOutcome {
     /// Data with this hash.
     Hash(u32),
     /// Data that cannot be compared, most often because it is compacted further.
@@ -85,6 +85,8 @@ const TYPES: [MessageType; 13] = [
     MessageType::MsgRequestPreVoteResponse,
 ];
 
+/// Room for the fixed fields of a Raft message.
+const RAFT_HEADER_BYTES_MAX: usize = 96;
 /// Bytes of an entry without its context and data.
 const ENTRY_BYTES: usize = 25;
 
@@ -117,10 +119,10 @@ impl PeerMessage {
             }
             Self::Hash(number, found) => {
                 let (kind, hash) = match found {
-                    Found::Hash(hash) => (1_u8, *hash),
-                    Found::Other => (0, 0),
-                    Found::Nothing => (2, 0),
-                    Found::Behind => (3, 0),
+                    HashOutcome::Hash(hash) => (1_u8, *hash),
+                    HashOutcome::Other => (0, 0),
+                    HashOutcome::Nothing => (2, 0),
+                    HashOutcome::Behind => (3, 0),
                 };
                 bytes.push(HASH);
                 bytes.extend_from_slice(&number.to_le_bytes());
@@ -160,10 +162,10 @@ impl PeerMessage {
                 let kind = reader.u8()?;
                 let hash = reader.u32()?;
                 let found = match kind {
-                    0 => Found::Other,
-                    1 => Found::Hash(hash),
-                    2 => Found::Nothing,
-                    3 => Found::Behind,
+                    0 => HashOutcome::Other,
+                    1 => HashOutcome::Hash(hash),
+                    2 => HashOutcome::Nothing,
+                    3 => HashOutcome::Behind,
                     _ => return None,
                 };
                 Self::Hash(number, found)
@@ -184,8 +186,10 @@ impl PeerMessage {
 pub(crate) fn encode_raft(message: &Message) -> Bytes {
     let entries = message.get_entries();
     let data = |entry: &Entry| ENTRY_BYTES + entry.context.len() + entry.data.len();
-    let size = 96 + message.context.len() + entries.iter().map(data).sum::<usize>();
+    let size =
+        RAFT_HEADER_BYTES_MAX + message.context.len() + entries.iter().map(data).sum::<usize>();
     let mut bytes = Vec::with_capacity(size);
+
     bytes.push(RAFT);
     bytes.push(message.get_msg_type() as u8);
     bytes.push(u8::from(message.reject));
@@ -203,6 +207,7 @@ pub(crate) fn encode_raft(message: &Message) -> Bytes {
         bytes.extend_from_slice(&number.to_le_bytes());
     }
     put_bytes(&mut bytes, &message.context);
+
     put_count(&mut bytes, entries.len());
     for entry in entries {
         bytes.push(entry.entry_type as u8);
@@ -225,6 +230,7 @@ fn decode_raft(reader: &mut Reader<'_>, whole: &Bytes) -> Option<Message> {
         1 => true,
         _ => return None,
     };
+
     message.from = reader.u64()?;
     message.to = reader.u64()?;
     message.term = reader.u64()?;
@@ -236,13 +242,15 @@ fn decode_raft(reader: &mut Reader<'_>, whole: &Bytes) -> Option<Message> {
     message.request_snapshot = reader.u64()?;
     let length = reader.u32()? as usize;
     message.context = whole.slice_ref(reader.bytes(length)?);
+
     let count = reader.u32()? as usize;
     if count > reader.remaining() / ENTRY_BYTES {
         return None;
     }
     let entries = (0..count).map(|_| entry(reader, whole)).collect::<Option<Vec<_>>>()?;
+
     let follow = |pair: &[Entry]| pair[0].index.checked_add(1) == Some(pair[1].index);
-    // Whoever appends them relies on it; those of a proposal have no index yet.
+    // Appending relies on consecutive indexes. The entries of a proposal have none yet.
     let is_append = message.get_msg_type() == MessageType::MsgAppend;
     if is_append {
         let first = entries.first().map(|entry| entry.index);
@@ -251,6 +259,8 @@ fn decode_raft(reader: &mut Reader<'_>, whole: &Bytes) -> Option<Message> {
             return None;
         }
     }
+
+    // These kinds mean nothing without an entry.
     let wants_entry =
         [MessageType::MsgPropose, MessageType::MsgReadIndex, MessageType::MsgReadIndexResp];
     if wants_entry.contains(&message.get_msg_type()) && entries.is_empty() {
@@ -273,6 +283,7 @@ fn entry(reader: &mut Reader<'_>, whole: &Bytes) -> Option<Entry> {
     let data = reader.u32()? as usize;
     let context = whole.slice_ref(reader.bytes(context)?);
     let data = whole.slice_ref(reader.bytes(data)?);
+
     // The `raft` crate would decode such data with a decoder that is not fit for outside bytes.
     if entry_type == EntryType::EntryConfChange && !data.is_empty() {
         return None;
@@ -327,10 +338,10 @@ mod tests {
             PeerMessage::Answer(9, Err(isopod_mvcc::Error::LeaseNotFound(77).into())),
             PeerMessage::NotTaken(1 << 40),
             PeerMessage::HashWanted(3, Span { revision: 9, compact_revision: -1 }),
-            PeerMessage::Hash(3, Found::Hash(77)),
-            PeerMessage::Hash(3, Found::Other),
-            PeerMessage::Hash(3, Found::Nothing),
-            PeerMessage::Hash(3, Found::Behind),
+            PeerMessage::Hash(3, HashOutcome::Hash(77)),
+            PeerMessage::Hash(3, HashOutcome::Other),
+            PeerMessage::Hash(3, HashOutcome::Nothing),
+            PeerMessage::Hash(3, HashOutcome::Behind),
             PeerMessage::Differs(Difference { revision: 9, agreed_revision: 0 }),
             PeerMessage::Witness,
             PeerMessage::Held(9),
@@ -357,6 +368,7 @@ mod tests {
             for at in 0..bytes.len() * 8 {
                 let mut flipped = bytes.to_vec();
                 flipped[at / 8] ^= 1 << (at % 8);
+                // Only the absence of a panic counts.
                 let _ = reencode(&flipped.into());
             }
         }

@@ -27,7 +27,7 @@ pub(crate) struct Past {
 }
 
 impl Past {
-    /// Begins anew: nothing before this entry counts any more.
+    /// Creates a history that begins at this entry.
     pub(crate) fn new(index: u64, conf_state: ConfState, membership: Arc<Membership>) -> Self {
         Self { views: VecDeque::from([(index, conf_state, membership)]) }
     }

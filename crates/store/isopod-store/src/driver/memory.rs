@@ -19,6 +19,7 @@ pub struct Memory {
     entries: VecDeque<Entry>,
     entries_bytes: u64,
     offered: Option<Snapshot>,
+    /// Whether Raft has asked for a snapshot that is not offered.
     wanted: Cell<bool>,
     /// Whether a snapshot was asked for that lies beyond the log's end.
     beyond: Cell<bool>,
@@ -36,6 +37,7 @@ impl Memory {
         let last = recovery.entries.last().map_or(recovery.checkpoint.0, |entry| entry.index);
         hard_state.commit = hard_state.commit.clamp(recovery.checkpoint.0, last);
         hard_state.term = hard_state.term.max(recovery.checkpoint.1);
+
         let entries_bytes = recovery.entries.iter().map(size_bytes).sum();
         Self {
             hard_state,
@@ -143,12 +145,14 @@ impl Storage for Memory {
         if low <= self.base.0 {
             return Err(StorageError::Compacted.into());
         }
+
         let most = max_size.into().unwrap_or(u64::MAX);
         let mut taken = 0;
         let mut entries = Vec::new();
         for index in low..high {
             let entry = self.at(index).ok_or(StorageError::Unavailable)?;
             taken += size_bytes(entry);
+            // Raft needs at least one entry, however large, to make progress.
             if taken > most && !entries.is_empty() {
                 break;
             }

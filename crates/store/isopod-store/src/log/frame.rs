@@ -12,12 +12,17 @@ pub(crate) const HEADER_BYTES: usize = 16;
 /// Frames begin at multiples of this.
 pub(crate) const ALIGN_BYTES: usize = 8;
 
+/// An entry's type, term and two lengths.
+const ENTRY_HEADER_BYTES: usize = 17;
+/// The tag, the count and the first index of a record of entries.
+const ENTRIES_HEADER_BYTES: usize = 13;
+
 const HARD_STATE: u8 = 1;
 const ENTRIES: u8 = 2;
 const RESTART: u8 = 3;
 const SYNCED: u8 = 4;
 
-/// One thing that a frame says.
+/// One record of a frame.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) enum Record {
     /// The hard state is now this.
@@ -26,7 +31,7 @@ pub(crate) enum Record {
     Entries(Vec<Entry>),
     /// The log is empty and begins after this index and term: a snapshot replaced it.
     Restart { index: u64, term: u64 },
-    /// When the frame was begun, not all before it was durable, but what came up to this one.
+    /// The last frame that was durable when this one was begun, if that was not its predecessor.
     Synced { sequence: u64 },
 }
 
@@ -44,7 +49,7 @@ impl Builder {
         Self { bytes: buffer }
     }
 
-    /// Comes before all else in the frame.
+    /// Adds a [`Record::Synced`], which must be the frame's first record.
     pub(crate) fn synced(&mut self, sequence: u64) {
         self.bytes.push(SYNCED);
         self.bytes.extend_from_slice(&sequence.to_le_bytes());
@@ -57,7 +62,7 @@ impl Builder {
         }
     }
 
-    /// `entries` are not empty and follow each other.
+    /// Adds entries, which must be consecutive and not empty.
     pub(crate) fn entries(&mut self, entries: &[Entry]) {
         self.bytes.push(ENTRIES);
         self.bytes.extend_from_slice(&length(entries.len()));
@@ -98,15 +103,20 @@ impl Builder {
 
 /// Bytes that `entries` add to a frame.
 pub(crate) fn entries_size_bytes(entries: &[Entry]) -> usize {
-    let each = |entry: &Entry| 17 + entry.context.len() + entry.data.len();
-    if entries.is_empty() { 0 } else { 13 + entries.iter().map(each).sum::<usize>() }
+    let each = |entry: &Entry| ENTRY_HEADER_BYTES + entry.context.len() + entry.data.len();
+    if entries.is_empty() {
+        0
+    } else {
+        ENTRIES_HEADER_BYTES + entries.iter().map(each).sum::<usize>()
+    }
 }
 
 fn length(count: usize) -> [u8; 4] {
     u32::try_from(count).expect("the log refuses frames of more than 4 GiB").to_le_bytes()
 }
 
-/// Covers the segment's number, so that frames left in a recycled file never read as new ones.
+/// Returns a frame's CRC. It covers the segment's number, so that frames left in a recycled file
+/// never read as new ones.
 fn checksum(segment: u64, length: &[u8], rest: &[u8]) -> u32 {
     let mut hasher = crc32fast::Hasher::new();
     hasher.update(&segment.to_le_bytes());
@@ -121,13 +131,14 @@ pub(crate) fn claimed_sequence(bytes: &[u8]) -> Option<u64> {
     Some(u64::from_le_bytes(claimed))
 }
 
-/// The whole frame at the start of `bytes`: its payload and the bytes that it takes. `None` when
-/// there is none, or it is not whole, or it was written for another segment.
+/// Returns the sequence number, the payload and the padded size of the frame at the start of
+/// `bytes`. `None` if there is none, or it is torn, or it was written for another segment.
 pub(crate) fn open(bytes: &[u8], segment: u64) -> Option<(u64, &[u8], usize)> {
     let sequence = claimed_sequence(bytes)?;
     let length = u32::from_le_bytes(bytes[..4].try_into().ok()?) as usize;
     let crc = u32::from_le_bytes(bytes[4..8].try_into().ok()?);
     let rest = bytes.get(8..HEADER_BYTES.checked_add(length)?)?;
+
     if sequence == 0 || checksum(segment, &bytes[..4], rest) != crc {
         return None;
     }
@@ -164,9 +175,10 @@ fn record(reader: &mut Reader<'_>) -> Option<Record> {
         ENTRIES => {
             let count = reader.u32()?;
             let first = reader.u64()?;
-            // An entry takes at least its 17 bytes: a count beyond that is damage, not a demand
-            // for memory.
-            if count as usize > reader.remaining() / 17 || first.checked_add(count.into()).is_none()
+            // Each entry takes at least its header, so a larger count is damage and must not
+            // allocate.
+            if count as usize > reader.remaining() / ENTRY_HEADER_BYTES
+                || first.checked_add(count.into()).is_none()
             {
                 return None;
             }

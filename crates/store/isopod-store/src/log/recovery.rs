@@ -1,4 +1,5 @@
-//! Opening a log: what a crash left is read back, judged, and made fit to append to.
+//! Opens a log: reads back what a crash left, tells a torn end from damage, and prepares the end
+//! for appends.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -58,6 +59,8 @@ pub(crate) fn open(
     let Some(oldest) = headers.first() else {
         return create(disk, dir, options, applied, segments);
     };
+
+    // Replays the segments in order. Each must begin with the frame after its predecessor's last.
     let mut reader = Reader {
         dir,
         applied,
@@ -82,19 +85,25 @@ pub(crate) fn open(
         segments.seal(Sealed { number, size_bytes, last_index: header.last_index });
         read = reader.segment(disk.as_ref(), header)?;
     }
+
     let number = headers.last().unwrap_or(oldest).number;
     let path = segment::path(dir, number);
     let lacks_end = mark::is_outlived(disk.as_ref(), dir).map_err(LogError::io("read", dir))?;
     if lacks_end {
-        // What is left of lost frames could count again, together with those in their place.
+        // Remains of lost frames could pass for successors of the frames that take their place.
         let wiped = segment::wipe(read.file.as_ref(), read.end, read.size_bytes);
         wiped.map_err(LogError::io("write to", &path))?;
     }
+
     // What was read may be in memory only, if the process died and the machine did not: nothing
     // may be answered on its strength before it is durable.
     read.file.sync().map_err(LogError::io("sync", &path))?;
     disk.sync_dir(dir).map_err(LogError::io("sync", dir))?;
+
     let torn = read.torn.then(|| (path.clone(), read.end));
+    if let Some((path, offset)) = &torn {
+        tracing::info!(path = %path.display(), offset, "dropped a frame that a crash has torn");
+    }
     let file = read.file;
     let end = read.end;
     let size_bytes = read.size_bytes;
@@ -115,6 +124,7 @@ pub(crate) fn open(
         proven: read.proven,
         timings: Arc::default(),
     };
+
     if reader.term_at_applied != Some(applied.1) {
         // The checkpoint came from another member and the crash came before the log followed.
         reader.entries.clear();
@@ -141,6 +151,7 @@ fn create(
         last_term: applied.1,
     };
     let active = Active::begin(&segments, &header, options.first_segment_bytes)?;
+
     let log = Log {
         marked: mark::is_set(disk.as_ref(), dir),
         disk,
@@ -167,6 +178,7 @@ fn headers_in_use(disk: &dyn Disk, dir: &Path, applied: u64) -> Result<Vec<Heade
     let names = disk.list(dir).map_err(LogError::io("list", dir))?;
     let mut numbers: Vec<u64> = names.iter().filter_map(|name| segment::number(name)).collect();
     numbers.sort_unstable();
+
     let mut headers = Vec::new();
     while let Some(number) = numbers.pop() {
         let header = header(disk, dir, number)?;
@@ -179,6 +191,7 @@ fn headers_in_use(disk: &dyn Disk, dir: &Path, applied: u64) -> Result<Vec<Heade
             return Err(LogError::Missing { path: segment::path(dir, number - 1) });
         }
     }
+
     for number in numbers {
         let path = segment::path(dir, number);
         disk.remove(&path).map_err(LogError::io("remove", &path))?;
@@ -208,6 +221,7 @@ impl Reader<'_> {
         let size_bytes = file.size_bytes().map_err(LogError::io("read", &path))?;
         let mut bytes = vec![0; usize::try_from(size_bytes).unwrap_or(usize::MAX)];
         file.read_at(&mut bytes, 0).map_err(LogError::io("read", &path))?;
+
         let mut end = segment::HEADER_BYTES as usize;
         let mut proven = self.sequence == 0;
         while let Some((sequence, payload, size)) =
@@ -218,6 +232,7 @@ impl Reader<'_> {
             if sequence != self.sequence + 1 {
                 return Err(damaged("a frame is out of its order"));
             }
+
             for record in frame::records(payload).map_err(damaged)? {
                 self.record(record).map_err(damaged)?;
             }
@@ -225,6 +240,7 @@ impl Reader<'_> {
             proven = payload.is_empty();
             end += size;
         }
+
         let rest = bytes.get(end..).unwrap_or_default();
         if was_synced(rest, header.number, self.sequence) {
             return Err(LogError::Damaged {
@@ -254,6 +270,7 @@ impl Reader<'_> {
                 if first > self.last.0 + 1 {
                     return Err("entries are missing before these");
                 }
+
                 let kept = self.entries.partition_point(|entry| entry.index < first);
                 self.entries.truncate(kept);
                 for entry in entries {

@@ -22,9 +22,9 @@ pub(crate) struct Header {
     pub(crate) first_sequence: u64,
     /// The hard state before its first frame.
     pub(crate) hard_state: HardState,
-    /// Index and term of the last entry before its first frame.
+    /// The index of the last entry before its first frame.
     pub(crate) last_index: u64,
-    /// See `last_index`.
+    /// The term of that entry.
     pub(crate) last_term: u64,
 }
 

@@ -10,8 +10,8 @@ use super::LogError;
 use super::segment::{self, Header};
 use crate::disk::{Disk, DiskFile};
 
-/// A handle to them for a thread beside the one that appends, which then waits neither for a new
-/// segment nor until old ones are gone.
+/// A handle for the disk worker, so that the thread that appends waits neither for a new segment
+/// nor for the deletion of old ones.
 #[derive(Debug, Clone)]
 pub struct Segments {
     shared: Arc<Shared>,
@@ -75,6 +75,7 @@ impl Segments {
         let Shared { disk, dir, .. } = self.shared.as_ref();
         let spare = self.spare_path();
         let path = segment::path(dir, header.number);
+
         let mut waiting = lock(&self.shared.spare_bytes);
         let size_bytes = std::mem::take(&mut *waiting);
         let taken = match size_bytes >= needed_bytes {
@@ -88,6 +89,8 @@ impl Segments {
             }
             _ => LogError::io("lay out", &path)(source),
         })?;
+
+        // The header is durable before the name, so a file with a segment's name always has one.
         file.write_at(&header.encode(), 0).map_err(LogError::io("write to", &spare))?;
         file.sync().map_err(LogError::io("sync", &spare))?;
         disk.rename(&spare, &path).map_err(LogError::io("rename", &spare))?;
@@ -116,6 +119,7 @@ impl Segments {
             let Some(oldest) = oldest.filter(|oldest| oldest.last_index <= index) else {
                 return Ok(());
             };
+
             let path = segment::path(&self.shared.dir, oldest.number);
             if !self.recycle(&path, oldest.size_bytes) {
                 self.shared.disk.remove(&path).map_err(LogError::io("remove", &path))?;

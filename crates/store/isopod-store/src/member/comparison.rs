@@ -10,13 +10,13 @@ use std::time::Duration;
 use isopod_mvcc::{AlarmKind, AlarmMember, AlarmRequest, Command, Request, Revision};
 
 use super::{Input, MemberLoop};
+use crate::disk_worker::{Hashing, Job};
 use crate::error::StoreError;
-use crate::keeper::{Hashing, Job};
 use crate::reply::Reply;
 use crate::trust::{Difference, Trust};
-use crate::wire::{Found, PeerMessage, Span};
+use crate::wire::{HashOutcome, PeerMessage, Span};
 
-/// Hashes that others want, at most.
+/// The most requests for hashes that wait.
 const WANTED: usize = 64;
 /// Heartbeats until a member that cannot serve yet compares again; twice as many each time, up to
 /// sixteen times.
@@ -32,7 +32,7 @@ pub(super) struct Comparison {
     /// The number of rounds so far.
     rounds: u32,
     round: Option<Round>,
-    wanted: Vec<Wanted>,
+    wanted: Vec<HashRequest>,
     /// The last revision at which each member agreed with most.
     agreed: BTreeMap<u64, Revision>,
     /// The revision at which the members' data turned out to differ beyond repair.
@@ -42,7 +42,7 @@ pub(super) struct Comparison {
 }
 
 /// A hash that a member wants of this one.
-struct Wanted {
+struct HashRequest {
     /// The member, and by which number it asked.
     asker: (u64, u64),
     span: Span,
@@ -56,8 +56,8 @@ struct Round {
     span: Span,
     /// The number of members.
     members: usize,
-    answers: BTreeMap<u64, Found>,
-    /// Members that were told already.
+    answers: BTreeMap<u64, HashOutcome>,
+    /// Members whose hash has been judged.
     judged: BTreeSet<u64>,
 }
 
@@ -66,12 +66,13 @@ struct Round {
 enum Verdict {
     /// Most members have this hash.
     Right(u32),
-    /// All told theirs, and no majority agrees.
+    /// All have answered, and no majority agrees.
     Divided,
+    /// More answers may still decide it.
     Open,
 }
 
-impl Found {
+impl HashOutcome {
     fn hash(&self) -> Option<u32> {
         match self {
             Self::Hash(hash) => Some(*hash),
@@ -83,17 +84,19 @@ impl Found {
 impl Round {
     fn verdict(&self) -> Verdict {
         let having = |what| self.answers.values().filter(|found| **found == what).count();
-        // Who has nothing yet neither agrees nor differs.
-        let members = self.members - having(Found::Nothing);
+        // A member without data neither agrees nor differs.
+        let members = self.members - having(HashOutcome::Nothing);
         let known: Vec<u32> = self.answers.values().filter_map(|found| found.hash()).collect();
         let count = |hash: u32| known.iter().filter(|known| **known == hash).count();
+
         // Members that are behind may wait for the state of one that first has to prove its own: two
         // that agree decide without them.
-        let behind = having(Found::Behind);
+        let behind = having(HashOutcome::Behind);
         let is_right = |hash: u32| match count(hash) {
             agree @ (0 | 1) => 2 * agree > members,
             agree => 2 * agree > members - behind,
         };
+
         match known.iter().find(|hash| is_right(**hash)) {
             Some(right) => Verdict::Right(*right),
             None if members > 0 && known.len() == members => Verdict::Divided,
@@ -103,26 +106,26 @@ impl Round {
 
     /// Members that are behind, where hashes differ and only they could tell which is right.
     fn judges_behind(&self) -> Vec<u64> {
-        let mut known = self.answers.values().filter_map(Found::hash);
+        let mut known = self.answers.values().filter_map(HashOutcome::hash);
         let first = known.next();
         let differ = known.any(|hash| Some(hash) != first);
-        let all_told = self.answers.len() == self.members
-            && self.answers.values().all(|found| *found != Found::Other);
-        let behind = self.answers.iter().filter(|(_, found)| **found == Found::Behind);
-        if differ && all_told { behind.map(|(id, _)| *id).collect() } else { Vec::new() }
+        let have_all_answered = self.answers.len() == self.members
+            && self.answers.values().all(|found| *found != HashOutcome::Other);
+        let behind = self.answers.iter().filter(|(_, found)| **found == HashOutcome::Behind);
+        if differ && have_all_answered { behind.map(|(id, _)| *id).collect() } else { Vec::new() }
     }
 
     /// Members whose hash is known and another than this member's.
     fn others_than(&self, own_id: u64) -> Vec<u64> {
-        let own = self.answers.get(&own_id).and_then(Found::hash);
+        let own = self.answers.get(&own_id).and_then(HashOutcome::hash);
         let differs =
-            |found: &Found| own.is_some() && found.hash().is_some() && found.hash() != own;
+            |found: &HashOutcome| own.is_some() && found.hash().is_some() && found.hash() != own;
         self.answers.iter().filter(|(_, found)| differs(found)).map(|(id, _)| *id).collect()
     }
 }
 
 impl MemberLoop {
-    /// A heartbeat's time has passed: begins to compare if it is time, and goes on with the rest.
+    /// Begins a round if one is due, and starts the hashes that were requested.
     pub(super) fn compare(&mut self) -> Result<(), StoreError> {
         let now = self.shared.clock.now();
         let interval = match self.shared.trust.get() {
@@ -146,6 +149,7 @@ impl MemberLoop {
                 None
             }
         };
+
         let begun = self.comparison.begun;
         let passed = |interval| begun.is_none_or(|begun| now.saturating_sub(begun) >= interval);
         if interval.is_some_and(passed) {
@@ -154,6 +158,7 @@ impl MemberLoop {
             }
             self.begin_round(now);
         }
+
         if !self.comparison.wanted.is_empty() {
             self.begin_hashes(now);
         }
@@ -179,10 +184,13 @@ impl MemberLoop {
         let own_id = self.shared.member_id;
         let number = self.pending.number();
         let members = self.members_with_data();
+
         for id in members.iter().filter(|id| **id != own_id) {
             self.shared.network.send(*id, PeerMessage::HashWanted(number, span).encode());
         }
+
         self.comparison.begun = Some(now);
+        tracing::debug!(revision = span.revision, "comparing the members' data");
         self.comparison.rounds += 1;
         self.comparison.round = Some(Round {
             number,
@@ -199,17 +207,17 @@ impl MemberLoop {
         members.filter(|member| !member.witness).map(|member| member.id).collect()
     }
 
-    /// A member wants to know the hash of a span of this member's history.
+    /// Queues a member's request for the hash of a span of this member's history.
     pub(super) fn hash_wanted(&mut self, asker: u64, number: u64, span: Span) {
         if self.config.witness {
-            self.hashed(asker, number, Found::Nothing);
+            self.hashed(asker, number, HashOutcome::Nothing);
         } else if self.comparison.wanted.len() < WANTED {
             let since = self.shared.clock.now();
-            self.comparison.wanted.push(Wanted { asker: (asker, number), span, since });
+            self.comparison.wanted.push(HashRequest { asker: (asker, number), span, since });
         }
     }
 
-    /// Begins to work out what is wanted, as far as this member has the revisions.
+    /// Starts the requested hashes whose revisions this member has.
     fn begin_hashes(&mut self, now: Duration) {
         let patience = self.config.request_timeout();
         for wanted in std::mem::take(&mut self.comparison.wanted) {
@@ -219,19 +227,22 @@ impl MemberLoop {
                 let behind = state.revision() < wanted.span.revision;
                 drop(state);
                 if behind {
-                    self.hashed(asker, number, Found::Behind);
+                    self.hashed(asker, number, HashOutcome::Behind);
                 }
                 continue;
             }
+
+            // This member has just joined.
             if state.applied().0 == 0 {
                 drop(state);
-                self.hashed(asker, number, Found::Nothing);
+                self.hashed(asker, number, HashOutcome::Nothing);
                 continue;
             }
             if state.revision() < wanted.span.revision {
                 self.comparison.wanted.push(wanted);
                 continue;
             }
+
             let Span { revision, compact_revision } = wanted.span;
             let replacements = self.shared.replacements.load(std::sync::atomic::Ordering::Relaxed);
             let scan = state.hash_scan_after(revision, compact_revision);
@@ -239,36 +250,39 @@ impl MemberLoop {
             match scan {
                 Ok(scan) => {
                     let hashing = Hashing { asker: wanted.asker, scan, replacements };
-                    if self.keeper.try_send(Job::Hash(Box::new(hashing))).is_err() {
+                    if self.disk_worker.try_send(Job::Hash(Box::new(hashing))).is_err() {
                         self.comparison.wanted.push(wanted);
                     }
                 }
                 // What was compacted meanwhile cannot be compared: there will be another round.
-                Err(_) => self.hashed(asker, number, Found::Other),
+                Err(_) => self.hashed(asker, number, HashOutcome::Other),
             }
         }
     }
 
-    /// It is known what this member has of a span whose hash was wanted.
-    pub(super) fn hashed(&mut self, asker: u64, number: u64, found: Found) {
+    /// Sends the outcome of a hash to the member that requested it.
+    pub(super) fn hashed(&mut self, asker: u64, number: u64, found: HashOutcome) {
         if asker == self.shared.member_id {
-            self.hash_told(asker, number, found);
+            self.hash_received(asker, number, found);
         } else {
             self.shared.network.send(asker, PeerMessage::Hash(number, found).encode());
         }
     }
 
-    /// A member tells what it has.
-    pub(super) fn hash_told(&mut self, from: u64, number: u64, found: Found) {
+    /// Records a member's answer, and judges the round as soon as a majority agrees.
+    pub(super) fn hash_received(&mut self, from: u64, number: u64, found: HashOutcome) {
         let Some(round) = &mut self.comparison.round else { return };
         if round.number != number {
             return;
         }
+
         round.answers.insert(from, found);
         if let Verdict::Right(right) = round.verdict() {
             self.judge(right);
         }
-        if let Some(round) = self.comparison.round.take_if(|it| it.answers.len() == it.members) {
+        if let Some(round) =
+            self.comparison.round.take_if(|round| round.answers.len() == round.members)
+        {
             self.close(&round);
         }
     }
@@ -282,6 +296,7 @@ impl MemberLoop {
             .filter_map(|(id, found)| Some((*id, found.hash()? == right)))
             .filter(|(id, _)| judged.insert(*id))
             .collect();
+
         for (id, agrees) in new {
             if agrees {
                 self.comparison.agreed.insert(id, revision);
@@ -289,6 +304,7 @@ impl MemberLoop {
             } else {
                 let agreed_revision = self.comparison.agreed.get(&id).copied().unwrap_or(0);
                 let difference = Difference { revision, agreed_revision };
+                tracing::warn!(peer = %format_args!("{id:x}"), revision, "a member's data differs from the quorum's");
                 if id == self.shared.member_id {
                     self.differs(difference);
                 } else {
@@ -306,7 +322,7 @@ impl MemberLoop {
         self.change_alarm(alarm, false);
     }
 
-    /// This member's data is not that of most members.
+    /// Stops serving, since this member's data differs from the quorum's.
     pub(super) fn differs(&mut self, difference: Difference) {
         if !matches!(self.shared.trust.get(), Trust::Corrupt(_)) {
             self.shared.trust.set(Trust::Corrupt(difference));
@@ -315,12 +331,13 @@ impl MemberLoop {
         }
     }
 
-    /// Nobody answers any more. Where no majority agrees, nobody knows who is right: a member that
-    /// has not served yet stops, and a leader raises the alarm about those that differ from it, so
-    /// that nobody writes any more.
+    /// Ends a round. Without a majority nobody knows which data is right: a member that has not
+    /// served yet stops, and a leader raises the CORRUPT alarm about those that differ from it,
+    /// which stops all writes.
     fn close(&mut self, round: &Round) {
         self.comparison.hopeless =
             if self.is_hopeless(round) { self.comparison.hopeless + 1 } else { 0 };
+
         match (round.verdict(), self.shared.trust.get()) {
             (Verdict::Open, Trust::Unproven) if self.is_uncontested(round) => {
                 self.agrees(self.shared.member_id);
@@ -355,7 +372,7 @@ impl MemberLoop {
     /// Whether a witness makes up the majority: half of the members with data agree with this one,
     /// and the rest is down. To wait for them would take the use from the witness.
     fn is_uncontested(&self, round: &Round) -> bool {
-        let hash = |id: &u64| round.answers.get(id).and_then(Found::hash);
+        let hash = |id: &u64| round.answers.get(id).and_then(HashOutcome::hash);
         let own = hash(&self.shared.member_id);
         let (agree, others): (Vec<u64>, Vec<u64>) =
             self.members_with_data().into_iter().partition(|id| own.is_some() && hash(id) == own);
@@ -382,13 +399,13 @@ impl MemberLoop {
 
 #[cfg(test)]
 mod tests {
-    use Found::{Behind, Hash, Nothing, Other};
+    use HashOutcome::{Behind, Hash, Nothing, Other};
 
     use super::*;
 
     #[test]
     fn most_members_are_right() {
-        let round = |members, answers: &[Found]| Round {
+        let round = |members, answers: &[HashOutcome]| Round {
             number: 1,
             span: Span { revision: 5, compact_revision: -1 },
             members,

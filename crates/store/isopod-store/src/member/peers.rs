@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use raft::eraftpb::{Message, MessageType};
 
+use super::events::{self, Direction};
 use super::{Input, MemberLoop};
 use crate::batch::BatchId;
 use crate::error::StoreError;
@@ -29,7 +30,7 @@ impl MemberLoop {
             PeerMessage::Answer(number, answer) => self.questions.answered(number, answer),
             PeerMessage::NotTaken(batch) => self.pending.not_taken(batch),
             PeerMessage::HashWanted(number, span) => self.hash_wanted(from, number, span),
-            PeerMessage::Hash(number, found) => self.hash_told(from, number, found),
+            PeerMessage::Hash(number, found) => self.hash_received(from, number, found),
             PeerMessage::Differs(difference) => self.differs(difference),
             PeerMessage::Witness => self.witness_asks(from),
             PeerMessage::Held(index) => self.note_held(index),
@@ -43,19 +44,31 @@ impl MemberLoop {
             MessageType::MsgPropose | MessageType::MsgReadIndex | MessageType::MsgTransferLeader
         );
         if message.to != self.shared.member_id || !forwarded && message.from != from {
+            tracing::debug!(peer = %format_args!("{from:x}"), "dropped a misaddressed message");
             return;
         }
+        events::log_vote(&self.shared, &message, Direction::Received);
+
         // A heartbeat commits no further than this member has acknowledged. The `raft` crate panics
         // if the log is shorter than that.
         let (last_index, _) = self.replica.driver.indexes();
         if message.get_msg_type() == MessageType::MsgHeartbeat && message.commit > last_index {
+            tracing::warn!(
+                last_index,
+                acknowledged = message.commit,
+                "this member's log is shorter than it has acknowledged to the leader"
+            );
             self.is_rolled_back = true;
             return;
         }
+
         if message.get_msg_type() != MessageType::MsgPropose {
             self.replica.driver.receive(message);
             return;
         }
+
+        // A forwarded proposal that is dropped goes back to its proposer, who need not wait for a
+        // timeout.
         let ids = message.get_entries().iter().filter_map(|entry| BatchId::split(&entry.context));
         let ids: Vec<BatchId> = ids.map(|(id, _)| id).collect();
         let leading = self.replica.driver.role().leading;
@@ -73,6 +86,7 @@ impl MemberLoop {
         let patience = 5 * self.config.heartbeat;
         // A leader's clock for leases runs once it has applied what came before it.
         let ready = self.shared.leases.is_running() && self.shared.trust.is_sound();
+
         let network = self.shared.network.as_ref();
         let own = self.questions.send(now, patience, role, ready, network);
         for (number, asked) in own {
@@ -96,6 +110,7 @@ impl MemberLoop {
         if !leads || self.steps_aside(&question) {
             return reply.send(Err(StoreError::NotLeader));
         }
+
         match question {
             Question::Change(change) => match self.check_change(&change) {
                 Ok(()) => {
@@ -104,18 +119,23 @@ impl MemberLoop {
                     };
                     self.pending.change(&change, Reply::then(done));
                 }
-                Err(error) => reply.send(Err(error)),
+                Err(error) => {
+                    tracing::debug!(%error, "refusing a change of the membership");
+                    reply.send(Err(error));
+                }
             },
             Question::Renew(id) => {
                 let renewed = self.shared.leases.renew(self.shared.read().leases(), id);
                 let renewed = renewed.ok_or(StoreError::NotLeader);
-                let renewal = match renewed.and_then(|it| it.map_err(StoreError::State)) {
+                let renewal = match renewed.and_then(|renewal| renewal.map_err(StoreError::State)) {
                     Ok(renewal) => renewal,
                     Err(error) => return reply.send(Err(error)),
                 };
+
                 let answer = Answer { granted: renewal.ttl, remaining: renewal.ttl };
                 let Some(checkpoint) = renewal.checkpoint else { return reply.send(Ok(answer)) };
-                // Durable before it is promised: the next leader must not go by what was left.
+                // The renewal is durable before it is promised, or the next leader would go by the
+                // old remaining time.
                 let note = isopod_mvcc::Request::LeaseCheckpoint(vec![checkpoint]);
                 let noted =
                     Reply::then(move |noted: Result<_, _>| reply.send(noted.map(|_| answer)));
@@ -139,6 +159,7 @@ impl MemberLoop {
         let membership = &self.replica.membership;
         let voters = || membership.members.values().filter(|member| !member.learner);
         let started = |member: &&Member| !member.name.is_empty();
+
         match change {
             MemberChange::Add(member) => {
                 let count = voters().count() + 1;
@@ -148,6 +169,7 @@ impl MemberLoop {
                 if !member.learner && !enough {
                     return Err(StoreError::NotEnoughStarted);
                 }
+
                 // One that is down may be replaced: those that are up must be a majority even if the
                 // new one never is.
                 let up = voters().filter(|member| self.is_up(member.id)).count();
@@ -156,7 +178,7 @@ impl MemberLoop {
                 }
             }
             MemberChange::Remove(id)
-                if membership.members.get(id).is_some_and(|it| !it.learner) =>
+                if membership.members.get(id).is_some_and(|member| !member.learner) =>
             {
                 let others = || voters().filter(|member| member.id != *id);
                 let count = others().count();
@@ -164,6 +186,7 @@ impl MemberLoop {
                 if count == 0 || started < count / 2 + 1 {
                     return Err(StoreError::NotEnoughStarted);
                 }
+
                 let up = others().filter(|member| self.is_up(member.id)).count();
                 // One that is down takes nothing from the quorum.
                 if self.is_up(*id) && up < count / 2 + 1 {
@@ -183,7 +206,7 @@ impl MemberLoop {
         membership.check(change)
     }
 
-    /// Whether the member was heard of lately.
+    /// Returns whether the member was heard from within an election timeout.
     pub(super) fn is_up(&self, id: u64) -> bool {
         let now = self.shared.clock.now();
         let lately = |heard: &Duration| now.saturating_sub(*heard) < self.config.election;

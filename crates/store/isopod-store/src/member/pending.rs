@@ -125,6 +125,7 @@ impl Pending {
             reply.send(Err(StoreError::RequestTooLarge));
             return;
         }
+
         self.gathered_replies.push(reply);
         self.gathered_durability = self.gathered_durability.max(durability);
         if self.gathered.len() >= ENTRY_BYTES {
@@ -176,12 +177,14 @@ impl Pending {
 
     /// Gives what was gathered to the driver: all commands as few entries, all reads as one.
     pub(super) fn step(&mut self, driver: &mut Driver) {
-        // Several members sync every entry. Where nobody is in a hurry, one is enough for all that
-        // comes until the next tick or the next command that is.
+        // In a cluster every entry is synced, so commands without `Fsync` share one entry until the
+        // next tick or the next command with it.
         let is_alone = self.role.is_none_or(|(_, sole_voter)| sole_voter);
         if is_alone || self.gathered_durability == Durability::Fsync {
             self.close_entry();
         }
+
+        // Once one entry is refused, the later ones wait too, so that their order holds.
         let mut kept = Vec::new();
         for (batch, entry) in std::mem::take(&mut self.unproposed) {
             if !kept.is_empty() || !self.propose(batch, &entry, driver) {
@@ -189,6 +192,7 @@ impl Pending {
             }
         }
         self.unproposed = kept;
+
         if !self.new_reads.is_empty() {
             let number = self.number();
             let replies = std::mem::take(&mut self.new_reads);
@@ -198,7 +202,7 @@ impl Pending {
         }
     }
 
-    /// False if nobody takes it now.
+    /// Returns false if no leader takes the entry now.
     fn propose(&self, batch: u64, entry: &Unproposed, driver: &mut Driver) -> bool {
         let mut context = BatchId { proposer: self.member_id, batch }.encode();
         match entry {
@@ -214,7 +218,7 @@ impl Pending {
         }
     }
 
-    /// The durability that an entry requires. Who proposed it knows; others need not ask.
+    /// Returns the durability that an entry requires. Only its proposer knows, so others sync it.
     pub(super) fn durability(&self, entry: &Entry) -> Durability {
         let id = BatchId::split(&entry.context).map(|(id, _)| id);
         let own = id.filter(|id| id.proposer == self.member_id);
@@ -222,7 +226,7 @@ impl Pending {
         proposed.map_or(Durability::Fsync, |proposed| proposed.durability)
     }
 
-    /// A leader did not take this proposal.
+    /// Records that a leader has dropped a proposal.
     pub(super) fn not_taken(&mut self, batch: u64) {
         if !self.returned.contains(&batch) {
             self.returned.push(batch);
@@ -250,12 +254,13 @@ impl Pending {
         answered.into_values().flat_map(|read| read.replies).collect()
     }
 
-    /// Notes the role; true if it is another.
+    /// Records the role, and returns whether it has changed.
     pub(super) fn changed_role(&mut self, role: Role, sole_voter: bool) -> bool {
         let before = self.role.replace((role, sole_voter));
         if before == self.role {
             return false;
         }
+
         if before.is_some_and(|(before, _)| before.leader != 0 && before.leader != role.leader) {
             self.leader_lost = Some(self.clock.now());
         }
@@ -274,13 +279,16 @@ impl Pending {
             }
             let (number, proposed) = first.remove_entry();
             self.unproposed.retain(|(each, _)| *each != number);
+            self.log_timeout("a write");
             refuse(proposed.waiting, &self.too_late(proposed.since));
         }
+
         for batch in std::mem::take(&mut self.returned) {
             if let Some(proposed) = self.proposed.get(&batch) {
                 self.unproposed.push((batch, proposed.entry.clone()));
             }
         }
+
         for (number, read) in &mut self.reads {
             if now.saturating_sub(read.asked) >= self.patience {
                 read.asked = now;
@@ -292,14 +300,27 @@ impl Pending {
                 break;
             }
             let read = first.remove();
+            self.log_timeout("a linearizable read");
             let error = self.too_late(read.since);
             read.replies.into_iter().for_each(|reply| reply.send(Err(error.clone())));
         }
+
         if let Some((_, _, reply)) = self.transfer.take_if(|(_, at, _)| is_late(*at)) {
+            self.log_timeout("a transfer of leadership");
             reply.send(Err(StoreError::Timeout));
         }
         self.close_entry();
         self.step(driver);
+    }
+
+    fn log_timeout(&self, request: &str) {
+        let role = self.role.map(|(role, _)| role);
+        let cause = match role {
+            Some(Role { leading: true, .. }) => "no quorum has confirmed it to this leader",
+            Some(Role { leader: 1.., .. }) => "the leader has not answered",
+            _ => "there is no leader",
+        };
+        tracing::debug!(term = role.map(|role| role.term), "{request} has timed out: {cause}");
     }
 
     /// The timeout error for a request made at `since`.
@@ -316,6 +337,7 @@ impl Pending {
         for proposed in std::mem::take(&mut self.proposed).into_values() {
             refuse(proposed.waiting, error);
         }
+
         let reads = std::mem::take(&mut self.reads).into_values().flat_map(|read| read.replies);
         let transfer = self.transfer.take().map(|(_, _, reply)| reply);
         for reply in reads.chain(std::mem::take(&mut self.new_reads)).chain(transfer) {

@@ -42,8 +42,8 @@ impl Questions {
         self.asked.insert(number, asked);
     }
 
-    /// Sends what no leader has, or has had for so long without an answer. While this member
-    /// leads, and is `ready` to answer, gives back what it has to answer itself.
+    /// Sends the questions that no leader has, and repeats those that have waited for `patience`.
+    /// If this member leads and is `ready`, returns them for it to answer.
     pub(super) fn send(
         &mut self,
         now: Duration,
@@ -55,6 +55,7 @@ impl Questions {
         if role.leading {
             return if ready { std::mem::take(&mut self.asked) } else { BTreeMap::new() };
         }
+
         for (number, asked) in &mut self.asked {
             let due = asked.sent.is_none_or(|sent| {
                 asked.question.may_repeat() && now.saturating_sub(sent) >= patience
@@ -85,6 +86,7 @@ impl Questions {
         for asked in self.asked.values_mut().filter(|asked| asked.returned) {
             (asked.sent, asked.returned) = (None, false);
         }
+
         while let Some(first) = self.asked.first_entry() {
             if first.get().since > since {
                 break;

@@ -1,5 +1,5 @@
-//! Whole states on their way: the one that is offered to members which lack too much of the log,
-//! and the one that came from another member.
+//! Snapshots in transit: the one that is offered to members which lack too much of the log, and the
+//! one that came from another member.
 
 use std::sync::Arc;
 use std::sync::mpsc::SyncSender;
@@ -13,7 +13,7 @@ use crate::incoming::Received;
 use crate::membership::Membership;
 use crate::network::{Network, Offer, Outgoing, StateId};
 
-/// An offer holds the memory of its moment: nobody new gets it after this time.
+/// A snapshot pins the memory of its moment, so it is offered only for this long.
 const OFFERED: Duration = Duration::from_secs(10);
 /// Entries kept in memory for members that lag, in bytes; a sole member keeps none.
 const KEPT_BYTES: u64 = 64 << 20;
@@ -22,11 +22,11 @@ const KEPT_WHILE_SENDING_BYTES: u64 = 1 << 30;
 
 #[derive(Default)]
 pub(super) struct Snapshots {
-    /// The state that can be sent, its number, and since when.
+    /// The snapshot that can be sent, its number, and the time at which it was taken.
     offer: Option<(Arc<Offer>, u64, Duration)>,
-    /// Since when the state is awaited that was asked for.
+    /// The time at which a snapshot was requested from the applier, until it arrives.
     awaited: Option<Duration>,
-    /// To how many members a state is on its way.
+    /// The number of snapshots that are being sent.
     sending: usize,
     /// Members to which nothing could be sent.
     failed: Vec<u64>,
@@ -37,7 +37,7 @@ pub(super) struct Snapshots {
 
 impl Snapshots {
     /// Asks for the state if consensus wants it, and drops what is not up to date any more.
-    pub(super) fn keep_house(
+    pub(super) fn maintain(
         &mut self,
         now: Duration,
         driver: &mut Driver,
@@ -46,10 +46,12 @@ impl Snapshots {
         for id in std::mem::take(&mut self.failed) {
             driver.snapshot_sent(id, false);
         }
+
         if self.offer.as_ref().is_some_and(|(_, _, since)| now.saturating_sub(*since) > OFFERED) {
             self.offer = None;
             driver.withdraw_snapshot();
         }
+
         let awaited = |since| now.saturating_sub(since) < OFFERED;
         if driver.wants_snapshot() && !self.awaited.is_some_and(awaited) {
             self.ask(now, applier);
@@ -60,7 +62,7 @@ impl Snapshots {
         self.awaited = applier.try_send(Task::Offer).is_ok().then_some(now);
     }
 
-    /// The state came that was asked for.
+    /// Offers Raft the snapshot that the applier has taken.
     pub(super) fn offered(
         &mut self,
         offer: Arc<Offer>,
@@ -75,8 +77,10 @@ impl Snapshots {
             // A member that joined since would not find itself in it.
             return self.ask(now, applier);
         }
+
         self.awaited = None;
         let (index, term) = metadata.applied;
+        tracing::debug!(index, term, "took a snapshot for a member that lags behind the log");
         driver.offer_snapshot(index, term, metadata.conf_state.clone());
         self.offer = Some((offer, number, now));
     }
@@ -111,17 +115,20 @@ impl Snapshots {
         if self.sending > 0 { KEPT_WHILE_SENDING_BYTES } else { KEPT_BYTES }
     }
 
-    /// Tells consensus of a state that came. It may refuse it.
+    /// Passes a received snapshot to Raft, as the `MsgSnapshot` that it stands for. Raft may refuse
+    /// it.
     pub(super) fn receive(&mut self, received: Box<Received>, own_id: u64, driver: &mut Driver) {
         let (index, term) = received.metadata.applied;
         let mut metadata = SnapshotMetadata { index, term, ..SnapshotMetadata::default() };
         metadata.set_conf_state(received.metadata.conf_state.clone());
         let mut snapshot = Snapshot::default();
         snapshot.set_metadata(metadata);
+
         let mut message = Message { from: received.from, to: own_id, ..Message::default() };
         message.term = received.term;
         message.set_msg_type(MessageType::MsgSnapshot);
         message.set_snapshot(snapshot);
+
         self.received = Some(received);
         driver.receive(message);
     }
@@ -132,6 +139,9 @@ impl Snapshots {
 
     /// Drops a state that consensus did not take.
     pub(super) fn drop_refused(&mut self) {
-        self.received = None;
+        if let Some(received) = self.received.take() {
+            let (index, term) = received.metadata.applied;
+            tracing::debug!(index, term, "Raft has no use for a received snapshot");
+        }
     }
 }

@@ -9,7 +9,7 @@ use crate::trust::Trust;
 use crate::wire::PeerMessage;
 
 impl MemberLoop {
-    /// A heartbeat's time has passed on a witness.
+    /// Does a witness's work of one heartbeat interval.
     pub(super) fn bear_witness(&mut self) {
         let driver = &mut self.replica.driver;
         let role = driver.role();
@@ -22,7 +22,7 @@ impl MemberLoop {
         }
     }
 
-    /// A witness says what it is.
+    /// Handles a witness's announcement, and as the leader reports which entries it may drop.
     pub(super) fn witness_asks(&mut self, from: u64) {
         self.snapshots.set_witness(from);
         let driver = &self.replica.driver;
@@ -45,6 +45,7 @@ impl MemberLoop {
         let driver = &mut self.replica.driver;
         driver.forget_to(self.held);
         driver.forget(self.config.witness_log_bytes);
+
         let lacks_entries = driver.forgotten().0 > self.held;
         self.shared.trust.set(Trust::Witness { lacks_entries });
     }

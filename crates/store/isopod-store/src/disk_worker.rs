@@ -1,5 +1,5 @@
-//! The thread for slow work: laying out segments ahead, writing checkpoints and giving back what they
-//! make needless, and working out hashes of the state, by which members are compared.
+//! The thread for slow work: preallocating segments, writing checkpoints and deleting the segments
+//! that they cover, and hashing the state for the corruption check.
 
 use std::collections::VecDeque;
 use std::path::PathBuf;
@@ -7,14 +7,15 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::sync::mpsc::{Receiver, SyncSender, TryRecvError};
 
+use isopod_base::chain;
 use isopod_mvcc::{HashScan, Snapshot};
 
 use crate::checkpoint::{self, Metadata};
 use crate::disk::Disk;
 use crate::log::Segments;
-use crate::member::Input;
+use crate::member::{Input, log_no_segment};
 use crate::shared::Shared;
-use crate::wire::Found;
+use crate::wire::HashOutcome;
 
 /// Keys that are hashed under one lock of the state.
 const HASHED_KEYS: usize = 1000;
@@ -38,7 +39,7 @@ pub(crate) struct Hashing {
     pub(crate) replacements: u64,
 }
 
-pub(crate) struct Keeper {
+pub(crate) struct DiskWorker {
     shared: Arc<Shared>,
     disk: Arc<dyn Disk>,
     dir: PathBuf,
@@ -48,7 +49,7 @@ pub(crate) struct Keeper {
     hashing: VecDeque<Hashing>,
 }
 
-impl Keeper {
+impl DiskWorker {
     pub(crate) fn new(
         shared: Arc<Shared>,
         disk: Arc<dyn Disk>,
@@ -77,22 +78,36 @@ impl Keeper {
 
     pub(crate) fn carry_out(&mut self, job: Job) {
         match job {
-            Job::Spare => self.tell(Input::SpareDone(self.segments.prepare_spare().is_ok())),
+            Job::Spare => {
+                let prepared = self.segments.prepare_spare().inspect_err(log_no_segment);
+                self.tell(Input::SpareDone(prepared.is_ok()));
+            }
             Job::Checkpoint(work) => {
                 let (metadata, snapshot) = *work;
                 let written =
                     checkpoint::write(self.disk.as_ref(), &self.dir, &metadata, &snapshot);
-                if written.is_ok() {
-                    // A file that could not be removed is tried again with the next checkpoint.
-                    let _ = self.segments.cut(metadata.applied.0);
+                match &written {
+                    Ok(()) => self.cut_log(metadata.applied.0),
+                    Err(error) => tracing::warn!("cannot write a checkpoint: {}", chain(error)),
                 }
                 self.tell(Input::CheckpointDone(written));
             }
             Job::Hash(hashing) => {
-                // Who asks again does not wait for the first answer any more.
+                // A member that asks again no longer waits for its first answer.
                 self.hashing.retain(|other| other.asker.0 != hashing.asker.0);
                 self.hashing.push_back(*hashing);
             }
+        }
+    }
+
+    /// Deletes the segments that a checkpoint covers. One that stays is tried again with the next.
+    fn cut_log(&self, index: u64) {
+        tracing::debug!(index, "wrote a checkpoint");
+        if let Err(error) = self.segments.cut(index) {
+            tracing::warn!(
+                "cannot delete an old segment of the write-ahead log: {}",
+                chain(&error)
+            );
         }
     }
 
@@ -100,7 +115,7 @@ impl Keeper {
         !self.hashing.is_empty()
     }
 
-    /// Goes on with the first hash that is wanted.
+    /// Advances the first pending hash by one step.
     pub(crate) fn hash(&mut self) {
         let Some(mut hashing) = self.hashing.pop_front() else { return };
         let state = self.shared.read();
@@ -110,12 +125,13 @@ impl Keeper {
         if is_same && found.is_none() {
             return self.hashing.push_front(hashing);
         }
+
         let (asker, number) = hashing.asker;
-        let found = found.map_or(Found::Other, |hash| Found::Hash(hash.hash));
+        let found = found.map_or(HashOutcome::Other, |hash| HashOutcome::Hash(hash.hash));
         self.tell(Input::Hashed(asker, number, found));
     }
 
-    /// A member that is gone needs to hear nothing.
+    /// Reports to the member's loop, which is gone only when the store stops.
     fn tell(&self, input: Input) {
         let _ = self.member.send(input);
     }
