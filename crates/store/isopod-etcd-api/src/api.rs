@@ -91,6 +91,7 @@ impl Call {
             None => self.api.store.with_state(|state| self.actor(state))?,
             anybody => anybody,
         };
+
         let metrics = &self.api.metrics;
         let applied = {
             let _pending = metrics.proposals_pending.one();
@@ -101,6 +102,7 @@ impl Call {
             }
             applied
         };
+
         let applied = applied.inspect_err(|_| {
             metrics.proposals_failed.fetch_add(1, Ordering::Relaxed);
         })?;
@@ -122,17 +124,17 @@ impl Call {
         Ok(Some(Actor { user, auth_revision }))
     }
 
-    /// Refuses those who did not say who they are, while users count.
+    /// Refuses anonymous callers while authentication is on.
     pub(crate) fn require_user(&self) -> Result<(), Status> {
         self.read(|state, actor| state.check_user(actor))
     }
 
-    /// Refuses everyone but administrators, while users count.
+    /// Refuses everyone but administrators while authentication is on.
     pub(crate) fn require_admin(&self) -> Result<(), Status> {
         self.read(|state, actor| state.check_admin(actor))
     }
 
-    /// The head of a response about the store at `revision`.
+    /// Returns the header of a response about the store at `revision`.
     pub(crate) fn header(&self, revision: Revision) -> ResponseHeader {
         ResponseHeader {
             cluster_id: self.api.cluster_id,
@@ -142,7 +144,7 @@ impl Call {
         }
     }
 
-    /// The head of a response about the store as it is.
+    /// Returns the header of a response about the current revision.
     pub(crate) fn header_now(&self) -> ResponseHeader {
         self.header(self.api.store.with_state(State::revision))
     }

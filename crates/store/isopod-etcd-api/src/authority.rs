@@ -1,7 +1,7 @@
 //! Lets in clients that name the server by a URL or a path.
 //!
 //! In HTTP/2 a request says in `:authority` which host and port it is for. Go's gRPC library, and
-//! so `etcdctl`, sends there what it was told to dial: `http://127.0.0.1:2379` when 3.4 asks one
+//! so `etcdctl`, sends there what it was given to dial: `http://127.0.0.1:2379` when 3.4 asks one
 //! endpoint for its status, `/run/store.sock` on unix sockets in any version. The HTTP/2 library
 //! refuses a request with such an authority before anybody else sees it.
 //!

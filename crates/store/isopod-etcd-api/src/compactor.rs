@@ -1,4 +1,4 @@
-//! Forgets old revisions without being asked.
+//! Automatic compaction (`--auto-compaction-retention`).
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -14,7 +14,7 @@ use crate::settings::AutoCompaction;
 
 /// The interval between checks of the revision in revision mode.
 const REVISION_INTERVAL: Duration = Duration::from_secs(300);
-/// A period is divided in so many, but at most into hours.
+/// The revision is sampled this many times in a period, and at least once in [`LONGEST_PART`].
 const PARTS: u32 = 10;
 const LONGEST_PART: Duration = Duration::from_secs(360);
 
@@ -26,20 +26,24 @@ pub(crate) async fn run(api: Arc<Api>, rule: AutoCompaction, mut stop: watch::Re
             (period / PARTS).min(LONGEST_PART).max(Duration::from_secs(1).min(period))
         }
     };
+
     let mut history = History::default();
     loop {
         tokio::select! {
             () = tokio::time::sleep(interval) => {}
             () = stopped(&mut stop) => return,
         }
+
         let (revision, compacted) =
             api.store.with_state(|state: &State| (state.revision(), state.compact_revision()));
         let target = match rule {
             AutoCompaction::Revisions(keep) => Some(revision - keep),
             AutoCompaction::Periodic(period) => history.past(Instant::now(), revision, period),
         };
+
         let status = api.store.status();
-        let Some(target) = target.filter(|it| *it > compacted && status.leader == status.member_id)
+        let Some(target) =
+            target.filter(|target| *target > compacted && status.leader == status.member_id)
         else {
             continue;
         };

@@ -129,15 +129,15 @@ impl From<StoreError> for Status {
             }
             // What etcd has no word for.
             StoreError::TooManyWitnesses | StoreError::RoleIsFixed | StoreError::OnlyWitness => {
-                return Status::new(FailedPrecondition, told(&error));
+                return Status::new(FailedPrecondition, message_of(&error));
             }
-            StoreError::DiskFull => return Status::new(ResourceExhausted, told(&error)),
-            _ => return Status::new(Unavailable, told(&error)),
+            StoreError::DiskFull => return Status::new(ResourceExhausted, message_of(&error)),
+            _ => return Status::new(Unavailable, message_of(&error)),
         };
         Status::fixed(code, message)
     }
 }
 
-fn told(error: &StoreError) -> String {
+fn message_of(error: &StoreError) -> String {
     format!("etcdserver: {error}")
 }

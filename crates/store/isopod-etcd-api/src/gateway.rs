@@ -45,9 +45,16 @@ pub(crate) async fn serve(
         let status = Status::new(Code::Unimplemented, "Method Not Allowed");
         return refusal(StatusCode::METHOD_NOT_ALLOWED, &status);
     }
+
     match answer(api, peer, method, request).await {
         Ok(body) => response(StatusCode::OK, body),
         Err(status) => {
+            tracing::debug!(
+                path,
+                code = status.code.name(),
+                "a call has failed: {}",
+                status.message
+            );
             let http = StatusCode::from_u16(status.code.http_status());
             refusal(http.unwrap_or(StatusCode::INTERNAL_SERVER_ERROR), &status)
         }
@@ -66,6 +73,7 @@ async fn answer(
     let (head, body) = request.into_parts();
     let call = Call::new(api, peer, &head.headers);
     call.await_token().await?;
+
     let transcoder = Transcoder::of(method);
     let observed = metrics.call_started(method);
     let answer = match method.handler {
@@ -89,7 +97,7 @@ async fn answer(
     answer
 }
 
-/// JSON takes more room than the message in it: bytes in base64, a third more, and names.
+/// Reads a whole body. JSON may take twice the message's limit, for its base64 and its names.
 async fn whole(body: Incoming, limit: usize) -> Result<Bytes, Status> {
     let limited = Limited::new(body, limit.saturating_mul(2));
     let collected = limited.collect().await.map_err(|error| {
@@ -98,7 +106,7 @@ async fn whole(body: Incoming, limit: usize) -> Result<Bytes, Status> {
     Ok(collected.to_bytes())
 }
 
-/// Each answer as a line of its own, an error as the last one.
+/// Returns a body with a line for each answer, and for an error a last one.
 fn lines(transcoder: Transcoder, mut replies: Replies) -> ResponseBody {
     let (sender, lines) = mpsc::channel(QUEUE);
     tokio::spawn(async move {
@@ -108,6 +116,7 @@ fn lines(transcoder: Transcoder, mut replies: Replies) -> ResponseBody {
                 () = sender.closed() => return,
             };
             let Some(reply) = reply else { return };
+
             let line = reply.and_then(|frame| transcoder.line(&frame[PREFIX..]));
             let (line, last) = match line {
                 Ok(line) => (line, false),

@@ -31,8 +31,8 @@ impl Listener {
             return Ok(bind_tcp(url, tls).await?.into_iter().map(Self::Tcp).collect());
         }
         let path = PathBuf::from(url.address());
-        // An earlier run may have left a socket that nobody listens at.
-        let is_socket = path.symlink_metadata().is_ok_and(|it| it.file_type().is_socket());
+        // An earlier run may have left a socket that nobody listens at. If it stays, binding fails.
+        let is_socket = path.symlink_metadata().is_ok_and(|file| file.file_type().is_socket());
         if is_socket && UnixStream::connect(&path).await.is_err() {
             std::fs::remove_file(&path).ok();
         }
@@ -55,6 +55,7 @@ impl Accept for Listener {
 impl Drop for Listener {
     fn drop(&mut self) {
         if let Self::Unix(_, path, _) = self {
+            // The next run replaces a socket that stays.
             std::fs::remove_file(path).ok();
         }
     }

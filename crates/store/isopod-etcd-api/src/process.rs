@@ -27,7 +27,7 @@ use crate::{compactor, discovery, peers, quota, server, tls, trust};
 /// The grace period for calls in progress at shutdown.
 const GRACE: Duration = Duration::from_secs(5);
 
-/// Until a member tries again to say who it is.
+/// The pause before a member tries again to publish its name and URLs.
 const PUBLISH_PAUSE: Duration = Duration::from_millis(500);
 
 /// `isopod store`, also under the name `etcd`: serves until SIGTERM or SIGINT. The exit status is
@@ -39,10 +39,13 @@ pub fn main(arguments: Vec<OsString>) -> i32 {
         let name = name.into_string().ok().filter(|name| name.starts_with("ETCD_"))?;
         Some((name, value.to_string_lossy().into_owned()))
     });
-    // Memory that compaction frees in blocks goes back to the system.
+
+    // Memory that compaction frees in blocks goes back to the system. Without the setting, the
+    // process only keeps more.
     isopod_sys::allocator::map_allocations_from(128 << 10).ok();
     match settings::read(arguments, variables) {
         Ok(Invocation::Say(text)) => {
+            // The reader of the help may have gone.
             std::io::stdout().write_all(text.as_bytes()).ok();
             0
         }
@@ -61,11 +64,14 @@ pub fn main(arguments: Vec<OsString>) -> i32 {
 }
 
 fn say(text: &str) {
+    // If standard error is closed, only the exit code is left.
     std::io::stderr().write_all(format!("isopod store: {text}\n").as_bytes()).ok();
 }
 
 fn run(mut settings: Settings) -> Result<()> {
-    log::start(settings.logging.level, settings.logging.format, &settings.logging.outputs())?;
+    log::start(settings.logging.level, settings.logging.format, &settings.logging.outputs())?
+        .follow_requests();
+
     if !store_config(&settings).has_begun() {
         if !settings.discovery_domain.is_empty() {
             discovery::find_members(&mut settings, isopod_dns::services)?;
@@ -76,6 +82,7 @@ fn run(mut settings: Settings) -> Result<()> {
     for note in &settings.moot {
         tracing::warn!("{note}");
     }
+
     let tls = tls::for_clients(settings)?;
     let tokens = tokens(settings)?;
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
@@ -91,6 +98,7 @@ fn run(mut settings: Settings) -> Result<()> {
              are lost, and those must rejoin with empty data directories. Remove the flag now"
         );
     }
+
     let opened = match &settings.wal_dir {
         Some(wal_dir) => Store::open_with_log_dir(config, wal_dir),
         None => Store::open(config),
@@ -98,6 +106,7 @@ fn run(mut settings: Settings) -> Result<()> {
     let store = opened.context("cannot open the store")?;
     tokens.follow(&store);
     say_durability(settings, &store);
+
     peers.serve(store.clone(), listeners);
     let served = runtime.block_on(serve(settings, store.clone(), tokens, tls));
     store.shutdown();
@@ -132,6 +141,7 @@ async fn serve(
     let api = Arc::new(api(settings, store.clone(), tokens));
     let (stop, stopped) = watch::channel(false);
     let mut tasks = JoinSet::new();
+
     let loops = Loops::start().context("start the threads for clients")?;
     for (urls, connections) in services(settings, Arc::new(loops)) {
         for url in urls {
@@ -143,11 +153,13 @@ async fn serve(
             }
         }
     }
+
     if let Some(rule) = settings.auto_compaction()? {
         tasks.spawn(compactor::run(api.clone(), rule, stopped.clone()));
     }
     tasks.spawn(quota::run(api.clone(), stopped.clone()));
     tasks.spawn(trust::run(api.clone(), stopped.clone()));
+
     let ready = async {
         // A failure is noticed below.
         if store.wait_ready().await.is_err() {
@@ -161,6 +173,7 @@ async fn serve(
         if store.trust().wait_for(|trust| !trust.is_doubtful()).await.is_err() {
             std::future::pending::<()>().await;
         }
+
         tracing::info!("ready to serve client requests");
         for url in &settings.listen_client_urls {
             tracing::info!(address = url.address(), secure = url.is_secure(), "serving clients");
@@ -180,11 +193,18 @@ async fn serve(
             failure => return Err(failure).context("the store failed"),
         },
     }
+
     notify::send("STOPPING=1");
     // Clients go on with the others at once.
-    tokio::time::timeout(settings.election, store.step_aside()).await.ok();
+    if !matches!(tokio::time::timeout(settings.election, store.step_aside()).await, Ok(Ok(()))) {
+        tracing::debug!("stopping without a transfer of leadership");
+    }
+    // A receiver is still alive above, so this cannot fail.
     stop.send(true).ok();
-    tokio::time::timeout(GRACE, async { while tasks.join_next().await.is_some() {} }).await.ok();
+    let finished = async { while tasks.join_next().await.is_some() {} };
+    if tokio::time::timeout(GRACE, finished).await.is_err() {
+        tracing::debug!("cutting off the calls that are still open");
+    }
     Ok(())
 }
 

@@ -21,11 +21,13 @@ pub(crate) async fn run(api: Arc<Api>, mut stop: watch::Receiver<bool>) {
             () = tokio::time::sleep(INTERVAL) => {}
             () = stopped(&mut stop) => return,
         }
+
         let used = api.store.status().state_bytes;
         was_full |= used >= api.quota_bytes;
         if !was_full || !has_room(used, api.quota_bytes) {
             continue;
         }
+
         if api.store.with_state(|state| state.alarms().any(|alarm| alarm == own)) {
             let lower = Request::Alarm(AlarmRequest::Deactivate(own));
             if let Err(error) = api.store.propose(Command::internal(lower)).await {

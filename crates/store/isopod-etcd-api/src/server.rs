@@ -66,6 +66,7 @@ pub(crate) async fn accept(
 
 /// Waits for the end of the process.
 pub(crate) async fn stopped(stop: &mut watch::Receiver<bool>) {
+    // A closed channel means the end too.
     stop.wait_for(|stop| *stop).await.ok();
 }
 
@@ -79,6 +80,7 @@ async fn connection(
         Ok(entered) => entered,
         Err(error) => return tracing::warn!(%error, "rejected connection on client endpoint"),
     };
+
     let builder = builder(&connections);
     let metrics = api.metrics.clone();
     let peer = Arc::new(peer);
@@ -88,9 +90,11 @@ async fn connection(
         let connections = connections.clone();
         async move { Ok::<_, Infallible>(respond(api, &peer, &connections, request).await) }
     });
+
     let serving = builder
         .serve_connection(TokioIo::new(Forgiving::new(Counted::new(stream, metrics))), service);
     tokio::pin!(serving);
+    // At shutdown, the calls in progress may finish.
     let ended = tokio::select! {
         ended = &mut serving => ended,
         () = stopped(&mut stop) => {
@@ -98,6 +102,7 @@ async fn connection(
             serving.await
         }
     };
+
     if let Err(error) = ended {
         tracing::debug!(error = %error, "a connection ended early");
     }
@@ -141,10 +146,13 @@ async fn respond_http(
         let text = "this port serves only gRPC; see --listen-client-http-urls\n";
         return plain::text(StatusCode::UNSUPPORTED_MEDIA_TYPE, text.to_owned());
     }
+
+    // The list guards against DNS rebinding, which a client's TLS already prevents.
     if let Some(host) = connections.access.refused_host(&request).filter(|_| !peer.is_tls) {
         let text = format!("the host name {host:?} is not in --host-whitelist\n");
         return plain::text(StatusCode::MISDIRECTED_REQUEST, text);
     }
+
     let cors = connections.access.cors_headers(request.headers());
     let mut response = if request.method() == Method::OPTIONS {
         // A browser's preflight request, or HAProxy's default health check.

@@ -62,6 +62,7 @@ impl Tokens {
             "jwt" => {}
             other => return Err(format!("{other:?} is not supported: expected simple or jwt")),
         }
+
         let mut private = None;
         let mut public = None;
         let mut method = "";
@@ -81,6 +82,7 @@ impl Tokens {
                 _ => tracing::warn!(option = name, "ignoring an unknown option of --auth-token"),
             }
         }
+
         let key = Key::new(method, private.as_deref(), public.as_deref())?;
         Ok(Self::Jwt(Box::new(JsonWebTokens::new(key, life))))
     }
@@ -120,7 +122,7 @@ impl Tokens {
         simple::split(token).filter(|_| matches!(self, Self::Simple(_))).map(|(_, index)| index)
     }
 
-    /// Whose token it is, if it still counts, and as of which revision of users and roles.
+    /// Returns a valid token's user, and the auth revision that it stands for.
     pub(crate) fn user(&self, token: &str, auth: &Auth) -> Option<(String, u64)> {
         match self {
             Self::Simple(tokens) => Some((tokens.user(token, auth)?, auth.revision())),

@@ -1,4 +1,4 @@
-//! The versions that clients are told, which they choose their behaviour by.
+//! The versions that are reported to clients, which choose their behaviour by them.
 
 /// The version of etcd whose behaviour is served.
 pub(crate) const SERVER_VERSION: &str = "3.6.0";

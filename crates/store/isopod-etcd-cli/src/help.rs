@@ -38,6 +38,7 @@ pub(crate) fn after_mistake(
     mistake: &str,
 ) -> Failure {
     complain(&format!("Error: {mistake}\n"));
+    // The exit code reports the mistake, even if the help cannot be written.
     print(program, name, command).ok();
     Failure::silent(ERROR)
 }

@@ -4,7 +4,7 @@ use std::fmt::Write;
 
 use crate::word;
 
-/// Bytes in double quotes.
+/// Returns bytes in double quotes. Unlike `isopod_base::go_quote`, it takes invalid UTF-8.
 pub(crate) fn quote(bytes: &[u8]) -> String {
     let mut text = String::with_capacity(bytes.len() + 2);
     text.push('"');

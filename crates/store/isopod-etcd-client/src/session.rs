@@ -61,7 +61,7 @@ fn channel(endpoint: &str, options: &Options) -> Result<Channel, Error> {
         reason: error.to_string(),
     };
     let origin = dialer.origin().parse().map_err(|error| invalid(&error))?;
-    // The dialer speaks TLS itself, so the channel is told of a plain destination.
+    // The dialer speaks TLS itself, so the channel is given a plain destination.
     let mut channel = Endpoint::from_static("http://endpoint").origin(origin).tcp_nodelay(true);
     if let Some(interval) = options.keep_alive_interval {
         channel = channel

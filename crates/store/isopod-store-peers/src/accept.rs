@@ -1,4 +1,4 @@
-//! Other members at the door.
+//! Accepts the connections of other members.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -17,10 +17,10 @@ use crate::{PeerError, Refusal, snapshot};
 
 /// Connections at a time, members' and strangers' together.
 const CONNECTIONS: usize = 256;
-/// After a failure to accept, most often for want of descriptors.
+/// The pause after a failure to accept, which most often means a lack of descriptors.
 const PAUSE: Duration = Duration::from_millis(50);
 
-/// The connection on which each member speaks: a newer one ends it.
+/// The task that reads each member's messages. A newer connection ends it.
 type Speakers = Arc<Mutex<BTreeMap<u64, AbortHandle>>>;
 
 /// Takes connections until the store is closed.
@@ -32,15 +32,19 @@ pub(crate) async fn run(inner: Arc<Inner>, listener: TcpListener, secure: bool) 
             accepted = listener.accept() => accepted,
             () = inner.closed() => return,
         };
-        let socket = match accepted {
-            Ok((socket, _)) => socket,
+        let (socket, address) = match accepted {
+            Ok(accepted) => accepted,
             Err(error) => {
                 tracing::warn!(error = %error, "failed to accept a peer connection");
                 tokio::time::sleep(PAUSE).await;
                 continue;
             }
         };
-        let Ok(place) = Arc::clone(&places).try_acquire_owned() else { continue };
+
+        let Ok(place) = Arc::clone(&places).try_acquire_owned() else {
+            tracing::debug!(%address, limit = CONNECTIONS, "too many peer connections");
+            continue;
+        };
         let inner = Arc::clone(&inner);
         let speakers = Arc::clone(&speakers);
         tokio::spawn(async move {
@@ -48,7 +52,7 @@ pub(crate) async fn run(inner: Arc<Inner>, listener: TcpListener, secure: bool) 
                 served = serve(&inner, &speakers, socket, secure) => {
                     if let Err(error) = served {
                         let error = isopod_base::chain(&error).to_string();
-                        tracing::debug!(error, "a peer connection ended");
+                        tracing::debug!(%address, error, "a peer connection ended");
                     }
                 }
                 () = inner.closed() => {}
@@ -66,13 +70,21 @@ async fn serve(
 ) -> Result<(), PeerError> {
     let tls = if secure { inner.tls.server() } else { None };
     let (mut stream, hello) = connection::accept(socket, tls).await?;
+
     let Some(store) = inner.store() else {
         return Ok(reply(&mut stream, Some(Refusal::Starting)).await?);
     };
     if let Some(refusal) = refusal(inner, &store, hello) {
-        tracing::warn!(peer = format!("{:x}", hello.from), reason = %refusal, "refused a member");
+        tracing::warn!(
+        peer = format!("{:x}", hello.from),
+        peer_cluster = format!("{:x}", hello.cluster_id),
+        own_cluster = format!("{:x}", inner.membership.borrow().cluster_id),
+        reason = %refusal,
+        "refused a member"
+        );
         return Ok(reply(&mut stream, Some(refusal)).await?);
     }
+
     match hello.purpose {
         Purpose::Members => {
             reply(&mut stream, None).await?;
@@ -115,7 +127,7 @@ fn refusal(inner: &Inner, store: &Store, hello: Hello) -> Option<Refusal> {
     }
 }
 
-/// Hears what a member says until it hangs up or is removed.
+/// Passes a member's messages to the store until it hangs up or is removed.
 async fn listen(inner: Arc<Inner>, stream: Stream, store: Store, from: u64) {
     let mut stream = tokio::io::BufReader::with_capacity(64 << 10, stream);
     let mut membership = inner.membership.subscribe();
@@ -127,6 +139,7 @@ async fn listen(inner: Arc<Inner>, stream: Stream, store: Store, from: u64) {
             }
         }
     };
+
     let ended = tokio::select! {
         ended = hearing => ended,
         _ = membership.wait_for(|members| members.removed.contains(&from)) => return,

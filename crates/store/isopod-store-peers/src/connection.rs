@@ -85,7 +85,7 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin> Socket for S {}
 /// A connection, with TLS or without.
 pub(crate) type Stream = Box<dyn Socket>;
 
-/// Connects to a member, which agrees.
+/// Connects to a member, and waits until it has accepted the greeting.
 pub(crate) async fn connect(
     address: &Address,
     tls: &PeerTls,
@@ -102,6 +102,7 @@ pub(crate) async fn connect(
                 Box::new(TlsConnector::from(tls.client()).connect(name, socket).await?)
             }
         };
+
         stream.write_all(&hello.encode()).await?;
         stream.flush().await?;
         answer(&mut stream).await?;
@@ -110,7 +111,7 @@ pub(crate) async fn connect(
     tokio::time::timeout(PATIENCE, connecting).await.map_err(|_| PeerError::Timeout)?
 }
 
-/// Takes a connection, and reads how it begins.
+/// Performs the handshake of an accepted connection, and reads its greeting.
 pub(crate) async fn accept(
     socket: TcpStream,
     tls: Option<Arc<rustls::ServerConfig>>,
@@ -121,6 +122,7 @@ pub(crate) async fn accept(
             None => Box::new(socket),
             Some(tls) => Box::new(TlsAcceptor::from(tls).accept(socket).await?),
         };
+
         let mut bytes = [0; HELLO_BYTES];
         stream.read_exact(&mut bytes).await?;
         let hello = Hello::decode(&bytes).ok_or(PeerError::Protocol("no greeting"))?;
@@ -129,7 +131,7 @@ pub(crate) async fn accept(
     tokio::time::timeout(PATIENCE, accepting).await.map_err(|_| PeerError::Timeout)?
 }
 
-/// Says whether all is well.
+/// Sends the status byte that accepts or refuses a request.
 pub(crate) async fn reply(stream: &mut Stream, refusal: Option<Refusal>) -> io::Result<()> {
     let known = |refusal| REFUSALS.iter().position(|known| *known == refusal).unwrap_or(3);
     let status = refusal.map_or(WELCOME, |refusal| known(refusal) as u8 + 1);
@@ -137,7 +139,7 @@ pub(crate) async fn reply(stream: &mut Stream, refusal: Option<Refusal>) -> io::
     stream.flush().await
 }
 
-/// Waits until the other side says whether all is well.
+/// Reads the status byte of [`reply`].
 pub(crate) async fn answer(stream: &mut Stream) -> Result<(), PeerError> {
     match stream.read_u8().await? {
         WELCOME => Ok(()),
@@ -152,7 +154,7 @@ fn set_up(socket: &TcpStream) -> io::Result<()> {
     socket.set_nodelay(true)?;
     let millis = UNACKNOWLEDGED.as_millis() as u32;
     rustix::net::sockopt::set_tcp_user_timeout(socket, millis)?;
-    // The side that only listens notices by this.
+    // The side that only listens has nothing unacknowledged, so it needs keepalives.
     rustix::net::sockopt::set_socket_keepalive(socket, true)?;
     rustix::net::sockopt::set_tcp_keepidle(socket, UNACKNOWLEDGED)?;
     rustix::net::sockopt::set_tcp_keepintvl(socket, Duration::from_secs(1))?;
@@ -166,6 +168,7 @@ pub(crate) async fn write_frame(
 ) -> io::Result<()> {
     let length = u32::try_from(payload.len()).ok().filter(|length| *length <= FRAME_LIMIT_BYTES);
     let length = length.ok_or_else(|| io::Error::other("a message of over 64 MiB"))?;
+
     let mut head = [0; 8];
     head[..4].copy_from_slice(&length.to_le_bytes());
     head[4..].copy_from_slice(&crc32fast::hash(payload).to_le_bytes());
@@ -180,12 +183,14 @@ pub(crate) async fn read_frame(stream: &mut (impl AsyncRead + Unpin)) -> Result<
     if length > FRAME_LIMIT_BYTES {
         return Err(PeerError::Protocol("a frame of over 64 MiB"));
     }
+
     // Memory is taken as bytes arrive, not as they are announced.
     let mut payload = Vec::with_capacity(length.min(1 << 20) as usize);
     stream.take(length.into()).read_to_end(&mut payload).await?;
     if payload.len() < length as usize {
         return Err(io::Error::from(io::ErrorKind::UnexpectedEof).into());
     }
+
     if crc32fast::hash(&payload) != crc {
         return Err(PeerError::Protocol("a frame's checksum is wrong"));
     }

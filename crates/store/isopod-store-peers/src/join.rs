@@ -7,7 +7,7 @@ use crate::address::Address;
 use crate::connection::{Hello, Purpose, connect, read_frame};
 use crate::tls::PeerTls;
 
-/// Nobody told of the cluster.
+/// No peer returned the membership.
 #[derive(Debug, thiserror::Error)]
 #[error("could not retrieve cluster information from the given URLs")]
 pub struct JoinError {
@@ -16,7 +16,7 @@ pub struct JoinError {
     pub source: Option<PeerError>,
 }
 
-/// Asks the members at these addresses who belongs to the cluster, until one tells.
+/// Asks the members at these addresses for the membership, until one answers.
 pub async fn find_cluster(addresses: &[Address], tls: &PeerTls) -> Result<Membership, JoinError> {
     let mut source = None;
     for address in addresses {

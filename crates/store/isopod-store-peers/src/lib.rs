@@ -4,7 +4,7 @@
 //! the other says comes on the connection that the other made. `DESIGN.md` draws the bytes. What a
 //! message means is [`isopod_store`]'s affair; here it is a string of bytes with a checksum.
 //!
-//! [`Peers`] is made first and given to the store as its network; then it is told the store and
+//! [`Peers`] is made first and given to the store as its network; then it is given the store and
 //! where to listen.
 
 mod accept;

@@ -1,4 +1,4 @@
-//! The connection on which a member is spoken to, made anew whenever it breaks.
+//! The connection that carries messages to one member. It is opened again whenever it breaks.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -17,11 +17,11 @@ use crate::{PeerError, Refusal};
 /// The most messages that wait for one member. Further ones are dropped, and Raft sends them again.
 const QUEUE: usize = 4096;
 const QUEUE_BYTES: usize = 128 << 20;
-/// Between attempts to connect: at first, and at most.
+/// The first and the longest pause between attempts to connect.
 const FIRST_PAUSE: Duration = Duration::from_millis(50);
 const LONGEST_PAUSE: Duration = Duration::from_secs(1);
 
-/// The way to one member. It ends when this is dropped.
+/// The queue of messages to one member. Dropping it ends the connection.
 #[derive(Debug)]
 pub(crate) struct Link {
     pub(crate) urls: Vec<String>,
@@ -38,12 +38,13 @@ impl Link {
         Self { urls, queue, waiting_bytes }
     }
 
-    /// False if there is no place.
+    /// Queues a message. Returns false if the queue is full.
     pub(crate) fn send(&self, message: Bytes) -> bool {
         let size = message.len();
         if self.waiting_bytes.load(Ordering::Relaxed) + size > QUEUE_BYTES {
             return false;
         }
+
         self.waiting_bytes.fetch_add(size, Ordering::Relaxed);
         let taken = self.queue.try_send(message).is_ok();
         if !taken {
@@ -75,13 +76,13 @@ impl Queue {
 
 async fn run(inner: Arc<Inner>, id: u64, mut queue: Queue) {
     let mut backoff = Backoff::without_jitter(FIRST_PAUSE, LONGEST_PAUSE);
-    let mut was_reached = true;
+    let mut reported = None;
     while !queue.messages.is_closed() {
         let error = match connect(&inner, id).await {
             Ok(stream) => {
                 tracing::info!(peer = format!("{id:x}"), "connected to a member");
                 backoff.reset();
-                was_reached = true;
+                reported = None;
                 match speak(stream, &mut queue).await {
                     Ok(()) => return,
                     Err(error) => error,
@@ -89,16 +90,22 @@ async fn run(inner: Arc<Inner>, id: u64, mut queue: Queue) {
             }
             Err(error) => error,
         };
+
         let Some(store) = inner.store() else { return };
         if matches!(error, PeerError::Refused(Refusal::Removed)) {
+            tracing::warn!(peer = format!("{id:x}"), "a peer says that this member was removed");
             store.removed();
             return;
         }
-        // Once, not with every attempt.
-        if std::mem::replace(&mut was_reached, false) {
-            let error = isopod_base::chain(&error).to_string();
-            tracing::warn!(peer = format!("{id:x}"), error, "a peer is unreachable");
+
+        // A cause is a warning once, not at every attempt.
+        let error = isopod_base::chain(&error).to_string();
+        if reported.as_ref() != Some(&error) {
+            let addresses = Vec::from_iter(inner.addresses(id).iter().map(ToString::to_string));
+            tracing::warn!(peer = format!("{id:x}"), ?addresses, error, "a peer is unreachable");
+            reported = Some(error);
         }
+
         store.unreachable(id);
         drop(store);
         tokio::time::sleep(backoff.next_wait()).await;
@@ -118,7 +125,11 @@ pub(crate) async fn connect_for(
         let Some(hello) = inner.hello(purpose, id) else { break };
         match connection::connect(&address, &inner.tls, hello).await {
             Ok(stream) => return Ok(stream),
-            Err(error) => failure = error,
+            Err(error) => {
+                let cause = isopod_base::chain(&error).to_string();
+                tracing::debug!(peer = format!("{id:x}"), %address, "cannot connect: {cause}");
+                failure = error;
+            }
         }
     }
     Err(failure)
@@ -141,6 +152,8 @@ async fn speak(stream: Stream, queue: &mut Queue) -> Result<(), PeerError> {
             }
         };
         let Some(first) = first else { return Ok(()) };
+
+        // Messages that wait together share one write.
         write_frame(&mut writer, &first).await?;
         while let Some(next) = queue.try_next() {
             write_frame(&mut writer, &next).await?;

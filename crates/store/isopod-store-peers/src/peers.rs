@@ -16,7 +16,7 @@ use crate::link::Link;
 use crate::tls::PeerTls;
 use crate::{accept, snapshot};
 
-/// The way to the other members. Cheap to clone.
+/// The network of a store's member. Cheap to clone.
 #[derive(Debug, Clone)]
 pub struct Peers {
     inner: Arc<Inner>,
@@ -58,10 +58,11 @@ impl Peers {
     pub fn serve(&self, store: Store, listeners: Vec<(TcpListener, bool)>) {
         let mut links = self.inner.links();
         links.own_id = store.member_id();
-        // First of all: who listens does so while there is a store.
+        // This comes first, since listeners and links end as soon as they find no store.
         self.inner.store.send_replace(Some(store));
         self.connect(&mut links);
         drop(links);
+
         for (listener, secure) in listeners {
             self.inner.runtime.spawn(accept::run(Arc::clone(&self.inner), listener, secure));
         }
@@ -74,6 +75,7 @@ impl Peers {
         by_id.retain(|id, link| {
             membership.members.get(id).is_some_and(|member| member.peer_urls == link.urls)
         });
+
         for member in membership.members.values().filter(|member| member.id != *own_id) {
             by_id.entry(member.id).or_insert_with(|| {
                 let inner = Arc::clone(&self.inner);
@@ -101,6 +103,7 @@ impl Inner {
     /// Pends until the store is not served any more.
     pub(crate) async fn closed(&self) {
         let mut store = self.store.subscribe();
+        // The sender is a field of `self`, so the channel cannot close.
         let _ = store.wait_for(Option::is_none).await;
     }
 

@@ -1,5 +1,5 @@
-//! Whole states on their way, each on a connection of its own: messages go on meanwhile. When the
-//! connection breaks, another one goes on where it ended.
+//! Snapshot transfers. Each has a connection of its own, so that messages go on meanwhile. When the
+//! connection breaks, another one resumes where it ended.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,11 +18,11 @@ use crate::{PeerError, Refusal};
 const BLOCKS: usize = 4;
 /// Connections in a row that may bring nothing new before a state is given up.
 const ATTEMPTS: u32 = 6;
-/// Before the second of them; then twice as long each time. Together it is longer than the receiver
+/// The pause before the second attempt, which then doubles. The sum is longer than the receiver
 /// takes to notice that a connection is dead.
 const FIRST_PAUSE: Duration = Duration::from_millis(200);
 
-/// Sends a state, and says how it went.
+/// Sends a snapshot, and reports the outcome to the store.
 pub(crate) async fn send(inner: Arc<Inner>, to: u64, state: Outgoing) {
     let index = state.index();
     tracing::info!(peer = format!("{to:x}"), index, "sending a snapshot to a peer");
@@ -37,8 +37,9 @@ pub(crate) async fn send(inner: Arc<Inner>, to: u64, state: Outgoing) {
         );
     }
     let Some(store) = inner.store() else { return };
-    let told = tokio::task::spawn_blocking(move || store.snapshot_sent(to, outcome.is_ok()));
-    let _ = told.await;
+    let reported = tokio::task::spawn_blocking(move || store.snapshot_sent(to, outcome.is_ok()));
+    // The task fails only when the runtime shuts down.
+    let _ = reported.await;
 }
 
 /// Sends a state on as many connections as it needs.
@@ -48,11 +49,14 @@ async fn send_all(inner: &Inner, to: u64, state: &Outgoing) -> Result<(), PeerEr
     loop {
         let before = there;
         let Err(error) = send_rest(inner, to, state, &mut there).await else { return Ok(()) };
+
         attempts = if there > before { 1 } else { attempts + 1 };
         let is_over = matches!(error, PeerError::Refused(refusal) if refusal != Refusal::Busy);
         if is_over || attempts == ATTEMPTS || inner.store().is_none() {
             return Err(error);
         }
+        let cause = isopod_base::chain(&error).to_string();
+        tracing::debug!(peer = format!("{to:x}"), blocks = there, "resuming a snapshot: {cause}");
         tokio::time::sleep(FIRST_PAUSE * (1 << (attempts - 1))).await;
     }
 }
@@ -71,6 +75,7 @@ async fn send_rest(
     stream.flush().await?;
     answer(&mut stream).await?;
     *there = stream.read_u64_le().await?;
+
     let (sender, mut blocks) = mpsc::channel::<Bytes>(BLOCKS);
     let state = state.clone();
     let skipped = usize::try_from(*there).unwrap_or(usize::MAX);
@@ -81,6 +86,7 @@ async fn send_rest(
     while let Some(block) = blocks.recv().await {
         write_frame(&mut stream, &block).await?;
     }
+
     write_frame(&mut stream, &[]).await?;
     stream.flush().await?;
     answer(&mut stream).await
@@ -92,6 +98,7 @@ pub(crate) async fn receive(mut stream: Stream, store: &Store, from: u64) -> Res
     let Some(incoming) = store.receive_snapshot(from, id) else {
         return Ok(reply(&mut stream, Some(Refusal::Busy)).await?);
     };
+
     reply(&mut stream, None).await?;
     stream.write_u64_le(incoming.blocks()).await?;
     stream.flush().await?;
@@ -111,6 +118,7 @@ async fn receive_blocks(mut stream: Stream, incoming: Incoming) -> Result<(), Pe
         }
         Ok::<_, isopod_store::checkpoint::CheckpointError>(false)
     });
+
     loop {
         let block = read_frame(&mut stream).await?;
         let is_last = block.is_empty();
@@ -119,6 +127,7 @@ async fn receive_blocks(mut stream: Stream, incoming: Incoming) -> Result<(), Pe
         }
     }
     drop(sender);
+
     let refusal = match writing.await {
         Ok(Ok(true)) => None,
         Ok(Err(error)) => {

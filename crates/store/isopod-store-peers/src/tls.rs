@@ -43,18 +43,19 @@ struct Sides {
 }
 
 impl PeerTls {
-    /// By files.
+    /// Reads the certificate, key and CAs from files.
     pub fn by_files(files: TlsFiles) -> Result<Self, TlsError> {
         Self::by_files_with(files, TlsOptions::default())
     }
 
-    /// By files, with further settings.
+    /// Like [`Self::by_files`], with further settings.
     pub fn by_files_with(files: TlsFiles, options: TlsOptions) -> Result<Self, TlsError> {
         let TlsFiles { certificate, key, authorities, revoked, .. } = files.clone();
         let paths = [Some(certificate), Some(key), authorities, revoked].into_iter().flatten();
         let paths =
             paths.chain(options.client_certificate.clone().into_iter().flat_map(<[_; 2]>::from));
-        let told = |read: Result<(), TlsError>| match read {
+
+        let log_reload = |read: Result<(), TlsError>| match read {
             Ok(()) => tracing::info!("reloaded the peer TLS certificate"),
             Err(error) => {
                 let error = isopod_base::chain(&error).to_string();
@@ -64,15 +65,15 @@ impl PeerTls {
                 );
             }
         };
-        Ok(Self(Followed::new(paths.collect(), move || read(&files, &options), told)?))
+        Ok(Self(Followed::new(paths.collect(), move || read(&files, &options), log_reload)?))
     }
 
-    /// With a certificate that vouches for itself: members encrypt, and know nobody.
+    /// Uses a self-signed certificate: connections are encrypted, and no peer is verified.
     pub fn unverified(identity: Identity) -> Result<Self, TlsError> {
         Self::unverified_with(identity, &Policy::default())
     }
 
-    /// The same with the versions and cipher suites of a policy.
+    /// Like [`Self::unverified`], with the versions and cipher suites of a policy.
     pub fn unverified_with(identity: Identity, policy: &Policy) -> Result<Self, TlsError> {
         Ok(Self(Followed::fixed(Sides {
             server: Some(Arc::new(isopod_tls::server_with(identity, None, policy)?)),
@@ -80,7 +81,7 @@ impl PeerTls {
         })))
     }
 
-    /// Without a certificate: others can be reached by TLS, if the system trusts them.
+    /// Uses no certificate. Peers can be reached by TLS if the system trusts them.
     pub fn without_certificate() -> Result<Self, TlsError> {
         let client = Arc::new(isopod_tls::client(isopod_tls::system_roots(), None)?);
         Ok(Self(Followed::fixed(Sides { server: None, client })))
@@ -105,11 +106,13 @@ fn read(files: &TlsFiles, options: &TlsOptions) -> Result<Sides, TlsError> {
         }
         None => isopod_tls::system_roots(),
     };
+
     let revoked = files.revoked.as_deref().map(isopod_tls::read_revocations).transpose()?;
     let clients = files
         .required
         .then(|| ClientAuthorities { roots: roots.clone(), revoked: revoked.unwrap_or_default() });
     let server = Some(Arc::new(isopod_tls::server_with(identity()?, clients, &options.policy)?));
+
     let own = match &options.client_certificate {
         Some((certificate, key)) => isopod_tls::read_identity(certificate, key)?,
         None => identity()?,

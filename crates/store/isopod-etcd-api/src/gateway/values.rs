@@ -50,6 +50,7 @@ fn next(waiting: &mut BytesMut) -> Result<Option<Value>, Status> {
     };
     let length = documents.byte_offset();
     let value = found.map_err(|error| Status::new(Code::InvalidArgument, error.to_string()))?;
+    // Drops the bytes that were parsed.
     let _ = waiting.split_to(length);
     Ok(Some(value))
 }

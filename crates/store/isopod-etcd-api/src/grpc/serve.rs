@@ -44,6 +44,14 @@ async fn answer(
     let observed = metrics.call_started(method);
     let answer = work.await;
     observed.finished(answer.as_ref().err());
+    if let Err(status) = &answer {
+        tracing::debug!(
+            method = method.grpc_path,
+            code = status.code.name(),
+            "a call has failed: {}",
+            status.message
+        );
+    }
     answer
 }
 
@@ -58,12 +66,14 @@ fn begin(
     let Some(method) = method::by_grpc_path(head.uri.path()) else {
         return Err(unknown(head.uri.path()));
     };
-    if let Some(encoding) = head.headers.get("grpc-encoding").filter(|it| *it != "identity") {
+    if let Some(encoding) = head.headers.get("grpc-encoding").filter(|value| *value != "identity") {
         let encoding = encoding.to_str().unwrap_or_default();
         let text = format!("grpc: Decompressor is not installed for grpc-encoding {encoding:?}");
         return Err(Status::new(Code::Unimplemented, text));
     }
+
     method.admit(&api)?;
+
     let requests = Requests::framed(body, api.limits.message_bytes());
     let call = Call::new(api, peer, &head.headers);
     let work: Work<ResponseBody> = match method.handler {

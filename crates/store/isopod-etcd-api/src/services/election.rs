@@ -112,6 +112,7 @@ pub(crate) async fn observe(call: Call, request: LeaderRequest) -> Result<Replie
         tokio::select! {
             status = tell(&call, &request.name, &replies) => {
                 if let Err(status) = status {
+                    // The client may have gone.
                     replies.send(Err(status)).await.ok();
                 }
             }
@@ -129,11 +130,11 @@ async fn tell(
     let mut watcher = call.api.store.watcher(WINDOW);
     let prefix = Bytes::from([name, b"/"].concat());
     watcher.create(&WatchRequest::new(KeyRange::prefix(prefix)));
-    let mut told = None;
+    let mut reported = None;
     loop {
         let (leader, revision) = first(call, name).map_err(uncoded)?;
-        if let Some(leader) = leader.filter(|leader| told != Some(leader.mod_revision)) {
-            told = Some(leader.mod_revision);
+        if let Some(leader) = leader.filter(|leader| reported != Some(leader.mod_revision)) {
+            reported = Some(leader.mod_revision);
             let frame = encode(&answer(call, leader, revision));
             if replies.send(Ok(frame)).await.is_err() {
                 return Ok(());

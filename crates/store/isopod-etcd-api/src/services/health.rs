@@ -26,10 +26,10 @@ pub(crate) async fn check(
 pub(crate) async fn watch(call: Call, request: HealthCheckRequest) -> Result<Replies, Status> {
     let (replies, answers) = mpsc::channel(1);
     tokio::spawn(async move {
-        let mut told = None;
+        let mut reported = None;
         loop {
             let status = status(&call, &request.service);
-            if told.replace(status) != Some(status) {
+            if reported.replace(status) != Some(status) {
                 let answer = HealthCheckResponse { status: status.into() };
                 if replies.send(Ok(encode(&answer))).await.is_err() {
                     return;

@@ -15,7 +15,7 @@ use crate::error::{INTERNAL_MISMATCH, NOT_SUPPORTED_FOR_LEARNER};
 use crate::grpc::{Code, Status, encode};
 use crate::method::Call;
 
-/// Until it is looked again whether a compaction's space has come back, and how long at most.
+/// The interval of checks whether a physical compaction has freed its space, and their limit.
 const CLEANING_PAUSE: Duration = Duration::from_millis(5);
 const CLEANING_LIMIT: Duration = Duration::from_secs(60);
 
@@ -42,6 +42,7 @@ pub(super) async fn read_range(
         }
         call.linearize().await?;
     }
+
     let is_brief = request.range.is_single() || (1..=BRIEF_KEYS).contains(&request.limit);
     let read = move || {
         let response = call.read(|state, actor| {
@@ -50,6 +51,7 @@ pub(super) async fn read_range(
         })?;
         Ok(encode(&convert::range_response(call.header(response.revision), response)))
     };
+
     if is_brief {
         return read();
     }
@@ -83,6 +85,7 @@ pub(crate) async fn delete_range(
 pub(crate) async fn txn(call: Call, request: TxnRequest) -> Result<TxnResponse, Status> {
     let request = convert::txn_request(request)?;
     request.validate(call.api.limits.max_txn_ops)?;
+
     let response = if only_reads(&request) {
         call.linearize().await?;
         call.read(|state, actor| {
@@ -116,13 +119,14 @@ pub(crate) async fn compact(
 ) -> Result<CompactionResponse, Status> {
     call.require_admin()?;
     let done = call.propose(Request::Compact(request.revision)).await?;
+
     if request.physical {
         let cleaned = async {
             while !call.api.store.with_state(State::is_cleaned) {
                 tokio::time::sleep(CLEANING_PAUSE).await;
             }
         };
-        // Whoever reads an old revision meanwhile holds it up.
+        // A reader of an old revision holds it up. The compaction is in force either way.
         tokio::time::timeout(CLEANING_LIMIT, cleaned).await.ok();
     }
     Ok(CompactionResponse { header: Some(call.header(done.revision)) })

@@ -26,6 +26,7 @@ pub(crate) async fn grant(
         id => id,
     };
     let ttl = request.ttl.max(call.api.limits.min_lease_ttl);
+
     let done = call.propose(Request::LeaseGrant(LeaseGrant { id, ttl })).await?;
     let Response::LeaseGrant(lease) = done.response else { return Err(INTERNAL_MISMATCH) };
     Ok(LeaseGrantResponse {
@@ -54,8 +55,9 @@ pub(crate) async fn keep_alive(call: Call, mut requests: Requests) -> Result<Rep
                 Ok(Some(request)) => keep_once(&call, request).await,
                 Err(status) => Err(status),
             };
+
             let failed = answer.is_err();
-            let sent = replies.send(answer.map(|it| encode(&it))).await;
+            let sent = replies.send(answer.map(|response| encode(&response))).await;
             if failed || sent.is_err() {
                 return;
             }
@@ -67,6 +69,7 @@ pub(crate) async fn keep_alive(call: Call, mut requests: Requests) -> Result<Rep
 async fn keep_once(call: &Call, request: Bytes) -> Result<LeaseKeepAliveResponse, Status> {
     let request: LeaseKeepAliveRequest = decode(request)?;
     call.read(|state, actor| state.check_renewal(actor, request.id))?;
+
     // Taken before the renewal, so that it is not newer than what the renewal saw.
     let header = call.header_now();
     let ttl = match call.api.store.lease_keep_alive(request.id).await {
@@ -82,6 +85,8 @@ pub(crate) async fn time_to_live(
     request: LeaseTimeToLiveRequest,
 ) -> Result<LeaseTimeToLiveResponse, Status> {
     call.require_user()?;
+
+    // As in etcd, a lease that is gone has a TTL of -1, and is no error.
     let mut response = LeaseTimeToLiveResponse { id: request.id, ttl: -1, ..Default::default() };
     match call.api.store.lease_time_to_live(request.id).await {
         Ok(times) => {
@@ -91,6 +96,7 @@ pub(crate) async fn time_to_live(
         Err(StoreError::State(isopod_mvcc::Error::LeaseNotFound(_))) => {}
         Err(error) => return Err(error.into()),
     }
+
     if request.keys {
         response.keys = call.read(|state, actor| {
             state.check_lease_keys(actor, request.id)?;

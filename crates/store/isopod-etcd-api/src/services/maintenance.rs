@@ -33,6 +33,8 @@ pub(crate) async fn status(call: Call, _: StatusRequest) -> Result<StatusRespons
         let (size, in_use) = state.size_bytes();
         (size as u64, in_use as u64, state.applied().0, state.alarms().collect::<Vec<_>>())
     });
+
+    // The conditions that `etcdctl endpoint status` shows in its column ERRORS.
     let mut errors: Vec<String> = alarms
         .iter()
         .map(|alarm| format!("memberID:{} alarm:{} ", alarm.member, kind(alarm.kind).as_str_name()))
@@ -47,12 +49,13 @@ pub(crate) async fn status(call: Call, _: StatusRequest) -> Result<StatusRespons
     if status.disk_full {
         errors.push(format!("etcdserver: {}", StoreError::DiskFull));
     }
+
     Ok(StatusResponse {
         header: Some(call.header_now()),
         version: SERVER_VERSION.to_owned(),
         db_size: reported_size(size).cast_signed(),
         leader: status.leader,
-        // The counters lag behind the state by a moment: not for whom a write was acknowledged.
+        // The counters lag behind the state by a moment, but must include each acknowledged write.
         raft_index: status.committed.max(applied),
         raft_term: status.term,
         raft_applied_index: applied,
@@ -71,6 +74,7 @@ pub(crate) async fn alarm(call: Call, request: AlarmRequest) -> Result<AlarmResp
     } else {
         call.require_admin()?;
     }
+
     let wanted = match request.alarm() {
         AlarmType::None => None,
         AlarmType::Nospace => Some(AlarmKind::NoSpace),
@@ -87,11 +91,13 @@ pub(crate) async fn alarm(call: Call, request: AlarmRequest) -> Result<AlarmResp
         _ => {
             call.linearize().await?;
             let alarms = call.read(|state, _| Ok(state.alarms().collect::<Vec<_>>()))?;
-            let alarms = alarms.into_iter().filter(|it| wanted.is_none_or(|kind| kind == it.kind));
+            let alarms =
+                alarms.into_iter().filter(|alarm| wanted.is_none_or(|kind| kind == alarm.kind));
             let alarms = alarms.map(alarm_message).collect();
             return Ok(AlarmResponse { header: Some(call.header_now()), alarms });
         }
     };
+
     let done = call.propose(Request::Alarm(change)).await?;
     let Response::Alarm(alarms) = done.response else { return Err(INTERNAL_MISMATCH) };
     let alarms = alarms.into_iter().map(alarm_message).collect();
@@ -135,7 +141,7 @@ pub(crate) async fn hash_kv(call: Call, request: HashKvRequest) -> Result<HashKv
     })
 }
 
-/// Works the hash out in parts, between which others get their turn.
+/// Computes the hash in parts, between which other tasks run.
 async fn history_hash(call: &Call, revision: Revision) -> Result<Hash, Status> {
     let mut scan = call.read(|state, _| state.hash_scan(revision))?;
     loop {
@@ -169,6 +175,7 @@ pub(crate) async fn downgrade(
     if request.action() == DowngradeAction::Cancel {
         return Err(NO_INFLIGHT_DOWNGRADE);
     }
+
     let parts: Vec<_> = request.version.split('.').map(str::parse::<u64>).collect();
     match parts.len() {
         2 | 3 if parts.iter().all(Result::is_ok) => Err(INVALID_DOWNGRADE_TARGET),

@@ -1,5 +1,5 @@
-//! Waiting in line: locks and elections are keys under a prefix, and whose key is the oldest has
-//! what everyone wants.
+//! The queue behind locks and elections. Each waiter has a key under a prefix, and the one whose
+//! key is the oldest holds the lock or leads.
 
 use bytes::Bytes;
 use isopod_mvcc::{
@@ -23,7 +23,7 @@ pub(super) fn uncoded(status: Status) -> Status {
     Status { code: Code::Unknown, ..status }
 }
 
-/// A key in line. Dropped before its turn came, it leaves the line: its client went away.
+/// A waiter's key. If it is dropped before its turn, as when its client leaves, the key is deleted.
 pub(super) struct Place {
     call: Call,
     prefix: Bytes,
@@ -48,6 +48,8 @@ impl Place {
             0 => grant(call).await?,
             lease => lease,
         };
+
+        // One transaction creates the key, or reads the one that an earlier call has created.
         let prefix = Bytes::from([name, b"/"].concat());
         let key = Bytes::from([&prefix[..], format!("{lease:x}").as_bytes()].concat());
         let put = PutRequest { key: key.clone(), value, lease, ..Default::default() };
@@ -59,6 +61,7 @@ impl Place {
         let Response::Txn(response) = call.propose(Request::Txn(txn)).await?.response else {
             return Err(INTERNAL_MISMATCH);
         };
+
         let revision = match response.responses.first() {
             Some(OperationResponse::Range(range)) => {
                 range.kvs.first().map_or(response.revision, |kv| kv.create_revision)
@@ -76,12 +79,15 @@ impl Place {
         newest_before.sort_order = SortOrder::Descending;
         newest_before.sort_target = SortTarget::CreateRevision;
         newest_before.limit = 1;
+
+        // Each waiter watches only its predecessor, so a release wakes one of them.
         loop {
             self.call.linearize().await?;
             let before = read(&self.call, &newest_before)?;
             let Some(other) = before.kvs.into_iter().next() else { break };
             deletion(&self.call, other.key, before.revision + 1).await?;
         }
+
         // The lease may have run out while the key waited.
         let own = read(&self.call, &RangeRequest::new(KeyRange::single(self.key.clone())))?;
         match own.kvs.is_empty() {
@@ -104,7 +110,14 @@ impl Drop for Place {
         }
         let call = self.call.clone();
         let key = self.key.clone();
-        tokio::spawn(async move { delete(&call, key).await });
+        tokio::spawn(async move {
+            if let Err(status) = delete(&call, key).await {
+                tracing::warn!(
+                    "a waiter that has left blocks its lock until its lease ends: {}",
+                    status.message
+                );
+            }
+        });
     }
 }
 

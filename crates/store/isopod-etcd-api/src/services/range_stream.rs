@@ -93,6 +93,7 @@ impl Pieces {
                 return;
             }
         }
+        // The client may have gone.
         replies.send(Ok(frame(self.tail))).await.ok();
     }
 }

@@ -27,6 +27,7 @@ pub(crate) async fn watch(call: Call, requests: Requests) -> Result<Replies, Sta
         tokio::select! {
             status = work => {
                 if let Err(status) = status {
+                    // The client may have gone.
                     replies.send(Err(status)).await.ok();
                 }
             }

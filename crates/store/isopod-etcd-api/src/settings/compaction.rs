@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::duration;
 
-/// By what the age of a revision is told.
+/// The measure of a revision's age.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Mode {
     /// By time.

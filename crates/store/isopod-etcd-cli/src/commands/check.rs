@@ -122,7 +122,7 @@ async fn write_at(load: &Load, clients: Vec<Client>, prefix: &str) -> Results {
     all
 }
 
-/// Somebody who waits a minute wants to see that it passes.
+/// Shows the elapsed time on a terminal. A failure to write it does not affect the check.
 async fn tell_time(began: Instant) {
     let mut out = std::io::stderr();
     while out.is_terminal() && began.elapsed() < DURATION {

@@ -112,7 +112,7 @@ fn show_health(context: &Context, found: &[Health]) -> Result<(), Failure> {
     )
 }
 
-/// Asks every endpoint; one that fails is told of, and the others are shown nevertheless.
+/// Asks every endpoint; one that fails is reported, and the others are shown nevertheless.
 async fn ask_all<T>(
     context: &Context,
     what: &str,

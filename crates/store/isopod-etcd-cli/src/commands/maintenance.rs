@@ -89,6 +89,7 @@ async fn save(client: &isopod_etcd_client::Client, path: &Path) -> Result<(), Fa
     };
     let outcome: Result<(), Failure> = written.await;
     if outcome.is_err() {
+        // The first error is the one to report.
         std::fs::remove_file(&partial).ok();
     }
     outcome

@@ -19,7 +19,7 @@ const PAUSE: Duration = Duration::from_millis(200);
 pub(super) struct Session {
     pub(super) lease: i64,
     client: Client,
-    keeper: JoinHandle<()>,
+    keep_alive: JoinHandle<()>,
 }
 
 impl Session {
@@ -27,19 +27,19 @@ impl Session {
         let request = LeaseGrantRequest { ttl, id: 0 };
         let granted = context.call(|| client.lease_grant(request)).await?;
         let ttl = Duration::from_secs(granted.ttl.unsigned_abs());
-        let keeper = tokio::spawn(keep(client.clone(), granted.id, ttl));
-        Ok(Self { lease: granted.id, client: client.clone(), keeper })
+        let keep_alive = tokio::spawn(keep(client.clone(), granted.id, ttl));
+        Ok(Self { lease: granted.id, client: client.clone(), keep_alive })
     }
 
     /// Returns when the lease is gone.
     pub(super) async fn lost(&mut self) {
         // The task is not cancelled while this can be called.
-        let _ = (&mut self.keeper).await;
+        let _ = (&mut self.keep_alive).await;
     }
 
     /// Gives back the lease, and with it everything that was held.
     pub(super) async fn end(self) {
-        self.keeper.abort();
+        self.keep_alive.abort();
         // A lease that cannot be given back now ends by itself.
         let revoked = self.client.lease_revoke(LeaseRevokeRequest { id: self.lease });
         let _ = tokio::time::timeout(Duration::from_secs(1), revoked).await;

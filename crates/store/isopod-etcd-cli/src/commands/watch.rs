@@ -24,12 +24,12 @@ pub(super) use events::Events;
 const WRONG_NUMBER: &str = "bad number of arguments";
 
 /// A watch's keys and options, and the command to run for its events.
-struct Wanted {
+struct WatchOptions {
     request: WatchCreateRequest,
     command: Vec<String>,
 }
 
-impl Wanted {
+impl WatchOptions {
     /// Reads `KEY [END] [-- COMMAND...]`; the key may come from a variable instead.
     fn parse(
         flags: &Flags,
@@ -82,7 +82,7 @@ pub(crate) async fn watch(context: &Context) -> Result<(), Failure> {
     if context.flags.is_on("interactive") {
         return interactive(context).await;
     }
-    let wanted = Wanted::parse(&context.flags, &context.arguments, context.separator);
+    let wanted = WatchOptions::parse(&context.flags, &context.arguments, context.separator);
     let wanted = wanted.map_err(Failure::arguments)?;
     let client = context.client().await?;
     let (_nobody, progress) = watch::channel(());
@@ -113,6 +113,7 @@ async fn interactive(context: &Context) -> Result<(), Failure> {
                     let failed = failed.clone();
                     tokio::spawn(async move {
                         if let Err(failure) = following.await {
+                            // The command may have ended with another watch's failure.
                             failed.send(failure).await.ok();
                         }
                     });
@@ -127,17 +128,17 @@ async fn interactive(context: &Context) -> Result<(), Failure> {
     }
 }
 
-fn parse_line(words: &[String]) -> Result<Wanted, String> {
+fn parse_line(words: &[String]) -> Result<WatchOptions, String> {
     let command = tree::KV.commands.iter().find(|command| command.path == "watch");
     let mut flags = Flags::new(command.expect("this is one").flags());
     let parsed = flags.parse(words)?;
-    Wanted::parse(&flags, &parsed.arguments, parsed.separator)
+    WatchOptions::parse(&flags, &parsed.arguments, parsed.separator)
 }
 
 /// Shows what happens until the server ends the watch.
 async fn follow(
     client: Client,
-    wanted: Wanted,
+    wanted: WatchOptions,
     output: Output,
     mut progress: watch::Receiver<()>,
 ) -> Result<(), Failure> {

@@ -24,18 +24,18 @@ const LEADER_INTERVAL: Duration = Duration::from_millis(500);
 /// Events that are put together into responses; what comes after goes into others.
 const MERGED_BYTES: usize = 256 << 10;
 
-/// Where many streams are open, a busy one sends what came within this time together. A write and
-/// the client's waking up cost more than all else about an event. One that was quiet does not wait.
+/// With many open streams, a busy one sends the events of this period together, since a write and
+/// the client's wake-up cost more than all else about an event. A quiet stream does not wait.
 const GATHER: Duration = Duration::from_millis(10);
-/// So many streams are many: below that, the processor has time for each event.
+/// The number of streams from which [`GATHER`] applies.
 const MANY: u64 = 16;
 
 /// A watch, as its client sees it.
 struct Watch {
     store_id: WatchId,
     progress_notify: bool,
-    /// Whether events came since progress was last told.
-    told: bool,
+    /// Whether events were sent since the last progress interval.
+    has_sent_events: bool,
     fragment: bool,
 }
 
@@ -58,8 +58,10 @@ impl Stream {
         // Not all streams at the same moment.
         let jitter = u64::from_le_bytes(isopod_base::id::random_bytes()) % 100;
         let every = every + every * u32::try_from(jitter).unwrap_or_default() / 1000;
+
         let mut progress = tokio::time::interval_at(Instant::now() + every, every);
         progress.set_missed_tick_behavior(MissedTickBehavior::Delay);
+
         call.api.metrics.watch_streams.add(1);
         Self {
             call,
@@ -84,6 +86,7 @@ impl Stream {
             let _ = trust.wait_for(|trust| *trust != Trust::Sound).await;
         };
         tokio::pin!(untrusted);
+
         loop {
             tokio::select! {
                 request = requests.next(), if asks => match request? {
@@ -91,7 +94,7 @@ impl Stream {
                     None => asks = false,
                 },
                 item = wake::together(self.watcher.next()) => self.deliver(item).await?,
-                _ = self.progress.tick() => self.tell_progress(),
+                _ = self.progress.tick() => self.request_progress(),
                 // The client goes on with another member.
                 () = &mut untrusted => return Err(StoreError::Untrusted.into()),
                 _ = leader.tick(), if self.call.requires_leader => {
@@ -123,6 +126,7 @@ impl Stream {
             cancel_reason: reason,
             ..Default::default()
         };
+
         if create.start_revision < 0 {
             let compacted = Status::from(mvcc::Error::Compacted { compact_revision: 0 });
             return self.control(refused(compacted.message.into_owned())).await;
@@ -138,6 +142,7 @@ impl Stream {
         if is_empty(&request.range) {
             return self.control(refused("mvcc: watcher range is empty".to_owned())).await;
         }
+
         let id = match create.watch_id {
             0 => self.free_id(),
             id if self.watches.contains_key(&id) => {
@@ -146,16 +151,18 @@ impl Stream {
             }
             id => id,
         };
+
         let created = self.watcher.create(&request);
         let watch = Watch {
             store_id: created.id,
             progress_notify: create.progress_notify,
-            told: false,
+            has_sent_events: false,
             fragment: create.fragment,
         };
         self.watches.insert(id, watch);
         self.by_store_id.insert(created.id, id);
         self.call.api.metrics.watchers.add(1);
+
         let header = Some(self.call.header(created.revision));
         let response = WatchResponse { header, watch_id: id, created: true, ..Default::default() };
         self.send(encode(&response)).await
@@ -202,6 +209,7 @@ impl Stream {
         if self.sent.elapsed() < GATHER && self.call.api.metrics.watch_streams.get() >= MANY {
             tokio::time::sleep_until(self.sent + GATHER).await;
         }
+
         let mut item = Some(item);
         let mut waiting = Waiting::default();
         let mut yielded = false;
@@ -218,6 +226,7 @@ impl Stream {
                     self.announce(other).await?;
                 }
             }
+
             if waiting.bytes >= MERGED_BYTES {
                 break;
             }
@@ -231,6 +240,7 @@ impl Stream {
                 other => other,
             };
         }
+
         self.flush(&mut waiting).await?;
         self.sent = Instant::now();
         Ok(())
@@ -239,7 +249,7 @@ impl Stream {
     async fn flush(&mut self, waiting: &mut Waiting) -> Result<(), Status> {
         for (id, changes) in std::mem::take(waiting).by_watch {
             let Some(watch) = self.watches.get_mut(&id) else { continue };
-            watch.told = true;
+            watch.has_sent_events = true;
             let limit = match watch.fragment {
                 true => self.call.api.limits.message_bytes(),
                 false => usize::MAX,
@@ -271,6 +281,7 @@ impl Stream {
             }
             WatchItem::Events { .. } => return Ok(()),
         };
+
         response.watch_id = match store_id.map(|id| self.by_store_id.get(&id)) {
             None => NO_WATCH,
             Some(Some(id)) => *id,
@@ -283,10 +294,10 @@ impl Stream {
         self.send(encode(&response)).await
     }
 
-    /// Watches that heard nothing for a while hear how far they have come.
-    fn tell_progress(&mut self) {
+    /// Requests a progress notification for each watch that wants them and has been quiet.
+    fn request_progress(&mut self) {
         for watch in self.watches.values_mut().filter(|watch| watch.progress_notify) {
-            if !std::mem::take(&mut watch.told) {
+            if !std::mem::take(&mut watch.has_sent_events) {
                 self.watcher.request_progress(Some(watch.store_id));
             }
         }

@@ -84,6 +84,7 @@ impl Events {
     pub(in crate::commands) async fn ask_progress(&mut self) {
         if let Some(open) = &mut self.open {
             let request = RequestUnion::ProgressRequest(WatchProgressRequest {});
+            // Reading the stream reports that it has broken.
             open.requests.send(WatchRequest { request_union: Some(request) }).await.ok();
         }
     }
