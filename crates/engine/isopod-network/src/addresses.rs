@@ -1,6 +1,6 @@
 //! Giving out the addresses of a subnet.
 //!
-//! What is durable is with whoever has an address; this is made anew from that when an engine
+//! What is durable is with whoever has an address; this is rebuilt from that when an engine
 //! starts, so that an address cannot be lost to a crash.
 
 use crate::error::{Error, Result};

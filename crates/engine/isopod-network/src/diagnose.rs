@@ -183,7 +183,7 @@ fn dns(servers: &[IpAddr]) -> Finding {
 fn address_pools() -> Finding {
     let (check, pools) = ("address pools", pools::default_pools());
     let advice = "set \"default-address-pools\" in daemon.json to a range that your network and VPN do not use";
-    let routes = crate::Fabric::host_routes().unwrap_or_default();
+    let routes = crate::HostNetwork::host_routes().unwrap_or_default();
     match pools::choose_on_host(&pools, false, &[]) {
         Ok(subnet) => {
             match routes.iter().find(|route| route.prefix() >= 8 && route.overlaps(&subnet)) {

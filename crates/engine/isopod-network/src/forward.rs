@@ -116,6 +116,7 @@ pub fn main(args: Vec<OsString>) -> i32 {
     match run(Path::new(namespace), protocol == "udp", target) {
         Ok(()) => 0,
         Err(error) => {
+            // A closed standard error leaves nowhere to report that, here or below.
             let _ = writeln!(io::stderr(), "isopod port-forwarder: {error}");
             1
         }
@@ -191,6 +192,7 @@ async fn forward_connections(
         tokio::spawn(async move {
             // Who cannot be served is hung up on, as the container itself would.
             if let Ok(mut server) = TcpStream::connect(targets.as_slice()).await {
+                // Without these it is only slower, and a failed copy closes both sides.
                 let _ = client.set_nodelay(true);
                 let _ = server.set_nodelay(true);
                 let _ = tokio::io::copy_bidirectional_with_sizes(
@@ -215,7 +217,7 @@ async fn forward_datagrams(socket: UdpSocket, target: SocketAddr) -> io::Result<
         // An idle port holds no buffer: a published range may have thousands.
         socket.readable().await?;
         let mut datagram = Vec::with_capacity(BUFFER);
-        // The answer "unreachable" to what was sent before is told here, and concerns nobody.
+        // The answer "unreachable" to what was sent before is reported here, and concerns nobody.
         let Ok((_, sender)) = socket.try_recv_buf_from(&mut datagram) else { continue };
         let known = lock(&senders).get(&sender).cloned();
         let server = match known {
@@ -238,6 +240,7 @@ async fn forward_datagrams(socket: UdpSocket, target: SocketAddr) -> io::Result<
                 server
             }
         };
+        // UDP may lose datagrams.
         let _ = server.send(&datagram).await;
     }
 }
@@ -252,6 +255,7 @@ async fn return_answers(
     let mut answer = vec![0; BUFFER];
     while let Ok(Ok(length)) = tokio::time::timeout(SILENCE, server.recv(&mut answer)).await {
         let Some(socket) = socket.upgrade() else { break };
+        // UDP may lose datagrams.
         let _ = socket.send_to(&answer[..length], sender).await;
     }
     lock(&senders).remove(&sender);

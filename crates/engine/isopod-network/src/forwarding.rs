@@ -67,7 +67,7 @@ impl Forwarding {
             return Ok(Guard::All);
         }
         if is_on(&GLOBAL) {
-            let _ = std::fs::remove_file(&self.marker);
+            self.remove_marker();
             return Ok(Guard::Off);
         }
         let except = match recorded {
@@ -96,8 +96,16 @@ impl Forwarding {
         if !is_on(&GLOBAL) {
             set_interfaces("0", except)?;
         }
-        let _ = std::fs::remove_file(&self.marker);
+        self.remove_marker();
         Ok(())
+    }
+
+    fn remove_marker(&self) {
+        if let Err(error) = std::fs::remove_file(&self.marker)
+            && error.kind() != std::io::ErrorKind::NotFound
+        {
+            tracing::warn!(path = %self.marker.display(), %error, "cannot remove the forwarding marker");
+        }
     }
 
     fn record(&self, interfaces: &[String]) -> Result<()> {

@@ -36,9 +36,11 @@ pub(crate) fn start(file: &Path, command: &mut Command) -> Result<()> {
 /// Asks the process to end in its own time, and frees its file for another.
 pub(crate) fn release(file: &Path) {
     if let Some(pid) = running_pid(file) {
+        // It may have ended meanwhile.
         let _ = kill_process(pid, Signal::TERM);
         std::thread::spawn(move || waitid(WaitId::Pid(pid), WaitIdOptions::EXITED));
     }
+    // There is no file if no process was ever started, here or in `end`.
     let _ = std::fs::remove_file(file);
 }
 
@@ -50,10 +52,12 @@ fn running_pid(file: &Path) -> Option<Pid> {
 /// Ends the process and waits until it is gone.
 pub(crate) fn end(file: &Path) {
     if let Some(pid) = running_pid(file) {
+        // It may have ended meanwhile.
         let _ = kill_process(pid, Signal::KILL);
         // One that an earlier engine started is not ours to reap.
         let _ = waitid(WaitId::Pid(pid), WaitIdOptions::EXITED);
         if let Ok(file) = File::open(file) {
+            // This only waits until its lock is gone.
             let _ = flock(&file, FlockOperation::LockShared);
         }
     }

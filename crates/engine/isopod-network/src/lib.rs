@@ -2,7 +2,7 @@
 //!
 //! Links and rules are configured over netlink. Programs are run only to cooperate with firewalld
 //! and iptables-legacy, and in rootless mode. Nothing durable is kept here: the caller stores
-//! networks and addresses, and passes them to [`Fabric::reconcile`] when it starts.
+//! networks and addresses, and passes them to [`HostNetwork::reconcile`] when it starts.
 //!
 //! ```no_run
 //! # fn example() -> isopod_network::Result<()> {
@@ -20,18 +20,17 @@ use isopod_netfilter as nft;
 use isopod_netlink as netlink;
 
 mod addresses;
-mod announce;
 mod conntrack;
 mod diagnose;
 pub mod dns;
 mod error;
-mod fabric;
 mod firewall;
 mod forward;
 mod forwarding;
 mod held;
 mod home;
 mod host_firewall;
+mod host_network;
 mod links;
 mod mac;
 mod namespace;
@@ -50,11 +49,11 @@ mod watch;
 pub use addresses::Addresses;
 pub use diagnose::{Finding, Severity, diagnose};
 pub use error::{Error, Result};
-pub use fabric::{Attachment, Bridge, Fabric, MacvlanMode};
 pub use firewall::{GatewayMode, Zone};
 pub use forward::main as forwarder_main;
 pub use forwarding::forwards_ipv4;
 pub use host_firewall::FirewallMode;
+pub use host_network::{Attachment, Bridge, HostNetwork, MacvlanMode};
 pub use isopod_netfilter::{Subnet, SubnetError};
 pub use mac::{Mac, MacError};
 pub use namespace::{Namespace, Pool};
@@ -63,3 +62,6 @@ pub use ports::{ContainerPort, Ports, Protocol, Publication, PublishRequest};
 #[doc(hidden)]
 pub use translation::{TranslatedNetwork, Translation};
 pub use watch::Watch;
+
+/// The released name of [`HostNetwork`].
+pub type Fabric = HostNetwork;

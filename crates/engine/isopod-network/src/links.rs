@@ -171,10 +171,12 @@ impl Links {
                 });
             });
         });
-        put_no_automatic_addresses(&mut requests, |w| {
-            w.raw(&link_header(0, 0));
-            w.put_text(IFLA_IFNAME, pair.name);
-        });
+        if pair.mtu >= IPV6_MIN_MTU {
+            put_no_automatic_addresses(&mut requests, |w| {
+                w.raw(&link_header(0, 0));
+                w.put_text(IFLA_IFNAME, pair.name);
+            });
+        }
         requests.message(NEW_LINK, netlink::ACK, |w| {
             w.raw(&link_header(0, IFF_UP));
             w.put_text(IFLA_IFNAME, pair.name);
@@ -295,10 +297,19 @@ impl Links {
         addresses: &[Subnet],
         gateways: &[IpAddr],
     ) -> Result<()> {
-        let mut requests = Writer::default();
-        if !addresses.iter().any(Subnet::is_v6) {
-            put_no_automatic_addresses(&mut requests, |w| w.raw(&link_header(index, 0)));
+        if !addresses.iter().any(Subnet::is_v6) && has_ipv6() {
+            let mut request = Writer::default();
+            put_no_automatic_addresses(&mut request, |w| w.raw(&link_header(index, 0)));
+            match self
+                .execute(format!("turn off automatic addresses of interface {index}"), &request)
+            {
+                // Its MTU is below `IPV6_MIN_MTU`.
+                Err(error) if error.errno() == Some(libc::EAFNOSUPPORT) => {}
+                done => done?,
+            }
         }
+
+        let mut requests = Writer::default();
         for address in addresses {
             put_address(&mut requests, index, *address);
         }
@@ -437,10 +448,17 @@ fn link_header(index: u32, flags: u32) -> [u8; LINK_HEADER] {
     header
 }
 
+/// The kernel gives an interface with a smaller MTU no IPv6 at all, and refuses its settings.
+const IPV6_MIN_MTU: u32 = 1280;
+
+fn has_ipv6() -> bool {
+    std::path::Path::new("/proc/sys/net/ipv6").exists()
+}
+
 /// No link-local address, and none of the traffic that comes with it. The kernel takes that for an
 /// interface that exists already only, and it has to be said before that is up.
 fn put_no_automatic_addresses(requests: &mut Writer, target: impl FnOnce(&mut Writer)) {
-    if !std::path::Path::new("/proc/sys/net/ipv6").exists() {
+    if !has_ipv6() {
         return;
     }
     requests.message(NEW_LINK, netlink::ACK, |w| {

@@ -1,8 +1,8 @@
 //! Options of the drivers, under the names that docker gives them.
 
 use crate::error::{Error, Result};
-use crate::fabric::MacvlanMode;
 use crate::firewall::GatewayMode;
+use crate::host_network::MacvlanMode;
 use crate::links::NAME_LIMIT;
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};

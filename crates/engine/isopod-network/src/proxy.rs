@@ -35,6 +35,7 @@ struct Listener {
 impl Drop for Listener {
     fn drop(&mut self) {
         self.task.abort();
+        // This returns an error once the task has dropped its sender, which is the signal.
         let _ = self.ended.recv();
     }
 }

@@ -28,7 +28,7 @@ const ROUTED_KINDS: [&str; 3] = ["bridge", "tun", "wireguard"];
 /// The engine whose changes are looked for.
 #[derive(Debug, Clone, Default)]
 pub struct Owner {
-    /// The name in the aliases of its bridges, and its table, as given to [`crate::Fabric::new`].
+    /// The name in the aliases of its bridges, and its table, as given to [`crate::HostNetwork::new`].
     pub engine: Option<(String, String)>,
     /// The cluster's pod CIDRs, if this engine has the node of the network namespace.
     pub node: Option<Vec<Subnet>>,

@@ -22,7 +22,7 @@ const POLL_INTERVAL: Timespec = Timespec { tv_sec: 2, tv_nsec: 0 };
 /// Collects a burst of changes, such as a firewall's reload, into few updates.
 const SETTLE: Duration = Duration::from_millis(10);
 
-/// A subscription to the changes that call for [`crate::Fabric::repair`].
+/// A subscription to the changes that call for [`crate::HostNetwork::repair`].
 #[derive(Debug)]
 pub struct Watch {
     nftables: Socket,

@@ -3,7 +3,6 @@
 //! Everything is compared with what there is before it is made, so that a call that was cut off
 //! by a crash can be made again, and what somebody else removed comes back.
 
-use crate::announce::Announcer;
 use crate::conntrack::{self, Change};
 use crate::error::{Error, Result};
 use crate::firewall::{Firewall, Zone};
@@ -17,6 +16,7 @@ use crate::nft::Subnet;
 use crate::ports::{Ports, Publication};
 use crate::proxy::Proxy;
 use crate::sysctl;
+use isopod_announce::Announcer;
 use isopod_base::lock;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -73,7 +73,7 @@ pub struct Attachment {
 
 /// The networks of one engine on this host.
 #[derive(Debug)]
-pub struct Fabric {
+pub struct HostNetwork {
     owner: String,
     state: Mutex<State>,
     /// The host's ports.
@@ -111,6 +111,7 @@ impl State {
 
     fn rebuild(&mut self) -> Result<()> {
         let published = Vec::from_iter(self.published.iter().copied());
+        tracing::debug!(zones = self.zones.len(), ports = published.len(), "rebuilding the rules");
         self.firewall.rebuild(&self.zone_list(), &published)?;
         self.built = true;
         conntrack::flush(&published, Change::Published);
@@ -126,7 +127,7 @@ impl State {
     }
 }
 
-impl Fabric {
+impl HostNetwork {
     /// The networks of the engine that is called `owner`; its rules are in `table`. In
     /// `state_directory` is what need not survive the machine.
     #[must_use]
@@ -321,6 +322,12 @@ impl Fabric {
             None => {
                 let mac = Mac::local(isopod_base::id::random_bytes());
                 let mtu = bridge.mtu.unwrap_or(USUAL_MTU);
+                tracing::debug!(
+                    bridge = name,
+                    network = bridge.network_id,
+                    mtu,
+                    "creating a bridge"
+                );
                 links.add_bridge(name, mac, mtu, &self.alias(&bridge.network_id))?;
                 links.find(name)?.ok_or_else(|| {
                     Error::NotFound(format!(
@@ -368,6 +375,7 @@ impl Fabric {
             state.update_rules()?;
         }
         if links.find(name)?.is_some_and(|link| link.alias == self.alias(&bridge.network_id)) {
+            tracing::debug!(bridge = name, network = bridge.network_id, "removing a bridge");
             links.remove(name)?;
         }
         drop(state);
@@ -382,6 +390,14 @@ impl Fabric {
         bridge: &Bridge,
         attachment: &Attachment,
     ) -> Result<()> {
+        let Attachment { host_name, addresses, .. } = attachment;
+        tracing::debug!(
+            bridge = bridge.zone.bridge,
+            host_name,
+            ?addresses,
+            "attaching an interface"
+        );
+
         if let Some(home) = self.home.as_ref().filter(|_| !bridge.zone.internal) {
             home.link();
         }
@@ -449,16 +465,18 @@ impl Fabric {
             let announcer = match self.announcer.get() {
                 Some(announcer) => announcer,
                 None => {
-                    let opened = Announcer::open()?;
+                    let opened =
+                        Announcer::open().map_err(Error::system("open a packet socket"))?;
                     self.announcer.get_or_init(|| opened)
                 }
             };
-            addresses.iter().try_for_each(|address| announcer.announce(index, *address, mac))
+            announce_all(announcer, index, mac, addresses)
         })
     }
 
     /// Takes an interface away from its container.
     pub fn detach(&self, host_name: &str) -> Result<()> {
+        tracing::debug!(host_name, "detaching an interface");
         self.at_home(|| Links::open()?.remove(host_name))?;
         lock(&self.holders).retain(|_, port| port != host_name);
         Ok(())
@@ -466,6 +484,7 @@ impl Fabric {
 
     /// Publishes ports that were taken.
     pub fn publish(&self, published: &[Publication]) -> Result<()> {
+        tracing::debug!(?published, "publishing ports");
         self.at_home(|| self.publish_here(published))?;
         self.relay(published)
     }
@@ -476,7 +495,7 @@ impl Fabric {
         if !state.built {
             return state.rebuild();
         }
-        // Somebody may have emptied the table: then it is made anew.
+        // Somebody may have emptied the table: then it is rebuilt.
         state.firewall.publish(published).or_else(|_| state.rebuild())?;
         drop(state);
         conntrack::flush(published, Change::Published);
@@ -496,6 +515,7 @@ impl Fabric {
             guard = self.forwarding.guard()?;
         }
         if was_removed || guard != state.firewall.guard {
+            tracing::debug!(was_removed, ?guard, "the host's firewall or forwarding has changed");
             state.firewall.guard = guard;
             if was_removed { state.rebuild() } else { state.update_rules() }?;
         }
@@ -509,6 +529,7 @@ impl Fabric {
 
     /// Withdraws ports. Established TCP connections continue.
     pub fn withdraw(&self, published: &[Publication]) -> Result<()> {
+        tracing::debug!(?published, "withdrawing ports");
         if let Some(home) = &self.home {
             home.withdraw(published);
         }
@@ -528,11 +549,12 @@ impl Fabric {
             return Ok(());
         }
 
+        tracing::debug!(?from, ?to, "redirecting ports");
         self.at_home(|| {
             let mut state = self.lock();
             state.published.retain(|one| !from.contains(one));
             state.published.extend(to.iter().copied());
-            // Somebody may have emptied the table: then it is made anew.
+            // Somebody may have emptied the table: then it is rebuilt.
             state.firewall.redirect(from, to).or_else(|_| state.rebuild())?;
             drop(state);
             conntrack::flush(to, Change::Published);
@@ -566,7 +588,7 @@ impl Fabric {
         if !state.built {
             return Ok(());
         }
-        // Somebody may have emptied the table: then it is made anew.
+        // Somebody may have emptied the table: then it is rebuilt.
         state.firewall.withdraw(&gone, &staying).or_else(|_| state.rebuild())
     }
 
@@ -631,10 +653,12 @@ impl Fabric {
         for bridge in present.iter().filter(|link| link.alias.starts_with(&ours)) {
             for link in present.iter().filter(|link| link.master == bridge.index) {
                 if link.kind == "veth" && !ports.contains_key(&link.name) {
+                    tracing::debug!(interface = link.name, "removing a leftover interface");
                     links.remove(&link.name)?;
                 }
             }
             if !known.iter().any(|other| self.alias(&other.network_id) == bridge.alias) {
+                tracing::debug!(bridge = bridge.name, "removing a leftover bridge");
                 links.remove(&bridge.name)?;
             }
         }
@@ -665,8 +689,8 @@ impl Namespace {
     pub fn announce(&self, interface: &str, mac: Mac, addresses: &[IpAddr]) -> Result<()> {
         let index = self.links.index(interface)?;
         self.run(|| {
-            let announcer = Announcer::open()?;
-            addresses.iter().try_for_each(|address| announcer.announce(index, *address, mac))
+            let announcer = Announcer::open().map_err(Error::system("open a packet socket"))?;
+            announce_all(&announcer, index, mac, addresses)
         })
     }
 
@@ -679,4 +703,11 @@ impl Namespace {
     pub fn remove_interface(&self, name: &str) -> Result<()> {
         self.links.remove(name)
     }
+}
+
+fn announce_all(announcer: &Announcer, index: u32, mac: Mac, addresses: &[IpAddr]) -> Result<()> {
+    addresses.iter().try_for_each(|address| {
+        let sent = announcer.announce(index, *address, mac.0);
+        sent.map_err(Error::system(format!("announce the address {address}")))
+    })
 }
