@@ -1,53 +1,63 @@
 //! Changing the limits, the restart policy and the published ports of containers.
 
-use super::{Container, Record};
-use crate::engine::blocking;
+use super::ContainerService;
+use crate::background::blocking;
+use crate::container_store::{Container, Record};
 use crate::error::{Error, Result};
-use crate::{Engine, Resources, RestartPolicy, UpdateContainer, spec};
+use crate::trace::traced;
+use crate::{Resources, RestartPolicy, UpdateContainer, spec};
+use isopod_oci::runtime::LinuxResources;
 use std::sync::Arc;
 
-impl Engine {
-    /// Changes what the request names; returns what the user should know.
-    pub async fn update_container(
+impl ContainerService {
+    /// Changes the settings that the request names. Returns warnings for the user.
+    pub(crate) async fn update_container(
         self: &Arc<Self>,
         name: &str,
         mut update: UpdateContainer,
     ) -> Result<Vec<String>> {
         let container = self.containers.find(name)?;
-        let _operation = container.operation.lock().await;
-        let before = container.record();
-        if let Some(policy) = update.restart_policy
-            && before.host.auto_remove
-            && policy != RestartPolicy::No
-        {
-            return Err(Error::conflict(
-                "Restart policy cannot be updated because AutoRemove is enabled for the container",
-            ));
-        }
-        let mut warnings = spec::discard_unsupported(&mut update.resources, &self.host)?;
-        let mut resources = before.host.resources.clone();
-        overlay(&mut resources, &update.resources)?;
-        warnings.extend(spec::check_resources(&resources)?);
-        let rebound = crate::networks::rebound(&before, &update)?;
-        if before.state.status.is_alive() {
-            let limits = spec::updated_resources(self, &update.resources, &resources)?;
-            self.with_runtime(&container, move |running| running.update(&limits)).await?;
-        }
-        container.change(|record| {
-            record.host.resources = resources;
-            if let Some(policy) = update.restart_policy {
-                record.host.restart_policy = policy;
+        traced(container.span(), "update the container", async {
+            let _operation = container.operation.lock().await;
+            let before = container.record();
+            if let Some(policy) = update.restart_policy
+                && before.host.auto_remove
+                && policy != RestartPolicy::No
+            {
+                return Err(Error::conflict(
+                    "Restart policy cannot be updated because AutoRemove is enabled for the container",
+                ));
             }
-        });
-        // Limits that are in force are recorded even if a port is not to be had.
-        let ports = match rebound {
-            Some(after) => self.update_ports(&container, after).await,
-            None => Ok(()),
-        };
-        self.commit_record(&container.record()).await?;
-        ports?;
-        self.container_event(&container, "update", &[]);
-        Ok(warnings)
+
+            let mut warnings = spec::discard_unsupported(&mut update.resources, &self.host)?;
+            let mut resources = before.host.resources.clone();
+            overlay(&mut resources, &update.resources)?;
+            warnings.extend(spec::check_resources(&resources)?);
+            let rebound = crate::networks::rebound(&before, &update)?;
+
+            if before.state.status.is_alive() {
+                let limits = self.specs.updated_resources(&update.resources, &resources)?;
+                self.runtime.call(&container, move |running| running.update(&limits)).await?;
+            }
+            container.change(|record| {
+                record.host.resources = resources;
+                if let Some(policy) = update.restart_policy {
+                    record.host.restart_policy = policy;
+                }
+            });
+
+            // Limits that are in force are recorded even if a port is not to be had.
+            let ports = match rebound {
+                Some(after) => self.update_ports(&container, after).await,
+                None => Ok(()),
+            };
+            self.containers.commit(&container.record()).await?;
+            ports?;
+
+            self.containers.emit(&container, "update", &[]);
+            Ok(warnings)
+        })
+        .await
     }
 
     /// Gives a container the bindings of `after`; the caller commits its record.
@@ -56,10 +66,10 @@ impl Engine {
         container: &Arc<Container>,
         after: Record,
     ) -> Result<()> {
-        let engine = Arc::clone(self);
+        let service = Arc::clone(self);
         let container = Arc::clone(container);
         blocking(move || {
-            let published = engine.republish(&container.record(), &after)?;
+            let published = service.networks.republish(&container.record(), &after)?;
             container.change(|record| {
                 record.networks.published = published;
                 record.host.port_bindings = after.host.port_bindings;
@@ -69,9 +79,35 @@ impl Engine {
         })
         .await
     }
+
+    /// Replaces the limits of a pod's container.
+    pub(crate) async fn resize_pod_container(
+        &self,
+        id: &str,
+        resources: LinuxResources,
+    ) -> Result<()> {
+        let container = self.containers.find(id)?;
+        traced(container.span(), "resize the container", async {
+            let _operation = container.operation.lock().await;
+            if container.life.borrow().removed {
+                return Err(Error::no_container(id));
+            }
+            if container.status().is_alive() {
+                let limits = self.specs.without_unsupported_swap(resources.clone());
+                self.runtime.call(&container, move |running| running.update(&limits)).await?;
+            }
+            let record = container.change(|record| {
+                if let Some(member) = &mut record.pod {
+                    Arc::make_mut(member).resources = resources;
+                }
+            });
+            self.containers.commit(&record).await
+        })
+        .await
+    }
 }
 
-/// Takes over what an update names.
+/// Copies the limits that an update sets. Zero and empty values mean "unchanged".
 fn overlay(to: &mut Resources, from: &Resources) -> Result<()> {
     if from.nano_cpus > 0 && to.cpu_quota_us > 0 {
         return Err(Error::conflict(
@@ -83,6 +119,7 @@ fn overlay(to: &mut Resources, from: &Resources) -> Result<()> {
             "Conflicting options: CPU Quota cannot be updated as NanoCPUs has already been set",
         ));
     }
+
     // Raising the memory above the swap limit needs that one raised as well.
     if from.memory_bytes > 0
         && from.memory_swap_bytes == 0
@@ -93,6 +130,7 @@ fn overlay(to: &mut Resources, from: &Resources) -> Result<()> {
             "Memory limit should be smaller than already set memoryswap limit, update the memoryswap at the same time",
         ));
     }
+
     let numbers = [
         (&mut to.cpu_shares, from.cpu_shares),
         (&mut to.memory_bytes, from.memory_bytes),

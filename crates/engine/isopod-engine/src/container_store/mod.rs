@@ -1,0 +1,278 @@
+//! The container store: every container's record, and the index by ID and name.
+//!
+//! It runs nothing. The other services find containers here, change their records, and report
+//! their events.
+
+mod container;
+mod record;
+
+pub(crate) use container::{Container, HealthMonitor, Life, Restarts};
+pub(crate) use record::{Record, running_root, split_link};
+
+use crate::error::{Error, Result};
+use crate::events::EventService;
+use crate::{EventType, NetworkMode, Volume, journal};
+use isopod_journal::{Batch, Journal};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::sync::{Arc, PoisonError, RwLock};
+
+/// All containers.
+#[derive(Debug)]
+pub(crate) struct ContainerStore {
+    journal: Arc<Journal>,
+    events: Arc<EventService>,
+
+    index: RwLock<Index>,
+}
+
+#[derive(Debug, Default)]
+struct Index {
+    by_id: BTreeMap<String, Arc<Container>>,
+    /// Names of containers, and of those that are being created (without an entry by id).
+    by_name: HashMap<String, String>,
+    /// The volumes of the containers that are being created, by container ID.
+    claimed_volumes: HashMap<String, Vec<String>>,
+}
+
+/// The volumes that a container uses before it has a record. Dropping this releases them.
+pub(crate) struct VolumeClaims<'a> {
+    store: &'a ContainerStore,
+    container_id: &'a str,
+}
+
+impl VolumeClaims<'_> {
+    /// Counts the container among a volume's users.
+    pub(crate) fn add(&self, volume: &str) {
+        let mut index = self.store.write();
+        let volumes = index.claimed_volumes.entry(self.container_id.to_owned()).or_default();
+        volumes.push(volume.to_owned());
+    }
+}
+
+impl Drop for VolumeClaims<'_> {
+    fn drop(&mut self) {
+        self.store.write().claimed_volumes.remove(self.container_id);
+    }
+}
+
+impl ContainerStore {
+    pub(crate) fn load(
+        journal: &Arc<Journal>,
+        events: &Arc<EventService>,
+        volumes: &BTreeMap<String, Volume>,
+    ) -> Result<Arc<Self>> {
+        let mut index = Index::default();
+        for (key, bytes) in journal.scan(record::PREFIX) {
+            let mut record: Record = serde_json::from_slice(&bytes).map_err(|source| {
+                Error::internal(format_args!("the journal's record {key} is damaged"))
+                    .because(source)
+            })?;
+            record.relocate_volumes(volumes);
+            index.by_name.insert(record.name.clone(), record.id.clone());
+            index.by_id.insert(record.id.clone(), Container::new(record));
+        }
+        Ok(Arc::new(Self {
+            journal: Arc::clone(journal),
+            events: Arc::clone(events),
+            index: RwLock::new(index),
+        }))
+    }
+
+    /// Finds a container by its ID, its name (with or without the slash), or a unique prefix of its
+    /// ID.
+    pub(crate) fn find(&self, name: &str) -> Result<Arc<Container>> {
+        if name.is_empty() {
+            return Err(Error::invalid("No container name or ID supplied"));
+        }
+        let index = self.read();
+        if let Some(container) = index.by_id.get(name) {
+            return Ok(Arc::clone(container));
+        }
+
+        let plain = name.strip_prefix('/').unwrap_or(name);
+        let named = |name: &str| index.by_name.get(name).and_then(|id| index.by_id.get(id));
+        if let Some(container) = named(plain) {
+            return Ok(Arc::clone(container));
+        }
+
+        // What a container calls another that it has a link to.
+        if let Some((parent, alias)) = plain.split_once('/') {
+            let links = named(parent).map(|parent| parent.look(|record| record.host.links.clone()));
+            let mut links = links.iter().flatten().map(|link| split_link(link));
+            let target = links.find(|(_, known)| *known == alias).map(|(id, _)| id);
+            if let Some(container) = target.and_then(|id| index.by_id.get(id)) {
+                return Ok(Arc::clone(container));
+            }
+        }
+
+        let mut matches =
+            index.by_id.range(name.to_owned()..).take_while(|(id, _)| id.starts_with(name));
+        match (matches.next(), matches.next()) {
+            (Some((_, container)), None) => Ok(Arc::clone(container)),
+            (Some(_), Some(_)) => {
+                Err(Error::invalid(format_args!("multiple IDs found with provided prefix: {name}")))
+            }
+            (None, _) => Err(Error::no_container(name)),
+        }
+    }
+
+    pub(crate) fn all(&self) -> Vec<Arc<Container>> {
+        self.read().by_id.values().cloned().collect()
+    }
+
+    /// Returns the containers that Docker's clients see: those outside pods, and swarm tasks.
+    pub(crate) fn listed(&self) -> Vec<Arc<Container>> {
+        let mut all = self.all();
+        all.retain(|one| one.look(|record| record.pod.as_ref().is_none_or(|pod| pod.is_task)));
+        all
+    }
+
+    /// Reserves a name for a container. The error names the container that has it.
+    pub(crate) fn reserve_name(&self, name: &str, id: &str) -> Result<()> {
+        let mut index = self.write();
+        match index.by_name.get(name) {
+            Some(owner) => Err(Error::conflict(format_args!(
+                "Conflict. The container name \"/{name}\" is already in use by container \"{owner}\". You have to remove (or rename) that container to be able to reuse that name."
+            ))),
+            None => {
+                index.by_name.insert(name.to_owned(), id.to_owned());
+                Ok(())
+            }
+        }
+    }
+
+    pub(crate) fn has_name(&self, name: &str) -> bool {
+        self.read().by_name.contains_key(name)
+    }
+
+    pub(crate) fn release_name(&self, name: &str) {
+        self.write().by_name.remove(name);
+    }
+
+    pub(crate) fn insert(&self, container: Arc<Container>) {
+        self.write().by_id.insert(container.id.clone(), container);
+    }
+
+    /// Forgets a container and its name.
+    pub(crate) fn remove(&self, container: &Container) {
+        let name = container.name();
+        let mut index = self.write();
+        index.by_id.remove(&container.id);
+        if index.by_name.get(&name).is_some_and(|id| *id == container.id) {
+            index.by_name.remove(&name);
+        }
+    }
+
+    /// Reports a container's event, with its labels, image and name. Those of a pod's container
+    /// reach Docker's clients only if it is a swarm task.
+    pub(crate) fn emit(
+        &self,
+        container: &Container,
+        action: impl Into<String>,
+        more: &[(&str, String)],
+    ) {
+        let action = action.into();
+        // The action of an exec event ends with its command, which may hold a secret.
+        let verb = action.split(':').next().unwrap_or_default();
+        tracing::debug!(container = %container.id, action = %verb, "event");
+
+        let record = container.lock();
+        if let Some(member) = &record.pod {
+            self.events.emit_pod_event(&container.id, member, &action);
+            if !member.is_task {
+                return;
+            }
+        }
+
+        let mut attributes = record.config.labels.clone();
+        attributes.insert("name".into(), record.name.clone());
+        attributes.insert("image".into(), record.config.image.clone());
+        drop(record);
+        attributes.extend(more.iter().map(|(key, value)| ((*key).to_owned(), value.clone())));
+        self.events.emit(EventType::Container, action, &container.id, attributes);
+    }
+
+    /// Begins the claims of a new container. They must last until it has been inserted.
+    pub(crate) fn volume_claims<'a>(&'a self, container_id: &'a str) -> VolumeClaims<'a> {
+        VolumeClaims { store: self, container_id }
+    }
+
+    /// Returns the IDs of the containers that mount a volume, or are being created with it.
+    pub(crate) fn volume_users(&self, volume: &str) -> Vec<String> {
+        // The claims come first, so that a creation that ends meanwhile is found by its record.
+        let mut users: BTreeSet<String> = (self.read().claimed_volumes.iter())
+            .filter(|(_, volumes)| volumes.iter().any(|name| name == volume))
+            .map(|(id, _)| id.clone())
+            .collect();
+        users.extend(self.recorded_volume_users(volume));
+        users.into_iter().collect()
+    }
+
+    /// Returns the IDs of the existing containers that mount a volume, whether they run or not.
+    pub(crate) fn recorded_volume_users(&self, volume: &str) -> Vec<String> {
+        let has = |container: &Arc<Container>| {
+            container.lock().mounts.iter().any(|mount| mount.name == volume)
+        };
+        self.all().iter().filter(|c| has(c)).map(|c| c.id.clone()).collect()
+    }
+
+    /// Makes a container's record durable.
+    pub(crate) async fn commit(&self, record: &Record) -> Result<()> {
+        journal::commit(&self.journal, Batch::new().put(record.key(), record.to_bytes())).await
+    }
+
+    /// Returns a container's host name: its own, that of its network's owner, the host's, or its
+    /// short ID.
+    pub(crate) fn hostname_of(&self, record: &Record) -> String {
+        if !record.config.hostname.is_empty() {
+            return record.config.hostname.clone();
+        }
+        if let NetworkMode::Container(other) = &record.host.network_mode
+            && let Ok(other) = self.find(other)
+            && other.id != record.id
+        {
+            return self.hostname_of(&other.record());
+        }
+        let host_network = record.host.network_mode == NetworkMode::Host;
+        if host_network || record.host.uts_mode == crate::UtsMode::Host {
+            return rustix::system::uname().nodename().to_string_lossy().into_owned();
+        }
+        record.id[..12].to_owned()
+    }
+
+    fn read(&self) -> std::sync::RwLockReadGuard<'_, Index> {
+        self.index.read().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn write(&self) -> std::sync::RwLockWriteGuard<'_, Index> {
+        self.index.write().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+pub(crate) fn check_name(name: &str) -> Result<()> {
+    let mut characters = name.chars();
+    let valid = characters.next().is_some_and(|c| c.is_ascii_alphanumeric())
+        && name.len() >= 2
+        && name.len() <= 255
+        && characters.all(|c| c.is_ascii_alphanumeric() || "_.-".contains(c));
+    if valid {
+        Ok(())
+    } else {
+        Err(Error::invalid(format_args!(
+            "Invalid container name ({name}), only [a-zA-Z0-9][a-zA-Z0-9_.-] are allowed"
+        )))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn names_are_checked() {
+        for name in ["ab", "a.b-c_d", "0x"] {
+            assert!(super::check_name(name).is_ok(), "{name}");
+        }
+        for name in ["", "a", "-ab", "a b", "a/b", "é1"] {
+            assert!(super::check_name(name).is_err(), "{name}");
+        }
+    }
+}

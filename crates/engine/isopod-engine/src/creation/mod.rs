@@ -1,0 +1,285 @@
+//! Creating containers.
+//!
+//! Order of writes: directory, snapshot, record. A crash before the record leaves a directory and
+//! a snapshot that no record names, which the next start of the engine removes.
+
+mod mounts;
+mod names;
+mod validate;
+
+use crate::background::{blocking, cleanup};
+use crate::container_store::{Container, ContainerStore, Record, VolumeClaims, check_name};
+use crate::directory::{make_directory, remove_tree};
+use crate::error::{Error, Result};
+use crate::host::Host;
+use crate::images::ImageService;
+use crate::live::LiveSettings;
+use crate::networks::NetworkService;
+use crate::spec::SpecService;
+use crate::trace::traced;
+use crate::volumes::VolumeService;
+use crate::{
+    Config, ContainerState, CreateContainer, CreatedContainer, IpcMode, MountKind, NetworkMode,
+    PidMode, journal,
+};
+use isopod_base::times::Timestamp;
+use isopod_images::Image;
+use isopod_journal::{Batch, Journal};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use tracing::Instrument;
+use validate::root_size;
+
+/// Creates containers: their records, snapshots and volumes.
+#[derive(Debug)]
+pub(crate) struct ContainerCreator {
+    config: Arc<Config>,
+    host: Arc<Host>,
+    journal: Arc<Journal>,
+    settings: Arc<LiveSettings>,
+    containers: Arc<ContainerStore>,
+    images: Arc<ImageService>,
+    volumes: Arc<VolumeService>,
+    networks: Arc<NetworkService>,
+    specs: Arc<SpecService>,
+}
+
+impl ContainerCreator {
+    #[expect(clippy::too_many_arguments, reason = "one for each dependency")]
+    pub(crate) fn new(
+        config: &Arc<Config>,
+        host: &Arc<Host>,
+        journal: &Arc<Journal>,
+        settings: &Arc<LiveSettings>,
+        containers: &Arc<ContainerStore>,
+        images: &Arc<ImageService>,
+        volumes: &Arc<VolumeService>,
+        networks: &Arc<NetworkService>,
+        specs: &Arc<SpecService>,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            config: Arc::clone(config),
+            host: Arc::clone(host),
+            journal: Arc::clone(journal),
+            settings: Arc::clone(settings),
+            containers: Arc::clone(containers),
+            images: Arc::clone(images),
+            volumes: Arc::clone(volumes),
+            networks: Arc::clone(networks),
+            specs: Arc::clone(specs),
+        })
+    }
+
+    /// Creates a container, in a pod or outside of any.
+    pub(crate) async fn create(
+        self: &Arc<Self>,
+        mut request: CreateContainer,
+        pod: Option<Arc<crate::PodMember>>,
+        task: Option<crate::TaskContainer>,
+        memo: String,
+    ) -> Result<CreatedContainer> {
+        let mut warnings = self.check(&mut request)?;
+
+        // The image supplies the defaults.
+        let image =
+            self.images.find_image(&request.config.image, request.platform.as_deref()).await?;
+        crate::images::merge_config(&mut request.config, &image.config.config);
+
+        // Unlike `isopod_base::path::clean`, this keeps `..`, and leaves an empty path empty.
+        let working_dir = PathBuf::from_iter(Path::new(&request.config.working_dir).components());
+        request.config.working_dir = working_dir.to_string_lossy().into_owned();
+
+        // Resolve the references to other containers and to networks.
+        if let NetworkMode::Container(other) = &request.host.network_mode
+            && request.name.as_ref() == Some(other)
+        {
+            return Err(Error::invalid("cannot join own network namespace"));
+        }
+        for link in &mut request.host.links {
+            *link = self.networks.resolve_link(link, &request.host.network_mode)?;
+        }
+        let overlay = crate::Overlay::take_from(&mut request.networks, &request.host.network_mode)?;
+        let mut networks = self.networks.plan_endpoints(
+            &request.host.network_mode,
+            std::mem::take(&mut request.networks),
+            &request.host.links,
+        )?;
+        networks
+            .endpoints
+            .retain(|name, _| overlay.networks.iter().all(|network| network.name != *name));
+        self.pin_joined(&mut request.host);
+
+        // Choose the ID, and reserve the name.
+        let shallow_read_only = request.shallow_read_only;
+        let chosen = task.as_ref().map(|task| task.id.clone());
+        let chosen = chosen.filter(|id| self.containers.find(id).is_err());
+        let id = chosen.unwrap_or_else(isopod_base::id::full);
+        let name = self.take_name(request.name.take(), &id)?;
+
+        let record = Record {
+            id: id.clone(),
+            name: name.clone(),
+            created: Some(Timestamp::now()),
+            image_id: image.id.to_string(),
+            config: request.config,
+            host: request.host,
+            mounts: Vec::new(),
+            inherited_volumes: Vec::new(),
+            networks,
+            state: ContainerState::default(),
+            pod,
+            overlay: task.map_or(overlay, |task| task.overlay),
+            memo,
+        };
+
+        let span = tracing::info_span!("container", container = %id);
+        tracing::debug!(parent: &span, %name, image = %record.image_id, "creating the container");
+        let claims = self.containers.volume_claims(&id);
+        let building = self.build(record, &claims, &image, shallow_read_only, &mut warnings);
+        match traced(span.clone(), "create the container", building).await {
+            Ok(container) => {
+                self.containers.insert(Arc::clone(&container));
+                self.containers.emit(&container, "create", &[]);
+                Ok(CreatedContainer { id: id.clone(), warnings })
+            }
+            Err(error) => {
+                self.containers.release_name(&name);
+                self.roll_back(&id).instrument(span).await;
+                Err(error)
+            }
+        }
+    }
+
+    /// Replaces the names of the containers whose namespaces are joined by IDs, since they may be
+    /// renamed.
+    fn pin_joined(&self, host: &mut crate::HostConfig) {
+        let pin = |name: &mut String| {
+            // A pod's container is replaced under its name.
+            if let Ok(other) = self.containers.find(name)
+                && other.look(|record| record.pod.as_ref().is_none_or(|pod| pod.is_task))
+            {
+                name.clone_from(&other.id);
+            }
+        };
+        if let NetworkMode::Container(name) = &mut host.network_mode {
+            pin(name);
+        }
+        if let IpcMode::Container(name) = &mut host.ipc_mode {
+            pin(name);
+        }
+        if let PidMode::Container(name) = &mut host.pid_mode {
+            pin(name);
+        }
+    }
+
+    /// Creates a container's directory, volumes and snapshot, and commits its record.
+    async fn build(
+        self: &Arc<Self>,
+        mut record: Record,
+        claims: &VolumeClaims<'_>,
+        image: &Arc<Image>,
+        shallow_read_only: bool,
+        warnings: &mut Vec<String>,
+    ) -> Result<Arc<Container>> {
+        if record.command_line().is_empty() {
+            return Err(Error::invalid("no command specified"));
+        }
+
+        let id = record.id.clone();
+        let size = root_size(&record.host.storage_opt)?;
+        make_directory(&self.config.data_dir(&id), 0o710)?;
+        crate::failpoint::reach("create.directory");
+
+        if let Err(error) = self.resolve_mounts(&mut record, claims).await {
+            self.discard_new_volumes(&record).await;
+            return Err(error);
+        }
+        record.inherited_volumes = self.inherited_volumes(&record);
+        for mount in record.mounts.iter_mut().filter(|mount| mount.kind == MountKind::Bind) {
+            mount.read_only_non_recursive |= shallow_read_only;
+        }
+
+        let prepared = {
+            let store = Arc::clone(self.images.store());
+            let image = Arc::clone(image);
+            let id = id.clone();
+            blocking(move || {
+                store.prepare_sized(&id, &image, size).map_err(|source| {
+                    Error::internal(format_args!("prepare the root file system of {id}"))
+                        .because(source)
+                })
+            })
+        };
+        let mounts = match prepared.await {
+            Ok(mounts) => mounts,
+            Err(error) => {
+                self.discard_new_volumes(&record).await;
+                return Err(error);
+            }
+        };
+        crate::failpoint::reach("create.snapshot");
+        tracing::debug!(mounts = record.mounts.len(), "prepared the snapshot");
+
+        let outcome = async {
+            self.fill_volumes(&record, mounts).await?;
+            // Whatever cannot be started is refused now, as far as that can be known.
+            crate::networks::wanted_ports(&record)?;
+            warnings.extend(self.specs.check(&record)?);
+            let batch = Batch::new().put(record.key(), record.to_bytes());
+            journal::commit(&self.journal, self.volumes.record(&anonymous_volumes(&record), batch))
+                .await
+        }
+        .await;
+        if let Err(error) = outcome {
+            self.discard_new_volumes(&record).await;
+            return Err(error);
+        }
+        crate::failpoint::reach("create.recorded");
+        Ok(Container::new(record))
+    }
+
+    async fn discard_new_volumes(&self, record: &Record) {
+        if let Err(error) =
+            self.volumes.discard_volumes(anonymous_volumes(record), Batch::new()).await
+        {
+            tracing::warn!(container = %record.id, error = %error.full_message(), "failed to remove the volumes of a container that was not created");
+        }
+    }
+
+    /// Removes the snapshot and the directory of a creation that failed.
+    async fn roll_back(&self, id: &str) {
+        let store = Arc::clone(self.images.store());
+        let directory = self.config.data_dir(id);
+        let id = id.to_owned();
+        cleanup(move || {
+            if matches!(store.snapshots().stat(&id), Ok(Some(_)))
+                && let Err(error) = store.snapshots().remove(&id)
+            {
+                tracing::warn!(container = %id, error = %isopod_base::chain(&error), "failed to remove the snapshot of a container that was not created");
+            }
+            remove_tree(&directory);
+        })
+        .await;
+    }
+
+    fn take_name(&self, name: Option<String>, id: &str) -> Result<String> {
+        if let Some(name) = name.filter(|name| !name.is_empty()) {
+            let plain = name.strip_prefix('/').unwrap_or(&name).to_owned();
+            check_name(&plain)?;
+            self.containers.reserve_name(&plain, id)?;
+            return Ok(plain);
+        }
+        loop {
+            let name = names::choose(|name| self.containers.has_name(name));
+            if self.containers.reserve_name(&name, id).is_ok() {
+                return Ok(name);
+            }
+        }
+    }
+}
+
+fn anonymous_volumes(record: &Record) -> Vec<String> {
+    let own =
+        record.mounts.iter().filter(|mount| mount.kind == MountKind::Volume && mount.anonymous);
+    own.map(|mount| mount.name.clone()).collect()
+}
