@@ -1,9 +1,12 @@
 //! Exec sessions.
 
-use crate::engine::blocking;
+use crate::background::blocking;
+use crate::container_store::{ContainerStore, Record, running_root};
 use crate::error::{Error, ErrorKind, Result};
+use crate::spec::SpecService;
 use crate::streams::Attached;
-use crate::{CreateExec, Engine, ExecDetails, StartExec, Status, spec};
+use crate::trace::log_failure;
+use crate::{CreateExec, ExecDetails, StartExec, Status, spec};
 use isopod_base::lock;
 use isopod_supervisor::protocol::{Exec as ExecRequest, Reply, Request};
 use std::collections::HashMap;
@@ -11,19 +14,23 @@ use std::os::fd::AsFd;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Instant;
 use tokio::sync::watch;
+use tracing::Instrument;
 
 /// The number of ended sessions retained for each container.
 const REMEMBERED: usize = 256;
 
-/// The exec sessions of an engine. They end with their container and are not durable.
-#[derive(Debug, Default)]
-pub(crate) struct Execs {
+/// Runs exec sessions. They end with their container and are not durable.
+#[derive(Debug)]
+pub(crate) struct ExecService {
+    containers: Arc<ContainerStore>,
+    specs: Arc<SpecService>,
+
     by_id: Mutex<HashMap<String, Arc<Session>>>,
 }
 
 /// An exec session.
 #[derive(Debug)]
-pub(crate) struct Session {
+struct Session {
     id: String,
     container_id: String,
     request: CreateExec,
@@ -59,7 +66,15 @@ impl Session {
     }
 }
 
-impl Execs {
+impl ExecService {
+    pub(crate) fn new(containers: &Arc<ContainerStore>, specs: &Arc<SpecService>) -> Arc<Self> {
+        Arc::new(Self {
+            containers: Arc::clone(containers),
+            specs: Arc::clone(specs),
+            by_id: Mutex::default(),
+        })
+    }
+
     fn lock(&self) -> MutexGuard<'_, HashMap<String, Arc<Session>>> {
         lock(&self.by_id)
     }
@@ -96,11 +111,15 @@ impl Execs {
             .collect()
     }
 
-    /// Sessions die with their container.
+    /// Ends the running sessions of a container that has exited, and forgets those that never
+    /// started.
     pub(crate) fn end_all(&self, container_id: &str) {
         for session in self.of(container_id) {
-            if session.state().running {
+            let state = *session.state();
+            if state.running {
                 session.end(137);
+            } else if !state.started {
+                self.lock().remove(&session.id);
             }
         }
     }
@@ -122,16 +141,16 @@ impl Execs {
     }
 }
 
-impl Engine {
-    /// Prepares a further process in a container; returns the session's id.
-    pub async fn create_exec(&self, container: &str, request: CreateExec) -> Result<String> {
-        let container = self.containers.find(container)?;
+impl ExecService {
+    /// Creates an exec session in a running container, and returns its ID.
+    pub(crate) async fn create_exec(&self, container: &str, request: CreateExec) -> Result<String> {
+        let name = container;
+        let container = self.containers.find(name)?;
         match container.status() {
             Status::Running => {}
             Status::Paused => {
                 return Err(Error::conflict(format_args!(
-                    "container {} is paused, unpause the container before exec",
-                    container.id
+                    "Container {name} is paused, unpause the container before exec"
                 )));
             }
             Status::Restarting => {
@@ -142,20 +161,22 @@ impl Engine {
             }
             _ => return Err(Error::not_running(&container.id)),
         }
+
         if request.cmd.is_empty() {
             return Err(Error::invalid("No exec command specified"));
         }
         if !request.user.is_empty() {
-            // Now, when the client can still be told by more than an exit code.
+            // Resolve the user now, while a failure can still be more than an exit code.
             let record = container.record();
             let request = request.clone();
             blocking(move || {
-                let root = crate::containers::running_root(&record)?;
+                let root = running_root(&record)?;
                 spec::exec_user(&record, root.as_fd(), &request)
             })
             .await?;
         }
-        self.execs.trim(&container.id);
+
+        self.trim(&container.id);
         let id = isopod_base::id::full();
         let words = request.cmd.join(" ");
         let session = Arc::new(Session {
@@ -165,8 +186,8 @@ impl Engine {
             state: Mutex::default(),
             ended: watch::channel(false).0,
         });
-        self.execs.lock().insert(id.clone(), session);
-        self.container_event(
+        self.lock().insert(id.clone(), session);
+        self.containers.emit(
             &container,
             format!("exec_create: {words}"),
             &[("execID", id.clone())],
@@ -174,13 +195,13 @@ impl Engine {
         Ok(id)
     }
 
-    /// Starts the process of a session; its streams, unless detached.
-    pub async fn start_exec(
+    /// Starts the process of a session. Returns its streams, unless it is detached.
+    pub(crate) async fn start_exec(
         self: &Arc<Self>,
         id: &str,
         options: StartExec,
     ) -> Result<Option<Attached>> {
-        let session = self.execs.find(id)?;
+        let session = self.find(id)?;
         let container = self.containers.find(&session.container_id)?;
         if container.status() == Status::Paused {
             return Err(Error::conflict(format_args!(
@@ -198,17 +219,25 @@ impl Engine {
             }
             state.started = true;
         }
+
         let request = &session.request;
         let words = request.cmd.join(" ");
         // Before the process exists: a short one ends before its start is confirmed.
         let attributes = [("execID", id.to_owned())];
-        self.container_event(&container, format!("exec_start: {words}"), &attributes);
+        self.containers.emit(&container, format!("exec_start: {words}"), &attributes);
+
+        let span = tracing::info_span!("exec", container = %container.id, exec = %id);
         let outcome = match container.running_link() {
-            Ok(link) => self.run_exec(&session, &container.record(), &link, options).await,
+            Ok(link) => {
+                self.run_exec(&session, &container.record(), &link, options)
+                    .instrument(span.clone())
+                    .await
+            }
             // It ended since the session was made.
             Err(error) => Err(error),
         };
         outcome.inspect_err(|error| {
+            span.in_scope(|| log_failure("start the exec session", error));
             let exit_code = if error.kind() == ErrorKind::CommandNotFound { 127 } else { 126 };
             self.exec_ended(id, exit_code);
         })
@@ -217,19 +246,20 @@ impl Engine {
     async fn run_exec(
         self: &Arc<Self>,
         session: &Arc<Session>,
-        record: &crate::containers::Record,
+        record: &Record,
         link: &crate::supervision::Link,
         options: StartExec,
     ) -> Result<Option<Attached>> {
-        let engine = Arc::clone(self);
+        let service = Arc::clone(self);
         let record = record.clone();
         let create = session.request.clone();
         let console = options.console_size;
         let process = blocking(move || {
-            let root = crate::containers::running_root(&record)?;
-            spec::exec_process(&engine, &record, root.as_fd(), &create, console)
+            let root = running_root(&record)?;
+            service.specs.exec_process(&record, root.as_fd(), &create, console)
         })
         .await?;
+
         let request = &session.request;
         let attach = !options.detach;
         let exec = ExecRequest {
@@ -240,6 +270,7 @@ impl Engine {
             stderr: attach && request.attach_stderr && !request.tty,
             detach: options.detach,
         };
+
         let with_input = exec.stdin;
         let (control, reply) =
             link.request(&Request::Exec(Box::new(exec))).await.map_err(|error| {
@@ -254,9 +285,11 @@ impl Engine {
         {
             let mut state = session.state();
             state.pid = pid;
-            // A very short one may have been told as ended already.
+            // A very short one may have been reported as ended already.
             state.running = state.exit_code.is_none();
         }
+
+        tracing::debug!(pid, "the exec session's process runs");
         if options.detach {
             return Ok(None);
         }
@@ -265,9 +298,9 @@ impl Engine {
         Ok(Some(attached))
     }
 
-    /// A session.
-    pub async fn exec(&self, id: &str) -> Result<ExecDetails> {
-        let session = self.execs.find(id)?;
+    /// Returns the details of an exec session.
+    pub(crate) async fn exec(&self, id: &str) -> Result<ExecDetails> {
+        let session = self.find(id)?;
         let state = *session.state();
         Ok(ExecDetails {
             id: session.id.clone(),
@@ -280,8 +313,8 @@ impl Engine {
     }
 
     /// Sets the size of a session's terminal.
-    pub async fn resize_exec(&self, id: &str, height: u16, width: u16) -> Result<()> {
-        let session = self.execs.find(id)?;
+    pub(crate) async fn resize_exec(&self, id: &str, height: u16, width: u16) -> Result<()> {
+        let session = self.find(id)?;
         let container = self.containers.find(&session.container_id)?;
         if !session.state().running {
             return Err(Error::conflict(format_args!("exec process {id} is not running")));
@@ -292,25 +325,27 @@ impl Engine {
     }
 
     /// Kills the process of a session, if it runs.
-    pub fn kill_exec(&self, id: &str) {
-        let Ok(session) = self.execs.find(id) else {
+    pub(crate) fn kill_exec(&self, id: &str) {
+        let Ok(session) = self.find(id) else {
             return;
         };
         let state = *session.state();
         if let Some(pid) = rustix::process::Pid::from_raw(state.pid).filter(|_| state.running) {
+            // This fails only if the process has just exited.
             let _ = rustix::process::kill_process(pid, rustix::process::Signal::KILL);
         }
     }
 
-    /// A supervisor tells that a session has ended.
+    /// Records and reports the end of a session.
     pub(crate) fn exec_ended(&self, id: &str, exit_code: i32) {
-        let Ok(session) = self.execs.find(id) else {
+        let Ok(session) = self.find(id) else {
             return;
         };
+        tracing::debug!(exec = %id, exit_code, "the exec session has ended");
         session.end(exit_code);
         if let Ok(container) = self.containers.find(&session.container_id) {
             let attributes = [("execID", id.to_owned()), ("exitCode", exit_code.to_string())];
-            self.container_event(&container, "exec_die", &attributes);
+            self.containers.emit(&container, "exec_die", &attributes);
         }
     }
 }

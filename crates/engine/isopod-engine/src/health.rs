@@ -1,0 +1,296 @@
+//! Health checks: commands run in a container from time to time.
+
+use crate::container_store::{Container, ContainerStore, HealthMonitor};
+use crate::exec::ExecService;
+use crate::{Config, CreateExec, Health, HealthResult, HealthStatus, Healthcheck, StartExec};
+use isopod_base::lock;
+use isopod_base::times::Timestamp;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+use tracing::Instrument;
+
+const INTERVAL: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
+const START_INTERVAL: Duration = Duration::from_secs(5);
+const RETRIES: i64 = 3;
+/// The number of results kept, and the output limit of each.
+const RESULTS: usize = 5;
+const OUTPUT_BYTES: usize = 4096;
+/// The file in a container's runtime directory, which each run creates again.
+const HEALTH_FILE: &str = "health.json";
+
+/// Runs containers' health checks, as exec sessions.
+#[derive(Debug)]
+pub(crate) struct HealthService {
+    config: Arc<Config>,
+    containers: Arc<ContainerStore>,
+    execs: Arc<ExecService>,
+}
+
+impl HealthService {
+    pub(crate) fn new(
+        config: &Arc<Config>,
+        containers: &Arc<ContainerStore>,
+        execs: &Arc<ExecService>,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            config: Arc::clone(config),
+            containers: Arc::clone(containers),
+            execs: Arc::clone(execs),
+        })
+    }
+
+    /// Starts a container's health checks. After an engine restart they resume from the stored
+    /// status.
+    pub(crate) fn begin_health(self: &Arc<Self>, container: &Arc<Container>) {
+        let config = container.record().config;
+        let Some(check) = config.healthcheck else {
+            return;
+        };
+        let Some(words) = command(&check, &config.shell) else {
+            return;
+        };
+
+        let health = self.load_health(container).unwrap_or(Health {
+            status: HealthStatus::Starting,
+            failing_streak: 0,
+            log: Vec::new(),
+        });
+
+        let mut monitor = lock(&container.health);
+        let checks = Arc::clone(self).check_health(Arc::clone(container), check, words);
+        let task = tokio::spawn(checks.instrument(container.detached_span()));
+        *monitor = Some(HealthMonitor { health, task: Some(task.abort_handle()) });
+    }
+
+    /// Returns the last stored health of this run.
+    fn load_health(&self, container: &Container) -> Option<Health> {
+        let bytes = std::fs::read(self.config.exec_dir(&container.id).join(HEALTH_FILE)).ok()?;
+        serde_json::from_slice(&bytes).ok()
+    }
+
+    /// Stores the health until the run ends, for the next engine.
+    fn store_health(&self, container: &Container, health: &Health) {
+        let path = self.config.exec_dir(&container.id).join(HEALTH_FILE);
+        let stored = serde_json::to_vec(health).map_err(std::io::Error::from);
+        let stored = stored.map(|bytes| isopod_base::files::replace_volatile(&path, &bytes, 0o600));
+        if !matches!(stored, Ok(Ok(()))) {
+            tracing::warn!(container = %container.id, ?stored, "failed to save the health status");
+        }
+    }
+
+    /// Ends the checks; their results stay to be seen, but what has ended is not healthy.
+    pub(crate) fn end_health(&self, container: &Container) {
+        let mut monitor = lock(&container.health);
+        let Some(monitor) = monitor.as_mut() else { return };
+        monitor.health.status = HealthStatus::Unhealthy;
+        if let Some(task) = monitor.task.take() {
+            task.abort();
+        }
+    }
+
+    async fn check_health(
+        self: Arc<Self>,
+        container: Arc<Container>,
+        check: Healthcheck,
+        words: Vec<String>,
+    ) {
+        let began = Instant::now();
+        let start_period = duration(check.start_period_ns, Duration::ZERO);
+        loop {
+            let starting = began.elapsed() < start_period
+                && container
+                    .health_now()
+                    .is_some_and(|health| health.status == HealthStatus::Starting);
+            let wait = if starting {
+                duration(check.start_interval_ns, START_INTERVAL)
+            } else {
+                duration(check.interval_ns, INTERVAL)
+            };
+            tokio::time::sleep(wait).await;
+
+            let result = self.run_check(&container, &check, &words).await;
+            // The output is the container's own, and stays out of the log.
+            tracing::debug!(exit_code = result.exit_code, "ran the health check");
+            let in_start_period = began.elapsed() < start_period;
+            self.note_health(&container, &check, result, in_start_period);
+        }
+    }
+
+    async fn run_check(
+        self: &Arc<Self>,
+        container: &Container,
+        check: &Healthcheck,
+        words: &[String],
+    ) -> HealthResult {
+        let start = Timestamp::now();
+        let limit = duration(check.timeout_ns, TIMEOUT);
+        let mut printed = Vec::new();
+        let probe = self.run_probe(container, words, &mut printed);
+        let outcome = tokio::time::timeout(limit, probe).await;
+
+        let printed = String::from_utf8_lossy(&printed);
+        let (exit_code, output) = match outcome {
+            Ok(Ok(exit_code)) => (exit_code, printed.into_owned()),
+            Ok(Err(error)) => {
+                tracing::debug!(error = %error.full_message(), "failed to run the health check");
+                (-1, error.full_message())
+            }
+            Err(_) => {
+                tracing::debug!(timeout = ?limit, "the health check timed out");
+                let limit = isopod_base::units::go_duration(limit);
+                let colon = if printed.is_empty() { "" } else { ": " };
+                (-1, format!("Health check exceeded timeout ({limit}){colon}{printed}"))
+            }
+        };
+        HealthResult { start, end: Timestamp::now(), exit_code, output }
+    }
+
+    async fn run_probe(
+        self: &Arc<Self>,
+        container: &Container,
+        words: &[String],
+        printed: &mut Vec<u8>,
+    ) -> crate::Result<i32> {
+        let request = CreateExec {
+            cmd: words.to_vec(),
+            attach_stdout: true,
+            attach_stderr: true,
+            ..CreateExec::default()
+        };
+        let id = self.execs.create_exec(&container.id, request).await?;
+        let guard = Probe { service: self, id: &id };
+        if let Some(mut attached) = self.execs.start_exec(&id, StartExec::default()).await? {
+            while let Some(Ok(frame)) = attached.output.next().await {
+                let room = OUTPUT_BYTES - printed.len();
+                printed.extend_from_slice(&frame.data[..frame.data.len().min(room)]);
+            }
+        }
+
+        let exit_code = self.execs.exec(&id).await?.exit_code.unwrap_or(-1);
+        // The probe has ended, so there is nothing to kill.
+        std::mem::forget(guard);
+        Ok(exit_code)
+    }
+
+    fn note_health(
+        &self,
+        container: &Container,
+        check: &Healthcheck,
+        result: HealthResult,
+        in_start_period: bool,
+    ) {
+        let retries = if check.retries > 0 { check.retries } else { RETRIES };
+        let changed = {
+            let mut monitor = lock(&container.health);
+            let Some(monitor) = monitor.as_mut() else {
+                return;
+            };
+            let health = &mut monitor.health;
+            let before = health.status;
+            judge(health, result, in_start_period, u32::try_from(retries).unwrap_or(u32::MAX));
+            self.store_health(container, health);
+            (before != health.status).then_some(health.status)
+        };
+
+        if let Some(status) = changed {
+            if status == HealthStatus::Unhealthy {
+                tracing::warn!(container = %container.id, retries, "the container is unhealthy: its health check keeps failing");
+            } else {
+                tracing::debug!(status = status.as_str(), "the health status has changed");
+            }
+            self.containers.emit(container, format!("health_status: {}", status.as_str()), &[]);
+        }
+    }
+
+    /// Returns whether a container's health check has given up on it. Unlike its health status,
+    /// this does not change when the container ends.
+    pub(crate) fn has_failed_health_check(&self, id: &str) -> bool {
+        let Ok(container) = self.containers.find(id) else { return false };
+        let stated = container.look(|record| Some(record.config.healthcheck.as_ref()?.retries));
+        let retries = stated.filter(|retries| *retries > 0).unwrap_or(3);
+        container.health_now().is_some_and(|health| i64::from(health.failing_streak) >= retries)
+    }
+}
+
+/// The command of a check, if there is one.
+fn command(check: &Healthcheck, shell: &[String]) -> Option<Vec<String>> {
+    let (kind, rest) = check.test.split_first()?;
+    match kind.as_str() {
+        "CMD" => Some(rest.to_vec()),
+        "CMD-SHELL" => {
+            let mut words = shell.to_vec();
+            if words.is_empty() {
+                words = vec!["/bin/sh".into(), "-c".into()];
+            }
+            words.extend(rest.first().cloned());
+            Some(words)
+        }
+        _ => None,
+    }
+}
+
+fn duration(nanos: i64, usual: Duration) -> Duration {
+    match u64::try_from(nanos) {
+        Ok(0) | Err(_) => usual,
+        Ok(nanos) => Duration::from_nanos(nanos),
+    }
+}
+
+/// Kills the process of a check that took too long.
+struct Probe<'a> {
+    service: &'a Arc<HealthService>,
+    id: &'a str,
+}
+
+impl Drop for Probe<'_> {
+    fn drop(&mut self) {
+        self.service.execs.kill_exec(self.id);
+    }
+}
+
+/// Takes a result into account. During the start period failures do not count.
+fn judge(health: &mut Health, result: HealthResult, in_start_period: bool, retries: u32) {
+    if result.exit_code == 0 {
+        health.failing_streak = 0;
+        health.status = HealthStatus::Healthy;
+    } else {
+        let counts = !(in_start_period && health.status == HealthStatus::Starting);
+        if counts {
+            health.failing_streak += 1;
+        }
+        if health.failing_streak >= retries {
+            health.status = HealthStatus::Unhealthy;
+        }
+    }
+    if health.log.len() == RESULTS {
+        health.log.remove(0);
+    }
+    health.log.push(result);
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn verdicts_follow_the_results() {
+        let mut health =
+            Health { status: HealthStatus::Starting, failing_streak: 0, log: Vec::new() };
+        let result = |exit_code| HealthResult {
+            start: Timestamp::default(),
+            end: Timestamp::default(),
+            exit_code,
+            output: String::new(),
+        };
+        let mut seen = Vec::new();
+        for (exit_code, in_start_period) in
+            [(1, true), (1, true), (1, false), (1, false), (0, false), (1, false)]
+        {
+            judge(&mut health, result(exit_code), in_start_period, 2);
+            seen.push(health.status.as_str());
+        }
+        assert_eq!(seen, ["starting", "starting", "starting", "unhealthy", "healthy", "healthy"]);
+        assert_eq!(health.log.len(), RESULTS);
+    }
+}

@@ -1,0 +1,223 @@
+//! Ending containers: stop, kill, restart.
+
+use super::start::StartedBy;
+use super::{ContainerWait, TaskService};
+use crate::container_store::Container;
+use crate::error::{Error, ErrorKind, Result};
+use crate::trace::traced;
+use crate::{Status, WaitCondition, signal};
+use rustix::process::Signal;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// The timeout for a killed container to be gone.
+const KILL_LIMIT: Duration = Duration::from_secs(30);
+/// The annotation of a pod's container whose signals go to all of its processes.
+const STOP_ALL_ANNOTATION: &str = "isopod.io/stop-all-processes";
+
+impl TaskService {
+    /// Asks a container to end, and kills it when it has not after `timeout_secs` (negative:
+    /// never). `None` takes what the container says. `NotModified` when it does not run.
+    pub(crate) async fn stop_container(
+        self: &Arc<Self>,
+        name: &str,
+        signal: Option<&str>,
+        timeout_secs: Option<i64>,
+    ) -> Result<()> {
+        let container = self.containers.find(name)?;
+        traced(container.span(), "stop the container", async {
+            let signal = signal.map(signal::parse).transpose()?;
+            if !self.stop(&container, signal, timeout_secs).await? {
+                return Err(Error::new(
+                    ErrorKind::NotModified,
+                    format_args!("Container {name} is already stopped"),
+                ));
+            }
+            Ok(())
+        })
+        .await
+    }
+
+    /// Stops and starts a container.
+    pub(crate) async fn restart_container(
+        self: &Arc<Self>,
+        name: &str,
+        signal: Option<&str>,
+        timeout_secs: Option<i64>,
+    ) -> Result<()> {
+        let container = self.containers.find(name)?;
+        traced(container.span(), "restart the container", async {
+            let signal = signal.map(signal::parse).transpose()?;
+
+            // `--rm` spares this exit, but not the next one, however soon that comes.
+            let hold = container.hold_auto_remove();
+            self.stop(&container, signal, timeout_secs).await?;
+            drop(hold);
+
+            self.start(&container, StartedBy::User).await?;
+            self.containers.emit(&container, "restart", &[]);
+            Ok(())
+        })
+        .await
+    }
+
+    /// Sends a signal to a container's process; `KILL` and the container's stop signal count as
+    /// the user's wish that it stay ended.
+    pub(crate) async fn kill_container(
+        self: &Arc<Self>,
+        name: &str,
+        signal: Option<&str>,
+    ) -> Result<()> {
+        let container = self.containers.find(name)?;
+        traced(container.span(), "signal the container", async {
+            let number = match signal {
+                Some(signal) if !signal.is_empty() => signal::parse(signal)?,
+                _ => Signal::KILL.as_raw(),
+            };
+            let stops = number == Signal::KILL.as_raw()
+                || container.record().stop_signal().is_ok_and(|stop| stop == number);
+
+            // Between two runs there is no process, but the next run can be called off.
+            if container.status() == Status::Restarting
+                && (!stops || self.cancel_restart(&container).await?)
+            {
+                return Ok(());
+            }
+            if !is_active(container.status()) {
+                return Err(cannot_kill(name, &Error::not_running(&container.id)));
+            }
+
+            let sent = if stops {
+                self.note_stop(&container).await?;
+                // It may have exited by itself since the check above.
+                if self.cancel_restart(&container).await? {
+                    return Ok(());
+                }
+                self.send_last_signal(&container, number).await
+            } else {
+                self.send_signal(&container, number).await
+            };
+            sent.map_err(|error| cannot_kill(name, &error))?;
+
+            // A paused process handles its signals when it runs again.
+            if stops && number != Signal::KILL.as_raw() {
+                let _operation = container.operation.lock().await;
+                if container.status() == Status::Paused {
+                    self.resume(&container).await?;
+                }
+            }
+            if number == Signal::KILL.as_raw() {
+                self.await_end(&container, KILL_LIMIT).await?;
+            }
+            Ok(())
+        })
+        .await
+    }
+
+    /// Stops a container; `false` when there was nothing to stop.
+    async fn stop(
+        self: &Arc<Self>,
+        container: &Arc<Container>,
+        signal: Option<i32>,
+        timeout_secs: Option<i64>,
+    ) -> Result<bool> {
+        if self.cancel_restart(container).await? {
+            return Ok(true);
+        }
+        if !is_active(container.status()) {
+            return Ok(false);
+        }
+
+        let record = container.record();
+        let signal = match signal {
+            Some(signal) => signal,
+            None => record.stop_signal().unwrap_or(Signal::TERM.as_raw()),
+        };
+        let timeout = timeout_secs
+            .or(record.config.stop_timeout)
+            .unwrap_or_else(|| self.settings.live_config().stop_timeout_s);
+
+        tracing::debug!(signal, timeout_s = timeout, "stopping the container");
+        self.note_stop(container).await?;
+        // It may have exited by itself since the check above.
+        if self.cancel_restart(container).await? {
+            return Ok(true);
+        }
+
+        // A frozen process cannot handle the signal.
+        if container.status() == Status::Paused {
+            let _operation = container.operation.lock().await;
+            self.resume(container).await?;
+        }
+
+        self.send_last_signal(container, signal).await?;
+        let grace_period = u64::try_from(timeout).map_or(Duration::MAX, Duration::from_secs);
+        if self.await_end(container, grace_period).await.is_err() {
+            tracing::debug!("the stop timeout has passed; killing the container");
+            self.send_last_signal(container, Signal::KILL.as_raw()).await?;
+            self.await_end(container, KILL_LIMIT).await?;
+        }
+
+        self.containers.emit(container, "stop", &[]);
+        Ok(true)
+    }
+
+    /// Records that the user stopped the container, so that no policy restarts it.
+    async fn note_stop(&self, container: &Container) -> Result<()> {
+        if container.record().state.stopped_by_user {
+            return Ok(());
+        }
+        let record = container.change(|record| record.state.stopped_by_user = true);
+        self.containers.commit(&record).await
+    }
+
+    /// Sends a signal to the container's first process, or to all if its pod asks for that.
+    async fn send_signal(&self, container: &Container, number: i32) -> Result<()> {
+        let signal = isopod_sys::signal_fd::from_number(number)
+            .ok_or_else(|| Error::invalid(format_args!("invalid signal: {number}")))?;
+        let record = container.record();
+        let to_all = record
+            .pod
+            .as_ref()
+            .is_some_and(|pod| pod.annotations.contains_key(STOP_ALL_ANNOTATION));
+
+        tracing::debug!(signal = number, to_all, "sending a signal");
+        let _signalling = container.signalling.lock().await;
+        self.runtime.call(container, move |running| running.kill(signal, to_all)).await?;
+        self.containers.emit(container, "kill", &[("signal", number.to_string())]);
+        Ok(())
+    }
+
+    /// Sends a signal that is to end the container. It is no error if it has already exited.
+    pub(crate) async fn send_last_signal(&self, container: &Container, number: i32) -> Result<()> {
+        match self.send_signal(container, number).await {
+            Err(error) if error.kind() == ErrorKind::NotRunning => Ok(()),
+            other => other,
+        }
+    }
+
+    /// Waits until the container has ended and that is recorded.
+    pub(crate) async fn await_end(&self, container: &Container, limit: Duration) -> Result<()> {
+        let wait = ContainerWait::begin(container, WaitCondition::NotRunning);
+        let ended = async { wait.result().await };
+        match tokio::time::timeout(limit.min(Duration::from_secs(86_400 * 365)), ended).await {
+            Ok(_) => Ok(()),
+            Err(_) => Err(Error::internal(format_args!(
+                "tried to kill container {}, but did not receive an exit event",
+                container.id
+            ))),
+        }
+    }
+}
+
+/// Whether a container runs or will run again. It can exit and begin to restart at any moment.
+fn is_active(status: Status) -> bool {
+    status.is_alive() || status == Status::Restarting
+}
+
+fn cannot_kill(name: &str, error: &Error) -> Error {
+    Error::new(
+        error.kind(),
+        format_args!("cannot kill container: {name}: {}", error.full_message()),
+    )
+}
