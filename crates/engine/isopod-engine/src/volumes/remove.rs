@@ -1,0 +1,227 @@
+//! Removing volumes, and what a crash has left of them.
+
+use super::list::size_of;
+use super::{STAGE, TRASH, VolumeService, files, key};
+use crate::background::blocking;
+use crate::container_store::Record;
+use crate::directory::{make_directory, remove_tree};
+use crate::error::{Error, Result};
+use crate::filters::{check_filters, is_true, labels_match};
+use crate::trace::traced;
+use crate::{EventType, Filters, Pruned, Volume, journal};
+use isopod_journal::Batch;
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+
+impl VolumeService {
+    /// Removes a volume that no container has. With `force` one that does not exist is fine.
+    pub(crate) async fn remove_volume(&self, name: &str, force: bool) -> Result<()> {
+        let _removal = self.removal_locks.get(name).lock_owned().await;
+        let known = match self.get(name) {
+            Some(volume) => Some(volume),
+            None => self.find_in_plugins(name).await,
+        };
+        let Some(volume) = known else {
+            return if force { Ok(()) } else { Err(Error::no_volume(name)) };
+        };
+
+        let users = self.containers.volume_users(name);
+        if !users.is_empty() {
+            tracing::debug!(volume = %name, ?users, "refused to remove a volume that is in use");
+            return Err(Error::conflict(format_args!(
+                "remove {name}: volume is in use - [{}]",
+                users.join(", ")
+            )));
+        }
+
+        if force && volume.is_of_plugin() {
+            // What its plugin cannot remove, or is not there to, is forgotten.
+            if let Err(error) = self.remove_from_plugin(&volume).await {
+                tracing::warn!(volume = %name, error = %error.full_message(), "the plugin failed to remove the volume; dropping its record");
+            }
+            return self.forget_volume(&volume).await;
+        }
+        traced(super::span(name), "remove the volume", self.discard_volume(&volume)).await
+    }
+
+    /// Deletes the record of a plugin's volume.
+    pub(super) async fn forget_volume(&self, volume: &Volume) -> Result<()> {
+        journal::commit(&self.journal, Batch::new().delete(key(&volume.name))).await?;
+        self.lock().remove(&volume.name);
+        self.volume_event("destroy", &volume.name, &volume.driver);
+        Ok(())
+    }
+
+    /// Removes volumes that no container has: anonymous ones, with the filter `all=true` also
+    /// those with a name.
+    pub(crate) async fn prune_volumes(&self, filters: &Filters) -> Result<Pruned> {
+        check_filters(filters, &["label", "label!", "all"])?;
+        let all = filters.get("all").is_some_and(|values| values.iter().any(|v| is_true(v)));
+        let data_root = self.config.data_root.clone();
+        let holds = blocking(move || Ok(crate::app_holds::AppHolds::read(&data_root))).await?;
+
+        let mut pruned = Pruned::default();
+        let volumes: Vec<_> = self.lock().values().cloned().collect();
+        for volume in volumes {
+            let wanted = (all || volume.anonymous)
+                && !holds.has_volume(&volume.name)
+                && !volume.is_of_plugin()
+                && labels_match(&volume.labels, filters)
+                && self.containers.volume_users(&volume.name).is_empty();
+            if !wanted {
+                continue;
+            }
+            let size = size_of(volume.mountpoint.clone()).await?;
+
+            // It may have got a user, or been removed, while it was measured.
+            let _removal = self.removal_locks.get(&volume.name).lock_owned().await;
+            if self.get(&volume.name).is_none()
+                || !self.containers.volume_users(&volume.name).is_empty()
+            {
+                continue;
+            }
+            self.discard_volume(&volume).await?;
+            pruned.reclaimed_bytes += size;
+            pruned.removed.push(volume.name);
+        }
+
+        let attributes =
+            BTreeMap::from([("reclaimed".to_owned(), pruned.reclaimed_bytes.to_string())]);
+        self.events.emit(EventType::Volume, "prune", "", attributes);
+        Ok(pruned)
+    }
+
+    async fn discard_volume(&self, volume: &Volume) -> Result<()> {
+        self.discard_volumes(vec![volume.name.clone()], Batch::new()).await
+    }
+
+    /// Removes volumes, and in the same commit what else is in the batch.
+    pub(crate) async fn discard_volumes(&self, names: Vec<String>, mut batch: Batch) -> Result<()> {
+        // Move the files aside first, so that a failed commit can be undone.
+        let mut moved = Vec::with_capacity(names.len());
+        let mut drivers = Vec::with_capacity(names.len());
+        for name in &names {
+            let volume = match self.get(name) {
+                Some(volume) => Some(volume),
+                None => self.find_in_plugins(name).await,
+            };
+            drivers.push(volume.as_ref().map_or("local".to_owned(), |one| one.driver.clone()));
+            batch = batch.delete(key(name));
+            match volume {
+                Some(volume) if volume.is_of_plugin() => {
+                    self.remove_from_plugin(&volume).await?;
+                    continue;
+                }
+                Some(volume) => {
+                    self.forget_device(&volume).await;
+                    files::unmount_if_mounted(&volume);
+                }
+                None => {}
+            }
+            moved.push((name, self.move_aside(name)?));
+        }
+        if !names.is_empty() {
+            crate::failpoint::reach("volume.moved");
+        }
+
+        if let Err(error) = journal::commit(&self.journal, batch).await {
+            for (name, moved) in moved {
+                self.move_into_place(&moved, name);
+            }
+            return Err(error);
+        }
+
+        if names.is_empty() {
+            return Ok(());
+        }
+        crate::failpoint::reach("volume.unrecorded");
+        for name in &names {
+            self.lock().remove(name);
+        }
+
+        let moved: Vec<PathBuf> = moved.into_iter().map(|(_, path)| path).collect();
+        blocking(move || {
+            for path in moved {
+                match std::fs::remove_dir_all(&path) {
+                    Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
+                        tracing::warn!(path = %path.display(), %error, "failed to delete a volume's files; retrying at the next start");
+                    }
+                    _ => {}
+                }
+            }
+            Ok(())
+        })
+        .await?;
+
+        for (name, driver) in names.iter().zip(&drivers) {
+            self.volume_event("destroy", name, driver);
+        }
+        Ok(())
+    }
+
+    /// Returns the volumes that `rm -v` and `--rm` remove with a container: its anonymous ones
+    /// that no other container has.
+    pub(crate) fn own_volumes(&self, record: &Record) -> Vec<String> {
+        let mut names = record.anonymous_volumes();
+        names.retain(|name| {
+            self.containers.volume_users(name).iter().all(|user| *user == record.id)
+        });
+        names
+    }
+
+    /// Moves a volume's directory to where nothing finds it, before its record goes.
+    fn move_aside(&self, name: &str) -> Result<PathBuf> {
+        let trash = self.root.join(TRASH);
+        let moved = trash.join(name);
+        make_directory(&trash, 0o700)?;
+        match std::fs::rename(self.directory(name), &moved) {
+            Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
+                Err(Error::io(format_args!("remove volume {name}"))(error))
+            }
+            _ => Ok(moved),
+        }
+    }
+
+    /// Moves the directory of a volume that has a record to its place. The next start tries again.
+    fn move_into_place(&self, from: &Path, name: &str) {
+        if let Err(error) = std::fs::rename(from, self.directory(name)) {
+            tracing::warn!(volume = %name, %error, "failed to restore the volume's directory");
+        }
+    }
+
+    /// Clears away what crashes left: trash, and directories without a record that are empty.
+    pub(crate) fn clean(&self) {
+        let known = self.lock().clone();
+        let aside = [STAGE, TRASH].map(|place| std::fs::read_dir(self.root.join(place)));
+        for entry in aside.into_iter().flatten().flatten().flatten() {
+            let name = entry.file_name().to_string_lossy().into_owned();
+            if known.contains_key(&name) && !self.directory(&name).exists() {
+                self.move_into_place(&entry.path(), &name);
+            } else {
+                remove_tree(&entry.path());
+            }
+        }
+
+        let is_shared = self.root.parent().and_then(crate::data_root::foreign_engine).is_some();
+        for entry in std::fs::read_dir(&self.root).into_iter().flatten().flatten() {
+            let name = entry.file_name().to_string_lossy().into_owned();
+            if !is_shared && ![STAGE, TRASH].contains(&name.as_str()) && !known.contains_key(&name)
+            {
+                // These fail unless the directory is empty, so no user's files are lost by a guess.
+                let _ = std::fs::remove_dir(entry.path().join("_data"));
+                let _ = std::fs::remove_dir(entry.path());
+            }
+        }
+
+        let sized =
+            |volume: &&Volume| !volume.is_of_plugin() && volume.options.contains_key("size");
+        for volume in known.values().filter(sized) {
+            if let Err(error) = files::mount(volume) {
+                tracing::error!(volume = %volume.name, error = %error.full_message(), "failed to mount the volume's disk");
+            }
+            if let Err(error) = isopod_images::Disk::at(&volume.mountpoint).reserve() {
+                tracing::warn!(volume = %volume.name, %error, "failed to reserve the volume's space");
+            }
+        }
+    }
+}
