@@ -1,12 +1,13 @@
 //! Images that a build stands on: found here, or pulled.
 
 use super::context::Prepared;
-use super::{BuildImage, BuildProgress, refused};
-use crate::engine::blocking;
+use super::{BuildImage, BuildProgress, BuildService, refused};
+use crate::background::blocking;
 use crate::error::{Error, ErrorKind, Result};
 use crate::images::{find_image, registry_of};
-use crate::{Engine, PullImage, RegistryAuth};
+use crate::{PullImage, RegistryAuth};
 use isopod_build::{BaseImage, Bases, Cancel, Plan, Planned, Wanted, plan};
+use isopod_dockerfile::{Dockerfile, Kind};
 use isopod_images::{Image, Images};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,7 +16,7 @@ use tokio::sync::mpsc;
 /// Rounds of planning: each but the last brings an image that the one before did not know of.
 const ROUNDS: usize = 64;
 
-impl Engine {
+impl BuildService {
     /// Makes the plan, with every image that it stands on.
     pub(super) async fn resolve_bases(
         self: &Arc<Self>,
@@ -35,7 +36,9 @@ impl Engine {
                 if cancel.is_cancelled() {
                     return Err(Error::invalid("the build was cancelled"));
                 }
-                let image = self.base(request, &wanted, sender).await?;
+                let image = self.base(request, &wanted, sender).await;
+                let image =
+                    image.map_err(|error| name_from_flag(error, &prepared.file, &wanted))?;
                 let known = BaseImage { id: image.id.clone(), config: image.config.clone() };
                 bases.insert(wanted.clone(), known);
                 images.insert(wanted, image);
@@ -53,7 +56,7 @@ impl Engine {
         if wanted.name.starts_with("sha256:") {
             // An image id, as of a linked bake target: it cannot be pulled, and has the platforms
             // that it has.
-            let store = Images::clone(self.images_store());
+            let store = Images::clone(self.images.store());
             let id = wanted.name.clone();
             return match self.base_here(wanted).await {
                 Err(_) => blocking(move || find_image(&store, &id, None)).await,
@@ -71,7 +74,7 @@ impl Engine {
     }
 
     pub(super) async fn base_here(self: &Arc<Self>, wanted: &Wanted) -> Result<Image> {
-        let store = Images::clone(self.images_store());
+        let store = Images::clone(self.images.store());
         let name = wanted.name.clone();
         let text = wanted.platform.clone();
         blocking(move || {
@@ -94,7 +97,7 @@ impl Engine {
             all_tags: false,
             auth,
         };
-        let mut steps = self.pull_image(pull).await?;
+        let mut steps = self.images.pull_image(pull).await?;
         while let Some(step) = steps.recv().await {
             // When nobody listens, the pull is given up with the build.
             if sender.send(Ok(BuildProgress::Pull(step?))).await.is_err() {
@@ -103,6 +106,19 @@ impl Engine {
         }
         Ok(())
     }
+}
+
+/// Adds the flag to the error of a `COPY --from` image, which is often a misspelled stage.
+fn name_from_flag(error: Error, file: &Dockerfile, image: &Wanted) -> Error {
+    let mut instructions = file.stages.iter().flat_map(|stage| &stage.instructions);
+    let is_copied_from = instructions.any(|instruction| {
+        matches!(&instruction.kind, Kind::Copy(copy) if copy.from.as_ref() == Some(&image.name))
+    });
+    if !is_copied_from {
+        return error;
+    }
+    let message = format!("invalid from flag value {}: {}", image.name, error.full_message());
+    Error::new(error.kind(), message)
 }
 
 impl BuildImage {

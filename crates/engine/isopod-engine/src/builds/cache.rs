@@ -1,8 +1,9 @@
 //! The build cache as users see it.
 
-use crate::engine::blocking;
+use super::BuildService;
+use crate::EventType;
+use crate::background::blocking;
 use crate::error::{Error, Result};
-use crate::{Engine, EventType};
 use isopod_build::{CacheUsage, PruneCache, Pruned};
 use isopod_images::{CollectPolicy, Images};
 use std::collections::BTreeMap;
@@ -31,9 +32,9 @@ impl CacheBounds {
     }
 }
 
-impl Engine {
+impl BuildService {
     /// Returns the bytes of build cache that a prune leaves.
-    pub async fn cache_to_keep(&self, bounds: CacheBounds) -> Result<u64> {
+    pub(crate) async fn cache_to_keep(&self, bounds: CacheBounds) -> Result<u64> {
         let cached = self.build_cache().await?.iter().map(|usage| usage.size).sum();
         let root = &self.config.data_root;
         let disk = rustix::fs::statvfs(root)
@@ -42,29 +43,29 @@ impl Engine {
     }
 
     /// Lists the build cache.
-    pub async fn build_cache(&self) -> Result<Vec<CacheUsage>> {
-        let cache = Arc::clone(&self.builds.cache);
-        let mirrors = self.builds.mirrors.list();
+    pub(crate) async fn build_cache(&self) -> Result<Vec<CacheUsage>> {
+        let cache = Arc::clone(&self.storage.cache);
+        let mirrors = self.storage.mirrors.list();
         blocking(move || Ok([cache.list(), mirrors].concat())).await
     }
 
     /// Returns the size of the contexts that are kept for later builds.
-    pub(crate) fn kept_context_bytes(&self) -> u64 {
-        self.builds.mirrors.list().iter().map(|usage| usage.size).sum()
+    fn kept_context_bytes(&self) -> u64 {
+        self.storage.mirrors.list().iter().map(|usage| usage.size).sum()
     }
 
     /// Gives parts of the build cache up.
-    pub async fn prune_build_cache(&self, what: PruneCache) -> Result<Pruned> {
+    pub(crate) async fn prune_build_cache(&self, what: PruneCache) -> Result<Pruned> {
         let pruned = self.prune_cache(what).await?;
         let attributes = BTreeMap::from([("reclaimed".to_owned(), pruned.bytes.to_string())]);
-        self.emit(EventType::Builder, "prune", "", attributes);
+        self.events.emit(EventType::Builder, "prune", "", attributes);
         Ok(pruned)
     }
 
-    pub(crate) async fn prune_cache(&self, what: PruneCache) -> Result<Pruned> {
-        let cache = Arc::clone(&self.builds.cache);
-        let mirrors = Arc::clone(&self.builds.mirrors);
-        let images = Images::clone(self.images_store());
+    async fn prune_cache(&self, what: PruneCache) -> Result<Pruned> {
+        let cache = Arc::clone(&self.storage.cache);
+        let mirrors = Arc::clone(&self.storage.mirrors);
+        let images = Images::clone(self.images.store());
         blocking(move || {
             let failed = |source| Error::internal("prune the build cache").because(source);
             let mut pruned = cache.prune(&images, &what).map_err(failed)?;
@@ -79,6 +80,18 @@ impl Engine {
             Ok(pruned)
         })
         .await
+    }
+
+    /// Keeps the build cache within its budget.
+    pub(crate) async fn limit_build_cache(&self, limit: Option<u64>) -> Result<()> {
+        let Some(limit) = limit else { return Ok(()) };
+        let cache = Arc::clone(&self.storage.cache);
+        if blocking(move || Ok(cache.step_bytes())).await? + self.kept_context_bytes() > limit {
+            // Nothing kept at all is another request to the cache than one without a limit.
+            let what = PruneCache { keep_bytes: limit.max(1), ..PruneCache::default() };
+            self.prune_cache(what).await?;
+        }
+        Ok(())
     }
 }
 

@@ -1,8 +1,7 @@
 //! `--cache-from`: takes over the steps that images list.
 
-use super::{BuildImage, BuildProgress, warn};
-use crate::Engine;
-use crate::engine::blocking;
+use super::{BuildImage, BuildProgress, BuildService, warn};
+use crate::background::blocking;
 use crate::error::{Error, Result};
 use crate::images::{canonical_name, platform_text};
 use isopod_build::{Wanted, import_cache, is_cache_image};
@@ -31,7 +30,7 @@ impl ImportedCaches {
     }
 }
 
-impl Engine {
+impl BuildService {
     /// Imports the request's caches. One that cannot be used is a warning.
     pub(super) async fn import_caches(
         self: &Arc<Self>,
@@ -59,19 +58,19 @@ impl Engine {
         let wanted = Wanted { name: name.to_owned(), platform };
         let is_remote = !name.starts_with("sha256:") && self.base_here(&wanted).await.is_err();
         // Asking first saves downloading its layers.
-        if is_remote && self.is_buildkit_cache(name, request.auth_for(name).await?).await {
+        if is_remote && self.images.is_buildkit_cache(name, request.auth_for(name).await?).await {
             return Err(Error::invalid(FOREIGN));
         }
 
         let image = self.base(request, &wanted, sender).await?;
         let given = || request.build.names.iter().chain(&request.build.cache_names);
-        let is_reused = canonical_name(name).is_ok_and(|own| given().any(|it| *it == own.0));
+        let is_reused = canonical_name(name).is_ok_and(|own| given().any(|name| *name == own.0));
         if is_remote && is_cache_image(&image) && !is_reused {
             imported.pulled.push(name.to_owned());
         }
 
-        let cache = Arc::clone(&self.builds.cache);
-        let images = Images::clone(self.images_store());
+        let cache = Arc::clone(&self.storage.cache);
+        let images = Images::clone(self.images.store());
         let hold = blocking(move || {
             let config = serde_json::from_slice::<serde_json::Value>(&image.config_bytes);
             let hold = images.begin("import cache")?;
@@ -92,7 +91,7 @@ impl Engine {
     pub(super) async fn release_caches(&self, imported: ImportedCaches) {
         drop(imported.holds);
         for name in imported.pulled {
-            if let Err(error) = self.remove_image(&name, false, true).await {
+            if let Err(error) = self.images.remove_image(&name, false, true).await {
                 tracing::debug!(name, error = %error.full_message(), "cannot remove a cache image");
             }
         }

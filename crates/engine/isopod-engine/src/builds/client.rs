@@ -1,9 +1,9 @@
 //! Contexts that stay with the client. It sends the files that steps read and the engine lacks.
 
+use super::BuildService;
 use super::mirrors::{Lease, Origin};
-use crate::Engine;
+use crate::background::blocking;
 use crate::byte_stream::StreamReader;
-use crate::engine::blocking;
 use crate::error::{Error, Result};
 use bytes::Bytes;
 use isopod_build::{Contexts, Input, Op, PlatformBuild};
@@ -48,7 +48,7 @@ impl ClientContexts {
     /// stay as they are until the leases are dropped.
     pub(super) async fn receive(
         self,
-        engine: &Engine,
+        service: &BuildService,
         builds: &[PlatformBuild],
         contexts: &mut Contexts,
     ) -> Result<Vec<Lease>> {
@@ -59,10 +59,11 @@ impl ClientContexts {
             }
 
             let received = self
-                .receive_one(engine, Origin { key: self.key.clone(), name: name.clone(), paths });
+                .receive_one(service, Origin { key: self.key.clone(), name: name.clone(), paths });
             let lease = received.await.map_err(|error| {
-                let context =
-                    name.as_ref().map_or("the build context".into(), |it| format!("context {it}"));
+                let context = name
+                    .as_ref()
+                    .map_or("the build context".into(), |name| format!("context {name}"));
                 Error::invalid(format_args!("cannot transfer {context}")).because(error)
             })?;
             match name {
@@ -74,7 +75,7 @@ impl ClientContexts {
         Ok(leases)
     }
 
-    async fn receive_one(&self, engine: &Engine, origin: Origin) -> io::Result<Lease> {
+    async fn receive_one(&self, service: &BuildService, origin: Origin) -> io::Result<Lease> {
         let gone = || io::Error::other("the client has left");
         let (listing, entries) = oneshot::channel();
         let (request, needed) = oneshot::channel();
@@ -84,7 +85,7 @@ impl ClientContexts {
         self.transfers.send(transfer).await.map_err(|_| gone())?;
         let entries = entries.await.map_err(|_| gone())??;
 
-        let mirrors = Arc::clone(&engine.builds.mirrors);
+        let mirrors = Arc::clone(&service.storage.mirrors);
         let received = blocking(move || {
             Ok(mirrors.update(origin, &entries, |needed| {
                 tracing::debug!(
@@ -106,7 +107,7 @@ fn read_paths(builds: &[PlatformBuild]) -> BTreeMap<Option<String>, Vec<String>>
     let mut read: BTreeMap<Option<String>, BTreeSet<String>> = BTreeMap::new();
     let mut add = |input: &Option<Input>, source: &str| {
         if let Some(Input::Context(name)) = input {
-            let path = isopod_images::absolute("/", source);
+            let path = isopod_base::path::resolve("/", source);
             read.entry(name.clone()).or_default().insert(path.trim_matches('/').to_owned());
         }
     };

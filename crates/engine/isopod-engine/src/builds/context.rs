@@ -1,10 +1,11 @@
 //! Contexts: archives that clients send, as directories.
 
-use super::{BuildImage, parse_error};
+use super::{BuildImage, BuildService, parse_error};
+use crate::background::blocking;
 use crate::byte_stream::StreamReader;
-use crate::engine::blocking;
+use crate::directory::{make_directory, remove_tree};
 use crate::error::{Error, Result};
-use crate::{ByteStream, Engine, PutArchive, tree};
+use crate::{ByteStream, PutArchive, tree};
 use isopod_build::{Cancel, Contexts, Fetch, Repository};
 use isopod_dockerfile::{Dockerfile, IgnoreList};
 use std::collections::BTreeMap;
@@ -48,7 +49,7 @@ impl Drop for Directory {
     }
 }
 
-impl Engine {
+impl BuildService {
     /// Takes a context in, and parses its Dockerfile.
     pub(super) async fn prepare_context(
         self: &Arc<Self>,
@@ -56,8 +57,8 @@ impl Engine {
         body: ByteStream,
         cancel: &Cancel,
     ) -> Result<Prepared> {
-        let path = self.builds.scratch.join(format!("context-{}", isopod_base::id::full()));
-        crate::engine::make_directory(&path, 0o700)?;
+        let path = self.storage.scratch.join(format!("context-{}", isopod_base::id::full()));
+        make_directory(&path, 0o700)?;
         let directory = Directory(path);
         let source = match request.remote.as_str() {
             "" => Source::Archive(body),
@@ -66,6 +67,7 @@ impl Engine {
                 None => Source::Archive(self.fetch_context(url).await?),
             },
         };
+
         let cancel = cancel.clone();
         let dockerfile = request.dockerfile.clone();
         let keep = request.build.build_args.get("BUILDKIT_CONTEXT_KEEP_GIT_DIR").cloned().flatten();
@@ -76,12 +78,12 @@ impl Engine {
             remote: !request.remote.is_empty(),
         };
         let (prepared, secrets) = blocking(move || {
-            let how = Fetch {
+            let fetch = Fetch {
                 keep_git_dir: keep.is_some_and(|value| value == "1" || value == "true"),
                 agent: agent.as_deref(),
                 cancel: &cancel,
             };
-            take_in(directory, source, form, &dockerfile, how)
+            take_in(directory, source, form, &dockerfile, fetch)
         })
         .await?;
         request.build.secrets.extend(secrets);
@@ -99,7 +101,7 @@ impl Engine {
     }
 
     /// A file of the web as a stream; by `http` unless its address says otherwise.
-    pub async fn fetch_archive(&self, url: &str) -> Result<ByteStream> {
+    pub(crate) async fn fetch_archive(&self, url: &str) -> Result<ByteStream> {
         let address = if url.contains("://") { url.to_owned() } else { format!("http://{url}") };
         let mut download = self.download(&address).await?;
         let (sender, stream) = tokio::sync::mpsc::channel(8);
@@ -122,7 +124,7 @@ impl Engine {
     }
 
     pub(super) async fn download(&self, url: &str) -> Result<isopod_registry::Download> {
-        Ok(self.registries().client().download(url).await?)
+        Ok(self.settings.transfer().client().download(url).await?)
     }
 }
 
@@ -147,24 +149,30 @@ fn take_in(
     source: Source,
     form: Form,
     dockerfile: &str,
-    how: Fetch<'_>,
+    fetch: Fetch<'_>,
 ) -> Result<(Prepared, Secrets)> {
     let root = &directory.0;
     let main = root.join("context");
+    let mut dockerfile = dockerfile;
     match source {
-        Source::Archive(body) => unpack(root, &main, body, form)?,
+        Source::Archive(body) => match unpack(root, &main, body, form)? {
+            Unpacked::Archive => {}
+            Unpacked::Dockerfile => dockerfile = "",
+        },
         Source::Repository(repository) => {
-            repository.fetch(&main, how).map_err(|error| {
+            repository.fetch(&main, fetch).map_err(|error| {
                 let url = &repository.url;
                 Error::invalid(format_args!("unable to prepare context from {url}")).because(error)
             })?;
         }
     }
+
     let secrets = if form.bundle { read_secrets(root)? } else { Secrets::new() };
     let mut contexts = Contexts { main: Some(main.clone()), named: BTreeMap::new() };
     for entry in std::fs::read_dir(root.join("contexts")).into_iter().flatten().flatten() {
         contexts.named.insert(entry.file_name().to_string_lossy().into_owned(), entry.path());
     }
+
     let outside = root.join("dockerfile");
     let (name, text) = if form.bundle && outside.is_file() {
         // It is not among the files of the context.
@@ -172,14 +180,21 @@ fn take_in(
     } else {
         find_dockerfile(&main, dockerfile)?
     };
+
     let file = Dockerfile::parse(&name, &text).map_err(|error| parse_error(&error))?;
     let ignore = if form.filtered { IgnoreList::default() } else { leave_out(&main, &name)? };
     Ok((Prepared { file, text, ignore, contexts, directory }, secrets))
 }
 
+enum Unpacked {
+    Archive,
+    /// A lone Dockerfile, which has the usual name whichever the request gives.
+    Dockerfile,
+}
+
 /// Unpacks an archive, or takes a Dockerfile as it is.
-fn unpack(root: &Path, main: &Path, body: ByteStream, form: Form) -> Result<()> {
-    crate::engine::make_directory(main, 0o755)?;
+fn unpack(root: &Path, main: &Path, body: ByteStream, form: Form) -> Result<Unpacked> {
+    make_directory(main, 0o755)?;
     let opened =
         std::fs::File::open(root).map_err(Error::io(format_args!("open {}", root.display())))?;
     let target = if form.bundle { "" } else { "context" };
@@ -197,14 +212,17 @@ fn unpack(root: &Path, main: &Path, body: ByteStream, form: Form) -> Result<()> 
             .map_err(Error::io("fetch the Dockerfile"))?;
         let path = main.join("Dockerfile");
         std::fs::write(&path, text).map_err(Error::io(format_args!("write {}", path.display())))?;
-    } else if count > 0 {
+        return Ok(Unpacked::Dockerfile);
+    }
+
+    if count > 0 {
         let options = PutArchive { copy_owners: false, ..PutArchive::default() };
         let input = std::io::Cursor::new(head).chain(reader);
         tree::unpack(opened.as_fd(), target, input, options).map_err(|error| {
             Error::invalid("the build context could not be unpacked").because(error)
         })?;
     }
-    Ok(())
+    Ok(Unpacked::Archive)
 }
 
 /// Reads until the buffer is full or the input ends.
@@ -228,7 +246,8 @@ fn looks_like_tar(head: &[u8]) -> bool {
 /// The Dockerfile's name and text.
 fn find_dockerfile(main: &Path, asked: &str) -> Result<(String, String)> {
     let name = asked.trim_start_matches("./").trim_start_matches('/');
-    let candidates: &[&str] = if name.is_empty() { &["Dockerfile", "dockerfile"] } else { &[name] };
+    let candidates: &[&str] =
+        if matches!(name, "" | "Dockerfile") { &["Dockerfile", "dockerfile"] } else { &[name] };
     let root =
         std::fs::File::open(main).map_err(Error::io(format_args!("open {}", main.display())))?;
     for candidate in candidates {
@@ -325,6 +344,6 @@ fn read_secrets(root: &Path) -> Result<Secrets> {
         let value = std::fs::read(entry.path()).map_err(failed())?;
         secrets.insert(id, value);
     }
-    let _ = std::fs::remove_dir_all(&directory);
+    remove_tree(&directory);
     Ok(secrets)
 }

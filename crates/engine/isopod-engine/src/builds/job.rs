@@ -2,10 +2,10 @@
 
 use super::context::Prepared;
 use super::{
-    BuildImage, BuildOptions, BuildProgress, emulation, failed, refused, remote, sandbox, warn,
+    BuildImage, BuildOptions, BuildProgress, BuildService, emulation, failed, refused, remote,
+    sandbox, warn,
 };
-use crate::Engine;
-use crate::engine::blocking;
+use crate::background::blocking;
 use crate::error::{Error, Result};
 use isopod_build::{
     BuildError, Builder, Cancel, Contexts, LintInput, LintReport, Plan, PlatformBuild, Rule,
@@ -18,7 +18,7 @@ use std::sync::{Arc, OnceLock};
 use tokio::sync::mpsc;
 
 pub(super) struct Job {
-    pub(super) engine: Arc<Engine>,
+    pub(super) service: Arc<BuildService>,
     pub(super) request: BuildImage,
     pub(super) options: BuildOptions,
     pub(super) prepared: Arc<Prepared>,
@@ -37,27 +37,29 @@ impl Job {
             return self.check().await;
         }
 
-        let caches = self.engine.import_caches(&self.request, &self.sender).await;
+        let caches = self.service.import_caches(&self.request, &self.sender).await;
         // The classic builder's `--cache-from` replaces the local cache.
         if self.options.is_classic && !self.request.cache_from.is_empty() && caches.is_empty() {
             self.request.build.no_cache = true;
         }
         let built = self.build().await;
-        self.engine.release_caches(caches).await;
+        self.service.release_caches(caches).await;
         let image = built?;
 
         let id = image.id.to_string();
-        self.engine.tell_created(&image);
+        self.service.images.emit_created(&image);
         for name in &names {
             if !self.options.is_limited {
-                self.engine.trust_image_name(name, &id).await?;
+                self.service.images.trust_image_name(name, &id).await?;
             }
-            self.engine.tell_tagged(&id, name, &image);
+            self.service.images.emit_tagged(&id, name, &image);
         }
-        self.engine.budget_turn.notify_one();
+        self.service.settings.request_budget_check();
         // The ID names one platform's configuration, which other images may have too.
         let is_packaged = self.options.platforms.len() > 1 || self.options.export.changes_image();
         let id = if is_packaged { image.target.digest.to_string() } else { id };
+        tracing::debug!(%id, "built the image");
+        // The image is complete even if the client has left.
         let _ = self.sender.send(Ok(BuildProgress::Built(id, names))).await;
         Ok(())
     }
@@ -84,13 +86,13 @@ impl Job {
         self.add_scanner(&mut builds).await?;
         let mut contexts = self.fetch_contexts(&builds).await?;
         let mirrors = match self.options.client_contexts.take() {
-            Some(client) => client.receive(&self.engine, &builds, &mut contexts).await?,
+            Some(client) => client.receive(&self.service, &builds, &mut contexts).await?,
             None => Vec::new(),
         };
 
         let builder = self.builder();
         let sender = self.sender.clone();
-        let teller: Teller = Arc::new(move |event| {
+        let on_event: Teller = Arc::new(move |event| {
             // This fails only when nobody listens, and then the build is being cancelled.
             let _ = sender.blocking_send(Ok(BuildProgress::Event(event)));
         });
@@ -98,13 +100,19 @@ impl Job {
         let cancel = self.cancel.clone();
         blocking(move || {
             let outcome = match builds.as_slice() {
-                [one] => {
-                    builder.build(&one.plan, &one.request, &one.images, &contexts, &teller, &cancel)
-                }
-                several => builder.build_index(several, &contexts, &teller, &cancel),
+                [one] => builder.build(
+                    &one.plan,
+                    &one.request,
+                    &one.images,
+                    &contexts,
+                    &on_event,
+                    &cancel,
+                ),
+                several => builder.build_index(several, &contexts, &on_event, &cancel),
             };
             drop(mirrors);
             if let Err(BuildError::Command { code, .. }) = &outcome {
+                // As above, the client may have left.
                 let _ = sender.blocking_send(Ok(BuildProgress::ExitCode(*code)));
             }
             Ok(outcome.map_err(failed)?.image)
@@ -114,12 +122,12 @@ impl Job {
 
     /// Plans each platform, and pulls the images that it needs.
     async fn plan(&mut self) -> Result<Vec<PlatformBuild>> {
-        let Self { engine, request, options, prepared, sender, cancel, .. } = self;
+        let Self { service, request, options, prepared, sender, cancel, .. } = self;
         let mut builds = Vec::new();
         for platform in &options.platforms {
             request.build.platform = platform.clone();
             let (mut plan, images) =
-                engine.resolve_bases(request, prepared, sender, cancel).await?;
+                service.resolve_bases(request, prepared, sender, cancel).await?;
             plan.warnings.extend(emulation::warning(&plan));
             if options.platforms.len() > 1 {
                 prefix_stages(&mut plan, platform);
@@ -137,7 +145,7 @@ impl Job {
         let platform = platform::format(&self.request.build.build_platform);
         let wanted = Wanted { name: sbom.generator.clone(), platform };
         let scanner =
-            self.engine.base(&self.request, &wanted, &self.sender).await.map_err(|error| {
+            self.service.base(&self.request, &wanted, &self.sender).await.map_err(|error| {
                 let message = format!(
                     "cannot get the SBOM scanner {}: {}",
                     wanted.name,
@@ -172,19 +180,20 @@ impl Job {
             }
         }
         let violation = report.violation().filter(|_| is_fatal);
+        // A job checks its Dockerfile only once.
         let _ = self.report.set(report);
         violation.map_or(Ok(()), |message| Err(Error::invalid(message)))
     }
 
     /// Fetches the remote contexts that steps use, and returns all contexts.
     async fn fetch_contexts(&mut self, builds: &[PlatformBuild]) -> Result<Contexts> {
-        let Self { engine, request, options, prepared, cancel, .. } = self;
+        let Self { service, request, options, prepared, cancel, .. } = self;
         let mut contexts = prepared.contexts.clone();
         for (name, url) in &options.remote_contexts {
             if !builds.iter().any(|build| remote::is_used(&build.plan, name)) {
                 continue;
             }
-            let fetched = engine.fetch_named_context(url, request, prepared, cancel).await;
+            let fetched = service.fetch_named_context(url, request, prepared, cancel).await;
             let failed =
                 |error: Error| Error::invalid(format!("context {name}: {}", error.full_message()));
             contexts.named.insert(name.clone(), fetched.map_err(failed)?);
@@ -202,18 +211,18 @@ impl Job {
             provenance
                 .origin
                 .dockerfile
-                .extend(dockerfile.into_iter().find(|it| !it.is_empty()).cloned());
+                .extend(dockerfile.into_iter().find(|name| !name.is_empty()).cloned());
             provenance.origin.context.clone_from(&self.request.remote);
         }
-        let border = sandbox::Border {
-            engine: Arc::clone(&self.engine),
+        let runner = sandbox::StepRunner {
+            service: Arc::clone(&self.service),
             host: self.request.host.clone(),
             // Fixed, as in BuildKit, so that programs that record it build reproducibly.
             hostname: self.request.build.sandbox_hostname().unwrap_or("buildkitsandbox").to_owned(),
             runtime: tokio::runtime::Handle::current(),
         };
-        let images = Images::clone(self.engine.images_store());
-        Builder::new(images, Arc::clone(&self.engine.builds.cache), Arc::new(border))
+        let images = Images::clone(self.service.images.store());
+        Builder::new(images, Arc::clone(&self.service.storage.cache), Arc::new(runner))
             .classic(self.options.is_classic)
             .exporting(export)
     }

@@ -81,7 +81,7 @@ impl Mirrors {
             None => Mirror::create(&self.scratch, origin.clone())?,
         };
         let is_current = |fingerprint: &Option<u64>| {
-            fingerprint.is_some_and(|it| mirror.fingerprints.contains(&it))
+            fingerprint.is_some_and(|hash| mirror.fingerprints.contains(&hash))
         };
         let is_current = Vec::from_iter(fingerprints.iter().map(is_current));
         let is_needed = |&at: &usize| size_of(&entries[at]).is_some() && !is_current[at];
@@ -190,7 +190,8 @@ impl Lease {
 
 impl Drop for Lease {
     fn drop(&mut self) {
-        let is_of_use = |it: &Mirror| it.usage.size >= MIN_BYTES && !it.fingerprints.is_empty();
+        let is_of_use =
+            |mirror: &Mirror| mirror.usage.size >= MIN_BYTES && !mirror.fingerprints.is_empty();
         let Some(mirror) = self.mirror.take().filter(is_of_use) else { return };
 
         let mut evicted = Vec::new();

@@ -17,10 +17,17 @@ pub use cache::CacheBounds;
 pub use client::{ClientContexts, ContextTransfer};
 pub use keychain::Keychain;
 
-use crate::engine::blocking;
+use crate::background::blocking;
+use crate::directory::make_directory;
 use crate::error::{Error, ErrorKind, Result};
-use crate::images::canonical_name;
-use crate::{ByteStream, Engine, HostConfig, Progress, RegistryAuth};
+use crate::events::EventService;
+use crate::images::{ImageService, canonical_name};
+use crate::live::LiveSettings;
+use crate::networks::NetworkService;
+use crate::runtime::RuntimeService;
+use crate::spec::SpecService;
+use crate::supervision::Launcher;
+use crate::{ByteStream, Config, HostConfig, Progress, RegistryAuth};
 use isopod_build::{BuildError, Cache, Cancel, Event, Export, LintReport, PlanError, Request};
 use isopod_images::{Images, platform};
 use isopod_oci::image::Platform;
@@ -28,6 +35,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 use tokio::sync::mpsc;
+use tracing::Instrument;
 
 /// Events that wait for a slow client before the build waits with them.
 const QUEUED: usize = 1024;
@@ -153,48 +161,56 @@ impl Drop for BuildStream {
     }
 }
 
-/// The state that builds share.
+/// Builds images, and owns the build cache.
 #[derive(Debug)]
-pub(crate) struct Service {
-    pub(crate) cache: Arc<Cache>,
-    scratch: PathBuf,
-    mirrors: Arc<mirrors::Mirrors>,
+pub(crate) struct BuildService {
+    config: Arc<Config>,
+    launcher: Arc<Launcher>,
+    events: Arc<EventService>,
+    settings: Arc<LiveSettings>,
+    runtime: Arc<RuntimeService>,
+    images: Arc<ImageService>,
+    networks: Arc<NetworkService>,
+    specs: Arc<SpecService>,
+
+    storage: BuildStorage,
 }
 
-impl Service {
-    /// Opens the cache, and removes what builds of an engine that was killed left.
-    pub(crate) fn open(config: &crate::Config, images: &Images) -> Result<Self> {
-        let root = config.data_root.join("build");
-        let scratch = root.join("scratch");
-        isopod_build::clean(images, &scratch);
-        let cache = Cache::open(&root)
-            .map_err(|source| Error::internal("open the build cache").because(source))?;
-        crate::engine::make_directory(&scratch, 0o700)?;
-        let mirrors = Arc::new(mirrors::Mirrors::new(scratch.clone()));
-        Ok(Self { cache: Arc::new(cache), scratch, mirrors })
+impl BuildService {
+    #[expect(clippy::too_many_arguments, reason = "one for each dependency")]
+    pub(crate) fn new(
+        config: &Arc<Config>,
+        launcher: &Arc<Launcher>,
+        events: &Arc<EventService>,
+        settings: &Arc<LiveSettings>,
+        runtime: &Arc<RuntimeService>,
+        images: &Arc<ImageService>,
+        networks: &Arc<NetworkService>,
+        specs: &Arc<SpecService>,
+        storage: BuildStorage,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            config: Arc::clone(config),
+            launcher: Arc::clone(launcher),
+            events: Arc::clone(events),
+            settings: Arc::clone(settings),
+            runtime: Arc::clone(runtime),
+            images: Arc::clone(images),
+            networks: Arc::clone(networks),
+            specs: Arc::clone(specs),
+            storage,
+        })
     }
-}
 
-impl Engine {
     /// A directory for what builds need while they run. What a crash leaves there is gone after the
     /// next start.
-    #[must_use]
-    pub fn build_scratch(&self) -> &Path {
-        &self.builds.scratch
+    pub(crate) fn build_scratch(&self) -> &Path {
+        &self.storage.scratch
     }
 
     /// Builds an image. Mistakes in the request and in the Dockerfile are the error; what goes
     /// wrong later is in the stream.
-    pub async fn build_image(
-        self: &Arc<Self>,
-        request: BuildImage,
-        context: ByteStream,
-    ) -> Result<BuildStream> {
-        self.build_image_with(request, BuildOptions::default(), context).await
-    }
-
-    /// Like [`Self::build_image`], with further options.
-    pub async fn build_image_with(
+    pub(crate) async fn build_image_with(
         self: &Arc<Self>,
         mut request: BuildImage,
         mut options: BuildOptions,
@@ -204,6 +220,8 @@ impl Engine {
             Some(first) => request.build.platform = first.clone(),
             None => options.platforms.push(request.build.platform.clone()),
         }
+
+        // Check the request before the context is received.
         let mut shown = Vec::new();
         for tag in &request.tags {
             let (canonical, familiar) = canonical_name(tag)?;
@@ -224,30 +242,37 @@ impl Engine {
             options.export.forces_index |= is_set.map_err(Error::invalid)? && !value.is_empty();
         }
         self.check_step_network(&request.host)?;
+
         let cancel = Cancel::new().map_err(Error::io("begin a build"))?;
         let prepared = self.prepare_context(&mut request, context, &cancel).await?;
         let policy = format!("{}.rego", prepared.file.name);
         if options.refuses_policy_file
-            && prepared.contexts.main.iter().any(|it| it.join(&policy).symlink_metadata().is_ok())
+            && prepared
+                .contexts
+                .main
+                .iter()
+                .any(|root| root.join(&policy).symlink_metadata().is_ok())
         {
             return Err(Error::invalid(format_args!(
                 "{policy}: source policies are not supported: build with --policy disabled=true to go without"
             )));
         }
+
         request.build.contexts.extend(options.remote_contexts.keys().cloned());
         request
             .build
             .contexts
-            .extend(options.client_contexts.iter().flat_map(|it| it.names.clone()));
+            .extend(options.client_contexts.iter().flat_map(|client| client.names.clone()));
         // Mistakes that need no image to be seen.
         isopod_build::plan(&prepared.file, &request.build, &Default::default()).map_err(refused)?;
+
         let (sender, events) = mpsc::channel(QUEUED);
         let report = Arc::default();
         let stream = BuildStream { events, cancel: cancel.clone(), report: Arc::clone(&report) };
-        let cache = Arc::clone(&self.builds.cache);
+        let cache = Arc::clone(&self.storage.cache);
         let prepared = Arc::new(prepared);
         let job = job::Job {
-            engine: Arc::clone(self),
+            service: Arc::clone(self),
             request,
             options,
             prepared: Arc::clone(&prepared),
@@ -255,8 +280,13 @@ impl Engine {
             cancel,
             report,
         };
-        tokio::spawn(async move {
+
+        let span = tracing::info_span!("build", tags = ?shown);
+        let build = async move {
             if let Err(error) = job.run(shown).await {
+                // The message may quote a command of the Dockerfile, so only the client gets it.
+                tracing::debug!(kind = ?error.kind(), "the build failed");
+                // The client may have left.
                 let _ = sender.send(Err(error)).await;
             }
             // The client has its answer; this is for the next one.
@@ -269,8 +299,31 @@ impl Engine {
             if let Err(error) = flushed {
                 tracing::warn!(error = %error.full_message(), "cannot record build cache usage");
             }
-        });
+        };
+        tokio::spawn(build.instrument(span));
         Ok(stream)
+    }
+}
+
+/// The directories and caches that builds share.
+#[derive(Debug)]
+pub(crate) struct BuildStorage {
+    cache: Arc<Cache>,
+    scratch: PathBuf,
+    mirrors: Arc<mirrors::Mirrors>,
+}
+
+impl BuildStorage {
+    /// Opens the cache, and removes what builds of an engine that was killed left.
+    pub(crate) fn open(config: &crate::Config, images: &Images) -> Result<Self> {
+        let root = config.data_root.join("build");
+        let scratch = root.join("scratch");
+        isopod_build::clean(images, &scratch);
+        let cache = Cache::open(&root)
+            .map_err(|source| Error::internal("open the build cache").because(source))?;
+        make_directory(&scratch, 0o700)?;
+        let mirrors = Arc::new(mirrors::Mirrors::new(scratch.clone()));
+        Ok(Self { cache: Arc::new(cache), scratch, mirrors })
     }
 }
 

@@ -1,9 +1,9 @@
 //! Named contexts behind a URL: a Git repository, or one file.
 
-use super::BuildImage;
 use super::context::Prepared;
-use crate::Engine;
-use crate::engine::{blocking, make_directory};
+use super::{BuildImage, BuildService};
+use crate::background::blocking;
+use crate::directory::make_directory;
 use crate::error::{Error, Result};
 use isopod_build::{Cancel, Fetch, Input, Op, Plan, Repository};
 use std::path::{Path, PathBuf};
@@ -32,7 +32,7 @@ pub(super) fn is_used(plan: &Plan, name: &str) -> bool {
     })
 }
 
-impl Engine {
+impl BuildService {
     /// Fetches a named context into a directory that lasts as long as `prepared`.
     pub(super) async fn fetch_named_context(
         &self,
@@ -50,8 +50,8 @@ impl Engine {
         let agent = request.build.agents.get("default").cloned();
         let cancel = cancel.clone();
         blocking(move || {
-            let how = Fetch { keep_git_dir: false, agent: agent.as_deref(), cancel: &cancel };
-            let fetched = repository.fetch(&directory, how);
+            let options = Fetch { keep_git_dir: false, agent: agent.as_deref(), cancel: &cancel };
+            let fetched = repository.fetch(&directory, options);
             fetched.map_err(|error| Error::invalid("fetch the repository").because(error))?;
             Ok(directory)
         })

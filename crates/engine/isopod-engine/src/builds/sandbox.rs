@@ -1,11 +1,12 @@
 //! `RUN` in a container: the same confinement as any container of the engine, under a helper
 //! process that ends with the engine.
 
-use crate::containers::Record;
-use crate::engine::make_directory;
+use super::BuildService;
+use crate::container_store::Record;
+use crate::directory::make_directory;
 use crate::error::{Error, Result};
 use crate::{
-    ContainerConfig, ContainerState, Engine, HostConfig, NetworkMode, PutArchive, spec, tree,
+    Config, ContainerConfig, ContainerState, HostConfig, NetworkMode, PutArchive, spec, tree,
 };
 use isopod_base::times::Timestamp;
 use isopod_build::{
@@ -18,9 +19,9 @@ use std::os::fd::BorrowedFd;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-/// The engine as builds see it.
-pub(super) struct Border {
-    pub(super) engine: Arc<Engine>,
+/// Runs a build's `RUN` steps, and fetches and unpacks files for it.
+pub(super) struct StepRunner {
+    pub(super) service: Arc<BuildService>,
     /// The host configuration for every container of the build.
     pub(super) host: HostConfig,
     pub(super) hostname: String,
@@ -31,18 +32,19 @@ fn text(error: Error) -> BorderError {
     BorderError::new(error.full_message())
 }
 
-impl Sandboxes for Border {
+impl Sandboxes for StepRunner {
     fn run(
         &self,
         sandbox: Sandbox<'_>,
         cancel: &Cancel,
         output: &mut dyn FnMut(Stream, &[u8]),
     ) -> Result<Exit, BorderError> {
-        let place = Place::make(&self.engine, sandbox.id).map_err(text)?;
+        let place = StepDirectories::make(&self.service.config, sandbox.id).map_err(text)?;
         let mut record = self.record(&sandbox).map_err(text)?;
-        let joined = self.runtime.block_on(self.engine.join_step(&mut record)).map_err(text)?;
-        let outcome = self.engine.run_step(&place, &record, sandbox, cancel, output);
-        self.runtime.block_on(self.engine.leave_step(&joined));
+        let joined =
+            self.runtime.block_on(self.service.networks.join_step(&mut record)).map_err(text)?;
+        let outcome = self.service.run_step(&place, &record, sandbox, cancel, output);
+        self.runtime.block_on(self.service.networks.leave_step(&joined));
         outcome
     }
 
@@ -55,10 +57,10 @@ impl Sandboxes for Border {
         root: BorrowedFd<'_>,
         target: &str,
         archive: &mut (dyn Read + Send),
-        how: Unpack,
+        unpack: Unpack,
     ) -> Result<(), BorderError> {
-        let options = PutArchive { copy_owners: how.owner.is_none(), ..PutArchive::default() };
-        tree::unpack_owned(root, target, archive, options, how.owner)
+        let options = PutArchive { copy_owners: unpack.owner.is_none(), ..PutArchive::default() };
+        tree::unpack_owned(root, target, archive, options, unpack.owner)
             .map_err(|error| BorderError::new(isopod_base::chain(&error).to_string()))
     }
 
@@ -68,7 +70,7 @@ impl Sandboxes for Border {
         out: &mut dyn Write,
         cancel: &Cancel,
     ) -> Result<Fetched, BorderError> {
-        let mut download = self.runtime.block_on(self.engine.download(url)).map_err(text)?;
+        let mut download = self.runtime.block_on(self.service.download(url)).map_err(text)?;
         let fetched = Fetched {
             name: download.name.clone(),
             modified: download.modified.as_deref().and_then(crate::times::http_date),
@@ -87,11 +89,11 @@ impl Sandboxes for Border {
     }
 
     fn scratch(&self) -> PathBuf {
-        self.engine.builds.scratch.clone()
+        self.service.storage.scratch.clone()
     }
 }
 
-impl Border {
+impl StepRunner {
     /// The container that a command runs in; it is never recorded.
     fn record(&self, sandbox: &Sandbox<'_>) -> Result<Record> {
         let mut host = self.host.clone();
@@ -100,10 +102,13 @@ impl Border {
             Network::None => host.network_mode = NetworkMode::None,
             Network::Host => host.network_mode = NetworkMode::Host,
         }
-        host.network_mode = self.engine.step_network(&host)?;
+        host.network_mode = self.service.step_network(&host)?;
         host.privileged = sandbox.security == Security::Insecure;
+        self.service.specs.fill_namespaces(&mut host);
+        // No container can join a step, whatever the engine's default is.
+        host.ipc_mode = self.host.ipc_mode.clone();
         if host.shm_size_bytes == 0 {
-            host.shm_size_bytes = self.engine.config().shm_size_bytes;
+            host.shm_size_bytes = self.service.settings.shm_size_bytes();
         }
         Ok(Record {
             id: sandbox.id.to_owned(),
@@ -130,7 +135,7 @@ impl Border {
     }
 }
 
-impl Engine {
+impl BuildService {
     /// The network that a step gets.
     fn step_network(&self, host: &HostConfig) -> Result<NetworkMode> {
         let mode = match &host.network_mode {
@@ -149,15 +154,15 @@ impl Engine {
 
     fn run_step(
         &self,
-        place: &Place<'_>,
+        place: &StepDirectories<'_>,
         record: &Record,
         sandbox: Sandbox<'_>,
         cancel: &Cancel,
         output: &mut dyn FnMut(Stream, &[u8]),
     ) -> Result<Exit, BorderError> {
         use std::os::fd::AsFd;
-        self.write_files(record).map_err(text)?;
-        let (mut spec, shared) = spec::build(self, record, sandbox.root.as_fd()).map_err(text)?;
+        self.networks.write_files(record).map_err(text)?;
+        let (mut spec, shared) = self.specs.build(record, sandbox.root.as_fd()).map_err(text)?;
         // Mounts of images and of other containers' memory, which a step has none of.
         if !shared.is_empty() {
             return Err(BorderError::new("a build step cannot share mounts of containers"));
@@ -223,25 +228,25 @@ fn tmpfs(target: String, size: Option<u64>) -> Mount {
 
 /// The directories of a step; like those of a container that no record names, so that the next
 /// start of the engine removes what a crash leaves.
-struct Place<'a> {
-    engine: &'a Engine,
+struct StepDirectories<'a> {
+    config: &'a Config,
     id: String,
     bundle: PathBuf,
 }
 
-impl<'a> Place<'a> {
-    fn make(engine: &'a Engine, id: &str) -> Result<Self> {
-        let bundle = engine.exec_dir(id);
+impl<'a> StepDirectories<'a> {
+    fn make(config: &'a Config, id: &str) -> Result<Self> {
+        let bundle = config.exec_dir(id);
         make_directory(&bundle, 0o700)?;
-        let place = Self { engine, id: id.to_owned(), bundle };
-        make_directory(&engine.data_dir(id), 0o710)?;
+        let place = Self { config, id: id.to_owned(), bundle };
+        make_directory(&config.data_dir(id), 0o710)?;
         Ok(place)
     }
 }
 
-impl Drop for Place<'_> {
+impl Drop for StepDirectories<'_> {
     fn drop(&mut self) {
-        for path in [self.engine.data_dir(&self.id), self.bundle.clone()] {
+        for path in [self.config.data_dir(&self.id), self.bundle.clone()] {
             if let Err(error) = std::fs::remove_dir_all(&path) {
                 tracing::warn!(path = %path.display(), %error, "cannot remove the directory until the engine restarts");
             }

@@ -1,77 +1,84 @@
 //! Archives: load, save, import. The store's side blocks, so bytes cross by bounded channels.
 
-use super::names;
 use super::progress::{self, Counter, Reporter};
 use super::pull::parse_platform;
-use crate::Engine;
+use super::{ImageService, names};
+use crate::background::blocking;
 use crate::byte_stream::{StreamReader, written_by};
-use crate::engine::blocking;
 use crate::error::{Error, Result};
 use crate::model::{ByteStream, ImportImage, Progress, ProgressStream};
 use isopod_base::lock;
 use isopod_images::{Image, Images, ImportOptions, LoadOptions, Progress as Step, SaveItem};
 use isopod_oci::image::Platform;
 use isopod_registry::Reference;
+use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
 
-impl Engine {
-    /// Loads the images of an archive. Nothing of it stays when it is broken.
-    /// Of images for several platforms the given one is unpacked.
-    pub async fn load_images(
-        self: &Arc<Self>,
-        archive: ByteStream,
-        platform: Option<String>,
-    ) -> Result<ProgressStream> {
-        self.load_images_for(archive, platform, false).await
-    }
-
-    /// Like [`Self::load_images`], for a client that may be on a limited socket.
-    #[doc(hidden)]
-    pub async fn load_images_for(
+impl ImageService {
+    /// Loads the images of an archive, for a client that may be on a limited socket.
+    pub(crate) async fn load_images_for(
         self: &Arc<Self>,
         archive: ByteStream,
         platform: Option<String>,
         is_limited: bool,
     ) -> Result<ProgressStream> {
         let platform = parse_platform(platform.as_deref())?;
+
         let (operation, stream) = progress::channel();
-        let engine = Arc::clone(self);
+        let service = Arc::clone(self);
         let report = operation.reporter();
-        operation.run(async move {
-            let store = Images::clone(engine.images_store());
-            let teller = report.clone();
-            let journal = Arc::clone(&engine.journal);
-            let loaded = blocking(move || {
+        operation.run(tracing::info_span!("load"), "load the archive", async move {
+            let store = Images::clone(service.store());
+            let progress_of_layers = report.clone();
+            let journal = Arc::clone(&service.journal);
+            let (loaded, previous_ids) = blocking(move || {
+                let previous_ids = std::sync::Mutex::new(BTreeMap::new());
                 let mut input = StreamReader::new(archive);
                 let canonical = |text: &str| {
                     let name = names::canonical_text(text)?;
                     if is_limited {
                         super::limited::limit(&journal, &store, &name)
-                            .map_err(|it| it.full_message())?;
+                            .map_err(|error| error.full_message())?;
+                    }
+                    // A limited socket's client learns nothing of other images.
+                    if !is_limited && let Ok(previous) = store.resolve(&name, None) {
+                        lock(&previous_ids).entry(name.clone()).or_insert(previous.id);
                     }
                     Ok(name)
                 };
                 let options = LoadOptions { canonical: &canonical, platform: platform.as_ref() };
-                let teller = std::sync::Mutex::new(Teller::new(teller));
-                let tell = |step: Step<'_>| {
-                    lock(&teller).tell(&step);
+                let progress_of_layers =
+                    std::sync::Mutex::new(LayerProgress::new(progress_of_layers));
+                let report_step = |step: Step<'_>| {
+                    lock(&progress_of_layers).report_step(&step);
                 };
-                Ok(store.load(&mut input, &options, &tell)?)
+                let loaded = store.load(&mut input, &options, &report_step)?;
+                let previous_ids = std::mem::take(&mut *lock(&previous_ids));
+                Ok((loaded, previous_ids))
             })
             .await?;
-            engine.budget_turn.notify_one();
+
+            service.settings.request_budget_check();
             for isopod_images::Loaded { image, names } in loaded {
                 let id = image.id.to_string();
-                engine.image_event("load", &id, &id, &image);
+                service.image_event("load", &id, &id, &image);
                 if names.is_empty() {
                     say(&report, format!("Loaded image ID: {id}\n")).await;
                 }
                 for name in names {
                     if !is_limited {
-                        engine.trust_image_name(&name, &id).await?;
+                        service.trust_image_name(&name, &id).await?;
                     }
-                    say(&report, format!("Loaded image: {}\n", names::familiar(&name))).await;
+
+                    let familiar = names::familiar(&name);
+                    if let Some(old) = previous_ids.get(&name).filter(|old| **old != image.id) {
+                        let line = format!(
+                            "The image {familiar} already exists, renaming the old one with ID {old} to empty string\n"
+                        );
+                        say(&report, line).await;
+                    }
+                    say(&report, format!("Loaded image: {familiar}\n")).await;
                 }
             }
             Ok(())
@@ -79,25 +86,15 @@ impl Engine {
         Ok(stream)
     }
 
-    /// Writes images into one archive, with the names by which they were asked for.
-    pub async fn save_images(
-        self: &Arc<Self>,
-        wanted: Vec<String>,
-        platform: Option<String>,
-    ) -> Result<ByteStream> {
-        self.save_images_above(wanted, platform, 0).await
-    }
-
-    /// Like [`Self::save_images`], without the files of each image's lowest layers.
-    #[doc(hidden)]
-    pub async fn save_images_above(
+    /// Writes images into one archive, without the files of each image's lowest layers.
+    pub(crate) async fn save_images_above(
         self: &Arc<Self>,
         wanted: Vec<String>,
         platform: Option<String>,
         omitted_layers: usize,
     ) -> Result<ByteStream> {
         let platform = parse_platform(platform.as_deref())?;
-        let store = Images::clone(self.images_store());
+        let store = Images::clone(self.store());
         let items = blocking(move || {
             let mut items: Vec<SaveItem> = Vec::new();
             for text in &wanted {
@@ -116,11 +113,12 @@ impl Engine {
             Ok(items)
         })
         .await?;
+
         for item in &items {
             let id = item.image.id.to_string();
             self.image_event("save", &id, &id, &item.image);
         }
-        let store = Images::clone(self.images_store());
+        let store = Images::clone(self.store());
         Ok(written_by(move |out| {
             let saved = store.save_above(&items, omitted_layers, out);
             saved.map_err(|error| io::Error::other(isopod_base::chain(&error).to_string()))
@@ -128,7 +126,7 @@ impl Engine {
     }
 
     /// Makes an image of one layer of a root file system.
-    pub async fn import_image(
+    pub(crate) async fn import_image(
         self: &Arc<Self>,
         request: ImportImage,
         archive: ByteStream,
@@ -144,11 +142,18 @@ impl Engine {
             }
         };
         let platform = parse_platform(request.platform.as_deref())?;
+        if let Some(other) = platform.as_ref().filter(|platform| platform.os != "linux") {
+            return Err(Error::invalid(format_args!(
+                "cannot import an image for {}: the operating system is not supported",
+                other.os
+            )));
+        }
+
         let (operation, stream) = progress::channel();
-        let engine = Arc::clone(self);
+        let service = Arc::clone(self);
         let report = operation.reporter();
-        operation.run(async move {
-            let store = Images::clone(engine.images_store());
+        operation.run(tracing::info_span!("import"), "import the archive", async move {
+            let store = Images::clone(service.store());
             let options = ImportOptions {
                 changes: request.changes,
                 // As Docker has it, for an archive that comes with the request.
@@ -160,14 +165,14 @@ impl Engine {
                 platform,
                 name,
             };
-            // Nothing is told on the way: clients take the first message for the image's id.
+            // Nothing is reported on the way: clients take the first message for the image's id.
             let image = blocking(move || {
                 Ok(store.import(&mut StreamReader::new(archive), &options, &|_| {})?)
             })
             .await?;
             let id = image.id.to_string();
-            engine.image_event("import", &id, &id, &image);
-            engine.budget_turn.notify_one();
+            service.image_event("import", &id, &id, &image);
+            service.settings.request_budget_check();
             report.line(id).await;
             Ok(())
         });
@@ -207,17 +212,17 @@ fn named(
 }
 
 /// Passes on what the store says of one layer after the other.
-struct Teller {
+struct LayerProgress {
     report: Reporter,
     current: Option<(String, Counter)>,
 }
 
-impl Teller {
+impl LayerProgress {
     fn new(report: Reporter) -> Self {
         Self { report, current: None }
     }
 
-    fn tell(&mut self, step: &Step<'_>) {
+    fn report_step(&mut self, step: &Step<'_>) {
         let Step::Layer { name, current, total } = step else { return };
         if self.current.as_ref().is_none_or(|(known, _)| known != name) {
             let digits = name.trim_start_matches("blobs/sha256/").trim_start_matches("sha256:");

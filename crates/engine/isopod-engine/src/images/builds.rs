@@ -1,8 +1,8 @@
 //! The lookups of images and names that builds need.
 
-use super::names;
+use super::{ImageService, names};
+use crate::RegistryAuth;
 use crate::error::{Error, Result};
-use crate::{Engine, RegistryAuth};
 use isopod_images::{Image, Images};
 use isopod_oci::image::Platform;
 use isopod_transfer::{Options, Reporter};
@@ -33,19 +33,20 @@ pub(crate) fn registry_of(name: &str) -> Result<String> {
     Ok(names::parse(name)?.domain().to_owned())
 }
 
-impl Engine {
+impl ImageService {
     /// Reports whether a registry has one of BuildKit's cache manifests under a name.
     pub(crate) async fn is_buildkit_cache(&self, name: &str, auth: Option<RegistryAuth>) -> bool {
         let Ok(reference) = names::parse(name) else { return false };
         let reference = reference.with_default_tag();
         let document = self.remote(&reference, auth.as_ref()).manifest(&reference).await;
         // It is an image manifest's configuration, or an entry of an index.
-        document.is_ok_and(|it| String::from_utf8_lossy(&it.bytes).contains(BUILDKIT_CACHE_CONFIG))
+        document.is_ok_and(|manifest| {
+            String::from_utf8_lossy(&manifest.bytes).contains(BUILDKIT_CACHE_CONFIG)
+        })
     }
 
     /// Pushes the image with the canonical name `source` under another name.
-    #[doc(hidden)]
-    pub async fn push_image_as(
+    pub(crate) async fn push_image_as(
         &self,
         source: &str,
         name: &str,
@@ -53,22 +54,20 @@ impl Engine {
     ) -> Result<()> {
         let credentials = auth.as_ref().and_then(RegistryAuth::credentials);
         let options = Options { platform: None, credentials };
-        let transfer = self.registries().transfer.clone();
+        let transfer = self.settings.transfer();
         let silent = Reporter::from_fn(|_| {});
-        transfer
-            .push_as(self.images_store(), source, &names::parse(name)?, &options, &silent)
-            .await?;
+        transfer.push_as(self.store(), source, &names::parse(name)?, &options, &silent).await?;
         Ok(())
     }
 
-    /// Tells that an image was made here.
-    pub(crate) fn tell_created(&self, image: &Image) {
+    /// Reports that an image was created here.
+    pub(crate) fn emit_created(&self, image: &Image) {
         let id = image.id.to_string();
         self.image_event("create", &id, &id, image);
     }
 
-    /// Tells that an image got a name.
-    pub(crate) fn tell_tagged(&self, id: &str, name: &str, image: &Image) {
+    /// Reports that an image got a name.
+    pub(crate) fn emit_tagged(&self, id: &str, name: &str, image: &Image) {
         self.image_event("tag", id, name, image);
     }
 }

@@ -1,11 +1,9 @@
 //! One image: all that is known of it, and how it came to be.
 
 use super::list::summarize;
-use super::names;
 use super::pull::parse_platform;
-use crate::Engine;
-use crate::containers::merge;
-use crate::engine::blocking;
+use super::{ImageService, merge, names};
+use crate::background::blocking;
 use crate::error::{Error, Result};
 use crate::model::{ContainerConfig, ImageDetails, ImageHistory, MountKind};
 use isopod_base::times::Timestamp;
@@ -17,7 +15,7 @@ use std::sync::Arc;
 /// Docker's placeholder for the ID of another image's step.
 const MISSING: &str = "<missing>";
 
-impl Engine {
+impl ImageService {
     /// The image that a container is to be made of.
     pub(crate) async fn find_image(
         &self,
@@ -25,13 +23,13 @@ impl Engine {
         platform: Option<&str>,
     ) -> Result<Arc<Image>> {
         let wanted = parse_platform(platform)?;
-        let store = Images::clone(self.images_store());
+        let store = Images::clone(self.store());
         let name = name.to_owned();
         blocking(move || Ok(Arc::new(find_for(&store, &name, wanted.as_ref())?))).await
     }
 
     /// Containers by the id of the image that they were made of.
-    pub(crate) fn image_uses(&self) -> BTreeMap<String, Vec<ContainerUse>> {
+    pub(super) fn image_uses(&self) -> BTreeMap<String, Vec<ContainerUse>> {
         let mut uses: BTreeMap<String, Vec<ContainerUse>> = BTreeMap::new();
         for container in self.containers.all() {
             let id = container.id.clone();
@@ -47,10 +45,10 @@ impl Engine {
         uses
     }
 
-    /// Everything about an image, for a platform if there are several.
-    pub async fn image(&self, name: &str, platform: Option<&str>) -> Result<ImageDetails> {
+    /// Returns an image's details, for one platform if it has several.
+    pub(crate) async fn image(&self, name: &str, platform: Option<&str>) -> Result<ImageDetails> {
         let wanted = parse_platform(platform)?;
-        let store = Images::clone(self.images_store());
+        let store = Images::clone(self.store());
         let name = name.to_owned();
         let uses = self.image_uses();
         blocking(move || {
@@ -84,14 +82,14 @@ impl Engine {
         .await
     }
 
-    /// The steps by which an image was made, the last first.
-    pub async fn image_history(
+    /// Returns the steps by which an image was made, the last first.
+    pub(crate) async fn image_history(
         &self,
         name: &str,
         platform: Option<&str>,
     ) -> Result<Vec<ImageHistory>> {
         let wanted = parse_platform(platform)?;
-        let store = Images::clone(self.images_store());
+        let store = Images::clone(self.store());
         let name = name.to_owned();
         blocking(move || {
             let image = find_for(&store, &name, wanted.as_ref())?;
@@ -123,6 +121,8 @@ fn find_for(store: &Images, name: &str, wanted: Option<&Platform>) -> Result<Ima
 fn container_config(image: &ExecutionConfig) -> ContainerConfig {
     let mut config = ContainerConfig::default();
     merge::merge(&mut config, image);
+    // A container's paths are absolute, and an image's stay as they were written.
+    config.volumes = image.volumes.keys().cloned().collect();
     config.on_build.clone_from(&image.on_build);
     config.args_escaped = image.args_escaped;
     config
@@ -134,7 +134,7 @@ fn last_comment(config: &ImageConfig) -> Option<String> {
 
 /// An image without alternatives may be of another platform than the one asked for.
 fn check_platform(name: &str, wanted: &Platform, image: &Image) -> Result<()> {
-    let actual = &image.config.platform;
+    let actual = isopod_images::platform::normalize(image.config.platform.clone());
     if wanted.os == actual.os && wanted.architecture == actual.architecture {
         return Ok(());
     }

@@ -26,9 +26,11 @@ impl From<ImageError> for Error {
 
 impl From<isopod_registry::Error> for Error {
     fn from(error: isopod_registry::Error) -> Self {
+        // Older Docker clients answer a 401 with a prompt for a password, which hides the cause
+        // from a script. Like dockerd, send it only where the registry refused.
         let kind = if error.is_not_found() {
             ErrorKind::NotFound
-        } else if error.is_unauthorized() {
+        } else if error.is_unauthorized() && error.answer().is_some() {
             ErrorKind::Unauthorized
         } else if matches!(error, isopod_registry::Error::Url(_)) {
             ErrorKind::InvalidParameter

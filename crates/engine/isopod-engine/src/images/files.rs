@@ -1,11 +1,12 @@
 //! The files of an image, without a container that is made of it.
 
+use super::ImageService;
 use super::builds::find_image;
+use crate::ByteStream;
+use crate::background::blocking;
 use crate::byte_stream::written_by;
-use crate::engine::blocking;
 use crate::error::{Error, Result};
 use crate::tree::{self, Pack};
-use crate::{ByteStream, Engine};
 use isopod_images::tar::Entry;
 use isopod_images::{Images, MountOptions};
 use rustix::fs::OFlags;
@@ -24,19 +25,14 @@ pub struct ImageFiles {
     root: Option<OwnedFd>,
 }
 
-impl Engine {
-    /// Opens an image that is here.
-    pub async fn image_files(&self, name: &str) -> Result<Arc<ImageFiles>> {
-        self.image_files_for(name, None).await
-    }
-
+impl ImageService {
     /// Opens one platform's image of an index.
-    pub async fn image_files_for(
+    pub(crate) async fn image_files_for(
         &self,
         name: &str,
         platform: Option<isopod_oci::image::Platform>,
     ) -> Result<Arc<ImageFiles>> {
-        let images = Images::clone(self.images_store());
+        let images = Images::clone(self.store());
         let name = name.to_owned();
         blocking(move || {
             let image = find_image(&images, &name, platform.as_ref())?;

@@ -53,7 +53,10 @@ impl Holds {
                     let found = images.iter().flat_map(|name| names::find(store, name, None));
                     holds.ids.extend(found.map(|image| image.id.to_string()));
                 }
-                _ => holds.all_named = true,
+                _ => {
+                    tracing::debug!(path = %path.display(), "the file holds every image with a name");
+                    holds.all_named = true;
+                }
             }
         }
         holds

@@ -12,9 +12,8 @@ use isopod_journal::{Batch, Journal};
 use isopod_registry::Reference;
 use serde::{Deserialize, Serialize};
 
-use super::names;
-use crate::Engine;
-use crate::engine::blocking;
+use super::{ImageService, names};
+use crate::background::blocking;
 use crate::error::Result;
 
 const PREFIX: &str = "limited/";
@@ -31,18 +30,16 @@ struct Mark {
     requested_s: i64,
 }
 
-impl Engine {
+impl ImageService {
     /// Returns whether the image `id` may have got its name through a limited socket.
-    #[doc(hidden)]
-    pub fn is_limited_name(&self, reference: &Reference, id: &str) -> bool {
+    pub(crate) fn is_limited_name(&self, reference: &Reference, id: &str) -> bool {
         let mark = read(&self.journal, &names::canonical(reference));
         mark.is_some_and(|mark| mark.trusted_id.as_deref() != Some(id))
             && !self.was_pulled(reference, id)
     }
 
     /// Records that a client with full rights has given a name to the image `id`.
-    #[doc(hidden)]
-    pub async fn trust_image_name(&self, name: &str, id: &str) -> Result<()> {
+    pub(crate) async fn trust_image_name(&self, name: &str, id: &str) -> Result<()> {
         let name = names::canonical(&names::parse(name)?);
         let Some(mark) = read(&self.journal, &name) else { return Ok(()) };
 
@@ -73,6 +70,7 @@ pub(super) fn limit(journal: &Journal, store: &Images, name: &str) -> Result<()>
     }
 
     // The image is read first: a request that overtakes this one has written its mark by then.
+    // A name that does not resolve trusts no image.
     let current = store.resolve(name, None).ok().map(|image| image.id.to_string());
     let trusted_id = read(journal, name).map_or(current, |mark| mark.trusted_id);
     Ok(journal.commit(put(

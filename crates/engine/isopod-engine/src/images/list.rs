@@ -1,8 +1,7 @@
 //! Lists of images.
 
-use super::names;
-use crate::Engine;
-use crate::engine::blocking;
+use super::{ImageService, names};
+use crate::background::blocking;
 use crate::error::{Error, Result};
 use crate::model::{Filters, ImageSummary, ListImages};
 use isopod_base::Digest;
@@ -11,20 +10,22 @@ use isopod_images::{Image, Images};
 use isopod_registry::Reference;
 use std::collections::{BTreeMap, BTreeSet};
 
-impl Engine {
-    /// Images, the newest first.
-    pub async fn images(&self, options: ListImages) -> Result<Vec<ImageSummary>> {
-        let store = Images::clone(self.images_store());
+impl ImageService {
+    /// Lists images, the newest first.
+    pub(crate) async fn images(&self, options: ListImages) -> Result<Vec<ImageSummary>> {
+        let store = Images::clone(self.store());
         let used = self.image_uses();
         blocking(move || {
             let all = store.list()?;
             let filter = Filter::read(&options.filters, &store)?;
+
             let mut by_id: BTreeMap<&Digest, Vec<Image>> = BTreeMap::new();
             for image in &all {
                 by_id.entry(&image.id).or_default().push(image.clone());
             }
             let distinct = by_id.values().map(|forms| &forms[0]);
             let shared = options.shared_size.then(|| shared_layers(distinct));
+
             let mut listed = Vec::new();
             for forms in by_id.values_mut() {
                 if !filter.select(forms) {
@@ -49,8 +50,8 @@ impl Engine {
     }
 
     /// Maps the ID of each committed image to the ID of the image that it was committed from.
-    pub async fn image_parents(&self) -> Result<BTreeMap<String, String>> {
-        let store = Images::clone(self.images_store());
+    pub(crate) async fn image_parents(&self) -> Result<BTreeMap<String, String>> {
+        let store = Images::clone(self.store());
         let parents = blocking(move || Ok(store.parents()?)).await?;
         Ok(parents.iter().map(|(id, parent)| (id.to_string(), parent.to_string())).collect())
     }
@@ -116,7 +117,11 @@ impl Filter {
                     "before" | "since" => {
                         let image = names::find(store, value, None)?;
                         let when = created(&image);
-                        if key == "before" { filter.before = when } else { filter.since = when }
+                        if key == "before" {
+                            filter.before = filter.before.into_iter().chain(when).min();
+                        } else {
+                            filter.since = filter.since.max(when);
+                        }
                     }
                     _ => filter.common(key, value)?,
                 }
@@ -141,7 +146,7 @@ impl Filter {
                     }
                 });
             }
-            "until" => self.until = Some(moment(value)?),
+            "until" => self.until = self.until.into_iter().chain([moment(value)?]).min(),
             _ => return Err(Error::invalid(format_args!("invalid filter '{key}'"))),
         }
         Ok(())
@@ -215,49 +220,10 @@ fn matches(pattern: &str, name: &str) -> bool {
     } else {
         [reference.familiar(), reference.familiar_name()]
     };
-    texts.iter().any(|text| glob(pattern.as_bytes(), text.as_bytes()))
-}
 
-/// Shell patterns as Go's `path.Match` reads them: `*` and `?` stop at a slash.
-fn glob(pattern: &[u8], text: &[u8]) -> bool {
-    let Some((&first, rest)) = pattern.split_first() else { return text.is_empty() };
-    match first {
-        b'*' => {
-            let reach = text.iter().position(|&byte| byte == b'/').unwrap_or(text.len());
-            (0..=reach).any(|taken| glob(rest, &text[taken..]))
-        }
-        b'?' => text.first().is_some_and(|&byte| byte != b'/') && glob(rest, &text[1..]),
-        b'[' => match (class(rest, text.first().copied()), text.split_first()) {
-            (Some((true, rest)), Some((_, text))) => glob(rest, text),
-            _ => false,
-        },
-        b'\\' if !rest.is_empty() => text.first() == rest.first() && glob(&rest[1..], &text[1..]),
-        _ => text.first() == Some(&first) && glob(rest, &text[1..]),
-    }
-}
-
-/// Whether a byte is in the class that `pattern` begins with, and what follows the class.
-fn class(pattern: &[u8], byte: Option<u8>) -> Option<(bool, &[u8])> {
-    let byte = byte?;
-    let (negated, mut rest) = match pattern.strip_prefix(b"^") {
-        Some(rest) => (true, rest),
-        None => (false, pattern),
-    };
-    let mut found = false;
-    loop {
-        match rest {
-            [b']', after @ ..] => return Some((found != negated, after)),
-            [low, b'-', high, after @ ..] if *high != b']' => {
-                found |= (*low..=*high).contains(&byte);
-                rest = after;
-            }
-            [one, after @ ..] => {
-                found |= *one == byte;
-                rest = after;
-            }
-            [] => return None,
-        }
-    }
+    // Docker uses Go's `path.Match` here. A malformed pattern matches nothing.
+    isopod_dockerfile::Pattern::glob(pattern)
+        .is_ok_and(|pattern| texts.iter().any(|text| pattern.matches(text)))
 }
 
 #[cfg(test)]

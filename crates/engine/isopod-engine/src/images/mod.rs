@@ -3,13 +3,15 @@
 //! each is to be asked, and in which words docker says what happens.
 
 mod archives;
+mod budget;
 mod builds;
 mod details;
 mod failures;
 mod files;
-pub(crate) mod holds;
+mod holds;
 mod limited;
 mod list;
+mod merge;
 mod names;
 mod origin;
 mod progress;
@@ -18,52 +20,54 @@ mod pull;
 mod push;
 mod registry;
 mod remove;
+mod snapshots;
 
+pub(crate) use budget::GRACE as EVICTION_GRACE;
 pub(crate) use builds::{canonical_name, find_image, platform_text, registry_of};
 pub use files::ImageFiles;
+pub(crate) use merge::merge as merge_config;
 
-use crate::error::{Error, Result};
-use crate::{LiveConfig, Proxies};
-use isopod_registry::{Client, Mirror, ProxySettings};
-use isopod_transfer::Transfer;
+use crate::config::Config;
+use crate::container_store::ContainerStore;
+use crate::events::EventService;
+use crate::live::LiveSettings;
+use isopod_images::Images;
+use isopod_journal::Journal;
+use std::sync::Arc;
 
-/// The state that pulls and pushes share.
+/// Pulls, pushes, lists and removes images, and owns the store of their layers.
 #[derive(Debug)]
-pub(crate) struct Service {
-    transfer: Transfer,
+pub(crate) struct ImageService {
+    config: Arc<Config>,
+    journal: Arc<Journal>,
+    events: Arc<EventService>,
+    settings: Arc<LiveSettings>,
+    containers: Arc<ContainerStore>,
+
+    store: Arc<Images>,
 }
 
-impl Service {
-    /// The client of registries.
-    pub(crate) fn client(&self) -> &Client {
-        self.transfer.client()
+impl ImageService {
+    pub(crate) fn new(
+        config: &Arc<Config>,
+        journal: &Arc<Journal>,
+        events: &Arc<EventService>,
+        settings: &Arc<LiveSettings>,
+        containers: &Arc<ContainerStore>,
+        store: Images,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            config: Arc::clone(config),
+            journal: Arc::clone(journal),
+            events: Arc::clone(events),
+            settings: Arc::clone(settings),
+            containers: Arc::clone(containers),
+            store: Arc::new(store),
+        })
     }
 
-    pub(crate) fn new(config: &LiveConfig, proxies: &Proxies) -> Result<Self> {
-        let invalid = |error: &dyn std::fmt::Display| Error::invalid(error);
-        ProxySettings::new(proxies.http.as_deref(), proxies.https.as_deref(), None)
-            .map_err(|e| invalid(&e))?;
-        let Proxies { http, https, exceptions } = proxies.or_environment();
-        // An unusable proxy in the environment fails pulls, not the start of the engine.
-        let mut client = isopod_registry::Config {
-            proxies: ProxySettings::lenient(
-                http.as_deref(),
-                https.as_deref(),
-                exceptions.as_deref(),
-            ),
-            ..isopod_registry::Config::default()
-        };
-        client.retry.attempts = config.download_attempts.max(1);
-        client.user_agent = concat!("isopod/", env!("CARGO_PKG_VERSION")).to_owned();
-        for mirror in &config.registry_mirrors {
-            client.mirrors.push(Mirror::of_docker_hub(mirror).map_err(|e| invalid(&e))?);
-        }
-        for registry in &config.insecure_registries {
-            client.insecure.push(registry.parse().map_err(|e| invalid(&e))?);
-        }
-        let client = Client::new(client).map_err(|e| invalid(&e))?;
-        Ok(Self {
-            transfer: Transfer::with_limits(client, config.max_downloads, config.max_uploads),
-        })
+    /// The store of images and snapshots. Its methods block.
+    pub(crate) fn store(&self) -> &Arc<Images> {
+        &self.store
     }
 }

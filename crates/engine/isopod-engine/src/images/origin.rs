@@ -8,15 +8,15 @@ use std::sync::Arc;
 use isopod_journal::{Batch, Journal};
 use isopod_registry::Reference;
 
-use crate::Engine;
-use crate::engine::blocking;
+use super::ImageService;
+use crate::background::blocking;
 use crate::error::Result;
 
 const PREFIX: &str = "pulled/";
 
-impl Engine {
+impl ImageService {
     /// Returns whether the latest pull of `reference` gave the image `id`.
-    pub fn was_pulled(&self, reference: &Reference, id: &str) -> bool {
+    pub(crate) fn was_pulled(&self, reference: &Reference, id: &str) -> bool {
         was_pulled(&self.journal, reference, id)
     }
 

@@ -2,8 +2,11 @@
 
 use crate::error::Result;
 use crate::model::{Progress, ProgressStream};
-pub(super) use isopod_transfer::{Counter, Reporter};
+use crate::trace::traced;
 use tokio::sync::mpsc;
+use tracing::Span;
+
+pub(super) use isopod_transfer::{Counter, Reporter};
 
 /// Steps that wait for a slow client before the operation waits with them.
 const QUEUED: usize = 256;
@@ -24,15 +27,22 @@ impl Operation {
     }
 
     /// Runs the operation and sends its failure last. It is abandoned when the stream is dropped.
-    pub(super) fn run(self, operation: impl Future<Output = Result<()>> + Send + 'static) {
+    pub(super) fn run(
+        self,
+        span: Span,
+        action: &'static str,
+        operation: impl Future<Output = Result<()>> + Send + 'static,
+    ) {
+        let operation = traced(span.clone(), action, operation);
         tokio::spawn(async move {
             tokio::select! {
                 outcome = operation => {
                     if let Err(error) = outcome {
+                        // The client may have left, and the failure is in the log.
                         let _ = self.0.send(Err(error)).await;
                     }
                 }
-                () = self.0.closed() => {}
+                () = self.0.closed() => tracing::debug!(parent: &span, "the client has left"),
             }
         });
     }

@@ -1,7 +1,6 @@
 //! Questions to registries that move no content.
 
-use super::names;
-use crate::Engine;
+use super::{ImageService, names};
 use crate::error::{Error, ErrorKind, Result};
 use crate::model::RegistryAuth;
 use isopod_oci::image::{Index, media_type};
@@ -24,23 +23,30 @@ impl RegistryAuth {
     }
 }
 
-impl Engine {
+impl ImageService {
     /// A repository in its registry.
     pub(super) fn remote(&self, reference: &Reference, auth: Option<&RegistryAuth>) -> Repository {
         let credentials = auth.and_then(RegistryAuth::credentials);
-        self.registries().client().repository(reference, credentials)
+        self.settings.transfer().client().repository(reference, credentials)
     }
 
     /// Checks credentials; returns an identity token or an empty text.
-    pub async fn check_login(&self, auth: RegistryAuth) -> Result<String> {
+    pub(crate) async fn check_login(&self, auth: RegistryAuth) -> Result<String> {
         let domain = domain_of(&auth.server_address);
-        let login = self.registries().client().login(domain, auth.credentials()).await?;
-        Ok(login.identity_token.unwrap_or_default())
+        match self.settings.transfer().client().login(domain, auth.credentials()).await {
+            Ok(login) => Ok(login.identity_token.unwrap_or_default()),
+            Err(error) if error.answer().is_some_and(|answer| answer.status == 401) => {
+                let message =
+                    format!("login attempt to {domain} failed with status: 401 Unauthorized");
+                Err(Error::new(ErrorKind::Unauthorized, message).because(error))
+            }
+            Err(error) => Err(error.into()),
+        }
     }
 
     /// Manifest descriptor (media type, digest, size) and platforms (`os/arch/variant`) of what
     /// the registry has under a name.
-    pub async fn inspect_distribution(
+    pub(crate) async fn inspect_distribution(
         &self,
         reference: &str,
         auth: Option<RegistryAuth>,
@@ -73,7 +79,7 @@ impl Engine {
     }
 
     /// Docker's search asks Docker Hub's web site, not a registry; there is nothing like it.
-    pub async fn search_images(&self, term: &str) -> Result<()> {
+    pub(crate) async fn search_images(&self, term: &str) -> Result<()> {
         Err(Error::new(
             ErrorKind::NotImplemented,
             format_args!(

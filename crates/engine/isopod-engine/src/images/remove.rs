@@ -1,17 +1,17 @@
 //! Names given and taken.
 
-use super::names;
-use crate::engine::blocking;
+use super::{ImageService, names};
+use crate::EventType;
+use crate::background::blocking;
 use crate::error::{Error, Result};
 use crate::model::ImageRemoval;
-use crate::{Engine, EventType};
 use isopod_base::Digest;
 use isopod_images::{ContainerUse, Image, ImageError, Images, Removal, RemoveOptions};
 use std::collections::BTreeMap;
 
-impl Engine {
+impl ImageService {
     /// Gives an image another name.
-    pub async fn tag_image(&self, name: &str, new_name: &str) -> Result<()> {
+    pub(crate) async fn tag_image(&self, name: &str, new_name: &str) -> Result<()> {
         let reference = names::parse(new_name)?;
         if reference.digest().is_some() {
             return Err(Error::invalid("refusing to create a tag with a digest reference"));
@@ -21,8 +21,9 @@ impl Engine {
                 "refusing to create an ambiguous tag using digest algorithm as name",
             ));
         }
+
         let canonical = names::canonical(&reference);
-        let store = Images::clone(self.images_store());
+        let store = Images::clone(self.store());
         let name = name.to_owned();
         let image = blocking(move || {
             let image = names::find(&store, &name, None)?;
@@ -34,23 +35,25 @@ impl Engine {
             Ok(image)
         })
         .await?;
+
         let shown = reference.with_default_tag().familiar();
         self.image_event("tag", &image.id.to_string(), &shown, &image);
         Ok(())
     }
 
     /// Removes a name, or an image with all its names when it is called by its id.
-    pub async fn remove_image(
+    pub(crate) async fn remove_image(
         &self,
         name: &str,
         force: bool,
         prune_parents: bool,
     ) -> Result<Vec<ImageRemoval>> {
-        let store = Images::clone(self.images_store());
+        let store = Images::clone(self.store());
         let name = name.to_owned();
         if name.trim().is_empty() {
             return Err(Error::invalid("image name cannot be blank"));
         }
+
         let uses = self.image_uses();
         let (image, removals) = blocking(move || {
             let image = names::find(&store, &name, None)?;
@@ -60,7 +63,7 @@ impl Engine {
                 uses.get(&id.to_string()).cloned().unwrap_or_default()
             };
             let removals = store.remove(&called, options, &users).map_err(|error| match error {
-                // People are told the name that they used, not the one that it stands for.
+                // The error has the name that the user gave, not the one that it stands for.
                 ImageError::NameInUse { container, image, .. } => {
                     ImageError::NameInUse { name, container, image }
                 }
@@ -69,11 +72,11 @@ impl Engine {
             Ok((image, removals))
         })
         .await?;
-        Ok(self.tell_removals(&image, removals))
+        Ok(self.emit_removals(&image, removals))
     }
 
     /// Emits the events of a removal and puts it into docker's form.
-    fn tell_removals(&self, image: &Image, removals: Vec<Removal>) -> Vec<ImageRemoval> {
+    fn emit_removals(&self, image: &Image, removals: Vec<Removal>) -> Vec<ImageRemoval> {
         let id = image.id.to_string();
         for removal in &removals {
             match removal {
@@ -90,7 +93,7 @@ impl Engine {
     pub(super) fn image_event(&self, action: &str, actor: &str, name: &str, image: &Image) {
         let mut attributes: BTreeMap<String, String> = image.config.config.labels.clone();
         attributes.insert("name".to_owned(), name.to_owned());
-        self.emit(EventType::Image, action, actor, attributes);
+        self.events.emit(EventType::Image, action, actor, attributes);
     }
 }
 
