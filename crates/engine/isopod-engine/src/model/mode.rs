@@ -118,7 +118,7 @@ modes! {
 
 modes! {
     /// The cgroup namespace of a container.
-    CgroupNamespace, "CGROUP", {
+    CgroupNamespace, "cgroup namespace", {
         /// The engine's default: private on cgroup v2, the host's on v1.
         #[default]
         "" => Default,

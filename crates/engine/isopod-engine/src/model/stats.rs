@@ -2,7 +2,7 @@
 
 use isopod_base::times::Timestamp;
 
-/// A sample of what a container uses, with the CPU figures of the sample before it.
+/// A sample of what a container uses, with the CPU counters of the sample before it.
 #[derive(Clone, Debug)]
 pub struct Stats {
     /// Full id of the container.
@@ -13,7 +13,7 @@ pub struct Stats {
     pub read: Timestamp,
     /// The time of the previous sample; `None` for the first.
     pub preread: Option<Timestamp>,
-    /// The cgroup's figures; `None` when the container does not run.
+    /// The cgroup's counters; `None` when the container does not run.
     pub cgroup: Option<isopod_cgroups::Stats>,
     /// Those of the sample before.
     pub precgroup: Option<isopod_cgroups::Stats>,

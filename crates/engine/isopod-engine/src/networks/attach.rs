@@ -4,12 +4,13 @@
 //! interfaces and rules are made, then the container starts. A crash in between leaves a record of
 //! something that a container which does not run has; the next engine clears it.
 
-use super::{Entry, Networks, bridge_of};
-use crate::containers::{Container, Record};
-use crate::engine::blocking;
+use super::{Entry, NetworkService, bridge_of};
+use crate::background::blocking;
+use crate::container_store::{Container, Record};
 use crate::error::{Error, Result};
 use crate::{
-    ActiveEndpoint, ContainerNetworks, Endpoint, Engine, Network, NetworkDriver, NetworkMode,
+    ActiveEndpoint, ContainerNetworks, Endpoint, GATEWAY_NETWORK, Network, NetworkDriver,
+    NetworkMode, journal,
 };
 use isopod_journal::Batch;
 use isopod_network::{
@@ -39,7 +40,7 @@ pub(super) struct Joined {
     pub(super) link_local: Vec<IpAddr>,
 }
 
-impl Engine {
+impl NetworkService {
     /// Takes addresses, ports and a namespace for a container that is about to start. `false` if
     /// it has no network of its own.
     pub(crate) async fn prepare_network(
@@ -50,28 +51,34 @@ impl Engine {
             return Ok(false);
         }
         self.settle_gateway(container).await?;
+
+        // Addresses and ports are on record before anything is created for them.
         let record = container.record();
         let networks = self.take_endpoints(&record)?;
         let mut batch = Batch::new();
         for endpoint in networks.endpoints.values() {
-            batch = self.networks.record(&endpoint.network_id, batch);
+            batch = self.record(&endpoint.network_id, batch);
         }
         let record = container.change(|record| record.networks = networks);
-        self.commit(batch.put(record.key(), record.to_bytes())).await?;
+        journal::commit(&self.journal, batch.put(record.key(), record.to_bytes())).await?;
+        tracing::debug!(ports = ?record.networks.published, "allocated addresses and ports");
         crate::failpoint::reach("network.taken");
-        let engine = Arc::clone(self);
+
+        let service = Arc::clone(self);
         let target = Arc::clone(container);
         let namespace = blocking(move || {
-            let namespace = engine.networks.fabric.pool.take()?;
-            engine.add_overlay_link(&target, &namespace)?;
+            let namespace = service.host_network.pool.take()?;
+            service.add_overlay_link(&target, &namespace)?;
             Ok(namespace)
         })
         .await?;
-        self.networks.forget_redirects(&container.id);
-        self.networks.sandboxes().insert(container.id.clone(), Arc::new(namespace));
-        let engine = Arc::clone(self);
+        self.forget_redirects(&container.id);
+        self.sandboxes().insert(container.id.clone(), Arc::new(namespace));
+
+        // Refill the pool in the background, so that the next start need not create a namespace.
+        let service = Arc::clone(self);
         tokio::task::spawn_blocking(move || {
-            if let Err(error) = engine.networks.fabric.pool.fill(POOL) {
+            if let Err(error) = service.host_network.pool.fill(POOL) {
                 tracing::debug!(error = %isopod_base::chain(&error), "cannot prepare a spare network namespace");
             }
         });
@@ -79,21 +86,24 @@ impl Engine {
     }
 
     /// Makes the interfaces and rules of a prepared container.
-    pub(crate) async fn plumb(self: &Arc<Self>, container: &Arc<Container>) -> Result<()> {
-        let Some(namespace) = self.networks.sandbox(&container.id) else {
+    pub(crate) async fn create_interfaces(
+        self: &Arc<Self>,
+        container: &Arc<Container>,
+    ) -> Result<()> {
+        let Some(namespace) = self.sandbox(&container.id) else {
             return Ok(());
         };
-        let engine = Arc::clone(self);
+        let service = Arc::clone(self);
         let record = container.record();
         let sockets = blocking(move || {
-            for joined in engine.joined(&record.networks)? {
-                engine.make_interface(&namespace, &joined)?;
+            for joined in service.joined(&record.networks)? {
+                service.make_interface(&namespace, &joined)?;
             }
-            engine.networks.fabric.publish(&record.networks.published)?;
+            service.host_network.publish(&record.networks.published)?;
             if record.networks.endpoints.keys().any(|name| name != "bridge") {
-                engine.update_services_now();
+                service.update_services_now();
             }
-            engine.open_resolver(&record, &namespace)
+            service.open_resolver(&record, &namespace)
         });
         match sockets.await? {
             Some(sockets) => self.serve_names(container, sockets),
@@ -107,47 +117,58 @@ impl Engine {
         self: &Arc<Self>,
         container: &Arc<Container>,
     ) -> ContainerNetworks {
-        self.networks.forget_sandbox(&container.id);
-        drop(self.networks.resolvers().remove(&container.id));
+        self.forget_sandbox(&container.id);
+        drop(self.resolvers().remove(&container.id));
         let before = container.record().networks;
         if before.published.is_empty() && before.endpoints.values().all(|e| e.active.is_none()) {
             return before;
         }
+
         container.change(|record| {
             record.networks.published.clear();
             record.networks.endpoints.values_mut().for_each(|endpoint| endpoint.active = None);
         });
-        self.networks.forget_redirects(&container.id);
+        self.forget_redirects(&container.id);
+        tracing::debug!("releasing addresses and ports");
         let interfaces = self.release_endpoints(&before);
         let published = before.published.clone();
-        let engine = Arc::clone(self);
-        let withdrawn = blocking(move || engine.withdraw_ports(&published)).await;
+        let service = Arc::clone(self);
+        let withdrawn = blocking(move || service.withdraw_ports(&published)).await;
         if let Err(error) = withdrawn {
             tracing::error!(container = %container.id, error = %error.full_message(), "cannot unpublish the container's ports until the engine restarts");
         }
-        let engine = Arc::clone(self);
+
+        let service = Arc::clone(self);
+        let id = container.id.clone();
         tokio::spawn(async move {
             tokio::time::sleep(LINGER).await;
-            let _ = blocking(move || {
-                interfaces.iter().try_for_each(|name| engine.networks.fabric.detach(name))?;
+            let detached = blocking(move || {
+                interfaces.iter().try_for_each(|name| service.host_network.detach(name))?;
                 Ok(())
-            })
-            .await;
+            });
+            if let Err(error) = detached.await {
+                tracing::warn!(container = %id, error = %error.full_message(), "failed to remove the container's interfaces");
+            }
         });
         before
     }
 
-    /// Tells that a container has joined its networks.
+    /// Reports that a container has joined its networks.
     pub(crate) fn connected(&self, container: &Container) {
-        self.tell_networks(container, &container.record().networks, "connect");
+        self.emit_endpoint_events(container, &container.record().networks, "connect");
     }
 
-    /// Tells that a container has left its networks.
+    /// Reports that a container has left its networks.
     pub(crate) fn disconnected(&self, container: &Container, networks: &ContainerNetworks) {
-        self.tell_networks(container, networks, "disconnect");
+        self.emit_endpoint_events(container, networks, "disconnect");
     }
 
-    fn tell_networks(&self, container: &Container, networks: &ContainerNetworks, action: &str) {
+    fn emit_endpoint_events(
+        &self,
+        container: &Container,
+        networks: &ContainerNetworks,
+        action: &str,
+    ) {
         let active = networks.endpoints.values().filter(|endpoint| endpoint.active.is_some());
         let mut names: Vec<&str> = active.map(|endpoint| endpoint.network_id.as_str()).collect();
         // These two have no endpoints of ours.
@@ -156,14 +177,14 @@ impl Engine {
             NetworkMode::Host => names.push("host"),
             _ => {}
         }
-        for network in names.into_iter().filter_map(|name| self.networks.find(name).ok()) {
+        for network in names.into_iter().filter_map(|name| self.find(name).ok()) {
             self.network_event(&network, action, &[("container", container.id.clone())]);
         }
     }
 
     /// Gives the addresses of endpoints back; returns the names of their interfaces on the host.
     pub(super) fn release_endpoints(&self, networks: &ContainerNetworks) -> Vec<String> {
-        let mut index = self.networks.lock();
+        let mut index = self.lock();
         let mut interfaces = Vec::new();
         for endpoint in networks.endpoints.values() {
             let Some(active) = &endpoint.active else { continue };
@@ -184,13 +205,13 @@ impl Engine {
         let mut order = Vec::new();
         for (name, endpoint) in &mut networks.endpoints {
             endpoint.active = None;
-            // A network that was made anew under its name takes the old one's place.
-            let network =
-                self.networks.find(&endpoint.network_id).or_else(|_| self.networks.find(name))?;
+            // A network that was created again under its name takes the old one's place.
+            let network = self.find(&endpoint.network_id).or_else(|_| self.find(name))?;
             endpoint.network_id.clone_from(&network.id);
             order.push((gateway_rank(&network, endpoint), name.clone()));
         }
         order.sort();
+
         let outcome =
             self.take_in_order(record, &mut networks, order.into_iter().map(|(_, name)| name));
         if let Err(error) = outcome {
@@ -211,11 +232,12 @@ impl Engine {
             // The overlay interface comes first.
             numbers.next("eth");
         }
+
         let mut has_default = false;
         for name in order {
             let endpoint = networks.endpoints.get_mut(&name).expect("a name of this map");
-            let network = self.networks.find(&endpoint.network_id)?;
-            let mut active = self.networks.take(&network, record, endpoint)?;
+            let network = self.find(&endpoint.network_id)?;
+            let mut active = self.take(&network, record, endpoint)?;
             let options = EndpointOptions::parse(&endpoint.settings.driver_options)?;
             active.interface = match options.interface {
                 Some(name) => name,
@@ -227,6 +249,7 @@ impl Engine {
             }
             endpoint.active = Some(active);
         }
+
         networks.published = self.take_ports(record, networks)?;
         Ok(())
     }
@@ -240,7 +263,7 @@ impl Engine {
         active
             .map(|(endpoint, active)| {
                 Ok(Joined {
-                    network: self.networks.find(&endpoint.network_id)?,
+                    network: self.find(&endpoint.network_id)?,
                     endpoint: active,
                     options: EndpointOptions::parse(&endpoint.settings.driver_options)?,
                     link_local: endpoint.settings.link_local.clone(),
@@ -262,18 +285,20 @@ impl Engine {
             addresses: endpoint.addresses.iter().copied().chain(on_link).collect(),
             gateways: default_gateways(network, endpoint),
         };
-        let fabric = &self.networks.fabric;
+
+        let host_network = &self.host_network;
         let own: Vec<IpAddr> = endpoint.addresses.iter().map(Subnet::address).collect();
+        tracing::debug!(network = %network.id, interface = %endpoint.interface, host_interface = %endpoint.host_interface, addresses = ?own, "creating an interface");
         let announced = match network.driver {
             NetworkDriver::Bridge => {
                 let bridge = bridge_of(network)?;
-                fabric.attach(namespace, &bridge, &attachment)?;
-                fabric.announce(&bridge, &endpoint.host_interface, endpoint.mac, &own)
+                host_network.attach(namespace, &bridge, &attachment)?;
+                host_network.announce(&bridge, &endpoint.host_interface, endpoint.mac, &own)
             }
             NetworkDriver::Macvlan => {
                 let options = MacvlanOptions::parse(&network.options)?;
                 let parent = options.parent.unwrap_or_default();
-                fabric.attach_macvlan(namespace, &parent, options.mode, &attachment)?;
+                host_network.attach_macvlan(namespace, &parent, options.mode, &attachment)?;
                 namespace.announce(&endpoint.interface, endpoint.mac, &own)
             }
             NetworkDriver::Host | NetworkDriver::Null => Ok(()),
@@ -289,7 +314,7 @@ impl Engine {
 
 /// Ranks a network as the one with a container's default routes: the least wins, and then the name.
 pub(super) fn gateway_rank(network: &Network, endpoint: &Endpoint) -> impl Ord + use<> {
-    let is_swarms = network.name == super::overlay::GATEWAY_NETWORK;
+    let is_swarms = network.name == GATEWAY_NETWORK;
     (Reverse(endpoint.settings.gateway_priority), network.internal, is_swarms, !network.ipv4)
 }
 
@@ -318,7 +343,7 @@ impl Numbers {
     }
 }
 
-impl Networks {
+impl NetworkService {
     /// Takes addresses for an endpoint. Its interface is not named yet.
     pub(super) fn take(
         &self,
@@ -337,6 +362,7 @@ impl Networks {
             .by_id
             .get_mut(&network.id)
             .ok_or_else(|| Error::not_found(format_args!("network {} not found", network.id)))?;
+
         let replica = super::services::replica_of(record, endpoint);
         let mut taken: Vec<Subnet> = Vec::new();
         for v6 in [false, true] {
@@ -356,6 +382,7 @@ impl Networks {
                 }
             }
         }
+
         for address in &taken {
             entry.reservations.cede(address.address(), replica.as_deref());
         }
@@ -395,11 +422,12 @@ impl Networks {
             let Some(entry) = index.by_id.get_mut(&endpoint.network_id) else { continue };
             for address in endpoint.active.iter().flat_map(|active| &active.addresses) {
                 for pool in &mut entry.addresses {
+                    // Only the pool of its own subnet has the address.
                     let _ = pool.take(address.address());
                 }
             }
         }
-        self.fabric.retake(&networks.published);
+        self.host_network.retake(&networks.published);
     }
 }
 

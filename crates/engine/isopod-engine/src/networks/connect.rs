@@ -1,20 +1,25 @@
 //! Putting containers into networks and taking them out: at their creation, and later, while they
 //! run or not.
 
+use super::NetworkService;
 use super::attach::{Joined, default_gateways, gateway_rank, interface_prefix};
-use super::{Networks, OverlayNetwork, split_link};
-use crate::containers::{Container, Record};
-use crate::engine::blocking;
+use crate::background::blocking;
+use crate::container_store::{Container, Record, split_link};
 use crate::error::{Error, ErrorKind, Result};
+use crate::trace::traced;
 use crate::{
-    ContainerNetworks, Endpoint, EndpointSettings, Engine, Network, NetworkDriver, NetworkMode,
+    ContainerNetworks, Endpoint, EndpointSettings, GATEWAY_NETWORK, Network, NetworkDriver,
+    NetworkMode, OverlayNetwork,
 };
 use isopod_network::{EndpointOptions, Namespace, Publication};
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-impl Engine {
+const NO_FIXED_ADDRESS: &str =
+    "user specified IP address is supported on user defined networks only";
+
+impl NetworkService {
     /// The endpoints of a container that is being created.
     pub(crate) fn plan_endpoints(
         &self,
@@ -24,6 +29,9 @@ impl Engine {
     ) -> Result<ContainerNetworks> {
         let mut networks = ContainerNetworks::default();
         let NetworkMode::Named(first) = mode else {
+            if asked.values().any(has_fixed_address) {
+                return Err(Error::invalid(NO_FIXED_ADDRESS));
+            }
             let own = asked.keys().find(|name| {
                 **name != mode.to_string() && !matches!(name.as_str(), "default" | "")
             });
@@ -34,23 +42,30 @@ impl Engine {
                 None => Ok(networks),
             };
         };
+
         if let Some(settings) = asked.remove("default") {
             asked.entry(first.clone()).or_insert(settings);
         }
         // As in Docker, a network need not exist until the container starts.
-        let find = |name: &str| match self.networks.find(name) {
+        let find = |name: &str| match self.find(name) {
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
             found => found.map(Some),
         };
         let canonical = |name: &str| Ok::<_, Error>(find(name)?.map_or(name.into(), |n| n.name));
+        if first == "container" && find(first)?.is_none() {
+            return Err(Error::invalid(
+                "invalid network mode: invalid container format container:<name|id>",
+            ));
+        }
         let primary = canonical(first)?;
         if !asked.keys().any(|name| canonical(name).is_ok_and(|name| name == primary)) {
             asked.insert(primary.clone(), EndpointSettings::default());
         }
+
         for (name, mut settings) in asked {
             let (name, network_id) = match find(&name)? {
                 Some(network) => {
-                    self.networks.check(&network, &settings)?;
+                    self.check(&network, &settings)?;
                     (network.name, network.id)
                 }
                 None => (name, String::new()),
@@ -87,51 +102,58 @@ impl Engine {
     }
 
     /// Puts a container into a network.
-    pub async fn connect_network(
+    pub(crate) async fn connect_network(
         self: &Arc<Self>,
         network: &str,
         container: &str,
         settings: EndpointSettings,
     ) -> Result<()> {
         let container = self.containers.find(container)?;
-        if let Some(overlay) = OverlayNetwork::of(&settings)? {
+        traced(container.span(), "connect the container to a network", async {
+            if let Some(overlay) = OverlayNetwork::of(&settings)? {
+                let _operation = container.operation.lock().await;
+                check_mode(&container.record(), &Network::default())?;
+                return self.connect_overlay(&container, overlay).await;
+            }
+
+            let network = self.find(network)?;
             let _operation = container.operation.lock().await;
-            check_mode(&container.record(), &Network::default())?;
-            return self.connect_overlay(&container, overlay).await;
-        }
-        let network = self.networks.find(network)?;
-        let _operation = container.operation.lock().await;
-        let record = container.record();
-        check_mode(&record, &network)?;
-        self.networks.check(&network, &settings)?;
-        if record.networks.endpoints.contains_key(&network.name) {
-            return Err(Error::new(
-                ErrorKind::Forbidden,
-                format_args!(
-                    "endpoint with name {} already exists in network {}",
-                    record.name, network.name
-                ),
-            ));
-        }
-        let endpoint = Endpoint { network_id: network.id.clone(), settings, active: None };
-        if !record.state.status.is_alive() {
-            let record = container.change(|record| {
-                record.networks.endpoints.insert(network.name.clone(), endpoint);
-            });
-            return self.commit_record(&record).await;
-        }
-        let engine = Arc::clone(self);
-        let target = Arc::clone(&container);
-        let joined = network.clone();
-        blocking(move || engine.connect_running(&target, &joined, endpoint)).await?;
-        self.commit_record(&container.record()).await?;
-        self.update_services().await;
-        self.refresh_names(&container).await;
-        if let Err(error) = self.resume_names_of(&container).await {
-            tracing::warn!(container = %container.id, error = %error.full_message(), "cannot start the container's DNS server");
-        }
-        self.network_event(&network, "connect", &[("container", container.id.clone())]);
-        Ok(())
+            let record = container.record();
+            self.check(&network, &settings)?;
+            check_mode(&record, &network)?;
+            // As in Docker, a container that does not run gets the new settings.
+            if record.state.status.is_alive() && record.networks.endpoints.contains_key(&network.name) {
+                return Err(Error::new(
+                    ErrorKind::Forbidden,
+                    format_args!(
+                        "endpoint with name {} already exists in network {}",
+                        record.name, network.name
+                    ),
+                ));
+            }
+
+            let endpoint = Endpoint { network_id: network.id.clone(), settings, active: None };
+            if !record.state.status.is_alive() {
+                let record = container.change(|record| {
+                    record.networks.endpoints.insert(network.name.clone(), endpoint);
+                });
+                return self.containers.commit(&record).await;
+            }
+
+            let service = Arc::clone(self);
+            let target = Arc::clone(&container);
+            let joined = network.clone();
+            blocking(move || service.connect_running(&target, &joined, endpoint)).await?;
+            self.containers.commit(&container.record()).await?;
+            self.update_services().await;
+            self.refresh_names(&container).await;
+            if let Err(error) = self.resume_names_of(&container).await {
+                tracing::warn!(container = %container.id, error = %error.full_message(), "cannot start the container's DNS server");
+            }
+            self.network_event(&network, "connect", &[("container", container.id.clone())]);
+            Ok(())
+        })
+        .await
     }
 
     pub(super) fn connect_running(
@@ -142,16 +164,24 @@ impl Engine {
     ) -> Result<()> {
         let record = container.record();
         let namespace = Namespace::of_process(record.state.pid)?;
-        let mut active = self.networks.take(network, &record, &endpoint)?;
         let prefix = interface_prefix(network)?;
         let present = namespace.interfaces()?;
         let options = EndpointOptions::parse(&endpoint.settings.driver_options)?;
+        // Checked first, because undoing a failed attempt removes the interface of that name.
+        if let Some(name) = options.interface.as_ref().filter(|name| present.contains(name)) {
+            return Err(Error::conflict(format_args!(
+                "error renaming interface to {name}: file exists: the container has an interface of that name"
+            )));
+        }
+
+        let mut active = self.take(network, &record, &endpoint)?;
         active.interface = options.interface.clone().unwrap_or_else(|| {
             (0..)
                 .map(|number| format!("{prefix}{number}"))
                 .find(|name| !present.contains(name))
                 .expect("numbers do not end")
         });
+
         let joined = Joined {
             network: network.clone(),
             endpoint: active.clone(),
@@ -161,10 +191,12 @@ impl Engine {
         endpoint.active = Some(active);
         let mut networks = record.networks.clone();
         networks.endpoints.insert(network.name.clone(), endpoint);
+
         let outcome = self
             .make_interface(&namespace, &joined)
             .and_then(|()| self.choose_default(&namespace, &record, &mut networks));
         if let Err(error) = outcome {
+            // The interface may not exist, and the first error is the one to report.
             let _ = namespace.remove_interface(&joined.endpoint.interface);
             let alone = ContainerNetworks {
                 endpoints: networks
@@ -182,67 +214,87 @@ impl Engine {
     }
 
     /// Takes a container out of a network.
-    pub async fn disconnect_network(
+    pub(crate) async fn disconnect_network(
         self: &Arc<Self>,
         network: &str,
         container: &str,
         force: bool,
     ) -> Result<()> {
-        let local = self.networks.find(network);
-        if local.is_err()
-            && let Ok(container) = self.containers.find(container)
-        {
+        let span = tracing::info_span!("disconnect", %network, %container);
+        traced(span, "disconnect the container", async {
+            // A name that is no local network may be one of the container's overlay networks.
+            let local = self.find(network);
+            if local.is_err()
+                && let Ok(container) = self.containers.find(container)
+            {
+                let _operation = container.operation.lock().await;
+                let record = container.record();
+                if let Some(position) =
+                    record.overlay.find(network).filter(|_| record.pod.is_none())
+                {
+                    return self.disconnect_overlay(&container, position).await;
+                }
+
+                // A stopped container could never start again with a network that was removed.
+                let is_member = record.networks.endpoints.contains_key(network);
+                if force && is_member && !record.state.status.is_alive() {
+                    let record = container.change(|record| {
+                        record.networks.endpoints.remove(network);
+                    });
+                    return self.containers.commit(&record).await;
+                }
+            }
+
+            let network = local?;
+            let container = match self.containers.find(container) {
+                Err(_) if force => return Ok(()),
+                found => found?,
+            };
             let _operation = container.operation.lock().await;
             let record = container.record();
-            if let Some(position) = record.overlay.find(network).filter(|_| record.pod.is_none()) {
-                return self.disconnect_overlay(&container, position).await;
+            if record.host.network_mode == NetworkMode::Host {
+                return Err(Error::new(
+                    ErrorKind::Forbidden,
+                    "cannot disconnect container from host network - container was created in host network mode",
+                ));
             }
-        }
-        let network = local?;
-        let container = match self.containers.find(container) {
-            Err(_) if force => return Ok(()),
-            found => found?,
-        };
-        let _operation = container.operation.lock().await;
-        let record = container.record();
-        if record.host.network_mode == NetworkMode::Host {
-            return Err(Error::new(
-                ErrorKind::Forbidden,
-                "container cannot be disconnected from host network",
-            ));
-        }
-        let Some(endpoint) = record.networks.endpoints.get(&network.name).cloned() else {
-            return Err(Error::new(
-                ErrorKind::Forbidden,
-                format_args!(
-                    "container {} is not connected to network {}",
-                    container.id, network.name
-                ),
-            ));
-        };
-        let active = endpoint.active.is_some() && record.state.status.is_alive();
-        if active {
-            let engine = Arc::clone(self);
-            let target = Arc::clone(&container);
-            let left = network.clone();
-            blocking(move || engine.disconnect_running(&target, &left)).await?;
-        } else {
-            container.change(|record| {
-                record.networks.endpoints.remove(&network.name);
-            });
-        }
-        if network.name == super::overlay::GATEWAY_NETWORK {
-            container.change(|record| record.overlay.has_gateway = false);
-        }
-        let settled = self.settle_gateway(&container).await;
-        self.commit_record(&container.record()).await?;
-        settled?;
-        if active {
-            self.update_services().await;
-            self.refresh_names(&container).await;
-            self.network_event(&network, "disconnect", &[("container", container.id.clone())]);
-        }
-        Ok(())
+            let Some(endpoint) = record.networks.endpoints.get(&network.name).cloned() else {
+                return Err(Error::new(
+                    ErrorKind::Forbidden,
+                    format_args!(
+                        "container {} is not connected to network {}",
+                        container.id, network.name
+                    ),
+                ));
+            };
+
+            let active = endpoint.active.is_some() && record.state.status.is_alive();
+            if active {
+                let service = Arc::clone(self);
+                let target = Arc::clone(&container);
+                let left = network.clone();
+                blocking(move || service.disconnect_running(&target, &left)).await?;
+            } else {
+                container.change(|record| {
+                    record.networks.endpoints.remove(&network.name);
+                });
+            }
+
+            if network.name == GATEWAY_NETWORK {
+                container.change(|record| record.overlay.has_gateway = false);
+            }
+            let settled = self.settle_gateway(&container).await;
+            self.containers.commit(&container.record()).await?;
+            settled?;
+
+            if active {
+                self.update_services().await;
+                self.refresh_names(&container).await;
+                self.network_event(&network, "disconnect", &[("container", container.id.clone())]);
+            }
+            Ok(())
+        })
+        .await
     }
 
     pub(super) fn disconnect_running(
@@ -260,7 +312,7 @@ impl Engine {
         let chosen = self.choose_default(&namespace, &record, &mut networks);
         // No port may lead to an address that another container can get.
         let is_left =
-            |port: &Publication| active.addresses.iter().any(|it| it.address() == port.container);
+            |port: &Publication| active.addresses.iter().any(|own| own.address() == port.container);
         let stranded = Vec::from_iter(networks.published.extract_if(.., |port| is_left(port)));
         let chosen = chosen.and(self.withdraw_ports(&stranded));
 
@@ -280,8 +332,10 @@ impl Engine {
         networks: &mut ContainerNetworks,
     ) -> Result<()> {
         let mut candidates = Vec::new();
-        for (name, endpoint) in networks.endpoints.iter().filter(|(_, it)| it.active.is_some()) {
-            let network = self.networks.find(&endpoint.network_id)?;
+        for (name, endpoint) in
+            networks.endpoints.iter().filter(|(_, endpoint)| endpoint.active.is_some())
+        {
+            let network = self.find(&endpoint.network_id)?;
             if !network.internal {
                 candidates.push((gateway_rank(&network, endpoint), name.clone(), network));
             }
@@ -307,6 +361,10 @@ impl Engine {
     }
 }
 
+fn has_fixed_address(settings: &EndpointSettings) -> bool {
+    settings.ipv4.is_some() || settings.ipv6.is_some()
+}
+
 /// Whether a container of such a network mode can be in a network besides.
 fn check_mode(record: &Record, network: &Network) -> Result<()> {
     let forbidden = |text: &str| Err(Error::new(ErrorKind::Forbidden, text));
@@ -330,7 +388,7 @@ fn check_mode(record: &Record, network: &Network) -> Result<()> {
     }
 }
 
-impl Networks {
+impl NetworkService {
     /// Whether a network can give what is asked for.
     fn check(&self, network: &Network, settings: &EndpointSettings) -> Result<()> {
         let is_of_link = |address: &&IpAddr| match address {
@@ -343,15 +401,12 @@ impl Networks {
             )));
         }
         EndpointOptions::parse(&settings.driver_options)?;
-        let fixed = settings.ipv4.is_some() || settings.ipv6.is_some();
-        if fixed && network.is_predefined() {
-            return Err(Error::invalid(
-                "user specified IP address is supported on user defined networks only",
-            ));
+        if has_fixed_address(settings) && network.is_predefined() {
+            return Err(Error::invalid(NO_FIXED_ADDRESS));
         }
         if !settings.aliases.is_empty() && network.is_predefined() {
             return Err(Error::invalid(
-                "network-scoped aliases are only supported for user-defined networks",
+                "network-scoped alias is supported only for containers in user defined networks",
             ));
         }
         let addresses =

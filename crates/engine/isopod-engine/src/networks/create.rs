@@ -1,10 +1,11 @@
 //! Making networks, and those that are always there.
 
-use super::{DEFAULT_BRIDGE, Entry, Networks, bridge_name, bridge_of, key};
-use crate::engine::blocking;
+use super::{DEFAULT_BRIDGE, Entry, NetworkService, bridge_name, bridge_of, key};
+use crate::background::blocking;
 use crate::error::{Error, Result};
+use crate::trace::traced;
 use crate::{
-    CreateNetwork, Engine, EventType, Network, NetworkDriver, NetworkSubnet, SubnetRequest,
+    CreateNetwork, EventType, Network, NetworkDriver, NetworkMode, NetworkSubnet, SubnetRequest,
 };
 use isopod_base::times::Timestamp;
 use isopod_base::{Digest, lock};
@@ -15,6 +16,8 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 const BRIDGE_NAME: &str = "com.docker.network.bridge.name";
+/// The name of dockerd's default bridge.
+const DOCKER_BRIDGE: &str = "docker0";
 
 /// The id of a network that is always there: it stays the same everywhere.
 #[must_use]
@@ -22,7 +25,12 @@ pub fn predefined_id(name: &str) -> String {
     Digest::sha256(format!("isopod network {name}").as_bytes()).hex().to_owned()
 }
 
-impl Networks {
+impl NetworkService {
+    /// Reports whether a mode names the default network of an engine that has none.
+    pub(crate) fn is_disabled(&self, mode: &NetworkMode) -> bool {
+        !self.options.default_bridge && matches!(mode, NetworkMode::Named(name) if name == "bridge")
+    }
+
     pub(super) fn add_predefined(&self) -> Result<()> {
         for (name, driver) in [("host", NetworkDriver::Host), ("none", NetworkDriver::Null)] {
             let network = Network {
@@ -35,6 +43,7 @@ impl Networks {
             };
             self.lock().by_id.insert(network.id.clone(), Entry::new(network, false));
         }
+
         let id = predefined_id("bridge");
         if !self.options.default_bridge {
             self.lock().by_id.remove(&id);
@@ -57,6 +66,7 @@ impl Networks {
             let subnets = recorded.iter().flat_map(|network| &network.subnets);
             subnets.map(|s| s.subnet).find(|subnet| subnet.is_v6() == v6)
         };
+
         let mut subnets = Vec::new();
         let mut taken = self.own_subnets();
         for (v6, address, range, gateway) in [
@@ -78,13 +88,15 @@ impl Networks {
                 .or_else(|| Some(first_address(subnet)));
             subnets.push(NetworkSubnet { subnet, range, gateway, auxiliary: BTreeMap::new() });
         }
+
         let name = match (&options.bridge_name, &recorded) {
             (Some(name), _) => name.clone(),
             (None, Some(recorded)) => {
                 recorded.options.get(BRIDGE_NAME).cloned().unwrap_or_else(|| DEFAULT_BRIDGE.into())
             }
-            (None, None) => free_bridge_name(&self.fabric)?,
+            (None, None) => free_bridge_name(&self.host_network)?,
         };
+
         let binding = options.host_binding.unwrap_or_else(|| IpAddr::from([0; 4]));
         let text = |on: bool| on.to_string();
         let options = BTreeMap::from(
@@ -141,6 +153,7 @@ impl Networks {
                 )));
             }
         };
+
         check_name(&request.name)?;
         if !matches!(request.ipam_driver.as_str(), "" | "default") {
             return Err(Error::not_found(format_args!(
@@ -148,6 +161,7 @@ impl Networks {
                 request.ipam_driver
             )));
         }
+
         let mut options = request.options;
         for (key, value) in self.options.driver_options.get(driver.as_str()).into_iter().flatten() {
             options.entry(key.clone()).or_insert_with(|| value.clone());
@@ -203,7 +217,7 @@ impl Networks {
                         "a macvlan network needs a parent interface: --opt parent=INTERFACE",
                     )
                 })?;
-                if self.fabric.has_interface(&parent)? {
+                if self.host_network.has_interface(&parent)? {
                     Ok(())
                 } else {
                     Err(Error::invalid(format_args!(
@@ -258,6 +272,7 @@ impl Networks {
                 None => open.push(request),
             }
         }
+
         for v6 in [false, true] {
             let enabled = if v6 { network.ipv6 } else { network.ipv4 };
             if !enabled || subnets.iter().any(|subnet| subnet.subnet.is_v6() == v6) {
@@ -276,6 +291,9 @@ impl Networks {
             }
             subnets.push(fill(subnet, &default)?);
         }
+
+        // Scripts read the IPv4 subnet as `index .IPAM.Config 0`.
+        subnets.sort_by_key(|subnet| subnet.subnet.is_v6());
         Ok(subnets)
     }
 }
@@ -331,10 +349,10 @@ fn first_address(subnet: Subnet) -> IpAddr {
     }
 }
 
-fn free_bridge_name(fabric: &Fabric) -> Result<String> {
+fn free_bridge_name(host_network: &Fabric) -> Result<String> {
     for number in 0..100 {
         let name = format!("isopod{number}");
-        if !fabric.has_interface(&name)? {
+        if !host_network.has_interface(&name)? {
             return Ok(name);
         }
     }
@@ -357,59 +375,90 @@ fn check_name(name: &str) -> Result<()> {
     Ok(())
 }
 
-impl Engine {
+impl NetworkService {
+    /// Creates the default bridge before any container needs it, as dockerd does: the host's
+    /// services bind to its address. A new one gets dockerd's name, which firewall rules use.
+    pub(crate) fn create_default_bridge(&self) -> Result<()> {
+        let _guard = lock(&self.creation_lock);
+        let Ok(mut network) = self.find("bridge") else { return Ok(()) };
+        let is_new = self.journal.get(&key(&network)).is_none();
+        if is_new
+            && self.options.bridge_name.is_none()
+            && !self.host_network.has_interface(DOCKER_BRIDGE)?
+        {
+            network.options.insert(BRIDGE_NAME.to_owned(), DOCKER_BRIDGE.to_owned());
+            let entry = Entry::new(network.clone(), false);
+            self.lock().by_id.insert(network.id.clone(), entry);
+        }
+
+        self.journal.commit(self.record(&network.id, Batch::new()))?;
+        Ok(self.host_network.ensure(&bridge_of(&network)?)?)
+    }
+
     /// Makes a network and its bridge.
-    pub async fn create_network(self: &Arc<Self>, request: CreateNetwork) -> Result<Network> {
-        let engine = Arc::clone(self);
-        let network = blocking(move || engine.make_network(request)).await?;
+    pub(crate) async fn create_network(
+        self: &Arc<Self>,
+        request: CreateNetwork,
+    ) -> Result<Network> {
+        let service = Arc::clone(self);
+        let span = tracing::info_span!("network", name = %request.name);
+        let creation = blocking(move || service.make_network(request));
+        let network = traced(span, "create the network", creation).await?;
         self.network_event(&network, "create", &[]);
         Ok(network)
     }
 
     fn make_network(&self, request: CreateNetwork) -> Result<Network> {
         // One at a time, so that two do not choose the same subnet.
-        let _turn = lock(&self.network_turn);
+        let _guard = lock(&self.creation_lock);
         if Network::is_predefined_name(&request.name) {
             return Err(Error::new(
                 crate::ErrorKind::Forbidden,
                 format_args!("operation is not permitted on predefined {} network", request.name),
             ));
         }
-        if self.networks.lock().by_id.values().any(|e| e.network.name == request.name) {
+        if self.lock().by_id.values().any(|e| e.network.name == request.name) {
             return Err(Error::conflict(format_args!(
                 "network with name {} already exists",
                 request.name
             )));
         }
-        let network = self.networks.plan(request)?;
+
+        // The record comes first: the next start creates a bridge that is missing.
+        let network = self.plan(request)?;
+        tracing::debug!(network = %network.id, subnets = ?network.subnets, "creating the network");
         let bytes = serde_json::to_vec(&network).expect("plain data");
         self.journal.commit(Batch::new().put(key(&network), bytes))?;
         crate::failpoint::reach("network.recorded");
+
         let made = match network.driver {
             NetworkDriver::Bridge => {
-                bridge_of(&network).and_then(|bridge| Ok(self.networks.fabric.ensure(&bridge)?))
+                bridge_of(&network).and_then(|bridge| Ok(self.host_network.ensure(&bridge)?))
             }
             _ => Ok(()),
         };
         if let Err(error) = made {
-            if let Ok(bridge) = bridge_of(&network) {
-                let _ = self.networks.fabric.remove(&bridge);
+            if let Ok(bridge) = bridge_of(&network)
+                && let Err(error) = self.host_network.remove(&bridge)
+            {
+                tracing::debug!(error = %isopod_base::chain(&error), "failed to remove the incomplete bridge");
             }
             self.journal.commit(Batch::new().delete(key(&network)))?;
             return Err(error);
         }
+
         let entry = Entry::new(network.clone(), true);
-        self.networks.lock().by_id.insert(network.id.clone(), entry);
+        self.lock().by_id.insert(network.id.clone(), entry);
         Ok(network)
     }
 
-    /// Tells of something that happened to a network.
-    pub(crate) fn network_event(&self, network: &Network, action: &str, more: &[(&str, String)]) {
+    /// Reports a network's event.
+    pub(super) fn network_event(&self, network: &Network, action: &str, more: &[(&str, String)]) {
         let mut attributes = BTreeMap::from([
             ("name".to_owned(), network.name.clone()),
             ("type".to_owned(), network.driver.as_str().to_owned()),
         ]);
         attributes.extend(more.iter().map(|(key, value)| ((*key).to_owned(), value.clone())));
-        self.emit(EventType::Network, action, &network.id, attributes);
+        self.events.emit(EventType::Network, action, &network.id, attributes);
     }
 }

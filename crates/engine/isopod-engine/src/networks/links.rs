@@ -1,9 +1,8 @@
 //! The variables by which a container of the default network learns of those that it is linked to
 //! (docker's "legacy container links").
 
-use super::split_link;
-use crate::Engine;
-use crate::containers::Record;
+use super::NetworkService;
+use crate::container_store::{Record, split_link};
 use isopod_network::ContainerPort;
 use std::net::IpAddr;
 
@@ -13,7 +12,7 @@ pub(super) fn legacy(record: &Record) -> &[String] {
     if record.networks.endpoints.contains_key("bridge") { &record.host.links } else { &[] }
 }
 
-impl Engine {
+impl NetworkService {
     /// `KEY=value` for all linked containers that run.
     pub(crate) fn link_variables(&self, record: &Record) -> Vec<String> {
         let of_link = |link: &String| {
@@ -42,11 +41,11 @@ fn variables(name: &str, alias: &str, address: IpAddr, other: &Record) -> Vec<St
         all.push(format!("{key}_PORT={port}"));
         all.push(format!("{key}_PROTO={protocol}"));
     }
-    let is_told = |entry: &&String| {
+    let is_passed_on = |entry: &&String| {
         entry.split_once('=').is_some_and(|(key, _)| !matches!(key, "HOME" | "PATH"))
     };
     all.extend(
-        other.config.env.iter().filter(is_told).map(|entry| format!("{prefix}_ENV_{entry}")),
+        other.config.env.iter().filter(is_passed_on).map(|entry| format!("{prefix}_ENV_{entry}")),
     );
     all
 }

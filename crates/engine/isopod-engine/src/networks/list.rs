@@ -1,17 +1,19 @@
 //! Networks for their users: lists, details.
 
+use super::NetworkService;
+use crate::container_store::Record;
 use crate::error::{Error, Result};
-use crate::volumes::{check_filters, has_label};
-use crate::{Engine, Filters, Network, NetworkDetails, NetworkDriver, NetworkMember, NetworkMode};
+use crate::filters::{check_filters, has_label};
+use crate::{Filters, Network, NetworkDetails, NetworkDriver, NetworkMember, NetworkMode};
 
 const FILTERS: [&str; 7] = ["dangling", "driver", "id", "label", "name", "scope", "type"];
 
-impl Engine {
-    /// The networks that pass the filters.
-    pub fn networks(&self, filters: &Filters) -> Result<Vec<NetworkDetails>> {
+impl NetworkService {
+    /// Lists the networks that pass the filters.
+    pub(crate) fn networks(&self, filters: &Filters) -> Result<Vec<NetworkDetails>> {
         check_filters(filters, &FILTERS)?;
         let mut list = Vec::new();
-        for network in self.networks.all() {
+        for network in self.all() {
             if self.network_matches(&network, filters)? {
                 list.push(self.network_details(network));
             }
@@ -19,20 +21,21 @@ impl Engine {
         Ok(list)
     }
 
-    /// Everything about a network.
-    pub fn network(&self, name: &str) -> Result<NetworkDetails> {
-        Ok(self.network_details(self.networks.find(name)?))
+    /// Returns a network with its running containers.
+    pub(crate) fn network(&self, name: &str) -> Result<NetworkDetails> {
+        Ok(self.network_details(self.find(name)?))
     }
 
     /// Containers that name a network, running or not, by id.
-    pub(crate) fn network_users(&self, network: &Network) -> Vec<String> {
-        let uses = |id: &str| {
-            self.containers.find(id).is_ok_and(|container| {
-                let record = container.record();
-                record.networks.endpoints.values().any(|e| e.network_id == network.id)
-            })
+    pub(super) fn network_users(&self, network: &Network) -> Vec<String> {
+        // A start falls back on the name, if the network was created after the container.
+        let uses = |record: &Record| {
+            let mut endpoints = record.networks.endpoints.iter();
+            endpoints
+                .any(|(name, endpoint)| endpoint.network_id == network.id || *name == network.name)
         };
-        self.containers.all().into_iter().map(|c| c.id.clone()).filter(|id| uses(id)).collect()
+        let users = self.containers.all().into_iter().filter(|container| container.look(uses));
+        users.map(|container| container.id.clone()).collect()
     }
 
     fn network_details(&self, network: Network) -> NetworkDetails {
@@ -59,7 +62,7 @@ impl Engine {
         NetworkDetails { network, members }
     }
 
-    pub(super) fn network_matches(&self, network: &Network, filters: &Filters) -> Result<bool> {
+    fn network_matches(&self, network: &Network, filters: &Filters) -> Result<bool> {
         for (key, values) in filters {
             let mut any = values.is_empty();
             for value in values {

@@ -2,11 +2,13 @@
 //!
 //! Durable are a network's record and, in a container's record, the addresses and ports that it
 //! has: which ones are free is worked out from those at the start. So nothing can leak, and what a
-//! crash interrupts is made good by comparing ([`crate::Engine::reconcile_networks`]).
+//! crash interrupts is made good by comparing ([`NetworkService::reconcile_networks`]).
 
 mod attach;
 mod connect;
 mod create;
+mod etc_files;
+mod host_names;
 mod links;
 mod list;
 mod names;
@@ -22,16 +24,17 @@ mod step;
 mod take_over;
 
 pub use create::predefined_id as predefined_network_id;
-pub(crate) use names::split_link;
+pub(crate) use host_names::check as check_host_names;
 pub use options::NetworkOptions;
-pub(crate) use overlay::OVERLAY_OPTION;
-pub use overlay::{Overlay, OverlayDriver, OverlayLink, OverlayNetwork, SubnetAddress};
+pub use overlay::OverlayDriver;
 pub(crate) use publish::wanted as wanted_ports;
 pub(crate) use republish::rebound;
 pub use take_over::TakeOver;
 
 use crate::config::Config;
+use crate::container_store::ContainerStore;
 use crate::error::{Error, ErrorKind, Result};
+use crate::events::EventService;
 use crate::{Network, NetworkDriver};
 use isopod_base::lock;
 use isopod_journal::{Batch, Journal};
@@ -40,6 +43,7 @@ use isopod_network::{Addresses, Bridge, BridgeOptions, Fabric, Namespace, Zone};
 use std::collections::{BTreeMap, HashMap};
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::{Arc, Mutex, MutexGuard};
+use tracing::Span;
 
 const PREFIX: &str = "network/";
 /// Name of the default network's bridge, unless it is taken.
@@ -47,19 +51,26 @@ const DEFAULT_BRIDGE: &str = "isopod0";
 /// Characters of a network's id in its bridge's name.
 const ID_IN_NAME: usize = 12;
 
-/// The networks of an engine.
+/// Manages networks, containers' endpoints and ports, and the names by which they find each other.
 #[derive(Debug)]
-pub(crate) struct Networks {
+pub(crate) struct NetworkService {
+    config: Arc<Config>,
+    journal: Arc<Journal>,
+    events: Arc<EventService>,
+    containers: Arc<ContainerStore>,
+
     index: Mutex<Index>,
-    pub(crate) fabric: Fabric,
+    host_network: Fabric,
+    /// Held while a network is created or removed.
+    creation_lock: Mutex<()>,
     /// Namespaces of containers that are being started.
     sandboxes: Mutex<HashMap<String, Arc<Namespace>>>,
     /// Name services of running containers.
     resolvers: Mutex<HashMap<String, Resolver>>,
     /// Held while the services' addresses are updated.
-    service_turn: Mutex<()>,
+    services_lock: Mutex<()>,
     installed: Mutex<services::Installed>,
-    pub(crate) options: NetworkOptions,
+    options: NetworkOptions,
     overlay_driver: std::sync::OnceLock<std::sync::Weak<dyn OverlayDriver>>,
     /// Seed of the engine's own range of IPv6 addresses.
     seed: [u8; 5],
@@ -122,8 +133,14 @@ pub fn network_names(data_root: &std::path::Path, engine_id: &str) -> (String, S
     (owner, table)
 }
 
-impl Networks {
-    pub(crate) fn load(journal: &Journal, config: &Config, engine_id: &str) -> Result<Self> {
+impl NetworkService {
+    pub(crate) fn load(
+        config: &Arc<Config>,
+        journal: &Arc<Journal>,
+        events: &Arc<EventService>,
+        containers: &Arc<ContainerStore>,
+        engine_id: &str,
+    ) -> Result<Self> {
         let (plain, table) = network_names(&config.data_root, engine_id);
         let mut seed = [0; 5];
         for (byte, text) in seed.iter_mut().zip(engine_id.bytes().rev()) {
@@ -140,18 +157,24 @@ impl Networks {
                 .by_id
                 .insert(network.id.clone(), Entry { reservations, ..Entry::new(network, true) });
         }
-        let mut fabric = Fabric::new(&plain, &table, config.exec_root.join("network"))
+        let mut host_network = Fabric::new(&plain, &table, config.exec_root.join("network"))
             .with_firewall_mode(config.network.firewall_mode);
         if config.rootless {
             let program = config.program.clone();
-            fabric = fabric.without_root(program.unwrap_or_else(|| "/proc/self/exe".into()))?;
+            host_network =
+                host_network.without_root(program.unwrap_or_else(|| "/proc/self/exe".into()))?;
         }
         let networks = Self {
+            config: Arc::clone(config),
+            journal: Arc::clone(journal),
+            events: Arc::clone(events),
+            containers: Arc::clone(containers),
             index: Mutex::new(index),
-            fabric,
+            host_network,
+            creation_lock: Mutex::default(),
             sandboxes: Mutex::default(),
             resolvers: Mutex::default(),
-            service_turn: Mutex::default(),
+            services_lock: Mutex::default(),
             installed: Mutex::default(),
             options: config.network.clone(),
             overlay_driver: std::sync::OnceLock::new(),
@@ -159,6 +182,23 @@ impl Networks {
         };
         networks.add_predefined()?;
         Ok(networks)
+    }
+
+    /// Leaves all firewall rules to the administrator.
+    pub(crate) fn turn_rules_off(&mut self) {
+        self.host_network.turn_rules_off();
+    }
+
+    /// Returns a warning about the host's network for the user of a new container, if one is due.
+    pub(crate) fn advice(&self) -> Option<&str> {
+        self.host_network.advice()
+    }
+
+    /// Releases the host's network resources, unless a container still runs.
+    pub(crate) fn close_if_idle(&self) {
+        if !self.containers.all().iter().any(|container| container.status().is_alive()) {
+            self.host_network.close();
+        }
     }
 
     fn lock(&self) -> MutexGuard<'_, Index> {
@@ -236,7 +276,7 @@ pub(crate) fn bridge_name(network: &Network, options: &BridgeOptions) -> String 
 pub(crate) fn bridge_of(network: &Network) -> Result<Bridge> {
     let options = BridgeOptions::parse(&network.options)?;
     // An IPv6 subnet of a network without IPv6 is only recorded.
-    let subnets = || network.subnets.iter().filter(|it| network.ipv6 || !it.subnet.is_v6());
+    let subnets = || network.subnets.iter().filter(|range| network.ipv6 || !range.subnet.is_v6());
     let gateways = subnets().filter_map(|subnet| {
         let gateway = subnet.gateway?;
         let hidden = options.inhibit_ipv4 && gateway.is_ipv4();
@@ -280,4 +320,9 @@ impl From<isopod_network::Error> for Error {
             _ => error_out,
         }
     }
+}
+
+/// Returns the span for an operation on a network.
+fn span(network: &Network) -> Span {
+    tracing::info_span!("network", network = %network.id, name = %network.name)
 }

@@ -1,8 +1,11 @@
-//! Names that a container finds in files: `/etc/hosts` and `/etc/resolv.conf`.
+//! The contents of a container's `/etc/hosts` and `/etc/resolv.conf`.
+//!
+//! The results of `writeln!` are dropped here, since writing to a `String` cannot fail.
 
-use crate::containers::Record;
+use super::NetworkService;
+use crate::container_store::{Record, split_link};
 use crate::error::{Error, Result};
-use crate::{Engine, NetworkMode};
+use crate::{GATEWAY_NETWORK, NetworkMode, OverlayLink};
 use std::fmt::Write as _;
 use std::net::IpAddr;
 
@@ -10,9 +13,9 @@ use std::net::IpAddr;
 /// ones; we name none, so that no query goes to a third party by default.
 const LOOPBACK_ONLY: &str = "# No name server of the host can be reached from here: use --dns\n";
 
-impl Engine {
+impl NetworkService {
     /// The container's own addresses and its links, as lines of `/etc/hosts`.
-    pub(crate) fn host_lines(&self, record: &Record, hostname: &str) -> Result<String> {
+    pub(super) fn host_lines(&self, record: &Record, hostname: &str) -> Result<String> {
         let mut lines = String::new();
         let names = match (record.config.domainname.as_str(), hostname.split_once('.')) {
             ("", Some((short, _))) => format!("{hostname} {short}"),
@@ -31,7 +34,7 @@ impl Engine {
             };
             for address in &active.addresses {
                 let mut all = vec![alias.to_owned()];
-                for name in [&self.hostname_of(&other), &other.name] {
+                for name in [&self.containers.hostname_of(&other), &other.name] {
                     if !all.iter().any(|known| known == name) {
                         all.push(name.clone());
                     }
@@ -39,9 +42,9 @@ impl Engine {
                 let _ = writeln!(lines, "{}\t{}", address.address(), all.join(" "));
             }
         }
-        let overlay = record.overlay.link.iter().flat_map(super::OverlayLink::own_addresses);
+        let overlay = record.overlay.link.iter().flat_map(OverlayLink::own_addresses);
         let local = record.networks.endpoints.iter();
-        let local = local.filter(|(name, _)| *name != super::overlay::GATEWAY_NETWORK);
+        let local = local.filter(|(name, _)| *name != GATEWAY_NETWORK);
         let local = local.filter_map(|(_, endpoint)| endpoint.active.as_ref());
         for address in overlay.chain(local.flat_map(|active| active.addresses.clone())) {
             let _ = writeln!(lines, "{}\t{names}", address.address());
@@ -50,27 +53,21 @@ impl Engine {
     }
 
     /// Returns the addresses of `host-gateway`.
-    pub fn host_gateways(&self) -> Vec<IpAddr> {
-        if !self.networks.options.host_gateways.is_empty() {
-            return self.networks.options.host_gateways.clone();
+    pub(crate) fn host_gateways(&self) -> Vec<IpAddr> {
+        if !self.options.host_gateways.is_empty() {
+            return self.options.host_gateways.clone();
         }
-        let bridge = self.networks.find("bridge").ok();
+        let bridge = self.find("bridge").ok();
         let gateways = bridge.into_iter().flat_map(|n| n.subnets).filter_map(|s| s.gateway);
         gateways.collect()
     }
 
     /// The file `/etc/resolv.conf` of a container.
-    pub(crate) fn resolver_file(&self, record: &Record) -> String {
+    pub(super) fn resolver_file(&self, record: &Record) -> String {
         let own = !matches!(record.host.network_mode, NetworkMode::Host);
-        let resolver = Resolver::of(record, &self.networks.options, &system_resolver());
+        let resolver = Resolver::of(record, &self.options, &system_resolver());
         if self.has_resolver(record) { resolver.embedded_file() } else { resolver.file(own) }
     }
-}
-
-/// `container[:alias]`, either with a slash or path before it as the API has them.
-pub(crate) fn split_link(link: &str) -> (&str, &str) {
-    let (name, alias) = link.split_once(':').unwrap_or((link, link));
-    (name.trim_start_matches('/'), alias.rsplit('/').next().unwrap_or(alias))
 }
 
 /// Settings of a resolver.
@@ -85,7 +82,7 @@ pub(crate) struct Resolver {
 
 impl Resolver {
     /// The container's own settings, else the engine's, else the host's.
-    pub(crate) fn of(record: &Record, engine: &super::NetworkOptions, system: &str) -> Self {
+    pub(crate) fn of(record: &Record, defaults: &super::NetworkOptions, system: &str) -> Self {
         let host = &record.host;
         let words = |keyword: &str| -> Vec<String> {
             let mut lines = system.lines().filter_map(|line| {
@@ -100,21 +97,21 @@ impl Resolver {
                 _ => lines.flat_map(|words: Vec<String>| words.into_iter().take(1)).collect(),
             }
         };
-        let choose = |own: &[String], engine: &[String], keyword: &str| {
+        let choose = |own: &[String], default: &[String], keyword: &str| {
             if !own.is_empty() {
                 own.to_vec()
-            } else if !engine.is_empty() {
-                engine.to_vec()
+            } else if !default.is_empty() {
+                default.to_vec()
             } else {
                 words(keyword)
             }
         };
-        let search = choose(&host.dns_search, &engine.dns_search, "search");
+        let search = choose(&host.dns_search, &defaults.dns_search, "search");
         Self {
-            servers: choose(&host.dns, &engine.dns, "nameserver"),
+            servers: choose(&host.dns, &defaults.dns, "nameserver"),
             search: if search == ["."] { Vec::new() } else { search },
-            options: choose(&host.dns_options, &engine.dns_options, "options"),
-            is_system: host.dns.is_empty() && engine.dns.is_empty(),
+            options: choose(&host.dns_options, &defaults.dns_options, "options"),
+            is_system: host.dns.is_empty() && defaults.dns.is_empty(),
         }
     }
 
@@ -181,15 +178,15 @@ mod tests {
     #[test]
     fn own_settings_win() {
         let mut record = Record::default();
-        let engine = super::super::NetworkOptions::default();
-        let file = Resolver::of(&record, &engine, SYSTEM).file(true);
+        let defaults = super::super::NetworkOptions::default();
+        let file = Resolver::of(&record, &defaults, SYSTEM).file(true);
         assert_eq!(file, "nameserver 10.0.0.1\nsearch a b\noptions edns0\n");
         record.host.dns = vec!["127.0.0.1".into()];
         record.host.dns_search = vec![".".into()];
         record.host.dns_options = vec!["ndots:3".into()];
-        let file = Resolver::of(&record, &engine, SYSTEM).file(true);
+        let file = Resolver::of(&record, &defaults, SYSTEM).file(true);
         assert_eq!(file, "nameserver 127.0.0.1\noptions ndots:3\n", "as asked for");
-        let file = Resolver::of(&Record::default(), &engine, SYSTEM).file(false);
+        let file = Resolver::of(&Record::default(), &defaults, SYSTEM).file(false);
         assert!(file.contains("127.0.0.53"), "on the host's network it can be reached");
     }
 

@@ -1,8 +1,9 @@
 //! Which ports of a container are published where.
 
-use crate::containers::Record;
+use super::NetworkService;
+use crate::container_store::Record;
 use crate::error::{Error, Result};
-use crate::{ActiveEndpoint, ContainerNetworks, Engine, NetworkDriver};
+use crate::{ActiveEndpoint, ContainerNetworks, NetworkDriver};
 use isopod_network::ports::host_ports;
 use isopod_network::{BridgeOptions, ContainerPort, Protocol, Publication, PublishRequest};
 use std::collections::BTreeMap;
@@ -10,11 +11,11 @@ use std::net::IpAddr;
 use std::ops::RangeInclusive;
 
 /// The requested binding of a port: a host address, and the ports to choose from.
-type Wanted = (Option<IpAddr>, Option<RangeInclusive<u16>>);
+type HostBinding = (Option<IpAddr>, Option<RangeInclusive<u16>>);
 
-/// Checks what a container wants published; what is wrong is told before anything is made.
-pub(crate) fn wanted(record: &Record) -> Result<BTreeMap<ContainerPort, Vec<Wanted>>> {
-    let mut ports: BTreeMap<ContainerPort, Vec<Wanted>> = BTreeMap::new();
+/// Checks what a container wants published; what is wrong is reported before anything is made.
+pub(crate) fn wanted(record: &Record) -> Result<BTreeMap<ContainerPort, Vec<HostBinding>>> {
+    let mut ports: BTreeMap<ContainerPort, Vec<HostBinding>> = BTreeMap::new();
     for (text, bindings) in &record.host.port_bindings {
         let port: ContainerPort = text.parse()?;
         let wanted = ports.entry(port).or_default();
@@ -31,6 +32,7 @@ pub(crate) fn wanted(record: &Record) -> Result<BTreeMap<ContainerPort, Vec<Want
             }
         }
     }
+
     if record.host.publish_all_ports {
         for text in &record.config.exposed_ports {
             let wanted = ports.entry(text.parse()?).or_default();
@@ -43,7 +45,7 @@ pub(crate) fn wanted(record: &Record) -> Result<BTreeMap<ContainerPort, Vec<Want
     Ok(ports)
 }
 
-impl Engine {
+impl NetworkService {
     /// Takes the ports that a container publishes, on the endpoint with its default gateway.
     pub(super) fn take_ports(
         &self,
@@ -51,7 +53,7 @@ impl Engine {
         networks: &ContainerNetworks,
     ) -> Result<Vec<Publication>> {
         let Some((_, active)) = gateway(networks) else { return Ok(Vec::new()) };
-        self.networks.fabric.ports.take(&self.port_requests(record, networks)?).map_err(|error| {
+        self.host_network.ports.take(&self.port_requests(record, networks)?).map_err(|error| {
             Error::internal(format_args!(
                 "failed to set up container networking: driver failed programming external connectivity on endpoint {} ({}): {}",
                 record.name, active.id, isopod_base::chain(&error)
@@ -67,20 +69,21 @@ impl Engine {
     ) -> Result<Vec<PublishRequest>> {
         let wanted = wanted(record)?;
         let Some((network_id, active)) = gateway(networks) else { return Ok(Vec::new()) };
-        let network = self.networks.find(network_id)?;
+        let network = self.find(network_id)?;
         if wanted.is_empty() || network.driver != NetworkDriver::Bridge {
             return Ok(Vec::new());
         }
+
         let default = BridgeOptions::parse(&network.options)?
             .host_binding
-            .or(self.networks.options.host_binding)
+            .or(self.options.host_binding)
             .filter(|address| !address.is_unspecified());
         let mut requests = Vec::new();
         for (port, bindings) in wanted {
             for (address, host_ports) in bindings {
                 let host = address.or(default);
                 let can_proxy = port.protocol != Protocol::Sctp
-                    && (host.is_some() || self.networks.options.proxies_ipv6());
+                    && (host.is_some() || self.options.proxies_ipv6());
                 let addresses = addresses(active, host, can_proxy);
                 if addresses.is_empty() {
                     return Err(Error::invalid(format_args!(
@@ -92,6 +95,7 @@ impl Engine {
                 requests.push(PublishRequest { addresses, host_ports, port });
             }
         }
+
         // Those with the widest choice come last, so that they take no port that another needs.
         requests.sort_by_key(|request| {
             request.host_ports.as_ref().map_or(usize::MAX, ExactSizeIterator::len)

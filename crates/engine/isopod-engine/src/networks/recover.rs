@@ -1,20 +1,19 @@
 //! Bringing the host in line with the records: when an engine starts.
 
-use super::{bridge_name, bridge_of};
-use crate::Engine;
-use crate::engine::blocking;
+use super::{NetworkService, bridge_name, bridge_of};
+use crate::background::blocking;
 use crate::error::Result;
 use crate::{Network, NetworkDriver};
 use isopod_network::{BridgeOptions, Watch};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-impl Engine {
+impl NetworkService {
     /// Compares bridges, interfaces and rules with the records of networks and running containers,
     /// repairs what differs and removes what is left over.
     pub(crate) async fn reconcile_networks(self: &Arc<Self>) -> Result<()> {
-        let engine = Arc::clone(self);
-        blocking(move || engine.reconcile_now()).await?;
+        let service = Arc::clone(self);
+        blocking(move || service.reconcile_now()).await?;
         self.resume_names().await;
         Ok(())
     }
@@ -25,23 +24,33 @@ impl Engine {
             // They are in a namespace of our own, where nobody else has rules.
             return;
         }
-        let engine = Arc::downgrade(self);
-        let watching = std::thread::Builder::new().name("rules".into()).spawn(move || {
+        let service = Arc::downgrade(self);
+        let watch = move || {
             let watch = Watch::open()?;
             // The firewall may have changed before the subscription began.
             let mut is_first = true;
-            while engine.strong_count() > 0 {
+            while service.strong_count() > 0 {
                 if !std::mem::take(&mut is_first) && !watch.wait()? {
                     continue;
                 }
-                let Some(engine) = engine.upgrade() else { break };
-                match engine.networks.fabric.repair() {
-                    Ok(true) => tracing::warn!("restored the firewall rules, which another program had removed"),
+                let Some(service) = service.upgrade() else { break };
+                match service.host_network.repair() {
+                    Ok(true) => tracing::warn!(
+                        "restored the firewall rules, which another program had removed"
+                    ),
                     Ok(false) => {}
-                    Err(error) => tracing::error!(error = %isopod_base::chain(&error), "cannot restore the firewall rules"),
+                    Err(error) => {
+                        tracing::error!(error = %isopod_base::chain(&error), "cannot restore the firewall rules")
+                    }
                 }
             }
             Ok::<(), isopod_network::Error>(())
+        };
+
+        let watching = std::thread::Builder::new().name("rules".into()).spawn(move || {
+            if let Err(error) = watch() {
+                tracing::warn!(error = %isopod_base::chain(&error), "stopped watching the firewall rules");
+            }
         });
         if let Err(error) = watching {
             tracing::warn!(%error, "cannot watch the firewall rules");
@@ -57,7 +66,7 @@ impl Engine {
             if !record.state.status.is_alive() {
                 continue;
             }
-            self.networks.retake(&record.networks);
+            self.retake(&record.networks);
             published.extend(record.networks.published.iter().copied());
             for endpoint in record.networks.endpoints.values() {
                 let Some(active) = &endpoint.active else { continue };
@@ -68,9 +77,10 @@ impl Engine {
                 }
             }
         }
+
         let mut known = Vec::new();
         let mut wanted = Vec::new();
-        for network in self.networks.all() {
+        for network in self.all() {
             if network.driver != NetworkDriver::Bridge {
                 continue;
             }
@@ -80,21 +90,27 @@ impl Engine {
             }
             known.push(bridge);
         }
+
+        tracing::debug!(
+            bridges = wanted.len(),
+            ports = published.len(),
+            "reconciling the host's network"
+        );
         self.resume_services();
-        Ok(self.networks.fabric.reconcile(&wanted, &known, &ports, &published)?)
+        Ok(self.host_network.reconcile(&wanted, &known, &ports, &published)?)
     }
 
     /// The default network's bridge is made when its first container starts; the others were made
     /// with their networks.
     fn is_wanted(&self, network: &Network, in_use: bool, bridge: &str) -> bool {
         in_use || !network.is_predefined() || {
-            let recorded = self.networks.lock().by_id.get(&network.id).is_some_and(|e| e.recorded);
-            recorded && self.networks.fabric.has_interface(bridge).unwrap_or(false)
+            let recorded = self.lock().by_id.get(&network.id).is_some_and(|e| e.recorded);
+            recorded && self.host_network.has_interface(bridge).unwrap_or(false)
         }
     }
 
     fn bridge_interface(&self, network_id: &str) -> Option<String> {
-        let network = self.networks.find(network_id).ok()?;
+        let network = self.find(network_id).ok()?;
         let options = BridgeOptions::parse(&network.options).ok()?;
         Some(bridge_name(&network, &options))
     }

@@ -1,34 +1,37 @@
 //! Removing networks.
 
-use super::{bridge_of, key};
-use crate::engine::blocking;
+use super::{NetworkService, bridge_of, key};
+use crate::background::blocking;
 use crate::error::{Error, ErrorKind, Result};
-use crate::volumes::{check_filters, labels_match};
-use crate::{Engine, Filters, Network, NetworkDriver};
+use crate::filters::{check_filters, labels_match};
+use crate::trace::traced;
+use crate::{Filters, Network, NetworkDriver};
 use isopod_base::lock;
 use isopod_base::times::Timestamp;
 use isopod_journal::Batch;
 use std::sync::Arc;
 
-impl Engine {
+impl NetworkService {
     /// Removes a network that no running container is in.
-    pub async fn remove_network(self: &Arc<Self>, name: &str) -> Result<()> {
-        let network = self.networks.find(name)?;
+    pub(crate) async fn remove_network(self: &Arc<Self>, name: &str) -> Result<()> {
+        let network = self.find(name)?;
         if network.is_predefined() {
             return Err(Error::new(
                 ErrorKind::Forbidden,
                 format_args!("{} is a pre-defined network and cannot be removed", network.name),
             ));
         }
-        let engine = Arc::clone(self);
+
+        let service = Arc::clone(self);
         let target = network.clone();
-        blocking(move || engine.unmake_network(&target)).await?;
+        let removal = blocking(move || service.delete_network(&target));
+        traced(super::span(&network), "remove the network", removal).await?;
         self.network_event(&network, "destroy", &[]);
         Ok(())
     }
 
-    fn unmake_network(&self, network: &Network) -> Result<()> {
-        let _turn = lock(&self.network_turn);
+    fn delete_network(&self, network: &Network) -> Result<()> {
+        let _guard = lock(&self.creation_lock);
         let active = self.network(&network.id)?.members.into_iter().filter_map(|member| {
             Some(format!("name:\"{}\" id:\"{}\"", member.name, &member.endpoint?.id[..12]))
         });
@@ -43,32 +46,35 @@ impl Engine {
                 ),
             ));
         }
+
         // From here on nobody can join it.
-        let entry = self.networks.lock().by_id.remove(&network.id);
+        let entry = self.lock().by_id.remove(&network.id);
         let outcome = (|| {
             self.journal
                 .commit(Batch::new().delete(key(network)).delete(super::services::key(network)))?;
             crate::failpoint::reach("network.unrecorded");
             if network.driver == NetworkDriver::Bridge {
-                self.networks.fabric.remove(&bridge_of(network)?)?;
+                self.host_network.remove(&bridge_of(network)?)?;
             }
             Ok(())
         })();
+
+        // As long as its record exists, so does the network.
         if let (Err(_), Some(entry)) = (&outcome, entry)
             && self.journal.get(&key(network)).is_some()
         {
-            self.networks.lock().by_id.insert(network.id.clone(), entry);
+            self.lock().by_id.insert(network.id.clone(), entry);
         }
         outcome
     }
 
     /// Removes networks that no container names, by the filters `label label! until`; returns
     /// their names.
-    pub async fn prune_networks(self: &Arc<Self>, filters: &Filters) -> Result<Vec<String>> {
+    pub(crate) async fn prune_networks(self: &Arc<Self>, filters: &Filters) -> Result<Vec<String>> {
         check_filters(filters, &["label", "label!", "until"])?;
         let until = crate::times::until(filters)?;
         let mut removed = Vec::new();
-        for network in self.networks.all() {
+        for network in self.all() {
             let old =
                 until.is_none_or(|until| network.created.unwrap_or_else(Timestamp::now) < until);
             if network.is_predefined()
@@ -82,9 +88,10 @@ impl Engine {
                 removed.push(network.name);
             }
         }
+
         let attributes =
             std::collections::BTreeMap::from([("reclaimed".to_owned(), "0".to_owned())]);
-        self.emit(crate::EventType::Network, "prune", "", attributes);
+        self.events.emit(crate::EventType::Network, "prune", "", attributes);
         Ok(removed)
     }
 }

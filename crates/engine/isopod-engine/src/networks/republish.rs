@@ -1,12 +1,13 @@
 //! Publishing and withdrawing ports of a container that exists, and may run.
 //!
 //! Rules change before the record does. An engine that is killed in between has acknowledged
-//! nothing, and the next one makes the rules anew from the record.
+//! nothing, and the next one makes the rules again from the record.
 
+use super::NetworkService;
 use super::publish::wanted;
-use crate::containers::Record;
+use crate::container_store::Record;
 use crate::error::{Error, Result};
-use crate::{Engine, NetworkMode, PortBinding, UpdateContainer};
+use crate::{NetworkMode, PortBinding, UpdateContainer};
 use isopod_network::{ContainerPort, Publication, PublishRequest};
 
 /// The record with the bindings that an update leaves it with; `None` if that names no port.
@@ -20,6 +21,7 @@ pub(crate) fn rebound(record: &Record, update: &UpdateContainer) -> Result<Optio
             record.name, record.host.network_mode
         )));
     }
+
     let mut record = record.clone();
     for (port, patterns) in &update.withdraw {
         for pattern in patterns {
@@ -49,6 +51,7 @@ fn unbind(record: &mut Record, port: ContainerPort, pattern: &PortBinding) -> Re
         });
         !bindings.is_empty()
     });
+
     let is_meant = *pattern == PortBinding::default() || wanted(record)? != before;
     if is_meant && record.host.publish_all_ports && !record.host.port_bindings.keys().any(is_port) {
         // Or it would be published again, on any port.
@@ -63,7 +66,7 @@ fn unbind(record: &mut Record, port: ContainerPort, pattern: &PortBinding) -> Re
     Ok(())
 }
 
-impl Engine {
+impl NetworkService {
     /// Changes what is published from the bindings of `before` to those of `after`, wholly or not
     /// at all, and returns it. Bindings that both have keep their ports of the host.
     pub(crate) fn republish(&self, before: &Record, after: &Record) -> Result<Vec<Publication>> {
@@ -81,15 +84,16 @@ impl Engine {
             }
         }
         gone.extend(unclaimed);
+
         // First, so that a port of the host can move to another one of the container.
         self.withdraw_ports(&gone)?;
-        let fabric = &self.networks.fabric;
-        let taken = fabric.ports.take(&missing).map_err(Error::from);
+        let host_network = &self.host_network;
+        let taken = host_network.ports.take(&missing).map_err(Error::from);
         match taken.and_then(|taken| self.publish_ports(taken)) {
             Ok(added) => Ok([kept, added].concat()),
             Err(error) => {
-                fabric.retake(&gone);
-                fabric.publish(&gone)?;
+                host_network.retake(&gone);
+                host_network.publish(&gone)?;
                 Err(error)
             }
         }
@@ -97,10 +101,10 @@ impl Engine {
 
     /// Publishes ports that were taken, or gives them back.
     pub(super) fn publish_ports(&self, taken: Vec<Publication>) -> Result<Vec<Publication>> {
-        if let Err(error) = self.networks.fabric.publish(&taken) {
+        if let Err(error) = self.host_network.publish(&taken) {
             // The first error is the one to report.
-            let _ = self.networks.fabric.withdraw(&taken);
-            self.networks.fabric.ports.release(&taken);
+            let _ = self.host_network.withdraw(&taken);
+            self.host_network.ports.release(&taken);
             return Err(error.into());
         }
         Ok(taken)
@@ -108,8 +112,8 @@ impl Engine {
 
     /// Withdraws ports, and gives them back.
     pub(super) fn withdraw_ports(&self, published: &[Publication]) -> Result<()> {
-        self.networks.fabric.withdraw(published)?;
-        self.networks.fabric.ports.release(published);
+        self.host_network.withdraw(published)?;
+        self.host_network.ports.release(published);
         Ok(())
     }
 }

@@ -2,12 +2,12 @@
 //!
 //! Nothing is kept for it: who is asked for is looked for among the containers as they are.
 
+use super::NetworkService;
 use super::names::{Resolver, embedded_only, system_resolver};
-use super::overlay::{GATEWAY_NETWORK, is_attached};
-use super::split_link;
-use crate::Engine;
-use crate::containers::{Container, Record};
-use crate::engine::blocking;
+use super::overlay::is_attached;
+use crate::GATEWAY_NETWORK;
+use crate::background::blocking;
+use crate::container_store::{Container, Record, split_link};
 use crate::error::Result;
 use isopod_network::Namespace;
 use isopod_network::dns::{ADDRESS, Names, Sockets, Upstream};
@@ -21,14 +21,14 @@ const SHORT_ID: usize = 12;
 /// engine's containers.
 #[derive(Debug)]
 struct View {
-    engine: Weak<Engine>,
+    service: Weak<NetworkService>,
     container: Weak<Container>,
     is_asked_from_container: bool,
 }
 
 /// A network that a container is in.
 #[derive(Debug)]
-struct Seen {
+struct JoinedNetwork {
     id: String,
     name: String,
     links: Vec<String>,
@@ -36,43 +36,44 @@ struct Seen {
 
 impl View {
     /// The networks that have names, that of the default routes first.
-    fn networks(&self) -> Vec<Seen> {
+    fn networks(&self) -> Vec<JoinedNetwork> {
         let Some(container) = self.container.upgrade() else { return Vec::new() };
         let networks = container.look(|record| record.networks.clone());
-        let mut seen: Vec<_> = networks
+        let mut joined: Vec<_> = networks
             .endpoints
             .into_iter()
             .filter(|(name, _)| !["bridge", GATEWAY_NETWORK].contains(&name.as_str()))
             .filter(|(_, endpoint)| endpoint.active.is_some())
             .collect();
-        seen.sort_by_key(|(_, endpoint)| !endpoint.active.as_ref().is_some_and(|a| a.is_default));
-        let one = |(name, endpoint): (String, crate::Endpoint)| Seen {
+        joined.sort_by_key(|(_, endpoint)| !endpoint.active.as_ref().is_some_and(|a| a.is_default));
+        let one = |(name, endpoint): (String, crate::Endpoint)| JoinedNetwork {
             id: endpoint.network_id,
             name,
             links: endpoint.settings.links,
         };
-        seen.into_iter().map(one).collect()
+        joined.into_iter().map(one).collect()
     }
 
     fn in_network(
         &self,
-        engine: &Engine,
-        network: &Seen,
+        service: &NetworkService,
+        network: &JoinedNetwork,
         name: &str,
         is_stable: bool,
     ) -> Vec<IpAddr> {
         let linked = network.links.iter().map(|link| split_link(link));
         let linked = linked.filter(|(_, alias)| alias.eq_ignore_ascii_case(name));
         let targets: Vec<_> = linked
-            .filter_map(|(target, _)| engine.containers.find(target).ok().map(|c| c.id.clone()))
+            .filter_map(|(target, _)| service.containers.find(target).ok().map(|c| c.id.clone()))
             .collect();
         // A build's step has no redirects.
         let asker = self.container.upgrade();
-        let is_stable = is_stable && asker.is_some_and(|it| engine.containers.find(&it.id).is_ok());
+        let is_stable =
+            is_stable && asker.is_some_and(|asker| service.containers.find(&asker.id).is_ok());
 
         // Each address, and whether its service's reserved one stands for it.
         let mut found = Vec::new();
-        for container in engine.containers.all() {
+        for container in service.containers.all() {
             // A program may bind to what its own name resolves to.
             let is_other = !std::ptr::eq(Arc::as_ptr(&container), self.container.as_ptr());
             container.look(|record| {
@@ -88,13 +89,13 @@ impl View {
                 if endpoint.network_id == network.id && (targets.contains(&record.id) || is_named())
                 {
                     let is_stable = is_stable && is_other;
-                    found.extend(active.addresses.iter().map(|it| (it.address(), is_stable)));
+                    found.extend(active.addresses.iter().map(|own| (own.address(), is_stable)));
                 }
             });
         }
 
         let shown = |(address, is_stable)| {
-            if is_stable { engine.networks.service_address(&network.id, address) } else { address }
+            if is_stable { service.service_address(&network.id, address) } else { address }
         };
         found.into_iter().map(shown).collect()
     }
@@ -102,15 +103,15 @@ impl View {
 
 impl Names for View {
     fn addresses(&self, name: &str) -> Option<Vec<IpAddr>> {
-        let engine = self.engine.upgrade()?;
+        let service = self.service.upgrade()?;
         for network in self.networks() {
-            let mut found = self.in_network(&engine, &network, name, true);
+            let mut found = self.in_network(&service, &network, name, true);
             if found.is_empty()
                 && let Some(short) =
                     name.strip_suffix(&network.name).and_then(|rest| rest.strip_suffix('.'))
             {
                 // A reverse lookup gives this form, which must lead back to the same address.
-                found = self.in_network(&engine, &network, short, false);
+                found = self.in_network(&service, &network, short, false);
             }
             if found.len() > 1 {
                 // Each of them is first as often as the others.
@@ -126,9 +127,9 @@ impl Names for View {
     }
 
     fn name(&self, address: IpAddr) -> Option<String> {
-        let engine = self.engine.upgrade()?;
+        let service = self.service.upgrade()?;
         for network in self.networks() {
-            for container in engine.containers.all() {
+            for container in service.containers.all() {
                 let name = container.look(|record| {
                     let endpoint = record.networks.endpoints.get(&network.name)?;
                     let active = endpoint.active.as_ref()?;
@@ -151,7 +152,7 @@ impl Upstream for View {
 
     fn translation(&self) -> Option<Arc<isopod_network::Translation>> {
         let link = self.container.upgrade()?.look(|record| record.overlay.link.clone())?;
-        self.engine.upgrade()?.overlay_driver()?.translation(&link.interface.id)
+        self.service.upgrade()?.overlay_driver()?.translation(&link.interface.id)
     }
 
     fn is_asked_from_container(&self) -> bool {
@@ -159,27 +160,26 @@ impl Upstream for View {
     }
 
     fn servers(&self) -> Vec<IpAddr> {
-        let Some(engine) = self.engine.upgrade() else { return Vec::new() };
+        let Some(service) = self.service.upgrade() else { return Vec::new() };
         let Some(container) = self.container.upgrade() else { return Vec::new() };
         let record = container.record();
-        let joined = engine.joined(&record.networks).unwrap_or_default();
+        let joined = service.joined(&record.networks).unwrap_or_default();
         // A query from the host's namespace could carry data out of an internal network.
         if !self.is_asked_from_container && joined.iter().all(|joined| joined.network.internal) {
             return Vec::new();
         }
-        engine.name_servers_of(&record)
+        service.name_servers_of(&record)
     }
 }
 
-impl Engine {
+impl NetworkService {
     /// Returns the name servers of a container that names none.
-    #[doc(hidden)]
-    pub fn name_servers(&self) -> Vec<IpAddr> {
+    pub(crate) fn name_servers(&self) -> Vec<IpAddr> {
         self.name_servers_of(&Record::default())
     }
 
     fn name_servers_of(&self, record: &Record) -> Vec<IpAddr> {
-        let resolver = Resolver::of(record, &self.networks.options, &system_resolver());
+        let resolver = Resolver::of(record, &self.options, &system_resolver());
         let servers = resolver.servers.iter().filter_map(|server| server.parse().ok());
         servers.filter(|server| *server != IpAddr::from(ADDRESS)).collect()
     }
@@ -188,18 +188,19 @@ impl Engine {
     /// As in Docker, that holds for those of `--dns`, and not for the host's. A loopback address in
     /// the engine's settings can only mean the host.
     fn asks_from_container(&self, record: &Record) -> bool {
-        let is_loopback = |server: &String| server.parse().is_ok_and(|it: IpAddr| it.is_loopback());
-        let defaults = &self.networks.options.dns;
+        let is_loopback =
+            |server: &String| server.parse().is_ok_and(|address: IpAddr| address.is_loopback());
+        let defaults = &self.options.dns;
         !record.host.dns.is_empty() || (!defaults.is_empty() && !defaults.iter().any(is_loopback))
     }
 
     /// Whether a container asks the engine for names.
-    pub(crate) fn has_resolver(&self, record: &Record) -> bool {
+    pub(super) fn has_resolver(&self, record: &Record) -> bool {
         let endpoints = &record.networks.endpoints;
         is_attached(record)
             || endpoints.keys().any(|name| name != "bridge")
             || (!endpoints.is_empty()
-                && embedded_only(&Resolver::of(record, &self.networks.options, &system_resolver())))
+                && embedded_only(&Resolver::of(record, &self.options, &system_resolver())))
     }
 
     /// Opens the sockets of a container's name service, if it has one; blocks.
@@ -223,12 +224,12 @@ impl Engine {
         sockets: Sockets,
     ) -> Result<()> {
         let view = View {
-            engine: Arc::downgrade(self),
+            service: Arc::downgrade(self),
             container: Arc::downgrade(container),
             is_asked_from_container: container.look(|record| self.asks_from_container(record)),
         };
         let resolver = isopod_network::dns::Resolver::start(sockets, Arc::new(view))?;
-        self.networks.resolvers().insert(container.id.clone(), resolver);
+        self.resolvers().insert(container.id.clone(), resolver);
         Ok(())
     }
 
@@ -247,14 +248,14 @@ impl Engine {
         container: &Arc<Container>,
     ) -> Result<()> {
         let record = container.record();
-        let served = self.networks.resolvers().contains_key(&record.id);
+        let served = self.resolvers().contains_key(&record.id);
         if served || !record.state.status.is_alive() || !self.has_resolver(&record) {
             return Ok(());
         }
-        let engine = Arc::clone(self);
+        let service = Arc::clone(self);
         let sockets = blocking(move || {
             let namespace = Namespace::of_process(record.state.pid)?;
-            engine.open_resolver(&record, &namespace)
+            service.open_resolver(&record, &namespace)
         });
         match sockets.await? {
             Some(sockets) => self.serve_names(container, sockets),

@@ -7,11 +7,11 @@
 //!
 //! Only the reservations are durable. The redirects follow from them and the running containers.
 
-use super::{Entry, Networks};
-use crate::containers::Record;
-use crate::engine::blocking;
+use super::{Entry, NetworkService};
+use crate::background::cleanup;
+use crate::container_store::Record;
 use crate::error::Result;
-use crate::{ActiveEndpoint, Endpoint, Engine, Network, NetworkDriver};
+use crate::{ActiveEndpoint, Endpoint, Network, NetworkDriver};
 use isopod_base::lock;
 use isopod_journal::{Batch, Journal};
 use isopod_network::{Addresses, Namespace};
@@ -129,11 +129,12 @@ impl Entry {
     }
 }
 
-impl Networks {
+impl NetworkService {
     /// Returns the address by which other containers are to know the one at `address`.
     pub(super) fn service_address(&self, network_id: &str, address: IpAddr) -> IpAddr {
         let index = self.lock();
-        let mut redirects = index.by_id.get(network_id).into_iter().flat_map(|it| &it.redirects);
+        let mut redirects =
+            index.by_id.get(network_id).into_iter().flat_map(|entry| &entry.redirects);
         redirects
             .find(|(_, actual)| **actual == address)
             .map_or(address, |(from, _)| (*from).into())
@@ -151,26 +152,22 @@ struct Member {
     network_ids: Vec<String>,
 }
 
-impl Engine {
+impl NetworkService {
     /// Like [`Self::update_services_now`], off the runtime's threads.
     pub(super) async fn update_services(self: &Arc<Self>) {
-        let engine = Arc::clone(self);
-        let _ = blocking(move || {
-            engine.update_services_now();
-            Ok(())
-        })
-        .await;
+        let service = Arc::clone(self);
+        cleanup(move || service.update_services_now()).await;
     }
 
     /// Brings the reservations and all containers' redirects in line with the running containers.
     /// A failure is logged, and the next call tries again.
     pub(super) fn update_services_now(&self) {
-        let _turn = lock(&self.networks.service_turn);
+        let _guard = lock(&self.services_lock);
         let (members, mut running) = self.service_members();
 
         let mut redirects = HashMap::new();
         let mut unsaved = Vec::new();
-        for (id, entry) in &mut self.networks.lock().by_id {
+        for (id, entry) in &mut self.lock().by_id {
             entry.update_services(running.remove(id).unwrap_or_default());
             redirects.insert(id.clone(), entry.redirects.clone());
             if std::mem::take(&mut entry.reservations.is_unsaved) {
@@ -221,25 +218,27 @@ impl Engine {
     }
 
     fn install_redirects(&self, member: &Member, wanted: Redirects) -> Result<()> {
-        let earlier = lock(&self.networks.installed).get(&member.id).cloned().unwrap_or_default();
+        let earlier = lock(&self.installed).get(&member.id).cloned().unwrap_or_default();
         if earlier == wanted {
             return Ok(());
         }
 
         // The sandbox is forgotten only after the process is on record.
-        let sandbox = self.networks.sandbox(&member.id);
-        let namespace = match (sandbox, self.containers.find(&member.id)?.look(|it| it.state.pid)) {
-            (Some(sandbox), _) => sandbox,
-            // It is about to start, and then comes here itself.
-            (None, 0) => return Ok(()),
-            (None, pid) => Arc::new(Namespace::of_process(pid)?),
-        };
+        let sandbox = self.sandbox(&member.id);
+        let namespace =
+            match (sandbox, self.containers.find(&member.id)?.look(|record| record.state.pid)) {
+                (Some(sandbox), _) => sandbox,
+                // It is about to start, and then comes here itself.
+                (None, 0) => return Ok(()),
+                (None, pid) => Arc::new(Namespace::of_process(pid)?),
+            };
 
         let addresses = earlier.keys().chain(wanted.keys()).copied();
-        let moved = Vec::from_iter(addresses.filter(|it| earlier.get(it) != wanted.get(it)));
+        let moved =
+            Vec::from_iter(addresses.filter(|address| earlier.get(address) != wanted.get(address)));
         tracing::debug!(container = %member.id, redirects = ?wanted, "redirecting services' addresses");
         namespace.redirect(&wanted, &moved)?;
-        lock(&self.networks.installed).insert(member.id.clone(), wanted);
+        lock(&self.installed).insert(member.id.clone(), wanted);
         Ok(())
     }
 
@@ -248,10 +247,10 @@ impl Engine {
         // No real set of redirects equals this, so each of these containers gets its rules again.
         let unknown = Redirects::from([(Ipv4Addr::UNSPECIFIED, Ipv4Addr::UNSPECIFIED)]);
         for member in self.service_members().0 {
-            let index = self.networks.lock();
+            let index = self.lock();
             let mut entries = member.network_ids.iter().filter_map(|id| index.by_id.get(id));
             if entries.any(|entry| !entry.reservations.addresses.is_empty()) {
-                lock(&self.networks.installed).insert(member.id.clone(), unknown.clone());
+                lock(&self.installed).insert(member.id.clone(), unknown.clone());
             }
         }
         self.update_services_now();

@@ -1,15 +1,15 @@
 //! The network of a build's step: like that of a container, but nothing of it is recorded.
 
-use crate::Engine;
-use crate::containers::{Container, Record};
-use crate::engine::blocking;
+use super::NetworkService;
+use crate::background::blocking;
+use crate::container_store::{Container, Record};
 use crate::error::Result;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-impl Engine {
+impl NetworkService {
     /// Gives a step that is about to run the network that its record names. What is returned is
-    /// to be handed to [`Engine::leave_step`], whatever happens.
+    /// to be handed to [`Self::leave_step`], whatever happens.
     pub(crate) async fn join_step(self: &Arc<Self>, record: &mut Record) -> Result<Arc<Container>> {
         record.networks = self.plan_endpoints(&record.host.network_mode, BTreeMap::new(), &[])?;
         if !record.networks.endpoints.is_empty() {
@@ -20,10 +20,10 @@ impl Engine {
             return Ok(container);
         }
         let outcome = async {
-            let engine = Arc::clone(self);
-            let namespace = blocking(move || Ok(engine.networks.fabric.pool.take()?)).await?;
-            self.networks.sandboxes().insert(record.id.clone(), Arc::new(namespace));
-            self.plumb(&container).await
+            let service = Arc::clone(self);
+            let namespace = blocking(move || Ok(service.host_network.pool.take()?)).await?;
+            self.sandboxes().insert(record.id.clone(), Arc::new(namespace));
+            self.create_interfaces(&container).await
         };
         match outcome.await {
             Ok(()) => Ok(container),

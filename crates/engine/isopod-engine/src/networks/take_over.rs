@@ -11,10 +11,12 @@ use isopod_journal::Batch;
 use isopod_network::{Publication, PublishRequest};
 use tokio::time::{Instant, sleep};
 
-use crate::containers::{Container, Record};
-use crate::engine::blocking;
+use super::NetworkService;
+use crate::background::blocking;
+use crate::container_store::{Container, Record};
 use crate::error::{Error, Result};
-use crate::{Engine, NetworkMode, PortBinding, Status};
+use crate::trace::traced;
+use crate::{NetworkMode, PortBinding, Status, journal};
 
 const DRAIN_POLL: Duration = Duration::from_millis(50);
 /// The time without a connection that ends a drain. A client may have resolved the name just before.
@@ -34,11 +36,10 @@ pub struct TakeOver {
     pub drain_timeout: Duration,
 }
 
-impl Engine {
+impl NetworkService {
     /// Gives a container its ports and aliases, takes the predecessor's away, and swaps their names.
     /// Then waits for the predecessor's connections to end; it keeps running.
-    #[doc(hidden)]
-    pub async fn take_over(self: &Arc<Self>, name: &str, request: TakeOver) -> Result<()> {
+    pub(crate) async fn take_over(self: &Arc<Self>, name: &str, request: TakeOver) -> Result<()> {
         let new = self.containers.find(name)?;
         let old = self.containers.find(&request.predecessor)?;
         if new.id == old.id {
@@ -47,8 +48,10 @@ impl Engine {
 
         // The switch runs to its end even if the client leaves.
         let timeout = request.drain_timeout;
-        let (engine, predecessor) = (Arc::clone(self), Arc::clone(&old));
-        let switch = tokio::spawn(async move { engine.switch(&predecessor, &new, request).await });
+        let (service, predecessor) = (Arc::clone(self), Arc::clone(&old));
+        let span = new.span();
+        let switch = async move { service.switch(&predecessor, &new, request).await };
+        let switch = tokio::spawn(traced(span, "take over", switch));
         switch.await.map_err(|error| Error::internal("take over").because(error))??;
 
         drain(&old, timeout).await;
@@ -56,8 +59,11 @@ impl Engine {
     }
 
     /// Takes a container's aliases away, and waits for its connections to end. It keeps running.
-    #[doc(hidden)]
-    pub async fn drain_container(self: &Arc<Self>, name: &str, timeout: Duration) -> Result<()> {
+    pub(crate) async fn drain_container(
+        self: &Arc<Self>,
+        name: &str,
+        timeout: Duration,
+    ) -> Result<()> {
         let container = self.containers.find(name)?;
         let operation = container.operation.lock().await;
         if !container.status().is_alive() {
@@ -65,9 +71,13 @@ impl Engine {
         }
 
         let record = container.change(|record| {
-            record.networks.endpoints.values_mut().for_each(|it| it.settings.aliases.clear());
+            record
+                .networks
+                .endpoints
+                .values_mut()
+                .for_each(|endpoint| endpoint.settings.aliases.clear());
         });
-        self.commit_record(&record).await?;
+        self.containers.commit(&record).await?;
         drop(operation);
 
         drain(&container, timeout).await;
@@ -84,10 +94,11 @@ impl Engine {
         let [first, second] = if old.id < new.id { [old, new] } else { [new, old] };
         let _operations = (first.operation.lock().await, second.operation.lock().await);
 
+        tracing::debug!(predecessor = %old.id, "taking over ports and aliases");
         let before = old.record();
         let after = successor(new.record(), request)?;
-        let (engine, records) = (Arc::clone(self), (before.clone(), after.clone()));
-        let published = blocking(move || engine.move_ports(&records.0, &records.1)).await?;
+        let (service, records) = (Arc::clone(self), (before.clone(), after.clone()));
+        let published = blocking(move || service.move_ports(&records.0, &records.1)).await?;
 
         // For a moment both have the aliases, so that these never fail to resolve.
         let new_record = new.change(|record| {
@@ -105,7 +116,11 @@ impl Engine {
             record.host.port_bindings.clear();
             record.host.publish_all_ports = false;
             record.networks.published.clear();
-            record.networks.endpoints.values_mut().for_each(|it| it.settings.aliases.clear());
+            record
+                .networks
+                .endpoints
+                .values_mut()
+                .for_each(|endpoint| endpoint.settings.aliases.clear());
         });
 
         let mut batch = Batch::new();
@@ -114,18 +129,18 @@ impl Engine {
             self.containers.reserve_name(&record.name, &record.id)?;
             batch = batch.put(record.key(), record.to_bytes());
         }
-        self.commit(batch).await?;
+        journal::commit(&self.journal, batch).await?;
         self.update_services().await;
 
-        self.container_event(old, "rename", &[("oldName", format!("/{}", new_record.name))]);
-        self.container_event(new, "rename", &[("oldName", format!("/{}", old_record.name))]);
+        self.containers.emit(old, "rename", &[("oldName", format!("/{}", new_record.name))]);
+        self.containers.emit(new, "rename", &[("oldName", format!("/{}", old_record.name))]);
         Ok(())
     }
 
     /// Publishes the ports of `new` and withdraws those of `old`, wholly or not at all. A port of the
     /// host that both have is never without a container.
     pub(super) fn move_ports(&self, old: &Record, new: &Record) -> Result<Vec<Publication>> {
-        let fabric = &self.networks.fabric;
+        let host_network = &self.host_network;
         let mut gone = old.networks.published.clone();
         let (mut from, mut to, mut missing) = (Vec::new(), Vec::new(), Vec::new());
         for request in self.port_requests(new, &new.networks)? {
@@ -140,18 +155,18 @@ impl Engine {
 
         // These go first, so that a port can move to another address of the host.
         self.withdraw_ports(&gone)?;
-        let outcome = fabric.ports.take(&missing).map_err(Error::from).and_then(|taken| {
+        let outcome = host_network.ports.take(&missing).map_err(Error::from).and_then(|taken| {
             let added = self.publish_ports(taken)?;
-            if let Err(error) = fabric.redirect(&from, &to) {
-                fabric.redirect(&to, &from)?;
+            if let Err(error) = host_network.redirect(&from, &to) {
+                host_network.redirect(&to, &from)?;
                 self.withdraw_ports(&added)?;
                 return Err(error.into());
             }
             Ok([to, added].concat())
         });
         if outcome.is_err() {
-            fabric.retake(&gone);
-            fabric.publish(&gone)?;
+            host_network.retake(&gone);
+            host_network.publish(&gone)?;
         }
         outcome
     }
@@ -198,8 +213,9 @@ fn inherit(
         // A port that the engine chose stays with its port of the container.
         let ports = request.host_ports.as_ref();
         one.protocol == request.port.protocol
-            && ports
-                .map_or(one.container_port == request.port.port, |it| it.contains(&one.host_port))
+            && ports.map_or(one.container_port == request.port.port, |ports| {
+                ports.contains(&one.host_port)
+            })
     };
     let on_all_addresses = |host_port: u16| {
         let pairs = request.addresses.iter().map(|&(host, container)| {
@@ -218,6 +234,7 @@ fn inherit(
 
 /// Waits until a container serves no TCP connection.
 async fn drain(container: &Container, timeout: Duration) {
+    tracing::debug!(container = %container.id, ?timeout, "draining connections");
     let began = Instant::now();
     let mut last_busy = began;
     while began.elapsed() < timeout && last_busy.elapsed() < DRAIN_QUIET {
@@ -225,7 +242,8 @@ async fn drain(container: &Container, timeout: Duration) {
 
         let pid = container.look(|record| record.state.pid);
         let read = move |name| std::fs::read_to_string(format!("/proc/{pid}/net/{name}"));
-        let tables = blocking(move || Ok(["tcp", "tcp6"].map(|it| read(it).unwrap_or_default())));
+        let tables =
+            blocking(move || Ok(["tcp", "tcp6"].map(|name| read(name).unwrap_or_default())));
         if tables.await.is_ok_and(|tables| serves_connections(&tables.concat())) {
             last_busy = Instant::now();
         }
