@@ -1,6 +1,6 @@
 //! Devices of the host in a container, and the rules of its device cgroup.
 
-use crate::containers::Record;
+use crate::container_store::Record;
 use crate::error::{Error, Result};
 use isopod_oci::runtime::{LinuxDevice, LinuxDeviceCgroup};
 use rustix::fs::{FileType, major, minor};
@@ -30,7 +30,9 @@ pub(crate) fn of(record: &Record) -> Result<Devices> {
             ..LinuxDeviceCgroup::default()
         });
     }
-    for mapping in record.host.resources.devices.iter().filter(|it| it.cdi_name().is_none()) {
+
+    for mapping in record.host.resources.devices.iter().filter(|device| device.cdi_name().is_none())
+    {
         let inside = if mapping.path_in_container.is_empty() {
             &mapping.path_on_host
         } else {
@@ -49,6 +51,7 @@ pub(crate) fn of(record: &Record) -> Result<Devices> {
             let why = std::io::Error::other("not a device node");
             return Err(gathering(&mapping.path_on_host).because(why));
         }
+
         for node in nodes {
             if !record.host.privileged {
                 devices.rules.push(LinuxDeviceCgroup {
@@ -63,6 +66,7 @@ pub(crate) fn of(record: &Record) -> Result<Devices> {
             devices.nodes.push(node);
         }
     }
+
     for rule in &record.host.resources.device_cgroup_rules {
         devices.rules.push(parse_rule(rule)?);
     }

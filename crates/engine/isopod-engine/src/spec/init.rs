@@ -9,7 +9,7 @@ use std::os::unix::fs::{FileExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use crate::Engine;
+use super::SpecService;
 use crate::error::{Error, Result};
 
 /// The path of the init in a container.
@@ -30,8 +30,8 @@ pub(super) struct Init {
 
 impl Init {
     /// Copies the files into the data root, unless they are there.
-    pub(super) fn prepare(engine: &Engine) -> Result<Self> {
-        let program = engine.init_program()?;
+    pub(super) fn prepare(specs: &SpecService) -> Result<Self> {
+        let program = specs.launcher.init_program(&specs.config.data_root)?;
         let libraries = libraries_of(&program)
             .map_err(Error::io(format_args!("collect the libraries of {}", program.display())))?;
         Ok(Self { program, libraries })

@@ -2,10 +2,11 @@
 
 use super::init::Init;
 use super::namespaces::Namespaces;
-use super::{Security, prepared};
-use crate::containers::Record;
+use super::{Security, SpecService, prepared};
+use crate::container_store::Record;
 use crate::error::{Error, Result};
-use crate::{Engine, IpcMode, MountKind, MountPoint};
+use crate::mount_request::follows_host_by_default;
+use crate::{IpcMode, MountKind, MountPoint};
 use isopod_oci::runtime::{Mount, NamespaceKind};
 use std::os::fd::OwnedFd;
 use std::path::Path;
@@ -17,30 +18,35 @@ pub(super) type Prepared = Vec<(String, OwnedFd)>;
 
 /// Everything that is mounted, in order, and what of it is prepared already.
 pub(crate) fn build(
-    engine: &Engine,
+    specs: &SpecService,
     record: &Record,
     namespaces: &Namespaces,
     security: &Security,
     init: Option<&Init>,
 ) -> Result<(Vec<Mount>, Prepared)> {
     let mut prepared = Prepared::new();
-    let mut own = user_mounts(engine, record, &mut prepared)?;
+    let mut own = user_mounts(specs, record, &mut prepared)?;
     own.extend(tmpfs_mounts(record));
+
     // Among the user's, which may cover the directory above them.
-    let mut files = engine_files(engine, record);
+    let mut files = engine_files(specs, record);
     files.retain(|file| own.iter().all(|mount| mount.destination != file.destination));
     if record.host.readonly_rootfs {
         files.iter_mut().for_each(|file| file.options.push("ro".into()));
     }
     own.extend(files);
+
+    // Shallow paths come first, so that no mount hides a deeper one.
     own.sort_by_key(|mount| Path::new(&mount.destination).components().count());
+
     let taken = |destination: &str| own.iter().any(|mount| mount.destination == destination);
     if let Some(pid) = namespaces.ipc_of
         && !taken(SHARED_MEMORY)
     {
         prepared.push((SHARED_MEMORY.to_owned(), prepared::mount_of(pid, SHARED_MEMORY)?));
     }
-    let mut mounts: Vec<_> = kernel_mounts(engine, record, namespaces, security)
+
+    let mut mounts: Vec<_> = kernel_mounts(specs, record, namespaces, security)
         .into_iter()
         .filter(|mount| !taken(&mount.destination))
         .collect();
@@ -48,6 +54,7 @@ pub(crate) fn build(
         let options = ["bind", "ro", "nosuid", "nodev"];
         mounts.push(bind(&source.to_string_lossy(), destination, &options));
     }
+
     if record.host.readonly_rootfs {
         for mount in &mut mounts {
             let stays = matches!(
@@ -64,29 +71,31 @@ pub(crate) fn build(
     Ok((mounts, prepared))
 }
 
-/// The files of a container that does not run, as it would see them: `root` with its volumes and
-/// binds in their places, detached. They stay there as long as this very descriptor is open.
-pub(crate) fn view(engine: &Engine, record: &Record, root: &OwnedFd) -> Result<OwnedFd> {
-    // Files can be saved from one that could not start any more.
-    let has_files = |point: &&MountPoint| match point.kind {
-        MountKind::Tmpfs => false,
-        MountKind::Bind => Path::new(&point.source).exists(),
-        _ => true,
-    };
-    let mut mounts = Vec::new();
-    for file in engine_files(engine, record) {
-        if file.source.as_ref().is_some_and(|source| Path::new(source).exists()) {
-            mounts.push((file, None));
+impl SpecService {
+    /// The files of a container that does not run, as it would see them: `root` with its volumes and
+    /// binds in their places, detached. They stay there as long as this very descriptor is open.
+    pub(crate) fn view(&self, record: &Record, root: &OwnedFd) -> Result<OwnedFd> {
+        // Files can be saved from one that could not start any more.
+        let has_files = |point: &&MountPoint| match point.kind {
+            MountKind::Tmpfs => false,
+            MountKind::Bind => Path::new(&point.source).exists(),
+            _ => true,
+        };
+        let mut mounts = Vec::new();
+        for file in engine_files(self, record) {
+            if file.source.as_ref().is_some_and(|source| Path::new(source).exists()) {
+                mounts.push((file, None));
+            }
         }
+        for point in record.mounts.iter().filter(has_files) {
+            let mut prepared = Prepared::new();
+            let mount = user_mount(self, record, point, &mut prepared)?;
+            mounts.push((mount, prepared.pop().map(|(_, tree)| tree)));
+        }
+        mounts.sort_by_key(|(mount, _)| Path::new(&mount.destination).components().count());
+        prepared::assemble(root, mounts, record.host.readonly_rootfs)
+            .map_err(Error::io(format_args!("mount the files of container {}", record.id)))
     }
-    for point in record.mounts.iter().filter(has_files) {
-        let mut prepared = Prepared::new();
-        let mount = user_mount(engine, record, point, &mut prepared)?;
-        mounts.push((mount, prepared.pop().map(|(_, tree)| tree)));
-    }
-    mounts.sort_by_key(|(mount, _)| Path::new(&mount.destination).components().count());
-    prepared::assemble(root, mounts, record.host.readonly_rootfs)
-        .map_err(Error::io(format_args!("mount the files of container {}", record.id)))
 }
 
 /// The root's propagation: mounts of the host must be able to arrive where a bind asks for it.
@@ -104,7 +113,7 @@ pub(crate) fn root_propagation(record: &Record) -> Option<String> {
 }
 
 fn kernel_mounts(
-    engine: &Engine,
+    specs: &SpecService,
     record: &Record,
     namespaces: &Namespaces,
     security: &Security,
@@ -116,7 +125,7 @@ fn kernel_mounts(
     // These show processes and networks, and so want rights over what they show: without root's
     // rights there are none over the host's.
     let of = |kind, name: &str, directory: &str, options: &[&str]| {
-        if engine.config.rootless && namespaces.shares(kind) {
+        if specs.config.rootless && namespaces.shares(kind) {
             bind(directory, directory, &[&["rbind"][..], options].concat())
         } else {
             file_system(name, directory, options)
@@ -139,6 +148,7 @@ fn kernel_mounts(
             &["nosuid", "noexec", "nodev", "relatime", cgroups],
         ),
     ];
+
     let shares_ipc = namespaces.shares(NamespaceKind::Ipc);
     if shares_ipc {
         mounts.push(bind("/dev/mqueue", "/dev/mqueue", &["rbind", "nosuid", "noexec", "nodev"]));
@@ -170,12 +180,12 @@ fn kernel_mounts(
     mounts
 }
 
-fn engine_files(engine: &Engine, record: &Record) -> Vec<Mount> {
+fn engine_files(specs: &SpecService, record: &Record) -> Vec<Mount> {
     if record.pod.is_some() {
         // The sandbox's files are among its mounts.
         return Vec::new();
     }
-    let directory = engine.data_dir(&record.id);
+    let directory = specs.config.data_dir(&record.id);
     ["resolv.conf", "hostname", "hosts"]
         .into_iter()
         .map(|name| {
@@ -185,12 +195,16 @@ fn engine_files(engine: &Engine, record: &Record) -> Vec<Mount> {
         .collect()
 }
 
-fn user_mounts(engine: &Engine, record: &Record, prepared: &mut Prepared) -> Result<Vec<Mount>> {
-    record.mounts.iter().map(|point| user_mount(engine, record, point, prepared)).collect()
+fn user_mounts(
+    specs: &SpecService,
+    record: &Record,
+    prepared: &mut Prepared,
+) -> Result<Vec<Mount>> {
+    record.mounts.iter().map(|point| user_mount(specs, record, point, prepared)).collect()
 }
 
 fn user_mount(
-    engine: &Engine,
+    specs: &SpecService,
     record: &Record,
     point: &MountPoint,
     prepared: &mut Prepared,
@@ -206,14 +220,13 @@ fn user_mount(
         return Ok(mount);
     }
     if point.kind == MountKind::Image {
-        prepared.push((point.destination.clone(), image_mount(engine, point)?));
+        prepared.push((point.destination.clone(), image_mount(specs, point)?));
         return Ok(bind(&point.name, &point.destination, &["rbind", "rprivate", "rro"]));
     }
     if point.kind == MountKind::Volume {
-        let volume =
-            engine.volumes.get(&point.name).ok_or_else(|| Error::no_volume(&point.name))?;
+        let volume = specs.volumes.get(&point.name).ok_or_else(|| Error::no_volume(&point.name))?;
         if !volume.is_of_plugin() && volume.options.contains_key("size") {
-            crate::volume_files::mount(&volume)?;
+            crate::volumes::mount_disk(&volume)?;
         }
         if volume.bound_directory().is_some() {
             options.extend(volume.mount_options().map(str::to_owned));
@@ -226,9 +239,10 @@ fn user_mount(
             point.source
         )));
     }
+
     let propagation = match check_propagation(point) {
         Ok(()) if !point.propagation.is_empty() => point.propagation.as_str(),
-        Err(error) if !engine.follows_host_by_default(record, point) => return Err(error),
+        Err(error) if !follows_host_by_default(&specs.config, record, point) => return Err(error),
         // A default must not fail on a host whose mounts are private.
         Ok(()) | Err(_) => "rprivate",
     };
@@ -237,6 +251,7 @@ fn user_mount(
         let tree = prepared::below(Path::new(&source), &point.subpath)?;
         prepared.push((point.destination.clone(), tree));
     }
+
     options.push(if recursive { "rbind" } else { "bind" }.to_owned());
     options.push(propagation.to_owned());
     if !point.writable {
@@ -282,9 +297,9 @@ fn check_propagation(point: &MountPoint) -> Result<()> {
 }
 
 /// The files of an image, or what is at a path in them.
-fn image_mount(engine: &Engine, point: &MountPoint) -> Result<OwnedFd> {
+fn image_mount(specs: &SpecService, point: &MountPoint) -> Result<OwnedFd> {
     let failed = || Error::internal(format_args!("mount image {}", point.source));
-    let store = engine.images_store();
+    let store = specs.images.store();
     let image = store.resolve(&point.name, None).map_err(|error| failed().because(error))?;
     // The view serves to mount it; what it shows is the image's, which is in use.
     let key = isopod_base::id::full();

@@ -1,8 +1,9 @@
 //! Which namespaces a container has of its own, shares with the host or with another container.
 
-use crate::containers::Record;
+use super::SpecService;
+use crate::container_store::Record;
 use crate::error::{Error, Result};
-use crate::{CgroupNamespace, Engine, IpcMode, NetworkMode, PidMode, UtsMode};
+use crate::{CgroupNamespace, IpcMode, NetworkMode, PidMode, UtsMode};
 use isopod_oci::runtime::{Namespace, NamespaceKind};
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
@@ -26,23 +27,25 @@ impl Namespaces {
     }
 }
 
-pub(crate) fn of(engine: &Engine, record: &Record) -> Result<Namespaces> {
+pub(crate) fn of(specs: &SpecService, record: &Record) -> Result<Namespaces> {
     let host = &record.host;
     let mut own = BTreeMap::from([(NamespaceKind::Mount, None)]);
     let mut ipc_of = None;
     let path = |kind: NamespaceKind, pid: i32| Some(format!("/proc/{pid}/ns/{}", kind.proc_name()));
+
     match &host.pid_mode {
         PidMode::Private => _ = own.insert(NamespaceKind::Pid, None),
         PidMode::Host => {}
         PidMode::Container(other) => {
-            let pid = process_of(engine, record, other, "PID")?;
+            let pid = process_of(specs, record, other, "PID")?;
             own.insert(NamespaceKind::Pid, path(NamespaceKind::Pid, pid));
         }
     }
+
     match &host.ipc_mode {
         IpcMode::Host => {}
         IpcMode::Container(other) => {
-            let pid = process_of(engine, record, other, "IPC")?;
+            let pid = process_of(specs, record, other, "IPC")?;
             own.insert(NamespaceKind::Ipc, path(NamespaceKind::Ipc, pid));
             ipc_of = Some(pid);
         }
@@ -50,17 +53,19 @@ pub(crate) fn of(engine: &Engine, record: &Record) -> Result<Namespaces> {
             own.insert(NamespaceKind::Ipc, None);
         }
     }
+
     if host.uts_mode == UtsMode::Private {
         own.insert(NamespaceKind::Uts, None);
     }
+
     match &host.network_mode {
         NetworkMode::Host => {}
         NetworkMode::Container(other) => {
-            let pid = process_of(engine, record, other, "network")?;
+            let pid = process_of(specs, record, other, "network")?;
             own.insert(NamespaceKind::Network, path(NamespaceKind::Network, pid));
         }
         NetworkMode::Named(_) => {
-            let sandbox = engine.networks.sandbox(&record.id);
+            let sandbox = specs.networks.sandbox(&record.id);
             let path = sandbox.map(|sandbox| sandbox.path().to_string_lossy().into_owned());
             own.insert(NamespaceKind::Network, path);
         }
@@ -68,14 +73,17 @@ pub(crate) fn of(engine: &Engine, record: &Record) -> Result<Namespaces> {
             own.insert(NamespaceKind::Network, None);
         }
     }
+
     let private = match host.cgroupns_mode {
         CgroupNamespace::Private => true,
         CgroupNamespace::Host => false,
-        CgroupNamespace::Default => engine.host.cgroup_version == 2 && !host.privileged,
+        CgroupNamespace::Default => specs.host.cgroup_version == 2 && !host.privileged,
     };
     if private {
         own.insert(NamespaceKind::Cgroup, None);
     }
+
+    // A pod's namespaces replace those of the same kind.
     for joined in record.pod.iter().flat_map(|member| &member.namespaces) {
         own.insert(joined.kind, joined.path.clone());
     }
@@ -101,7 +109,7 @@ pub(super) fn sysctls(host: &crate::HostConfig) -> BTreeMap<String, String> {
 }
 
 /// Checks what is asked for. Whether a container to join exists is seen at the start, as Docker
-/// has it: a client that is told "not found" at the creation pulls the image instead.
+/// has it: a client that gets "not found" at the creation pulls the image instead.
 pub(crate) fn check(record: &Record) -> Result<()> {
     let host = &record.host;
     if matches!(host.network_mode, NetworkMode::Container(_)) && !record.config.hostname.is_empty()
@@ -118,8 +126,8 @@ fn can_share_ipc(mode: &IpcMode) -> bool {
     !matches!(mode, IpcMode::Default | IpcMode::Private | IpcMode::None)
 }
 
-fn process_of(engine: &Engine, record: &Record, other: &str, what: &str) -> Result<i32> {
-    let container = engine.containers.find(other)?;
+fn process_of(specs: &SpecService, record: &Record, other: &str, what: &str) -> Result<i32> {
+    let container = specs.containers.find(other)?;
     if what == "IPC" && !can_share_ipc(&container.record().host.ipc_mode) {
         return Err(Error::conflict(format_args!(
             "can't join IPC of container {}: non-shareable IPC (hint: use IpcMode:shareable for the donor container)",

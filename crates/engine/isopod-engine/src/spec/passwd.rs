@@ -49,6 +49,7 @@ fn look_up(passwd: &str, group: &str, user: &str, extra: &[String]) -> Result<Us
             )));
         }
     };
+
     let mut additional_gids = Vec::new();
     match own_group {
         Some(own_group) => gid = group_id(group, own_group)?,
@@ -66,6 +67,7 @@ fn look_up(passwd: &str, group: &str, user: &str, extra: &[String]) -> Result<Us
     for name in extra {
         additional_gids.push(group_id(group, name)?);
     }
+
     // As Docker has it, and as `id` shows it: the process's own group is among them.
     additional_gids.insert(0, gid);
     let mut seen = std::collections::BTreeSet::new();

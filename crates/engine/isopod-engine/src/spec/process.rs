@@ -1,16 +1,16 @@
 //! The process of a container, and those of exec sessions.
 
-use super::{Security, apparmor, passwd};
-use crate::containers::Record;
+use super::{Security, SpecService, apparmor, passwd};
+use crate::container_store::Record;
 use crate::error::{Error, Result};
-use crate::{CreateExec, Engine, Ulimit};
+use crate::{CreateExec, Ulimit};
 use isopod_oci::runtime::{ConsoleSize, LinuxCapabilities, Process, Rlimit, User};
 use std::os::fd::BorrowedFd;
 
 const PATH: &str = "PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 
 pub(crate) fn build(
-    engine: &Engine,
+    specs: &SpecService,
     record: &Record,
     root: BorrowedFd<'_>,
     security: &Security,
@@ -23,9 +23,9 @@ pub(crate) fn build(
         capabilities: Some(sets(record, capabilities)),
         user,
         args: record.command_line(),
-        env: environment(engine, record, record.config.tty),
+        env: environment(specs, record, record.config.tty),
         cwd: directory(&record.config.working_dir),
-        rlimits: rlimits(&engine.config.ulimits, &record.host.resources.ulimits)?,
+        rlimits: rlimits(&specs.config.ulimits, &record.host.resources.ulimits)?,
         no_new_privileges: security.no_new_privileges,
         apparmor_profile: apparmor::prepare(security, record.host.privileged)?,
         selinux_label: security.process_label.clone(),
@@ -84,59 +84,64 @@ fn user_of(record: &Record, root: BorrowedFd<'_>, user: &str) -> Result<User> {
     Ok(strict)
 }
 
-/// The process of an exec session.
-pub(crate) fn exec_process(
-    engine: &Engine,
-    record: &Record,
-    root: BorrowedFd<'_>,
-    request: &CreateExec,
-    console: Option<[u32; 2]>,
-) -> Result<Process> {
-    let mut user = exec_user(record, root, request)?;
-    let security = Security::of(&engine.config, &record.host)?;
-    let mut host = record.host.clone();
-    host.privileged |= request.privileged;
-    let capabilities = super::capabilities::of(&host)?;
-    // Whether there is a terminal is the session's matter.
-    let mut env = environment(engine, record, request.tty);
-    // As in containerd, a pod's probes and sessions get the variables and groups of its CDI devices.
-    let has_cdi_devices = record.host.resources.devices.iter().any(|it| it.cdi_name().is_some());
-    if record.pod.is_some() && has_cdi_devices {
-        let first = first_process(engine, record)?;
-        first.env.iter().for_each(|entry| set(&mut env, entry));
-        if request.user.is_empty() {
-            user.additional_gids = first.user.additional_gids;
+impl SpecService {
+    /// The process of an exec session.
+    pub(crate) fn exec_process(
+        &self,
+        record: &Record,
+        root: BorrowedFd<'_>,
+        request: &CreateExec,
+        console: Option<[u32; 2]>,
+    ) -> Result<Process> {
+        let mut user = exec_user(record, root, request)?;
+        let security = Security::of(&self.config, &record.host)?;
+        let mut host = record.host.clone();
+        host.privileged |= request.privileged;
+        let capabilities = super::capabilities::of(&host)?;
+
+        // Whether there is a terminal is the session's matter.
+        let mut env = environment(self, record, request.tty);
+        // As in containerd, a pod's probes and sessions get the variables and groups of its CDI devices.
+        let has_cdi_devices =
+            record.host.resources.devices.iter().any(|device| device.cdi_name().is_some());
+        if record.pod.is_some() && has_cdi_devices {
+            let first = first_process(self, record)?;
+            first.env.iter().for_each(|entry| set(&mut env, entry));
+            if request.user.is_empty() {
+                user.additional_gids = first.user.additional_gids;
+            }
         }
+        for entry in &request.env {
+            set(&mut env, entry);
+        }
+
+        let cwd = if request.working_dir.is_empty() {
+            &record.config.working_dir
+        } else {
+            &request.working_dir
+        };
+        Ok(Process {
+            terminal: request.tty,
+            console_size: console_size(console.unwrap_or(request.console_size)),
+            capabilities: Some(sets(record, &capabilities)),
+            user,
+            args: request.cmd.clone(),
+            env,
+            cwd: directory(cwd),
+            rlimits: rlimits(&self.config.ulimits, &record.host.resources.ulimits)?,
+            no_new_privileges: security.no_new_privileges,
+            // The runtime gives it the profile that the container was started with.
+            apparmor_profile: None,
+            selinux_label: security.process_label,
+            oom_score_adj: Some(oom_score_adj(record.host.oom_score_adj)),
+            ..Process::default()
+        })
     }
-    for entry in &request.env {
-        set(&mut env, entry);
-    }
-    let cwd = if request.working_dir.is_empty() {
-        &record.config.working_dir
-    } else {
-        &request.working_dir
-    };
-    Ok(Process {
-        terminal: request.tty,
-        console_size: console_size(console.unwrap_or(request.console_size)),
-        capabilities: Some(sets(record, &capabilities)),
-        user,
-        args: request.cmd.clone(),
-        env,
-        cwd: directory(cwd),
-        rlimits: rlimits(&engine.config.ulimits, &record.host.resources.ulimits)?,
-        no_new_privileges: security.no_new_privileges,
-        // The runtime gives it the profile that the container was started with.
-        apparmor_profile: None,
-        selinux_label: security.process_label,
-        oom_score_adj: Some(oom_score_adj(record.host.oom_score_adj)),
-        ..Process::default()
-    })
 }
 
 /// Returns the process with which a running container was started.
-fn first_process(engine: &Engine, record: &Record) -> Result<Process> {
-    let path = engine.exec_dir(&record.id).join(isopod_supervisor::file::SPEC);
+fn first_process(specs: &SpecService, record: &Record) -> Result<Process> {
+    let path = specs.config.exec_dir(&record.id).join(isopod_supervisor::file::SPEC);
     let read = || -> std::io::Result<isopod_oci::runtime::Spec> {
         Ok(serde_json::from_slice(&std::fs::read(&path)?)?)
     };
@@ -145,12 +150,13 @@ fn first_process(engine: &Engine, record: &Record) -> Result<Process> {
 }
 
 /// The environment of a container's processes.
-pub(crate) fn environment(engine: &Engine, record: &Record, tty: bool) -> Vec<String> {
-    let mut env = vec![PATH.to_owned(), format!("HOSTNAME={}", engine.hostname_of(record))];
+pub(crate) fn environment(specs: &SpecService, record: &Record, tty: bool) -> Vec<String> {
+    let mut env =
+        vec![PATH.to_owned(), format!("HOSTNAME={}", specs.containers.hostname_of(record))];
     if tty {
         env.push("TERM=xterm".into());
     }
-    env.extend(engine.link_variables(record));
+    env.extend(specs.networks.link_variables(record));
     for entry in &record.config.env {
         set(&mut env, entry);
     }

@@ -46,6 +46,7 @@ pub(crate) fn check(resources: &Resources) -> Result<Vec<String>> {
             "Minimum memory limit can not be less than memory reservation limit, see usage",
         ));
     }
+
     if r.nano_cpus != 0 {
         if r.cpu_period_us != 0 || r.cpu_quota_us != 0 {
             let what = if r.cpu_period_us != 0 { "CPU Period" } else { "CPU Quota" };
@@ -81,6 +82,7 @@ pub(crate) fn check(resources: &Resources) -> Result<Vec<String>> {
             r.cpu_shares
         )));
     }
+
     if r.blkio_weight != 0 && !(10..=1000).contains(&r.blkio_weight) {
         return Err(Error::invalid("Range of blkio weight is from 10 to 1000"));
     }

@@ -2,7 +2,7 @@
 
 use super::Security;
 use super::security::Seccomp;
-use crate::containers::Record;
+use crate::container_store::Record;
 use crate::error::{Error, Result};
 use isopod_oci::keys::Keys;
 use isopod_oci::runtime::{LinuxSeccomp, SeccompArg, SeccompRule};
@@ -117,7 +117,7 @@ impl Profile {
             if !rule.name.is_empty() {
                 if !names.is_empty() {
                     return Err(Error::invalid(
-                        "'name' and 'names' are both specified in the seccomp profile, use either",
+                        "'name' and 'names' are both specified in the seccomp profile, use either 'name' or 'names'",
                     ));
                 }
                 names.push(rule.name);

@@ -30,13 +30,13 @@ pub(crate) enum Seccomp {
 
 impl Security {
     /// The engine's defaults, and what the container says.
-    pub(crate) fn of(engine: &Config, host: &HostConfig) -> Result<Self> {
-        let seccomp = match engine.seccomp_profile.as_deref() {
+    pub(crate) fn of(config: &Config, host: &HostConfig) -> Result<Self> {
+        let seccomp = match config.seccomp_profile.as_deref() {
             None => Seccomp::Default,
             Some("unconfined") => Seccomp::Unconfined,
             Some(profile) => Seccomp::Profile(profile.to_owned()),
         };
-        let no_new_privileges = engine.no_new_privileges;
+        let no_new_privileges = config.no_new_privileges;
         Self { no_new_privileges, seccomp, ..Self::default() }.parse(host)
     }
 
@@ -52,7 +52,10 @@ impl Security {
     }
 
     fn apply(&mut self, option: &str) -> Result<()> {
-        let invalid = || Error::invalid(format_args!("invalid --security-opt 1: {option:?}"));
+        // Docker's numbers: 1 for an option without a value, and 2 for a wrong name or value.
+        let invalid = |number: u8| {
+            Error::invalid(format_args!("invalid --security-opt {number}: {option:?}"))
+        };
         let (key, value) = match option {
             "no-new-privileges" => {
                 self.no_new_privileges = true;
@@ -64,9 +67,10 @@ impl Security {
             }
             "disable" => return Ok(()),
             // `key=value`, and the older `key:value`.
-            option => {
-                option.split_once('=').or_else(|| option.split_once(':')).ok_or_else(invalid)?
-            }
+            option => option
+                .split_once('=')
+                .or_else(|| option.split_once(':'))
+                .ok_or_else(|| invalid(1))?,
         };
         match (key, value) {
             ("no-new-privileges", "true" | "1") => self.no_new_privileges = true,
@@ -90,7 +94,7 @@ impl Security {
                     "SELinux labels are not supported: {option}"
                 )));
             }
-            _ => return Err(invalid()),
+            _ => return Err(invalid(2)),
         }
         Ok(())
     }

@@ -1,8 +1,8 @@
-//! Limits that the host's kernel does not have: they are taken out, and the user is told.
+//! Limits that the host's kernel does not have: they are taken out, with a warning for the user.
 
 use crate::Resources;
 use crate::error::{Error, Result};
-use crate::system::Host;
+use crate::host::Host;
 
 /// Takes out what this host cannot do; returns what the user should know.
 pub(crate) fn discard_unsupported(r: &mut Resources, host: &Host) -> Result<Vec<String>> {
@@ -14,6 +14,7 @@ pub(crate) fn discard_unsupported(r: &mut Resources, host: &Host) -> Result<Vec<
             "NanoCPUs can not be set, as your kernel does not support CPU CFS scheduler or the cgroup is not mounted",
         ));
     }
+
     let mut warnings = Vec::new();
     if r.memory_bytes > 0 && !host.memory {
         discard(&mut warnings, "memory limit capabilities", "Limitation");
@@ -35,12 +36,14 @@ pub(crate) fn discard_unsupported(r: &mut Resources, host: &Host) -> Result<Vec<
         }
         r.oom_kill_disable = None;
     }
+
     if r.pids_limit.is_some() && !host.pids {
         if r.pids_limit > Some(0) {
             discard(&mut warnings, "PIDs limit capabilities", "PIDs limit");
         }
         r.pids_limit = None;
     }
+
     if r.cpu_shares > 0 && !host.cpu {
         discard(&mut warnings, "CPU shares", "Shares");
         r.cpu_shares = 0;
@@ -54,6 +57,7 @@ pub(crate) fn discard_unsupported(r: &mut Resources, host: &Host) -> Result<Vec<
         discard(&mut warnings, "cpuset", "Cpuset");
         (r.cpuset_cpus, r.cpuset_mems) = (String::new(), String::new());
     }
+
     // One that is no weight stays, to be refused.
     if (10..=1000).contains(&r.blkio_weight) && !host.io.weight {
         discard(&mut warnings, "Block I/O weight", "Weight");

@@ -13,7 +13,7 @@ use rustix::fs::CWD;
 use rustix::mount::OpenTreeFlags;
 use serde::{Deserialize, Serialize};
 
-use crate::containers::Record;
+use crate::container_store::Record;
 use crate::error::{Error, Result};
 
 /// The ID ranges of a pod's user namespace.

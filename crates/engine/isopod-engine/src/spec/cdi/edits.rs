@@ -153,7 +153,7 @@ impl Mount {
         let destination = Path::new(&self.container_path);
         mounts.retain(|other| Path::new(&other.destination) != destination);
         let below =
-            mounts.iter().position(|it| Path::new(&it.destination).starts_with(destination));
+            mounts.iter().position(|other| Path::new(&other.destination).starts_with(destination));
         let mount = oci::Mount {
             destination: self.container_path.clone(),
             kind: self.kind.clone(),

@@ -83,6 +83,10 @@ pub(super) fn inject(
         return Ok(());
     }
 
+    if directories.is_empty() {
+        return Err(Error::invalid("CDI devices are turned off in the engine's settings"));
+    }
+
     // Read at each start: vendors' tools rewrite the files when a driver changes.
     let registry = Registry::read(directories);
     let mut applied = BTreeSet::new();
@@ -99,13 +103,25 @@ pub(super) fn inject(
     Ok(())
 }
 
+/// Returns the qualified names of all devices, in order.
+pub(crate) fn device_names(directories: &[PathBuf]) -> Vec<String> {
+    let mut names = BTreeSet::new();
+    for (_, _, file) in Registry::read(directories).files {
+        names.extend(file.devices.iter().map(|device| format!("{}={}", file.kind, device.name)));
+    }
+    names.into_iter().collect()
+}
+
 impl Registry {
     fn read(directories: &[PathBuf]) -> Self {
         let mut registry = Self::default();
         for (priority, directory) in directories.iter().enumerate() {
             let entries = std::fs::read_dir(directory).into_iter().flatten().flatten();
             for path in entries.map(|entry| entry.path()).collect::<BTreeSet<_>>() {
-                if path.extension().is_none_or(|it| it != "json" && it != "yaml") {
+                if path
+                    .extension()
+                    .is_none_or(|extension| extension != "json" && extension != "yaml")
+                {
                     continue;
                 }
                 match read_file(&path) {
@@ -129,7 +145,8 @@ impl Registry {
         });
 
         let Some((priority, path, file, device)) = matches.next() else {
-            let searched: Vec<_> = directories.iter().map(|it| it.display().to_string()).collect();
+            let searched: Vec<_> =
+                directories.iter().map(|path| path.display().to_string()).collect();
             let mut reason = format!("no specification in {} has it", searched.join(" or "));
             if kind == "nvidia.com/gpu" {
                 reason += "; `nvidia-ctk cdi generate` writes one";
