@@ -4,12 +4,14 @@
 //! Of images those can go that no container was made of, names and all; of logs the files that
 //! were rotated out; of the build cache what no build uses at the moment.
 
-use crate::engine::blocking;
+use crate::background::blocking;
+use crate::builds::BuildService;
+use crate::container_store::ContainerStore;
 use crate::error::{Error, Result};
-use crate::{BudgetUsage, Engine};
-use isopod_base::times::Timestamp;
-use isopod_build::PruneCache;
-use isopod_images::{Image, ImageBudget, Images};
+use crate::images::ImageService;
+use crate::live::LiveSettings;
+use crate::logs::log_path;
+use crate::{BudgetUsage, Config};
 use std::path::PathBuf;
 use std::sync::{Arc, Weak};
 use std::time::{Duration, SystemTime};
@@ -20,9 +22,6 @@ const PERIOD: Duration = Duration::from_secs(300);
 /// The debounce delay, so that a burst causes one check.
 const BURST: Duration = Duration::from_secs(1);
 
-/// The grace period after an image's last use: one that was just pulled is about to be used.
-const GRACE: Duration = Duration::from_secs(20);
-
 /// A file of a log that nothing is written to any more.
 #[derive(Debug)]
 struct OldLog {
@@ -31,34 +30,60 @@ struct OldLog {
     path: PathBuf,
 }
 
-impl Engine {
-    /// Looks after the budgets from now on, as long as the engine lives.
+/// Keeps images, the build cache and logs within their disk budgets.
+#[derive(Debug)]
+pub(crate) struct BudgetService {
+    config: Arc<Config>,
+    settings: Arc<LiveSettings>,
+    containers: Arc<ContainerStore>,
+    images: Arc<ImageService>,
+    builds: Arc<BuildService>,
+}
+
+impl BudgetService {
+    pub(crate) fn new(
+        config: &Arc<Config>,
+        settings: &Arc<LiveSettings>,
+        containers: &Arc<ContainerStore>,
+        images: &Arc<ImageService>,
+        builds: &Arc<BuildService>,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            config: Arc::clone(config),
+            settings: Arc::clone(settings),
+            containers: Arc::clone(containers),
+            images: Arc::clone(images),
+            builds: Arc::clone(builds),
+        })
+    }
+
+    /// Starts the task that enforces the budgets as long as the engine lives.
     pub(crate) fn watch_budgets(self: &Arc<Self>) {
-        let engine = Arc::downgrade(self);
-        let turn = Arc::clone(&self.budget_turn);
+        let service = Arc::downgrade(self);
+        let requests = self.settings.budget_check_requests();
         tokio::spawn(async move {
             let mut wait = PERIOD;
             loop {
-                if tokio::time::timeout(wait, turn.notified()).await.is_ok() {
+                if tokio::time::timeout(wait, requests.notified()).await.is_ok() {
                     tokio::time::sleep(BURST).await;
                 }
-                let Some(engine) = Weak::upgrade(&engine) else { return };
-                wait = if engine.keep_budgets().await { PERIOD } else { GRACE };
+                let Some(service) = Weak::upgrade(&service) else { return };
+                wait = if service.enforce().await { PERIOD } else { crate::images::EVICTION_GRACE };
             }
         });
     }
 
-    /// Gives up what is beyond the budgets; `false` if there will be more to do soon.
-    async fn keep_budgets(&self) -> bool {
-        let budgets = self.live_config().budgets;
-        let images = self.limit_images(budgets.images).await;
+    /// Evicts what exceeds the budgets. Returns `false` if more can be evicted soon.
+    async fn enforce(&self) -> bool {
+        let budgets = self.settings.live_config().budgets;
+        let images = self.images.limit_images(budgets.images).await;
         let is_done = *images.as_ref().unwrap_or(&true);
-        let kept = [
+        let outcomes = [
             ("images", images.map(drop)),
-            ("build cache", self.limit_build_cache(budgets.build_cache).await),
+            ("build cache", self.builds.limit_build_cache(budgets.build_cache).await),
             ("logs", self.limit_logs(budgets.logs).await),
         ];
-        for (what, outcome) in kept {
+        for (what, outcome) in outcomes {
             if let Err(error) = outcome {
                 tracing::warn!(error = %error.full_message(), "{what}: over the budget");
             }
@@ -67,10 +92,10 @@ impl Engine {
     }
 
     /// Returns each budget's usage, and the part that is reclaimable.
-    pub async fn budget_usage(&self) -> Result<Vec<BudgetUsage>> {
-        let budgets = self.live_config().budgets;
-        let images = self.image_budget(u64::MAX, Duration::ZERO).await?;
-        let cache = self.build_cache().await?;
+    pub(crate) async fn budget_usage(&self) -> Result<Vec<BudgetUsage>> {
+        let budgets = self.settings.live_config().budgets;
+        let images = self.images.image_budget(u64::MAX, Duration::ZERO).await?;
+        let cache = self.builds.build_cache().await?;
         let (log_bytes, old_logs) = self.logs().await?;
         let free = cache.iter().filter(|usage| !usage.in_use);
         Ok(vec![
@@ -95,54 +120,6 @@ impl Engine {
         ])
     }
 
-    /// Returns the space that images use. Those used within `grace` count as in use.
-    async fn image_budget(&self, limit: u64, grace: Duration) -> Result<ImageBudget> {
-        let store = Images::clone(self.images_store());
-        let uses = self.image_uses();
-        let now = Timestamp::now();
-        let data_root = self.config.data_root.clone();
-        let journal = std::sync::Arc::clone(&self.journal);
-        blocking(move || {
-            let holds = crate::images::holds::Holds::read(&data_root, &store, journal);
-            let is_used = |image: &Image| {
-                uses.contains_key(&image.id.to_string())
-                    || holds.contains(image)
-                    || image.used.elapsed_at(now) < grace
-            };
-            Ok(store.budget(limit, &is_used)?)
-        })
-        .await
-    }
-
-    /// `false` if images are over their budget that will be free to go soon.
-    async fn limit_images(&self, limit: Option<u64>) -> Result<bool> {
-        let Some(limit) = limit else { return Ok(true) };
-        for image in self.image_budget(limit, GRACE).await?.excess {
-            let id = image.id.to_string();
-            let names = if image.names.is_empty() { vec![id.clone()] } else { image.names };
-            tracing::info!(id, names = names.join(" "), "evicted an image to meet the disk budget");
-            for name in names {
-                // Without force: whatever has come to use it meanwhile keeps it.
-                if let Err(error) = self.remove_image(&name, false, true).await {
-                    tracing::info!(name, error = %error.full_message(), "it stays");
-                }
-            }
-        }
-        Ok(self.image_budget(limit, Duration::ZERO).await?.excess.is_empty())
-    }
-
-    /// Keeps the build cache within its budget.
-    pub(crate) async fn limit_build_cache(&self, limit: Option<u64>) -> Result<()> {
-        let Some(limit) = limit else { return Ok(()) };
-        let cache = Arc::clone(&self.builds.cache);
-        if blocking(move || Ok(cache.step_bytes())).await? + self.kept_context_bytes() > limit {
-            // Nothing kept at all is another request to the cache than one without a limit.
-            let what = PruneCache { keep_bytes: limit.max(1), ..PruneCache::default() };
-            self.prune_cache(what).await?;
-        }
-        Ok(())
-    }
-
     async fn limit_logs(&self, limit: Option<u64>) -> Result<()> {
         let Some(limit) = limit else { return Ok(()) };
         let (mut bytes, old) = self.logs().await?;
@@ -165,13 +142,13 @@ impl Engine {
         .await
     }
 
-    /// Bytes of all logs, and those files that are rotated out, the oldest first.
+    /// Returns the size of all logs, and the rotated files, the oldest first.
     async fn logs(&self) -> Result<(u64, Vec<OldLog>)> {
         let logs: Vec<PathBuf> = self
             .containers
             .all()
             .iter()
-            .map(|container| self.log_path(&container.record()))
+            .map(|container| log_path(&self.config, &container.record()))
             .filter(|path| !path.as_os_str().is_empty())
             .collect();
         blocking(move || {

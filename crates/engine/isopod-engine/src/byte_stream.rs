@@ -5,6 +5,7 @@ use crate::ByteStream;
 use bytes::{Buf, Bytes};
 use std::io::{self, Read, Write};
 use tokio::sync::mpsc;
+use tracing::Span;
 
 /// Bytes of a chunk on its way out, and how many chunks may wait for a slow client.
 const CHUNK_BYTES: usize = 128 << 10;
@@ -43,10 +44,13 @@ pub(crate) fn written_by(
     write: impl FnOnce(&mut dyn Write) -> io::Result<()> + Send + 'static,
 ) -> ByteStream {
     let (sender, receiver) = mpsc::channel(CHUNKS);
+    let span = Span::current();
     tokio::task::spawn_blocking(move || {
+        let _entered = span.enter();
         let mut out = StreamWriter { sender, buffer: Vec::with_capacity(CHUNK_BYTES) };
         let outcome = write(&mut out).and_then(|()| out.flush());
         if let Err(error) = outcome {
+            tracing::debug!(%error, "failed to write an archive");
             // If the reader has left, nobody wants to know.
             let _ = out.sender.blocking_send(Err(error));
         }

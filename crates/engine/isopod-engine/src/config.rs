@@ -38,7 +38,7 @@ pub struct Config {
     pub ipc_mode: crate::IpcMode,
     /// Whether containers can gain no privileges unless they say otherwise.
     pub no_new_privileges: bool,
-    /// Whether clients are told to offer what docker calls experimental. It is served in any case.
+    /// Whether clients should offer the features that Docker calls experimental. They are always served.
     pub experimental: bool,
     /// Filter of system calls of containers that name none: a profile in JSON, or `unconfined`;
     /// `None` is docker's.
@@ -128,5 +128,23 @@ impl Config {
             live: crate::LiveConfig::default(),
             rootless: false,
         }
+    }
+
+    /// The durable directory of a container.
+    pub(crate) fn data_dir(&self, id: &str) -> PathBuf {
+        self.data_root.join("containers").join(id)
+    }
+
+    /// The run-time directory of a container.
+    pub(crate) fn exec_dir(&self, id: &str) -> PathBuf {
+        self.exec_root.join("containers").join(id)
+    }
+
+    /// Returns whether a mount's source is a file that the node made for a pod, such as its
+    /// `/etc/hosts` or a secret. Docker does not list those of a task.
+    pub(crate) fn is_pod_file(&self, source: &str) -> bool {
+        let source = std::path::Path::new(source);
+        source.starts_with(self.exec_root.join("pods"))
+            || source.starts_with(self.data_root.join("cluster/agent/kubelet/pods"))
     }
 }

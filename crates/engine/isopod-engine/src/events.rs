@@ -1,7 +1,8 @@
-//! Events: told to listeners as they happen, the last ones remembered.
+//! Events: sent to subscribers as they happen. The latest are retained for those who ask for the
+//! past.
 
 use crate::error::Result;
-use crate::{Engine, Event, EventType, SubscribeEvents};
+use crate::{Event, EventType, PodEvent, PodEventKind, PodMember, SubscribeEvents};
 use isopod_base::lock;
 use isopod_base::times::Timestamp;
 use std::collections::{BTreeMap, VecDeque};
@@ -11,10 +12,14 @@ use tokio::sync::{broadcast, mpsc};
 /// The number of events retained, which is also a listener's maximum lag.
 const REMEMBERED: usize = 1024;
 
-/// The events of an engine.
+/// Events that wait for a slow subscriber before it misses some.
+const POD_EVENT_BACKLOG: usize = 256;
+
+/// Publishes Docker's events, and those of pods' containers.
 #[derive(Debug)]
-pub(crate) struct Events {
+pub(crate) struct EventService {
     inner: Mutex<Inner>,
+    pod_events: broadcast::Sender<PodEvent>,
 }
 
 #[derive(Debug)]
@@ -23,25 +28,34 @@ struct Inner {
     sender: Option<broadcast::Sender<Arc<Event>>>,
 }
 
-impl Default for Events {
+impl Default for EventService {
     fn default() -> Self {
         Self {
             inner: Mutex::new(Inner {
                 past: VecDeque::new(),
                 sender: Some(broadcast::channel(REMEMBERED).0),
             }),
+            pod_events: broadcast::Sender::new(POD_EVENT_BACKLOG),
         }
     }
 }
 
-impl Events {
+impl EventService {
     pub(crate) fn emit(
         &self,
         kind: EventType,
-        action: String,
-        actor_id: String,
+        action: impl Into<String>,
+        actor_id: &str,
         attributes: BTreeMap<String, String>,
     ) {
+        let action = action.into();
+        let actor_id = actor_id.to_owned();
+
+        // The store logs containers' events, without the commands that their actions may hold.
+        if kind != EventType::Container {
+            tracing::debug!(kind = kind.as_str(), id = %actor_id, %action, "event");
+        }
+
         let mut inner = lock(&self.inner);
         let event = Arc::new(Event {
             kind,
@@ -51,6 +65,7 @@ impl Events {
             // Taken under the lock, so that the order is that of the times.
             time: Timestamp::now(),
         });
+
         if inner.past.len() == REMEMBERED {
             inner.past.pop_front();
         }
@@ -84,38 +99,58 @@ impl Events {
         };
         (past, inner.sender.as_ref().map(broadcast::Sender::subscribe))
     }
-}
 
-impl Engine {
-    /// Remembered events as asked for, then those that come. A listener that lags behind by more
-    /// than 1024 events is cut off.
-    pub async fn events(&self, request: SubscribeEvents) -> Result<mpsc::Receiver<Event>> {
+    /// Returns the retained events that the request selects, then new ones. A subscriber that lags
+    /// by more than 1024 events is disconnected.
+    pub(crate) async fn events(&self, request: SubscribeEvents) -> Result<mpsc::Receiver<Event>> {
         let since = match (request.since, request.until) {
             // Docker tells the past when only its end is given.
             (None, Some(until)) if until <= Timestamp::now() => Some(Timestamp::default()),
             (since, _) => since,
         };
-        let (past, live) = self.events.listen(since);
+
+        let (past, live) = self.listen(since);
         let (sender, receiver) = mpsc::channel(64);
-        tokio::spawn(tell(request, past, live, sender));
+        tokio::spawn(forward(request, past, live, sender));
         Ok(receiver)
+    }
+
+    /// Subscribes to the changes of pods' containers.
+    pub(crate) fn pod_events(&self) -> broadcast::Receiver<PodEvent> {
+        self.pod_events.subscribe()
+    }
+
+    /// Reports a container event, named as Docker names it, to the subscribers of pods.
+    pub(crate) fn emit_pod_event(&self, container_id: &str, member: &PodMember, action: &str) {
+        let kind = match action {
+            "create" => PodEventKind::Created,
+            "start" => PodEventKind::Started,
+            "die" => PodEventKind::Stopped,
+            "destroy" => PodEventKind::Deleted,
+            _ => return,
+        };
+        let container_id = container_id.to_owned();
+        let sandbox_id = member.sandbox_id.clone();
+        // Without a subscriber there is nobody to tell.
+        let _ = self.pod_events.send(PodEvent { container_id, sandbox_id, kind });
     }
 }
 
-async fn tell(
+async fn forward(
     request: SubscribeEvents,
     past: Vec<Arc<Event>>,
     live: Option<broadcast::Receiver<Arc<Event>>>,
     sender: mpsc::Sender<Event>,
 ) {
-    let wanted = |event: &Event| {
+    let is_selected = |event: &Event| {
         request.until.is_none_or(|until| event.time <= until) && matches(event, &request.filters)
     };
     for event in past {
-        if wanted(&event) && sender.send((*event).clone()).await.is_err() {
+        if is_selected(&event) && sender.send((*event).clone()).await.is_err() {
             return;
         }
     }
+
     let Some(mut live) = live else {
         return;
     };
@@ -124,6 +159,7 @@ async fn tell(
         let wait = u64::try_from(-nanos).unwrap_or(0);
         tokio::time::Instant::now() + std::time::Duration::from_nanos(wait)
     });
+
     loop {
         let end = async {
             match deadline {
@@ -135,11 +171,14 @@ async fn tell(
             biased;
             event = live.recv() => match event {
                 Ok(event) => {
-                    if wanted(&event) && sender.send((*event).clone()).await.is_err() {
+                    if is_selected(&event) && sender.send((*event).clone()).await.is_err() {
                         return;
                     }
                 }
-                Err(_) => return,
+                Err(error) => {
+                    tracing::debug!(%error, "ending an event stream");
+                    return;
+                }
             },
             () = end => return,
             () = sender.closed() => return,
@@ -161,11 +200,11 @@ fn matches(event: &Event, filters: &crate::Filters) -> bool {
 
 fn matches_one(event: &Event, key: &str, value: &str) -> bool {
     let attribute = |name: &str| event.attributes.get(name).map(String::as_str);
+    // As in Docker, a prefix of the ID or of the name will do.
     let named = |kind: EventType| {
         event.kind == kind
-            && (event.actor_id == value
-                || (value.len() >= 12 && event.actor_id.starts_with(value))
-                || attribute("name") == Some(value))
+            && (event.actor_id.starts_with(value)
+                || attribute("name").is_some_and(|name| name.starts_with(value)))
     };
     match key {
         "type" => event.kind.as_str() == value,
@@ -178,13 +217,16 @@ fn matches_one(event: &Event, key: &str, value: &str) -> bool {
         "network" => named(EventType::Network),
         "daemon" => named(EventType::Daemon),
         "image" => {
-            named(EventType::Image)
+            let is_it = event.actor_id == value
+                || (value.len() >= 12 && event.actor_id.starts_with(value))
+                || attribute("name") == Some(value);
+            (event.kind == EventType::Image && is_it)
                 || attribute("image").is_some_and(|image| {
                     image == value || image.rsplit_once(':').is_some_and(|(name, _)| name == value)
                 })
         }
         "label" => match value.split_once('=') {
-            Some((label, wanted)) => attribute(label) == Some(wanted),
+            Some((label, is_selected)) => attribute(label) == Some(is_selected),
             None => event.attributes.contains_key(value),
         },
         "scope" => value == "local",
@@ -220,6 +262,8 @@ mod tests {
             ("event", "exec", false),
             ("container", "web", true),
             ("container", "0123456789ab", true),
+            ("container", "0123", true),
+            ("container", "we", true),
             ("container", "other", false),
             ("image", "nginx:1", true),
             ("image", "nginx", true),

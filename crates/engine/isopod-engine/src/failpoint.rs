@@ -44,7 +44,8 @@ pub const ERROR_POINTS: &[&str] =
 
 /// Fails here if the test in charge asked for it.
 pub(crate) fn fail(point: &'static str) -> crate::Result<()> {
-    if cfg!(debug_assertions) && std::env::var("ISOPOD_FAIL_POINT").is_ok_and(|it| it == point) {
+    if cfg!(debug_assertions) && std::env::var("ISOPOD_FAIL_POINT").is_ok_and(|name| name == point)
+    {
         return Err(crate::Error::internal(format_args!("injected failure at {point}")));
     }
     Ok(())

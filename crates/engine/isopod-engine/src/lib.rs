@@ -23,40 +23,48 @@
 
 mod access;
 mod app_holds;
+mod background;
 mod budgets;
 mod builds;
 mod byte_stream;
 mod config;
+mod container_store;
 mod containers;
+mod creation;
 mod data_root;
+mod directory;
 mod engine;
 mod error;
 mod events;
 mod exec;
 pub mod failpoint;
-mod host_shutdown;
+mod files;
+mod filters;
+mod health;
+mod host;
 mod images;
+mod inspect;
+mod journal;
 mod live;
+mod logs;
 mod model;
-mod names;
+mod mount_request;
 mod networks;
 mod pattern;
-mod plugin_volumes;
 mod plugins;
-mod pod_shutdown;
-mod pods;
 mod readiness;
-mod recovery;
+mod removal;
 pub mod rootless;
+mod runtime;
 mod signal;
 mod spec;
 mod streams;
 mod supervision;
 mod system;
+mod tasks;
 mod times;
+mod trace;
 mod tree;
-mod volume_files;
-mod volume_mounts;
 mod volumes;
 
 pub use access::{CreateSocket, Permission, Scope, Socket};
@@ -64,7 +72,6 @@ pub use builds::{BuildImage, BuildOptions, BuildProgress, BuildStream, CacheBoun
 #[doc(hidden)]
 pub use builds::{ClientContexts, ContextTransfer};
 pub use config::{Config, Proxies};
-pub use containers::ContainerWait;
 pub use data_root::{check_data_root, foreign_engine};
 pub use engine::Engine;
 #[doc(hidden)]
@@ -75,11 +82,11 @@ pub use isopod_network::pools::Pool as AddressPool;
 pub use isopod_network::{FirewallMode, Subnet};
 pub use live::{Budgets, LiveConfig};
 pub use model::*;
+pub use networks::OverlayDriver;
 pub use networks::{NetworkOptions, TakeOver, network_names, predefined_network_id};
-pub use networks::{Overlay, OverlayDriver, OverlayLink, OverlayNetwork, SubnetAddress};
-pub use pods::{PodContainer, PodEvent, PodEventKind, PodMember, TaskContainer};
 pub use spec::apparmor_profile;
 pub use streams::{Attached, InputSink, OutputStream};
+pub use tasks::ContainerWait;
 pub use times::parse as parse_time;
 #[doc(hidden)]
 pub use {isopod_oci::runtime::IdMapping, spec::IdMappings};

@@ -1,9 +1,14 @@
 //! Settings that can change while the engine runs.
 
-use crate::error::Result;
-use crate::{Engine, EventType, images};
+use crate::error::{Error, Result};
+use crate::events::EventService;
+use crate::{Config, EventType, Proxies};
+use isopod_registry::{Client, Mirror, ProxySettings};
+use isopod_transfer::Transfer;
 use std::collections::BTreeMap;
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard};
+use tokio::sync::Notify;
 
 /// The settings that a reload can change.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -63,57 +68,115 @@ impl Default for Budgets {
     }
 }
 
-/// The settings that hold now, with what was made by them.
+/// The current settings, and the registry client that was made from them.
 #[derive(Debug)]
-pub(crate) struct Live(RwLock<Current>);
+pub(crate) struct LiveSettings {
+    events: Arc<EventService>,
 
-#[derive(Clone, Debug)]
+    engine_id: String,
+    proxies: Proxies,
+    current: RwLock<Current>,
+    /// The default size of `/dev/shm`. It is apart because [`LiveConfig`] cannot gain a field.
+    shm_size_bytes: AtomicU64,
+    /// Wakes the task that enforces the disk budgets. The services that fill the disk signal it
+    /// here, since the budget service depends on them.
+    budget_check: Arc<Notify>,
+}
+
+#[derive(Debug)]
 struct Current {
     config: Arc<LiveConfig>,
-    registries: Arc<images::Service>,
+    transfer: Transfer,
 }
 
-impl Live {
-    pub(crate) fn new(config: &crate::Config) -> Result<Self> {
-        let registries = images::Service::new(&config.live, &config.proxies)?;
-        let config = Arc::new(config.live.clone());
-        Ok(Self(RwLock::new(Current { config, registries: Arc::new(registries) })))
+impl LiveSettings {
+    pub(crate) fn new(
+        config: &Config,
+        events: &Arc<EventService>,
+        engine_id: &str,
+    ) -> Result<Arc<Self>> {
+        let transfer = new_transfer(&config.live, &config.proxies)?;
+        Ok(Arc::new(Self {
+            events: Arc::clone(events),
+            engine_id: engine_id.to_owned(),
+            proxies: config.proxies.clone(),
+            current: RwLock::new(Current { config: Arc::new(config.live.clone()), transfer }),
+            shm_size_bytes: config.shm_size_bytes.into(),
+            budget_check: Arc::default(),
+        }))
     }
 
-    fn current(&self) -> Current {
-        self.0.read().unwrap_or_else(PoisonError::into_inner).clone()
-    }
-}
-
-impl Engine {
-    /// The settings that hold now.
-    #[must_use]
-    pub fn live_config(&self) -> Arc<LiveConfig> {
-        self.live.current().config
+    /// Returns the current settings.
+    pub(crate) fn live_config(&self) -> Arc<LiveConfig> {
+        Arc::clone(&self.current().config)
     }
 
     /// Returns the state that pulls and pushes share. Running ones keep the state that they began
     /// with.
-    pub(crate) fn registries(&self) -> Arc<images::Service> {
-        self.live.current().registries
+    pub(crate) fn transfer(&self) -> Transfer {
+        self.current().transfer.clone()
+    }
+
+    /// Returns the size of `/dev/shm` for a container that names none.
+    pub(crate) fn shm_size_bytes(&self) -> u64 {
+        self.shm_size_bytes.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn set_shm_size(&self, bytes: u64) {
+        self.shm_size_bytes.store(bytes, Ordering::Relaxed);
     }
 
     /// Changes settings. If one of them is wrong, all stay as they were.
-    pub fn reload(&self, config: LiveConfig) -> Result<()> {
-        let registries = Arc::new(images::Service::new(&config, &self.config.proxies)?);
-        let attributes = attributes(&config);
-        let current = Current { config: Arc::new(config), registries };
-        *self.live.0.write().unwrap_or_else(PoisonError::into_inner) = current;
-        self.budget_turn.notify_one();
-        self.daemon_event("reload", attributes);
+    pub(crate) fn reload(&self, config: LiveConfig) -> Result<()> {
+        let transfer = new_transfer(&config, &self.proxies)?;
+        let mut attributes = attributes(&config);
+
+        let current = Current { config: Arc::new(config), transfer };
+        *self.current.write().unwrap_or_else(PoisonError::into_inner) = current;
+        self.request_budget_check();
+
+        let name = rustix::system::uname().nodename().to_string_lossy().into_owned();
+        attributes.insert("name".to_owned(), name);
+        self.events.emit(EventType::Daemon, "reload", &self.engine_id, attributes);
         Ok(())
     }
 
-    fn daemon_event(&self, action: &str, mut attributes: BTreeMap<String, String>) {
-        let name = rustix::system::uname().nodename().to_string_lossy().into_owned();
-        attributes.insert("name".to_owned(), name);
-        self.emit(EventType::Daemon, action, &self.id, attributes);
+    /// Asks for the disk budgets to be checked soon.
+    pub(crate) fn request_budget_check(&self) {
+        self.budget_check.notify_one();
     }
+
+    /// Returns the signal that [`Self::request_budget_check`] raises.
+    pub(crate) fn budget_check_requests(&self) -> Arc<Notify> {
+        Arc::clone(&self.budget_check)
+    }
+
+    fn current(&self) -> RwLockReadGuard<'_, Current> {
+        self.current.read().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Creates the registry client and the limits that all pulls and pushes share.
+fn new_transfer(config: &LiveConfig, proxies: &Proxies) -> Result<Transfer> {
+    let invalid = |error: &dyn std::fmt::Display| Error::invalid(error);
+    ProxySettings::new(proxies.http.as_deref(), proxies.https.as_deref(), None)
+        .map_err(|e| invalid(&e))?;
+    let Proxies { http, https, exceptions } = proxies.or_environment();
+    // An unusable proxy in the environment fails pulls, not the start of the engine.
+    let mut client = isopod_registry::Config {
+        proxies: ProxySettings::lenient(http.as_deref(), https.as_deref(), exceptions.as_deref()),
+        ..isopod_registry::Config::default()
+    };
+    client.retry.attempts = config.download_attempts.max(1);
+    client.user_agent = concat!("isopod/", env!("CARGO_PKG_VERSION")).to_owned();
+    for mirror in &config.registry_mirrors {
+        client.mirrors.push(Mirror::of_docker_hub(mirror).map_err(|e| invalid(&e))?);
+    }
+    for registry in &config.insecure_registries {
+        client.insecure.push(registry.parse().map_err(|e| invalid(&e))?);
+    }
+    let client = Client::new(client).map_err(|e| invalid(&e))?;
+    Ok(Transfer::with_limits(client, config.max_downloads, config.max_uploads))
 }
 
 /// Returns the attributes of a reload's event, named as the settings are.

@@ -195,6 +195,7 @@ impl OutputStream {
                 },
                 Live::Over => {
                     if let Some(ended) = &mut self.ended {
+                        // After the timeout the stream ends without a known exit.
                         let _ =
                             tokio::time::timeout(END_LIMIT, ended.wait_for(|ended| *ended)).await;
                         self.ended = None;

@@ -1,151 +1,78 @@
 //! Facts about the host, the engine and its storage.
 
+use crate::background::blocking;
+use crate::container_store::ContainerStore;
 use crate::error::{Error, Result};
-use crate::{DiskUsage, Engine, Info, ListContainers, ListImages, Status, Version};
+use crate::events::EventService;
+use crate::host::{Host, total_memory};
+use crate::images::ImageService;
+use crate::inspect::InspectService;
+use crate::live::LiveSettings;
+use crate::volumes::VolumeService;
+use crate::{Config, DiskUsage, Info, ListContainers, ListImages, Status, Version};
 use isopod_base::times::Timestamp;
-use isopod_cgroups::{Hierarchy, Mode};
 use std::fs::read_to_string;
 use std::path::Path;
+use std::sync::Arc;
 
 /// The warning for a rootless engine without delegated cgroups.
 const WITHOUT_GROUPS: &str = "WARNING: Running in rootless-mode without cgroups. To limit containers, start the engine as a service of the user's own systemd";
 const WITHOUT_GROUPS_V1: &str = "WARNING: Running in rootless-mode without cgroups. To enable cgroups in rootless-mode, you need to boot the system in cgroup v2 mode";
 
-/// The host's capabilities, detected once.
-#[derive(Debug, Default)]
-pub(crate) struct Host {
-    /// Major and minor number of the kernel's release.
-    pub(crate) kernel: (u32, u32),
-    pub(crate) cgroup_version: u32,
-    /// Whether containers can have groups of their own.
-    pub(crate) has_groups: bool,
-    pub(crate) swap_limit: bool,
-    pub(crate) swappiness: bool,
-    pub(crate) oom_kill_disable: bool,
-    pub(crate) memory: bool,
-    pub(crate) cpu: bool,
-    pub(crate) cpu_realtime: bool,
-    pub(crate) cpuset: bool,
-    pub(crate) pids: bool,
-    pub(crate) io: IoLimits,
+/// Reports on the engine as a whole.
+#[derive(Debug)]
+pub(crate) struct SystemService {
+    config: Arc<Config>,
+    host: Arc<Host>,
+    events: Arc<EventService>,
+    settings: Arc<LiveSettings>,
+    containers: Arc<ContainerStore>,
+    images: Arc<ImageService>,
+    volumes: Arc<VolumeService>,
+    inspector: Arc<InspectService>,
+
+    id: String,
+    started_at: Timestamp,
 }
 
-/// The supported limits on disk reads and writes.
-#[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct IoLimits {
-    pub(crate) weight: bool,
-    pub(crate) weight_device: bool,
-    pub(crate) read_bps: bool,
-    pub(crate) write_bps: bool,
-    pub(crate) read_iops: bool,
-    pub(crate) write_iops: bool,
-}
-
-impl IoLimits {
-    /// Of the old hierarchy. Its weights are in a group's own directory only where a scheduler
-    /// of disks has them.
-    fn of_v1(root: &Path) -> Self {
-        let throttles = |name: &str| root.join(format!("blkio.throttle.{name}_device")).exists();
-        let weighs = |name: &str| {
-            let groups = std::fs::read_dir(root).into_iter().flatten().flatten();
-            let mut places = groups.map(|entry| entry.path()).chain([root.to_owned()]);
-            places.any(|place| {
-                place.join(format!("blkio.{name}")).exists()
-                    || place.join(format!("blkio.bfq.{name}")).exists()
-            })
-        };
-        Self {
-            weight: weighs("weight"),
-            weight_device: weighs("weight_device"),
-            read_bps: throttles("read_bps"),
-            write_bps: throttles("write_bps"),
-            read_iops: throttles("read_iops"),
-            write_iops: throttles("write_iops"),
-        }
-    }
-
-    fn of_v2(has: bool) -> Self {
-        Self {
-            weight: has,
-            weight_device: has,
-            read_bps: has,
-            write_bps: has,
-            read_iops: has,
-            write_iops: has,
-        }
-    }
-}
-
-impl Host {
-    /// Without root's rights there is only what was given to the user.
-    pub(crate) fn detect(rootless: bool) -> Result<Self> {
-        let hierarchy = Hierarchy::detect()
-            .map_err(|source| Error::internal("detect the host's cgroups").because(source))?;
-        let release = rustix::system::uname().release().to_string_lossy().into_owned();
-        let mut numbers =
-            release.split(|c: char| !c.is_ascii_digit()).filter_map(|n| n.parse().ok());
-        let kernel = (numbers.next().unwrap_or(0), numbers.next().unwrap_or(0));
-        if hierarchy.mode() == Mode::V2 {
-            let root = hierarchy.v2().map(|v2| v2.mountpoint.clone()).unwrap_or_default();
-            let controllers = if rootless {
-                hierarchy.delegated_controllers()
-            } else {
-                Some(read_to_string(root.join("cgroup.controllers")).unwrap_or_default())
-            };
-            let has_groups = controllers.is_some();
-            let controllers = controllers.unwrap_or_default();
-            let has = |name: &str| {
-                controllers.split_ascii_whitespace().any(|controller| controller == name)
-            };
-            return Ok(Self {
-                kernel,
-                cgroup_version: 2,
-                has_groups,
-                swap_limit: has("memory"),
-                swappiness: false,
-                oom_kill_disable: false,
-                memory: has("memory"),
-                cpu: has("cpu"),
-                cpu_realtime: false,
-                cpuset: has("cpuset"),
-                pids: has("pids"),
-                io: IoLimits::of_v2(has("io")),
-            });
-        }
-        if rootless {
-            return Ok(Self { kernel, cgroup_version: 1, ..Self::default() });
-        }
-        let mount = |name: &str| hierarchy.v1_mount(name).map(|mount| mount.mountpoint.clone());
-        Ok(Self {
-            kernel,
-            cgroup_version: 1,
-            has_groups: true,
-            swap_limit: mount("memory")
-                .is_some_and(|path| path.join("memory.memsw.limit_in_bytes").exists()),
-            swappiness: mount("memory").is_some_and(|path| path.join("memory.swappiness").exists()),
-            oom_kill_disable: mount("memory")
-                .is_some_and(|path| path.join("memory.oom_control").exists()),
-            memory: mount("memory").is_some(),
-            cpu: mount("cpu").is_some(),
-            cpu_realtime: mount("cpu").is_some_and(|path| path.join("cpu.rt_runtime_us").exists()),
-            cpuset: mount("cpuset").is_some(),
-            pids: mount("pids").is_some(),
-            io: mount("blkio").map(|path| IoLimits::of_v1(&path)).unwrap_or_default(),
+impl SystemService {
+    #[expect(clippy::too_many_arguments, reason = "one for each dependency")]
+    pub(crate) fn new(
+        config: &Arc<Config>,
+        host: &Arc<Host>,
+        events: &Arc<EventService>,
+        settings: &Arc<LiveSettings>,
+        containers: &Arc<ContainerStore>,
+        images: &Arc<ImageService>,
+        volumes: &Arc<VolumeService>,
+        inspector: &Arc<InspectService>,
+        id: &str,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            config: Arc::clone(config),
+            host: Arc::clone(host),
+            events: Arc::clone(events),
+            settings: Arc::clone(settings),
+            containers: Arc::clone(containers),
+            images: Arc::clone(images),
+            volumes: Arc::clone(volumes),
+            inspector: Arc::clone(inspector),
+            id: id.to_owned(),
+            started_at: Timestamp::now(),
         })
     }
-}
 
-impl Engine {
-    /// The engine and its host.
-    pub async fn info(&self) -> Result<Info> {
+    /// Describes the engine and its host.
+    pub(crate) async fn info(&self) -> Result<Info> {
         let statuses: Vec<_> =
             self.containers.listed().iter().map(|container| container.status()).collect();
         let count = |status: Status| statuses.iter().filter(|&&s| s == status).count();
-        let images = self.images(ListImages::default()).await?.len();
+        let images = self.images.images(ListImages::default()).await?.len();
         let uname = rustix::system::uname();
         let text = |value: &std::ffi::CStr| value.to_string_lossy().into_owned();
         let (operating_system, os_version) = distribution();
-        let live = self.live_config();
+        let live = self.settings.live_config();
+
         let mut warnings = self.warnings();
         let profile = match self.config.seccomp_profile.as_deref() {
             None => "builtin",
@@ -155,6 +82,7 @@ impl Engine {
         if profile != "builtin" {
             warnings.push("WARNING: daemon is not using the default seccomp profile".into());
         }
+
         let mut security_options = vec![format!("name=seccomp,profile={profile}")];
         if crate::spec::has_apparmor() {
             security_options.push("apparmor".into());
@@ -168,9 +96,10 @@ impl Engine {
         if self.config.no_new_privileges {
             security_options.push("no-new-privileges".into());
         }
-        // Those that everybody has are not told, as in docker.
-        let own_pools = self.networks.options.pools != isopod_network::pools::default_pools();
-        let pools = self.networks.options.pools.iter().filter(|_| own_pools);
+
+        // Those that everybody has are not reported, as in docker.
+        let own_pools = self.config.network.pools != isopod_network::pools::default_pools();
+        let pools = self.config.network.pools.iter().filter(|_| own_pools);
         let running = count(Status::Running);
         let paused = count(Status::Paused);
         Ok(Info {
@@ -180,7 +109,7 @@ impl Engine {
             paused,
             stopped: statuses.len() - running - paused,
             images,
-            driver: self.store.snapshots().name().to_owned(),
+            driver: self.images.store().snapshots().name().to_owned(),
             driver_status: self.driver_status(),
             data_root: self.config.data_root.clone(),
             memory_limit: self.host.memory,
@@ -217,10 +146,10 @@ impl Engine {
             address_pools: pools.map(|pool| (pool.base.to_string(), pool.size)).collect(),
             labels: live.labels.clone(),
             volume_drivers: std::iter::once("local".to_owned())
-                .chain(self.plugins.names())
+                .chain(self.volumes.plugin_names())
                 .collect(),
             log_driver: self.config.log_driver.clone(),
-            log_drivers: crate::containers::LogDriver::NAMES.map(str::to_owned).to_vec(),
+            log_drivers: crate::logs::Driver::NAMES.map(str::to_owned).to_vec(),
             network_drivers: ["bridge", "host", "macvlan", "null"].map(str::to_owned).to_vec(),
             insecure_registries: live.insecure_registries.clone(),
             registry_mirrors: live.registry_mirrors.clone(),
@@ -270,9 +199,8 @@ impl Engine {
         vec![("Backing Filesystem".to_owned(), kind.to_owned())]
     }
 
-    /// Versions.
-    #[must_use]
-    pub fn version(&self) -> Version {
+    /// Returns the versions of isopod and of the kernel.
+    pub(crate) fn version(&self) -> Version {
         Version {
             version: isopod_base::version::current().into(),
             commit: isopod_base::version::commit().into(),
@@ -289,9 +217,9 @@ impl Engine {
     }
 
     /// Returns the disk usage.
-    pub async fn disk_usage(&self) -> Result<DiskUsage> {
-        let store = std::sync::Arc::clone(&self.store);
-        let layers_bytes = crate::engine::blocking(move || {
+    pub(crate) async fn disk_usage(&self) -> Result<DiskUsage> {
+        let store = std::sync::Arc::clone(self.images.store());
+        let layers_bytes = blocking(move || {
             let usage = store
                 .df()
                 .map_err(|source| Error::internal("measure the image store").because(source))?;
@@ -300,20 +228,15 @@ impl Engine {
         .await?;
         let list = ListContainers { all: true, size: true, ..ListContainers::default() };
         Ok(DiskUsage {
-            images: self.images(ListImages { shared_size: true, ..ListImages::default() }).await?,
+            images: self
+                .images
+                .images(ListImages { shared_size: true, ..ListImages::default() })
+                .await?,
             layers_bytes,
-            containers: self.containers(list).await?,
-            volumes: self.volumes_usage().await?,
+            containers: self.inspector.containers(list).await?,
+            volumes: self.volumes.volumes_usage().await?,
         })
     }
-}
-
-pub(crate) fn total_memory() -> u64 {
-    let info = read_to_string("/proc/meminfo").unwrap_or_default();
-    info.lines()
-        .find_map(|line| line.strip_prefix("MemTotal:"))
-        .and_then(|rest| rest.trim().trim_end_matches("kB").trim().parse::<u64>().ok())
-        .map_or(0, |kib| kib * 1024)
 }
 
 /// Name and version of the host's distribution.

@@ -301,7 +301,7 @@ impl Scope {
 
     /// Checks a container's requested settings in a network.
     pub fn check_endpoint(&self, engine: &Engine, settings: &EndpointSettings) -> Result<()> {
-        if settings.driver_options.contains_key(crate::networks::OVERLAY_OPTION) {
+        if settings.driver_options.contains_key(crate::OVERLAY_OPTION) {
             let message = "overlay networks are not permitted on this socket";
             return Err(Error::new(ErrorKind::Forbidden, message));
         }

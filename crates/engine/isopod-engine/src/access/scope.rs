@@ -75,7 +75,9 @@ impl Scope {
         labels: impl Iterator<Item = &'a String>,
     ) -> Result<()> {
         for label in labels {
-            if let Some(permission) = proxy_permission(label).filter(|&it| !self.permits(it)) {
+            if let Some(permission) =
+                proxy_permission(label).filter(|&needed| !self.permits(needed))
+            {
                 return Err(Error::new(
                     ErrorKind::Forbidden,
                     format_args!(
@@ -105,7 +107,7 @@ impl Scope {
 
     /// The full id of a container that exists for it.
     pub fn container(&self, engine: &Engine, name: &str) -> Result<String> {
-        let container = engine.containers.find(name)?;
+        let container = engine.container_store.find(name)?;
         if container.look(|record| self.covers(&record.config.labels)) {
             return Ok(container.id.clone());
         }
@@ -168,7 +170,7 @@ impl Scope {
         if !self.labels.is_empty() {
             self.check_image_name(engine, name).await?;
         }
-        engine.limit_image_name(name).await
+        engine.images.limit_image_name(name).await
     }
 
     async fn check_image_name(&self, engine: &Engine, name: &str) -> Result<()> {
@@ -195,6 +197,8 @@ fn proxy_permission(label: &str) -> Option<Permission> {
         "acme_server" | "acme_fallback_server" => Some(Permission::ContainersHostSettings),
         // It asks any port of any container, also of one in the host's network.
         "forward_auth" => Some(Permission::ContainersHostSettings),
+        // It connects to any address from the host.
+        "forward_to" => Some(Permission::ContainersHostSettings),
         _ => None,
     }
 }
@@ -227,6 +231,7 @@ mod tests {
             ("isopod.proxy.acme-server", Some(Permission::ContainersHostSettings)),
             ("isopod.proxy.acme_fallback_server", Some(Permission::ContainersHostSettings)),
             ("isopod.proxy.routes.a.forward_auth", Some(Permission::ContainersHostSettings)),
+            ("isopod.proxy.forward_to", Some(Permission::ContainersHostSettings)),
             ("isopod.proxy.routes.certificate.path", None),
             ("org.example.certificate", None),
         ] {

@@ -3,15 +3,15 @@
 
 use super::Scope;
 use super::confine::check_labels;
-use crate::Engine;
 use crate::error::{Error, Result};
+use crate::{Config, journal};
 use isopod_base::lock;
 use isopod_base::times::Timestamp;
 use isopod_journal::{Batch, Journal};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
-use std::sync::{Mutex, MutexGuard};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 const PREFIX: &str = "socket/";
 
@@ -51,12 +51,17 @@ pub struct CreateSocket {
     pub scope: Scope,
 }
 
-/// The sockets of an engine.
+/// Stores the limited sockets of an engine.
 #[derive(Debug)]
-pub(crate) struct Sockets(Mutex<BTreeMap<String, Socket>>);
+pub(crate) struct SocketService {
+    config: Arc<Config>,
+    journal: Arc<Journal>,
 
-impl Sockets {
-    pub(crate) fn load(journal: &Journal) -> Result<Self> {
+    by_name: Mutex<BTreeMap<String, Socket>>,
+}
+
+impl SocketService {
+    pub(crate) fn load(config: &Arc<Config>, journal: &Arc<Journal>) -> Result<Self> {
         let mut by_name = BTreeMap::new();
         for (key, bytes) in journal.scan(PREFIX) {
             let socket: Socket = serde_json::from_slice(&bytes).map_err(|source| {
@@ -65,33 +70,30 @@ impl Sockets {
             })?;
             by_name.insert(socket.name.clone(), socket);
         }
-        Ok(Self(Mutex::new(by_name)))
+        Ok(Self {
+            config: Arc::clone(config),
+            journal: Arc::clone(journal),
+            by_name: Mutex::new(by_name),
+        })
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<String, Socket>> {
-        lock(&self.0)
+        lock(&self.by_name)
     }
-}
 
-fn missing(name: &str) -> Error {
-    Error::not_found(format_args!("No such socket: {name}"))
-}
-
-impl Engine {
     /// All limited sockets, by name.
-    #[must_use]
-    pub fn sockets(&self) -> Vec<Socket> {
-        self.sockets.lock().values().cloned().collect()
+    pub(crate) fn sockets(&self) -> Vec<Socket> {
+        self.lock().values().cloned().collect()
     }
 
     /// A limited socket.
-    pub fn socket(&self, name: &str) -> Result<Socket> {
-        self.sockets.lock().get(name).cloned().ok_or_else(|| missing(name))
+    pub(crate) fn socket(&self, name: &str) -> Result<Socket> {
+        self.lock().get(name).cloned().ok_or_else(|| missing(name))
     }
 
     /// Checks a request and completes it. Nothing is kept yet: the front end listens first, so
     /// that a path which cannot be had leaves no record.
-    pub fn plan_socket(&self, request: CreateSocket) -> Result<Socket> {
+    pub(crate) fn plan_socket(&self, request: CreateSocket) -> Result<Socket> {
         let CreateSocket { name, path, owner, group, scope } = request;
         check_name(&name)?;
         check_labels(&scope.labels)?;
@@ -110,7 +112,7 @@ impl Engine {
                 )));
             }
         };
-        let sockets = self.sockets.lock();
+        let sockets = self.lock();
         if sockets.contains_key(&name) {
             return Err(Error::conflict(format_args!(
                 "socket {name} already exists: remove it first, or choose another name"
@@ -130,20 +132,25 @@ impl Engine {
     }
 
     /// Keeps a planned socket.
-    pub async fn keep_socket(&self, socket: Socket) -> Result<()> {
+    pub(crate) async fn keep_socket(&self, socket: Socket) -> Result<()> {
         let bytes = serde_json::to_vec(&socket).expect("records have string keys");
-        self.commit(Batch::new().put(format!("{PREFIX}{}", socket.name), bytes)).await?;
-        self.sockets.lock().insert(socket.name.clone(), socket);
+        journal::commit(&self.journal, Batch::new().put(format!("{PREFIX}{}", socket.name), bytes))
+            .await?;
+        self.lock().insert(socket.name.clone(), socket);
         Ok(())
     }
 
     /// Forgets a socket.
-    pub async fn remove_socket(&self, name: &str) -> Result<()> {
+    pub(crate) async fn remove_socket(&self, name: &str) -> Result<()> {
         self.socket(name)?;
-        self.commit(Batch::new().delete(format!("{PREFIX}{name}"))).await?;
-        self.sockets.lock().remove(name);
+        journal::commit(&self.journal, Batch::new().delete(format!("{PREFIX}{name}"))).await?;
+        self.lock().remove(name);
         Ok(())
     }
+}
+
+fn missing(name: &str) -> Error {
+    Error::not_found(format_args!("No such socket: {name}"))
 }
 
 fn check_name(name: &str) -> Result<()> {

@@ -9,8 +9,10 @@ use isopod_http::http1;
 use isopod_tls::SideFiles;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
 use std::fmt;
 use std::io;
+use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,7 +23,7 @@ use tokio::net::{TcpStream, UnixStream};
 const MEDIA_TYPE: &str = "application/vnd.docker.plugins.v1.2+json";
 
 /// The timeout for a plugin's response. One that mounts something from far away may need a while.
-const PATIENCE: Duration = Duration::from_secs(120);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// The largest answer that is read.
 const LIMIT_BYTES: usize = 8 << 20;
@@ -74,6 +76,15 @@ impl Address {
         }
     }
 
+    /// Returns a text that changes when the plugin moves, or binds its socket again.
+    pub(super) fn identity(&self) -> String {
+        let socket = match self {
+            Self::Unix(path) => path.metadata().ok(),
+            Self::Tcp(..) => None,
+        };
+        format!("{self} {:?}", socket.map(|file| (file.ino(), file.mtime(), file.mtime_nsec())))
+    }
+
     async fn connect(&self) -> io::Result<Box<dyn Stream>> {
         Ok(match self {
             Self::Unix(path) => Box::new(UnixStream::connect(path).await?),
@@ -105,26 +116,54 @@ struct Refusal {
     err: Option<String>,
 }
 
+/// Reads a response as Go does, where `null` leaves a document or a field at its default.
+fn parse_answer<T: DeserializeOwned + Default>(bytes: &[u8]) -> serde_json::Result<T> {
+    fn remove_nulls(value: &mut Value) {
+        match value {
+            Value::Object(fields) => {
+                fields.retain(|_, field| !field.is_null());
+                fields.values_mut().for_each(remove_nulls);
+            }
+            Value::Array(items) => {
+                items.retain(|item| !item.is_null());
+                items.iter_mut().for_each(remove_nulls);
+            }
+            _ => {}
+        }
+    }
+
+    let mut answer: Value = serde_json::from_slice(bytes)?;
+    remove_nulls(&mut answer);
+    Ok(serde_json::from_value::<Option<T>>(answer)?.unwrap_or_default())
+}
+
 impl Plugin {
+    /// Checks that it accepts connections.
+    pub(super) async fn probe(&self) -> Result<()> {
+        let connected = tokio::time::timeout(super::START_TIMEOUT, self.address.connect()).await;
+        let connected = connected.unwrap_or_else(|elapsed| Err(elapsed.into()));
+        connected.map(drop).map_err(|error| self.unavailable().because(error))
+    }
+
+    fn unavailable(&self) -> Error {
+        Error::new(ErrorKind::Unavailable, format_args!("plugin {} at {}", self.name, self.address))
+    }
+
     /// Asks for something. What the plugin itself refuses is an error with its words.
-    pub(super) async fn call<T: DeserializeOwned>(
+    pub(super) async fn call<T: DeserializeOwned + Default>(
         &self,
         method: &str,
         arguments: &impl Serialize,
     ) -> Result<T> {
-        let failed = |source: Box<dyn std::error::Error + Send + Sync>| {
-            Error::new(
-                ErrorKind::Unavailable,
-                format_args!("plugin {} at {}", self.name, self.address),
-            )
-            .because(source)
-        };
+        let failed =
+            |source: Box<dyn std::error::Error + Send + Sync>| self.unavailable().because(source);
         let body = serde_json::to_vec(arguments).expect("plain data");
         let body = if body == b"null" { Vec::new() } else { body };
-        let answer = tokio::time::timeout(PATIENCE, self.exchange(method, body))
+        let answer = tokio::time::timeout(RESPONSE_TIMEOUT, self.exchange(method, body))
             .await
             .map_err(|_| failed("no response".into()))?;
         let (status, bytes) = answer.map_err(|error| failed(Box::new(error)))?;
+
         let bytes = super::KEYS.respell(&bytes);
         let refusal: Option<Refusal> = serde_json::from_slice(&bytes).ok();
         if let Some(message) = refusal.and_then(|one| one.err).filter(|text| !text.is_empty()) {
@@ -138,7 +177,7 @@ impl Plugin {
             };
             return Err(Error::new(kind, format_args!("{}: {method}: {status} {text}", self.name)));
         }
-        serde_json::from_slice(&bytes).map_err(|error| {
+        parse_answer(&bytes).map_err(|error| {
             Error::internal(format_args!("{}: {method}: invalid response", self.name))
                 .because(error)
         })
@@ -158,5 +197,20 @@ impl Plugin {
         let status = response.status();
         let body = Limited::new(response.into_body(), LIMIT_BYTES).collect().await;
         Ok((status, body.map_err(io::Error::other)?.to_bytes()))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::plugins::PluginVolume;
+
+    #[test]
+    fn null_is_a_default_value() {
+        for (answer, name) in [("null\n", ""), (r#"{"Name":"a","Mountpoint":null}"#, "a")] {
+            let volume: PluginVolume = parse_answer(answer.as_bytes()).expect(answer);
+            assert_eq!(volume.name, name);
+        }
+        assert!(parse_answer::<PluginVolume>(b"<html>").is_err());
     }
 }

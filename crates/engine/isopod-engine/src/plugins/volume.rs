@@ -77,12 +77,17 @@ impl Plugin {
 
     /// Returns the plugin's record of a volume; `None` if it has none.
     pub(crate) async fn get(&self, name: &str) -> Result<Option<PluginVolume>> {
-        match self.ask("Get", name, None).await {
-            Ok(answer) => Ok(answer.volume.filter(|volume| !volume.name.is_empty())),
+        match self.describe(name).await {
             // Its own words for "there is none" are not for us to know.
             Err(error) if error.kind() == ErrorKind::Internal => Ok(None),
-            Err(error) => Err(error),
+            outcome => outcome,
         }
+    }
+
+    /// Like [`Self::get`], but returns `None` only for a successful answer without a volume.
+    pub(crate) async fn describe(&self, name: &str) -> Result<Option<PluginVolume>> {
+        let answer = self.ask("Get", name, None).await?;
+        Ok(answer.volume.filter(|volume| !volume.name.is_empty()))
     }
 
     /// All that it has.
@@ -93,6 +98,14 @@ impl Plugin {
 
     /// `local`, or `global` if its volumes are the same on other machines.
     pub(crate) async fn scope(&self) -> Result<String> {
+        if let Some(scope) = self.scope.get() {
+            return Ok(scope.clone());
+        }
+        let scope = self.ask_scope().await?;
+        Ok(self.scope.get_or_init(|| scope).clone())
+    }
+
+    async fn ask_scope(&self) -> Result<String> {
         let answer =
             self.call::<Answer>("VolumeDriver.Capabilities", &serde_json::Map::new()).await;
         match answer {

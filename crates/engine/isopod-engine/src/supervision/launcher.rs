@@ -1,7 +1,7 @@
 //! Starting supervisor processes.
 
 use crate::config::Config;
-use crate::engine::make_directory;
+use crate::directory::make_directory;
 use crate::error::{Error, Result};
 use isopod_supervisor::{Mode, file};
 use std::os::fd::{AsFd, AsRawFd, OwnedFd};
@@ -21,6 +21,23 @@ pub(crate) struct Launcher {
 #[derive(Debug)]
 pub(crate) struct Launched {
     pub(crate) child: Child,
+}
+
+impl Launched {
+    /// Kills a supervisor whose container has not started.
+    pub(crate) fn kill(&mut self) {
+        if let Err(error) = self.child.kill() {
+            tracing::warn!(%error, "failed to kill the supervisor");
+        }
+    }
+
+    /// Collects the exit status of a supervisor that is ending. Blocks.
+    pub(crate) fn wait(mut self) {
+        match self.child.wait() {
+            Ok(status) => tracing::debug!(%status, "the supervisor has exited"),
+            Err(error) => tracing::debug!(%error, "failed to reap the supervisor"),
+        }
+    }
 }
 
 impl Launcher {
@@ -57,6 +74,7 @@ impl Launcher {
     ) -> Result<Launched> {
         let failed = |what: &str| Error::io(format!("{what} in {}", directory.display()));
         let listener = listen(directory).map_err(failed("make the supervisor's socket"))?;
+
         // No working directory is set: with one, a static program forks instead of using
         // posix_spawn(3), and so copies its page tables. The supervisor enters its own directory.
         let mut command = Command::new(format!("/proc/self/fd/{}", self.program.as_raw_fd()));
@@ -69,6 +87,7 @@ impl Launcher {
             .stdin(OwnedFd::from(listener))
             .stdout(passed.map_or_else(Stdio::null, Stdio::from))
             .stderr(Stdio::null());
+
         if !mounts.is_empty() {
             let (ours, theirs) = rustix::net::socketpair(
                 rustix::net::AddressFamily::UNIX,
@@ -81,6 +100,7 @@ impl Launcher {
                 .map_err(failed("pass mounts to the supervisor"))?;
             command.stderr(theirs);
         }
+
         let child = command.spawn().map_err(failed("start the supervisor"))?;
         Ok(Launched { child })
     }
@@ -107,6 +127,7 @@ impl Launcher {
         if path.exists() {
             return Ok(path);
         }
+
         make_directory(&directory, 0o711)?;
         let failed = |what: &str| Error::io(format!("{what} {}", path.display()));
         let temporary = directory.join(format!(".{}", isopod_base::id::full()));

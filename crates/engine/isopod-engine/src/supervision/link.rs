@@ -19,12 +19,12 @@ use tokio::net::UnixStream;
 pub(crate) struct Link {
     path: PathBuf,
     directory: std::fs::File,
-    kept: Mutex<Kept>,
+    retained: Mutex<Retained>,
 }
 
 /// Copies of the resources that would be lost if the supervisor died.
 #[derive(Debug, Default)]
-struct Kept {
+struct Retained {
     /// The terminal's master, or the writing end of stdin, whose loss the container would take for its end.
     input: Option<OwnedFd>,
 }
@@ -35,7 +35,7 @@ impl Link {
             path: directory.to_path_buf(),
             directory: std::fs::File::open(directory)
                 .map_err(Error::io(format_args!("open {}", directory.display())))?,
-            kept: Mutex::default(),
+            retained: Mutex::default(),
         })
     }
 
@@ -80,8 +80,8 @@ impl Link {
         self.lock().input.take_if(|input| isopod_supervisor::protocol::is_pipe(input));
     }
 
-    fn lock(&self) -> std::sync::MutexGuard<'_, Kept> {
-        lock(&self.kept)
+    fn lock(&self) -> std::sync::MutexGuard<'_, Retained> {
+        lock(&self.retained)
     }
 }
 

@@ -18,10 +18,12 @@ pub(crate) fn end_supervisor(directory: &Path) {
             return;
         }
         if let Some(pid) = noted_pid(&path).and_then(Pid::from_raw) {
+            // It may have exited already. The lock tells.
             let _ = kill_process(pid, Signal::KILL);
         }
         std::thread::sleep(Duration::from_millis(10));
     }
+    tracing::warn!(path = %path.display(), "a killed supervisor still holds its lock");
 }
 
 /// Process ids of the supervisors that run, `directory` being that of all run-time directories.

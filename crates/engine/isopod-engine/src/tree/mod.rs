@@ -1,13 +1,16 @@
 //! File trees of containers as archives, and archives as file trees: by descriptors below a root
 //! that no path, link or name of an archive leads out of.
 
+mod copy;
 mod pack;
 mod unpack;
 
+pub(crate) use copy::copy_up;
 pub(crate) use isopod_archive::is_mount_point;
 pub(crate) use pack::{Pack, pack, walk};
 pub(crate) use unpack::{unpack, unpack_owned};
 
+use crate::error::Result;
 use rustix::fs::{Mode, OFlags, ResolveFlags, mkdirat, readlinkat};
 use rustix::io::Errno;
 use std::os::fd::{AsFd, OwnedFd};
@@ -23,7 +26,8 @@ pub(crate) fn open(
     isopod_sys::rooted::open(root, path, flags, ResolveFlags::empty())
 }
 
-/// The absolute path without links that a path below `root` leads to; it need not exist.
+/// Returns the absolute path that a path below `root` leads to; it need not exist. Unlike
+/// `isopod_base::path::resolve`, this follows symbolic links, so `link/..` depends on the target.
 pub(crate) fn resolve(root: &OwnedFd, path: &str) -> String {
     // As many as the kernel follows.
     let mut links_left = 40;
@@ -35,6 +39,8 @@ pub(crate) fn resolve(root: &OwnedFd, path: &str) -> String {
             ".." => drop(found.pop()),
             _ => found.push(part),
         }
+
+        // Replace a link by its target, which is resolved before the rest of the path.
         let link = open(root, &found.join("/"), OFlags::PATH | OFlags::NOFOLLOW);
         if let Ok(target) = link.and_then(|link| readlinkat(link, c"", Vec::new()))
             && links_left > 0

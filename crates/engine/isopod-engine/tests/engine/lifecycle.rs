@@ -95,6 +95,32 @@ async fn stop_kill_pause_and_restart() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_restart_keeps_auto_remove() {
+    skip_unless_possible!("a_restart_keeps_auto_remove");
+    let bench = Bench::new().await;
+    let engine = &bench.engine;
+    let id = bench.create(&["sleep", "1000"], |r| r.host.auto_remove = true).await;
+    engine.start_container(&id).await.expect("starts");
+    engine.restart_container(&id, None, Some(0)).await.expect("restarts");
+    assert_eq!(bench.details(&id).await.state.status, Status::Running);
+
+    // This is what the next engine would read. The journal itself is locked.
+    let copy = tempfile::tempdir().unwrap();
+    for entry in std::fs::read_dir(bench.dir.path().join("data/journal")).unwrap() {
+        let entry = entry.unwrap();
+        std::fs::copy(entry.path(), copy.path().join(entry.file_name())).unwrap();
+    }
+    let journal = isopod_journal::Journal::open(copy.path()).unwrap();
+    let stored = journal.get(&format!("container/{id}")).unwrap();
+    let stored: serde_json::Value = serde_json::from_slice(&stored).unwrap();
+    assert_eq!(stored["host"]["auto_remove"], true);
+
+    let wait = engine.wait_container(&id, WaitCondition::Removed).await.expect("waits");
+    engine.kill_container(&id, None).await.expect("kills");
+    tokio::time::timeout(isopod_testkit::HANG, wait.result()).await.expect("is removed");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn exec_sessions_run_beside() {
     skip_unless_possible!("exec_sessions_run_beside");
     let bench = Bench::new().await;

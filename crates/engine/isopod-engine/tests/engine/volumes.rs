@@ -4,7 +4,7 @@ use std::os::unix::fs::MetadataExt;
 
 use isopod_engine::{CreateContainer, CreateVolume, Filters, Mount, MountKind, RemoveContainer};
 
-use crate::bench::{Bench, skip_unless_possible};
+use crate::bench::{Bench, request, skip_unless_possible};
 
 async fn remove(bench: &Bench, id: &str, volumes: bool) {
     let options = RemoveContainer { volumes, ..RemoveContainer::default() };
@@ -65,6 +65,57 @@ async fn a_volume_goes_only_with_a_container_that_never_named_it() {
     let user = bench.create(&["true"], |it| by_bind(it, &unnamed, "")).await;
     remove(&bench, &user, true).await;
     assert!(bench.engine.volume(&unnamed).await.is_ok());
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_failed_creation_leaves_no_anonymous_volume() {
+    skip_unless_possible!("a_failed_creation_leaves_no_anonymous_volume");
+    let bench = Bench::new().await;
+
+    // Mounts are resolved in the order of their targets.
+    let mut request = request(&["true"]);
+    request.host.binds = vec!["/a".into(), "named:/b".into()];
+    let source = bench.dir.path().join("missing").to_string_lossy().into_owned();
+    let target = "/c".to_owned();
+    request.host.mounts.push(Mount { kind: MountKind::Bind, source, target, ..Mount::default() });
+    let error = bench.engine.create_container(request).await.unwrap_err().to_string();
+    assert!(error.contains("bind source path does not exist"), "{error}");
+
+    bench.engine.remove_volume("named", false).await.unwrap();
+    let (left, _) = bench.engine.volumes(&Filters::default()).await.unwrap();
+    assert!(left.iter().all(|volume| volume.driver != "local"), "{left:?}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_volume_is_in_use_while_its_container_is_created() {
+    skip_unless_possible!("a_volume_is_in_use_while_its_container_is_created");
+    let bench = Bench::new().await;
+    let engine = &bench.engine;
+    let mut request = request(&["true"]);
+    by_bind(&mut request, "named", "");
+
+    // Advance the creation step by step, and suspend it once the volume exists.
+    let mut creation = Box::pin(engine.create_container(request));
+    let mut created = None;
+    while created.is_none() && engine.volume("named").await.is_err() {
+        tokio::task::yield_now().await;
+        created = tokio::select! {
+            biased;
+            outcome = &mut creation => Some(outcome),
+            () = std::future::ready(()) => None,
+        };
+    }
+    let refusal = engine.remove_volume("named", false).await.unwrap_err().to_string();
+    let all = Filters::from([("all".to_owned(), vec!["true".to_owned()])]);
+    assert!(engine.prune_volumes(&all).await.unwrap().removed.is_empty());
+
+    let id = match created {
+        Some(outcome) => outcome.unwrap().id,
+        None => creation.await.unwrap().id,
+    };
+    assert_eq!(refusal, format!("remove named: volume is in use - [{id}]"));
+    remove(&bench, &id, false).await;
+    engine.remove_volume("named", false).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
