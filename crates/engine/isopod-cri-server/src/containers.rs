@@ -77,6 +77,8 @@ impl Service {
         crate::pod_annotations::apply(&self.engine, &sandbox.config, &mut create, &mut member)
             .await?;
         member.image_ref = image.repo_digests.into_iter().next().unwrap_or(image.id);
+
+        tracing::debug!(sandbox = sandbox.id, image = member.image_ref, "creating a container");
         let created = match task {
             Some(task) => self.engine.create_task_container(create, member, task).await,
             None => self.engine.create_pod_container(create, member).await,
@@ -97,6 +99,8 @@ impl Service {
                 Status::unknown(format!("create {}: {error}", directory.display()))
             })?;
         }
+
+        tracing::debug!(container = container.id, "starting a container");
         self.engine.start_container(&container.id).await.map_err(status)
     }
 
@@ -104,12 +108,14 @@ impl Service {
         let Ok(container) = self.container(&id) else { return Ok(()) };
         let (signal, timeout_s) =
             if timeout_s > 0 { (None, timeout_s) } else { (Some("KILL"), 30) };
+        tracing::debug!(container = container.id, ?signal, timeout_s, "stopping a container");
         idempotent(self.engine.stop_container(&container.id, signal, Some(timeout_s)).await)
     }
 
     pub(crate) async fn remove(self, id: String) -> Result<()> {
         let Ok(container) = self.container(&id) else { return Ok(()) };
         let options = RemoveContainer { force: true, volumes: true };
+        tracing::debug!(container = container.id, "removing a container");
         idempotent(self.engine.remove_container(&container.id, options).await)
     }
 

@@ -52,6 +52,7 @@ pub fn start(engine: Arc<Engine>) -> Pin<Box<dyn Future<Output = ()> + Send>> {
 fn bind(exec_root: &Path) -> io::Result<UnixListener> {
     let directory = std::fs::File::open(exec_root)?;
     let path = format!("/proc/self/fd/{}/{SOCKET}", directory.as_raw_fd());
+    // Mostly there is none. If an earlier engine's socket stays, binding reports it.
     let _ = std::fs::remove_file(&path);
     let listener = UnixListener::bind(&path)?;
     std::fs::set_permissions(&path, std::fs::Permissions::from_mode(0o600))?;
@@ -63,8 +64,10 @@ async fn accept(listener: UnixListener, service: Service) {
     let connection = |stream: UnixStream| {
         let service = Arc::clone(&service);
         async move {
-            if stream.peer_cred().is_ok_and(|peer| peer.uid() == 0) {
-                isopod_cri::serve_connection(stream, service).await.ok();
+            if !stream.peer_cred().is_ok_and(|peer| peer.uid() == 0) {
+                tracing::warn!("refused a CRI client that is not root");
+            } else if let Err(error) = isopod_cri::serve_connection(stream, service).await {
+                tracing::debug!(%error, "a CRI connection failed");
             }
         }
     };

@@ -76,6 +76,7 @@ pub(crate) fn status(error: isopod_engine::Error) -> Status {
         // Clients take `Unavailable` to mean that the runtime is down.
         _ => Code::Unknown,
     };
+    tracing::debug!(?code, error = error.full_message(), "a CRI call failed");
     Status::new(code, error.full_message())
 }
 

@@ -248,6 +248,7 @@ async fn copy_socket(
             // A pod that stops reading may still have an answer to send.
             let _ = to_pod.write_all(&data).await;
         }
+        // The pod may have closed first.
         let _ = to_pod.shutdown().await;
         output.disconnected().await;
     };

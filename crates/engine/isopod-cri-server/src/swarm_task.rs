@@ -172,8 +172,12 @@ impl Task {
         if !self.settings.attachment.is_empty() {
             // After a reboot the earlier container still has the name.
             let force = RemoveContainer { force: true, volumes: true };
-            if engine.pod_container(&self.settings.attachment).is_ok() {
-                engine.remove_container(&self.settings.attachment, force).await.ok();
+            let container = &self.settings.attachment;
+            if engine.pod_container(container).is_ok()
+                && let Err(error) = engine.remove_container(container, force).await
+            {
+                let error = error.full_message();
+                tracing::warn!(container, error, "cannot remove an earlier attachment");
             }
             create.name = Some(self.settings.attachment);
             create.config.stop_signal = "SIGTERM".to_owned();
@@ -254,6 +258,15 @@ fn apply_settings(
     create.host.resources.ulimits = settings.ulimits;
     create.host.oom_score_adj = settings.oom_score_adj;
     create.host.log = settings.log;
+
+    // These two are for `docker inspect`. The sandbox has set the sysctls, and the engine takes a
+    // capability with or without the prefix that Kubernetes leaves out.
+    create.host.sysctls = settings.sysctls;
+    for name in create.host.cap_add.iter_mut().chain(&mut create.host.cap_drop) {
+        if name != "ALL" && !name.starts_with("CAP_") {
+            name.insert_str(0, "CAP_");
+        }
+    }
 
     if create.host.log.driver == "none" {
         member.log_path.clear();

@@ -16,6 +16,8 @@ use http::{Method, StatusCode};
 use hyper::body::Incoming;
 use isopod_engine::Engine;
 use std::sync::Arc;
+use tracing::Instrument;
+use tracing::field::Empty;
 
 /// The API over an engine.
 #[derive(Debug)]
@@ -29,6 +31,8 @@ pub(crate) struct Api {
     pub(crate) proxy: Launcher,
     pub(crate) workers: Workers,
     pub(crate) jobs: Scheduler,
+    /// Whether clients are asked to use the classic builder's route.
+    pub(crate) prefers_classic_builds: bool,
 }
 
 impl Api {
@@ -48,6 +52,7 @@ impl Api {
             proxy: Launcher::default(),
             workers: Workers::default(),
             jobs: Scheduler::default(),
+            prefers_classic_builds: false,
         }
     }
 
@@ -60,7 +65,13 @@ impl Api {
     ) -> Reply {
         let method = request.method().clone();
         let path = request.uri().path().to_owned();
-        let reply = self.answer(request, pass.clone()).await;
+
+        // The query stays out of the log, since it may hold build arguments.
+        let span = tracing::debug_span!("request", %method, path, status = Empty);
+        let reply = self.answer(request, pass.clone()).instrument(span.clone()).await;
+        span.record("status", reply.status().as_u16());
+        span.in_scope(|| tracing::debug!("answered"));
+
         if let Some(pass) = pass {
             pass.record(&method, &path, reply.status());
         }
@@ -78,9 +89,10 @@ impl Api {
             Ok(reply) => reply,
             Err(error) => {
                 if error.status.is_server_error() {
+                    // The request's span is off unless the level is debug.
                     tracing::error!(%method, path, status = error.status.as_u16(), "{error}");
                 } else {
-                    tracing::debug!(%method, path, status = error.status.as_u16(), "{error}");
+                    tracing::debug!("{error}");
                 }
                 Reply::Http(error.into_response())
             }
@@ -101,9 +113,13 @@ impl Api {
             }
         }
         let (head, body) = request.into_parts();
+        if head.method == Method::OPTIONS {
+            return Reply::empty(StatusCode::OK);
+        }
         let (handler, rule, name) = router::find(&head.method, path)
             .ok_or_else(|| ApiError::not_found("page not found"))?;
-        tracing::debug!(method = %head.method, path, "request");
+        tracing::debug!("received");
+
         let mut call = Call {
             api: self,
             version,
@@ -124,7 +140,7 @@ impl Api {
             return handler(call).await;
         }
         // What changes something runs to its end even if the client leaves meanwhile.
-        match tokio::spawn(handler(call)).await {
+        match tokio::spawn(handler(call).in_current_span()).await {
             Ok(result) => result,
             Err(_panicked) => Err(ApiError::new(
                 StatusCode::INTERNAL_SERVER_ERROR,

@@ -16,7 +16,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use http::{Response, StatusCode};
-use isopod_app::{Application, Author, DIRECTORY, Operation, RECORD_FILE, Request};
+use isopod_app::{Application, Author, DIRECTORY, MOVE_FILE, Operation, RECORD_FILE, Request};
 use isopod_base::lock;
 use isopod_engine::Engine;
 use serde::Serialize;
@@ -109,16 +109,19 @@ pub(crate) async fn operate(mut call: Call) -> ApiResult<Reply> {
     Ok(Reply::Http(Response::new(body)))
 }
 
-/// Continues the releases that the last engine, or the last boot, has left unfinished.
+/// Continues the releases and moves that the last engine, or the last boot, has left unfinished.
 pub(crate) fn resume(api: &Arc<Api>) {
     let data_root = &api.engine.config().data_root;
     for name in names(data_root) {
-        match record(data_root, &name) {
-            Ok(Some(application)) if application.transaction.is_some() => {
-                tokio::spawn(recover(Arc::clone(api), name));
+        let is_releasing = match record(data_root, &name) {
+            Ok(found) => found.is_some_and(|application| application.transaction.is_some()),
+            Err(error) => {
+                tracing::warn!(application = name, %error, "cannot read the record");
+                false
             }
-            Ok(_) => {}
-            Err(error) => tracing::warn!(application = name, %error, "cannot read the record"),
+        };
+        if is_releasing || data_root.join(DIRECTORY).join(&name).join(MOVE_FILE).exists() {
+            tokio::spawn(recover(Arc::clone(api), name));
         }
     }
 }
@@ -154,6 +157,7 @@ async fn start(api: &Arc<Api>, name: &str, request: &[u8]) -> io::Result<(Child,
     command.arg0("isopod").arg("release-worker");
     command.args([&config.data_root, &run_directory]).arg(name);
     command.env_remove("NOTIFY_SOCKET").current_dir("/");
+    isopod_daemon::log::pass_level_to(&mut command);
     command.stdin(Stdio::piped()).stdout(Stdio::piped());
     isopod_sys::session::detached(&mut command);
 

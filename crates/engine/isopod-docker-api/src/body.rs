@@ -42,6 +42,7 @@ impl Output {
 
     /// Breaks the stream off, so that the client does not take it for complete.
     pub(crate) async fn fail(&self, error: io::Error) {
+        // A client that has left needs no error.
         let _ = self.0.send(Err(error)).await;
     }
 }

@@ -116,6 +116,7 @@ impl Call {
     /// Reads the body for nothing, within limits: a client that is still sending would take a
     /// closed connection for the answer.
     pub(crate) async fn discard_body(&mut self) {
+        // A client that is still sending after that sees its connection closed.
         let _ = tokio::time::timeout(DISCARD_TIME, discard(&mut self.body)).await;
     }
 
@@ -140,19 +141,18 @@ impl Call {
     /// clients send all sorts of empty values.
     pub(crate) fn registry_auth(&self) -> ApiResult<Option<isopod_engine::RegistryAuth>> {
         let Some(value) = self.headers.get("x-registry-auth") else { return Ok(None) };
-        let bad =
-            |why: String| ApiError::bad_request(format!("invalid X-Registry-Auth header: {why}"));
         let text = value.as_bytes();
-        if text.is_empty() {
-            return Ok(None);
-        }
         let json = URL_SAFE
             .decode(text)
             .or_else(|_| URL_SAFE_NO_PAD.decode(text))
             .or_else(|_| base64::engine::general_purpose::STANDARD.decode(text))
-            .map_err(|error| bad(error.to_string()))?;
-        let config: Option<isopod_docker_types::AuthConfig> =
-            serde_json::from_slice(&json).map_err(|error| bad(error.to_string()))?;
+            .unwrap_or_default();
+        let config: Option<isopod_docker_types::AuthConfig> = serde_json::from_slice(&json).ok();
+        if config.is_none() && !text.is_empty() {
+            tracing::debug!(
+                "the X-Registry-Auth header is unreadable, so the request is anonymous"
+            );
+        }
         config.map(crate::convert::registry::auth).transpose().map(Option::flatten)
     }
 }

@@ -43,7 +43,7 @@ const LAST_WORK: Duration = Duration::from_secs(1);
 
 /// `isopod engine …`, also under the name `dockerd`. Returns the exit code.
 ///
-/// `args[0]` is the name of the part. Executes the program anew, then starts threads: to be called
+/// `args[0]` is the name of the part. Re-executes the program, then starts threads: to be called
 /// once, first thing in `main`.
 pub fn engine_main(args: Vec<OsString>, extensions: &'static [Extension]) -> i32 {
     engine_main_with(args, Additions { extensions, ..Additions::default() })
@@ -62,6 +62,7 @@ pub struct Additions {
 
 /// [`engine_main`] with further services.
 pub fn engine_main_with(args: Vec<OsString>, additions: Additions) -> i32 {
+    // Tuning the allocator only saves memory, so the engine starts without it too.
     isopod_sys::allocator::limit_thread_caches(THREAD_CACHE_BYTES).ok();
     let (given, settings) = match flags::parse(args).and_then(|command| match command {
         Command::Print(text) => Ok(Err(text)),
@@ -69,6 +70,7 @@ pub fn engine_main_with(args: Vec<OsString>, additions: Additions) -> i32 {
     }) {
         Ok(Ok(both)) => both,
         Ok(Err(text)) => {
+            // Here and below, a closed stream leaves nowhere to report its failure.
             let _ = std::io::stdout().write_all(text.as_bytes());
             return 0;
         }
@@ -93,6 +95,8 @@ pub fn engine_main_with(args: Vec<OsString>, additions: Additions) -> i32 {
     } else {
         log::to_stderr(settings.log_level, !settings.raw_logs)
     };
+    log_level.follow_requests();
+
     match run(settings, additions, Reload { given, log_level }) {
         Ok(()) => 0,
         Err(error) => fail(&error),
@@ -115,11 +119,12 @@ impl Reload {
     fn carry_out(&self, engine: &Engine) {
         let outcome = Settings::load(self.given.clone()).and_then(|settings| {
             engine.reload(settings.engine.live).map_err(DaemonError::Open)?;
+            engine.set_default_shm_size(settings.engine.shm_size_bytes);
             self.log_level.set(settings.log_level);
             Ok(())
         });
         match outcome {
-            Ok(()) => tracing::info!("SIGHUP: the configuration was read anew"),
+            Ok(()) => tracing::info!("SIGHUP: the configuration was reloaded"),
             Err(error) => {
                 let error = isopod_base::chain(&error);
                 tracing::error!(%error, "SIGHUP: the configuration stays as it was");
@@ -130,7 +135,7 @@ impl Reload {
 
 fn run(settings: Settings, additions: Additions, reload: Reload) -> Result<(), DaemonError> {
     // Memory that is freed goes back to the system, whichever thread had it. The engine asks for
-    // little at a time, so that threads hardly ever wait for each other.
+    // little at a time, so that threads hardly ever wait for each other. It works untuned too.
     isopod_sys::allocator::share_arenas(ARENAS).ok();
     isopod_sys::allocator::map_allocations_from(1 << 20).ok();
     let workers = std::thread::available_parallelism().map_or(1, usize::from).min(WORKERS);
@@ -177,7 +182,8 @@ async fn daemon(
     tokio::spawn(reload_on(hung_up, engine.clone(), reload));
     tokio::spawn(orphans::reap_forever());
     notify::send("READY=1");
-    let api = Api::new(engine.clone(), additions.extensions, additions.delegate);
+    let mut api = Api::new(engine.clone(), additions.extensions, additions.delegate);
+    api.prefers_classic_builds = settings.prefers_classic_builds;
     crate::server::run(api, listeners, stop).await;
     notify::send("STOPPING=1");
     if host::is_shutting_down(engine.config().rootless).await {
@@ -216,7 +222,7 @@ async fn bind(settings: &Settings) -> Result<Vec<Listener>, DaemonError> {
     Ok(listeners)
 }
 
-/// Reads the configuration anew each time that somebody asks for it.
+/// Reloads the configuration each time that somebody asks for it.
 async fn reload_on(mut asked: Receiver<()>, engine: Arc<Engine>, reload: Reload) {
     while asked.recv().await.is_some() {
         reload.carry_out(&engine);

@@ -134,7 +134,9 @@ impl Delegation {
         self.is_active.store(has_state && supervisor.is_some(), Ordering::Release);
         if !has_state && let Some((stop, task)) = supervisor.take() {
             drop(stop);
-            task.await.ok();
+            if let Err(error) = task.await {
+                tracing::warn!(part = self.delegate.part, %error, "its supervision failed");
+            }
         }
     }
 
@@ -192,6 +194,7 @@ async fn keep_running(part: &str, mut command: Command, mut stopped: oneshot::Re
                     status = child.wait() => tracing::warn!(?status, "{part} ended; restarting it"),
                     _ = &mut stopped => {
                         drop(input);
+                        // It was asked to end, so its status means nothing.
                         child.wait().await.ok();
                         return;
                     }

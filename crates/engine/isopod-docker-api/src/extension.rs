@@ -1,4 +1,4 @@
-//! Services that ride in the engine's process because they share its store: one is asked for by
+//! Services embedded in the engine's process because they share its store: one is asked for by
 //! `POST /isopod/NAME` and lives for as long as the client keeps the answer open. What they are is
 //! wired by the binary; this crate knows none of them.
 

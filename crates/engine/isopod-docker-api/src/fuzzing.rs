@@ -19,10 +19,11 @@ pub fn request(bytes: &[u8]) {
     if let Ok((made, _)) =
         document(body).and_then(|read| create::request(read, None, None, version))
     {
-        // Clients make containers anew from what inspect shows.
+        // Clients recreate containers from what inspect shows.
         let shown = serde_json::to_vec(&host::to_wire(&made.host)).expect("plain data");
         document::<wire::HostConfig>(&shown).expect("what we write we read");
     }
+    // Errors are expected, here and below: a fuzzer looks for panics.
     let _ = document(body).and_then(|read| host::update(read, version));
     let _ = document(body).and_then(network::create);
     let _ = document(body).and_then(network::settings);

@@ -54,6 +54,7 @@ pub(crate) struct Gate {
 impl Gate {
     /// Waits until it is shut.
     pub(crate) async fn shut(&self) {
+        // The sender lives as long as `self`.
         let _ = self.shut.subscribe().wait_for(|shut| *shut).await;
     }
 }
@@ -98,6 +99,7 @@ pub(crate) fn open(api: &Arc<Api>, socket: Socket) -> Result<(), ListenError> {
 /// Listens no longer on a limited socket and ends its connections.
 pub(crate) async fn close(api: &Api, name: &str) {
     let Some(gate) = api.gates.lock().remove(name) else { return };
+    // This fails if no connection is open.
     let _ = gate.shut.send(true);
     // Everybody who waits for it holds a receiver.
     let _ = tokio::time::timeout(CLOSING, gate.shut.closed()).await;
@@ -129,6 +131,7 @@ impl Pass {
     /// Records the request's object. The first call counts.
     pub(crate) fn concerns(&self, object: &str) {
         if !object.is_empty() {
+            // The first object named is the one that is audited.
             let _ = self.object.set(object.to_owned());
         }
     }
@@ -170,6 +173,7 @@ pub(crate) async fn admit(rule: Rule, call: &mut Call) -> ApiResult<()> {
         | Rule::Volume(permission)
         | Rule::Confined(permission) => permission,
     };
+    // The first permission checked is the one that is audited.
     let _ = pass.verb.set(permission);
     // An import has a permission of its own, which its handler asks for.
     let import = permission == Permission::ImagesPull && call.query.get("fromSrc").is_some();

@@ -51,7 +51,7 @@ pub(crate) struct Hijack {
     framing: Framing,
     /// For terminals only.
     detach_keys: Option<DetachKeys>,
-    /// Told when the client leaves by them.
+    /// Called when the client leaves by them.
     on_detach: Option<Box<dyn FnOnce() + Send>>,
 }
 
@@ -108,6 +108,7 @@ impl Hijack {
         // Clients that buffer what they read of the head and take the raw socket from there on
         // (docker-py) would lose output that arrives together with it.
         let limit = if ahead.is_empty() { HEAD_TIME } else { HEAD_POLL };
+        // After the limit, output goes on whether the client has read the head or not.
         let _ = tokio::time::timeout(limit, watch.until_read()).await;
         let (mut from_client, to_client) = split(stream, ahead, self.framing).await;
         let Attached { output, input, .. } = match self.attached {
@@ -250,6 +251,7 @@ async fn say(
 ) -> io::Result<()> {
     to_client.send(StreamKind::Stdout, format!("{message}\r\n").as_bytes()).await?;
     to_client.close().await?;
+    // A client that does not close in time is cut off.
     let _ = tokio::time::timeout(LINGER, drain(&mut from_client)).await;
     Ok(())
 }
@@ -289,6 +291,7 @@ impl Feeder {
             }
         }
         if let Some(input) = self.input {
+            // The process may have ended.
             let _ = input.close().await;
         }
         false

@@ -41,10 +41,10 @@ mod query;
 mod router;
 mod routes;
 mod server;
-mod unsaid;
 mod upgrade;
 mod variables;
 mod version;
+mod withheld;
 
 pub use daemon::{Additions, engine_main, engine_main_with};
 pub use delegate::{Claim, Delegate};

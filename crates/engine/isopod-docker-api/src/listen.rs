@@ -246,6 +246,7 @@ impl Drop for Listener {
         let ours = std::fs::symlink_metadata(&place.path)
             .is_ok_and(|now| now.dev() == place.device && now.ino() == place.inode);
         if ours {
+            // The next engine replaces a socket that stays.
             let _ = std::fs::remove_file(&place.path);
         }
     }

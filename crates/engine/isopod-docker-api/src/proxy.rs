@@ -101,6 +101,7 @@ pub(crate) async fn supervise(api: Arc<Api>) {
 
             is_needed = has_socket(config) || result.is_err() && has_customers(&api).await;
             if is_needed {
+                // Either new demand or the end of the wait leads to the next try.
                 timeout(backoff.next_wait(), api.proxy.demand.notified()).await.ok();
             }
         }
@@ -121,6 +122,7 @@ async fn watch(api: &Arc<Api>) -> io::Result<()> {
         tracing::info!("replacing the proxy of another version");
         if let Err(error) = start_successor(api).await {
             tracing::warn!("the proxy's ports close for a moment: {error}");
+            // It may have ended meanwhile.
             rustix::process::kill_process(pid, Signal::TERM).ok();
         }
     }
@@ -205,6 +207,7 @@ async fn start(config: &Config) -> io::Result<()> {
     command.args([config.data_root.join(NAME), config.exec_root.join(NAME)]);
     command.args(config.rootless.then_some("rootless"));
     command.env_remove("NOTIFY_SOCKET").current_dir("/");
+    isopod_daemon::log::pass_level_to(&mut command);
     command.stdin(Stdio::null()).stdout(Stdio::piped());
     isopod_sys::session::detached(&mut command);
 

@@ -30,7 +30,7 @@ const CONNECTIONS: usize = 4096;
 /// The timeout for a client to send a request's head.
 const HEAD_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// The grace period for requests when the engine is told to stop.
+/// The grace period for requests when the engine is asked to stop.
 const GRACE: Duration = Duration::from_secs(2);
 
 /// Serves the API on all listeners, and on the limited sockets that there are, until `stop` is
@@ -94,9 +94,11 @@ impl Doors {
 
     /// Lets nobody in any more and waits for requests to finish.
     async fn close(&self) {
+        // This fails if nothing listens any more.
         let _ = self.stopping.send(true);
         let mut accepting = std::mem::take(&mut *self.lock());
         while accepting.join_next().await.is_some() {}
+        // The semaphore is never closed.
         let _ = self.places.acquire_many(CONNECTIONS as u32).await;
     }
 
@@ -213,6 +215,7 @@ enum Leave {
 
 /// Has the connection's task take the socket away from under a request.
 async fn leave<T>(hijacker: &mpsc::Sender<Leave>, leave: Leave) -> T {
+    // The connection may have ended.
     let _ = hijacker.send(leave).await;
     std::future::pending().await
 }

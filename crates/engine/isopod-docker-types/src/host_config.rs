@@ -227,6 +227,7 @@ document! {
         #[serde(serialize_with = "null_if_empty")]
         pub capabilities: Vec<Vec<String>>,
         /// Options for the driver.
+        #[serde(serialize_with = "null_if_empty")]
         pub options: BTreeMap<String, String>,
     }
 

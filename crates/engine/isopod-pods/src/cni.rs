@@ -94,6 +94,8 @@ impl Attachment {
             "IgnoreUnknown=1;K8S_POD_NAMESPACE={};K8S_POD_NAME={};K8S_POD_UID={};K8S_POD_INFRA_CONTAINER_ID={id}",
             pod.namespace, pod.name, pod.uid
         );
+
+        tracing::debug!(sandbox = id, plugin = name, verb, "calling a CNI plugin");
         let action = format!("CNI plugin {name:?} failed ({verb})");
         let mut child = Command::new(program)
             .envs([("CNI_COMMAND", verb), ("CNI_CONTAINERID", id), ("CNI_IFNAME", "eth0")])

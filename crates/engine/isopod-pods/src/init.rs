@@ -26,6 +26,7 @@ pub fn init_main(arguments: Vec<OsString>) -> i32 {
         Some(ENTER) => start_in_user_namespace(),
         _ if rustix::process::getpid().as_raw_pid() == 1 => run(),
         _ => {
+            // A closed standard error leaves nowhere to report that, here or below.
             let _ = writeln!(io::stderr(), "pod-init: only the engine starts this, as process 1");
             return 2;
         }
@@ -75,8 +76,10 @@ fn become_root() -> io::Result<()> {
 /// Runs as process 1. It returns only if it cannot confine itself.
 fn run() -> io::Result<()> {
     confine()?;
+    // The engine may have gone; the pod lives on.
     let _ = io::stdout().write_all(b"\n");
     loop {
+        // Any wake-up is a reason to reap.
         let _ = isopod_sys::signals::wait_for_signal();
         while let Ok(Some(_)) = rustix::process::wait(WaitOptions::NOHANG) {}
     }

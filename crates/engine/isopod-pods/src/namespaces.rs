@@ -81,8 +81,14 @@ fn pin_all(
             // As in containerd 2, any user of a pod may listen on any port and ping. The second is
             // refused if the engine's own user namespace lacks some groups.
             let groups = mappings.map_or("0 2147483647".to_owned(), user_namespace::all_groups);
-            let _ = write_sysctl(mappings, "net/ipv4/ip_unprivileged_port_start", "0");
-            let _ = write_sysctl(mappings, "net/ipv4/ping_group_range", &groups);
+            for (name, value) in [
+                ("net/ipv4/ip_unprivileged_port_start", "0"),
+                ("net/ipv4/ping_group_range", groups.as_str()),
+            ] {
+                if let Err(error) = write_sysctl(mappings, name, value) {
+                    tracing::debug!(name, %error, "cannot set a default sysctl");
+                }
+            }
         }
     }
     if !config.host_ipc {
@@ -197,6 +203,7 @@ fn stop_init(directory: &Path) -> Option<()> {
     // It exits only after the other processes of its namespace were reaped.
     std::thread::spawn(move || {
         use rustix::process::{WaitId, WaitIdOptions, waitid};
+        // One that an earlier engine started is not ours to reap.
         let _ = waitid(WaitId::PidFd(process.as_fd()), WaitIdOptions::EXITED);
     });
     Some(())
@@ -253,6 +260,7 @@ pub(crate) fn is_intact(directory: &Path, sandbox: &Sandbox) -> bool {
 
 /// Ends the init and removes the mounts and the directory, as far as they exist.
 pub(crate) fn remove(directory: &Path) -> Result<()> {
+    // An incomplete sandbox has none.
     let _ = fs::remove_file(directory.join(READY));
     stop_init(directory);
     for name in ["net", "uts", "ipc", "pid", "user", "shm"] {

@@ -6,7 +6,7 @@ use std::sync::{Arc, Weak};
 
 use isopod_engine::{Engine, Error, ErrorKind, Result, SubnetAddress};
 use isopod_network::{
-    Attachment, Bridge, ContainerPort, Fabric, GatewayMode, Mac, Namespace, Publication,
+    Attachment, Bridge, ContainerPort, GatewayMode, HostNetwork, Mac, Namespace, Publication,
     PublishRequest, Subnet, Watch, Zone,
 };
 use serde::{Deserialize, Serialize};
@@ -32,7 +32,7 @@ pub struct NetworkConfig {
 /// The bridge and its rules, in a table apart from Docker's networks.
 #[derive(Debug)]
 pub(crate) struct Network {
-    fabric: Fabric,
+    host_network: HostNetwork,
     bridge: Bridge,
 }
 
@@ -46,9 +46,10 @@ impl Network {
         enable_bridge_netfilter();
         let config = engine.config();
         // The bridge is the node's, whichever data root has pods on it.
-        let fabric = Fabric::new("pods", "isopod-pods", config.exec_root.join("pod-network"))
-            .with_firewall_mode(config.network.firewall_mode)
-            .for_cluster(settings.cluster.clone());
+        let host_network =
+            HostNetwork::new("pods", "isopod-pods", config.exec_root.join("pod-network"))
+                .with_firewall_mode(config.network.firewall_mode)
+                .for_cluster(settings.cluster.clone());
         let bridge = Bridge {
             // Other CIDRs make it another network, whose old bridge `reconcile` removes.
             network_id: Vec::from_iter(settings.node.iter().map(Subnet::to_string)).join(","),
@@ -70,10 +71,10 @@ impl Network {
         let ports: BTreeMap<_, _> =
             ready().map(|one| (one.host_interface(), BRIDGE.into())).collect();
         let published: Vec<_> = ready().flat_map(|one| one.published.iter().copied()).collect();
-        fabric.retake(&published);
+        host_network.retake(&published);
         let bridges = std::slice::from_ref(&bridge);
-        fabric.reconcile(bridges, bridges, &ports, &published)?;
-        let network = Arc::new(Self { fabric, bridge });
+        host_network.reconcile(bridges, bridges, &ports, &published)?;
+        let network = Arc::new(Self { host_network, bridge });
         let watched = Arc::downgrade(&network);
         std::thread::spawn(move || {
             if let Err(error) = watch_rules(&watched) {
@@ -123,7 +124,7 @@ impl Network {
                 port: ContainerPort { port: port.container_port, protocol: port.protocol },
             }
         });
-        Ok(self.fabric.ports.take(&requests.collect::<Vec<_>>())?)
+        Ok(self.host_network.ports.take(&requests.collect::<Vec<_>>())?)
     }
 
     /// Gives the namespace its `eth0`, unless its pod group has one, and publishes the host ports.
@@ -132,9 +133,9 @@ impl Network {
         let attachment = with_subnets(attachment(sandbox, "eth0"), &sandbox.swarm.addresses);
         let attachment = Attachment { gateways, ..attachment };
         if sandbox.founder.is_none() {
-            self.fabric.attach(namespace, &self.bridge, &attachment)?;
+            self.host_network.attach(namespace, &self.bridge, &attachment)?;
         }
-        Ok(self.fabric.publish(&sandbox.published)?)
+        Ok(self.host_network.publish(&sandbox.published)?)
     }
 
     /// Moves the sandbox's interface, without its default route, to another namespace.
@@ -145,21 +146,21 @@ impl Network {
         name: &str,
         leased: &[SubnetAddress],
     ) -> Result<()> {
-        self.fabric.detach(&sandbox.host_interface())?;
+        self.host_network.detach(&sandbox.host_interface())?;
         let attachment = with_subnets(attachment(sandbox, name), leased);
-        Ok(self.fabric.attach(namespace, &self.bridge, &attachment)?)
+        Ok(self.host_network.attach(namespace, &self.bridge, &attachment)?)
     }
 
     /// Withdraws and frees the host ports, as far as they were taken.
     pub(crate) fn release_ports(&self, sandbox: &Sandbox) -> Result<()> {
-        self.fabric.withdraw(&sandbox.published)?;
-        self.fabric.ports.release(&sandbox.published);
+        self.host_network.withdraw(&sandbox.published)?;
+        self.host_network.ports.release(&sandbox.published);
         Ok(())
     }
 
     /// Removes the sandbox's interface, if it has one.
     pub(crate) fn detach(&self, sandbox: &Sandbox) -> Result<()> {
-        Ok(self.fabric.detach(&sandbox.host_interface())?)
+        Ok(self.host_network.detach(&sandbox.host_interface())?)
     }
 }
 
@@ -194,8 +195,10 @@ fn with_subnets(mut attachment: Attachment, leased: &[SubnetAddress]) -> Attachm
 fn enable_bridge_netfilter() {
     let directory = std::path::Path::new("/proc/sys/net/bridge");
     if !directory.exists() {
+        // The warning below covers a module that does not load.
         let _ = std::process::Command::new("modprobe").arg("br_netfilter").output();
     }
+    // A kernel without IPv6 lacks this one.
     let _ = std::fs::write(directory.join("bridge-nf-call-ip6tables"), "1");
     if let Err(error) = std::fs::write(directory.join("bridge-nf-call-iptables"), "1") {
         tracing::warn!(%error, "no br_netfilter: NetworkPolicy does not apply between this node's pods");
@@ -208,7 +211,7 @@ fn watch_rules(network: &Weak<Network>) -> isopod_network::Result<()> {
     loop {
         let changed = watch.wait()?;
         let Some(network) = network.upgrade() else { return Ok(()) };
-        if changed && let Err(error) = network.fabric.repair() {
+        if changed && let Err(error) = network.host_network.repair() {
             tracing::error!(error = %isopod_base::chain(&error), "cannot restore the pods' rules");
         }
     }

@@ -82,6 +82,7 @@ impl Pods {
             let directory = pods.directory(&sandbox.id);
             sandbox.ready = !sandbox.stopped && namespaces::is_intact(&directory, &sandbox);
             sandbox.init = namespaces::running_init(&directory);
+            tracing::debug!(sandbox = sandbox.id, is_ready = sandbox.ready, "recovered a sandbox");
             if sandbox.ready {
                 pods.subnets.add(&sandbox, &directory);
                 let started =
@@ -113,6 +114,7 @@ impl Pods {
         config.node = config.node.iter().map(Subnet::network).collect();
         let mut state = self.lock();
         if state.config != config {
+            tracing::debug!(cidrs = ?config.node, "the pod network's configuration has changed");
             let bytes = serde_json::to_vec(&config).expect("plain data");
             self.engine.journal().commit(Batch::new().put(NETWORK_KEY, bytes))?;
             if state.config.node != config.node {
@@ -189,10 +191,24 @@ impl Pods {
         let (mut sandbox, member) = self.reserve(config)?;
         sandbox.swarm = swarm;
         sandbox.id_mappings = id_mappings;
+
+        let pod = format!("{}/{}", sandbox.config.namespace, sandbox.config.name);
+        let _span = tracing::info_span!("sandbox", pod, sandbox = sandbox.id).entered();
         let outcome = self.set_up(&mut sandbox, member.as_deref());
+        match &outcome {
+            Ok(()) => tracing::debug!(addresses = ?sandbox.addresses, "the sandbox is ready"),
+            Err(error) => tracing::warn!(error = error.full_message(), "cannot set up the sandbox"),
+        }
+
         // The record of a failed teardown stays, so that the client can stop and remove it.
         let undone = outcome.is_err()
-            && self.tear_down(&sandbox).and_then(|()| self.delete_record(&sandbox.id)).is_ok();
+            && self
+                .tear_down(&sandbox)
+                .and_then(|()| self.delete_record(&sandbox.id))
+                .inspect_err(|error| {
+                    tracing::warn!(error = error.full_message(), "cannot undo the sandbox");
+                })
+                .is_ok();
         let id = sandbox.id.clone();
         let mut state = self.lock();
         state.pending.remove(&id);
@@ -272,6 +288,7 @@ impl Pods {
             return Ok(());
         }
         let _alone = groups::group_of(&sandbox.config).map(|_| lock(&self.grouping));
+        tracing::debug!(sandbox = sandbox.id, "stopping a sandbox");
         sandbox.ready = false;
         self.lock().sandboxes.insert(sandbox.id.clone(), Arc::new(sandbox.clone()));
         self.tear_down(&sandbox)?;
@@ -287,6 +304,7 @@ impl Pods {
     pub fn remove(&self, id: &str) -> Result<()> {
         let id = self.find(id)?.id.clone();
         self.stop(&id)?;
+        tracing::debug!(sandbox = id, "removing a sandbox");
         self.delete_record(&id)?;
         self.lock().sandboxes.remove(&id);
         Ok(())

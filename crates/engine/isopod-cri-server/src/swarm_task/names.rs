@@ -96,6 +96,7 @@ pub(super) fn write_hosts(
     hosts += &entries(lines.unwrap_or_default(), &gateways);
 
     for address in link.map(OverlayLink::own_addresses).unwrap_or_default() {
+        // Writing to a `String` cannot fail, here or below.
         let _ = writeln!(hosts, "{}\t{}", address.address(), sandbox.config.hostname);
     }
     std::fs::write(path, hosts).map_err(failed)

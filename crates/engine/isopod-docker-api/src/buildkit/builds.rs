@@ -100,6 +100,7 @@ impl Builds {
             cancelled: Notify::new(),
         });
         by_name.insert(name.to_owned(), Arc::clone(&build));
+        // This fails if nobody waits for a build.
         let _ = self.0.changed.send(());
         Ok(Running { builds: self.clone(), name: name.to_owned(), build })
     }
@@ -143,6 +144,7 @@ impl Build {
     pub(super) async fn tell(&self, update: StatusResponse) {
         let Some(updates) = lock(&self.updates).clone() else { return };
         let followed = lock(&self.follower).is_none();
+        // Progress is dropped if its reader has left, or never came.
         if followed {
             let _ = updates.send(update).await;
         } else {

@@ -50,6 +50,7 @@ impl Directories {
             Ok(files) => files,
             Err(error) => {
                 let text = error.to_string();
+                // The build may have ended; the caller gets the error too.
                 let _ = listing.send(Err(error));
                 return Some(text);
             }
@@ -63,6 +64,7 @@ impl Directories {
 
         let error = relay(files, &content, report, step).await.err()?;
         let text = error.to_string();
+        // The build may have ended; the caller gets the error too.
         let _ = content.send(Err(error)).await;
         Some(text)
     }
@@ -123,7 +125,7 @@ fn follow_path(path: &str) -> String {
         let is_trimmed = character.is_whitespace() && (at == 0 || at == last);
         if is_trimmed || (at == 0 && character == '!') { '?' } else { character }
     };
-    path.chars().enumerate().map(safe).collect::<String>().replace("[!", "[^")
+    path.chars().enumerate().map(safe).collect()
 }
 
 /// Converts a file, unless it is a device or a socket.

@@ -131,13 +131,13 @@ impl Texts {
 
     /// A file's text, by symbolic links too.
     fn get(&self, path: &str) -> Option<&str> {
-        let mut path = clean("", path);
+        let mut path = within_root("", path);
         for _ in 0..LINKS {
             match self.0.get(&path)? {
                 Ok(text) => return Some(text),
                 Err(target) => {
                     let above = path.rsplit_once('/').map_or("", |(above, _)| above);
-                    path = clean(above, target);
+                    path = within_root(above, target);
                 }
             }
         }
@@ -145,19 +145,9 @@ impl Texts {
     }
 }
 
-/// Resolves a path against a directory, within the root.
-fn clean(above: &str, path: &str) -> String {
-    let mut parts: Vec<&str> =
-        if path.starts_with('/') { Vec::new() } else { above.split('/').collect() };
-    for part in path.split('/') {
-        match part {
-            "" | "." => {}
-            ".." => drop(parts.pop()),
-            part => parts.push(part),
-        }
-    }
-    parts.retain(|part| !part.is_empty());
-    parts.join("/")
+/// Resolves a path against a directory, and returns it relative to the root.
+fn within_root(directory: &str, path: &str) -> String {
+    isopod_base::path::resolve(directory, path).trim_start_matches('/').to_owned()
 }
 
 #[cfg(test)]

@@ -173,7 +173,7 @@ pub(super) fn no_session() -> Status {
     Status::failed_precondition("the build has no session: expected one for the client's files")
 }
 
-/// A file as a client is told of it. Devices are for containers.
+/// Describes a file to a client. Devices are for containers.
 fn file(entry: Entry) -> Option<File> {
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
     let link = text(&entry.link);

@@ -17,7 +17,7 @@ use tonic::{Code, Status};
 /// The error detail from which the command line shows a part of the Dockerfile.
 const SOURCE: &str = "github.com/moby/buildkit/errdefs.Source+json";
 
-/// A build as it is told.
+/// A build's progress.
 #[derive(Debug, Default)]
 pub(super) struct Steps {
     plan: Option<Arc<Plan>>,

@@ -1,6 +1,6 @@
 //! Builds that clients ask for by `POST /build?version=2`: docker 18.09 to 22 have no other way to
 //! BuildKit, and many programs use it still. The client's files, secrets and passwords come by a
-//! session, and what happens is told in BuildKit's messages, one in each line of the answer.
+//! session, and what happens is reported in BuildKit's messages, one in each line of the answer.
 
 use super::builds::Running;
 use super::exporters::Outputs;
@@ -11,7 +11,7 @@ use crate::body::{Gone, Output};
 use crate::call::{Call, Reply};
 use crate::error::{ApiError, ApiResult};
 use crate::routes::images::failure;
-use crate::unsaid::Unsaid;
+use crate::withheld::Withheld;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use http::StatusCode;
@@ -73,10 +73,10 @@ pub(crate) async fn build(
     let updates = build.follow().map_err(refused)?;
     Reply::stream("application/json", move |output| async move {
         let solved = solve(&api, build, &session, options, &outputs);
-        let mut teller = Teller { output, unsaid: quiet.then(Unsaid::default) };
-        let (solved, told) = tokio::join!(solved, teller.tell(updates));
-        told?;
-        teller.end(solved).await
+        let mut reporter = Reporter { output, withheld: quiet.then(Withheld::default) };
+        let (solved, reported) = tokio::join!(solved, reporter.report(updates));
+        reported?;
+        reporter.end(solved).await
     })
 }
 
@@ -151,20 +151,20 @@ fn refused(status: Status) -> ApiError {
 }
 
 /// Tells the client of a build.
-struct Teller {
+struct Reporter {
     output: Output,
     /// For a client that only wants to know the image, or what went wrong.
-    unsaid: Option<Unsaid>,
+    withheld: Option<Withheld>,
 }
 
-impl Teller {
-    async fn tell(&mut self, mut updates: mpsc::Receiver<StatusResponse>) -> Result<(), Gone> {
+impl Reporter {
+    async fn report(&mut self, mut updates: mpsc::Receiver<StatusResponse>) -> Result<(), Gone> {
         while let Some(update) = updates.recv().await {
             let update = STANDARD.encode(update.encode_to_vec());
             let bytes = update.len();
             let line = aux("moby.buildkit.trace", update.into());
-            match &mut self.unsaid {
-                Some(unsaid) => unsaid.keep(line, bytes),
+            match &mut self.withheld {
+                Some(withheld) => withheld.keep(line, bytes),
                 None => self.output.send_line(&line).await?,
             }
         }
@@ -175,7 +175,7 @@ impl Teller {
         match solved {
             Ok(response) => {
                 let Some(image) = response.get(IMAGE) else { return Ok(()) };
-                if self.unsaid.is_some() {
+                if self.withheld.is_some() {
                     let stream = format!("{image}\n");
                     return self
                         .output
@@ -185,7 +185,7 @@ impl Teller {
                 self.output.send_line(&aux("moby.image.id", json!({ "ID": image }))).await
             }
             Err(status) => {
-                for line in self.unsaid.iter_mut().flat_map(Unsaid::take) {
+                for line in self.withheld.iter_mut().flat_map(Withheld::take) {
                     self.output.send_line(&line).await?;
                 }
                 self.output.send_line(&failure(status.message().to_owned())).await

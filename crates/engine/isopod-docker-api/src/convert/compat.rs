@@ -31,6 +31,10 @@ pub(crate) fn translate(
         // The default of the time; these clients expect to be able to join the namespace.
         host.ipc_mode = "shareable".into();
     }
+    if version < api(41) && host.cgroupns_mode.is_empty() && !has_unified_cgroups() {
+        // These clients know no cgroup namespace, so the engine's default does not apply.
+        host.cgroupns_mode = "host".into();
+    }
     if version < api(42) {
         host.console_size = [0, 0];
     }
@@ -56,6 +60,10 @@ pub(crate) fn translate(
     }
     warnings.extend(interface_sysctls(request, version)?);
     Ok(warnings)
+}
+
+fn has_unified_cgroups() -> bool {
+    std::path::Path::new("/sys/fs/cgroup/cgroup.controllers").exists()
 }
 
 fn translate_mount(mount: &mut Mount, version: ApiVersion) -> ApiResult<()> {

@@ -91,9 +91,14 @@ fn oom_score(adjustment: i64) -> ApiResult<i32> {
 
 /// A request to change a container.
 pub(crate) fn update(
-    request: wire::UpdateRequest,
+    mut request: wire::UpdateRequest,
     version: ApiVersion,
 ) -> ApiResult<domain::UpdateContainer> {
+    if version < ApiVersion::new(1, 40) {
+        // These clients send the field with every update, although it could not be changed then.
+        request.resources.pids_limit = None;
+    }
+
     let policy = Some(&request.restart_policy).filter(|policy| !policy.name.is_empty());
     Ok(domain::UpdateContainer {
         restart_policy: policy.map(restart_policy).transpose()?,

@@ -6,7 +6,7 @@ use crate::version::ApiVersion;
 use isopod_docker_types as wire;
 use isopod_engine as domain;
 use std::collections::BTreeMap;
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv6Addr};
 
 /// A network; with its containers when `full`.
 pub(crate) fn network(details: domain::NetworkDetails, full: bool) -> wire::NetworkInspect {
@@ -113,11 +113,17 @@ pub(crate) fn settings(settings: wire::EndpointSettings) -> ApiResult<domain::En
         let parsed = text.parse().map(Some);
         parsed.map_err(|_| ApiError::bad_request(format!("invalid {what}: {text}")))
     }
+
+    let ipv6: Option<Ipv6Addr> = parse(&ipam.ipv6_address, "IPv6 address")?;
+    if let Some(mapped) = ipv6.filter(|address| address.to_ipv4_mapped().is_some()) {
+        return Err(ApiError::bad_request(format!("invalid IPv6 address: {mapped}")));
+    }
+
     Ok(domain::EndpointSettings {
         aliases: settings.aliases,
         links: settings.links,
         ipv4: parse(&ipam.ipv4_address, "IPv4 address")?,
-        ipv6: parse(&ipam.ipv6_address, "IPv6 address")?,
+        ipv6,
         link_local: ipam
             .link_local_ips
             .iter()

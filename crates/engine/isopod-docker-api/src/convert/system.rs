@@ -158,6 +158,8 @@ fn security_option(option: &str, api: ApiVersion) -> String {
 }
 
 fn registries(insecure: Vec<String>, mirrors: Vec<String>) -> wire::RegistryServiceConfig {
+    let with_slash = |mirror: &String| format!("{}/", mirror.trim_end_matches('/'));
+    let mirrors: Vec<String> = mirrors.iter().map(with_slash).collect();
     let (mut cidrs, hosts): (Vec<String>, Vec<String>) =
         insecure.into_iter().partition(|entry| entry.contains('/'));
     for loopback in ["::1/128", "127.0.0.0/8"] {

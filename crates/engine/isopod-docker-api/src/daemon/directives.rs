@@ -148,7 +148,8 @@ pub(crate) const DIRECTIVES: &[Directive] = &[
         "default-shm-size",
         Text,
         "Default size of /dev/shm (default 64MiB)",
-    ),
+    )
+    .reloaded(),
     D::new(
         "default-ulimit",
         "default-ulimits",
@@ -313,10 +314,12 @@ pub(crate) const DIRECTIVES: &[Directive] = &[
         Switch,
         "Report experimental mode, which enables docker build --squash",
     ),
-    Directive {
-        effect: Effect::Idle("these switch features inside dockerd"),
-        ..D::new("feature", "features", List, "")
-    },
+    D::new(
+        "feature",
+        "features",
+        List,
+        "cdi=false turns CDI devices off, and buildkit=false tells older clients to use the classic builder; other features have no effect",
+    ),
     Directive { effect: Effect::Idle(RUNTIME), ..D::new("add-runtime", "runtimes", List, "") },
     D::only("default-runtime", Text, &["runc", "isopod", "io.containerd.runc.v2"], RUNTIME),
     D::idle("init-path", Text, OWN_INIT),

@@ -93,6 +93,7 @@ fn help() -> String {
     );
     let mut line = |short: Option<char>, flag: &str, help: &str| {
         let short = short.map_or_else(|| "   ".to_owned(), |letter| format!("-{letter},"));
+        // Writing to a `String` cannot fail.
         let _ = writeln!(text, "  {short} --{flag:<26} {help}");
     };
     line(None, "config-file FILE", "Configuration file (dockerd's daemon.json format)");

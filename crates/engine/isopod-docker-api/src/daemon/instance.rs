@@ -44,6 +44,7 @@ impl Instance {
             Ok(()) => {}
             Err(rustix::io::Errno::WOULDBLOCK) => {
                 let mut pid = String::new();
+                // The PID only adds detail to the error.
                 let _ = file.take(32).read_to_string(&mut pid);
                 return Err(DaemonError::InUse {
                     path: data_root.to_owned(),
@@ -83,6 +84,7 @@ impl PidFile {
 
 impl Drop for PidFile {
     fn drop(&mut self) {
+        // The next engine overwrites a file that stays.
         let _ = std::fs::remove_file(&self.path);
     }
 }

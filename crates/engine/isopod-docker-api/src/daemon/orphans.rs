@@ -35,6 +35,7 @@ fn sweep(children: &Path, earlier_zombies: &HashSet<Pid>) -> HashSet<Pid> {
     let mut zombies = HashSet::new();
     for pid in pids {
         if earlier_zombies.contains(&pid) {
+            // Its owner may have reaped it meanwhile.
             waitid(WaitId::Pid(pid), if_exited).ok();
         } else if let Ok(Some(_)) = waitid(WaitId::Pid(pid), if_exited | WaitIdOptions::NOWAIT) {
             zombies.insert(pid);

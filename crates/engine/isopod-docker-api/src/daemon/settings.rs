@@ -30,6 +30,7 @@ pub(crate) enum Host {
 pub(crate) struct Settings {
     pub(crate) engine: Config,
     pub(crate) open_options: isopod_engine::OpenOptions,
+    pub(crate) prefers_classic_builds: bool,
     pub(crate) hosts: Vec<Host>,
     pub(crate) group: Option<u32>,
     pub(crate) pid_file: PathBuf,
@@ -80,7 +81,8 @@ impl Settings {
         };
         engine.live.debug = log_level >= LevelFilter::DEBUG;
         Ok(Self {
-            open_options: open_options(&values)?,
+            open_options: open_options(&values, given.as_dockerd)?,
+            prefers_classic_builds: is_feature_off(&values, "buildkit"),
             hosts,
             group: group(one("group").map(String::as_str), engine.rootless)?,
             pid_file: one("pidfile")
@@ -98,7 +100,10 @@ impl Settings {
     }
 }
 
-fn open_options(values: &Values) -> Result<isopod_engine::OpenOptions, DaemonError> {
+fn open_options(
+    values: &Values,
+    as_dockerd: bool,
+) -> Result<isopod_engine::OpenOptions, DaemonError> {
     let is_on = |flag: &str| {
         let last = values.get(flag).and_then(|texts| texts.last());
         last.map(|text| switch(flag, text)).transpose()
@@ -109,16 +114,27 @@ fn open_options(values: &Values) -> Result<isopod_engine::OpenOptions, DaemonErr
         return Err(invalid("ip6tables", &has_ipv6_rules.to_string(), reason));
     }
 
-    let directories = values.get("cdi-spec-dir").into_iter().flatten();
+    let directories = values.get("cdi-spec-dir");
+    let is_cdi_off = is_feature_off(values, "cdi");
+    let named = directories.into_iter().flatten().filter(|directory| !directory.is_empty());
     Ok(isopod_engine::OpenOptions {
-        cdi_directories: directories.map(PathBuf::from).collect(),
+        cdi_directories: named.map(PathBuf::from).collect(),
+        without_cdi: is_cdi_off || directories.is_some_and(|all| all.iter().all(String::is_empty)),
+        as_dockerd,
         without_firewall_rules: !has_rules,
     })
+}
+
+fn is_feature_off(values: &Values, name: &str) -> bool {
+    let mut features = values.get("feature").into_iter().flatten();
+    features.any(|feature| feature.split_once('=') == Some((name, "false")))
 }
 
 /// Drops empty strings and lists, and the zeros with which dockerd means "use the default".
 fn without_unset(mut values: Values) -> Values {
     values.retain(|&flag, texts| match texts.as_slice() {
+        // No directory means no CDI.
+        _ if flag == "cdi-spec-dir" => true,
         [] => false,
         // An empty group means no group. An empty root is more likely an unset shell variable.
         [text] if text.is_empty() => matches!(flag, "group" | "data-root" | "exec-root"),
@@ -203,7 +219,11 @@ fn configure(engine: &mut Config, values: &Values) -> Result<(), DaemonError> {
                 engine.ipc_mode = match last {
                     "private" => IpcMode::Private,
                     "shareable" => IpcMode::Shareable,
-                    _ => return Err(invalid(flag, last, "expected private or shareable")),
+                    _ => {
+                        let reason =
+                            "the IPC mode given is not supported: expected private or shareable";
+                        return Err(invalid(flag, last, reason));
+                    }
                 };
             }
             "default-cgroupns-mode" => {
@@ -397,6 +417,21 @@ mod tests {
         let mut values: Values = given.map(|(flag, text)| (flag, vec![text.to_owned()])).into();
         values.insert("host", Vec::new());
         assert_eq!(without_unset(values).into_keys().collect::<Vec<_>>(), ["group"]);
+    }
+
+    #[test]
+    fn cdi_can_be_turned_off() {
+        for (flag, texts, is_off) in [
+            ("cdi-spec-dir", &[][..], true),
+            ("cdi-spec-dir", &[""], true),
+            ("cdi-spec-dir", &["/cdi"], false),
+            ("feature", &["cdi=false"], true),
+            ("feature", &["cdi=true"], false),
+        ] {
+            let values = Values::from([(flag, texts.iter().map(ToString::to_string).collect())]);
+            let options = open_options(&without_unset(values), false).expect("valid");
+            assert_eq!(options.without_cdi, is_off, "{flag} {texts:?}");
+        }
     }
 
     #[test]

@@ -16,9 +16,9 @@ use isopod_docker_types as wire;
 use isopod_engine::{self as domain, BuildProgress, BuildStream};
 
 /// The formatter of a build's progress.
-trait Narrator: Send {
+trait Formatter: Send {
     /// Converts a progress event to the client's messages.
-    fn tell(&mut self, progress: BuildProgress) -> Vec<wire::JsonMessage>;
+    fn format(&mut self, progress: BuildProgress) -> Vec<wire::JsonMessage>;
 
     /// Returns the messages that precede the build's error.
     fn failed(&mut self) -> Vec<wire::JsonMessage> {
@@ -49,7 +49,7 @@ pub(crate) async fn build(mut call: Call) -> ApiResult<Reply> {
     let query = &call.query;
     request.build.step_ids = !query.switch("q");
     options.is_classic = !query.switch("events");
-    let narrator: Box<dyn Narrator> = if query.switch("events") {
+    let formatter: Box<dyn Formatter> = if query.switch("events") {
         Box::new(events::Events)
     } else {
         let removes = query.switch_or("rm", true);
@@ -59,7 +59,7 @@ pub(crate) async fn build(mut call: Call) -> ApiResult<Reply> {
     let Some((contexts, transfers)) = request::client_contexts(&call)? else {
         let stream = api.engine.build_image_with(request, options, call.stream_body()).await?;
         return Reply::stream("application/json", |output| async move {
-            narrate(stream, narrator, &output).await
+            send_progress(stream, formatter, &output).await
         });
     };
 
@@ -71,15 +71,15 @@ pub(crate) async fn build(mut call: Call) -> ApiResult<Reply> {
     let stream = stream?;
     Reply::stream("application/json", |output| async move {
         tokio::select! {
-            ended = narrate(stream, narrator, &output) => ended,
+            ended = send_progress(stream, formatter, &output) => ended,
             Err(gone) = transfer::serve(transfers, parts, &output) => Err(gone),
         }
     })
 }
 
-async fn narrate(
+async fn send_progress(
     mut stream: BuildStream,
-    mut narrator: Box<dyn Narrator>,
+    mut formatter: Box<dyn Formatter>,
     output: &Output,
 ) -> Result<(), Gone> {
     let mut code = 0;
@@ -87,12 +87,12 @@ async fn narrate(
         match progress {
             Ok(BuildProgress::ExitCode(exit)) => code = exit,
             Ok(progress) => {
-                for message in narrator.tell(progress) {
+                for message in formatter.format(progress) {
                     output.send_line(&message).await?;
                 }
             }
             Err(error) => {
-                for message in narrator.failed() {
+                for message in formatter.failed() {
                     output.send_line(&message).await?;
                 }
                 let mut message = failure(error.full_message());

@@ -44,8 +44,11 @@ pub(crate) async fn list(call: Call) -> ApiResult<Reply> {
     };
     let now = Timestamp::now();
     let containers = call.api.engine.containers(options).await?;
-    let list: Vec<wire::ContainerSummary> =
+    let mut list: Vec<wire::ContainerSummary> =
         containers.iter().map(|details| container::summary(details, now)).collect();
+    if call.version < ApiVersion::new(1, 46) {
+        list.iter_mut().for_each(|summary| summary.host_config.annotations.clear());
+    }
     Reply::ok(&list)
 }
 
@@ -67,7 +70,7 @@ pub(crate) async fn create(mut call: Call) -> ApiResult<Reply> {
     let body: Option<wire::ContainerCreateRequest> = call.optional_json().await?;
     let body = body.ok_or_else(|| ApiError::bad_request("invalid JSON: EOF"))?;
     if body.config == wire::ContainerConfig::default() {
-        let message = "config cannot be empty in order to create a container";
+        let message = "config cannot be empty in order to create a container: no image and no command specified";
         return Err(ApiError::bad_request(message));
     }
     let name = call.query.text("name");
@@ -231,11 +234,9 @@ pub(crate) async fn changes(call: Call) -> ApiResult<Reply> {
 
 /// `POST /containers/prune`.
 pub(crate) async fn prune(call: Call) -> ApiResult<Reply> {
-    let mut filters = call.query.filters(&["label", "label!", "until"])?;
-    // A scheduled container is in use between its runs. A second value would weaken the client's
-    // own filter, which spares only what has all of its labels.
-    filters.entry("label!".to_owned()).or_insert_with(|| vec![SCHEDULE_LABEL.to_owned()]);
-    let pruned = call.api.engine.prune_containers(&filters).await?;
+    let filters = call.query.filters(&["label", "label!", "until"])?;
+    // A scheduled container is in use between its runs, and keeps its network, volumes and image.
+    let pruned = call.api.engine.prune_containers_except(&filters, Some(SCHEDULE_LABEL)).await?;
     Reply::ok(&wire::ContainersPruneReport {
         containers_deleted: pruned.removed,
         space_reclaimed: pruned.reclaimed_bytes,

@@ -49,8 +49,8 @@ pub(crate) async fn inspect(call: Call) -> ApiResult<Reply> {
     let inspected = wire::ImageInspect { parent: parent.unwrap_or_default(), ..inspected };
     let mut document = serde_json::to_value(inspected)
         .map_err(|error| ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, error.to_string()))?;
-    // Gone with 1.45. docker-compose 1.x takes whatever version is the newest, and cannot make a
-    // container anew without this.
+    // Gone with 1.45. docker-compose 1.x takes whatever version is the newest, and cannot recreate
+    // a container without this.
     let client = call.headers.get(http::header::USER_AGENT);
     let is_old_compose =
         client.is_some_and(|name| name.as_bytes().starts_with(b"docker-compose/1."));
@@ -147,6 +147,9 @@ pub(crate) async fn push(call: Call) -> ApiResult<Reply> {
 
 /// A platform that came as JSON (`{"os":"linux","architecture":"arm64"}`), in short form.
 fn platform_parameter(call: &Call) -> ApiResult<Option<String>> {
+    if call.query.all("platform").len() > 1 {
+        return Err(ApiError::bad_request("multiple platform parameters not supported"));
+    }
     let Some(text) = call.query.text("platform") else { return Ok(None) };
     if !text.starts_with('{') {
         return Ok(Some(text));

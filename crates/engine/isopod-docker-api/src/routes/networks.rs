@@ -7,7 +7,7 @@ use crate::version::ApiVersion;
 use http::StatusCode;
 use isopod_docker_types as wire;
 
-/// `GET /networks`. Before 1.28 it told the containers too.
+/// `GET /networks`. Before 1.28 it listed the containers too.
 pub(crate) async fn list(call: Call) -> ApiResult<Reply> {
     let filters =
         call.query.filters(&["dangling", "driver", "id", "label", "name", "scope", "type"])?;

@@ -71,6 +71,7 @@ pub(crate) async fn attach(call: Call) -> ApiResult<Reply> {
 
 /// `GET /containers/{name}/attach/ws`.
 pub(crate) async fn attach_websocket(call: Call) -> ApiResult<Reply> {
+    call.api.engine.container(&call.name, false).await?;
     let head = isopod_http::websocket::response_head(&call.headers)
         .map_err(|error| ApiError::bad_request(error.to_string()))?;
     let (mut options, keys) = attach_options(&call)?;

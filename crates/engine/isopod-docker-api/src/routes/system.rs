@@ -5,12 +5,14 @@ use crate::call::{Call, Reply};
 use crate::convert::system::{self, Counted};
 use crate::convert::{event, registry, signed};
 use crate::error::{ApiError, ApiResult};
+use crate::version::ApiVersion;
 use http::{HeaderValue, Response, header};
 use isopod_docker_types as wire;
 use isopod_engine as domain;
+use serde::Serialize;
 
 /// `GET` and `HEAD /_ping`. The common headers tell the versions.
-pub(crate) async fn ping(_call: Call) -> ApiResult<Reply> {
+pub(crate) async fn ping(call: Call) -> ApiResult<Reply> {
     let mut response = Response::new(Body::Full("OK".into()));
     let headers = response.headers_mut();
     headers.insert(header::CONTENT_TYPE, HeaderValue::from_static("text/plain; charset=utf-8"));
@@ -19,7 +21,8 @@ pub(crate) async fn ping(_call: Call) -> ApiResult<Reply> {
         HeaderValue::from_static("no-cache, no-store, must-revalidate"),
     );
     headers.insert(header::PRAGMA, HeaderValue::from_static("no-cache"));
-    headers.insert("builder-version", HeaderValue::from_static("1"));
+    let builder = if call.api.prefers_classic_builds { "1" } else { "2" };
+    headers.insert("builder-version", HeaderValue::from_static(builder));
     let (transfer, version) = isopod_dockerfile::transfer::HEADER;
     headers.insert(transfer, HeaderValue::from_static(version));
     headers.insert("swarm", HeaderValue::from_static("inactive"));
@@ -37,7 +40,43 @@ pub(crate) async fn info(call: Call) -> ApiResult<Reply> {
     let mut info = system::info(engine.info().await?, engine.version(), call.version);
     info.cdi_spec_dirs =
         engine.cdi_directories().iter().map(|it| it.display().to_string()).collect();
-    Reply::ok(&info)
+    // Tasks are to this engine what goroutines are to dockerd.
+    info.n_goroutines = signed(tokio::runtime::Handle::current().metrics().num_alive_tasks());
+
+    let mut discovered_devices = Vec::new();
+    if call.version >= ApiVersion::new(1, 50) {
+        let names = engine.cdi_devices().await?.into_iter();
+        discovered_devices.extend(names.map(|id| DiscoveredDevice { source: "cdi", id }));
+    }
+
+    let info = InfoWithDevices { info, discovered_devices };
+    if call.version >= ApiVersion::new(1, 49) {
+        return Reply::ok(&info);
+    }
+
+    // Older clients flag a commit that differs from the expected one.
+    let mut document = serde_json::to_value(info).expect("plain data");
+    for program in ["ContainerdCommit", "RuncCommit", "InitCommit"] {
+        document[program]["Expected"] = document[program]["ID"].clone();
+    }
+    Reply::ok(&document)
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct InfoWithDevices {
+    #[serde(flatten)]
+    info: wire::Info,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    discovered_devices: Vec<DiscoveredDevice>,
+}
+
+#[derive(Serialize)]
+struct DiscoveredDevice {
+    #[serde(rename = "Source")]
+    source: &'static str,
+    #[serde(rename = "ID")]
+    id: String,
 }
 
 /// `GET /events`.
@@ -73,8 +112,13 @@ pub(crate) async fn events(call: Call) -> ApiResult<Reply> {
         )));
     }
     let mut events = call.api.engine.events(request).await?;
+    let knows_image_create = call.version >= ApiVersion::new(1, 46);
     Reply::stream("application/json", |output| async move {
         while let Some(happened) = events.recv().await {
+            let is_image = matches!(happened.kind, domain::EventType::Image);
+            if is_image && happened.action == "create" && !knows_image_create {
+                continue;
+            }
             output.send_line(&event::message(happened)).await?;
         }
         Ok(())

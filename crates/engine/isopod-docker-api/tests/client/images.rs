@@ -67,6 +67,50 @@ fn save_and_load() {
 }
 
 #[test]
+fn a_load_keeps_parents_and_tag_times() {
+    let Some(daemon) = Daemon::start() else { return };
+    let inspect = |format: &str| daemon.ok(&["inspect", "-f", format, "child"]);
+    daemon.ok(&["run", "--name", "box", "bb", "touch", "/new"]);
+    daemon.ok(&["commit", "box", "child"]);
+    let tagged = inspect("{{.Metadata.LastTagTime}}");
+    let archive = daemon.scratch().join("both.tar");
+    let archive = archive.to_str().expect("text");
+    daemon.ok(&["save", "-o", archive, "child", "bb"]);
+
+    daemon.ok(&["load", "-qi", archive]);
+    assert_eq!(inspect("{{.Metadata.LastTagTime}}"), tagged);
+
+    daemon.ok(&["rmi", "child"]);
+    daemon.ok(&["load", "-qi", archive]);
+    assert_eq!(inspect("{{.Parent}}"), daemon.ok(&["inspect", "-f", "{{.Id}}", "bb"]));
+}
+
+#[test]
+fn a_load_names_the_image_that_loses_its_tag() {
+    let Some(daemon) = Daemon::start() else { return };
+    let archive = daemon.scratch().join("bb.tar");
+    let archive = archive.to_str().expect("text");
+    daemon.ok(&["save", "-o", archive, "bb"]);
+    daemon.ok(&["create", "--name", "box", "bb"]);
+    let replaced = daemon.ok(&["commit", "box", "bb"]);
+
+    let output = daemon.ok(&["load", "-qi", archive]);
+    assert!(output.contains(&format!("renaming the old one with ID {replaced}")), "{output}");
+}
+
+#[test]
+fn an_ancestor_by_digest_is_of_its_repository() {
+    let Some(daemon) = Daemon::start().filter(|daemon| !daemon.is_peer()) else { return };
+    let pinned = daemon.ok(&["inspect", "-f", "{{index .RepoDigests 0}}", "bb"]);
+    let id = daemon.ok(&["create", "bb"]);
+
+    let list =
+        |name: &str| daemon.ok(&["ps", "-aq", "--no-trunc", "-f", &format!("ancestor={name}")]);
+    assert_eq!(list(&pinned), id);
+    assert_eq!(list(&pinned.replace("bb@", "other@")), "");
+}
+
+#[test]
 fn commit() {
     let Some(daemon) = Daemon::start() else { return };
     daemon.ok(&["run", "--name", "box", "bb", "sh", "-c", "echo new > /new"]);

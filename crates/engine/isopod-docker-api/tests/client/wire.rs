@@ -24,6 +24,7 @@ fn versions_and_unknown_paths() {
     for header in ["Api-Version: 1.", "Ostype: linux", "Docker-Experimental: false", "no-cache"] {
         assert!(ping.contains(header), "{header} in {ping}");
     }
+    assert!(ping.to_lowercase().contains("builder-version: 2"), "{ping}");
     let head = daemon.raw("HEAD /_ping HTTP/1.1\r\nHost: d\r\nConnection: close\r\n\r\n");
     assert!(head.starts_with("HTTP/1.1 200 OK\r\n") && head.ends_with("\r\n\r\n"), "{head}");
     let new = daemon.raw(&get("/v1.99/info"));
@@ -38,6 +39,13 @@ fn versions_and_unknown_paths() {
             && unknown.contains("{\"message\":\"page not found\"}"),
         "{unknown}"
     );
+}
+
+#[test]
+fn older_clients_get_the_expected_commits() {
+    let Some(daemon) = Daemon::start_empty().filter(|daemon| !daemon.is_peer()) else { return };
+    assert_eq!(daemon.raw(&get("/v1.48/info")).matches("\"Expected\":\"").count(), 3);
+    assert_eq!(daemon.raw(&get("/v1.49/info")).matches("\"Expected\"").count(), 0);
 }
 
 #[test]

@@ -1,6 +1,6 @@
-//! A build told event by event, for clients that draw it themselves.
+//! A build's progress event by event, for clients that draw it themselves.
 
-use super::Narrator;
+use super::Formatter;
 use crate::convert::image;
 use isopod_build::{Event, Stream};
 use isopod_docker_types::{BUILD_EVENT_ID, BuildEvent, BuildStepInfo, JsonMessage};
@@ -9,8 +9,8 @@ use isopod_engine::BuildProgress;
 /// Passes everything on.
 pub(super) struct Events;
 
-impl Narrator for Events {
-    fn tell(&mut self, progress: BuildProgress) -> Vec<JsonMessage> {
+impl Formatter for Events {
+    fn format(&mut self, progress: BuildProgress) -> Vec<JsonMessage> {
         let event = match progress {
             BuildProgress::Pull(step) => return vec![image::progress(step)],
             BuildProgress::ExitCode(_) => return Vec::new(),

@@ -1,12 +1,12 @@
-//! A build told in the words of docker's own builder.
+//! A build's progress in the words of docker's own builder.
 //!
-//! Steps are told in the order of the file. What stages do at the same time waits for its turn,
+//! Steps are reported in the order of the file. What stages do at the same time waits for its turn,
 //! and is cut when it grows too long.
 
-use super::Narrator;
+use super::Formatter;
 use crate::convert::image;
-use crate::unsaid::Unsaid;
-use isopod_build::{Event, Op, Plan, Stream};
+use crate::withheld::Withheld;
+use isopod_build::{Event, Op, Plan, Step, Stream};
 use isopod_docker_types::JsonMessage;
 use isopod_engine::BuildProgress;
 use std::collections::BTreeMap;
@@ -15,10 +15,10 @@ use std::sync::Arc;
 /// Bytes of output that wait for a step's turn.
 const WAITING_BYTES: usize = 2 << 20;
 
-/// Tells a build as text.
+/// Formats a build's progress as text.
 pub(super) struct Text {
     /// Of a quiet build, what is only said if it fails.
-    unsaid: Option<Unsaid>,
+    withheld: Option<Withheld>,
     /// Whether it is said that containers are removed.
     removes: bool,
     plan: Option<Arc<Plan>>,
@@ -44,7 +44,7 @@ fn say(text: impl Into<String>) -> JsonMessage {
 impl Text {
     pub(super) fn new(quiet: bool, removes: bool) -> Self {
         Self {
-            unsaid: quiet.then(Unsaid::default),
+            withheld: quiet.then(Withheld::default),
             removes,
             plan: None,
             turn: 0,
@@ -65,6 +65,11 @@ impl Text {
                 let text = self.step_text(step);
                 self.add(step, say(format!("Step {}/{total} : {text}", step + 1)));
                 self.add(step, say("\n"));
+                match self.triggers(step) {
+                    0 => {}
+                    1 => self.add(step, say("# Executing 1 build trigger\n")),
+                    count => self.add(step, say(format!("# Executing {count} build triggers\n"))),
+                }
                 self.flush()
             }
             Event::Cached(step) => {
@@ -105,6 +110,17 @@ impl Text {
 
     fn runs(&self, step: usize) -> bool {
         self.plan.as_ref().is_some_and(|plan| matches!(plan.steps[step].op, Op::Run(_)))
+    }
+
+    /// Counts the `ONBUILD` triggers of the base, if the step is a `FROM`.
+    fn triggers(&self, step: usize) -> usize {
+        let Some(plan) = &self.plan else { return 0 };
+        match &plan.steps[step] {
+            Step { op: Op::From, stage, .. } => {
+                plan.stages[*stage].base_config.config.on_build.len()
+            }
+            _ => 0,
+        }
     }
 
     fn step_text(&self, step: usize) -> String {
@@ -151,12 +167,12 @@ impl Text {
     }
 }
 
-impl Narrator for Text {
-    fn tell(&mut self, progress: BuildProgress) -> Vec<JsonMessage> {
+impl Formatter for Text {
+    fn format(&mut self, progress: BuildProgress) -> Vec<JsonMessage> {
         let messages = match progress {
             BuildProgress::ExitCode(_) => Vec::new(),
             BuildProgress::Built(id, names) => {
-                if self.unsaid.is_some() {
+                if self.withheld.is_some() {
                     return vec![say(format!("{id}\n"))];
                 }
                 let mut messages = vec![JsonMessage {
@@ -173,15 +189,15 @@ impl Narrator for Text {
             BuildProgress::Pull(step) => vec![image::progress(step)],
             BuildProgress::Event(event) => self.event(event),
         };
-        let Some(unsaid) = &mut self.unsaid else { return messages };
+        let Some(withheld) = &mut self.withheld else { return messages };
         for message in messages {
             let bytes = message.stream.len();
-            unsaid.keep(message, bytes);
+            withheld.keep(message, bytes);
         }
         Vec::new()
     }
 
     fn failed(&mut self) -> Vec<JsonMessage> {
-        self.unsaid.iter_mut().flat_map(Unsaid::take).collect()
+        self.withheld.iter_mut().flat_map(Withheld::take).collect()
     }
 }

@@ -28,6 +28,7 @@ impl Parts {
     pub(super) async fn relay(&mut self, sender: mpsc::Sender<io::Result<Bytes>>) {
         while let Some(piece) = self.next().await.transpose() {
             let has_failed = piece.is_err();
+            // The part must be read to its end even if nobody wants it.
             let _ = sender.send(piece).await;
             if has_failed {
                 break;
@@ -86,6 +87,7 @@ pub(super) async fn serve(
         transfers.recv().await
     {
         send(output, &Call::List(name, paths)).await?;
+        // The build may have been cancelled.
         let _ = listing.send(parts.listing().await);
 
         // Otherwise the engine has failed, and says why.

@@ -8,12 +8,12 @@ const KEPT_BYTES: usize = 4 << 20;
 
 /// Messages that were not sent, each with its size in bytes.
 #[derive(Default)]
-pub(crate) struct Unsaid {
+pub(crate) struct Withheld {
     messages: VecDeque<(JsonMessage, usize)>,
     bytes: usize,
 }
 
-impl Unsaid {
+impl Withheld {
     pub(crate) fn keep(&mut self, message: JsonMessage, bytes: usize) {
         self.messages.push_back((message, bytes));
         self.bytes += bytes;
