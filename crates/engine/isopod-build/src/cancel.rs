@@ -29,6 +29,7 @@ impl Cancel {
     /// Wishes it.
     pub fn cancel(&self) {
         self.inner.wanted.store(true, Ordering::SeqCst);
+        // This fails only if the counter is full, and then it is readable already.
         let _ = rustix::io::write(&self.inner.event, &1u64.to_ne_bytes());
     }
 

@@ -111,6 +111,7 @@ impl Repository {
             std::fs::rename(wanted, into).map_err(|error| GitError::Io("move the files", error))
         });
         if clone.exists() {
+            // What remains goes with the build's temporary directory.
             let _ = std::fs::remove_dir_all(&clone);
         }
         fetched
@@ -129,6 +130,11 @@ impl Repository {
         git(&["remote", "add", "origin", &self.url])?;
         match git(&["fetch", "--quiet", "--depth=1", "--no-tags", "origin", reference]) {
             Ok(()) => git(&["checkout", "--quiet", "FETCH_HEAD"])?,
+            // A plain web server has no shallow fetch, and its branches do not say which is HEAD.
+            Err(GitError::Failed { .. }) if reference == "HEAD" => {
+                git(&["fetch", "--quiet", "--no-tags", "origin", "HEAD"])?;
+                git(&["checkout", "--quiet", "FETCH_HEAD"])?;
+            }
             Err(GitError::Failed { .. }) => {
                 git(&["fetch", "--quiet", "--tags", "origin"])?;
                 git(&["checkout", "--quiet", reference])?;
@@ -148,6 +154,7 @@ fn run(directory: &Path, args: &[&str], how: Fetch<'_>) -> Result<(), GitError> 
     let path = directory.with_extension("words");
     let options = File::options().read(true).write(true).create_new(true).open(&path);
     let mut words = options.map_err(io("make a file for git's messages"))?;
+    // Only the descriptor is needed; a name that stays goes with the clone.
     let _ = std::fs::remove_file(&path);
     let mut command = Command::new("git");
     command
@@ -168,6 +175,7 @@ fn run(directory: &Path, args: &[&str], how: Fetch<'_>) -> Result<(), GitError> 
         return Ok(());
     }
     let mut said = Vec::new();
+    // Without git's messages, the error still names the step.
     let _ = words.seek(SeekFrom::End(0)).and_then(|length| {
         words.seek(SeekFrom::Start(length.saturating_sub(WORDS_BYTES as u64)))?;
         words.read_to_end(&mut said)
@@ -186,6 +194,7 @@ fn wait(mut command: Command, cancel: &Cancel) -> Result<ExitStatus, GitError> {
             return Ok(status);
         }
         if cancel.is_cancelled() {
+            // Killing and waiting fail only if git has ended already.
             let group = i32::try_from(child.id()).ok().and_then(rustix::process::Pid::from_raw);
             let _ = group.map(|group| {
                 rustix::process::kill_process_group(group, rustix::process::Signal::KILL)

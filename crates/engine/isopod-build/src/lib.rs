@@ -8,7 +8,7 @@
 //!   taken from the [`Cache`]. Processes, users and URLs are behind a border, [`Sandboxes`].
 //! - [`step_main`] is the process that a `RUN` runs under.
 //!
-//! It knows no wire format: what happens is told as [`Event`]s.
+//! It knows no wire format: what happens is reported as [`Event`]s.
 //!
 //! ```
 //! use isopod_build::{Planned, Request, plan};

@@ -75,6 +75,7 @@ impl ContentStore {
         // The client answers the call only after its first message, and each later one in turn.
         // A write at offset 0 discards what an interrupted export left.
         let (sender, messages) = mpsc::channel(1);
+        // The channel is new and its receiver is still here.
         let _ = sender.send(message(WriteAction::Stat, 0, Bytes::new())).await;
         let request = self.request(ReceiverStream::new(messages));
         let mut answers = self.client().write(request).await?.into_inner();

@@ -72,13 +72,13 @@ impl Session {
     {
         let files: Arc<[File]> = files.into();
         let list = Arc::clone(&files);
-        let told = (0..list.len()).map(move |place| Packet {
+        let listing = (0..list.len()).map(move |place| Packet {
             stat: Some(Stat::from(&list[place])),
             ..packet(Kind::Stat)
         });
-        let told = told.chain([packet(Kind::Stat)]);
+        let listing = listing.chain([packet(Kind::Stat)]);
         let (sender, content) = mpsc::channel(WAITING);
-        let packets = tokio_stream::iter(told).chain(ReceiverStream::new(content));
+        let packets = tokio_stream::iter(listing).chain(ReceiverStream::new(content));
         let mut requests = self.take::<Packet>(output, packets).await?;
         let mut bytes = 0;
         while let Some(request) = requests.message().await? {
@@ -92,6 +92,7 @@ impl Session {
                     bytes += send_content(&sender, request.id, read(file), &file.path).await?;
                 }
                 Kind::Finish => {
+                    // The client has all that it asked for, and may have left.
                     let _ = sender.send(packet(Kind::Finish)).await;
                     break;
                 }
@@ -151,6 +152,7 @@ async fn send_content(
             return Ok(bytes);
         }
     }
+    // A client that has left ends the call with an error.
     let _ = sender.send(Packet { id, ..packet(Kind::Data) }).await;
     Ok(bytes)
 }

@@ -232,7 +232,7 @@ mod tests {
             &self,
             request: Request<Streaming<Piece>>,
         ) -> Result<Response<Self::ForwardAgentStream>, Status> {
-            assert_eq!(request.metadata().get("buildkit.ssh.id").expect("it is told"), "ours");
+            assert_eq!(request.metadata().get("buildkit.ssh.id").expect("it is sent"), "ours");
             Ok(Response::new(Box::pin(request.into_inner())))
         }
     }
@@ -266,7 +266,7 @@ mod tests {
         add(&mut metadata, "followpaths", &["a b".to_owned(), "ü".to_owned()]);
         let values: Vec<_> = metadata.get_all("followpaths").iter().collect();
         assert_eq!(values, ["a%20b", "%C3%BC"]);
-        assert_eq!(metadata.get("followpaths-encoded").expect("it is told"), "1");
+        assert_eq!(metadata.get("followpaths-encoded").expect("it is sent"), "1");
         add(&mut metadata, "dir-name", &["a b".to_owned()]);
         assert_eq!(metadata.get("dir-name").expect("it is there"), "a b");
         assert!(metadata.get("dir-name-encoded").is_none());

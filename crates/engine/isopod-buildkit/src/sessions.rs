@@ -98,6 +98,7 @@ impl Place {
             self.offer.methods.iter().map(|method| method.to_ascii_lowercase()).collect();
         let session = Session::new(caller, methods, &self.shared_key);
         self.sessions.0.lock().insert(self.offer.id.clone(), Some(session));
+        // This fails if nobody waits for a session.
         let _ = self.sessions.0.changed.send(());
         connection.await
     }

@@ -30,6 +30,7 @@ pub(crate) async fn write(mut pieces: Streaming<Piece>, mut to: impl AsyncWrite 
             return;
         }
     }
+    // The other side may have closed first.
     let _ = to.shutdown().await;
 }
 

@@ -15,7 +15,7 @@ impl Default for Directives {
 }
 
 /// The classification of a line in the search for directives.
-pub(crate) enum Found<'a> {
+pub(crate) enum HeaderLine<'a> {
     /// A known directive and its value.
     Directive(&'static str, &'a str),
     /// Something else: there are no directives from here on.
@@ -23,20 +23,20 @@ pub(crate) enum Found<'a> {
 }
 
 /// Reads a line as a directive.
-pub(crate) fn read(line: &str) -> Found<'_> {
+pub(crate) fn read(line: &str) -> HeaderLine<'_> {
     let Some(rest) = line.trim_start().strip_prefix('#') else {
-        return Found::Other;
+        return HeaderLine::Other;
     };
     let Some((key, value)) = rest.split_once('=') else {
-        return Found::Other;
+        return HeaderLine::Other;
     };
     let key = key.trim();
     let value = value.trim();
     if value.is_empty() {
-        return Found::Other;
+        return HeaderLine::Other;
     }
     match ["syntax", "escape", "check"].into_iter().find(|name| key.eq_ignore_ascii_case(name)) {
-        Some(name) => Found::Directive(name, value),
-        None => Found::Other,
+        Some(name) => HeaderLine::Directive(name, value),
+        None => HeaderLine::Other,
     }
 }

@@ -68,11 +68,14 @@ impl IgnoreList {
         if body.is_empty() {
             return if keep { Err(IgnoreError::Bare { line: number }) } else { Ok(()) };
         }
-        let clean = clean(body);
-        if clean == "." {
+        // A leading `..` stays, and so matches nothing in the context.
+        let clean = isopod_base::path::clean(body);
+        // A leading slash stands for the root of the context.
+        let clean = clean.trim_start_matches('/');
+        if matches!(clean, "" | ".") {
             return Ok(());
         }
-        let pattern = Pattern::ignore(&clean)
+        let pattern = Pattern::ignore(clean)
             .map_err(|source| IgnoreError::Pattern { line: number, source })?;
         let parts = clean.split('/').map(str::to_owned).collect();
         self.rules.push(Rule { pattern, parts, keep });
@@ -131,21 +134,6 @@ impl IgnoreList {
             true
         })
     }
-}
-
-/// The path without `.`, doubled slashes and what `..` takes back. As in Go's `filepath.Clean`, a
-/// relative path keeps its leading `..`, and so matches nothing in the context.
-fn clean(path: &str) -> String {
-    let mut parts: Vec<&str> = Vec::new();
-    for part in path.split('/') {
-        match part {
-            "" | "." => {}
-            ".." if parts.last().is_some_and(|last| *last != "..") => _ = parts.pop(),
-            ".." if path.starts_with('/') => {}
-            part => parts.push(part),
-        }
-    }
-    if parts.is_empty() { ".".to_owned() } else { parts.join("/") }
 }
 
 #[cfg(test)]

@@ -232,7 +232,7 @@ impl Line<'_> {
             }
             Ok(())
         })?;
-        if arguments.is_empty() || run.command == Command::Exec(Vec::new()) {
+        if arguments.is_empty() {
             return Err(self.error(start, "RUN requires at least one argument"));
         }
         Ok(run)
@@ -385,12 +385,8 @@ impl Line<'_> {
             }
             _ => {}
         }
-        // A trigger that could never run is told now, at its place.
-        let mut alone = Logical::alone(trigger);
-        alone.heredocs.clone_from(&self.logical.heredocs);
-        instruction(&Source::new(self.source.file, trigger), &alone, self.escape).map_err(
-            |error| self.error(start + error.place.column.saturating_sub(1), error.message),
-        )?;
+
+        // As in Docker, the trigger itself is parsed only by the build that runs it.
         if self.logical.heredocs.is_empty() {
             return Ok(trigger.to_owned());
         }
@@ -426,28 +422,11 @@ fn switch_of(value: Option<String>) -> Result<bool, String> {
 
 /// `; did you mean COPY?` for a keyword that is nearly one.
 fn nearest(keyword: &str) -> String {
-    let close = KEYWORDS.iter().map(|known| (distance(keyword, known), known)).min();
+    // No keyword is this long, and the word may have any length.
+    let start: String = keyword.chars().take(24).collect();
+    let close = KEYWORDS.iter().map(|known| (strsim::levenshtein(&start, known), known)).min();
     match close {
         Some((distance, known)) if distance <= 2 => format!(" (did you mean {known}?)"),
         _ => String::new(),
     }
-}
-
-/// The edit distance in characters, bounded since keywords are short.
-fn distance(a: &str, b: &str) -> usize {
-    if a.len() > 24 {
-        return usize::MAX;
-    }
-    let b: Vec<char> = b.chars().collect();
-    let mut row: Vec<usize> = (0..=b.len()).collect();
-    for (i, x) in a.chars().enumerate() {
-        let mut before = row[0];
-        row[0] = i + 1;
-        for (j, y) in b.iter().enumerate() {
-            let cost = before + usize::from(x != *y);
-            before = row[j + 1];
-            row[j + 1] = cost.min(before + 1).min(row[j] + 1);
-        }
-    }
-    row[b.len()]
 }

@@ -154,38 +154,34 @@ fn compile(text: &str, style: Style) -> Result<Pattern, PatternError> {
     Ok(Pattern { nodes, literal })
 }
 
-/// `[a-z]`, `[^a]`; the bracket is read already.
+/// Reads a class such as `[a-z]` or `[^a]`, after its bracket. Unlike in a shell, `!` does not
+/// negate it, either in Go's `filepath.Match` or in moby/patternmatcher.
 fn class(chars: &mut std::iter::Peekable<std::str::Chars<'_>>) -> Result<Node, &'static str> {
     const OPEN: &str = "a [ is not closed";
-    let negated = matches!(chars.peek(), Some('^' | '!'));
-    if negated {
-        chars.next();
-    }
+    let negated = chars.next_if_eq(&'^').is_some();
+
     let mut ranges = Vec::new();
-    let mut one = |first: bool| -> Result<Option<char>, &'static str> {
-        match chars.next().ok_or(OPEN)? {
-            ']' if !first => Ok(None),
-            '\\' => chars.next().map(Some).ok_or(OPEN),
-            other => Ok(Some(other)),
-        }
-    };
-    let mut pending: Vec<char> = Vec::new();
-    let mut first = true;
-    while let Some(c) = one(first)? {
-        first = false;
-        pending.push(c);
-    }
-    let mut index = 0;
-    while index < pending.len() {
-        if index + 2 < pending.len() && pending[index + 1] == '-' {
-            ranges.push((pending[index], pending[index + 2]));
-            index += 3;
+    while ranges.is_empty() || chars.next_if_eq(&']').is_none() {
+        let low = class_member(chars).ok_or(OPEN)?;
+        let mut ahead = chars.clone();
+        let is_range = ahead.next() == Some('-') && ahead.next() != Some(']');
+        let high = if is_range {
+            chars.next();
+            class_member(chars).ok_or(OPEN)?
         } else {
-            ranges.push((pending[index], pending[index]));
-            index += 1;
-        }
+            low
+        };
+        ranges.push((low, high));
     }
     Ok(Node::Class { negated, ranges })
+}
+
+/// Reads a character of a class, which may be escaped.
+fn class_member(chars: &mut impl Iterator<Item = char>) -> Option<char> {
+    match chars.next()? {
+        '\\' => chars.next(),
+        other => Some(other),
+    }
 }
 
 /// The places in a pattern where a name may be.
@@ -216,8 +212,9 @@ impl Run {
                 Node::One(one) => *one == c,
                 Node::NotSlash => c != '/',
                 Node::Any => true,
+                // As in Go, a class can match a slash.
                 Node::Class { negated, ranges } => {
-                    c != '/' && ranges.iter().any(|&(low, high)| low <= c && c <= high) != *negated
+                    ranges.iter().any(|&(low, high)| low <= c && c <= high) != *negated
                 }
                 Node::Split(..) => false,
             };
@@ -275,6 +272,25 @@ mod tests {
         }
         assert!(Pattern::glob("[a").is_err());
         assert!(Pattern::glob("a\\").is_err());
+    }
+
+    #[test]
+    fn classes_are_those_of_go() {
+        for (pattern, text, expected) in [
+            ("[!a]", "a", true),
+            ("[!a]", "!", true),
+            ("[!a]", "b", false),
+            ("[a\\-c]", "-", true),
+            ("[a\\-c]", "b", false),
+            ("[\\]a]", "]", true),
+            ("[a-cx-z]", "y", true),
+            ("a[^x]b", "a/b", true),
+        ] {
+            for compile in [Pattern::glob, Pattern::ignore] {
+                let compiled = compile(pattern).expect(pattern);
+                assert_eq!(compiled.matches(text), expected, "{pattern} {text}");
+            }
+        }
     }
 
     #[test]

@@ -1,6 +1,6 @@
 //! From lines to logical lines: directives, comments, continuations, here-documents.
 
-use crate::directive::{self, Directives, Found};
+use crate::directive::{self, Directives, HeaderLine};
 use crate::error::{ParseError, Place};
 use crate::instruction::Heredoc;
 
@@ -95,7 +95,7 @@ impl<'a> Source<'a> {
         let mut directives = Directives::default();
         let mut seen: Vec<&str> = Vec::new();
         for (index, line) in self.lines.iter().enumerate() {
-            let Found::Directive(name, value) = directive::read(line) else {
+            let HeaderLine::Directive(name, value) = directive::read(line) else {
                 break;
             };
             let at = |message: String| ParseError::new(self.place(index + 1, 1), message);
@@ -184,7 +184,7 @@ impl<'a> Source<'a> {
     fn heredoc(
         &self,
         logical: &mut Logical,
-        wanted: Wanted,
+        wanted: HeredocMarker,
         mut next: usize,
     ) -> Result<usize, ParseError> {
         let mut content = String::new();
@@ -228,7 +228,7 @@ fn without_escape(line: &str, escape: char) -> (&str, bool) {
 }
 
 /// A here-document that a line announces.
-struct Wanted {
+struct HeredocMarker {
     name: String,
     expand: bool,
     chomp: bool,
@@ -239,7 +239,7 @@ struct Wanted {
 
 /// The here-documents that an instruction's words announce, in order. Only `RUN`, `COPY` and
 /// `ADD` (and those as triggers) have any.
-fn heredoc_words(text: &str, escape: char) -> Vec<Wanted> {
+fn heredoc_words(text: &str, escape: char) -> Vec<HeredocMarker> {
     let mut words = text.split_whitespace();
     let mut keyword = words.next().unwrap_or_default().to_ascii_uppercase();
     let mut rest = text.get(keyword.len()..).unwrap_or_default();
@@ -276,7 +276,7 @@ pub(crate) fn words_with_heredocs(text: &str, escape: char) -> Vec<String> {
 }
 
 /// `3<<-"EOF"` as what it announces.
-fn heredoc_word(word: &str) -> Option<Wanted> {
+fn heredoc_word(word: &str) -> Option<HeredocMarker> {
     let (descriptor, rest) = word.split_once("<<")?;
     if !descriptor.bytes().all(|byte| byte.is_ascii_digit()) || rest.contains('<') {
         return None;
@@ -292,7 +292,7 @@ fn heredoc_word(word: &str) -> Option<Wanted> {
         return None;
     }
     let descriptor = if descriptor.is_empty() { 0 } else { descriptor.parse().ok()? };
-    Some(Wanted { expand: name == rest, name, chomp, descriptor, is_spaced })
+    Some(HeredocMarker { expand: name == rest, name, chomp, descriptor, is_spaced })
 }
 
 /// Words with their quotes, divided at blanks outside of quotes.

@@ -1,6 +1,6 @@
 //! The stages of a plan, several at once.
 
-use super::cache_image::{StepKeys, forget_mounts, import_mounts, told};
+use super::cache_image::{StepKeys, forget_mounts, import_mounts, inline_record};
 use super::index::PlatformBuild;
 use super::layer_limit;
 use super::scans;
@@ -66,7 +66,7 @@ pub(super) struct Job<'a> {
     pub(super) transaction: &'a Transaction,
     pub(super) scratch: Scratch,
     pub(super) cancel: &'a Cancel,
-    teller: &'a Teller,
+    on_event: &'a Teller,
     board: Mutex<Board>,
     changed: Condvar,
 }
@@ -85,7 +85,8 @@ impl Builder {
         Self { images, cache, border, is_classic: false, export: Arc::default() }
     }
 
-    /// Makes a `COPY` whose patterns all match nothing an error, as in Docker's classic builder.
+    /// Follows Docker's classic builder: a `COPY` whose patterns all match nothing is an error, and
+    /// a `RUN` finds the directories of the image's volumes.
     #[must_use]
     pub fn classic(self, is_classic: bool) -> Self {
         Self { is_classic, ..self }
@@ -105,7 +106,7 @@ impl Builder {
         request: &Request,
         images: &BTreeMap<Wanted, Image>,
         contexts: &Contexts,
-        teller: &Teller,
+        on_event: &Teller,
         cancel: &Cancel,
     ) -> Result<Outcome, BuildError> {
         let build = PlatformBuild {
@@ -114,12 +115,12 @@ impl Builder {
             images: images.clone(),
         };
         if self.export.changes_image() {
-            return self.build_package(&[build], false, contexts, teller, cancel);
+            return self.build_package(&[build], false, contexts, on_event, cancel);
         }
 
         let transaction = self.images.begin("build")?;
         let mut steps = StepKeys::default();
-        let (state, _) = self.run(&transaction, &build, &mut steps, contexts, teller, cancel)?;
+        let (state, _) = self.run(&transaction, &build, &mut steps, contexts, on_event, cancel)?;
         let image = self.publish(&transaction, &state, request)?;
         self.publish_caches(&transaction, &build, &steps)?;
         Ok(Outcome { image })
@@ -133,14 +134,15 @@ impl Builder {
         build: &PlatformBuild,
         steps: &mut StepKeys,
         contexts: &Contexts,
-        teller: &Teller,
+        on_event: &Teller,
         cancel: &Cancel,
     ) -> Result<(State, Vec<Scan>), BuildError> {
         let PlatformBuild { plan, request, images } = build;
         layer_limit::check_plan(plan, self.images.limits().image_layers)?;
-        teller(Event::Planned(Arc::clone(plan)));
+        tracing::debug!(stages = plan.stages.len(), steps = plan.steps.len(), "running a build");
+        on_event(Event::Planned(Arc::clone(plan)));
         for warning in &plan.warnings {
-            teller(Event::Warning(warning.clone()));
+            on_event(Event::Warning(warning.clone()));
         }
         let keep = |(wanted, image): (&Wanted, _)| Ok((wanted.clone(), transaction.keep(image)?));
         let images: BTreeMap<_, _> = images.iter().map(keep).collect::<Result<_, BuildError>>()?;
@@ -153,7 +155,7 @@ impl Builder {
             transaction,
             scratch: Scratch::new(&self.border.scratch()),
             cancel,
-            teller,
+            on_event,
             board: Mutex::new(Board {
                 taken: vec![false; plan.stages.len()],
                 done: vec![None; plan.stages.len()],
@@ -220,7 +222,7 @@ impl Builder {
             .filter_map(|(key, layers)| {
                 let entry = self.cache.step(key)?;
                 let layer = entry.layer.as_ref().map(|_| layers - 1);
-                Some(told(key, &entry, layer))
+                Some(inline_record(key, &entry, layer))
             })
             .collect();
         Value::Array(steps)
@@ -263,6 +265,7 @@ pub fn import_cache(cache: &Cache, images: &Images, image: &Image) -> Result<usi
             },
         ));
     }
+    tracing::debug!(image = %image.id, steps = entries.len(), "importing a build cache");
     cache.put(&entries)?;
     import_mounts(cache, images, image)?;
     Ok(entries.len())
@@ -275,8 +278,8 @@ impl std::fmt::Debug for Builder {
 }
 
 impl Job<'_> {
-    pub(super) fn tell(&self, event: Event) {
-        (self.teller)(event);
+    pub(super) fn emit(&self, event: Event) {
+        (self.on_event)(event);
     }
 
     /// The result of a stage that this one waited for.
@@ -363,7 +366,7 @@ impl Scratch {
 
 impl Drop for Scratch {
     fn drop(&mut self) {
-        let _ = std::fs::remove_dir_all(&self.0);
+        remove_scratch(&self.0);
     }
 }
 
@@ -381,5 +384,13 @@ pub fn clean(images: &Images, scratch: &Path) {
     if let Err(error) = forget_mounts(images) {
         tracing::warn!(error = %isopod_base::chain(&error), "cannot remove a layer of cache mounts");
     }
-    let _ = std::fs::remove_dir_all(scratch);
+    remove_scratch(scratch);
+}
+
+fn remove_scratch(path: &Path) {
+    if let Err(error) = std::fs::remove_dir_all(path)
+        && error.kind() != std::io::ErrorKind::NotFound
+    {
+        tracing::warn!(path = %path.display(), %error, "cannot remove a build's temporary files");
+    }
 }

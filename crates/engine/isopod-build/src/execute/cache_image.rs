@@ -98,7 +98,7 @@ impl Builder {
             })
             .map(|(key, entry)| {
                 let layer = entry.layer.as_ref().map(|(blob, diff_id)| layers.place(blob, diff_id));
-                told(key, entry, layer)
+                inline_record(key, entry, layer)
             })
             .collect();
         let platform = &plan.stages[plan.target].platform;
@@ -161,7 +161,7 @@ pub(super) fn forget_mounts(images: &Images) -> Result<(), CacheError> {
 }
 
 /// Returns a step's inline cache record. It has no layer index if the step changed no file.
-pub(super) fn told(key: &str, entry: &CacheEntry, layer: Option<usize>) -> Value {
+pub(super) fn inline_record(key: &str, entry: &CacheEntry, layer: Option<usize>) -> Value {
     json!({
         "key": key,
         "layer": layer,

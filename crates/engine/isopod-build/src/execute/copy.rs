@@ -2,7 +2,7 @@
 
 use super::copying::Copier;
 use super::key::Key;
-use super::source::{Found, find, has_wildcard};
+use super::source::{Match, find, has_wildcard};
 use super::stage::{Inputs, Work};
 use super::sum::Summing;
 use super::tree::{self, Make, make_dirs};
@@ -24,7 +24,7 @@ use std::path::PathBuf;
 /// A copy with its sources found.
 pub(super) struct Prepared<'a> {
     copy: &'a CopyStep,
-    found: Vec<Found>,
+    found: Vec<Match>,
     fetched: Vec<(String, File)>,
     repositories: Vec<Files>,
     exclude: IgnoreList,
@@ -193,7 +193,7 @@ impl<'a> Prepared<'a> {
             let root = File::open(&path).map_err(BuildError::io("open", &path))?.into();
             let files = Files { path, root };
             Summing { owners: false, exclude: &self.exclude }
-                .add(key, files.root.as_fd(), &[Found::default()])
+                .add(key, files.root.as_fd(), &[Match::default()])
                 .map_err(|error| failed(format!("read {}: {error}", repository.url)))?;
             self.repositories.push(files);
         }
@@ -239,7 +239,7 @@ impl<'a> Prepared<'a> {
             target.add(source, found, work, chown).map_err(&failed)?;
         }
         for files in &self.repositories {
-            target.add(files.root.as_fd(), &Found::default(), work, chown).map_err(&failed)?;
+            target.add(files.root.as_fd(), &Match::default(), work, chown).map_err(&failed)?;
         }
         for (name, content) in &copy.inline {
             target.inline(name, content.as_bytes()).map_err(|error| failed(error.to_string()))?;
@@ -269,7 +269,7 @@ impl Target<'_> {
     fn add(
         &self,
         source: BorrowedFd<'_>,
-        found: &Found,
+        found: &Match,
         work: &Work<'_>,
         chown: Option<(u32, u32)>,
     ) -> Result<(), String> {
@@ -310,7 +310,7 @@ impl Target<'_> {
     fn directory(
         &self,
         source: BorrowedFd<'_>,
-        found: &Found,
+        found: &Match,
         stat: &rustix::fs::Stat,
     ) -> std::io::Result<()> {
         let from = tree::open(source, &found.path, OFlags::RDONLY | OFlags::DIRECTORY)?;
@@ -329,7 +329,7 @@ impl Target<'_> {
     }
 
     /// The directory and the name that a file gets.
-    fn place(&self, found: &Found, name: &str) -> std::io::Result<(OwnedFd, String)> {
+    fn place(&self, found: &Match, name: &str) -> std::io::Result<(OwnedFd, String)> {
         if self.copy.parents {
             let (above, name) = tree::split(&found.kept);
             let path = format!("{}/{above}", self.destination);
@@ -403,6 +403,7 @@ impl Target<'_> {
         stat: Option<rustix::fs::Stat>,
     ) -> std::io::Result<()> {
         let name = OsStr::new(called);
+        // If something stays in the way, the exclusive open below reports it.
         let _ = rustix::fs::unlinkat(directory, name, rustix::fs::AtFlags::empty());
         let flags = OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL | OFlags::CLOEXEC;
         let fd = openat(directory, name, flags, Mode::from_raw_mode(0o600))?;

@@ -214,8 +214,11 @@ fn copy_xattrs(from: BorrowedFd<'_>, to: &OwnedFd) {
             continue;
         }
         let mut value = vec![0u8; 64 << 10];
-        if let Ok(length) = fgetxattr(from, name, &mut value[..]) {
-            let _ = fsetxattr(to, name, &value[..length], XattrFlags::empty());
+        let copied = fgetxattr(from, name, &mut value[..])
+            .and_then(|length| fsetxattr(to, name, &value[..length], XattrFlags::empty()));
+        if let Err(error) = copied {
+            let attribute = String::from_utf8_lossy(name);
+            tracing::warn!(%attribute, %error, "a copied file loses an extended attribute");
         }
     }
 }

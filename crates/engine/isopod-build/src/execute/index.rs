@@ -32,10 +32,10 @@ impl Builder {
         &self,
         builds: &[PlatformBuild],
         contexts: &Contexts,
-        teller: &Teller,
+        on_event: &Teller,
         cancel: &Cancel,
     ) -> Result<Outcome, BuildError> {
-        self.build_package(builds, true, contexts, teller, cancel)
+        self.build_package(builds, true, contexts, on_event, cancel)
     }
 
     /// Builds and publishes an image whose documents follow the export options.
@@ -44,7 +44,7 @@ impl Builder {
         builds: &[PlatformBuild],
         is_index: bool,
         contexts: &Contexts,
-        teller: &Teller,
+        on_event: &Teller,
         cancel: &Cancel,
     ) -> Result<Outcome, BuildError> {
         let first = builds.first().expect("the caller names at least one platform");
@@ -53,7 +53,7 @@ impl Builder {
         let mut steps = StepKeys::default();
         for build in builds {
             let (state, scans) =
-                self.run(&transaction, build, &mut steps, contexts, teller, cancel)?;
+                self.run(&transaction, build, &mut steps, contexts, on_event, cancel)?;
             package.add(build, &state, &self.encode(&state, &build.request), scans)?;
         }
 

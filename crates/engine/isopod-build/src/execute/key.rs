@@ -7,7 +7,7 @@ const VERSION: &str = "isopod-build 1";
 
 /// Collects what a result depends on. Each part is written with its length, so that no two
 /// lists of parts are written alike.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct Key(Hasher);
 
 impl Key {

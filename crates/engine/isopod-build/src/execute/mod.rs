@@ -8,6 +8,7 @@ mod copying;
 mod dates;
 mod index;
 mod key;
+mod known_sums;
 mod layer_limit;
 mod mode;
 mod mounts;

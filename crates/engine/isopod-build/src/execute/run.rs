@@ -21,6 +21,19 @@ pub(super) fn add_to_key(run: &RunStep, work: &Work<'_>, key: &mut Key) -> Resul
     mounts::add_to_key(run, work, key)
 }
 
+/// Creates those of an image's volumes that do not exist yet.
+pub(super) fn create_volume_directories(paths: &[&String], view: &View) -> Result<(), BuildError> {
+    for path in paths {
+        let path = isopod_base::path::resolve("/", path);
+        if let Ok(None) = super::tree::stat(view.root(), &path) {
+            super::tree::resolve(view.root(), &path)
+                .and_then(|path| super::tree::make_dirs(view.root(), &path, Default::default()))
+                .map_err(BuildError::io("create the volume's directory", &path))?;
+        }
+    }
+    Ok(())
+}
+
 /// Runs the command.
 pub(super) fn carry_out(
     run: &RunStep,

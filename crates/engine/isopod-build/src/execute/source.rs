@@ -7,7 +7,7 @@ use std::os::fd::{AsFd, BorrowedFd};
 
 /// One thing to copy: its path in the tree, and which part of it `--parents` keeps. By default, all.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(super) struct Found {
+pub(super) struct Match {
     pub(super) path: String,
     pub(super) kept: String,
 }
@@ -21,7 +21,7 @@ pub(super) fn has_wildcard(source: &str) -> bool {
 }
 
 /// Finds what a pattern means; the error is for the user.
-pub(super) fn find(root: BorrowedFd<'_>, pattern: &str) -> Result<Vec<Found>, String> {
+pub(super) fn find(root: BorrowedFd<'_>, pattern: &str) -> Result<Vec<Match>, String> {
     // `a/./b`: with --parents, what stands before the dot is left out.
     let (pivot, _) = pattern.split_once("/./").unwrap_or(("", ""));
     let pivot_depth = pivot.split('/').filter(|part| !part.is_empty() && *part != ".").count();
@@ -34,7 +34,7 @@ pub(super) fn find(root: BorrowedFd<'_>, pattern: &str) -> Result<Vec<Found>, St
     if !has_wildcard(&clean) {
         let path = parts.join("/");
         return match tree::stat(root, &path) {
-            Ok(Some(_)) => Ok(vec![Found { kept: keep(&path), path }]),
+            Ok(Some(_)) => Ok(vec![Match { kept: keep(&path), path }]),
             Ok(None) => Err(format!(
                 "file not found in build context or excluded by .dockerignore: stat {}: file does not exist",
                 pattern.trim_start_matches("./").trim_start_matches('/')
@@ -44,7 +44,7 @@ pub(super) fn find(root: BorrowedFd<'_>, pattern: &str) -> Result<Vec<Found>, St
     }
     let mut paths = Vec::new();
     expand(root, String::new(), &parts, &mut paths)?;
-    Ok(paths.into_iter().map(|path| Found { kept: keep(&path), path }).collect())
+    Ok(paths.into_iter().map(|path| Match { kept: keep(&path), path }).collect())
 }
 
 fn expand(

@@ -172,14 +172,17 @@ impl<'a> Work<'a> {
                 return Err(BuildError::Elsewhere);
             }
             let step = &self.job.plan.steps[number];
-            self.job.tell(Event::Started(number));
+            tracing::debug!(step = number, line = step.lines.0, "starting a build step");
+            self.job.emit(Event::Started(number));
             if let Err(error) = self.step(number, step, state, entries) {
+                // The error names the command, whose arguments may be secret.
+                tracing::debug!(step = number, line = step.lines.0, "the build step failed");
                 let text = isopod_base::chain(&error).to_string();
-                self.job.tell(Event::Failed(number, text));
+                self.job.emit(Event::Failed(number, text));
                 return Err(error);
             }
             let id = self.request().step_ids.then(|| state.id());
-            self.job.tell(Event::Done(number, id));
+            self.job.emit(Event::Done(number, id));
         }
         Ok(())
     }
@@ -209,9 +212,18 @@ impl<'a> Work<'a> {
             Op::Run(run) => {
                 let mut key = self.file_key("run", state);
                 run::add_to_key(run, self, &mut key)?;
+
+                // The classic builder mounts the image's volumes, so their directories exist.
+                let is_classic = self.job.builder.is_classic;
+                let volumes = Vec::from_iter(step.config.volumes.keys().filter(|_| is_classic));
+                if !volumes.is_empty() {
+                    key.text("volumes").list(volumes.iter().copied());
+                }
+
                 self.files(number, step, key, state, entries, &mut |view| {
+                    run::create_volume_directories(&volumes, view)?;
                     run::carry_out(run, self, view, &mut |stream, bytes| {
-                        self.job.tell(Event::Output(number, stream, bytes.to_vec()));
+                        self.job.emit(Event::Output(number, stream, bytes.to_vec()));
                     })
                 })
             }
@@ -265,7 +277,7 @@ impl<'a> Work<'a> {
         let known = self.known(&key, step);
         let created = match &known {
             Some(entry) => {
-                self.job.tell(Event::Cached(number));
+                self.job.emit(Event::Cached(number));
                 entry.created
             }
             None => self.now(),
@@ -292,11 +304,14 @@ impl<'a> Work<'a> {
         if let Some(entry) = &known
             && !self.is_here(&key, entry, state)?
         {
+            tracing::debug!(step = number, key, "the cached step has lost its layer");
             known = None;
         }
+        tracing::debug!(step = number, key, is_cached = known.is_some(), "looked up the cache");
+
         let (created, layer) = match &known {
             Some(entry) => {
-                self.job.tell(Event::Cached(number));
+                self.job.emit(Event::Cached(number));
                 (entry.created, entry.layer.clone())
             }
             None => {

@@ -82,6 +82,7 @@ impl Stubs {
                 // Fails if the command put something there, which then stays.
                 let _ = unlinkat(&directory, name, AtFlags::REMOVEDIR);
             } else if stat.st_size == 0 {
+                // At worst, the layer gains an empty file.
                 let _ = unlinkat(&directory, name, AtFlags::empty());
             }
         }
@@ -90,6 +91,7 @@ impl Stubs {
             let flags = OFlags::RDONLY | OFlags::DIRECTORY;
             let Ok(directory) = tree::open(root, &parent.path, flags) else { continue };
             if tree::names(directory.as_fd()).is_ok_and(|names| names == parent.names) {
+                // At worst, the layer gains a directory with a new time.
                 let _ = futimens(&directory, &parent.times);
             }
         }

@@ -1,14 +1,16 @@
 //! Digests of files: what the result of a copy depends on. Times do not count, as with docker.
 
 use super::key::Key;
-use super::source::Found;
+use super::known_sums;
+use super::source::Match;
 use super::tree::{self, DEPTH, enter, names, stat_at};
 use isopod_dockerfile::IgnoreList;
 use rustix::fs::{FileType, Mode, OFlags, Stat, openat, readlinkat};
 use std::ffi::OsStr;
 use std::io;
-use std::os::fd::{AsFd, BorrowedFd};
+use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::os::unix::ffi::OsStrExt;
+use std::time::SystemTime;
 
 /// The options of a checksum over files.
 pub(super) struct Summing<'a> {
@@ -18,13 +20,41 @@ pub(super) struct Summing<'a> {
     pub(super) exclude: &'a IgnoreList,
 }
 
+/// The part of each regular file that goes into a key.
+#[derive(Clone, Copy)]
+enum Pass {
+    /// Its version, as of this time.
+    Versions(SystemTime),
+    Content,
+}
+
 impl Summing<'_> {
     /// Adds what was found to a key.
     pub(super) fn add(
         &self,
         key: &mut Key,
         root: BorrowedFd<'_>,
-        found: &[Found],
+        found: &[Match],
+    ) -> io::Result<()> {
+        let mut versions = key.clone();
+        self.walk(&mut versions, Pass::Versions(SystemTime::now()), root, found)?;
+        let versions = versions.finish();
+        if let Some(known) = known_sums::get(&versions) {
+            *key = known;
+            return Ok(());
+        }
+
+        self.walk(key, Pass::Content, root, found)?;
+        known_sums::insert(versions, key);
+        Ok(())
+    }
+
+    fn walk(
+        &self,
+        key: &mut Key,
+        pass: Pass,
+        root: BorrowedFd<'_>,
+        found: &[Match],
     ) -> io::Result<()> {
         key.number(found.len() as u64);
         for found in found {
@@ -36,12 +66,12 @@ impl Summing<'_> {
             if tree::is_dir(&stat) {
                 let directory = tree::open(root, &found.path, OFlags::RDONLY | OFlags::DIRECTORY)?;
                 self.node(key, OsStr::new(""), &stat);
-                self.children(key, directory.as_fd(), "", 0)?;
+                self.children(key, pass, directory.as_fd(), "", 0)?;
             } else {
                 self.node(key, OsStr::new(name), &stat);
                 if tree::kind(&stat) == FileType::RegularFile {
-                    let file = tree::open(root, &found.path, OFlags::RDONLY | OFlags::NONBLOCK)?;
-                    content(key, file.into(), &stat)?;
+                    let flags = OFlags::RDONLY | OFlags::NONBLOCK;
+                    add_file(key, pass, &stat, || Ok(tree::open(root, &found.path, flags)?))?;
                 }
             }
         }
@@ -61,6 +91,7 @@ impl Summing<'_> {
     fn children(
         &self,
         key: &mut Key,
+        pass: Pass,
         directory: BorrowedFd<'_>,
         path: &str,
         depth: usize,
@@ -80,7 +111,7 @@ impl Summing<'_> {
             match tree::kind(&stat) {
                 FileType::Directory => {
                     let inner = enter(directory, &name)?;
-                    self.children(key, inner.as_fd(), &format!("{below}/"), depth + 1)?;
+                    self.children(key, pass, inner.as_fd(), &format!("{below}/"), depth + 1)?;
                     key.text("end");
                 }
                 FileType::Symlink => {
@@ -90,14 +121,27 @@ impl Summing<'_> {
                 FileType::RegularFile => {
                     let flags =
                         OFlags::RDONLY | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC;
-                    let file = openat(directory, name.as_os_str(), flags, Mode::empty())?;
-                    content(key, file.into(), &stat)?;
+                    let open = || Ok(openat(directory, name.as_os_str(), flags, Mode::empty())?);
+                    add_file(key, pass, &stat, open)?;
                 }
                 _ => {}
             }
         }
         Ok(())
     }
+}
+
+fn add_file(
+    key: &mut Key,
+    pass: Pass,
+    stat: &Stat,
+    open: impl FnOnce() -> io::Result<OwnedFd>,
+) -> io::Result<()> {
+    match pass {
+        Pass::Versions(now) => known_sums::add_version(key, stat, now),
+        Pass::Content => content(key, open()?.into(), stat)?,
+    }
+    Ok(())
 }
 
 fn content(key: &mut Key, mut file: std::fs::File, stat: &Stat) -> io::Result<()> {

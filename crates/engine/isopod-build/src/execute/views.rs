@@ -38,7 +38,7 @@ impl View {
             snapshots.view(&key, parent.as_deref())?
         };
         let mut view = Self { images: images.clone(), key, mount: None, kept: false };
-        // A layer becomes durable as an archive; a build that a power cut ends is begun anew.
+        // A layer becomes durable as an archive; a build that a power cut ends is begun again.
         let options = MountOptions { volatile: true, ..MountOptions::default() };
         view.mount = Some(mounts.open(&options)?);
         Ok(view)

@@ -471,6 +471,11 @@ impl Resolver<'_> {
                     }
                 });
             }
+            if name.parse() == Ok(self.number) {
+                return Err(at(format!(
+                    "invalid from flag value {name}: refers to current build stage"
+                )));
+            }
             if name.parse::<usize>().is_ok() {
                 return Err(at(format!(
                     "invalid from flag value {name}: no earlier stage has that number"

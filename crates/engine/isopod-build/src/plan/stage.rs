@@ -3,7 +3,7 @@
 use super::config;
 use super::scope::{Arguments, Scope};
 use super::{Op, PlanError, Step};
-use isopod_dockerfile::{Instruction, Kind, Lex};
+use isopod_dockerfile::{Command, Instruction, Kind, Lex};
 use isopod_images::shell;
 use isopod_oci::image::ExecutionConfig;
 use std::collections::BTreeMap;
@@ -68,6 +68,10 @@ pub(super) fn step(
             let history = config::apply(context, instruction)?;
             let path = context.config.working_dir.clone();
             (Op::Workdir { path, user: context.config.user.clone() }, history)
+        }
+        // `RUN []` has nothing to run.
+        Kind::Run(run) if run.command == Command::Exec(Vec::new()) => {
+            (Op::Config, super::history::nop(&shell(&context.config), " RUN []"))
         }
         Kind::Run(run) => super::run::plan(context, instruction, run, resolve)?,
         Kind::Copy(copy) | Kind::Add(copy) => {

@@ -20,6 +20,7 @@ use std::path::Path;
 #[must_use]
 pub fn main(args: Vec<OsString>) -> i32 {
     if args.len() != 1 {
+        // A closed standard error leaves nowhere to report that.
         let _ = writeln!(
             io::stderr(),
             "Usage: isopod build-step\nInternal command: the engine starts one for each RUN instruction."
@@ -35,6 +36,7 @@ pub fn main(args: Vec<OsString>) -> i32 {
         Ok(None) => 1,
         Err(reason) => {
             let bytes = serde_json::to_vec(&Answer::Failed(reason)).expect("plain data");
+            // An engine that has gone needs no answer.
             let _ = send(&socket, &bytes, SendFlags::NOSIGNAL);
             1
         }
@@ -47,6 +49,7 @@ fn work(socket: &OwnedFd) -> Result<Option<Answer>, String> {
         let what = what.to_owned();
         move |error: io::Error| format!("{what}: {error}")
     };
+    // The step also runs without a session, a name and adopted orphans.
     let _ = rustix::process::setsid();
     let _ = rustix::thread::set_name(c"isopod-step");
     // Processes that outlive a container without a PID namespace come to us.
@@ -76,6 +79,7 @@ fn work(socket: &OwnedFd) -> Result<Option<Answer>, String> {
     rustix::process::chdir(&order.bundle).map_err(|error| say("enter the bundle")(error.into()))?;
     let bytes = std::fs::read("config.json").map_err(say("read the configuration"))?;
     let spec = Spec::parse(&bytes).map_err(|error| error.to_string())?;
+    // It may exist; the runtime reports one that is missing.
     let _ = std::fs::create_dir("rootfs");
     let runtime = Runtime::new(&order.runtime_root).systemd_cgroup(order.systemd_cgroup);
     let mut options = CreateOptions::parsed(spec, &order.bundle);
@@ -88,11 +92,13 @@ fn work(socket: &OwnedFd) -> Result<Option<Answer>, String> {
     let created = match created {
         Ok(created) => created,
         Err(reason) => {
+            // The reason why it did not start is the error to report.
             let _ = runtime.delete_remains(&order.id);
             return Err(reason);
         }
     };
     let code = wait(socket, &created.pidfd).map_err(say("wait for the command"));
+    // A failed cleanup must not hide the command's exit code, and this process has no log.
     match runtime.load(&order.id) {
         Ok(container) => {
             let _ = container.delete(true);
@@ -107,6 +113,7 @@ fn work(socket: &OwnedFd) -> Result<Option<Answer>, String> {
 /// The helper itself prints nothing any more.
 fn close_output() {
     if let Ok(null) = rustix::fs::open("/dev/null", OFlags::RDWR | OFlags::CLOEXEC, Mode::empty()) {
+        // If these fail, the output ends with this process instead.
         let _ = rustix::stdio::dup2_stdout(&null);
         let _ = rustix::stdio::dup2_stderr(&null);
     }

@@ -78,6 +78,7 @@ pub fn launch(
         });
     // Closing it makes the helper end, whatever it is at.
     drop(ours);
+    // This only reaps the helper: its answer came through the socket.
     let _ = child.wait();
     match outcome? {
         Some(Answer::Exited(code)) => Ok(Exit { code }),
