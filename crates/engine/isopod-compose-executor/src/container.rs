@@ -121,7 +121,10 @@ pub async fn create_container(
     let result = complete.await;
     if result.is_err() {
         // The next `up` must not start an incomplete container.
-        let _ = client.containers().remove(&created.id, FORCE).await;
+        if let Err(error) = client.containers().remove(&created.id, FORCE).await {
+            let cause = isopod_base::chain(&error);
+            executor.warn(format!("remove the incomplete container {name} yourself: {cause}"));
+        }
     }
     result
 }

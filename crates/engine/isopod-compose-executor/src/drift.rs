@@ -1,7 +1,9 @@
 //! Detects networks, volumes and containers that no longer match their definitions.
 
 use std::collections::BTreeMap;
+use std::path::Path;
 
+use isopod_client::api::optional;
 use isopod_compose::{Drift, Node, Service, labels};
 use isopod_docker_types::{
     ContainerSummary, NetworkCreateRequest, NetworkInspect, Volume, VolumeCreateRequest,
@@ -166,6 +168,17 @@ async fn stale_reason(
         let name = executor.project.volumes.get(key).map(|volume| text(volume, "name"));
         if !container.mounts.iter().any(|mount| Some(&mount.name) == name.as_ref()) {
             return Ok(Some("one of its volumes has another name"));
+        }
+    }
+    for mount in service.items("volumes").iter().filter(|mount| text(mount, "type") == "image") {
+        // isopod names such a mount by its image's ID. dockerd does not tell which image it is.
+        let target = text(mount, "target");
+        let mounted =
+            container.mounts.iter().find(|it| Path::new(&it.destination) == Path::new(&target));
+        let Some(mounted) = mounted.filter(|it| it.name.starts_with("sha256:")) else { continue };
+        let image = optional(executor.client.images().inspect(&text(mount, "source")).await)?;
+        if image.is_some_and(|image| image.id != mounted.name) {
+            return Ok(Some("an image that it mounts has changed"));
         }
     }
     for network in

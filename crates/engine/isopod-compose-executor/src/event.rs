@@ -35,14 +35,15 @@ impl Event<'_> {
     pub fn text(self) -> Vec<u8> {
         let line = match self {
             Self::Warning(message) => format!("warning: {message}"),
-            Self::Status(object, name, status) => format!(" {object:?} {name}  {status:?}"),
+            Self::Status(object, name, Status::Restarted) => format!(" {object:?} {name} Started"),
+            Self::Status(object, name, status) => format!(" {object:?} {name} {status:?}"),
             Self::Waiting(name, condition) => {
                 let until = match condition {
                     Condition::Started => "ready",
                     Condition::Healthy => "healthy",
                     Condition::Completed => "completed",
                 };
-                format!(" Container {name}  Waiting until {until}")
+                format!(" Container {name} Waiting until {until}")
             }
             Self::Watch(message) => format!(" {message}"),
             Self::Output(bytes) => return bytes.to_vec(),
@@ -78,7 +79,7 @@ pub enum Status {
     Recreated,
     /// The container was started.
     Started,
-    /// The container was restarted.
+    /// The container was restarted. It is printed as `Started`, after `Restarting`.
     Restarted,
     /// The awaited container is running, and has no health check.
     Running,
@@ -90,4 +91,8 @@ pub enum Status {
     Stopped,
     /// The object was removed.
     Removed,
+    /// The image was built.
+    Built,
+    /// The container is being restarted.
+    Restarting,
 }

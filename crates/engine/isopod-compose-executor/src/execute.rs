@@ -176,6 +176,7 @@ impl<'a> Executor<'a> {
                 start_container(self, name).await?;
             }
             Step::Restart(name) => {
+                self.status(Object::Container, name, Status::Restarting);
                 hooks::pre_stop(self, name).await?;
                 containers.restart(name, self.stop_timeout_s).await?;
                 self.status(Object::Container, name, Status::Restarted);

@@ -60,8 +60,10 @@ pub async fn plan_images<'a>(
     for service in services.iter().copied() {
         for mount in service.items("volumes").iter().filter(|mount| text(mount, "type") == "image")
         {
-            if optional(executor.client.images().inspect(&text(mount, "source")).await)?.is_none() {
-                pulls.push((service, text(mount, "source")));
+            let source = text(mount, "source");
+            let is_built = builders.iter().any(|builder| project.image_of(builder) == source);
+            if !is_built && optional(executor.client.images().inspect(&source).await)?.is_none() {
+                pulls.push((service, source));
             }
         }
         let image = project.image_of(service);
@@ -161,12 +163,15 @@ pub(crate) async fn build(
     service: &Service,
     source: &impl ImageSource,
 ) -> Result<()> {
-    executor.status(Object::Image, &executor.project.image_of(service), Status::Building);
+    let image = executor.project.image_of(service);
+    executor.status(Object::Image, &image, Status::Building);
     source.build(service).await.map_err(|source| Error::Image {
         service: service.name.clone(),
         action: "build".to_owned(),
         source,
-    })
+    })?;
+    executor.status(Object::Image, &image, Status::Built);
+    Ok(())
 }
 
 enum Need {

@@ -22,12 +22,14 @@
 //! # }
 //! ```
 
+mod archive;
 mod container;
 mod copies;
 mod devices;
 mod discover;
 mod disk;
 mod drift;
+mod early;
 mod error;
 mod event;
 mod execute;
@@ -63,6 +65,8 @@ pub use discover::{find_project_on, find_project_with_files, stored_variables};
 pub use disk::{current_directory, read_env_files};
 #[doc(hidden)]
 pub use drift::changed_volumes;
+#[doc(hidden)]
+pub use early::create_early;
 pub use error::{BoxError, Error};
 pub use event::{Event, Object, Reporter, Status};
 pub use execute::Executor;

@@ -14,7 +14,8 @@ use crate::copies;
 use crate::observe::text;
 
 /// The variables that planning and container creation read, besides those of secrets and configs.
-const SETTINGS: [&str; 2] = ["COMPOSE_IGNORE_ORPHANS", "DOCKER_DEFAULT_PLATFORM"];
+const SETTINGS: [&str; 3] =
+    ["COMPOSE_COMPATIBILITY", "COMPOSE_IGNORE_ORPHANS", "DOCKER_DEFAULT_PLATFORM"];
 
 /// A resolved project. It holds the values of secrets that come from variables.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]

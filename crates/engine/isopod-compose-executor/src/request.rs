@@ -150,17 +150,16 @@ fn flag(service: &Service, path: &str) -> bool {
     service.at(path).and_then(Node::as_bool).unwrap_or(false)
 }
 
-/// `service:x` and `container:x` as the engine has it.
-fn shared(mode: &str, around: &Surroundings) -> Result<String> {
+/// Translates `service:x` into the engine's `container:ID`. `kind` names the namespace in errors.
+fn shared(mode: &str, kind: &str, around: &Surroundings) -> Result<String> {
     let Some(service) = mode.strip_prefix("service:") else { return Ok(mode.to_owned()) };
-    Ok(format!("container:{}", container_of(service, around)?))
+    Ok(format!("container:{}", container_of(service, &format!("{kind} namespace"), around)?))
 }
 
-fn container_of<'a>(service: &str, around: &'a Surroundings) -> Result<&'a String> {
-    around
-        .containers
-        .get(service)
-        .ok_or_else(|| Error::Failed(format!("service {service:?} has no container to share with")))
+fn container_of<'a>(service: &str, what: &str, around: &'a Surroundings) -> Result<&'a String> {
+    around.containers.get(service).ok_or_else(|| {
+        Error::Failed(format!("cannot share {what} with service {service}: container missing"))
+    })
 }
 
 /// Replaces the path of a seccomp profile by its content, which is what the engine expects.
@@ -181,14 +180,14 @@ fn security_options(project: &Project, service: &Service) -> Result<Vec<String>>
 
 fn host(project: &Project, service: &Service, around: &Surroundings) -> Result<HostConfig> {
     let text = |path: &str| service.text(path).unwrap_or_default().to_owned();
-    let mode = |path: &str| shared(service.text(path).unwrap_or_default(), around);
+    let mode = |path: &str| shared(service.text(path).unwrap_or_default(), path, around);
     let mut volumes_from = Vec::new();
     for entry in service.words("volumes_from") {
         volumes_from.push(match entry.strip_prefix("container:") {
             Some(container) => container.to_owned(),
             None => {
                 let (name, rest) = entry.split_once(':').unwrap_or((&entry, "rw"));
-                format!("{}:{rest}", container_of(name, around)?)
+                format!("{}:{rest}", container_of(name, "volume", around)?)
             }
         });
     }
@@ -214,10 +213,11 @@ fn host(project: &Project, service: &Service, around: &Surroundings) -> Result<H
         group_add: service.words("group_add"),
         ipc_mode: mode("ipc")?,
         pid_mode: mode("pid")?,
-        links: if service.at("network_mode").is_some() {
-            service.words("external_links")
-        } else {
-            Vec::new()
+        links: match service.text("network_mode") {
+            // The default network has no DNS, so only a link makes a service known there.
+            Some("bridge") => links(project, service),
+            Some(_) => service.words("external_links"),
+            None => Vec::new(),
         },
         oom_score_adj: int(service, "oom_score_adj").unwrap_or(0),
         privileged: flag(service, "privileged"),
@@ -362,7 +362,7 @@ fn networks(
     host: &mut HostConfig,
 ) -> Result<Option<NetworkingConfig>> {
     if let Some(mode) = service.text("network_mode") {
-        host.network_mode = shared(mode, around)?;
+        host.network_mode = shared(mode, "network", around)?;
         return Ok(None);
     }
     let all = endpoints(project, service, number);

@@ -111,6 +111,7 @@ impl<'a> Rollouts<'a> {
         let _turn = turns.acquire().await.map_err(|_| Error::Canceled)?;
         if lock(&self.begun).contains(&service.name) {
             let delay = service.duration("deploy.update_config.delay").unwrap_or_default();
+            // The timeout is the delay itself, which a cancellation cuts short.
             tokio::time::timeout(delay, limits.canceled()).await.ok();
         }
         if limits.is_canceled() {

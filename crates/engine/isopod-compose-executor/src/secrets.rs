@@ -3,11 +3,12 @@
 use isopod_client::{Client, Payload};
 use isopod_compose::{Node, Project, Service};
 use isopod_docker_types::{HostConfig, Mount};
+use isopod_tar::{Entry, Kind, Writer};
 
 use crate::copies;
 use crate::error::{Error, Result};
 
-/// One that a service is given.
+/// A secret or config that a service is given.
 struct Grant<'a> {
     target: String,
     resource: &'a Node,
@@ -63,8 +64,7 @@ pub(crate) async fn copy_texts(
     service: &Service,
     container: &str,
 ) -> Result<()> {
-    let mut archive = tar::Builder::new(Vec::new());
-    let mut any = false;
+    let mut archive = Writer::new(Vec::new());
     for Grant { target, resource, grant } in grants(project, service) {
         let content = match (resource.get("content"), resource.get("environment")) {
             (Some(content), _) => content.as_str().unwrap_or_default().to_owned(),
@@ -86,27 +86,28 @@ pub(crate) async fn copy_texts(
             })?,
             None => 0o444,
         };
-        let id = |name: &str| -> Result<u64> {
+        let id = |name: &str| -> Result<u32> {
             let Some(id) = text(name) else { return Ok(0) };
             id.parse().map_err(|_| {
                 Error::Failed(format!("{}: invalid {name} {id:?}: expected a number", grant.place))
             })
         };
-        let mut header = tar::Header::new_gnu();
-        header.set_size(content.len() as u64);
-        header.set_mode(mode);
-        header.set_uid(id("uid")?);
-        header.set_gid(id("gid")?);
-        let path = target.trim_start_matches('/');
+        let path = isopod_base::path::clean(&target);
+        let entry = Entry {
+            size: content.len() as u64,
+            uid: id("uid")?,
+            gid: id("gid")?,
+            ..Entry::plain(path.trim_start_matches('/').as_bytes(), Kind::File, mode)
+        };
         archive
-            .append_data(&mut header, path, content.as_bytes())
+            .copy(&entry, &mut content.as_bytes())
             .map_err(Error::io(format!("archive {target}")))?;
-        any = true;
     }
-    if !any {
+    if archive.written() == 0 {
         return Ok(());
     }
-    let bytes = archive.into_inner().map_err(Error::io("archive secrets and configs"))?;
+
+    let bytes = archive.finish().map_err(Error::io("archive secrets and configs"))?;
     Ok(client
         .containers()
         .upload(container, "/", Payload::read_from(std::io::Cursor::new(bytes)))

@@ -3,7 +3,8 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use isopod_compose::Condition;
+use isopod_base::units::go_duration;
+use isopod_compose::{Condition, Service};
 use isopod_docker_types::ContainerState;
 
 use crate::error::{Error, Result};
@@ -14,6 +15,8 @@ use crate::supervision::CrashLoop;
 pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// The wait after which its cause is printed. The first health checks of a program often fail.
 const EXPLAIN_AFTER: Duration = Duration::from_secs(20);
+/// The time in which a dependency without a health check may exit. That is the better explanation.
+const EXIT_GRACE: Duration = Duration::from_millis(500);
 
 /// The events that end a wait early.
 #[derive(Clone, Copy)]
@@ -44,7 +47,8 @@ pub(crate) async fn wait(
     limits: Limits<'_>,
 ) -> Result<()> {
     for name in containers {
-        let mut explain_at = Some(Instant::now() + EXPLAIN_AFTER);
+        let began = Instant::now();
+        let mut explain_at = Some(began + EXPLAIN_AFTER);
         let mut crash_loop = CrashLoop::new(executor);
         for attempt in 0_u64.. {
             let container = executor.client.containers().inspect(name).await?;
@@ -55,9 +59,12 @@ pub(crate) async fn wait(
                     executor.status(Object::Container, name, status);
                     break;
                 }
+                Err(_)
+                    if state.running && state.health.is_none() && began.elapsed() < EXIT_GRACE => {}
                 Err(reason) if executor.project.is_optional(service, condition) => {
+                    let verb = if condition == Condition::Completed { "complete" } else { "start" };
                     executor.warn(format!(
-                        "optional dependency {service:?} failed: container {name} {reason}"
+                        "optional dependency {service:?} failed to {verb}: container {name} {reason}"
                     ));
                     return Ok(());
                 }
@@ -66,11 +73,15 @@ pub(crate) async fn wait(
                         "service {service:?} didn't complete successfully: container {name} {reason}"
                     )));
                 }
-                Err(reason) => return Err(Error::Failed(format!("container {name} {reason}"))),
+                Err(reason) => {
+                    let heading = failure_heading(executor, service);
+                    return Err(Error::Failed(format!("{heading}container {name} {reason}")));
+                }
                 Ok(None) if limits.is_canceled() => return Err(Error::Canceled),
                 Ok(None) if limits.deadline.is_some_and(|deadline| Instant::now() > deadline) => {
                     return Err(Error::Failed(format!(
-                        "timeout waiting for container {name}{}",
+                        "{}timeout waiting for container {name}{}",
+                        timeout_heading(executor),
                         last_check(&state)
                     )));
                 }
@@ -94,6 +105,28 @@ pub(crate) async fn wait(
         }
     }
     Ok(())
+}
+
+/// Returns the words by which scripts for docker compose know a failed dependency. A release has its
+/// own report, which goes into a table.
+fn failure_heading(executor: &Executor<'_>, service: &str) -> &'static str {
+    let mut dependencies = executor.project.services.values().flat_map(Service::dependencies);
+    let is_awaited = dependencies.any(|dependency| {
+        dependency.service == service && dependency.condition == Condition::Healthy
+    });
+    if is_awaited && !executor.supervision.is_on_server {
+        "dependency failed to start: "
+    } else {
+        ""
+    }
+}
+
+/// Returns the same for `--wait-timeout`.
+fn timeout_heading(executor: &Executor<'_>) -> String {
+    let timeout = executor.wait_timeout.filter(|_| !executor.supervision.is_on_server);
+    timeout.map_or_else(String::new, |timeout| {
+        format!("application not healthy after {}: ", go_duration(timeout))
+    })
 }
 
 /// Returns the status that meets the condition, `None` to keep waiting, or why it cannot be met.

@@ -9,17 +9,20 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use isopod_client::Payload;
+use base64::Engine;
+use http::Method;
+use isopod_client::{Payload, query, segment};
 use isopod_compose::{Node, Plan, Project, Service, Step, UpOptions};
-use isopod_docker_types::ExecCreateRequest;
+use isopod_docker_types::{ExecCreateRequest, PathStat};
 use isopod_dockerfile::IgnoreList;
+use isopod_tar::Writer;
 
 use crate::error::{Error, Result};
 use crate::event::Event;
 use crate::execute::Executor;
 use crate::images::{self, ImageSource};
 use crate::observe::{Labeled, containers, text};
-use crate::{hooks, plan_up};
+use crate::{archive, hooks, plan_up};
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// The most files that one rule watches.
@@ -68,6 +71,12 @@ impl Stamp {
         let file = Self::File { mode, size: metadata.len(), inode: metadata.ino(), modified };
         (metadata.is_file() || metadata.is_symlink()).then_some(file)
     }
+
+    /// Reports whether a directory has taken the place of a file. If that was a symbolic link, the
+    /// container's copy has to go, or files would be written through it.
+    fn displaces(&self, old: &Self) -> bool {
+        matches!((self, old), (Self::Directory { .. }, Self::File { .. }))
+    }
 }
 
 impl<'a> Watcher<'a> {
@@ -96,8 +105,8 @@ impl<'a> Watcher<'a> {
         source: &impl ImageSource,
     ) -> Result<Infallible> {
         for rule in &self.rules {
-            if rule.action.starts_with("sync")
-                && rule.node.get("initial_sync").and_then(Node::as_bool) == Some(true)
+            let is_on = |field| rule.node.get(field).and_then(Node::as_bool) == Some(true);
+            if rule.action.starts_with("sync") && (is_on("initial_sync") || is_on("x-initialSync"))
             {
                 for container in rule.containers(executor).await? {
                     rule.copy(executor, &container, &Vec::from_iter(rule.files.keys().cloned()))
@@ -110,6 +119,7 @@ impl<'a> Watcher<'a> {
                 rule.service.name
             )));
         }
+        executor.reporter.report(Event::Watch("Watch enabled"));
         loop {
             tokio::time::sleep(POLL_INTERVAL).await;
             for rule in &mut self.rules {
@@ -119,8 +129,12 @@ impl<'a> Watcher<'a> {
                     .filter(|(path, state)| rule.files.get(*path) != Some(state))
                     .map(|(path, _)| path.clone())
                     .collect();
-                let removed: Vec<PathBuf> =
-                    rule.files.keys().filter(|path| !now.contains_key(*path)).cloned().collect();
+                let removed: Vec<PathBuf> = rule
+                    .files
+                    .iter()
+                    .filter(|(path, old)| now.get(*path).is_none_or(|new| new.displaces(old)))
+                    .map(|(path, _)| path.clone())
+                    .collect();
                 rule.files = now;
                 if changed.is_empty() && removed.is_empty() {
                     continue;
@@ -248,11 +262,15 @@ impl<'a> Rule<'a> {
         removed: &[PathBuf],
     ) -> Result<()> {
         let (service, count) = (&self.service.name, changed.len() + removed.len());
-        executor
-            .reporter
-            .report(Event::Watch(&format!("{service}: {count} changed: {}", self.action)));
+        let note = |text: String| executor.reporter.report(Event::Watch(&text));
+        note(format!("{service}: {count} changed: {}", self.action));
+
+        // The further notes are in docker compose's words, for which programs wait.
         if self.action == "rebuild" {
+            note(format!("Rebuilding service(s) [{service:?}] after changes were detected..."));
             images::build(executor, self.service, source).await?;
+            note(format!("service(s) [{service:?}] successfully built"));
+
             let running =
                 self.containers(executor).await?.len().max(1).try_into().unwrap_or(u32::MAX);
             let options = UpOptions {
@@ -291,6 +309,9 @@ impl<'a> Rule<'a> {
                     .await?;
             }
         }
+        if self.action.ends_with("restart") {
+            note(format!("service(s) [{service:?}] restarted"));
+        }
         Ok(())
     }
 
@@ -311,21 +332,52 @@ impl<'a> Rule<'a> {
         container: &str,
         paths: &[PathBuf],
     ) -> Result<()> {
-        let mut archive = tar::Builder::new(Vec::new());
-        // A file that is gone by now is deleted after the next scan.
-        for path in paths.iter().filter(|path| path.symlink_metadata().is_ok()) {
-            archive.follow_symlinks(*path == self.path);
-            let result =
-                archive.append_path_with_name(path, self.target(path).trim_start_matches('/'));
-            result.map_err(Error::io(format!("archive {}", path.display())))?;
+        let mut writer = Writer::new(Vec::new());
+        let mut absent: Option<&Path> = None;
+        for path in paths {
+            let metadata =
+                if *path == self.path { path.metadata() } else { path.symlink_metadata() };
+            // A file that is gone by now is deleted after the next scan.
+            let Ok(metadata) = metadata else { continue };
+            let target = isopod_base::path::clean(&self.target(path));
+
+            // An entry for a directory would replace the container's link of that name, such as
+            // `/var/run`. Without one, the files below go where the link leads. Paths are sorted,
+            // so those below a directory that the container lacks follow it, and need no request.
+            if metadata.is_dir() && absent.is_none_or(|parent| !path.starts_with(parent)) {
+                match stat(executor, container, &target).await {
+                    Some(stat) if !stat.link_target.is_empty() => continue,
+                    Some(_) => {}
+                    None => absent = Some(path),
+                }
+            }
+
+            archive::append(
+                &mut writer,
+                Path::new(target.trim_start_matches('/')),
+                path,
+                &metadata,
+            )
+            .map_err(Error::io(format!("archive {}", path.display())))?;
         }
-        let bytes = archive.into_inner().map_err(Error::io("archive the changed files"))?;
+
+        let bytes = writer.finish().map_err(Error::io("archive the changed files"))?;
         Ok(executor
             .client
             .containers()
             .upload(container, "/", Payload::read_from(std::io::Cursor::new(bytes)))
             .await?)
     }
+}
+
+/// Describes a path of a container. Any failure counts as its absence: the upload that follows reports
+/// an engine or a container that is gone.
+async fn stat(executor: &Executor<'_>, container: &str, path: &str) -> Option<PathStat> {
+    let route = format!("/containers/{}/archive{}", segment(container), query(&[("path", path)]));
+    let response = executor.client.stream(Method::HEAD, &route, &[], Payload::Empty).await.ok()?;
+    let header = response.headers().get("X-Docker-Container-Path-Stat")?;
+    let json = base64::engine::general_purpose::STANDARD.decode(header.as_bytes()).ok()?;
+    serde_json::from_slice(&json).ok()
 }
 
 /// Makes a pattern without a directory match at any depth.

@@ -84,6 +84,20 @@ pub(crate) fn warn_about_ignored(project: &Project, whole: &Node, context: &mut 
             warn_about_update_config(service, context);
         }
         found.extend(own);
+        for node in
+            service.items("develop.watch").iter().filter_map(|rule| rule.get("x-initialSync"))
+        {
+            // Programs match docker compose's words.
+            let message =
+                "x-initialSync is DEPRECATED, please use the official `initial_sync` attribute";
+            context.warn(&node.place, message.to_owned());
+        }
+        if let Some(node) = service.at("healthcheck.start_interval")
+            && service.at("healthcheck.start_period").is_none()
+        {
+            let field = format!("services.{}.healthcheck.start_interval", service.name);
+            context.warn(&node.place, format!("{field} has no effect without a start_period"));
+        }
     }
     // A field such as `selinux` may be on dozens of mounts, and gets one warning.
     let mut groups: Vec<(&str, &Node, &str, usize)> = Vec::new();
@@ -99,7 +113,7 @@ pub(crate) fn warn_about_ignored(project: &Project, whole: &Node, context: &mut 
         let others = if more == 0 { String::new() } else { format!(" (and {more} more like it)") };
         context.warn(&node.place, format!("{field} is ignored: {reason}{others}"));
     }
-    for section in ["networks", "volumes"] {
+    for section in ["networks", "volumes"].into_iter().filter(|_| !project.has_all_resources) {
         let all = project.services.values().chain(project.disabled.values());
         let used: BTreeSet<&str> =
             all.flat_map(|service| service.references(section)).map(|(key, _)| key).collect();

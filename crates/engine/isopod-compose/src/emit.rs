@@ -8,15 +8,34 @@ use crate::node::{Kind, Node};
 use crate::project::{Project, Service};
 use crate::shape::parse_duration;
 
+/// The first keys of a service's ports and mounts, as docker compose prints them. Others are sorted.
+const FIELD_ORDERS: [(&str, &[&str]); 2] = [
+    ("ports", &["name", "mode", "host_ip", "target", "published", "protocol"]),
+    ("volumes", &["type", "source", "target", "read_only"]),
+];
+
 impl Project {
     /// Returns the project as one compose file in long form, which loads as the same project.
     #[must_use]
     pub fn to_yaml(&self) -> String {
         let style = Style { indent_sequences: true, ..Style::default() };
-        let section = |(name, value): (String, Value)| {
-            isopod_yaml::emit(&(&Value::from_iter([(name, value)])).into(), style)
+        let mut sections = self.sections();
+        // Without interpolation docker compose prints a plain mapping, so all keys are sorted.
+        if self.has_variables {
+            sections.sort_by(|(left, _), (right, _)| left.cmp(right));
+        }
+
+        let emit = |(name, value): (String, Value)| {
+            let has_order = name == "services" && !self.has_variables;
+            let mut section = isopod_yaml::Node::from(&Value::from_iter([(name, value)]));
+            if has_order {
+                for (field, keys) in FIELD_ORDERS {
+                    reorder(&mut section, &["services", "*", field, "*"], keys);
+                }
+            }
+            isopod_yaml::emit(&section, style)
         };
-        self.sections().into_iter().map(section).collect()
+        sections.into_iter().map(emit).collect()
     }
 
     /// Returns the same as JSON.
@@ -45,6 +64,7 @@ impl Project {
                 all.push((name.to_owned(), entries.into()));
             }
         }
+        all.extend(self.models.iter().map(|models| ("models".to_owned(), models.to_json())));
         all.extend(self.extensions.iter().map(|(name, node)| (name.clone(), node.to_json())));
         if !self.has_variables {
             all.iter_mut().for_each(|(_, value)| double_dollars(value));
@@ -70,6 +90,11 @@ fn explicit(service: &Service) -> Node {
     node.visit("volumes.*.target", &mut |target| {
         if let Kind::Text(path) = &mut target.kind {
             *path = crate::short::clean(path);
+        }
+    });
+    node.visit("networks.*", &mut |attachment| {
+        if attachment.kind == Kind::Map(Vec::new()) {
+            attachment.kind = Kind::Null;
         }
     });
     node.visit("labels.*", &mut |label| {
@@ -100,6 +125,28 @@ fn explicit(service: &Service) -> Node {
         }
     });
     node
+}
+
+/// Moves keys to the front of the mappings at a path, in which `*` is any key or item.
+fn reorder(node: &mut isopod_yaml::Node, path: &[&str], keys: &[&str]) {
+    use isopod_yaml::Value::{Mapping, Sequence};
+
+    let is = |key: &isopod_yaml::Node, name: &str| key.text().as_deref() == Some(name);
+    match (&mut node.value, path) {
+        (Mapping(entries), []) => entries.sort_by_key(|(key, _)| {
+            keys.iter().position(|name| is(key, name)).unwrap_or(keys.len())
+        }),
+        (Mapping(entries), [first, rest @ ..]) => {
+            for (_, value) in entries.iter_mut().filter(|(key, _)| *first == "*" || is(key, first))
+            {
+                reorder(value, rest, keys);
+            }
+        }
+        (Sequence(items), ["*", rest @ ..]) => {
+            items.iter_mut().for_each(|item| reorder(item, rest, keys));
+        }
+        _ => {}
+    }
 }
 
 fn double_dollars(value: &mut Value) {

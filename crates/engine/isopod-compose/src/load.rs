@@ -45,7 +45,7 @@ pub struct LoadOptions {
     pub files: Vec<PathBuf>,
     /// The project's name, before any other.
     pub name: Option<String>,
-    /// Profiles that are wanted.
+    /// The active profiles.
     pub profiles: Vec<String>,
     /// Environment files, instead of `.env`.
     pub env_files: Vec<PathBuf>,
@@ -69,6 +69,8 @@ pub struct Skip {
     pub consistency: bool,
     /// Leaves relative paths as they are.
     pub path_resolution: bool,
+    /// Leaves the networks, volumes, secrets and configs that no service uses in the project.
+    pub pruning: bool,
 }
 
 /// Reads a project.
@@ -183,10 +185,10 @@ impl<'a> Loader<'a> {
         Ok(values)
     }
 
-    fn read(&mut self, path: &Path, wanted: Option<&str>) -> Result<String> {
+    fn read(&mut self, path: &Path, needed_by: Option<&str>) -> Result<String> {
         let text = self.source.read(path).map_err(|source| ComposeError::Read {
             path: path.to_owned(),
-            wanted: wanted.map(str::to_owned),
+            wanted: needed_by.map(str::to_owned),
             source,
         })?;
         self.context.spend(text.len().max(FILE_COST_BYTES)).map_err(ComposeError::Project)?;
@@ -249,7 +251,7 @@ impl<'a> Loader<'a> {
         let mut whole = whole.ok_or_else(|| {
             ComposeError::Project(match files.first() {
                 Some(path) => {
-                    format!("{}: empty compose file", shown(path, &self.options.directory))
+                    format!("{}: empty compose file", display_name(path, &self.options.directory))
                 }
                 None => "no configuration file provided".to_owned(),
             })
@@ -264,7 +266,7 @@ impl<'a> Loader<'a> {
     }
 
     fn parse(&mut self, path: &Path) -> Result<Vec<Node>> {
-        let (name, mut warnings) = (shown(path, &self.options.directory), Vec::new());
+        let (name, mut warnings) = (display_name(path, &self.options.directory), Vec::new());
         let documents = yaml::parse_with_warnings(&self.read(path, None)?, &name, &mut warnings)?;
         for Warning { place, message } in warnings {
             place.inspect(|place| self.context.warn(place, message));
@@ -366,7 +368,7 @@ impl<'a> Loader<'a> {
         let base = origin.services.get(target).ok_or_else(|| {
             fail(format!(
                 "no service {target:?} in {}",
-                shown(origin.path, &self.options.directory)
+                display_name(origin.path, &self.options.directory)
             ))
         })?;
         state.chain.push(here);
@@ -477,6 +479,6 @@ pub fn is_true(value: &str) -> bool {
 }
 
 /// Returns a file's name for messages: relative, if it is inside the project's directory.
-fn shown(path: &Path, directory: &Path) -> String {
+fn display_name(path: &Path, directory: &Path) -> String {
     path.strip_prefix(directory).unwrap_or(path).display().to_string()
 }

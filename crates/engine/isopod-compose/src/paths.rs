@@ -1,25 +1,17 @@
 //! Makes the paths in a file absolute, by their text alone: symbolic links are kept.
 
-use std::path::{Component, Path, PathBuf};
+use std::path::{Path, PathBuf};
+
+use isopod_base::path::clean_path;
 
 use crate::node::{Kind, Node};
 
 /// Joins a path to a directory, and removes `.`, `..` and repeated slashes.
 #[must_use]
 pub fn join_path(directory: &Path, path: impl AsRef<Path>) -> PathBuf {
-    let mut out = PathBuf::new();
-    for component in directory.join(path).components() {
-        match component {
-            Component::CurDir => {}
-            Component::ParentDir
-                if !matches!(out.components().next_back(), None | Some(Component::ParentDir)) =>
-            {
-                out.pop();
-            }
-            other => out.push(other),
-        }
-    }
-    out
+    let cleaned = clean_path(&directory.join(path));
+    // Callers join further names to the result, so "here" is the empty path.
+    if cleaned == Path::new(".") { PathBuf::new() } else { cleaned }
 }
 
 /// Reports whether a build context is a URL and not a directory.

@@ -17,9 +17,9 @@ pub struct Project {
     pub directory: PathBuf,
     /// The compose files, in merge order.
     pub files: Vec<PathBuf>,
-    /// Services that are wanted, by name.
+    /// The enabled services, by name.
     pub services: BTreeMap<String, Service>,
-    /// Services that no wanted profile switches on.
+    /// Services that no active profile enables.
     pub disabled: BTreeMap<String, Service>,
     /// Networks that services use.
     pub networks: BTreeMap<String, Node>,
@@ -29,12 +29,16 @@ pub struct Project {
     pub secrets: BTreeMap<String, Node>,
     /// Configurations that services use.
     pub configs: BTreeMap<String, Node>,
-    /// Fields of the person's own.
+    /// The top-level fields that begin with `x-`.
     pub extensions: Vec<(String, Node)>,
     /// The variables that its files can use: the caller's, and those of environment files.
     pub environment: BTreeMap<String, String>,
     /// Whether variables stand in the values as in the files.
     pub(crate) has_variables: bool,
+    /// Whether `up` also creates the networks and volumes that no service uses.
+    pub(crate) has_all_resources: bool,
+    /// The top-level `models`, which can be listed but not run.
+    pub(crate) models: Option<Node>,
 }
 
 /// A service.
@@ -87,7 +91,16 @@ impl Project {
             extensions: Vec::new(),
             environment: BTreeMap::new(),
             has_variables: options.no_interpolate,
+            has_all_resources: false,
+            models: None,
         }
+    }
+
+    /// Returns the references of the declared models, such as `ai/smollm2`.
+    #[doc(hidden)]
+    pub fn model_references(&self) -> impl Iterator<Item = &str> {
+        let models = self.models.iter().flat_map(Node::entries);
+        models.filter_map(|(_, model)| model.get("model")?.as_str())
     }
 
     /// Returns a service, enabled or not.

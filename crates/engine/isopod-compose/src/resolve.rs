@@ -1,6 +1,7 @@
 //! Completes a merged document: profiles, defaults, environment files and resource names.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::io;
 use std::path::Path;
 
 use crate::check;
@@ -32,6 +33,8 @@ pub(crate) fn finish(
         by_profiles(services.collect(), options, &project.environment)?;
     project.extensions =
         whole.entries().iter().filter(|(name, _)| name.starts_with("x-")).cloned().collect();
+    project.models = whole.get("models").cloned();
+    project.has_all_resources = skip.pruning;
 
     let selected: BTreeSet<String> = ordered(project, &options.services, false)
         .iter()
@@ -119,10 +122,18 @@ fn read_files(
             if file.get("required").and_then(Node::as_bool) == Some(false) && !source.exists(path) {
                 continue;
             }
-            let text = source.read(path).map_err(|source| ComposeError::Read {
-                path: path.to_owned(),
-                wanted: Some(format!("{}: services.{}.{field}", file.place, service.name)),
-                source,
+            let name = format!("services.{}.{field}", service.name);
+            let text = source.read(path).map_err(|source| match source.kind() {
+                io::ErrorKind::NotFound => {
+                    let reason =
+                        format!("{} {} not found", field.replace('_', " "), path.display());
+                    ComposeError::field(&file.place, &name, reason)
+                }
+                _ => ComposeError::Read {
+                    path: path.to_owned(),
+                    wanted: Some(format!("{}: {name}", file.place)),
+                    source,
+                },
             })?;
             context
                 .spend(text.len())
@@ -201,9 +212,11 @@ fn resources(
             found.insert(key.to_owned(), resource(section, key, node, &project.name)?);
         }
     }
+
     // A reference may hide in a value that was not interpolated.
+    let keeps_all = project.has_variables || skip.pruning;
     for (key, node) in
-        whole.get(section).filter(|_| project.has_variables).map(Node::entries).unwrap_or_default()
+        whole.get(section).filter(|_| keeps_all).map(Node::entries).unwrap_or_default()
     {
         found.insert(key.clone(), resource(section, key, node.clone(), &project.name)?);
     }

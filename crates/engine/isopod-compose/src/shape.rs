@@ -542,27 +542,13 @@ fn object(
 
 /// Says that a field is unknown, and which one may have been meant.
 fn unknown(name: &str, known: &[&str]) -> String {
-    let near = known.iter().map(|known| (distance(name, known), known)).min();
+    // No key is this long, and the name may have any length.
+    let start: String = name.chars().take(64).collect();
+    let near = known.iter().map(|known| (strsim::levenshtein(&start, known), known)).min();
     match near {
         Some((distance, near)) if distance <= 2 && distance < name.len() => {
             format!("unknown field: did you mean {near:?}?")
         }
         _ => "unknown field (extension fields start with x-)".to_owned(),
     }
-}
-
-/// Edits between two words.
-fn distance(a: &str, b: &str) -> usize {
-    let b: Vec<char> = b.chars().take(64).collect();
-    let mut row: Vec<usize> = (0..=b.len()).collect();
-    for (i, ca) in a.chars().take(64).enumerate() {
-        let mut diagonal = row[0];
-        row[0] = i + 1;
-        for (j, cb) in b.iter().enumerate() {
-            let change = diagonal + usize::from(ca != *cb);
-            diagonal = row[j + 1];
-            row[j + 1] = change.min(row[j] + 1).min(diagonal + 1);
-        }
-    }
-    row[b.len()]
 }

@@ -1,9 +1,6 @@
 //! Short forms: `8080:80`, `./data:/data:ro`, and the like.
 
-use std::path::Path;
-
 use crate::node::{Kind, Node, Place};
-use crate::paths::join_path;
 use crate::shape::scalar;
 
 type Longs = std::result::Result<Vec<Node>, String>;
@@ -140,11 +137,7 @@ pub(crate) fn volume(node: &Node) -> Longs {
 
 /// Normalizes a mount target, so that `/data/` and `/data` are one mount.
 pub(crate) fn clean(target: &str) -> String {
-    if target.starts_with('/') {
-        join_path(Path::new("/"), target).display().to_string()
-    } else {
-        target.to_owned()
-    }
+    if target.starts_with('/') { isopod_base::path::clean(target) } else { target.to_owned() }
 }
 
 /// `SOURCE[:TARGET[:PERMISSIONS]]`

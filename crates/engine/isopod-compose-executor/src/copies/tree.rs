@@ -7,6 +7,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use isopod_base::{Algorithm, Hasher};
+use isopod_tar::Writer;
 
 use super::CONTENT;
 
@@ -76,21 +77,11 @@ impl Tree {
     }
 
     /// Appends the entries to an archive.
-    pub(super) fn pack(&self, archive: &mut tar::Builder<File>) -> io::Result<()> {
-        for entry in &self.0 {
-            let mut header = tar::Header::new_gnu();
-            header.set_metadata(&entry.metadata);
-
-            if entry.metadata.is_symlink() {
-                archive.append_link(&mut header, &entry.name, entry.path.read_link()?)?;
-            } else if entry.metadata.is_file() {
-                let content = entry.open()?.take(entry.metadata.len());
-                archive.append_data(&mut header, &entry.name, content)?;
-            } else {
-                archive.append_data(&mut header, &entry.name, io::empty())?;
-            }
-        }
-        Ok(())
+    pub(super) fn pack(&self, archive: &mut Writer<File>) -> io::Result<()> {
+        self.0.iter().try_for_each(|entry| {
+            crate::archive::append(archive, &entry.name, &entry.path, &entry.metadata)
+                .map_err(|error| entry.named(&error))
+        })
     }
 }
 
@@ -145,14 +136,14 @@ mod tests {
         symlink("../private", site.join("link"))?;
 
         let tree = Tree::read(&site)?;
-        let mut archive = tar::Builder::new(tempfile::tempfile()?);
+        let mut archive = Writer::new(tempfile::tempfile()?);
         tree.pack(&mut archive)?;
-        let mut file = archive.into_inner()?;
+        let mut file = archive.finish()?;
         file.rewind()?;
         let mut listed = Vec::new();
-        for entry in tar::Archive::new(file).entries()? {
-            let entry = entry?;
-            listed.push(format!("{} {}", entry.path()?.display(), entry.size()));
+        let mut reader = isopod_tar::Reader::new(file, &isopod_tar::Limits::default());
+        while let Some(entry) = reader.next_entry().map_err(io::Error::other)? {
+            listed.push(format!("{} {}", entry.path.escape_ascii(), entry.size));
         }
         assert_eq!(listed, ["content 0", "content/empty 0", "content/link 0", "content/run 4"]);
 

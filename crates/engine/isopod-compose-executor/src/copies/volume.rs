@@ -18,6 +18,7 @@ use isopod_compose::{Service, labels};
 use isopod_docker_types::{
     ContainerCreateRequest, Filters, HostConfig, Mount, VolumeCreateRequest, VolumeOptions,
 };
+use isopod_tar::{Entry, Kind, Writer};
 use tokio::sync::Mutex;
 
 use super::FIELD;
@@ -139,9 +140,9 @@ async fn fill(executor: &Executor<'_>, container: &str, volume: &str, path: &Pat
     let (archive, size_bytes) = pack(path, volume).map_err(Error::io(action))?;
     client.containers().upload(container, MOUNT_POINT, Payload::read_from(archive)).await?;
 
-    let shown = path.strip_prefix(&executor.project.directory).map(|it| Path::new(".").join(it));
-    let shown = shown.unwrap_or_else(|_| path.to_owned());
-    let note = format!("Files {}  Sent {}", shown.display(), human_size(size_bytes));
+    let name = path.strip_prefix(&executor.project.directory).map(|it| Path::new(".").join(it));
+    let name = name.unwrap_or_else(|_| path.to_owned());
+    let note = format!("Files {}  Sent {}", name.display(), human_size(size_bytes));
     executor.reporter.report(Event::Watch(&note));
     Ok(())
 }
@@ -149,20 +150,15 @@ async fn fill(executor: &Executor<'_>, container: &str, volume: &str, path: &Pat
 /// Returns the archive of a path and its size, if the path has the content that `volume` names.
 fn pack(path: &Path, volume: &str) -> io::Result<(File, u64)> {
     let tree = Tree::read(path)?;
-    let mut archive = tar::Builder::new(tempfile::tempfile()?);
+    let mut archive = Writer::new(tempfile::tempfile()?);
     tree.pack(&mut archive)?;
     if !volume.ends_with(&tree.digest()?) {
         return Err(io::Error::other("the files here have changed since"));
     }
 
-    let mut header = tar::Header::new_gnu();
-    header.set_size(0);
-    header.set_mode(0o444);
-    header.set_uid(0);
-    header.set_gid(0);
-    archive.append_data(&mut header, COMPLETE, io::empty())?;
+    archive.header(&Entry::plain(COMPLETE.as_bytes(), Kind::File, 0o444))?;
 
-    let mut file = archive.into_inner()?;
+    let mut file = archive.finish()?;
     let size_bytes = file.stream_position()?;
     file.rewind()?;
     Ok((file, size_bytes))

@@ -115,7 +115,7 @@ pub struct UpOptions {
     pub services: Vec<String>,
     /// Numbers of containers that go before the files'.
     pub scale: BTreeMap<String, u32>,
-    /// Make containers anew although nothing differs.
+    /// Recreate containers although nothing differs.
     pub force_recreate: bool,
     /// Keep containers although something differs.
     pub no_recreate: bool,
@@ -284,9 +284,12 @@ pub fn config_hash(project: &Project, service: &Service) -> String {
 /// The name of a service's container.
 #[must_use]
 pub fn container_name(project: &Project, service: &Service, number: u32) -> String {
+    // Projects from the time of docker-compose 1 reach their containers by its names.
+    let compatibility = project.environment.get("COMPOSE_COMPATIBILITY");
+    let separator = if compatibility.is_some_and(|it| crate::is_true(it)) { '_' } else { '-' };
     match service.text("container_name") {
         Some(name) => name.to_owned(),
-        None => format!("{}-{}-{number}", project.name, service.name),
+        None => format!("{}{separator}{}{separator}{number}", project.name, service.name),
     }
 }
 
@@ -296,9 +299,11 @@ pub fn service_of<'a>(project: &'a Project, container: &str) -> Option<&'a Servi
     project.services.values().find(|service| match service.text("container_name") {
         Some(name) => name == container,
         None => container
-            .rsplit_once('-')
+            .rsplit_once(['-', '_'])
             .filter(|(_, number)| number.parse::<u32>().is_ok())
-            .and_then(|(rest, _)| rest.strip_prefix(project.name.as_str())?.strip_prefix('-'))
+            .and_then(|(rest, _)| {
+                rest.strip_prefix(project.name.as_str())?.strip_prefix(['-', '_'])
+            })
             .is_some_and(|name| name == service.name),
     })
 }
@@ -306,14 +311,14 @@ pub fn service_of<'a>(project: &'a Project, container: &str) -> Option<&'a Servi
 /// Services in the order in which they are started, those that are named and what they need.
 #[must_use]
 pub fn ordered<'a>(project: &'a Project, named: &[String], no_deps: bool) -> Vec<&'a Service> {
-    let mut wanted: BTreeSet<&str> = BTreeSet::new();
+    let mut selected: BTreeSet<&str> = BTreeSet::new();
     let mut pending: Vec<&str> = match named {
         [] => project.services.keys().map(String::as_str).collect(),
         named => named.iter().map(String::as_str).collect(),
     };
     while let Some(name) = pending.pop() {
         let Some((name, service)) = project.services.get_key_value(name) else { continue };
-        if wanted.insert(name) && !no_deps {
+        if selected.insert(name) && !no_deps {
             for dependency in service.dependencies() {
                 if let Some((name, _)) = project.services.get_key_value(&dependency.service) {
                     pending.push(name);
@@ -323,9 +328,9 @@ pub fn ordered<'a>(project: &'a Project, named: &[String], no_deps: bool) -> Vec
     }
     let mut blockers: BTreeMap<&str, usize> = BTreeMap::new();
     let mut dependents: BTreeMap<String, Vec<&str>> = BTreeMap::new();
-    for name in &wanted {
+    for name in &selected {
         for dependency in project.services[*name].dependencies() {
-            if wanted.contains(dependency.service.as_str()) {
+            if selected.contains(dependency.service.as_str()) {
                 *blockers.entry(name).or_default() += 1;
                 dependents.entry(dependency.service).or_default().push(name);
             }
@@ -333,7 +338,7 @@ pub fn ordered<'a>(project: &'a Project, named: &[String], no_deps: bool) -> Vec
     }
     // Services in a cycle never become ready. Loading rejects such a project.
     let mut ready: BTreeSet<&str> =
-        wanted.into_iter().filter(|name| !blockers.contains_key(name)).collect();
+        selected.into_iter().filter(|name| !blockers.contains_key(name)).collect();
     let mut out = Vec::new();
     while let Some(name) = ready.pop_first() {
         out.push(&project.services[name]);

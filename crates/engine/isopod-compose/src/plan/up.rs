@@ -35,6 +35,10 @@ pub fn reconcile(
             refuse(service, SCHEDULE_FIELD, "a scheduled service has one container at most")?;
         }
     }
+    if !options.prepare {
+        check_container_names(&planner, &selected)?;
+    }
+
     let networks = planner.resources(Resource::Network, &selected, &drift.networks)?;
     let volumes = planner.resources(Resource::Volume, &selected, &drift.volumes)?;
     if options.remove_orphans {
@@ -66,6 +70,20 @@ pub fn reconcile(
         }
     }
     Ok(planner.finish())
+}
+
+/// Refuses two services with one `container_name`, before the first of them has been started.
+fn check_container_names(planner: &Planner<'_>, selected: &[&Service]) -> Result<()> {
+    let mut owners = BTreeMap::new();
+    for service in selected.iter().filter(|service| planner.scale(service) > 0) {
+        if let Some(name) = service.text("container_name")
+            && let Some(owner) = owners.insert(name, &service.name)
+        {
+            let reason = format!("container name {name:?} is already in use by service {owner}");
+            return refuse(service, "container_name", reason);
+        }
+    }
+    Ok(())
 }
 
 #[derive(Clone, Copy, PartialEq)]
@@ -130,14 +148,19 @@ impl<'a> Planner<'a> {
         let mut steps = BTreeMap::new();
         for (key, node) in declared {
             let name = node.get("name").and_then(Node::as_str).unwrap_or_default().to_owned();
-            let needed = selected.iter().any(|service| service.uses(section, key));
+            let needed = self.project.has_all_resources
+                || selected.iter().any(|service| service.uses(section, key));
             if !needed || (existing.contains(&name) && !changed.contains(key)) {
                 continue;
             }
             if node.get("external").is_some() {
-                let reason = format!(
-                    "external {kind} {name:?} not found: create it with `isopod {kind} create {name}`"
-                );
+                let problem = match resource {
+                    Resource::Network => {
+                        format!("network {name} declared as external, but could not be found")
+                    }
+                    Resource::Volume => format!("external volume {name:?} not found"),
+                };
+                let reason = format!("{problem}: create it with `isopod {kind} create {name}`");
                 return Err(ComposeError::field(&node.place, &format!("{section}.{key}"), reason));
             }
             let (remove, create) = match resource {
@@ -277,6 +300,13 @@ impl<'a> Planner<'a> {
         self.done.get(service).is_some_and(|outcome| outcome.renewed)
     }
 
+    /// On the default network, a link is to one container and does not pass to its successor.
+    fn has_stale_link(&self, service: &Service) -> bool {
+        let is_stale = |link: &String| link.split(':').next().is_some_and(|it| self.is_renewed(it));
+        service.text("network_mode") == Some("bridge")
+            && service.words("links").iter().any(is_stale)
+    }
+
     fn recreate_reason(
         &self,
         service: &Service,
@@ -301,6 +331,8 @@ impl<'a> Planner<'a> {
             Some("its image has changed")
         } else if service.shared_with().into_iter().any(|other| self.is_renewed(other)) {
             Some("a container whose namespaces or volumes it shares is recreated")
+        } else if self.has_stale_link(service) {
+            Some("a container that it links to is recreated")
         } else {
             drift.containers.get(&container.id).copied()
         }
@@ -315,12 +347,17 @@ impl<'a> Planner<'a> {
             .of(service)
             .filter(|container| !self.removed.contains_key(container.id.as_str()))
             .collect();
-        existing.sort_by_key(|container| (container.number, &container.id));
+        // Outdated replicas go first, so that current ones keep running.
+        existing.sort_by_cached_key(|container| {
+            let is_outdated = self.recreate_reason(service, container, &hash, drift).is_some();
+            (is_outdated, container.number, container.id.clone())
+        });
         let mut after = after.to_vec();
         // A surplus container may hold a port or a name that a new one needs.
         for container in existing.split_off(existing.len().min(scale)) {
             after.push(self.remove(container, SCALED_DOWN));
         }
+        existing.sort_by_key(|container| (container.number, &container.id));
         let restart = service
             .dependencies()
             .iter()

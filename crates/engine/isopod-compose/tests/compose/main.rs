@@ -1,5 +1,5 @@
 //! Compose files as data: what `config` makes of them, what is planned for them, what is wrong
-//! with them. `UPDATE_EXPECT=1` writes the expectations anew, to be reviewed as a diff.
+//! with them. `UPDATE_EXPECT=1` rewrites the expectations, to be reviewed as a diff.
 //!
 //! A case is a file `cases/KIND/NAME.txt` of sections: `--- FILE` begins one, the first lines may
 //! set variables (`$NAME=value`) and options (`@profile x`, `@file x`, `@name x`, `@service x`,
