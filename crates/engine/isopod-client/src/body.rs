@@ -55,6 +55,7 @@ impl Payload {
                     }
                     Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
                     Err(error) => {
+                        // The receiver is gone if the engine already refused.
                         let _ = sender.blocking_send(Err(error));
                         return;
                     }

@@ -5,6 +5,7 @@
 use std::io;
 use std::path::Path;
 
+use isopod_tar::{Entry, Format, Kind, Writer};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
 
 use crate::{Endpoint, Transport};
@@ -162,16 +163,12 @@ async fn send_entry(
     size: u64,
     content: impl AsyncRead + Unpin,
 ) -> io::Result<()> {
-    let mut header = tar::Header::new_ustar();
-    header.set_path(name)?;
-    header.set_size(size);
-    header.set_mode(0o644);
-    header.set_uid(0);
-    header.set_gid(0);
+    let mut entry = Entry { size, ..Entry::plain(name.as_bytes(), Kind::File, 0o644) };
     // GNU tar warns about the year 1970, and about a time ahead of its own clock.
-    header.set_mtime(1_000_000_000);
-    header.set_cksum();
-    stream.write_all(header.as_bytes()).await?;
+    entry.mtime = (1_000_000_000, 0);
+    let mut header = Writer::with_format(Vec::new(), Format::Ustar);
+    header.header(&entry)?;
+    stream.write_all(&header.into_inner()).await?;
 
     let padding = tokio::io::repeat(0).take(size.next_multiple_of(BLOCK_BYTES) - size);
     tokio::io::copy(&mut content.take(size).chain(padding), stream).await.map(drop)

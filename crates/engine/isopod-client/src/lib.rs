@@ -26,12 +26,12 @@ mod error;
 mod frames;
 #[doc(hidden)]
 pub mod install;
-mod keeper;
 #[doc(hidden)]
 pub mod multiplex;
 mod ssh;
 mod start;
 mod systemd;
+mod watchdog;
 
 use std::io;
 use std::sync::{Arc, Mutex};
@@ -59,8 +59,8 @@ pub use endpoint::SYSTEM_SOCKET;
 pub use endpoint::{Endpoint, PLAIN_PORT, TLS_PORT};
 pub use error::{ApiError, ClientError, StartError};
 pub use frames::{FrameError, Frames};
-pub use keeper::keeper_main;
 pub use start::nobody_listens;
+pub use watchdog::keeper_main;
 
 /// Longest answer that is kept in memory.
 const ANSWER_MAX: usize = 256 << 20;

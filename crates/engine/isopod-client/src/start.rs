@@ -162,6 +162,7 @@ fn spawn(socket: &Path, log: &File) -> io::Result<Child> {
 /// Returns the end of the log, without the lines of earlier engines before `start`.
 fn tail(log: &mut File, start: u64) -> String {
     let mut text = vec![];
+    // The log only adds detail to an error that is reported anyway.
     let end = log.seek(SeekFrom::End(0)).unwrap_or(0);
     let _ = log.seek(SeekFrom::Start(end.saturating_sub(LOG_TAIL).max(start)));
     let _ = log.take(LOG_TAIL).read_to_end(&mut text);

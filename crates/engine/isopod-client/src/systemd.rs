@@ -19,7 +19,8 @@ pub(crate) fn start_service(socket: &Path) -> bool {
     match manager.start_unit("isopod.service") {
         // A connection waits in the socket's backlog until a slow engine is ready.
         Ok(()) | Err(SystemdError::Timeout { .. }) => true,
-        // The caller starts an engine itself, and so can show why that fails.
+        // The caller starts an engine itself, and so can show why that fails. That includes a
+        // socket that could not be stopped.
         Err(_) => {
             let _ = manager.stop_unit("isopod.socket");
             false

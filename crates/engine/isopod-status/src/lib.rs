@@ -1,7 +1,7 @@
-//! The command lines of `isopod status`, and of `isopod explain` for containers, URLs and the whole
-//! machine.
+//! The command lines of `isopod status`, of `isopod log-level`, and of `isopod explain` for
+//! containers, URLs and the whole machine.
 //!
-//! Neither starts anything. Both ask the other parts through their own commands, so this crate
+//! None starts anything. They ask the other parts through their own commands, so this crate
 //! depends on none of them.
 //!
 //! ```
@@ -17,6 +17,7 @@ mod containers;
 mod engine;
 mod explain;
 mod jobs;
+mod log_level;
 mod missing;
 mod outlook;
 mod parts;
@@ -47,9 +48,9 @@ const FLAGS: &[Flag] = &[
     text("output", 'o', "Format: json"),
 ];
 
-/// Runs the command that the first argument names: `status` or `explain`.
+/// Runs the command that the first argument names: `status`, `explain` or `log-level`.
 pub fn main(arguments: Vec<OsString>) -> i32 {
-    let commands = [&status::COMMAND, &explain::COMMAND];
+    let commands = [&status::COMMAND, &explain::COMMAND, &log_level::COMMAND];
     let program = Program {
         commands: commands.iter().map(|command| command.spec()).collect(),
         usage_code: 1,
@@ -63,6 +64,7 @@ pub fn main(arguments: Vec<OsString>) -> i32 {
     if let Err(error) = &result
         && !is_broken_pipe(error.as_ref())
     {
+        // If standard error is closed, only the exit code is left.
         writeln!(stderr(), "isopod: {}", isopod_base::chain(error.as_ref())).ok();
     }
     result.unwrap_or(1)

@@ -114,6 +114,7 @@ impl Alerter {
         };
         loop {
             if let Err(error) = collect().and_then(|reports| self.round(&mut ledger, &reports)) {
+                // Alerts must go on even if nobody reads the output.
                 writeln!(stderr(), "isopod: {}", chain(error.as_ref())).ok();
             }
             std::thread::sleep(interval);
@@ -177,6 +178,7 @@ impl Alerter {
 
     fn send(&self, alert: &Alert) -> Result<()> {
         let text = self.webhook.send(alert, &self.host)?;
+        // The alert is sent, whether or not its copy can be printed.
         writeln!(stdout(), "{text}").ok();
         Ok(())
     }

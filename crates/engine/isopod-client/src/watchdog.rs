@@ -1,8 +1,8 @@
-//! Stays beside an engine that was started on first use, and starts it anew if a signal ends it:
+//! Stays beside an engine that was started on first use, and restarts it if a signal ends it:
 //! restart policies, health checks and names go on without waiting for somebody's next command.
 //!
 //! A process of its own with one thread, which needs no memory to speak of. An engine that a
-//! person or a service manager starts has none: there it is theirs to start it anew.
+//! person or a service manager starts has none: there it is theirs to restart it.
 
 use std::ffi::OsString;
 use std::io::{self, Write};
@@ -90,7 +90,7 @@ fn keep(socket: &Path) -> io::Result<i32> {
         let lock = open_lock(&beside(socket, "start.lock"))?;
         rustix::fs::flock(&lock, FlockOperation::LockExclusive)?;
         if UnixStream::connect(socket).is_ok() {
-            // A command was first; its engine has a keeper of its own.
+            // A command was first; its engine has a watchdog of its own.
             return Ok(0);
         }
         engine = spawn(&program, socket)?;
@@ -118,5 +118,6 @@ fn await_ready(socket: &Path, engine: &mut Child) -> io::Result<()> {
 
 /// A line in the engine's log, which is this process's standard error.
 fn say(text: &str) {
+    // A closed standard error leaves nowhere to report that.
     let _ = writeln!(io::stderr(), "isopod: {text}");
 }
