@@ -5,7 +5,7 @@ use isopod_cli_extension::{Host, Task};
 use isopod_client::Client;
 use serde_json::Value;
 
-use crate::output::{Found, print_found};
+use crate::output::{Lookup, print_found};
 use crate::session::{Raw, Session};
 use crate::{container, image, system};
 
@@ -42,6 +42,6 @@ impl Host for Session {
         problems: Vec<String>,
         format: Option<&str>,
     ) -> Result<i32> {
-        print_found(&Found { documents, problems }, format)
+        print_found(&Lookup { documents, problems }, format)
     }
 }

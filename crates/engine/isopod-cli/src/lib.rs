@@ -61,7 +61,7 @@ static OWN_FLAGS: &[Flag] = &[
 const ENGINE_PARTS: [&str; 2] = ["status", "explain"];
 
 /// Parts that act on the engine or the cluster of this machine, and cannot act on another's.
-const LOCAL_PARTS: [&str; 4] = ["backup", "cluster", "restore", "uninstall"];
+const LOCAL_PARTS: [&str; 5] = ["backup", "cluster", "log-level", "restore", "uninstall"];
 
 /// Exit code for wrong flags, as docker has it.
 const WRONG_FLAGS: i32 = 125;
@@ -90,6 +90,7 @@ pub fn main_with_extension(
         match word.into_string() {
             Ok(word) => words.push(word),
             Err(word) => {
+                // A closed standard error leaves nowhere to report that.
                 let _ = writeln!(stderr(), "{program}: argument {word:?} is not UTF-8");
                 return WRONG_FLAGS;
             }
@@ -104,6 +105,7 @@ pub fn main_with_extension(
                 None => (1, isopod_base::chain(error.as_ref()).to_string()),
             };
             if !message.is_empty() {
+                // A closed standard error leaves nowhere to report that.
                 let _ = writeln!(stderr(), "{message}");
             }
             code

@@ -81,6 +81,7 @@ async fn send_input(
             }
         }
     }
+    // The engine may have closed first; the output tells how the stream ended.
     let _ = writer.shutdown().await;
     Ended::Output
 }

@@ -206,6 +206,7 @@ pub(crate) fn say(line: impl Display) -> Result<()> {
 }
 
 pub(crate) fn notice(line: impl Display) {
+    // A closed stream must not interrupt a change of the swarm.
     writeln!(stderr(), "{line}").ok();
 }
 

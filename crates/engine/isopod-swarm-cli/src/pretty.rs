@@ -120,7 +120,7 @@ fn lines(layout: Layout, object: &Value) -> String {
         let value = path.split('.').fold(object, |value, name| &value[name]);
         let line = entry(label, path.rsplit('.').next().unwrap_or_default(), value);
         if let Some(heading) = heading.take_if(|_| !line.is_empty()) {
-            writeln!(text, "{heading}:\t").ok();
+            writeln!(text, "{heading}:\t").expect("a string takes any text");
         }
         text += &line;
     }

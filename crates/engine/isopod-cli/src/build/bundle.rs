@@ -3,10 +3,14 @@
 
 use std::fs::File;
 use std::io::{self, Read, Write};
+use std::os::unix::ffi::{OsStrExt, OsStringExt};
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
 use isopod_dockerfile::IgnoreList;
+use isopod_tar::{Entry, Kind, Writer};
+use rustix::fs::FileType;
 use tokio::sync::mpsc;
 
 use super::inputs::{Inputs, Source};
@@ -38,9 +42,7 @@ pub(super) fn pack(inputs: &Inputs) -> Result<Payload> {
     let (contexts, dockerfile) = (inputs.contexts.clone(), inputs.dockerfile.clone());
     let (sender, receiver) = mpsc::channel(4);
     std::thread::spawn(move || {
-        let mut builder = tar::Builder::new(Pieces::new(sender.clone()));
-        builder.follow_symlinks(false);
-        let mut packer = Packer { builder };
+        let mut packer = Packer { writer: Writer::new(Pieces::new(sender.clone())) };
         let packed = (|| {
             packer.file("dockerfile", text.as_deref(), 0o644)?;
             for (id, value) in &secrets {
@@ -54,7 +56,7 @@ pub(super) fn pack(inputs: &Inputs) -> Result<Payload> {
                 let ignore = ignore_list(directory, None).map_err(io::Error::other)?;
                 packer.tree(directory, &format!("contexts/{name}"), "", &ignore, None)?;
             }
-            packer.builder.into_inner()?.flush()
+            packer.writer.finish().map(drop)
         })();
         if let Err(error) = packed {
             // The receiver is gone if the engine already refused.
@@ -64,9 +66,23 @@ pub(super) fn pack(inputs: &Inputs) -> Result<Payload> {
     Ok(Payload::Stream(receiver))
 }
 
+/// Begins to pack the contents of a directory as they are, on a thread.
+pub(crate) fn pack_directory(directory: PathBuf) -> Payload {
+    let (sender, receiver) = mpsc::channel(4);
+    std::thread::spawn(move || {
+        let mut packer = Packer { writer: Writer::new(Pieces::new(sender.clone())) };
+        let packed = packer.tree(&directory, "", "", &IgnoreList::default(), None);
+        if let Err(error) = packed.and_then(|()| packer.writer.finish()) {
+            // The receiver is gone if the engine already refused.
+            let _ = sender.blocking_send(Err(error));
+        }
+    });
+    Payload::Stream(receiver)
+}
+
 /// Packs what the engine needs to plan a build: the Dockerfile, its ignore files and the secrets.
 pub(super) fn pack_definition(inputs: &Inputs) -> Result<Vec<u8>> {
-    let mut packer = Packer { builder: tar::Builder::new(Vec::new()) };
+    let mut packer = Packer { writer: Writer::new(Vec::new()) };
     packer.file("dockerfile", inputs.text.as_deref(), 0o644)?;
     for (id, value) in &inputs.secrets {
         packer.file(&format!("secrets/{id}"), Some(value), 0o600)?;
@@ -86,7 +102,7 @@ pub(super) fn pack_definition(inputs: &Inputs) -> Result<Vec<u8>> {
             }
         }
     }
-    Ok(packer.builder.into_inner()?)
+    Ok(packer.writer.finish()?)
 }
 
 /// The rules of `.dockerignore`; one of the Dockerfile's own goes before the context's.
@@ -101,16 +117,15 @@ pub(super) fn ignore_list(directory: &Path, dockerfile: Option<&str>) -> Result<
 }
 
 struct Packer<W: Write> {
-    builder: tar::Builder<W>,
+    writer: Writer<W>,
 }
 
 impl<W: Write> Packer<W> {
     fn file(&mut self, name: &str, content: Option<&[u8]>, mode: u32) -> io::Result<()> {
         let Some(content) = content else { return Ok(()) };
-        let mut header = tar::Header::new_gnu();
-        header.set_mode(mode);
-        header.set_size(content.len() as u64);
-        self.builder.append_data(&mut header, name, content)
+        let size = content.len() as u64;
+        let entry = Entry { size, ..Entry::plain(name.as_bytes(), Kind::File, mode) };
+        self.writer.copy(&entry, &mut &*content)
     }
 
     /// Packs what is in a directory; `keep` is a file that goes along in any case.
@@ -147,7 +162,7 @@ impl<W: Write> Packer<W> {
                     continue;
                 }
                 if !excluded {
-                    self.header(&data, &target, None).map_err(at(&full))?;
+                    self.entry(&full, &data, &target.join("")).map_err(at(&full))?;
                 }
                 let target = target.to_string_lossy().into_owned();
                 self.tree(&full, &target, &format!("{path}/"), ignore, keep)?;
@@ -158,49 +173,35 @@ impl<W: Write> Packer<W> {
         Ok(())
     }
 
+    /// Appends one file of any type. It belongs to root, as everything in a context does.
     fn entry(&mut self, path: &Path, data: &std::fs::Metadata, target: &Path) -> io::Result<()> {
-        use std::os::unix::fs::FileTypeExt;
-        let kind = data.file_type();
-        if kind.is_socket() {
-            return Ok(());
+        let kind = match FileType::from_raw_mode(data.mode()) {
+            FileType::RegularFile => Kind::File,
+            FileType::Directory => Kind::Directory,
+            FileType::Symlink => Kind::Symlink,
+            FileType::Fifo => Kind::Fifo,
+            FileType::CharacterDevice => Kind::Char,
+            FileType::BlockDevice => Kind::Block,
+            // An archive cannot hold a socket.
+            FileType::Socket | FileType::Unknown => return Ok(()),
+        };
+        let mut entry = Entry::plain(target.as_os_str().as_bytes(), kind, data.mode() & 0o7777);
+        entry.mtime = (data.mtime(), 0);
+
+        if data.is_symlink() {
+            entry.link = std::fs::read_link(path)?.into_os_string().into_vec();
         }
-        if kind.is_symlink() {
-            let link = std::fs::read_link(path)?;
-            return self.header(data, target, Some(&link));
+        if !data.is_file() {
+            return self.writer.header(&entry);
         }
-        if !kind.is_file() {
-            return self.header(data, target, None);
-        }
-        let file = File::open(path)?;
-        let mut header = header(data);
-        header.set_size(data.len());
+
         // A file that grows meanwhile is cut; one that shrinks is an error.
-        self.builder.append_data(&mut header, target, file.take(data.len()))
-    }
-
-    fn header(
-        &mut self,
-        data: &std::fs::Metadata,
-        target: &Path,
-        link: Option<&Path>,
-    ) -> io::Result<()> {
-        let mut header = header(data);
-        match link {
-            Some(link) => self.builder.append_link(&mut header, target, link),
-            None => {
-                let target = if data.is_dir() { target.join("") } else { target.to_path_buf() };
-                self.builder.append_data(&mut header, target, io::empty())
-            }
+        entry.size = data.len();
+        let mut content = File::open(path)?.take(entry.size);
+        self.writer.copy(&entry, &mut content)?;
+        match content.limit() {
+            0 => Ok(()),
+            _ => Err(io::Error::new(io::ErrorKind::UnexpectedEof, "it shrank while it was read")),
         }
     }
-}
-
-/// The header of a file: it belongs to root, as everything in a context does.
-fn header(data: &std::fs::Metadata) -> tar::Header {
-    let mut header = tar::Header::new_gnu();
-    header.set_metadata(data);
-    header.set_size(0);
-    header.set_uid(0);
-    header.set_gid(0);
-    header
 }

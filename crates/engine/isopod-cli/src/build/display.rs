@@ -1,6 +1,7 @@
 //! Progress as BuildKit shows it: lines by step, or redrawn in place on a terminal.
 
 use std::collections::VecDeque;
+// Results of writes are dropped here: writing to a `String` cannot fail.
 use std::fmt::Write as _;
 use std::io::Write;
 use std::time::Instant;

@@ -1,6 +1,6 @@
 //! `build` and `builder`.
 
-mod bundle;
+pub(crate) mod bundle;
 mod cache;
 mod display;
 mod inputs;

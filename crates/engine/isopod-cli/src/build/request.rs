@@ -6,7 +6,7 @@ use anyhow::{Context, Result, bail};
 
 use super::inputs::{Inputs, Source};
 use super::output::image_options;
-use super::run::Kept;
+use super::run::CacheTarget;
 use crate::args::Parsed;
 use crate::container::{extra_host, ulimit};
 use isopod_client::query;
@@ -16,7 +16,7 @@ pub(super) fn path(
     flags: &Parsed,
     inputs: &Inputs,
     cache_from: &[String],
-    kept: &[Kept],
+    kept: &[CacheTarget],
     proxies: Vec<(String, String)>,
 ) -> Result<String> {
     let json = |value: &dyn erased::Json| value.text();

@@ -58,7 +58,7 @@ pub(super) async fn build(session: Rc<Session>, flags: Parsed) -> Result<i32> {
         }
     }
     cache_from.extend(loaded.iter().cloned());
-    let kept: Vec<Kept> = to.into_iter().enumerate().map(Kept::new).collect();
+    let kept: Vec<CacheTarget> = to.into_iter().enumerate().map(CacheTarget::new).collect();
     let mut path = request::path(&flags, &inputs, &cache_from, &kept, session.proxy_variables()?)?;
     let mut headers = vec![("X-Registry-Config", all_credentials(&session).await?)];
     if matches!(inputs.source, Source::Directory(_) | Source::Nothing) {
@@ -187,14 +187,14 @@ async fn follow(
 }
 
 /// A place where the cache is to be kept.
-pub(super) struct Kept {
+pub(super) struct CacheTarget {
     place: Place,
-    /// Name of the image of the whole cache, if that is wanted. Otherwise the steps are told in the
+    /// Name of the image of the whole cache, if that is wanted. Otherwise the steps are listed in the
     /// image itself.
     pub(super) whole: Option<String>,
 }
 
-impl Kept {
+impl CacheTarget {
     fn new((number, (place, all)): (usize, (Place, bool))) -> Self {
         let whole = all.then(|| match &place {
             Place::Image(name) => name.clone(),
@@ -205,7 +205,7 @@ impl Kept {
 }
 
 /// Keeps the cache where others can take it over.
-async fn export_cache(session: &Session, built: &Built, kept: &Kept) -> Result<()> {
+async fn export_cache(session: &Session, built: &Built, kept: &CacheTarget) -> Result<()> {
     let Some(name) = &kept.whole else {
         return export_steps(session, built, &kept.place).await;
     };
@@ -247,6 +247,7 @@ async fn export_directory(session: &Session, image: &str, path: &str) -> Result<
     };
     let outcome = output::write(session, image, &[], &[], &archive).await;
     let unpacked = outcome.and_then(|()| unpack(&archive.destination, path));
+    // The archive is temporary, and missing if the export failed.
     let _ = std::fs::remove_file(&archive.destination);
     unpacked
 }

@@ -88,6 +88,7 @@ pub(super) fn start(inputs: &Inputs) -> Result<(Payload, Uploader)> {
         if let Err(error) = server.serve(&definition, received, &reporter) {
             // If the engine has stopped reading, its response says why.
             if !server.out.get_ref().body.is_closed() {
+                // Nobody receives reports once the build has ended.
                 let _ = reporter.blocking_send(Err(error));
             }
         }
@@ -134,6 +135,7 @@ impl Server {
             let context = name.map_or("context".to_owned(), |name| format!("context {name}"));
             let bytes = self.out.get_ref().bytes - sent_before;
             let size = isopod_base::units::human_size(bytes);
+            // Nobody receives reports once the build has ended.
             let _ = reporter.blocking_send(Ok(format!("transferring {context}: {size} done")));
         }
         Ok(())

@@ -77,7 +77,7 @@ pub(super) fn install(
     Ok(made)
 }
 
-/// Signs a side's certificate anew.
+/// Renews a side's certificate.
 pub(super) fn replace_certificate(
     authority: &Authority,
     request: &Request,

@@ -32,6 +32,7 @@ static BUILD_FLAGS: &[Flag] = &[
     text("image-ids", ' ', "Write the IDs of the images, by name, to a JSON file"),
     boolean("no-cache", ' ', "Do not use the build cache"),
     boolean("parallel", ' ', "Ignored: images are built one after another"),
+    boolean("print", ' ', "Print the builds as a bake file, and build nothing"),
     text("provenance", ' ', "Attach a provenance attestation (true, or mode=max)"),
     boolean("pull", ' ', "Always pull newer base images"),
     boolean("quiet", 'q', "Hide the build output"),
@@ -79,6 +80,12 @@ async fn run(session: Rc<Session>, flags: Parsed) -> Result<i32> {
     let console = Console { quiet: images.quiet_build, ..Console::default() };
     let order =
         build_order(&project, &ordered(&project, &services, !flags.on("with-dependencies")))?;
+    if flags.on("print") {
+        let file = super::bake::file(&project, &order, &flags)?;
+        writeln!(crate::output::stdout(), "{file:#}").context("write to standard output")?;
+        return Ok(0);
+    }
+
     for service in distinct_builds(&project, &order) {
         console.report(Event::Status(Object::Image, &project.image_of(service), Status::Building));
         let mut platforms = service.words("build.platforms");
@@ -92,6 +99,7 @@ async fn run(session: Rc<Session>, flags: Parsed) -> Result<i32> {
             images.provide(service, &platforms).await
         };
         built.with_context(|| format!("service {}: build", service.name))?;
+        console.report(Event::Status(Object::Image, &project.image_of(service), Status::Built));
     }
 
     if let Some(path) = flags.get("image-ids") {

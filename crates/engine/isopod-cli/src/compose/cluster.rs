@@ -11,7 +11,8 @@ use std::path::Path;
 use std::process::Stdio;
 
 use anyhow::{Context, Result, bail, ensure};
-use isopod_client::api::apps::{Application, Place};
+use isopod_client::api::RemoveOptions;
+use isopod_client::api::apps::{Application, FORWARD_LABEL, Place};
 use isopod_client::api::optional;
 use isopod_client::{Endpoint, PLAIN_PORT};
 use isopod_compose::{LoadOptions, Project};
@@ -241,8 +242,10 @@ pub(super) async fn follow_scale(
 /// Makes the engine a project's place, for `up --cluster=false`, unless it still runs on the cluster.
 async fn return_to_engine(session: &Session, flags: &Parsed, project: &Project) -> Result<()> {
     let name = &project.name;
-    let Some(Place::Cluster { namespace }) = place::recorded(session, name).await? else {
-        return Ok(());
+    let namespace = match place::recorded(session, name).await? {
+        Some(Place::Cluster { namespace }) => namespace,
+        Some(Place::Elsewhere { .. }) => return take_back(session, flags, name).await,
+        Some(Place::Engine) | None => return Ok(()),
     };
 
     let existing = whole(project);
@@ -268,6 +271,30 @@ async fn return_to_engine(session: &Session, flags: &Parsed, project: &Project) 
     if !flags.on("dry-run") {
         session.client.apps().set_place(name, Place::Engine).await?;
     }
+    Ok(())
+}
+
+/// Makes the engine the place of a project that has moved to another machine.
+async fn take_back(session: &Session, flags: &Parsed, name: &str) -> Result<()> {
+    // A move that is under way holds the lock.
+    let _lock = super::application::lock(session, name, "up").await?;
+    let Some(Place::Elsewhere { host }) = place::recorded(session, name).await? else {
+        return Ok(());
+    };
+    warn(format!(
+        "{name} has moved to {host}, and this starts a second copy on the data that is left here. \
+         `isopod move` from there would bring the present data"
+    ));
+    if flags.on("dry-run") {
+        return Ok(());
+    }
+
+    let all = isopod_compose_executor::all_containers(&session.client, name).await?;
+    for forwarder in all.iter().filter(|it| it.labels.contains_key(FORWARD_LABEL)) {
+        let options = RemoveOptions { force: false, volumes: true };
+        session.client.containers().remove(&forwarder.id, options).await?;
+    }
+    session.client.apps().set_place(name, Place::Engine).await?;
     Ok(())
 }
 
@@ -433,7 +460,12 @@ pub(super) fn forward(
     flags: &Parsed,
 ) -> Result<Command> {
     let mut command = program(session)?;
-    command.arg(name).args(spell(flags, tables));
+    let mut words = spell(flags, tables);
+    words.retain(|word| !word.starts_with("--all-resources"));
+    if flags.on("all-resources") {
+        super::console::warn("--all-resources has no effect on a cluster");
+    }
+    command.arg(name).args(words);
     if session.is_host_named {
         command.arg(format!("--host={}", session.client.endpoint));
     }

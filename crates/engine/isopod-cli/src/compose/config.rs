@@ -8,6 +8,7 @@ use anyhow::{Context, Result, bail};
 use isopod_compose::{Project, config_hash, find_variables, labels};
 use isopod_docker_types::Filters;
 
+use super::console::warn;
 use super::project::{PROJECT, find, lookup, recorded};
 use crate::args::{Flag, Parsed, boolean, text, typed};
 use crate::commands::{Command, Operands};
@@ -22,6 +23,7 @@ static FLAGS: &[Flag] = &[
     boolean("services", ' ', "Print service names"),
     boolean("volumes", ' ', "Print volume names"),
     boolean("networks", ' ', "Print network names"),
+    boolean("models", ' ', "Print the references of models"),
     boolean("profiles", ' ', "Print profile names"),
     boolean("images", ' ', "Print image names"),
     boolean("environment", ' ', "Print the environment used for interpolation"),
@@ -31,6 +33,7 @@ static FLAGS: &[Flag] = &[
     boolean("no-env-resolution", ' ', "Do not read the env_file of services"),
     boolean("no-normalize", ' ', "Ignored: the output is always in long form"),
     boolean("no-path-resolution", ' ', "Do not make paths absolute"),
+    boolean("resolve-image-digests", ' ', "Pin each image to its digest in the registry"),
     boolean("variables", ' ', "Print the variables that the files refer to, with their defaults"),
 ];
 
@@ -95,8 +98,14 @@ fn version(flags: &Parsed) -> Result<i32> {
 
 async fn config(session: &Session, flags: &Parsed) -> Result<i32> {
     let mut lookup = lookup(flags, &flags.operands);
-    let lists_names =
-        ["services", "volumes", "networks", "profiles", "images"].iter().any(|flag| flags.on(flag));
+    let lists_names = ["services", "volumes", "networks", "models", "profiles", "images"]
+        .iter()
+        .any(|flag| flags.on(flag));
+    // Only the services that are hashed need their environment files.
+    let hashed = flags.get("hash").filter(|names| *names != "*");
+    lookup
+        .operands
+        .extend(hashed.into_iter().flat_map(|names| names.split(',')).map(str::to_owned));
     lookup.no_interpolate = flags.on("no-interpolate") || flags.on("variables");
     lookup.skip.consistency = flags.on("no-consistency");
     lookup.skip.env_files = flags.on("no-env-resolution") || lists_names;
@@ -109,8 +118,15 @@ async fn config(session: &Session, flags: &Parsed) -> Result<i32> {
             (project, services)
         }
     };
-    if !services.is_empty() {
-        project.select(&services);
+
+    // A dependency may hide in a variable, so a selection could leave out too much.
+    match ["variables", "no-interpolate"].into_iter().find(|flag| flags.on(flag)) {
+        _ if services.is_empty() => {}
+        Some(flag) => warn(format!("service filtering is not applied when --{flag} is set")),
+        None => project.select(&services),
+    }
+    if flags.on("resolve-image-digests") {
+        super::digests::pin_images(session, &mut project).await?;
     }
     let project = &project;
     if !lookup.no_interpolate {
@@ -126,6 +142,8 @@ async fn config(session: &Session, flags: &Parsed) -> Result<i32> {
         Some(project.volumes.keys().cloned().collect())
     } else if flags.on("networks") {
         Some(project.networks.keys().cloned().collect())
+    } else if flags.on("models") {
+        Some(project.model_references().map(str::to_owned).collect())
     } else if flags.on("images") {
         let images = project.services.values().flat_map(|service| {
             let own = project.image_of(service);
@@ -141,17 +159,19 @@ async fn config(session: &Session, flags: &Parsed) -> Result<i32> {
         profiles.sort();
         profiles.dedup();
         Some(profiles)
-    } else if let Some(wanted) = flags.get("hash") {
-        let wanted: Vec<&str> = wanted.split(',').collect();
+    } else if let Some(names) = flags.get("hash") {
+        let names: Vec<&str> = names.split(',').collect();
         let services = project.services.values();
-        let services = services.filter(|s| wanted == ["*"] || wanted.contains(&s.name.as_str()));
+        let services = services.filter(|s| names == ["*"] || names.contains(&s.name.as_str()));
         Some(services.map(|s| format!("{} {}", s.name, config_hash(project, s))).collect())
     } else {
         None
     };
     let text = match (lines, flags.get("format").unwrap_or("yaml")) {
         (Some(lines), _) => lines.iter().map(|line| format!("{line}\n")).collect(),
-        (None, format) if flags.on("variables") => variables(project, format == "json"),
+        (None, format) if flags.on("variables") => {
+            variables(project, Some(format).filter(|_| flags.given("format")))?
+        }
         (None, "yaml") => project.to_yaml(),
         (None, "json") => format!("{:#}\n", project.to_json()),
         (None, other) => bail!("invalid --format {other:?}: expected yaml or json"),
@@ -163,8 +183,18 @@ async fn config(session: &Session, flags: &Parsed) -> Result<i32> {
     Ok(0)
 }
 
-/// Lists the variables of a project that was loaded without interpolation.
-fn variables(project: &Project, json: bool) -> String {
+/// An entry of `config --variables --format json`.
+#[derive(serde::Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct VariableDocument<'a> {
+    name: &'a str,
+    default_value: &'a str,
+    presence_value: &'a str,
+    required: bool,
+}
+
+/// Lists the variables of a project that was loaded without interpolation. The default is a table.
+fn variables(project: &Project, format: Option<&str>) -> Result<String> {
     let mut found = BTreeMap::new();
     let mut pending = vec![project.to_json()];
     pending.extend(project.disabled.values().map(|service| service.node.to_json()));
@@ -176,24 +206,46 @@ fn variables(project: &Project, json: bool) -> String {
             _ => {}
         }
     }
-    if json {
-        let documents = found.iter().map(|(name, variable)| {
-            let document = serde_json::json!({
-                "Name": name, "DefaultValue": variable.default,
-                "PresenceValue": variable.alternate, "Required": variable.required,
+
+    let documents = BTreeMap::from_iter(found.iter().map(|(name, variable)| {
+        let document = VariableDocument {
+            name,
+            default_value: &variable.default,
+            presence_value: &variable.alternate,
+            required: variable.required,
+        };
+        (name, document)
+    }));
+    match format {
+        Some("json") => Ok(serde_json::to_string_pretty(&documents)? + "\n"),
+        Some("yaml") => Ok(documents.values().map(VariableDocument::to_yaml).collect()),
+        None | Some("table") => {
+            let rows = documents.values().map(|document| {
+                let VariableDocument { name, default_value, presence_value, required } = document;
+                format!("{name}\t{required}\t{default_value}\t{presence_value}\n")
             });
-            (name, document)
-        });
-        return format!("{:#}\n", serde_json::Value::from_iter(documents));
+            let titles = "NAME\tREQUIRED\tDEFAULT VALUE\tALTERNATE VALUE\n";
+            Ok(align(&format!("{titles}{}", String::from_iter(rows))))
+        }
+        Some(other) => bail!("invalid --format {other:?}: expected table, yaml or json"),
     }
-    let mut table = "NAME\tREQUIRED\tDEFAULT VALUE\tALTERNATE VALUE\n".to_owned();
-    for (name, variable) in found {
-        table += &format!(
-            "{name}\t{}\t{}\t{}\n",
-            variable.required, variable.default, variable.alternate
-        );
+}
+
+impl VariableDocument<'_> {
+    /// Returns the entry with the keys and the indentation of docker compose.
+    fn to_yaml(&self) -> String {
+        let Self { name, default_value, presence_value, required } = self;
+        // A JSON string is valid YAML. A name needs quotes only if YAML would read a boolean or null.
+        let quote = |text: &str| serde_json::Value::from(text).to_string();
+        let words = ["y", "n", "yes", "no", "on", "off", "true", "false", "null"];
+        let is_word = words.iter().any(|word| name.eq_ignore_ascii_case(word));
+        let name = if is_word { quote(name) } else { (*name).to_owned() };
+        format!(
+            "{name}:\n    name: {name}\n    defaultvalue: {}\n    presencevalue: {}\n    required: {required}\n",
+            quote(default_value),
+            quote(presence_value)
+        )
     }
-    align(&table)
 }
 
 async fn list(session: Rc<Session>, flags: Parsed) -> Result<i32> {

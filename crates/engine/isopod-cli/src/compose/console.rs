@@ -9,7 +9,7 @@ use isopod_docker_types::ContainerCreateRequest;
 use tokio::sync::mpsc::UnboundedSender;
 
 use crate::args::Parsed;
-use crate::output::stderr;
+use crate::output::{stderr, stdout};
 use crate::session::Session;
 use crate::terminal::stdin_is_terminal;
 
@@ -55,19 +55,26 @@ impl Reporter for Console {
             Some(started),
         ) = (event, &self.started)
         {
+            // Only an attached `up` keeps the receiver.
             let _ = started.send(name.to_owned());
         }
         if self.quiet && !matches!(event, Event::Warning(_)) {
             return;
         }
-        // A closed standard error must not leave a plan half done.
-        let _ = stderr().write_all(&event.text());
+        // A closed stream must not leave a plan half done. In the foreground, a hook's output
+        // belongs with that of the containers.
+        let _ = match event {
+            Event::Output(bytes) if self.started.is_some() => stdout().write_all(bytes),
+            _ => stderr().write_all(&event.text()),
+        };
     }
 
     fn confirm_volume_recreation(&self, name: &str) -> bool {
         if self.yes || !stdin_is_terminal() || !stderr().is_terminal() {
             return self.yes;
         }
+
+        // A question that cannot be asked or answered leaves the answer empty, which is no.
         let _ = write!(
             stderr(),
             "Volume {name} differs from its definition. Recreate it, and lose its data? [y/N] "

@@ -1,7 +1,7 @@
 //! `up` without `-d`: follows the logs from the moment each container starts, and stops the
 //! services on a signal or when one exits.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
 use std::rc::Rc;
 use std::time::Duration;
@@ -9,7 +9,7 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 use isopod_base::times::Timestamp;
 use isopod_client::api::{LogOptions, optional};
-use isopod_compose::{Node, Plan, Project, ordered};
+use isopod_compose::{Node, Observed, Plan, Project, ordered};
 use isopod_compose_executor::{Error, Executor, Labeled, Watcher, containers, observe};
 use isopod_docker_types::ContainerSummary;
 use tokio::signal::unix::{Signal, SignalKind, signal};
@@ -17,7 +17,8 @@ use tokio::sync::mpsc::UnboundedReceiver;
 use tokio::task::JoinSet;
 
 use super::build::Images;
-use super::{logs, ps};
+use super::console::warn;
+use super::{lifecycle, logs, ps};
 use crate::args::Parsed;
 use crate::output::{stderr, stdout};
 use crate::session::Session;
@@ -55,6 +56,8 @@ pub(super) struct Foreground<'a> {
     monitored: Vec<String>,
     /// The time from which to read each container's log, or `None` while it is being followed.
     cursors: BTreeMap<String, Option<Timestamp>>,
+    /// The followed containers of the services that the command line names.
+    awaited: BTreeSet<String>,
     start: Timestamp,
     followers: JoinSet<(ContainerSummary, Result<Option<i32>>)>,
 }
@@ -77,7 +80,7 @@ impl<'a> Foreground<'a> {
                 .cloned()
                 .chain(flags.get("exit-code-from").map(str::to_owned)),
         );
-        let (cursors, followers) = Default::default();
+        let (cursors, awaited, followers) = Default::default();
         Self {
             session,
             project,
@@ -85,6 +88,7 @@ impl<'a> Foreground<'a> {
             flags,
             monitored,
             cursors,
+            awaited,
             start: Timestamp::now(),
             followers,
         }
@@ -118,7 +122,7 @@ impl<'a> Foreground<'a> {
                 return self.stop(executor, &mut interrupts).await.map(|()| 130);
             }
             Err(error) => {
-                // The last lines of a failed job explain the error.
+                // The last lines of a failed job explain the error. The logs of others never end.
                 let _ = tokio::time::timeout(RESTART_POLL, self.drain()).await;
                 return Err(error.into());
             }
@@ -127,6 +131,7 @@ impl<'a> Foreground<'a> {
         let table = ps::table(self.session, &self.project.name, self.named).await?;
         stderr().write_all(table.as_bytes()).context("write to standard error")?;
         self.follow(None).await?;
+        self.announce().await?;
 
         let watching = watch.is_some();
         let mut watch = std::pin::pin!(async {
@@ -136,13 +141,14 @@ impl<'a> Foreground<'a> {
             }
         });
         let code = loop {
-            if self.followers.is_empty() && !watching {
+            if self.has_ended() && !watching {
                 return self.exit_code(0).await;
             }
             tokio::select! {
                 Some(ended) = self.followers.join_next() => {
                     let (container, code) = ended.context("follow a log")?;
                     self.cursors.insert(container.id.clone(), Some(Timestamp::now()));
+                    self.awaited.remove(&container.id);
                     if let Some(code) = code?.filter(|code| self.aborts(container.service(), *code)) {
                         break code;
                     }
@@ -154,6 +160,17 @@ impl<'a> Foreground<'a> {
         };
         self.stop(executor, &mut interrupts).await?;
         self.exit_code(code).await
+    }
+
+    /// Prints the line by which programs that run `up` know that the containers have started.
+    async fn announce(&self) -> Result<()> {
+        let all = containers(&self.session.client, &self.project.name).await?;
+        let is_shown = |container: &&ContainerSummary| {
+            self.cursors.contains_key(&container.id) && self.shows(container.service())
+        };
+        let mut names = Vec::from_iter(all.iter().filter(is_shown).map(logs::short_name));
+        names.sort_unstable();
+        writeln!(stdout(), "Attaching to {}", names.join(", ")).context("write to standard output")
     }
 
     /// Starts following the named container, or all, unless they are followed already.
@@ -171,6 +188,9 @@ impl<'a> Foreground<'a> {
             else {
                 continue;
             };
+            if self.named.contains(&service) {
+                self.awaited.insert(container.id.clone());
+            }
             let prefix = self.shows(&service).then(|| logs::prefix(&container, width, self.flags));
             let (session, timestamps) = (self.session.clone(), self.flags.on("timestamps"));
             self.followers.spawn_local(async move {
@@ -179,6 +199,14 @@ impl<'a> Foreground<'a> {
             });
         }
         Ok(())
+    }
+
+    /// Reports whether nothing is left to wait for. Dependencies are only listened to.
+    fn has_ended(&self) -> bool {
+        let awaits_named_only = self.flags.on("attach-dependencies")
+            && !self.named.is_empty()
+            && self.flags.get("exit-code-from").is_none();
+        self.followers.is_empty() || awaits_named_only && self.awaited.is_empty()
     }
 
     fn shows(&self, service: &str) -> bool {
@@ -212,17 +240,29 @@ impl<'a> Foreground<'a> {
             .context("write to standard error")?;
         let observed = observe(&self.session.client, self.project).await?;
         let named = if self.named.is_empty() { self.named } else { &self.monitored };
+        lifecycle::report_stopped(self.project, &observed, named, self.flags);
+
         let plan = isopod_compose::stop(self.project, &observed, named);
         tokio::select! {
             result = executor.execute(&plan) => result?,
-            _ = interrupts.next() => {
-                for container in observed.containers.iter().filter(|container| self.monitored.contains(&container.service)) {
-                    let _ = self.session.client.containers().kill(&container.id, "KILL").await;
-                }
-            }
+            _ = interrupts.next() => self.kill(&observed).await,
         }
+
+        // A container that does not stop must not keep this command from ending.
         let _ = tokio::time::timeout(DRAIN_MAX, self.drain()).await;
         Ok(())
+    }
+
+    async fn kill(&self, observed: &Observed) {
+        let is_monitored = |service| self.monitored.contains(service);
+        for container in observed.containers.iter().filter(|one| is_monitored(&one.service)) {
+            // 404 and 409 say that it is gone, or has stopped by now.
+            if let Err(error) = self.session.client.containers().kill(&container.id, "KILL").await
+                && !matches!(error.status(), Some(404 | 409))
+            {
+                warn(format!("cannot kill {}: {}", container.name, isopod_base::chain(&error)));
+            }
+        }
     }
 
     /// Returns the code of the service that `--exit-code-from` names, or else `default`.
@@ -267,16 +307,13 @@ async fn follow(
         else {
             return Ok(None);
         };
-        if !state.running && !state.restarting {
-            if prefix.is_some() {
-                writeln!(
-                    stdout(),
-                    "{} exited with code {}",
-                    logs::short_name(container),
-                    state.exit_code
-                )
+        if prefix.is_some() && (!state.running || state.restarting) {
+            let name = logs::short_name(container);
+            let next = if state.restarting { " (restarting)" } else { "" };
+            writeln!(stdout(), "{name} exited with code {}{next}", state.exit_code)
                 .context("write to standard output")?;
-            }
+        }
+        if !state.running && !state.restarting {
             return Ok(Some(i32::try_from(state.exit_code).unwrap_or(1)));
         }
 

@@ -6,10 +6,10 @@ use std::rc::Rc;
 use anyhow::{Context, Result, bail};
 use isopod_client::api::optional;
 use isopod_compose::ordered;
-use isopod_compose_executor::{Labeled, containers};
+use isopod_compose_executor::{Event, Labeled, Reporter, containers};
 
 use super::cluster::{self, CLUSTER, Location};
-use super::console::warn;
+use super::console::{Console, warn};
 use super::each;
 use super::project::{PROJECT, load_without_env};
 use crate::args::{Flag, Parsed, boolean, text};
@@ -81,6 +81,14 @@ async fn pull(session: Rc<Session>, flags: Parsed) -> Result<i32> {
     };
     let mut pulled = std::collections::BTreeSet::new();
     let services = ordered(&project, &services, !flags.on("include-deps"));
+    let mut console = Console::new(&flags);
+    console.quiet |= flags.on("quiet");
+    for service in services.iter().filter(|service| service.text("image").is_none()) {
+        let image = project.image_of(service);
+        console.report(Event::Watch(&format!("Image {image} Skipped No image to be pulled")));
+    }
+
+    let mut to_build = Vec::new();
     let images = services.into_iter().flat_map(|service| {
         let images = service.text("image").into_iter().chain(service.hook_images());
         images.map(move |image| (service, image))
@@ -108,10 +116,19 @@ async fn pull(session: Rc<Session>, flags: Parsed) -> Result<i32> {
         let result = pull_image(&session, &with_tag(image), platform, !flags.on("quiet")).await;
         match result.with_context(|| format!("service {}: pull {image}", service.name)) {
             Err(error) if flags.on("ignore-pull-failures") || buildable => {
-                warn(isopod_base::chain(error.as_ref()))
+                warn(isopod_base::chain(error.as_ref()));
+                to_build.extend(service.at("build").map(|_| service.name.as_str()));
             }
             result => result?,
         }
+    }
+
+    if !to_build.is_empty() {
+        to_build.dedup();
+        warn(format!(
+            "Some service image(s) must be built from source by running:\n    isopod compose build {}",
+            to_build.join(" ")
+        ));
     }
     Ok(0)
 }

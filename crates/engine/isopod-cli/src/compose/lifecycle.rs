@@ -6,7 +6,7 @@ use std::rc::Rc;
 
 use anyhow::{Context, Result, bail};
 use isopod_client::api::optional;
-use isopod_compose::{Plan, Project, Step, ordered};
+use isopod_compose::{Observed, Plan, Project, Step, ordered};
 use isopod_compose_executor::{
     Event, Executor, Labeled, Object, Reporter, Status, containers, observe, plan_down,
 };
@@ -187,7 +187,25 @@ async fn stop(session: Rc<Session>, flags: Parsed) -> Result<i32> {
         }
     };
     let observed = observe(&session.client, &project).await?;
+    if !flags.on("dry-run") {
+        report_stopped(&project, &observed, &services, &flags);
+    }
     apply(&session, &project, &flags, &isopod_compose::stop(&project, &observed, &services)).await
+}
+
+/// Reports the containers that a plan to stop services leaves out, since they have stopped already.
+pub(super) fn report_stopped(
+    project: &Project,
+    observed: &Observed,
+    named: &[String],
+    flags: &Parsed,
+) {
+    let console = Console::new(flags);
+    for service in ordered(project, named, true) {
+        for container in observed.of(service).filter(|container| !container.running) {
+            console.report(Event::Status(Object::Container, &container.name, Status::Stopped));
+        }
+    }
 }
 
 async fn restart(session: Rc<Session>, flags: Parsed) -> Result<i32> {

@@ -25,7 +25,9 @@ use crate::system::timestamp_query;
 /// Longest line that is held back until it is whole.
 const LINE_MAX: usize = 64 << 10;
 /// The interval at which `--follow` looks for containers that have started.
-const NEW_CONTAINER_POLL: Duration = Duration::from_secs(1);
+const NEW_CONTAINER_POLL: Duration = Duration::from_millis(250);
+/// The time after the last log's end in which a container that is restarted or recreated is back.
+const RETURN_GRACE: Duration = Duration::from_secs(1);
 
 static FLAGS: &[Flag] = &[
     boolean("follow", 'f', "Follow the log output"),
@@ -125,8 +127,7 @@ async fn run(session: Rc<Session>, flags: Parsed) -> Result<i32> {
             continue;
         }
         if tasks.is_empty() {
-            // A container that is restarted or recreated is back by then.
-            tokio::time::sleep(NEW_CONTAINER_POLL).await;
+            tokio::time::sleep(RETURN_GRACE).await;
         }
         for container in select()
             .await?

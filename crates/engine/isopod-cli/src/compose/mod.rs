@@ -4,11 +4,13 @@
 //! `logs` and so on are the engine's; those of a project are under `compose`, as in docker.
 
 mod application;
+mod bake;
 mod build;
 mod cluster;
 mod config;
 mod console;
 mod data;
+mod digests;
 mod each;
 mod foreground;
 mod git;

@@ -5,7 +5,7 @@ use std::io::Write;
 use std::path::Path;
 use std::rc::Rc;
 
-use anyhow::{Context, Result, anyhow};
+use anyhow::{Context, Result, anyhow, ensure};
 use isopod_base::id;
 use isopod_client::api::apps::Lookup;
 use isopod_compose::{Project, UpOptions, labels, ordered, split_command};
@@ -39,16 +39,18 @@ static FLAGS: &[Flag] = &[
     list("env-from-file", ' ', "Read the container's environment variables from a file"),
     switch_on("interactive", 'i', "Keep standard input open"),
     list("label", 'l', "Label: NAME=VALUE"),
+    list("labels", ' ', "Same as --label"),
     text("name", ' ', "Name of the container"),
     boolean("no-tty", 'T', "Do not allocate a TTY"),
     list("publish", 'p', "Publish a port: [[IP:]PORT:]PORT[/PROTOCOL]"),
     boolean("quiet", 'q', "Hide the progress"),
     boolean("rm", ' ', "Remove the container when it exits"),
     boolean("service-ports", 'P', "Publish the service's ports"),
-    boolean("tty", 't', "Ignored: a TTY is allocated when run from a terminal"),
+    boolean("tty", 't', "Allocate a TTY (default: only when run from a terminal)"),
     boolean("use-aliases", ' ', "Use the service's network aliases"),
     text("user", 'u', "User: NAME|UID[:GROUP|GID]"),
     list("volume", 'v', "Mount: SOURCE:PATH[:OPTIONS]"),
+    list("volumes", ' ', "Same as --volume"),
     text("workdir", 'w', "Working directory"),
 ];
 
@@ -71,6 +73,12 @@ pub(super) static RUN: Command = Command {
 
 async fn run(session: Rc<Session>, flags: Parsed) -> Result<i32> {
     let (name, command) = flags.operands.split_first().expect("one operand or more");
+    let attaches_input = !flags.off("interactive") && !flags.on("detach");
+    ensure!(
+        !(has_tty(&flags) && attaches_input) || stdin_is_terminal(),
+        "cannot attach stdin to a TTY-enabled container because stdin is not a terminal"
+    );
+
     let (project, services) = match load(&session, &flags, std::slice::from_ref(name), None).await {
         Ok(loaded) => loaded,
         Err(error) => {
@@ -85,7 +93,9 @@ async fn run(session: Rc<Session>, flags: Parsed) -> Result<i32> {
 
     let mut console = Console::new(&flags);
     console.quiet |= flags.on("quiet");
-    let executor = console.executor(&session, &project, &flags)?;
+    let mut executor = console.executor(&session, &project, &flags)?;
+    // Here `--volumes` mounts them, and is not the switch of `down`.
+    executor.remove_volumes = false;
     let released_image = image_after_return(&session, &flags, &project.name, name).await;
     let options = UpOptions {
         services,
@@ -130,6 +140,14 @@ async fn run(session: Rc<Session>, flags: Parsed) -> Result<i32> {
     .await
 }
 
+/// Reports whether the container gets a TTY: as a flag says, or else if a user is at a terminal.
+fn has_tty(flags: &Parsed) -> bool {
+    if flags.on("no-tty") || flags.off("tty") {
+        return false;
+    }
+    flags.on("tty") || flags.off("no-tty") || stdin_is_terminal() && stdout().is_terminal()
+}
+
 /// Returns a service's image in the running release, if a failure or a rollback has returned to
 /// that. The images' names and the files are then those of a release that the user has given up,
 /// and starting the dependencies from them would deploy it again.
@@ -157,12 +175,13 @@ async fn image_after_return(
 
 /// Runs the command in a new pod of the service's deployed release.
 fn run_on_cluster(session: &Session, flags: &Parsed, found: &ClusterProject) -> Result<i32> {
-    const UNSUPPORTED: [&str; 12] = [
+    const UNSUPPORTED: [&str; 14] = [
         "build",
         "cap-add",
         "cap-drop",
         "detach",
         "label",
+        "labels",
         "name",
         "publish",
         "pull",
@@ -170,12 +189,12 @@ fn run_on_cluster(session: &Session, flags: &Parsed, found: &ClusterProject) -> 
         "service-ports",
         "use-aliases",
         "volume",
+        "volumes",
     ];
     cluster::refuse(flags, &UNSUPPORTED)?;
 
-    let terminal = !flags.on("no-tty") && stdin_is_terminal() && stdout().is_terminal();
     let mut words = vec![format!("--stdin={}", !flags.off("interactive"))];
-    words.push(format!("--tty={terminal}"));
+    words.push(format!("--tty={}", has_tty(flags)));
     for flag in ["entrypoint", "user", "workdir"] {
         words.extend(flags.get(flag).map(|value| format!("--{flag}={value}")));
     }
@@ -217,7 +236,7 @@ fn override_config(
     let variables = variables(project, flags)?;
     config.env.retain(|known| !variables.contains_key(known.split('=').next().unwrap_or_default()));
     config.env.extend(variables.iter().map(|(name, value)| format!("{name}={value}")));
-    for label in flags.list("label") {
+    for label in flags.list("label").iter().chain(flags.list("labels")) {
         let (name, value) = label.split_once('=').unwrap_or((label, ""));
         config.labels.insert(name.to_owned(), value.to_owned());
     }
@@ -227,11 +246,11 @@ fn override_config(
             text.clone_into(field);
         }
     }
-    let here = !flags.on("detach");
-    config.attach_stdin = here && !flags.off("interactive");
-    config.open_stdin = config.attach_stdin;
+    // A detached shell must not find its input closed: it would exit at once.
+    config.open_stdin = !flags.off("interactive");
+    config.attach_stdin = config.open_stdin && !flags.on("detach");
     config.stdin_once = config.attach_stdin;
-    config.tty = here && !flags.on("no-tty") && stdin_is_terminal() && stdout().is_terminal();
+    config.tty = has_tty(flags);
     if !flags.on("service-ports") {
         config.exposed_ports.clear();
     }
@@ -252,7 +271,7 @@ fn override_host(host: &mut HostConfig, project: &Project, flags: &Parsed) -> Re
             .get_or_insert_default()
             .extend(bindings.unwrap_or_default());
     }
-    for volume in flags.list("volume") {
+    for volume in flags.list("volume").iter().chain(flags.list("volumes")) {
         let Some((source, rest)) = volume.split_once(':') else {
             host.mounts.retain(|mount| mount.target != *volume);
             host.mounts.push(Mount {

@@ -277,7 +277,9 @@ fn select(
     let index = flags.int("index").filter(|index| *index > 0);
     all.retain(|container| {
         container.service() == service
-            && index.is_none_or(|index| i64::from(container.number()) == index)
+            && index.is_none_or(|index| {
+                i64::from(container.number()) == index && !container.is_one_off()
+            })
     });
     if !flags.on("all") && all.iter().any(|container| !container.is_one_off()) {
         all.retain(|container| !container.is_one_off());

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Result, bail};
 use isopod_client::Endpoint;
-use isopod_compose::{LoadOptions, Project, is_true};
+use isopod_compose::{LoadOptions, Project, Skip, is_true};
 use isopod_compose_executor::{
     Error, Labeled, ProjectLookup, adopt, find_project_on, find_project_with_files, mark_copies,
     read_recorded, stored_variables,
@@ -22,8 +22,10 @@ pub(super) static PROJECT: &[Flag] = &project_flags(' ', ' ');
 /// The same for `up`, `down` and `watch`, which also exist without a `compose` to put them after.
 pub(super) static PROJECT_WITH_SHORT_FORMS: &[Flag] = &project_flags('f', 'p');
 
-const fn project_flags(file: char, name: char) -> [Flag; 7] {
+const fn project_flags(file: char, name: char) -> [Flag; 9] {
     [
+        boolean("all-resources", ' ', "Include the networks and volumes that no service uses"),
+        boolean("compatibility", ' ', "Name containers PROJECT_SERVICE_1, as docker-compose 1 did"),
         text("host", 'H', "Engine to connect to, such as ssh://USER@HOST"),
         list("file", file, "Compose file (repeatable; later files override earlier ones)"),
         text("project-name", name, "Project name (default: the directory's name)"),
@@ -59,12 +61,8 @@ pub(crate) fn rewrite(words: &[String]) -> Vec<String> {
             "--env-file" => "env-file",
             "--progress" => "progress",
             "--ansi" | "--parallel" => "",
-            "--compatibility" => {
-                warn("--compatibility has no effect: containers are named PROJECT-SERVICE-1");
-                continue;
-            }
-            "--all-resources" | "--no-ansi" | "--verbose" => continue,
-            "--dry-run" => {
+            "--no-ansi" | "--verbose" => continue,
+            "--all-resources" | "--compatibility" | "--dry-run" => {
                 flags.push(word.clone());
                 continue;
             }
@@ -88,7 +86,10 @@ pub(crate) fn rewrite(words: &[String]) -> Vec<String> {
 
 /// Translates the flags, and the operands that name a directory or services.
 pub(super) fn lookup(flags: &Parsed, operands: &[String]) -> ProjectLookup {
+    let mut skip = Skip::default();
+    skip.pruning = flags.on("all-resources");
     ProjectLookup {
+        skip,
         files: flags.list("file").to_vec(),
         project_directory: flags.get("project-directory").map(str::to_owned),
         name: flags.get("project-name").map(str::to_owned),
@@ -174,6 +175,9 @@ pub(super) async fn load_with_files(
 ) -> Result<Loaded> {
     let Loaded { mut project, services, files } =
         find_on(session, &lookup(flags, operands)).await?;
+    if flags.on("compatibility") {
+        project.environment.insert("COMPOSE_COMPATIBILITY".to_owned(), "true".to_owned());
+    }
     let endpoint = &session.client.endpoint;
     if !matches!(endpoint, Endpoint::Unix(_)) {
         super::release::inline_seccomp_profiles(&mut project)?;

@@ -10,7 +10,7 @@ use isopod_docker_types::{ContainerSummary, Port};
 
 use super::cluster::{self, CLUSTER, Location};
 use super::project::PROJECT;
-use crate::args::{Flag, Parsed, boolean, list, switch_on, typed};
+use crate::args::{Flag, Parsed, boolean, list, reparse, spell, switch_on, typed};
 use crate::commands::{Command, Operands};
 use crate::container::container_row;
 use crate::output::{Columns, Listing, align, format_flags, print_rows, stdout};
@@ -63,7 +63,30 @@ pub(super) static PS: Command = Command {
     ..Command::DEFAULT
 };
 
+/// The part of the client's `config.json` that concerns this command.
+#[derive(Default, serde::Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct UserConfig {
+    ps_format: String,
+}
+
+/// Adds the user's `psFormat` to flags that choose no format.
+fn with_default_format(session: &Session, flags: Parsed) -> Result<Parsed> {
+    if flags.given("format") || flags.given("output") {
+        return Ok(flags);
+    }
+    let UserConfig { ps_format } = session.read_config()?;
+    if ps_format.is_empty() {
+        return Ok(flags);
+    }
+
+    let mut words = spell(&flags, PS.flags);
+    words.push(format!("--format={ps_format}"));
+    reparse(PS.flags, &words, flags.operands.clone())
+}
+
 async fn run(session: Rc<Session>, flags: Parsed) -> Result<i32> {
+    let flags = with_default_format(&session, flags)?;
     let listing = Listing::from_flags(&flags, COLUMNS.table)?;
     let (project, services, found) =
         match cluster::locate(&session, &flags, &flags.operands).await? {
@@ -95,7 +118,7 @@ async fn run(session: Rc<Session>, flags: Parsed) -> Result<i32> {
             services.dedup();
             services.iter().map(|name| format!("{name}\n")).collect()
         }
-        Listing::Table(template) if template.is_empty() => rows(&session, &listed),
+        Listing::Table(template) if template.is_empty() => rows(&session, &listed, Ports::Mappings),
         _ => {
             let documents: Vec<Value> = listed
                 .iter()
@@ -120,7 +143,9 @@ fn document(container: &ContainerSummary, truncate: bool) -> Value {
     let map = |fields: Vec<(&str, Value)>| {
         fields.into_iter().map(|(name, value)| (name.to_owned(), value)).collect::<Vec<_>>()
     };
-    let publishers = container.ports.iter().map(|port| {
+    let mut ports = Vec::from_iter(&container.ports);
+    ports.sort_by_key(|port| (&port.ip, port.private_port, port.public_port, &port.kind));
+    let publishers = ports.into_iter().map(|port| {
         Value::Map(map(vec![
             ("URL", Value::text(&port.ip)),
             ("TargetPort", Value::Int(port.private_port.into())),
@@ -163,12 +188,22 @@ fn select(
 /// Services that run, and where they answer.
 pub(super) async fn table(session: &Session, project: &str, services: &[String]) -> Result<String> {
     let found = all_containers(&session.client, project).await?;
-    Ok(rows(session, &select(found, services, false)))
+    Ok(rows(session, &select(found, services, false), Ports::UrlsOnly))
 }
 
-fn rows(session: &Session, containers: &[ContainerSummary]) -> String {
+/// The columns in which a table shows ports.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Ports {
+    UrlsOnly,
+    /// A further column has docker compose's `0.0.0.0:8080->80/tcp`.
+    Mappings,
+}
+
+fn rows(session: &Session, containers: &[ContainerSummary], ports: Ports) -> String {
     let machine = session.client.endpoint.ssh_host().unwrap_or("localhost");
-    let mut text = "SERVICE\tCONTAINER\tSTATUS\tURL\n".to_owned();
+    let mut text = "SERVICE\tCONTAINER\tSTATUS\tURL".to_owned();
+    text += if ports == Ports::Mappings { "\tPORTS\n" } else { "\n" };
+
     for container in containers {
         let mut urls: Vec<String> = container
             .ports
@@ -179,12 +214,20 @@ fn rows(session: &Session, containers: &[ContainerSummary]) -> String {
         urls.sort();
         urls.dedup();
         text += &format!(
-            "{}\t{}\t{}\t{}\n",
+            "{}\t{}\t{}\t{}",
             container.service(),
             container.name(),
             container.status,
             urls.join(" ")
         );
+        if ports == Ports::Mappings
+            && let Value::Map(fields) = container_row(container, false)
+            && let Some((_, Value::Text(mappings))) =
+                fields.iter().find(|(name, _)| name == "Ports")
+        {
+            text += &format!("\t{mappings}");
+        }
+        text.push('\n');
     }
     align(&text)
 }

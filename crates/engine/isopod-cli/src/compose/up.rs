@@ -7,14 +7,14 @@ use std::process::Stdio;
 use std::rc::Rc;
 
 use anyhow::{Context, Result, anyhow, bail};
-use isopod_compose::{MAX_SCALE, Project, Service, UpOptions, ordered};
+use isopod_compose::{MAX_SCALE, Plan, Project, Service, UpOptions, ordered};
 use isopod_compose_executor::{
-    Executor, ImageAction, Watcher, ensure_images, plan_images, plan_up, routes,
+    Executor, ImageAction, Watcher, create_early, ensure_images, plan_images, plan_up, routes,
 };
 
 use super::build::{IMAGE_FLAGS, Images, image_options};
 use super::cluster::{self, CLUSTER, CLUSTER_UP, CLUSTER_WITH_SHORT_FORMS};
-use super::console::Console;
+use super::console::{Console, warn};
 use super::foreground::Foreground;
 use super::git::{self, Checkout};
 use super::lifecycle::{ORPHANS, TIMEOUT, WAITING};
@@ -312,7 +312,7 @@ async fn run(
         None => routes::check_domains(&session.client, &project).await?,
     }
     if flags.on("dry-run") {
-        return dry_run(&executor, &project, &options, &flags).await;
+        return dry_run(&executor, &project, &options, &flags, mode).await;
     }
     if let Some(checkout) = checkout {
         git::check_no_data_is_left_behind(&session, &project, checkout).await?;
@@ -328,32 +328,36 @@ async fn run(
     ensure_images(&executor, &services, &image_options(&flags)?, &images).await?;
     application::check_not_moved(&session, &project.name, &place).await?;
 
-    let renews_dependencies = flags.on("always-recreate-deps");
+    let make_plan =
+        async |executor: &Executor<'_>| plan(executor, &project, &options, &flags, mode).await;
     match draft {
         // This one may run for days, so it cannot hold the lock. It only waits its turn.
         draft if is_attached => {
             if let Some(draft) = &draft {
                 draft.record().await?;
             }
-            let plan = plan_up(&executor, &options, renews_dependencies).await?;
+            let plan = make_plan(&executor).await?;
             let foreground = Foreground::new(&session, &project, &options.services, &flags);
             let watcher = watcher.map(|watcher| (watcher, &images));
             return foreground.run(&executor, &plan, started, watcher).await;
         }
         Some(draft) if is_release => {
+            if flags.on("all-resources") {
+                warn("--all-resources has no effect on a release: use `compose up`");
+            }
             services.retain(|it| it.scale() > 0 || options.scale.contains_key(&it.name));
             draft.release(&mut executor, &console, &images, &services).await?;
         }
         Some(draft) => {
             let lock = application::lock(&session, &project.name, "compose up").await?;
             application::check_not_moved(&session, &project.name, &place).await?;
-            let plan = plan_up(&executor, &options, renews_dependencies).await?;
+            let plan = make_plan(&executor).await?;
             let executed = executor.execute(&plan).await;
             drop(lock);
             draft.record().await?;
             executed?;
         }
-        None => executor.execute(&plan_up(&executor, &options, renews_dependencies).await?).await?,
+        None => executor.execute(&make_plan(&executor).await?).await?,
     }
 
     if !options.no_start && !console.quiet {
@@ -364,6 +368,21 @@ async fn run(
         https::report(&session, &project, console.quiet).await?;
     }
     Ok(0)
+}
+
+/// Plans the changes that this client makes.
+async fn plan(
+    executor: &Executor<'_>,
+    project: &Project,
+    options: &UpOptions,
+    flags: &Parsed,
+    mode: Mode,
+) -> Result<Plan> {
+    let mut plan = plan_up(executor, options, flags.on("always-recreate-deps")).await?;
+    if mode == Mode::Compose {
+        create_early(project, &mut plan);
+    }
+    Ok(plan)
 }
 
 fn check_flags(project: &Project, flags: &Parsed) -> Result<()> {
@@ -393,6 +412,7 @@ async fn dry_run<'a>(
     project: &'a Project,
     options: &UpOptions,
     flags: &Parsed,
+    mode: Mode,
 ) -> Result<i32> {
     let mut text = String::new();
     for action in plan_images(executor, &to_run(project, options), &image_options(flags)?).await? {
@@ -409,7 +429,7 @@ async fn dry_run<'a>(
     if flags.on("backup") {
         text += "  -  back up the application\n";
     }
-    let plan = plan_up(executor, options, flags.on("always-recreate-deps")).await?;
+    let plan = plan(executor, project, options, flags, mode).await?;
     text += &plan.to_string();
     if plan.is_empty() {
         text += "nothing to change\n";

@@ -10,11 +10,11 @@ use std::rc::Rc;
 use anyhow::{Context, Result, anyhow, bail};
 use base64::Engine as _;
 use http::{Method, Response};
+use isopod_base::path::{clean, clean_path};
 use isopod_base::units::human_size_digits;
 use isopod_docker_types::PathStat;
 
 use super::local_tar::{Unpack, pack, receive};
-use super::volumes::clean;
 use crate::args::{Flag, Parsed, boolean};
 use crate::commands::{Command, Names, Operands};
 use crate::output::{stderr, stdout};
@@ -95,11 +95,7 @@ fn split(argument: &str) -> (Option<&str>, &str) {
 
 /// The directory of a path and its last part, `.` if the path ends in it.
 fn directory_and_base(path: &str) -> (String, String) {
-    let cleaned = clean(Path::new(path));
-    let cleaned = match cleaned.to_string_lossy().into_owned() {
-        empty if empty.is_empty() => ".".to_owned(),
-        cleaned => cleaned,
-    };
+    let cleaned = clean(path);
     if path == "." || path.ends_with("/.") {
         return (cleaned, ".".to_owned());
     }
@@ -168,7 +164,9 @@ fn link_target(path: &str, stat: &PathStat) -> String {
         true => stat.link_target.clone(),
         false => {
             let (directory, _) = directory_and_base(path);
-            clean(&Path::new(&directory).join(&stat.link_target)).to_string_lossy().into_owned()
+            clean_path(&Path::new(&directory).join(&stat.link_target))
+                .to_string_lossy()
+                .into_owned()
         }
     }
 }
@@ -287,7 +285,7 @@ fn local_source(local: &str, follow: bool) -> Result<(PathBuf, String)> {
     let data =
         std::fs::symlink_metadata(local).map_err(|error| open_error("lstat", local, &error))?;
     let here = std::env::current_dir().context("find the current directory")?;
-    let absolute = clean(&here.join(local));
+    let absolute = clean_path(&here.join(local));
     let trailing = local.ends_with('/') || local.ends_with("/.") || local == ".";
     if trailing && !std::fs::metadata(local).is_ok_and(|data| data.is_dir()) {
         bail!("not a directory: {local}");

@@ -113,11 +113,10 @@ async fn attached(
     );
     let removed = body.host_config.as_ref().is_some_and(|host| host.auto_remove);
     let condition = if removed { "removed" } else { "next-exit" };
-    let (stream, waiting) = tokio::join!(
-        session.client.hijack(&path, Payload::Empty),
-        Waiting::begin(session, id, condition),
-    );
-    let (stream, waiting) = (stream?, waiting?);
+    // The wait comes first, because only it notices an engine that dies. Otherwise the next engine
+    // could report success for a container whose output was attached to the dead one.
+    let waiting = Waiting::begin(session, id, condition).await?;
+    let stream = session.client.hijack(&path, Payload::Empty).await?;
     if let Err(error) = start(session, id).await {
         if removed {
             // The engine cleans up; what is left then is only the error.

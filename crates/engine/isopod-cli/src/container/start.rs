@@ -82,11 +82,9 @@ async fn start_attached(session: &Rc<Session>, flags: &Parsed, name: &str) -> Re
         &detach_keys,
     );
     let condition = if container.host_config.auto_remove { "removed" } else { "next-exit" };
-    let (stream, waiting) = tokio::join!(
-        session.client.hijack(&path, Payload::Empty),
-        Waiting::begin(session, &id, condition),
-    );
-    let (stream, waiting) = (stream?, waiting?);
+    // As in `run`, the wait comes first, so that it fails if the engine with the streams dies.
+    let waiting = Waiting::begin(session, &id, condition).await?;
+    let stream = session.client.hijack(&path, Payload::Empty).await?;
     begin(session, &id).await?;
     if tty {
         follow_size(session, Resized::Container(id), false)?;

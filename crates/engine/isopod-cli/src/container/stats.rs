@@ -1,4 +1,4 @@
-//! `stats`: a table of what containers use, drawn anew twice a second.
+//! `stats`: a table of what containers use, redrawn twice a second.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -132,6 +132,7 @@ async fn stream(
                 let report = report.clone();
                 tokio::task::spawn_local(async move {
                     if let Err(error) = watched.await {
+                        // The receiver is gone if an earlier error ended the command.
                         let _ = report.send(error).await;
                     }
                 });

@@ -37,13 +37,14 @@ pub(super) fn check_input(stdin: bool, tty: bool) -> Result<()> {
 }
 
 /// Sets the size now and whenever our window changes, for as long as the command runs. With
-/// `redraw`, the first size is set by way of another, so that programs draw anew.
+/// `redraw`, the first size is set by way of another, so that programs redraw.
 pub(super) fn follow_size(session: &Rc<Session>, target: Resized, redraw: bool) -> Result<()> {
     let Some([height, width]) = console_size() else { return Ok(()) };
     let mut changes = window_changes()?;
     let session = session.clone();
     tokio::task::spawn_local(async move {
         if redraw {
+            // The resize that follows reports a failure.
             let _ = resize(&session, &target, [height + 1, width + 1]).await;
         }
         for pause in 1..=TRIES {

@@ -1,8 +1,7 @@
 //! `--volume`, `--mount` and `--tmpfs`.
 
-use std::path::{Component, Path, PathBuf};
-
 use anyhow::{Result, bail};
+use isopod_base::path::clean_path;
 use isopod_docker_types::{BindOptions, Mount, MountDriver, TmpfsOptions, VolumeOptions};
 
 use crate::args::unquote;
@@ -54,25 +53,9 @@ fn absolute(source: &str) -> String {
         return source.to_owned();
     }
     match std::env::current_dir() {
-        Ok(here) => clean(&here.join(source)).to_string_lossy().into_owned(),
+        Ok(here) => clean_path(&here.join(source)).to_string_lossy().into_owned(),
         Err(_) => source.to_owned(),
     }
-}
-
-/// Takes `.` and `..` out of a path without looking at the disk. A relative path keeps the `..`
-/// that lead out of its start.
-pub(super) fn clean(path: &Path) -> PathBuf {
-    let mut out = PathBuf::new();
-    for component in path.components() {
-        match component {
-            Component::CurDir => {}
-            Component::ParentDir if out.file_name().is_some() || out.has_root() => {
-                out.pop();
-            }
-            other => out.push(other),
-        }
-    }
-    out
 }
 
 /// `PATH[:OPTIONS]`.

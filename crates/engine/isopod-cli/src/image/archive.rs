@@ -141,18 +141,8 @@ pub(crate) async fn load_directory(session: &Session, path: &str) -> Result<Vec<
     if !directory.join("index.json").is_file() {
         bail!("{path} holds no image: index.json is missing");
     }
-    let (sender, receiver) = tokio::sync::mpsc::channel(4);
-    std::thread::spawn(move || {
-        let mut builder = tar::Builder::new(crate::container::Pieces::new(sender.clone()));
-        let packed = builder
-            .append_dir_all("", &directory)
-            .and_then(|()| builder.into_inner())
-            .and_then(|mut out| out.flush());
-        if let Err(error) = packed {
-            let _ = sender.blocking_send(Err(error));
-        }
-    });
-    let body = Payload::Stream(receiver);
+
+    let body = crate::build::bundle::pack_directory(directory);
     let response = session.client.stream(Method::POST, "/images/load?quiet=1", &[], body).await?;
     let mut documents = isopod_client::JsonLines::new(response.into_body());
     let mut names = vec![];

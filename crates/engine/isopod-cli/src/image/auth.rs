@@ -186,6 +186,7 @@ pub(crate) async fn store_credentials(session: &Session, auth: &AuthConfig) -> R
         auths.push((key.clone(), Value::Map(entry)));
     })?;
     let path = session.config_path();
+    // A closed standard error leaves nowhere to report that.
     let _ = writeln!(
         crate::output::stderr(),
         "\nWARNING! Your credentials are stored unencrypted in '{}'.\nConfigure a credential \

@@ -6,6 +6,7 @@ use std::net::IpAddr;
 use std::rc::Rc;
 
 use anyhow::{Context, Result, anyhow, bail};
+use isopod_base::Cidr;
 use isopod_docker_types::{Ipam, IpamConfig, NetworkCreateRequest, NetworkCreateResponse};
 
 use crate::args::{Flag, Parsed, boolean, list, switch_on, text};
@@ -97,17 +98,15 @@ fn subnets(flags: &Parsed) -> Result<Vec<IpamConfig>> {
     };
     let mut configs: Vec<IpamConfig> = Vec::new();
     for subnet in parts("subnet") {
-        let range = Range::parse(&subnet)?;
-        if configs.iter().any(|other| Range::parse(&other.subnet).is_ok_and(|o| o.overlaps(&range)))
-        {
+        if place(&mut configs, parse(&subnet)?).is_some() {
             bail!("multiple overlapping subnet configuration is not supported");
         }
         configs.push(IpamConfig { subnet, ..IpamConfig::default() });
     }
     for (name, what) in [("ip-range", "range"), ("gateway", "gateway")] {
         for value in parts(name) {
-            let inside = Range::parse(value.split('/').next().unwrap_or(&value))?;
-            let config = place(&mut configs, &inside)
+            let inside = parse(value.split('/').next().unwrap_or(&value))?;
+            let config = place(&mut configs, inside)
                 .ok_or_else(|| anyhow!("no matching subnet for {what} {value}"))?;
             let place = if name == "gateway" { &mut config.gateway } else { &mut config.ip_range };
             if !place.is_empty() {
@@ -120,62 +119,45 @@ fn subnets(flags: &Parsed) -> Result<Vec<IpamConfig>> {
         }
     }
     for (name, address) in pairs(flags.list("aux-address")) {
-        let inside = Range::parse(&address)?;
-        let config = place(&mut configs, &inside)
+        let inside = parse(&address)?;
+        let config = place(&mut configs, inside)
             .ok_or_else(|| anyhow!("no matching subnet for aux-address {address}"))?;
         config.auxiliary_addresses.insert(name, address);
     }
     Ok(configs)
 }
 
-fn place<'a>(configs: &'a mut [IpamConfig], inside: &Range) -> Option<&'a mut IpamConfig> {
-    configs.iter_mut().find(|config| Range::parse(&config.subnet).is_ok_and(|s| s.overlaps(inside)))
+/// Returns the subnet that overlaps a range.
+fn place(configs: &mut [IpamConfig], range: Cidr) -> Option<&mut IpamConfig> {
+    configs.iter_mut().find(|config| parse(&config.subnet).is_ok_and(|own| overlap(own, range)))
 }
 
-/// First and last address, as numbers.
-struct Range {
-    v6: bool,
-    first: u128,
-    last: u128,
+/// Reads a subnet, or an address as the subnet of that host.
+fn parse(text: &str) -> Result<Cidr> {
+    let address = text.split_once('/').map_or(text, |(address, _)| address);
+    if address.parse::<IpAddr>().is_err() {
+        bail!("invalid address or subnet: {text}");
+    }
+    Ok(Cidr::parse_or_host(text)?)
 }
 
-impl Range {
-    fn parse(text: &str) -> Result<Self> {
-        let (address, prefix) = text.split_once('/').unwrap_or((text, ""));
-        let parsed: IpAddr =
-            address.parse().map_err(|_| anyhow!("invalid address or subnet: {text}"))?;
-        let (bits, width) = match parsed {
-            IpAddr::V4(address) => (u128::from(address.to_bits()), 32),
-            IpAddr::V6(address) => (address.to_bits(), 128),
-        };
-        let prefix: u32 = if prefix.is_empty() { width } else { prefix.parse().unwrap_or(999) };
-        if prefix > width {
-            bail!("invalid CIDR address: {text}");
-        }
-        let host = match width - prefix {
-            128 => u128::MAX,
-            bits => (1 << bits) - 1,
-        };
-        Ok(Self { v6: parsed.is_ipv6(), first: bits & !host, last: bits | host })
-    }
-
-    fn overlaps(&self, other: &Self) -> bool {
-        self.v6 == other.v6 && self.first <= other.last && other.first <= self.last
-    }
+fn overlap(one: Cidr, other: Cidr) -> bool {
+    one.contains(other.address()) || other.contains(one.address())
 }
 
 #[cfg(test)]
 mod tests {
-    use super::Range;
+    use super::{overlap, parse};
 
     #[test]
     fn ranges() {
-        let range = |text: &str| Range::parse(text).expect(text);
-        assert!(range("10.0.0.0/8").overlaps(&range("10.1.2.3")));
-        assert!(!range("10.0.0.0/8").overlaps(&range("11.0.0.1")));
-        assert!(!range("0.0.0.0/0").overlaps(&range("::1")));
+        let check = |one, other| overlap(parse(one).expect(one), parse(other).expect(other));
+        assert!(check("10.0.0.0/8", "10.1.2.3"));
+        assert!(check("10.1.0.0/16", "10.0.0.0/8"));
+        assert!(!check("10.0.0.0/8", "11.0.0.1"));
+        assert!(!check("0.0.0.0/0", "::1"));
         for bad in ["x", "10.0.0.0/33", "10.0.0.0/x", "::/129"] {
-            assert!(Range::parse(bad).is_err(), "{bad}");
+            assert!(parse(bad).is_err(), "{bad}");
         }
     }
 }

@@ -10,7 +10,7 @@ use crate::template::{Mode, Template, Value};
 
 /// The result of a lookup: the documents, and a message for each missing name.
 #[derive(Default)]
-pub(crate) struct Found {
+pub(crate) struct Lookup {
     /// The documents as the engine sent them.
     pub(crate) documents: Vec<Box<RawValue>>,
     /// The errors for the other names.
@@ -18,7 +18,7 @@ pub(crate) struct Found {
 }
 
 /// Prints what was found; the exit code tells whether all was.
-pub(crate) fn print_found(found: &Found, format: Option<&str>) -> Result<i32> {
+pub(crate) fn print_found(found: &Lookup, format: Option<&str>) -> Result<i32> {
     let mut out = stdout();
     match format {
         None | Some("") => {
@@ -49,6 +49,7 @@ pub(crate) fn print_found(found: &Found, format: Option<&str>) -> Result<i32> {
         }
     }
     for problem in &found.problems {
+        // A closed standard error leaves nowhere to report that.
         let _ = writeln!(stderr(), "{problem}");
     }
     Ok(i32::from(!found.problems.is_empty()))

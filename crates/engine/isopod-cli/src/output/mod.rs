@@ -3,7 +3,7 @@
 mod inspect;
 mod progress;
 
-pub(crate) use inspect::{Found, print_found};
+pub(crate) use inspect::{Lookup, print_found};
 pub(crate) use isopod_command::output::{
     Columns, Listing, Out, Progress, ago, align, align_from, check_rows, ellipsis, format_flags,
     go_quote, local_time, sanitize, short_id, stderr, stdout,

@@ -11,7 +11,7 @@ use isopod_docker_types::Info;
 
 use crate::args::{Flag, Parsed, text};
 use crate::commands::{Command, Names, Operands};
-use crate::output::{Found, print_found, stderr, stdout};
+use crate::output::{Lookup, print_found, stderr, stdout};
 use crate::session::{Raw, Session};
 use isopod_client::Payload;
 
@@ -39,7 +39,7 @@ async fn info(session: Rc<Session>, flags: Parsed) -> Result<i32> {
     let bytes = session.client.bytes(Method::GET, "/info", Payload::Empty).await?;
     if let Some(format) = flags.get("format").or(flags.get("output")) {
         let document: Raw = serde_json::from_slice(&bytes).context("the engine's information")?;
-        let found = Found { documents: vec![document], problems: vec![] };
+        let found = Lookup { documents: vec![document], problems: vec![] };
         return print_found(&found, Some(format));
     }
     let info: Info =
@@ -59,6 +59,7 @@ async fn info(session: Rc<Session>, flags: Parsed) -> Result<i32> {
 
 fn describe(info: &Info, out: &mut String) {
     let mut line = |indent: usize, name: &str, value: &str| {
+        // Writing to a `String` cannot fail.
         let _ = writeln!(out, "{:indent$}{name}: {value}", "");
     };
     let number = |number: i64| number.to_string();

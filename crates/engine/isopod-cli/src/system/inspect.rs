@@ -7,7 +7,7 @@ use http::Method;
 
 use crate::args::{Flag, Parsed, boolean, text};
 use crate::commands::{Command, Names, Operands};
-use crate::output::{Found, print_found};
+use crate::output::{Lookup, print_found};
 use crate::session::{Raw, Session, answered};
 use isopod_client::{ClientError, Payload, image_path, query, segment};
 
@@ -88,7 +88,7 @@ pub(crate) async fn inspect_all(
         (None, Some(other)) => return Err(anyhow!("invalid output {other:?}: expected json")),
         (None, None) => None,
     };
-    let mut found = Found::default();
+    let mut found = Lookup::default();
     for name in &flags.operands {
         let mut missing = None;
         let mut document = None;

@@ -72,7 +72,8 @@ async fn version(session: Rc<Session>, flags: Parsed) -> Result<i32> {
             let both = Value::Map(vec![("Client".into(), client()), ("Server".into(), server)]);
             text = match format {
                 "json" => serde_json::to_string(&both).context("encode the version")?,
-                format => Template::parse(format)
+                // Docker's templates name Go's fields, and this one has another name in JSON.
+                format => Template::parse(&format.replace(".APIVersion", ".ApiVersion"))
                     .and_then(|template| template.render(&both, "", Mode::Data))
                     .map_err(|error| anyhow!("template parsing error: {error}"))?,
             };
@@ -105,6 +106,7 @@ fn describe(server: &Version, out: &mut String) {
         "" => String::new(),
         name => format!(" {name}"),
     };
+    // Writing to a `String` cannot fail, here or below.
     let _ = writeln!(out, "\nServer:{platform}");
     let engine = server.components.iter().find(|component| component.name == "Engine");
     let detail = |name: &str, otherwise: &str| {

@@ -47,6 +47,7 @@ pub(crate) fn forward_signals(
                 if matches!(*name, "INT" | "TERM") {
                     count.set(count.get() + 1);
                     if count.get() >= IMPATIENT {
+                        // One pending notice is enough.
                         let _ = impatience.try_send(());
                     }
                 }

@@ -2,7 +2,6 @@
 //! which gives the copy its own images, volumes, networks and domains.
 
 use std::collections::BTreeMap;
-use std::fmt::Write;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Result, bail, ensure};
@@ -94,14 +93,14 @@ fn overrides(project: &Project, branch: &str) -> String {
         if service.at("build.tags").is_some() {
             fields.push("build: {tags: !reset []}".to_owned());
         }
-        writeln!(text, "  {}:\n    {}", json!(service.name), fields.join("\n    ")).ok();
+        text += &format!("  {}:\n    {}\n", json!(service.name), fields.join("\n    "));
     }
 
     for (section, all) in [("volumes", &project.volumes), ("networks", &project.networks)] {
         let own_name = |key: &String| json!({"name": format!("{}_{key}", project.name)});
         let own = all.iter().filter(|(_, node)| node.get("external").is_none());
         let names = Value::from_iter(own.map(|(key, _)| (key.clone(), own_name(key))));
-        writeln!(text, "{section}: {}", literal(&names)).ok();
+        text += &format!("{section}: {}\n", literal(&names));
     }
     text
 }

@@ -160,7 +160,7 @@ impl Source {
         let needed = Vec::from_iter(deployed.chain(in_tree).map(|id| self.version(&id)));
 
         for entry in self.home.join("versions").read_dir().into_iter().flatten().flatten() {
-            // A version that is half deleted must not keep its name.
+            // A version that is half deleted must not keep its name. The next call tries again.
             let doomed = self.home.join("doomed");
             if !needed.contains(&entry.path()) {
                 fs::remove_dir_all(&doomed).ok();

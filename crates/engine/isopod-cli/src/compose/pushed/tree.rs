@@ -10,8 +10,9 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail, ensure};
+use isopod_archive::{Extractor, Policy, Resolve, Root};
 use isopod_base::{Algorithm, Digest, Hasher};
-use tar::EntryType;
+use isopod_tar::{BLOCK, Kind, Limits, Reader};
 use tempfile::TempDir;
 
 const ARCHIVE_BYTES_MAX: u64 = 4 << 30;
@@ -53,27 +54,44 @@ impl Version {
 }
 
 fn extract(input: impl Read, directory: &Path) -> Result<()> {
-    let mut archive = tar::Archive::new(input.take(ARCHIVE_BYTES_MAX));
-    archive.set_mask(0o022);
-    for (index, entry) in archive.entries()?.enumerate() {
-        ensure!(index < FILES_MAX, "it has more than {FILES_MAX} files");
-        let mut entry = entry?;
-        let path = entry.path()?.display().to_string();
-        match entry.header().entry_type() {
-            EntryType::XGlobalHeader => {}
-            EntryType::Char | EntryType::Block | EntryType::Fifo => {
-                bail!("{path} is a device or a pipe")
-            }
-            _ => ensure!(entry.unpack_in(directory)?, "{path} leads out of the project"),
+    let root = Root::new(File::open(directory)?.into(), Resolve::NoSymlinks);
+    let policy = Policy { permissions: true, umask: 0o022, times: true, ..Policy::default() };
+    let mut extractor = Extractor::new(root, policy);
+    let mut reader = Reader::new(input.take(ARCHIVE_BYTES_MAX), &Limits::default());
+
+    let mut count = 0;
+    while let Some(mut entry) = reader.next_entry()? {
+        count += 1;
+        ensure!(count <= FILES_MAX, "it has more than {FILES_MAX} files");
+
+        let name = String::from_utf8_lossy(&entry.path).into_owned();
+        let confine = |path: &[u8]| {
+            isopod_archive::path::clean(path)
+                .with_context(|| format!("{name} leads out of the project"))
+        };
+        match entry.kind {
+            Kind::Char | Kind::Block | Kind::Fifo => bail!("{name} is a device or a pipe"),
+            Kind::HardLink => entry.link = confine(&entry.link)?,
+            _ => {}
+        }
+        entry.path = confine(&entry.path)?;
+        // No file is set-user-ID, or writable for other accounts of the server.
+        entry.mode &= 0o755;
+
+        if !entry.path.is_empty() {
+            extractor.entry(&entry, &mut reader)?;
         }
     }
+    if let Some(error) = extractor.finish().pop() {
+        return Err(error.into());
+    }
 
-    // The reader stops at the first of the two blocks of zeros that end an archive. One that was cut
-    // between two files looks whole otherwise.
-    let mut rest = archive.into_inner();
-    let trailing = io::copy(&mut rest, &mut io::sink())?;
-    ensure!(rest.limit() > 0, "it is larger than 4 GiB");
-    ensure!(trailing > 0, "it is empty, or was cut off");
+    // Two blocks of zeros end an archive. One that was cut between two files looks whole otherwise.
+    let end = reader.end_of_entries();
+    reader.drain()?;
+    let is_whole = reader.offset() > end + BLOCK as u64;
+    ensure!(reader.into_inner().limit() > 0, "it is larger than 4 GiB");
+    ensure!(is_whole, "it is empty, or was cut off");
     Ok(())
 }
 
@@ -205,7 +223,8 @@ fn install(tree: &Path, path: &Path, version: &Path) -> Result<()> {
     let (from, to) = (version.join(path), tree.join(path));
     let parent = to.parent().unwrap_or(tree);
     fs::create_dir_all(parent)?;
-    // The engine creates a directory for the bind mount of a file that is missing.
+    // The engine creates a directory for the bind mount of a file that is missing. Mostly there is
+    // none, and one that cannot be removed makes the next step fail.
     fs::remove_dir(&to).ok();
 
     if from.is_symlink() {
@@ -278,15 +297,45 @@ mod tests {
     }
 
     #[test]
-    fn an_archive_that_was_cut_anywhere_is_refused() {
-        let mut builder = tar::Builder::new(Vec::new());
-        for name in ["a", "b"] {
-            let mut header = tar::Header::new_gnu();
-            header.set_size(3);
-            header.set_mode(0o644);
-            builder.append_data(&mut header, name, &b"one"[..]).unwrap();
+    fn an_archive_stays_in_its_directory() {
+        use isopod_tar::Entry;
+
+        let file = |path: &str| Entry::plain(path.as_bytes(), Kind::File, 0o6777);
+        let link = |kind, target: &str| Entry {
+            link: target.into(),
+            ..Entry::plain(b"link", kind, 0o777)
+        };
+        for (entries, is_valid) in [
+            (vec![file("./a/b"), link(Kind::HardLink, "./a/b")], true),
+            (vec![file("a/b"), link(Kind::Symlink, "../a")], true),
+            (vec![file("../outside")], false),
+            (vec![link(Kind::Symlink, ".."), file("link/outside")], false),
+            (vec![link(Kind::HardLink, "../other")], false),
+            (vec![Entry::plain(b"pipe", Kind::Fifo, 0o644)], false),
+        ] {
+            let mut writer = isopod_tar::Writer::new(Vec::new());
+            entries.iter().for_each(|entry| writer.header(entry).unwrap());
+            let root = tempfile::tempdir().unwrap();
+            let directory = root.path().join("project");
+            write(root.path(), "other=1 project/own=1");
+
+            let outcome = extract(&writer.finish().unwrap()[..], &directory);
+            assert_eq!(outcome.is_ok(), is_valid, "{entries:?}: {outcome:?}");
+            assert!(!root.path().join("outside").exists());
+            if is_valid {
+                let mode = directory.join("a/b").metadata().unwrap().permissions().mode();
+                assert_eq!(mode & 0o7777, 0o755);
+            }
         }
-        let archive = builder.into_inner().unwrap();
+    }
+
+    #[test]
+    fn an_archive_that_was_cut_anywhere_is_refused() {
+        let mut writer = isopod_tar::Writer::new(Vec::new());
+        for name in ["a", "b"] {
+            writer.file(name, 0, b"one").unwrap();
+        }
+        let archive = writer.finish().unwrap();
 
         for length in [0, 100, 513, 1024, 2048, archive.len()] {
             let directory = tempfile::tempdir().unwrap();

@@ -187,6 +187,7 @@ fn figures(engine: &Engine) -> Result<()> {
         "{version}"
     );
     ensure!(!program.ok(&["version", "-f", "{{.Server.ApiVersion}}"])?.is_empty());
+    ensure!(program.ok(&["version", "-f", "{{.Server.APIVersion}}"])?.starts_with("1."));
     if engine.is_own {
         ensure!(program.ok(&["info", "-f", "{{.EnginePid}}"])?.parse::<u32>()? > 1);
     }
