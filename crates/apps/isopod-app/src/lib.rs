@@ -19,8 +19,9 @@ mod variables;
 pub use operation::{Message, Operation, Options, Request, Submission};
 #[doc(hidden)]
 pub use record::{
-    Application, Author, Bind, DIRECTORY, Inventory, Origin, Outcome, Phase, Place, RECORD_FILE,
-    Release, ReleaseBackup, ServiceSummary, Transaction, VERSION, Volume,
+    Application, Author, Bind, DIRECTORY, FORWARD_LABEL, Inventory, MOVE_FILE, Origin, Outcome,
+    Phase, Place, RECORD_FILE, Release, ReleaseBackup, ServiceSummary, Transaction, VERSION,
+    Volume,
 };
 #[doc(hidden)]
 pub use variables::{PREVIEW_INFIX, VARIABLES_FILE, Variable, VariableChanges, Variables};

@@ -51,7 +51,7 @@ pub enum Operation {
     },
     /// Records the place. It does not wait for the lock, which its caller may hold.
     SetPlace(Place),
-    /// Finishes a release that was interrupted.
+    /// Finishes a release that was interrupted, and then any move to another machine.
     Recover,
 }
 

@@ -12,6 +12,10 @@ pub const VERSION: u32 = 1;
 pub const DIRECTORY: &str = "apps";
 /// The record's file, in an application's directory.
 pub const RECORD_FILE: &str = "record.json";
+/// The file of a move to another machine. While it exists, the engine keeps a worker running.
+pub const MOVE_FILE: &str = "move.json";
+/// The label of a container whose routes lead to another machine's proxy, with its IP address.
+pub const FORWARD_LABEL: &str = "isopod.proxy.forward_to";
 
 /// A compose project that a server owns. The record stays while the project is down.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

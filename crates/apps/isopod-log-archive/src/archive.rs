@@ -51,8 +51,9 @@ impl Archive {
     pub fn trim(&self, now: Timestamp) -> io::Result<()> {
         let mut total_bytes = 0;
         for (stored, path) in self.list()?.into_iter().rev() {
-            total_bytes += path.metadata().map_or(0, |it| it.len().max(FILE_BYTES_MIN));
+            total_bytes += path.metadata().map_or(0, |file| file.len().max(FILE_BYTES_MIN));
             if total_bytes > BYTES_MAX || stored.elapsed_at(now) > AGE_MAX {
+                // Another process may have trimmed it. One that stays is tried again next time.
                 std::fs::remove_file(path).ok();
             }
         }

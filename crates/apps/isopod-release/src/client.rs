@@ -40,6 +40,7 @@ impl Peer {
     pub(crate) fn send(&self, message: &Message) {
         let mut line = serde_json::to_vec(message).unwrap_or_default();
         line.push(b'\n');
+        // A write fails once the engine has gone, which the next request to it reports.
         std::io::stdout().write_all(&line).ok();
     }
 
@@ -48,7 +49,9 @@ impl Peer {
     }
 
     pub(crate) fn warn(&self, text: impl Into<String>) {
-        self.send(&Message::Warning(text.into()));
+        let text = text.into();
+        tracing::warn!("{}", isopod_transaction::summary(&text));
+        self.send(&Message::Warning(text));
     }
 }
 
@@ -66,6 +69,10 @@ impl Reporter for Progress<'_> {
             (None, _) => {}
             (Some(peer), Event::Warning(text)) => peer.warn(text),
             (Some(peer), event) => {
+                // A hook's output may hold secrets.
+                if !matches!(event, Event::Output(_)) {
+                    tracing::debug!("{}", String::from_utf8_lossy(&event.text()).trim());
+                }
                 peer.send(&Message::Progress(String::from_utf8_lossy(&event.text()).into_owned()));
             }
         }

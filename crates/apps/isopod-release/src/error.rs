@@ -33,3 +33,14 @@ pub(crate) enum Error {
 }
 
 pub(crate) type Result<T> = std::result::Result<T, Error>;
+
+impl Error {
+    /// Returns the cause for the log, without the parts that may hold secrets.
+    pub(crate) fn summary(&self) -> String {
+        match self {
+            // A parser's message may quote a value.
+            Self::Damaged { .. } | Self::Request(_) => self.to_string(),
+            _ => isopod_transaction::summary(&isopod_base::chain(self).to_string()).to_owned(),
+        }
+    }
+}

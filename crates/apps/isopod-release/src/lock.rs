@@ -50,8 +50,13 @@ impl LockFiles {
                 Err(TryLockError::Error(error)) => Err(FileError::at("lock", &self.lock)(error))?,
             }
             if began.elapsed() > QUIET_WAIT
-                && let Some(holder) = self.holder().filter(|it| announced.as_ref() != Some(it))
+                && let Some(holder) = self.holder().filter(|new| announced.as_ref() != Some(new))
             {
+                tracing::debug!(
+                    holder = holder.name,
+                    command = holder.command,
+                    "waiting for the lock"
+                );
                 peer.send(&Message::Waiting(holder.clone()));
                 announced = Some(holder);
             }

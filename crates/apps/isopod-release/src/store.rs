@@ -93,7 +93,10 @@ impl Store {
         let services = kept().flat_map(|release| release.services.values());
         let holds = Holds {
             version: VERSION,
-            images: services.map(|it| it.image_id.as_str()).filter(|id| !id.is_empty()).collect(),
+            images: services
+                .map(|service| service.image_id.as_str())
+                .filter(|id| !id.is_empty())
+                .collect(),
             volumes: kept().flat_map(|release| &release.copies).map(String::as_str).collect(),
         };
         self.write(&self.directory.join(HOLDS_FILE), &holds)?;
@@ -140,6 +143,7 @@ impl Store {
             };
             removed.map_err(FileError::at("delete", &path))?;
         }
+        // The directory stays if it has variables.
         std::fs::remove_dir(&self.directory).ok();
         Ok(())
     }

@@ -4,9 +4,10 @@
 //! interrupted, which asks the engine for another worker.
 
 use std::ffi::OsString;
+use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 
-use isopod_app::Message;
+use isopod_app::{Author, DIRECTORY, MOVE_FILE, Message, Operation};
 use isopod_client::{Client, Endpoint};
 use isopod_daemon::log;
 use tracing::Instrument;
@@ -50,7 +51,8 @@ fn run(peer: &Peer, data_root: &Path, run_directory: &Path, name: &str) -> Resul
     }
     let mut request = peer.receive()?;
     request.author.time = isopod_base::times::Timestamp::now().rfc3339();
-    log::to_stderr(tracing::level_filters::LevelFilter::INFO, false);
+    // Standard error is the engine's, so these lines are in its log.
+    log::to_stderr(log::inherited_level(), false).follow_requests();
 
     // The path of a socket ends at 107 bytes, which the run-time directory's may exceed.
     let failed = |error| Error::Failed(format!("start in {}: {error}", run_directory.display()));
@@ -63,7 +65,40 @@ fn run(peer: &Peer, data_root: &Path, run_directory: &Path, name: &str) -> Resul
         locks: LockFiles::new(run_directory, name),
         peer,
     };
-    let span = tracing::info_span!("release", application = name);
+    let span = tracing::info_span!("operation", application = %name);
+    let Author { name: author, command, .. } = &request.author;
+    tracing::debug!(parent: &span, author, command, "beginning: {}", describe(&request.operation));
+
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    runtime.map_err(failed)?.block_on(worker.serve(request).instrument(span))
+    let is_recovery = matches!(request.operation, Operation::Recover);
+    let served = runtime.map_err(failed)?.block_on(worker.serve(request).instrument(span.clone()));
+    match &served {
+        Ok(()) => tracing::debug!(parent: &span, "the operation is done"),
+        Err(error) => {
+            tracing::warn!(parent: &span, "the operation has failed: {}", error.summary())
+        }
+    }
+
+    // The cluster's part of the program has the code that copies volumes.
+    if is_recovery && data_root.join(DIRECTORY).join(name).join(MOVE_FILE).exists() {
+        let mut mover = std::process::Command::new("/proc/self/exe");
+        mover.arg0("isopod").args(["kube-project", "move-worker", "--"]).arg(data_root).arg(name);
+        return Err(failed(mover.exec()));
+    }
+    served
+}
+
+/// Names an operation. Its `Debug` form must not be logged, since that has the project's secrets.
+fn describe(operation: &Operation) -> &'static str {
+    match operation {
+        Operation::Check(_) => "check the server for a release",
+        Operation::Release(_) => "make a release",
+        Operation::Rollback { .. } => "roll back",
+        Operation::Cancel => "cancel the release",
+        Operation::Lock => "hold the lock for a client",
+        Operation::Record(_) => "record a client's changes",
+        Operation::Down { .. } => "record that the application is down",
+        Operation::SetPlace(_) => "record the application's place",
+        Operation::Recover => "finish interrupted work",
+    }
 }

@@ -21,4 +21,4 @@ mod simulation;
 #[doc(hidden)]
 pub use driver::{Conclusion, PhaseOutcome, Target, drive};
 #[doc(hidden)]
-pub use machine::{Verdict, begin};
+pub use machine::{Verdict, begin, summary};

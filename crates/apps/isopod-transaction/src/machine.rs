@@ -45,6 +45,13 @@ pub fn begin(application: &mut Application, release: Release, fallback: Option<u
     application.transaction = Some(Transaction { phase: Phase::Apply, fallback, attempts: 0 });
 }
 
+/// Returns the part of a failure's text that may be stored or logged. Later lines are a container's
+/// output, which may hold secrets.
+#[must_use]
+pub fn summary(cause: &str) -> &str {
+    cause.lines().next().unwrap_or_default().trim_end_matches(". Its last output:")
+}
+
 /// Counts an attempt at the open transaction's phase. Returns `None` if none is open.
 pub(crate) fn start(application: &mut Application) -> Option<Next> {
     let transaction = application.transaction.as_mut()?;
@@ -76,9 +83,7 @@ pub(crate) fn finish(
         }
         (Phase::Apply | Phase::Verify, Err(cause)) => {
             release.outcome = Outcome::Failed;
-            // Later lines are a container's output, which may hold secrets.
-            let line = cause.lines().next().unwrap_or_default();
-            line.trim_end_matches(". Its last output:").clone_into(&mut release.cause);
+            summary(cause).clone_into(&mut release.cause);
             application.current = Some(number);
             application.transaction = fallback.and(next(Phase::Revert));
             fallback.is_none().then_some(Verdict::Failed)

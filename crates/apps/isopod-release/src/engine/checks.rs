@@ -41,7 +41,9 @@ impl Engine<'_> {
             check_binds(service, submission)?;
         }
         self.check_ports(&project, &services).await?;
-        Ok(routes::check_domains(self.client, &project).await?)
+        routes::check_domains(self.client, &project).await?;
+        tracing::debug!("checked the free space, bind mounts, ports and domains");
+        Ok(())
     }
 
     /// systemd ends a user's processes some seconds after her last session, unless she lingers.
@@ -97,7 +99,9 @@ impl Engine<'_> {
             });
             let holder = containers.iter().find(|container| {
                 let mut ports = container.ports.iter();
-                ports.any(|it| publication.meets(it.ip.parse().ok(), it.public_port, &it.kind))
+                ports.any(|port| {
+                    publication.meets(port.ip.parse().ok(), port.public_port, &port.kind)
+                })
             });
 
             let taker = match (twin, holder) {
@@ -120,7 +124,7 @@ impl Engine<'_> {
 
     /// Reports whether a container of the application may itself be the program on a port.
     fn has_host_network(&self, containers: &[isopod_docker_types::ContainerSummary]) -> bool {
-        let mut own = containers.iter().filter(|it| it.label(labels::PROJECT) == self.name);
+        let mut own = containers.iter().filter(|other| other.label(labels::PROJECT) == self.name);
         own.any(|container| container.host_config.network_mode == "host")
     }
 }
@@ -179,8 +183,8 @@ impl Publication<'_> {
 
     fn is_bound(&self) -> bool {
         // A socket on [::] would also meet the IPv4 sockets, which the engine's does not.
-        let Some(address) = self.address.map_or(Some(Ipv4Addr::UNSPECIFIED.into()), |it| {
-            (it.is_ipv4() || !it.is_unspecified()).then_some(it)
+        let Some(address) = self.address.map_or(Some(Ipv4Addr::UNSPECIFIED.into()), |own| {
+            (own.is_ipv4() || !own.is_unspecified()).then_some(own)
         }) else {
             return false;
         };

@@ -56,7 +56,9 @@ impl<'a> Engine<'a> {
                 )));
             }
         }
-        plan(&executor, &project, goal).await.map(drop)
+        plan(&executor, &project, goal).await?;
+        tracing::debug!("checked the images, files and secrets, and found a plan");
+        Ok(())
     }
 
     /// Returns the steps to a goal, for people.
@@ -91,7 +93,12 @@ impl<'a> Engine<'a> {
             executor.undo_interrupted_replacements().await?;
             // These go first: a renamed service has the ports and volumes of its former self.
             executor.execute(&self.removals(goal).await?).await?;
-            Ok(executor.execute(&plan(&executor, &project, goal).await?).await?)
+
+            let plan = plan(&executor, &project, goal).await?;
+            for (step, _) in &plan.steps {
+                tracing::debug!("planned: {step}");
+            }
+            Ok(executor.execute(&plan).await?)
         };
         cancelable(&executor, work, is_canceled).await
     }
@@ -103,12 +110,14 @@ impl<'a> Engine<'a> {
         let mut executor = self.executor(&project, goal, &progress);
         executor.supervision.crash_loop_limit = Some(CRASH_LOOP_LIMIT);
 
-        let mut names = BTreeSet::from_iter(running(&project, goal).map(|it| it.name.clone()));
+        let mut names =
+            BTreeSet::from_iter(running(&project, goal).map(|service| service.name.clone()));
         let survey = self.survey().await?;
         // Dependents come later in this order, so one pass finds the fronts of fronts too.
         for service in ordered(&project, &[], false) {
-            let is_front = service.dependencies().iter().any(|it| names.contains(&it.service));
-            let health = survey.get(&service.name).map(|it| it.health);
+            let is_front =
+                service.dependencies().iter().any(|needed| names.contains(&needed.service));
+            let health = survey.get(&service.name).map(|observed| observed.health);
             if is_front && health == Some(Health::Ready) {
                 names.insert(service.name.clone());
             }
@@ -116,6 +125,10 @@ impl<'a> Engine<'a> {
 
         let mut services = Vec::from_iter(names.iter().filter_map(|name| project.service(name)));
         services.retain(|service| !project.is_job(&service.name) && !is_scheduled(service));
+        tracing::debug!(
+            services = ?Vec::from_iter(services.iter().map(|service| &service.name)),
+            "verifying that the services stay up and their domains answer"
+        );
         cancelable(&executor, async { Ok(executor.verify(&services).await?) }, is_canceled).await
     }
 
@@ -164,7 +177,9 @@ impl<'a> Engine<'a> {
         all.retain(|container| goal.removed.contains(container.service()));
 
         let why = "the release to return to lacks its service";
-        let steps = all.iter().map(|it| (Step::Remove { name: it.name().to_owned(), why }, vec![]));
+        let steps = all
+            .iter()
+            .map(|container| (Step::Remove { name: container.name().to_owned(), why }, vec![]));
         Ok(Plan { steps: steps.collect() })
     }
 

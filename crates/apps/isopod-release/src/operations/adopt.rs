@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use isopod_app::{Application, Author, Inventory, Origin, Outcome, Release};
 use isopod_compose_executor::{Model, read_recorded};
-use isopod_transaction::history::{self, Survey};
+use isopod_transaction::history::{self, Observed, Survey};
 
 use super::Worker;
 use crate::engine::summarize;
@@ -23,6 +23,9 @@ impl Worker<'_> {
     ) -> Result<(Application, Survey)> {
         let mut application = self.store.load()?;
         let survey = self.engine.survey().await?;
+        for (service, Observed { replicas, health, .. }) in &survey {
+            tracing::debug!(service, replicas, ?health, "found a service's containers");
+        }
         let current = application.current_release().filter(|release| release.is_kept).cloned();
 
         let is_known = current.as_ref().is_some_and(|release| {
@@ -119,7 +122,7 @@ impl Worker<'_> {
             let number = history::push(application, release);
             self.store.save_model(number, &model)?;
             application.current = Some(number);
-            tracing::debug!(number, "adopted the containers as a release");
+            tracing::debug!(release = number, "adopted the containers as a release");
         }
         Ok(())
     }

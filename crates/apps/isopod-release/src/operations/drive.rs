@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use isopod_app::{Application, Options, Phase};
 use isopod_transaction::{PhaseOutcome, Target, history};
+use tracing::Instrument;
 
 use super::Worker;
 use crate::error::{Error, Result};
@@ -33,9 +34,18 @@ impl Target for EngineTarget<'_> {
         self.has_changed_containers = true;
         let engine = &self.worker.engine;
         match self.worker.perform(application, self.task, phase).await {
-            Ok(()) => Ok(PhaseOutcome::Succeeded),
-            Err(error) if engine.was_lost(&error).await => Err(Error::Interrupted),
-            Err(error) => Ok(PhaseOutcome::Failed(engine.explain(&self.task.goal, &error).await)),
+            Ok(()) => {
+                tracing::debug!(?phase, "the phase has succeeded");
+                Ok(PhaseOutcome::Succeeded)
+            }
+            Err(error) if engine.was_lost(&error).await => {
+                tracing::warn!(?phase, "the engine was lost: {}", error.summary());
+                Err(Error::Interrupted)
+            }
+            Err(error) => {
+                tracing::warn!(?phase, "the phase has failed: {}", error.summary());
+                Ok(PhaseOutcome::Failed(engine.explain(&self.task.goal, &error).await))
+            }
         }
     }
 
@@ -68,7 +78,7 @@ impl Worker<'_> {
         }
 
         let number = history::next_number(&application) - 1;
-        tracing::info!(number, "continuing an interrupted release");
+        tracing::info!(release = number, "continuing an interrupted release");
         self.peer.note(format_args!("Release {number}  Continuing after an interruption"));
         let driven = match self.store.task() {
             Ok(task) => self.drive(application, &task).await,
@@ -83,7 +93,13 @@ impl Worker<'_> {
     }
 
     /// Runs the record's transaction to its end. Fails unless it commits.
-    pub(super) async fn drive(&self, mut application: Application, task: &Task) -> Result<()> {
+    pub(super) async fn drive(&self, application: Application, task: &Task) -> Result<()> {
+        let release = application.releases.last().map(|release| release.number);
+        let span = tracing::info_span!("release", release);
+        self.conclude(application, task).instrument(span).await
+    }
+
+    async fn conclude(&self, mut application: Application, task: &Task) -> Result<()> {
         self.restore(&mut application, task).await?;
 
         let mut target = EngineTarget { worker: self, task, has_changed_containers: false };
@@ -96,13 +112,13 @@ impl Worker<'_> {
         self.remove_copies(conclusion.unused_copies).await;
         match message {
             Ok(line) => {
-                tracing::info!(number, ?verdict, "the release is committed");
+                tracing::info!(?verdict, "the release is committed");
                 self.peer.note(line);
                 Ok(())
             }
             Err(text) => {
                 let cause = application.release(number).map(|release| &release.cause);
-                tracing::warn!(number, ?verdict, cause, "the release has failed");
+                tracing::warn!(?verdict, cause, "the release has failed");
                 Err(Error::Failed(text))
             }
         }
@@ -113,7 +129,7 @@ impl Worker<'_> {
         else {
             return Ok(());
         };
-        tracing::info!(number = release.number, ?phase, attempt = open.attempts, "release phase");
+        tracing::info!(?phase, attempt = open.attempts, "beginning a phase");
         let is_resumed = open.attempts > 1;
         let is_canceled = || self.locks.is_canceled(&release.request_id);
         let has_fallback = open.fallback.is_some();
@@ -125,6 +141,11 @@ impl Worker<'_> {
             (Phase::Verify, _) => self.engine.verify(&task.goal, &is_canceled).await,
             (Phase::Revert, None) => Ok(()),
             (Phase::Revert, Some(fallback)) => {
+                tracing::info!(
+                    to = fallback,
+                    cause = release.cause,
+                    "returning to the last good release"
+                );
                 let note = format!("Release {}  Failed: returning to {fallback}", release.number);
                 self.peer.note(note);
                 let goal = self.plan_revert(application, task, fallback)?;

@@ -61,7 +61,7 @@ impl Worker<'_> {
                 let _lock = self.lock(&author).await?;
                 // `down` must work with a damaged record, and on a full disk.
                 if let Err(error) = self.assess_for_client().await {
-                    tracing::warn!(error = %isopod_base::chain(&error), "cannot update the record");
+                    tracing::warn!(error = error.summary(), "cannot update the record");
                 }
                 self.peer.send(&Message::Locked);
                 while !self.peer.has_left() {
@@ -215,7 +215,9 @@ impl Worker<'_> {
         let release =
             Release { request_id, author, origin, services, copies, backup, ..Release::default() };
         let fallback = history::fallback(&application, survey);
-        self.store.save_model(history::next_number(&application), &model)?;
+        let number = history::next_number(&application);
+        tracing::info!(release = number, ?origin, fallback, "beginning a release");
+        self.store.save_model(number, &model)?;
         self.store.save_task(&task)?;
         isopod_transaction::begin(&mut application, release, fallback);
         self.drive(application, &task).await
@@ -270,6 +272,7 @@ impl Worker<'_> {
         let Some(release) = open else {
             return Err(Error::Failed(format!("no release of {} is under way", application.name)));
         };
+        tracing::info!(release = release.number, "canceling the release");
         self.locks.cancel(&release.request_id)?;
 
         let _lock = self.lock(author).await?;
