@@ -1,17 +1,35 @@
 //! The checks of the baseline level, which prevents the known ways out of a container.
 
+use isopod_kube_types::core::{AppArmorProfileType, ProcMount, SELinuxOptions, SeccompProfileType};
 use isopod_oci::defaults::SAFE_SYSCTLS;
 use serde_json::Value;
 
-use super::pod::{Offenders, Pod, Violation, plural, setting, violation};
-use crate::{items, members, text};
+use super::Level;
+use super::pod::{Pod, Violation, plural, violation};
 
-const CAPABILITIES: &str = "AUDIT_WRITE CHOWN DAC_OVERRIDE FOWNER FSETID KILL MKNOD NET_BIND_SERVICE SETFCAP SETGID SETPCAP SETUID SYS_CHROOT";
+/// The capabilities that a container may add.
+const CAPABILITIES: [&str; 13] = [
+    "AUDIT_WRITE",
+    "CHOWN",
+    "DAC_OVERRIDE",
+    "FOWNER",
+    "FSETID",
+    "KILL",
+    "MKNOD",
+    "NET_BIND_SERVICE",
+    "SETFCAP",
+    "SETGID",
+    "SETPCAP",
+    "SETUID",
+    "SYS_CHROOT",
+];
+const APP_ARMOR_ANNOTATION_PREFIX: &str = "container.apparmor.security.beta.kubernetes.io/";
 
-/// Runs the checks. At the restricted level, three of them give way to stricter ones.
-pub(super) fn check(pod: &Pod<'_>, is_restricted: bool) -> Vec<Violation> {
-    let unless_replaced = |since: u32, found: Option<Violation>| {
-        found.filter(|_| !is_restricted || pod.minor < since)
+/// Runs the checks. At the restricted level, three of them give way to stricter ones. The numbers
+/// are the minor versions of Kubernetes that introduced a check.
+pub(super) fn check(pod: &Pod<'_>, level: Level) -> Vec<Violation> {
+    let unless_replaced = |since: u32, violation: Option<Violation>| {
+        violation.filter(|_| level != Level::Restricted || pod.minor < since)
     };
     let results = [
         app_armor(pod),
@@ -30,121 +48,133 @@ pub(super) fn check(pod: &Pod<'_>, is_restricted: bool) -> Vec<Violation> {
     results.into_iter().flatten().collect()
 }
 
-fn is_unconfined(profile_type: &Value) -> bool {
-    !matches!(profile_type.as_str(), None | Some("RuntimeDefault" | "Localhost"))
-}
-
 fn app_armor(pod: &Pod<'_>) -> Option<Violation> {
-    let annotations: Vec<_> = members(&pod.metadata["annotations"])
-        .filter(|(key, _)| key.starts_with("container.apparmor.security.beta.kubernetes.io/"))
-        .filter(|(_, value)| {
-            !matches!(text(value), "" | "runtime/default") && !text(value).starts_with("localhost/")
-        })
-        .map(|(key, value)| format!("\"{key}={value}\""))
+    let mut setters = Vec::new();
+    let mut values = Vec::new();
+    let fields = pod.setters(|settings| match settings.app_armor?.r#type.as_ref()? {
+        AppArmorProfileType::RuntimeDefault | AppArmorProfileType::Localhost => None,
+        other => Some(other.as_str().into()),
+    });
+    if let Some(offenders) = fields {
+        values.push(offenders.list());
+        setters.push(offenders.subject);
+    }
+
+    // The annotations are older than the field, and still take effect.
+    let is_confined =
+        |value: &str| matches!(value, "" | "runtime/default") || value.starts_with("localhost/");
+    let annotations: Vec<_> = (pod.metadata.annotations.iter())
+        .filter(|(key, value)| key.starts_with(APP_ARMOR_ANNOTATION_PREFIX) && !is_confined(value))
+        .map(|(key, value)| format!("\"{key}={}\"", Value::from(value.as_str())))
         .collect();
-    let fields = pod.setters_of("/appArmorProfile/type", is_unconfined);
-    let (mut setters, mut values): (Vec<_>, Vec<_>) =
-        fields.map(|found| (found.subject.clone(), found.list())).into_iter().unzip();
     if !annotations.is_empty() {
         setters.push(format!("annotation{}", plural(annotations.len())));
         values.extend(annotations);
     }
+
     let reason = match values.len() {
         0 => return None,
         1 => "forbidden AppArmor profile",
         _ => "forbidden AppArmor profiles",
     };
+    let setters = setters.join(" and ");
     violation(
         reason,
-        format!(
-            "{} must not set AppArmor profile type to {}",
-            setters.join(" and "),
-            values.join(", ")
-        ),
+        format!("{setters} must not set AppArmor profile type to {}", values.join(", ")),
     )
 }
 
 fn capabilities(pod: &Pod<'_>) -> Option<Violation> {
-    violation(
-        "non-default capabilities",
-        pod.added_capabilities(&CAPABILITIES.split(' ').collect::<Vec<_>>())?,
-    )
+    violation("non-default capabilities", pod.added_capabilities(&CAPABILITIES)?)
 }
 
 fn host_namespaces(pod: &Pod<'_>) -> Option<Violation> {
-    let shared =
-        ["hostNetwork", "hostPID", "hostIPC"].into_iter().filter(|field| pod.spec[field] == true);
-    violation(
-        "host namespaces",
-        shared.map(|field| format!("{field}=true")).reduce(|a, b| format!("{a}, {b}"))?,
-    )
+    let shared = [
+        pod.spec.host_network.then_some("hostNetwork=true"),
+        pod.spec.host_pid.then_some("hostPID=true"),
+        pod.spec.host_ipc.then_some("hostIPC=true"),
+    ];
+    let shared = Vec::from_iter(shared.into_iter().flatten());
+    violation("host namespaces", shared.join(", ")).filter(|_| !shared.is_empty())
 }
 
 fn host_paths(pod: &Pod<'_>) -> Option<Violation> {
-    let found = Offenders::among("volume", items(&pod.spec["volumes"]), |volume| {
-        volume.get("hostPath").into_iter().cloned().collect()
+    let offenders = pod.volumes(|volume| {
+        volume.host_path.iter().map(|source| source.path.as_str().into()).collect()
     })?;
-    violation("hostPath volumes", found.subject)
+    violation("hostPath volumes", offenders.subject)
 }
 
 fn host_ports(pod: &Pod<'_>) -> Option<Violation> {
-    let found = pod.containers(|container| {
-        items(&container["ports"]).iter().filter_map(|port| port.get("hostPort")).cloned().collect()
+    let offenders = pod.containers(|container| {
+        let ports = container.ports.iter().map(|port| port.host_port);
+        ports.filter(|port| *port != 0).map(Value::from).collect()
     })?;
-    violation("hostPort", found.uses("hostPort"))
+    violation("hostPort", offenders.uses("hostPort"))
 }
 
+/// Refuses probes and hooks with a `host`, which would make the kubelet connect to any address.
 fn probe_hosts(pod: &Pod<'_>) -> Option<Violation> {
-    let handlers = [
-        "/livenessProbe",
-        "/readinessProbe",
-        "/startupProbe",
-        "/lifecycle/postStart",
-        "/lifecycle/preStop",
-    ];
-    let found = pod.containers(|container| {
-        let actions =
-            handlers.iter().filter_map(|pointer| container.pointer(pointer)).flat_map(members);
-        actions.filter_map(|(_, action)| action.get("host")).cloned().collect()
+    let offenders = pod.containers(|container| {
+        let probes = container.probes.into_iter().flatten();
+        let hooks =
+            container.lifecycle.into_iter().flat_map(|all| [&all.post_start, &all.pre_stop]);
+        let actions = (probes.map(|probe| (&probe.http_get, &probe.tcp_socket)))
+            .chain(hooks.flatten().map(|hook| (&hook.http_get, &hook.tcp_socket)));
+
+        let hosts = actions.flat_map(|(http, tcp)| {
+            [http.as_ref().map(|http| &http.host), tcp.as_ref().map(|tcp| &tcp.host)]
+        });
+        hosts.flatten().filter(|host| !host.is_empty()).map(|host| host.as_str().into()).collect()
     })?;
-    violation("probe or lifecycle host", found.uses("probe or lifecycle host"))
+    violation("probe or lifecycle host", offenders.uses("probe or lifecycle host"))
 }
 
 fn privileged(pod: &Pod<'_>) -> Option<Violation> {
-    let found = pod.containers_with("/privileged", |value| value == true)?;
-    violation(
-        "privileged",
-        format!("{} must not set securityContext.privileged=true", found.subject),
-    )
+    let subject = pod.containers_where(|context| context.privileged == Some(true))?;
+    violation("privileged", format!("{subject} must not set securityContext.privileged=true"))
 }
 
 fn proc_mount(pod: &Pod<'_>) -> Option<Violation> {
-    let found =
-        pod.containers_with("/procMount", |value| !value.is_null() && value != "Default")?;
-    violation(
-        "procMount",
-        format!("{} must not set securityContext.procMount to {}", found.subject, found.list()),
-    )
+    let offenders = pod.containers(|container| {
+        match container.security_context.and_then(|context| context.proc_mount.as_ref()) {
+            None | Some(ProcMount::Default) => Vec::new(),
+            Some(other) => vec![other.as_str().into()],
+        }
+    })?;
+    let values = offenders.list();
+    let subject = offenders.subject;
+    violation("procMount", format!("{subject} must not set securityContext.procMount to {values}"))
 }
 
 fn se_linux(pod: &Pod<'_>) -> Option<Violation> {
-    let is_bad_type = |name: &Value| match text(name) {
+    let has_bad_type = |options: &SELinuxOptions| match options.r#type.as_str() {
         "" | "container_t" | "container_init_t" | "container_kvm_t" => false,
-        name => name != "container_engine_t" || pod.minor < 31,
+        "container_engine_t" => pod.minor < 31,
+        _ => true,
     };
-    let is_bad = |options: &Value| {
-        is_bad_type(&options["type"]) || !options["user"].is_null() || !options["role"].is_null()
+    let setters = |is_bad: &dyn Fn(&SELinuxOptions) -> bool| {
+        pod.setters_where(|settings| settings.se_linux.is_some_and(is_bad))
     };
-    let subject = pod.setters_of("/seLinuxOptions", is_bad)?.subject;
-    let types = pod.setters_of("/seLinuxOptions/type", is_bad_type);
-    let mut details = Vec::from_iter(
-        types.map(|found| format!("type{} {}", plural(found.values.len()), found.list())),
-    );
-    for field in ["user", "role"] {
-        if pod.setters_of(&format!("/seLinuxOptions/{field}"), |value| !value.is_null()).is_some() {
-            details.push(format!("{field} may not be set"));
-        }
+    let subject = setters(&|options| {
+        has_bad_type(options) || !options.user.is_empty() || !options.role.is_empty()
+    })?;
+
+    let mut details = Vec::new();
+    let types = pod.setters(|settings| {
+        let options = settings.se_linux.filter(|options| has_bad_type(options))?;
+        Some(options.r#type.as_str().into())
+    });
+    if let Some(types) = types {
+        details.push(format!("type{} {}", plural(types.values.len()), types.list()));
     }
+    if setters(&|options| !options.user.is_empty()).is_some() {
+        details.push("user may not be set".to_owned());
+    }
+    if setters(&|options| !options.role.is_empty()).is_some() {
+        details.push("role may not be set".to_owned());
+    }
+
     violation(
         "seLinuxOptions",
         format!("{subject} set forbidden securityContext.seLinuxOptions: {}", details.join("; ")),
@@ -152,30 +182,33 @@ fn se_linux(pod: &Pod<'_>) -> Option<Violation> {
 }
 
 pub(super) fn seccomp(pod: &Pod<'_>) -> Option<Violation> {
-    let found = pod.setters_of("/seccompProfile/type", is_unconfined)?;
+    let offenders = pod.setters(|settings| match settings.seccomp?.r#type.as_ref()? {
+        SeccompProfileType::RuntimeDefault | SeccompProfileType::Localhost => None,
+        other => Some(other.as_str().into()),
+    })?;
+    let values = offenders.list();
+    let subject = offenders.subject;
     violation(
         "seccompProfile",
-        format!(
-            "{} must not set securityContext.seccompProfile.type to {}",
-            found.subject,
-            found.list()
-        ),
+        format!("{subject} must not set securityContext.seccompProfile.type to {values}"),
     )
 }
 
 fn sysctls(pod: &Pod<'_>) -> Option<Violation> {
-    let names = items(setting(pod.spec, "/sysctls")).iter().map(|sysctl| text(&sysctl["name"]));
-    let unsafe_names = names.filter(|name| {
-        !SAFE_SYSCTLS.iter().any(|(safe, since)| safe == name && pod.minor >= *since)
-    });
-    let unsafe_names: Vec<_> = unsafe_names.collect();
-    violation("forbidden sysctls", unsafe_names.join(", ")).filter(|_| !unsafe_names.is_empty())
+    let is_safe =
+        |name: &str| SAFE_SYSCTLS.iter().any(|(safe, since)| *safe == name && pod.minor >= *since);
+    let names =
+        pod.spec.security_context.as_ref()?.sysctls.iter().map(|sysctl| sysctl.name.as_str());
+    let forbidden = Vec::from_iter(names.filter(|name| !is_safe(name)));
+    violation("forbidden sysctls", forbidden.join(", ")).filter(|_| !forbidden.is_empty())
 }
 
 fn host_process(pod: &Pod<'_>) -> Option<Violation> {
-    let found = pod.setters_of("/windowsOptions/hostProcess", |value| value == true)?;
+    let subject = pod.setters_where(|settings| {
+        settings.windows.is_some_and(|options| options.host_process == Some(true))
+    })?;
     violation(
         "hostProcess",
-        format!("{} must not set securityContext.windowsOptions.hostProcess=true", found.subject),
+        format!("{subject} must not set securityContext.windowsOptions.hostProcess=true"),
     )
 }

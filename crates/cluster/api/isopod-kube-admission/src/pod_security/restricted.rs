@@ -1,29 +1,19 @@
 //! The checks that the restricted level adds to the baseline.
 
+use isopod_kube_types::core::Volume;
 use serde_json::Value;
 
 use super::baseline;
-use super::pod::{Offenders, Pod, Violation, setting, violation};
-use crate::{items, members};
+use super::pod::{Pod, Violation, violation};
 
-/// The fields that a volume may have.
-const VOLUME_FIELDS: [&str; 10] = [
-    "name",
-    "configMap",
-    "csi",
-    "downwardAPI",
-    "emptyDir",
-    "ephemeral",
-    "image",
-    "persistentVolumeClaim",
-    "projected",
-    "secret",
-];
-
+/// Runs the checks. The numbers are the minor versions of Kubernetes that introduced them.
 pub(super) fn check(pod: &Pod<'_>) -> Vec<Violation> {
-    let is_windows = pod.minor >= 25 && pod.spec["os"]["name"] == "windows";
-    let on_linux =
-        |since: u32, found: Option<Violation>| found.filter(|_| pod.minor >= since && !is_windows);
+    // A Windows pod may not have the settings that are specific to Linux.
+    let is_windows = pod.minor >= 25 && pod.spec.os.as_ref().is_some_and(|os| os.name == "windows");
+    let on_linux = |since: u32, violation: Option<Violation>| {
+        violation.filter(|_| pod.minor >= since && !is_windows)
+    };
+
     let results = [
         on_linux(8, privilege_escalation(pod)),
         on_linux(22, capabilities(pod)),
@@ -36,61 +26,74 @@ pub(super) fn check(pod: &Pod<'_>) -> Vec<Violation> {
 }
 
 fn privilege_escalation(pod: &Pod<'_>) -> Option<Violation> {
-    let found = pod.containers_with("/allowPrivilegeEscalation", |value| value != false)?;
-    let detail =
-        format!("{} must set securityContext.allowPrivilegeEscalation=false", found.subject);
+    let subject =
+        pod.containers_where(|context| context.allow_privilege_escalation != Some(false))?;
+    let detail = format!("{subject} must set securityContext.allowPrivilegeEscalation=false");
     violation("allowPrivilegeEscalation != false", detail)
 }
 
 fn capabilities(pod: &Pod<'_>) -> Option<Violation> {
-    let keeping = pod.containers_with("/capabilities/drop", |dropped| {
-        items(dropped).iter().all(|name| name != "ALL")
+    let keeping = pod.containers_where(|context| {
+        context.capabilities.iter().flat_map(|all| &all.drop).all(|name| name != "ALL")
     });
-    let keeping = keeping.map(|found| {
-        format!("{} must set securityContext.capabilities.drop=[\"ALL\"]", found.subject)
-    });
-    let details = keeping.into_iter().chain(pod.added_capabilities(&["NET_BIND_SERVICE"]));
-    violation("unrestricted capabilities", details.reduce(|a, b| format!("{a}; {b}"))?)
+    let keeping = keeping
+        .map(|subject| format!("{subject} must set securityContext.capabilities.drop=[\"ALL\"]"));
+    let adding = pod.added_capabilities(&["NET_BIND_SERVICE"]);
+
+    let details = Vec::from_iter(keeping.into_iter().chain(adding));
+    violation("unrestricted capabilities", details.join("; ")).filter(|_| !details.is_empty())
 }
 
 fn volumes(pod: &Pod<'_>) -> Option<Violation> {
-    let found = Offenders::among("volume", items(&pod.spec["volumes"]), |volume| {
-        members(volume)
-            .map(|(field, _)| field.as_str())
-            .filter(|field| !VOLUME_FIELDS.contains(field))
-            .map(Value::from)
-            .collect()
+    let offenders = pod.volumes(|volume| {
+        // Every field is named, so that a new source does not compile until it is judged here.
+        let Volume {
+            host_path,
+            nfs,
+            other: in_tree_sources,
+            name: _,
+            config_map: _,
+            csi: _,
+            downward_api: _,
+            empty_dir: _,
+            ephemeral: _,
+            image: _,
+            persistent_volume_claim: _,
+            projected: _,
+            secret: _,
+        } = volume;
+
+        let typed = [host_path.as_ref().map(|_| "hostPath"), nfs.as_ref().map(|_| "nfs")];
+        let in_tree = in_tree_sources.iter().map(|(source, _)| source.as_str());
+        typed.into_iter().flatten().chain(in_tree).map(Value::from).collect()
     })?;
-    violation("restricted volume types", found.uses("restricted volume type"))
+    violation("restricted volume types", offenders.uses("restricted volume type"))
 }
 
 fn non_root(pod: &Pod<'_>) -> Option<Violation> {
-    let detail = match pod.setters_of("/runAsNonRoot", |value| value == false) {
-        Some(found) => format!("{} must not set securityContext.runAsNonRoot=false", found.subject),
+    let detail = match pod.setters_where(|settings| settings.run_as_non_root == Some(false)) {
+        Some(subject) => format!("{subject} must not set securityContext.runAsNonRoot=false"),
         None => {
-            format!("{} must set securityContext.runAsNonRoot=true", unset(pod, "/runAsNonRoot")?)
+            let subject = pod.lacking(|settings| settings.run_as_non_root.is_some())?;
+            format!("{subject} must set securityContext.runAsNonRoot=true")
         }
     };
     violation("runAsNonRoot != true", detail)
 }
 
 fn root_user(pod: &Pod<'_>) -> Option<Violation> {
-    let found = pod.setters_of("/runAsUser", |value| value == 0)?;
-    violation("runAsUser=0", format!("{} must not set runAsUser=0", found.subject))
+    let subject = pod.setters_where(|settings| settings.run_as_user == Some(0))?;
+    violation("runAsUser=0", format!("{subject} must not set runAsUser=0"))
 }
 
 fn seccomp(pod: &Pod<'_>) -> Option<Violation> {
-    baseline::seccomp(pod).or_else(|| {
-        let subject = unset(pod, "/seccompProfile")?;
-        let detail = format!("{subject} must set securityContext.seccompProfile.type to \"RuntimeDefault\" or \"Localhost\"");
-        violation("seccompProfile", detail)
-    })
-}
+    if let Some(unconfined) = baseline::seccomp(pod) {
+        return Some(unconfined);
+    }
 
-/// Names the containers that neither have a setting nor inherit it from the pod.
-fn unset(pod: &Pod<'_>, pointer: &str) -> Option<String> {
-    let found = pod
-        .containers_with(pointer, Value::is_null)
-        .filter(|_| setting(pod.spec, pointer).is_null())?;
-    Some(format!("pod or {}", found.subject))
+    let subject = pod.lacking(|settings| settings.seccomp.is_some())?;
+    let detail = format!(
+        "{subject} must set securityContext.seccompProfile.type to \"RuntimeDefault\" or \"Localhost\""
+    );
+    violation("seccompProfile", detail)
 }
