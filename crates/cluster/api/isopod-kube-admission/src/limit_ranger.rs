@@ -1,68 +1,89 @@
 //! The LimitRanger plugin: a namespace's defaults and bounds for requests and limits.
 
-use isopod_kube_schema::Quantity;
-use serde_json::Value;
+use isopod_kube_types::core::{Container, PersistentVolumeClaim, PodSpec};
+use isopod_kube_types::{Map, Quantity};
 
-use crate::{Request, Verdict, forbid, items, items_mut, members, quantity, text};
+use crate::kinds::{LimitRange, LimitRangeItem, LimitType};
+use crate::object::{Candidate, Draft, decode, metadata};
+use crate::pods::{self, Amounts};
+use crate::{Request, Verdict, forbid};
 
-const CLAIM: &str = "PersistentVolumeClaim";
+/// The annotation that lists the amounts that were filled in.
+const ANNOTATION: &str = "kubernetes.io/limit-ranger";
 
 /// Fills in the requests and limits that a new pod's containers leave out.
-pub(crate) fn mutate(request: &Request<'_>, pod: &mut Value) -> Verdict {
+pub(crate) fn mutate(request: &Request<'_>, draft: &mut Draft<'_>) -> Verdict {
     if !request.creates("Pod") {
         return Ok(());
     }
-    for range in request.context.list("LimitRange", request.namespace) {
+
+    for range in request.list::<LimitRange>(request.namespace)? {
+        let pod = draft.pod()?;
         let mut notes = Vec::new();
-        for limit in items(&range["spec"]["limits"])
-            .iter()
-            .rev()
-            .filter(|limit| limit["type"] == "Container")
-        {
-            for (list, noun) in [("containers", "container"), ("initContainers", "init container")]
-            {
-                for container in items_mut(&mut pod["spec"], list) {
-                    notes.extend(set_defaults(container, limit, noun));
-                }
+        // Of several defaults for a resource the last one wins, so it is applied first.
+        let items = range.spec.limits.iter().rev();
+        for item in items.filter(|item| item.scope == Some(LimitType::Container)) {
+            for container in &mut pod.spec.containers {
+                notes.extend(set_defaults(container, item, "container"));
+            }
+            for container in &mut pod.spec.init_containers {
+                notes.extend(set_defaults(container, item, "init container"));
             }
         }
+
         if !notes.is_empty() {
             let note = format!("LimitRanger plugin set: {}", notes.join("; "));
-            pod["metadata"]["annotations"]["kubernetes.io/limit-ranger"] = note.into();
+            pod.metadata.annotations.insert(ANNOTATION, note);
         }
     }
     Ok(())
 }
 
 /// Checks pods and claims against the bounds.
-pub(crate) fn validate(request: &Request<'_>, object: &Value) -> Verdict {
-    let is_claim = request.writes(CLAIM) && request.old["metadata"]["deletionTimestamp"].is_null();
-    if !(is_claim || request.creates("Pod") || request.updates("Pod", "resize")) {
-        return Ok(());
+pub(crate) fn validate(request: &Request<'_>, object: &Candidate<'_>) -> Verdict {
+    // Any other update leaves a pod's amounts as they are.
+    if request.creates("Pod") || request.updates("Pod", "resize") {
+        let spec = &object.pod()?.spec;
+        return check_ranges(request, |item| pod_violations(item, spec));
     }
-    let spec = &object["spec"];
-    for range in request.context.list("LimitRange", request.namespace) {
-        let mut errors = Vec::new();
-        for limit in items(&range["spec"]["limits"]) {
-            match (text(&limit["type"]), is_claim) {
-                ("Container", false) => {
-                    for container in
-                        items(&spec["containers"]).iter().chain(items(&spec["initContainers"]))
-                    {
-                        errors.extend(check(limit, |list, resource| {
-                            quantity(&container["resources"][list][resource])
-                        }));
-                    }
-                }
-                ("Pod", false) => {
-                    errors.extend(check(limit, |list, resource| pod_total(spec, list, resource)))
-                }
-                (CLAIM, true) => errors.extend(check(limit, |list, resource| {
-                    quantity(&spec["resources"][list][resource]).filter(|_| list == "requests")
-                })),
-                _ => {}
+
+    // A claim that is being deleted must be able to lose its finalizers.
+    if request.writes("PersistentVolumeClaim")
+        && metadata(request.old)?.deletion_timestamp.is_none()
+    {
+        let claim: PersistentVolumeClaim = decode(object.json)?;
+        return check_ranges(request, |item| claim_violations(item, &claim));
+    }
+    Ok(())
+}
+
+/// Returns a note for each list that was extended.
+fn set_defaults(container: &mut Container, item: &LimitRangeItem, noun: &str) -> Vec<String> {
+    let fill = |list: Amounts, amounts: &mut Map<Quantity>, defaults: &Map<Quantity>| {
+        let mut added = Vec::new();
+        for (resource, amount) in defaults.iter() {
+            if !amounts.contains_key(resource) {
+                amounts.insert(resource, *amount);
+                added.push(resource);
             }
         }
+        (!added.is_empty()).then(|| format!("{} {}", added.join(", "), list.noun()))
+    };
+
+    let resources = &mut container.resources;
+    let requests = fill(Amounts::Requests, &mut resources.requests, &item.default_request);
+    let limits = fill(Amounts::Limits, &mut resources.limits, &item.default_limit);
+    let added = requests.into_iter().chain(limits);
+    added.map(|added| format!("{added} for {noun} {}", container.name)).collect()
+}
+
+/// Refuses a write with all violations of the first LimitRange that it breaks.
+fn check_ranges(
+    request: &Request<'_>,
+    violations: impl Fn(&LimitRangeItem) -> Vec<String>,
+) -> Verdict {
+    for range in request.list::<LimitRange>(request.namespace)? {
+        let mut errors = Vec::from_iter(range.spec.limits.iter().flat_map(&violations));
         errors.dedup();
         match &errors[..] {
             [] => {}
@@ -73,112 +94,86 @@ pub(crate) fn validate(request: &Request<'_>, object: &Value) -> Verdict {
     Ok(())
 }
 
-/// Returns a note for each list that was extended.
-fn set_defaults(container: &mut Value, limit: &Value, noun: &str) -> Vec<String> {
-    let mut notes = Vec::new();
-    for (defaults, list, word) in
-        [("defaultRequest", "requests", "request"), ("default", "limits", "limit")]
-    {
-        let mut added = Vec::new();
-        for (resource, amount) in members(&limit[defaults]) {
-            if container["resources"][list][resource].is_null() {
-                container["resources"][list][resource] = amount.clone();
-                added.push(resource.as_str());
-            }
+fn pod_violations(item: &LimitRangeItem, spec: &PodSpec) -> Vec<String> {
+    match &item.scope {
+        Some(scope @ LimitType::Container) => {
+            let check = |container: &Container| {
+                violations(item, scope, |list, resource| {
+                    list.of(&container.resources).get(resource).copied()
+                })
+            };
+            spec.containers.iter().chain(&spec.init_containers).flat_map(check).collect()
         }
-        if !added.is_empty() {
-            notes.push(format!(
-                "{} {word} for {noun} {}",
-                added.join(", "),
-                text(&container["name"])
-            ));
+        Some(scope @ LimitType::Pod) => {
+            violations(item, scope, |list, resource| pods::total(spec, list, resource))
         }
+        _ => Vec::new(),
     }
-    notes
 }
 
-/// Returns the violations of one item of a LimitRange. `amount` takes `requests` or `limits`, and
-/// the resource.
-fn check(item: &Value, amount: impl Fn(&str, &str) -> Option<Quantity>) -> Vec<String> {
-    let scope = text(&item["type"]);
+fn claim_violations(item: &LimitRangeItem, claim: &PersistentVolumeClaim) -> Vec<String> {
+    let Some(scope @ LimitType::Claim) = &item.scope else { return Vec::new() };
+    violations(item, scope, |list, resource| match list {
+        Amounts::Requests => claim.spec.resources.requests.get(resource).copied(),
+        Amounts::Limits => None,
+    })
+}
+
+/// Returns the violations of one item of a LimitRange.
+fn violations(
+    item: &LimitRangeItem,
+    scope: &LimitType,
+    amount: impl Fn(Amounts, &str) -> Option<Quantity>,
+) -> Vec<String> {
+    // One of the two amounts must be given. The other is checked only if it is.
+    let outside = |resource: &str, lists: [Amounts; 2], is_outside: &dyn Fn(Quantity) -> bool| {
+        let [required, _] = lists;
+        if amount(required, resource).is_none() {
+            return Some(format!(".  No {} is specified", required.noun()));
+        }
+        lists.into_iter().find_map(|list| {
+            let given = amount(list, resource).filter(|given| is_outside(*given))?;
+            Some(format!(", but {} is {given}", list.noun()))
+        })
+    };
+    let needs_request = [Amounts::Requests, Amounts::Limits];
+    let needs_limit = [Amounts::Limits, Amounts::Requests];
     let mut errors = Vec::new();
-    for bound in ["min", "max", "maxLimitRequestRatio"] {
-        for (resource, enforced) in
-            members(&item[bound]).filter_map(|(name, value)| Some((name, quantity(value)?)))
-        {
-            let request = ("request", amount("requests", resource));
-            let limit = ("limit", amount("limits", resource));
-            let (subject, violation) = match bound {
-                "min" => (
-                    format!("minimum {resource} usage"),
-                    outside(request, limit, |given| given < enforced),
-                ),
-                "max" => {
-                    let (required, other) =
-                        if scope == CLAIM { (request, limit) } else { (limit, request) };
-                    (
-                        format!("maximum {resource} usage"),
-                        outside(required, other, |given| given > enforced),
-                    )
-                }
-                _ => (
-                    format!("{resource} max limit to request ratio"),
-                    excess_ratio(request.1, limit.1, enforced),
-                ),
-            };
-            errors.extend(
-                violation
-                    .map(|violation| format!("{subject} per {scope} is {enforced}{violation}")),
-            );
+
+    for (resource, min) in item.min.iter() {
+        if let Some(excess) = outside(resource, needs_request, &|given| given < *min) {
+            errors.push(format!("minimum {resource} usage per {scope} is {min}{excess}"));
+        }
+    }
+
+    // A claim's size is its request.
+    let lists = if *scope == LimitType::Claim { needs_request } else { needs_limit };
+    for (resource, max) in item.max.iter() {
+        if let Some(excess) = outside(resource, lists, &|given| given > *max) {
+            errors.push(format!("maximum {resource} usage per {scope} is {max}{excess}"));
+        }
+    }
+
+    for (resource, max) in item.max_ratio.iter() {
+        let request = amount(Amounts::Requests, resource).unwrap_or_default();
+        let limit = amount(Amounts::Limits, resource).unwrap_or_default();
+        if let Some(excess) = excess_ratio(request, limit, *max) {
+            errors.push(format!(
+                "{resource} max limit to request ratio per {scope} is {max}{excess}"
+            ));
         }
     }
     errors
 }
 
-/// The word for an amount in a message, and the amount.
-type Amount = (&'static str, Option<Quantity>);
-
-fn outside(
-    required: Amount,
-    other: Amount,
-    is_outside: impl Fn(Quantity) -> bool,
-) -> Option<String> {
-    if required.1.is_none() {
-        return Some(format!(".  No {} is specified", required.0));
-    }
-    [required, other].into_iter().find_map(|(word, given)| {
-        given.filter(|given| is_outside(*given)).map(|given| format!(", but {word} is {given}"))
-    })
-}
-
-fn excess_ratio(
-    request: Option<Quantity>,
-    limit: Option<Quantity>,
-    enforced: Quantity,
-) -> Option<String> {
-    let [request, limit] = [request, limit].map(|amount| amount.unwrap_or_default().millis());
-    let ratio = limit as f64 / request as f64;
-    match (request, limit) {
+fn excess_ratio(request: Quantity, limit: Quantity, max: Quantity) -> Option<String> {
+    match (request.millis(), limit.millis()) {
         (0, _) => Some(", but no request is specified or request is 0".into()),
         (_, 0) => Some(", but no limit is specified or limit is 0".into()),
-        _ => (ratio * 1000.0 > enforced.millis() as f64)
-            .then(|| format!(", but provided ratio is {ratio:.6}")),
-    }
-}
-
-/// Returns the most that a pod needs at one time: sidecars run beside all later containers.
-pub(crate) fn pod_total(spec: &Value, list: &str, resource: &str) -> Option<Quantity> {
-    let amount = |holder: &Value| quantity(&holder["resources"][list][resource]);
-    let add =
-        |a: Option<Quantity>, b: Option<Quantity>| a.into_iter().chain(b).reduce(|a, b| a + b);
-    let mut sidecars = None;
-    let mut peak = None;
-    for container in items(&spec["initContainers"]) {
-        let running = add(sidecars, amount(container));
-        peak = peak.max(running);
-        if container["restartPolicy"] == "Always" {
-            sidecars = running;
+        (request, limit) => {
+            let ratio = limit as f64 / request as f64;
+            (ratio * 1000.0 > max.millis() as f64)
+                .then(|| format!(", but provided ratio is {ratio:.6}"))
         }
     }
-    amount(spec).or(items(&spec["containers"]).iter().map(amount).fold(sidecars, add).max(peak))
 }
