@@ -3,106 +3,156 @@
 //! Without this, a node could take over any address through a Service's status, or read any Secret
 //! by naming it in a volume that one of its pods mounts.
 
-use serde_json::{Value, json};
+use isopod_kube_types::core::{
+    Node, NodeSelectorOperator, NodeSelectorRequirement, NodeSelectorTerm, PersistentVolume,
+    PersistentVolumeClaim, PersistentVolumeSpec, VolumePhase,
+};
+use isopod_kube_types::{Map, Meta};
+use serde_json::Value;
 
-use crate::{Operation, Refusal, Request, forbid, items, members, text};
+use crate::kinds::{LoadBalanced, NodeSettings};
+use crate::object::decode;
+use crate::{Operation, Refusal, Request, require};
 
-const NODE_ANNOTATION: &str = "local.path.provisioner/selected-node";
+/// The annotation with which the provisioner marks a volume's node.
+const VOLUME_NODE_ANNOTATION: &str = "local.path.provisioner/selected-node";
+/// The annotation with which the scheduler asks for a claim's volume on a node.
+const CLAIM_NODE_ANNOTATION: &str = "volume.kubernetes.io/selected-node";
 const HOSTNAME_LABEL: &str = "kubernetes.io/hostname";
-/// The fields of a local volume's spec. Any other would be a second source.
-const VOLUME_FIELDS: [&str; 8] = [
-    "accessModes",
-    "capacity",
-    "claimRef",
-    "local",
-    "nodeAffinity",
-    "persistentVolumeReclaimPolicy",
-    "storageClassName",
-    "volumeMode",
-];
 
 /// Checks a write by the add-ons of `node`.
 pub fn restrict_addons(request: &Request<'_>, node: &str, object: &Value) -> Result<(), Refusal> {
-    let stored = request.context.get("Node", "", node);
-    let own = stored.as_deref().map_or(&Value::Null, |own| own);
-    let is_on_node = |volume: &Value| volume["metadata"]["annotations"][NODE_ANNOTATION] == node;
-    let (is_allowed, rule) = match request.kind {
-        "Service" | "Ingress" => {
-            (adds_only_own_addresses(request.old, object, own), "add only that node's addresses")
+    let (is_allowed, rule) = match (request.kind, request.operation) {
+        ("Service" | "Ingress", _) => {
+            (adds_only_own_addresses(request, node, object)?, "add only that node's addresses")
         }
-        "PersistentVolume" if request.operation == Operation::Delete => {
-            let is_released = request.old["status"]["phase"] == "Released";
-            (is_on_node(request.old) && is_released, "delete only that node's released volumes")
+        ("PersistentVolume", Operation::Delete) => {
+            let volume: PersistentVolume = decode(request.old)?;
+            let is_released = volume.status.phase == Some(VolumePhase::Released);
+            (is_on_node(&volume, node) && is_released, "delete only that node's released volumes")
         }
-        "PersistentVolume" if request.operation == Operation::Update => (
-            is_on_node(request.old) && changes_only_capacity(request.old, object, "spec"),
+        ("PersistentVolume", Operation::Update) => (
+            resizes_own_volume(request, node, object)?,
             "change only the capacity of that node's volumes",
         ),
-        "PersistentVolumeClaim" => {
-            let name = text(&request.old["spec"]["volumeName"]);
-            let volume = request.context.get("PersistentVolume", "", name);
-            let is_own = volume.is_some_and(|volume| is_on_node(&volume));
-            (
-                is_own && changes_only_capacity(request.old, object, "status"),
-                "change only the capacity of claims on that node's volumes",
-            )
-        }
-        "PersistentVolume" => (
-            is_on_node(object) && is_local_volume(request, object, node, own),
+        ("PersistentVolume", _) => (
+            provisions_own_volume(request, node, &decode(object)?)?,
             "create only local volumes for the claims that wait on that node",
+        ),
+        ("PersistentVolumeClaim", _) => (
+            resizes_own_claim(request, node, object)?,
+            "change only the capacity of claims on that node's volumes",
         ),
         _ => return Ok(()),
     };
-    if is_allowed { Ok(()) } else { forbid(format!("the add-ons of node {node:?} may {rule}")) }
+    require(is_allowed, || format!("the add-ons of node {node:?} may {rule}"))
 }
 
-/// Returns whether two objects differ in nothing but the capacity in their spec or status.
-fn changes_only_capacity(old: &Value, new: &Value, part: &str) -> bool {
-    let rest = |object: &Value| {
-        let mut object = object.clone();
-        object[part]["capacity"] = Value::Null;
-        object["metadata"]["managedFields"] = Value::Null;
-        object["metadata"]["resourceVersion"] = Value::Null;
-        object
-    };
-    rest(old) == rest(new)
+fn is_on_node(volume: &PersistentVolume, node: &str) -> bool {
+    volume.annotation(VOLUME_NODE_ANNOTATION) == Some(node)
 }
 
-fn adds_only_own_addresses(old: &Value, new: &Value, node: &Value) -> bool {
-    let [before, after] = [old, new].map(|it| items(&it["status"]["loadBalancer"]["ingress"]));
-    let is_known = |ip: &Value| {
-        before.iter().any(|entry| entry["ip"] == *ip)
-            || items(&node["status"]["addresses"]).iter().any(|own| own["address"] == *ip)
-    };
+fn adds_only_own_addresses(
+    request: &Request<'_>,
+    node: &str,
+    object: &Value,
+) -> Result<bool, Refusal> {
+    let old: LoadBalanced = decode(request.old)?;
+    let new: LoadBalanced = decode(object)?;
+    let node: Node = request.get("", node)?.unwrap_or_default();
+
     // A status update may carry labels and annotations too.
-    ["labels", "annotations"].iter().all(|it| old["metadata"][it] == new["metadata"][it])
-        && after.iter().all(|entry| entry["hostname"].is_null() && is_known(&entry["ip"]))
+    let keeps_metadata = old.metadata.labels == new.metadata.labels
+        && old.metadata.annotations == new.metadata.annotations;
+
+    let is_known = |ip: &str| {
+        old.status.load_balancer.ingress.iter().any(|entry| entry.ip == ip)
+            || node.status.addresses.iter().any(|own| own.address == ip)
+    };
+    let mut entries = new.status.load_balancer.ingress.iter();
+    Ok(keeps_metadata && entries.all(|entry| entry.hostname.is_empty() && is_known(&entry.ip)))
 }
 
-fn is_local_volume(request: &Request<'_>, volume: &Value, name: &str, node: &Value) -> bool {
-    let (spec, reference) = (&volume["spec"], &volume["spec"]["claimRef"]);
-    let namespace = text(&reference["namespace"]);
-    let claim = text(&reference["name"]);
-    let is_waiting =
-        request.context.get("PersistentVolumeClaim", namespace, claim).is_some_and(|it| {
-            it["metadata"]["uid"] == reference["uid"]
-                && it["metadata"]["annotations"]["volume.kubernetes.io/selected-node"] == name
-        });
-    let host = node["metadata"]["labels"][HOSTNAME_LABEL].as_str().unwrap_or(name);
-    let term = json!({"key": HOSTNAME_LABEL, "operator": "In", "values": [host]});
-    is_waiting
-        && !names_another_node(request, host, name)
-        && members(spec).all(|(field, _)| VOLUME_FIELDS.contains(&field.as_str()))
-        && spec["nodeAffinity"]["required"]["nodeSelectorTerms"]
-            == json!([{"matchExpressions": [term]}])
+fn resizes_own_volume(request: &Request<'_>, node: &str, object: &Value) -> Result<bool, Refusal> {
+    let without_capacity = |object: &Value| {
+        let mut volume: PersistentVolume = decode(object)?;
+        volume.spec.capacity = Map::new();
+        volume.metadata.resource_version.clear();
+        Ok::<_, Refusal>(volume)
+    };
+
+    let old = without_capacity(request.old)?;
+    Ok(is_on_node(&old, node) && old == without_capacity(object)?)
 }
 
-/// A node chooses its own hostname label. With that of another node, its volume would expose any
-/// directory there.
-fn names_another_node(request: &Request<'_>, host: &str, own: &str) -> bool {
-    request.context.list("Node", "").iter().any(|node| {
-        let metadata = &node["metadata"];
-        let has_host = metadata["name"] == host || metadata["labels"][HOSTNAME_LABEL] == host;
-        has_host && metadata["name"] != own
-    })
+fn resizes_own_claim(request: &Request<'_>, node: &str, object: &Value) -> Result<bool, Refusal> {
+    let without_capacity = |object: &Value| {
+        let mut claim: PersistentVolumeClaim = decode(object)?;
+        claim.status.capacity = Map::new();
+        claim.metadata.resource_version.clear();
+        Ok::<_, Refusal>(claim)
+    };
+
+    let old = without_capacity(request.old)?;
+    let volume: Option<PersistentVolume> = request.get("", &old.spec.volume_name)?;
+    Ok(volume.is_some_and(|volume| is_on_node(&volume, node)) && old == without_capacity(object)?)
+}
+
+fn provisions_own_volume(
+    request: &Request<'_>,
+    node: &str,
+    volume: &PersistentVolume,
+) -> Result<bool, Refusal> {
+    // Every field is named, so that a new volume source does not compile until it is refused here.
+    let PersistentVolumeSpec {
+        claim_ref: Some(reference),
+        node_affinity: Some(affinity),
+        host_path: None,
+        nfs: None,
+        csi: None,
+        volume_attributes_class_name: None,
+        mount_options,
+        other: in_tree_sources,
+        local: _,
+        access_modes: _,
+        capacity: _,
+        persistent_volume_reclaim_policy: _,
+        storage_class_name: _,
+        volume_mode: _,
+    } = &volume.spec
+    else {
+        return Ok(false);
+    };
+    if !is_on_node(volume, node) || !mount_options.is_empty() || !in_tree_sources.is_empty() {
+        return Ok(false);
+    }
+
+    let claim: Option<PersistentVolumeClaim> =
+        request.get(&reference.namespace, &reference.name)?;
+    let is_awaited = claim.is_some_and(|claim| {
+        claim.uid() == reference.uid && claim.annotation(CLAIM_NODE_ANNOTATION) == Some(node)
+    });
+
+    // A node chooses its own hostname label. With that of another node, its volume would expose
+    // any directory there.
+    let nodes = request.list::<NodeSettings>("")?;
+    let own = nodes.iter().find(|own| own.name() == node);
+    let host = own.and_then(|own| own.label(HOSTNAME_LABEL)).unwrap_or(node);
+    let mut others = nodes.iter().filter(|other| other.name() != node);
+    let is_ambiguous =
+        others.any(|other| other.name() == host || other.label(HOSTNAME_LABEL) == Some(host));
+
+    let is_pinned = (affinity.required.as_ref())
+        .is_some_and(|selector| selector.node_selector_terms == [hostname_term(host)]);
+    Ok(is_awaited && is_pinned && !is_ambiguous)
+}
+
+fn hostname_term(host: &str) -> NodeSelectorTerm {
+    let requirement = NodeSelectorRequirement {
+        key: HOSTNAME_LABEL.into(),
+        operator: Some(NodeSelectorOperator::In),
+        values: vec![host.into()],
+        ..Default::default()
+    };
+    NodeSelectorTerm { match_expressions: vec![requirement], ..Default::default() }
 }

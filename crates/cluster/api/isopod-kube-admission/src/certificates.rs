@@ -1,52 +1,59 @@
 //! The plugins that guard CertificateSigningRequests.
 
-use base64::Engine;
-use base64::prelude::BASE64_STANDARD;
-use serde_json::Value;
+use isopod_kube_types::Kind;
+use isopod_kube_types::certificates::CertificateSigningRequest as Csr;
 use x509_parser::prelude::{AttributeTypeAndValue, FromDer, X509CertificationRequest};
 
-use crate::{Request, Verdict, forbid, text};
+use crate::object::{Candidate, decode};
+use crate::{Request, Verdict, forbid, require};
 
-const KIND: &str = "CertificateSigningRequest";
 const CLIENT_SIGNER: &str = "kubernetes.io/kube-apiserver-client";
 
 /// CertificateApproval: approving takes the `approve` verb on the signer.
-pub(crate) fn check_approval(request: &Request<'_>, _: &Value) -> Verdict {
-    if request.updates(KIND, "approval") { check_signer(request, "approve") } else { Ok(()) }
+pub(crate) fn check_approval(request: &Request<'_>, _: &Candidate<'_>) -> Verdict {
+    if !request.updates(Csr::KIND, "approval") {
+        return Ok(());
+    }
+    check_signer(request, &decode(request.old)?, "approve")
 }
 
 /// CertificateSigning: setting the certificate or the conditions takes the `sign` verb.
-pub(crate) fn check_signing(request: &Request<'_>, object: &Value) -> Verdict {
-    let signs = request.updates(KIND, "status") && object["status"] != request.old["status"];
-    if signs { check_signer(request, "sign") } else { Ok(()) }
+pub(crate) fn check_signing(request: &Request<'_>, object: &Candidate<'_>) -> Verdict {
+    if !request.updates(Csr::KIND, "status") {
+        return Ok(());
+    }
+
+    let old: Csr = decode(request.old)?;
+    let new: Csr = decode(object.json)?;
+    if new.status == old.status { Ok(()) } else { check_signer(request, &old, "sign") }
 }
 
 /// CertificateSubjectRestriction: no client certificate may be requested for `system:masters`.
-pub(crate) fn check_subject(request: &Request<'_>, object: &Value) -> Verdict {
-    if !request.creates(KIND) || object["spec"]["signerName"] != CLIENT_SIGNER {
+pub(crate) fn check_subject(request: &Request<'_>, object: &Candidate<'_>) -> Verdict {
+    if !request.creates(Csr::KIND) {
         return Ok(());
     }
-    match subject(text(&object["spec"]["request"])) {
-        None => forbid("failed to parse CSR: not a CERTIFICATE REQUEST in PEM format"),
-        Some(subject) if subject.organizations.iter().any(|group| group == "system:masters") => {
-            forbid(format!(
-                "use of {CLIENT_SIGNER} signer with system:masters group is not allowed"
-            ))
-        }
-        Some(_) => Ok(()),
+    let spec = decode::<Csr>(object.json)?.spec;
+    if spec.signer_name != CLIENT_SIGNER {
+        return Ok(());
     }
+
+    let Some(subject) = subject(&spec.request.0) else {
+        return forbid("failed to parse CSR: not a CERTIFICATE REQUEST in PEM format");
+    };
+    require(subject.organizations.iter().all(|group| group != "system:masters"), || {
+        format!("use of {CLIENT_SIGNER} signer with system:masters group is not allowed")
+    })
 }
 
-fn check_signer(request: &Request<'_>, verb: &str) -> Verdict {
-    let signer = text(&request.old["spec"]["signerName"]);
+/// Checks the user's permission on the stored request's signer, or on all signers of its domain.
+fn check_signer(request: &Request<'_>, stored: &Csr, verb: &str) -> Verdict {
+    let signer = &stored.spec.signer_name;
     let wildcard = format!("{}/*", signer.split('/').next().unwrap_or_default());
-    if [signer, &wildcard]
-        .iter()
-        .any(|name| request.context.is_allowed(verb, "certificates.k8s.io", "signers", name))
-    {
-        return Ok(());
-    }
-    forbid(format!("user not permitted to {verb} requests with signerName {signer:?}"))
+    let may = |name: &str| request.context.is_allowed(verb, "certificates.k8s.io", "signers", name);
+    require(may(signer) || may(&wildcard), || {
+        format!("user not permitted to {verb} requests with signerName {signer:?}")
+    })
 }
 
 /// The names in a certificate request.
@@ -57,12 +64,12 @@ pub(crate) struct Subject {
 
 /// Returns the subject of a request. A signer must not be able to read another request from
 /// the text, so there may be only one block, and every name must be readable.
-pub(crate) fn subject(encoded: &str) -> Option<Subject> {
-    let pem = BASE64_STANDARD.decode(encoded).ok()?;
-    if String::from_utf8_lossy(&pem).matches("-----BEGIN").count() != 1 {
+pub(crate) fn subject(pem: &[u8]) -> Option<Subject> {
+    if String::from_utf8_lossy(pem).matches("-----BEGIN").count() != 1 {
         return None;
     }
-    let (_, block) = x509_parser::pem::parse_x509_pem(&pem).ok()?;
+
+    let (_, block) = x509_parser::pem::parse_x509_pem(pem).ok()?;
     let (_, request) = X509CertificationRequest::from_der(&block.contents).ok()?;
     let subject = &request.certification_request_info.subject;
     let read = |name: &AttributeTypeAndValue<'_>| name.as_str().ok().map(str::to_owned);

@@ -2,6 +2,7 @@
 
 use serde_json::Value;
 
+use crate::object::{Candidate, Draft};
 use crate::{Refusal, Request, Verdict};
 use crate::{
     certificates, classes, devices, hardening, limit_ranger, namespaces, node_restriction,
@@ -10,10 +11,18 @@ use crate::{
 
 struct Plugin {
     name: &'static str,
-    mutate: fn(&Request<'_>, &mut Value) -> Verdict,
-    validate: fn(&Request<'_>, &Value) -> Verdict,
+    mutate: fn(&Request<'_>, &mut Draft<'_>) -> Verdict,
+    validate: fn(&Request<'_>, &Candidate<'_>) -> Verdict,
 }
 
+impl Plugin {
+    /// Names the plugin in the log. The answer to the client does not.
+    fn log_refusal(&self, cause: &Refusal) {
+        tracing::debug!(plugin = self.name, %cause, "an admission plugin refused the request");
+    }
+}
+
+/// Returns a plugin that admits everything.
 const fn plugin(name: &'static str) -> Plugin {
     Plugin { name, mutate: |_, _| Ok(()), validate: |_, _| Ok(()) }
 }
@@ -78,31 +87,33 @@ pub struct Chain(Vec<&'static Plugin>);
 impl Chain {
     /// Returns the default plugins and the `enabled` ones, without the `disabled` ones.
     pub fn new(enabled: &[String], disabled: &[String]) -> Result<Self, PluginError> {
-        if let Some(name) =
-            enabled.iter().find(|name| PLUGINS.iter().all(|plugin| plugin.name != *name))
-        {
+        let exists = |name: &str| PLUGINS.iter().any(|plugin| plugin.name == name);
+        if let Some(name) = enabled.iter().find(|name| !exists(name)) {
             return Err(PluginError(name.clone()));
         }
-        Ok(Self(
-            PLUGINS
-                .iter()
-                .filter(|plugin| {
-                    !OPTIONAL.contains(&plugin.name)
-                        || enabled.iter().any(|name| name == plugin.name)
-                })
-                .filter(|plugin| disabled.iter().all(|name| name != plugin.name))
-                .collect(),
-        ))
+
+        let runs = |plugin: &&Plugin| {
+            let is_in = |names: &[String]| names.iter().any(|name| name == plugin.name);
+            (!OPTIONAL.contains(&plugin.name) || is_in(enabled)) && !is_in(disabled)
+        };
+        Ok(Self(PLUGINS.iter().filter(runs).collect()))
     }
 
-    /// Whether a plugin is in the chain.
+    /// Returns whether a plugin is in the chain.
     pub fn runs(&self, name: &str) -> bool {
         self.0.iter().any(|plugin| plugin.name == name)
     }
 
     /// Runs the mutating phase, which comes before the object's validation.
     pub fn mutate(&self, request: &Request<'_>, object: &mut Value) -> Result<(), Refusal> {
-        self.0.iter().try_for_each(|plugin| (plugin.mutate)(request, object))
+        let mut draft = Draft::new(object);
+        for plugin in &self.0 {
+            (plugin.mutate)(request, &mut draft).inspect_err(|cause| plugin.log_refusal(cause))?;
+        }
+
+        // This writes the changes to a pod back.
+        draft.json();
+        Ok(())
     }
 
     /// Runs the validating phase on a valid object.
@@ -110,6 +121,11 @@ impl Chain {
         // Upstream checks these outside admission, so they cannot be disabled.
         devices::check_admin_access(request, object)?;
         scheduling::protect_system_classes(request)?;
-        self.0.iter().try_for_each(|plugin| (plugin.validate)(request, object))
+
+        let object = Candidate::new(object);
+        for plugin in &self.0 {
+            (plugin.validate)(request, &object).inspect_err(|cause| plugin.log_refusal(cause))?;
+        }
+        Ok(())
     }
 }

@@ -3,6 +3,9 @@
 //! A [`Chain`] runs them in upstream's order. They take normalized and defaulted objects and leave
 //! them so. This crate knows nothing of HTTP or storage: all else comes through [`Context`].
 //!
+//! The plugins read objects through types. An object that does not fit its type is refused, and a
+//! mutation writes back only the values that it changed.
+//!
 //! ```
 //! use isopod_kube_admission::Chain;
 //!
@@ -18,19 +21,22 @@ mod chain;
 mod classes;
 mod devices;
 mod hardening;
+mod kinds;
 mod limit_ranger;
 mod namespaces;
 mod node_restriction;
+mod object;
 mod pod_security;
+mod pods;
 mod quota;
 mod scheduling;
 mod service_account;
 
-use isopod_yaml::lenient::{items, members, text};
 use std::ops::Deref;
 
-use isopod_kube_schema::{FieldError, Quantity};
-use serde_json::{Value, json};
+use isopod_kube_schema::FieldError;
+use isopod_kube_types::Kind;
+use serde_json::Value;
 
 pub use addons_restriction::restrict_addons;
 pub use chain::{Chain, PluginError};
@@ -48,7 +54,7 @@ pub trait Context {
     /// Returns the built-in objects of a kind in a namespace.
     fn list(&self, kind: &str, namespace: &str) -> Vec<Stored<'_>>;
 
-    /// Whether the request's user may apply a verb to a cluster-scoped object.
+    /// Returns whether the request's user may apply a verb to a cluster-scoped object.
     fn is_allowed(&self, verb: &str, group: &str, resource: &str, name: &str) -> bool;
 
     /// Returns the resource of some API object that a pod refers to.
@@ -116,6 +122,17 @@ pub struct Request<'a> {
 }
 
 impl Request<'_> {
+    /// Returns a stored object. `namespace` is empty for a cluster-scoped kind.
+    fn get<T: Kind>(&self, namespace: &str, name: &str) -> Result<Option<T>, Refusal> {
+        let stored = self.context.get(T::KIND, namespace, name);
+        stored.map(|stored| object::decode(&stored)).transpose()
+    }
+
+    /// Returns the stored objects of a kind in a namespace.
+    fn list<T: Kind>(&self, namespace: &str) -> Result<Vec<T>, Refusal> {
+        self.context.list(T::KIND, namespace).iter().map(|stored| object::decode(stored)).collect()
+    }
+
     fn creates(&self, kind: &str) -> bool {
         self.operation == Operation::Create && self.writes(kind)
     }
@@ -124,7 +141,7 @@ impl Request<'_> {
         self.operation == Operation::Update && self.kind == kind && self.subresource == subresource
     }
 
-    /// Whether an object of the kind is created or updated, and not through a subresource.
+    /// Returns whether an object of the kind is created or updated, and not through a subresource.
     fn writes(&self, kind: &str) -> bool {
         self.operation != Operation::Delete && self.kind == kind && self.subresource.is_empty()
     }
@@ -153,29 +170,7 @@ fn forbid(cause: impl Into<String>) -> Verdict {
     Err(Refusal::Forbidden(cause.into()))
 }
 
-fn name(object: &Value) -> &str {
-    text(&object["metadata"]["name"])
-}
-
-fn quantity(value: &Value) -> Option<Quantity> {
-    value.as_str()?.parse().ok()
-}
-
-fn push(list: &mut Value, item: Value) {
-    match list.as_array_mut() {
-        Some(list) => list.push(item),
-        None => *list = json!([item]),
-    }
-}
-
-/// Returns all containers of a pod's spec.
-fn containers(spec: &Value) -> impl Iterator<Item = &Value> {
-    ["initContainers", "containers", "ephemeralContainers"]
-        .into_iter()
-        .flat_map(|list| items(&spec[list]))
-}
-
-/// Returns the items of an object's list, without creating the list.
-fn items_mut<'a>(object: &'a mut Value, list: &str) -> &'a mut [Value] {
-    object.get_mut(list).and_then(Value::as_array_mut).map_or(&mut [], Vec::as_mut_slice)
+/// Forbids a write unless a condition holds. The cause is built only then.
+fn require<T: Into<String>>(condition: bool, cause: impl FnOnce() -> T) -> Verdict {
+    if condition { Ok(()) } else { forbid(cause()) }
 }

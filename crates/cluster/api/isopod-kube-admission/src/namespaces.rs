@@ -1,24 +1,32 @@
 //! The NamespaceLifecycle plugin.
 
-use serde_json::Value;
+use isopod_kube_types::core::{Namespace, NamespacePhase};
 
-use crate::{Operation, Refusal, Request, Verdict, forbid, name};
+use crate::object::{Draft, decode, metadata};
+use crate::{Operation, Refusal, Request, Verdict, require};
+
+const PERMANENT: [&str; 3] = ["default", "kube-system", "kube-public"];
 
 /// Keeps objects out of missing and terminating namespaces, and the system namespaces in place.
-pub(crate) fn check_lifecycle(request: &Request<'_>, _: &mut Value) -> Verdict {
+pub(crate) fn check_lifecycle(request: &Request<'_>, _: &mut Draft<'_>) -> Verdict {
+    // Any other deletion is admitted, so that a terminating namespace can be emptied.
     if request.operation == Operation::Delete {
         let is_permanent = request.kind == "Namespace"
-            && matches!(name(request.old), "default" | "kube-system" | "kube-public");
-        return if is_permanent { forbid("this namespace may not be deleted") } else { Ok(()) };
+            && PERMANENT.contains(&metadata(request.old)?.name.as_str());
+        return require(!is_permanent, || "this namespace may not be deleted");
     }
     if request.namespace.is_empty() {
         return Ok(());
     }
-    let namespace = request
-        .context
-        .get("Namespace", "", request.namespace)
-        .ok_or(Refusal::NotFound("namespaces", request.namespace.into()))?;
-    if request.operation == Operation::Create && namespace["status"]["phase"] == "Terminating" {
+
+    let namespace = request.context.get("Namespace", "", request.namespace);
+    let namespace =
+        namespace.ok_or_else(|| Refusal::NotFound("namespaces", request.namespace.into()))?;
+
+    // Updates go on until the end, since they remove finalizers.
+    if request.operation == Operation::Create
+        && decode::<Namespace>(&namespace)?.status.phase == Some(NamespacePhase::Terminating)
+    {
         return Err(Refusal::Terminating(request.namespace.into()));
     }
     Ok(())

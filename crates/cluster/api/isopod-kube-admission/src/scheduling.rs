@@ -1,40 +1,58 @@
 //! The plugins that affect scheduling: priorities, taints, tolerations and runtime classes.
 
-use serde_json::{Value, json};
-
-use crate::{
-    Operation, Refusal, Request, Stored, Verdict, forbid, items, members, name, push, quantity,
-    text,
+use isopod_kube_types::Meta;
+use isopod_kube_types::core::{
+    Node, Pod, PodSpec, PreemptionPolicy, Taint, TaintEffect, Toleration, TolerationOperator,
 };
+use isopod_kube_types::node::RuntimeClass;
+
+use crate::kinds::PriorityClass;
+use crate::object::{Candidate, Draft, decode, edit, metadata};
+use crate::{Operation, Refusal, Request, Verdict, forbid, require};
 
 const NOT_READY: &str = "node.kubernetes.io/not-ready";
 const UNREACHABLE: &str = "node.kubernetes.io/unreachable";
 const TOLERATION_S: i64 = 300;
+const SYSTEM_CLASSES: [&str; 2] = ["system-cluster-critical", "system-node-critical"];
 
 /// TaintNodesByCondition: keeps pods off a new node until it has reported that it is ready.
-pub(crate) fn taint_new_node(request: &Request<'_>, node: &mut Value) -> Verdict {
-    let is_present = |taint: &Value| taint["key"] == NOT_READY && taint["effect"] == "NoSchedule";
-    if request.creates("Node") && !items(&node["spec"]["taints"]).iter().any(is_present) {
-        push(&mut node["spec"]["taints"], json!({"key": NOT_READY, "effect": "NoSchedule"}));
+pub(crate) fn taint_new_node(request: &Request<'_>, draft: &mut Draft<'_>) -> Verdict {
+    if !request.creates("Node") {
+        return Ok(());
     }
-    Ok(())
+
+    edit(draft.json(), |node: &mut Node| {
+        let effect = Some(TaintEffect::NoSchedule);
+        let taints = &mut node.spec.taints;
+        if !taints.iter().any(|taint| taint.key == NOT_READY && taint.effect == effect) {
+            taints.push(Taint { key: NOT_READY.into(), effect, ..Taint::default() });
+        }
+        Ok(())
+    })
 }
 
 /// DefaultTolerationSeconds: lets a pod stay on a failed node for a time, by default five minutes.
-pub(crate) fn add_tolerations(request: &Request<'_>, pod: &mut Value) -> Verdict {
+pub(crate) fn add_tolerations(request: &Request<'_>, draft: &mut Draft<'_>) -> Verdict {
     if !request.writes("Pod") {
         return Ok(());
     }
+
+    let tolerations = &mut draft.pod()?.spec.tolerations;
     for (key, seconds) in [NOT_READY, UNREACHABLE].into_iter().zip(request.context.tolerations_s())
     {
-        let seconds = seconds.unwrap_or(TOLERATION_S);
-        let tolerates = |toleration: &Value| {
-            [key, ""].contains(&text(&toleration["key"]))
-                && matches!(text(&toleration["effect"]), "NoExecute" | "")
-        };
-        if !items(&pod["spec"]["tolerations"]).iter().any(tolerates) {
-            let toleration = json!({"key": key, "operator": "Exists", "effect": "NoExecute", "tolerationSeconds": seconds});
-            push(&mut pod["spec"]["tolerations"], toleration);
+        // An empty key or effect stands for all.
+        let is_covered = tolerations.iter().any(|own| {
+            (own.key == key || own.key.is_empty())
+                && matches!(own.effect, Some(TaintEffect::NoExecute) | None)
+        });
+        if !is_covered {
+            tolerations.push(Toleration {
+                key: key.into(),
+                operator: Some(TolerationOperator::Exists),
+                effect: Some(TaintEffect::NoExecute),
+                toleration_seconds: Some(seconds.unwrap_or(TOLERATION_S)),
+                ..Toleration::default()
+            });
         }
     }
     Ok(())
@@ -42,133 +60,135 @@ pub(crate) fn add_tolerations(request: &Request<'_>, pod: &mut Value) -> Verdict
 
 /// Keeps the two PriorityClasses on which network and storage drivers depend.
 pub(crate) fn protect_system_classes(request: &Request<'_>) -> Verdict {
-    let is_system = request.kind == "PriorityClass"
-        && matches!(name(request.old), "system-cluster-critical" | "system-node-critical");
-    if is_system && request.operation == Operation::Delete {
-        return forbid("this is a system priority class and cannot be deleted");
+    let deletes_system_class = request.kind == "PriorityClass"
+        && request.operation == Operation::Delete
+        && SYSTEM_CLASSES.contains(&metadata(request.old)?.name.as_str());
+    require(!deletes_system_class, || "this is a system priority class and cannot be deleted")
+}
+
+/// Priority: sets a pod's priority and preemption policy from its class.
+pub(crate) fn set_priority(request: &Request<'_>, draft: &mut Draft<'_>) -> Verdict {
+    if request.creates("Pod") {
+        return apply_priority_class(request, &mut draft.pod()?.spec);
+    }
+
+    // Both fields are immutable, so a replacement that leaves them out keeps them.
+    if request.updates("Pod", "") {
+        let spec = &mut draft.pod()?.spec;
+        if spec.priority.is_none() || spec.preemption_policy.is_none() {
+            let old = decode::<Pod>(request.old)?.spec;
+            spec.priority = spec.priority.or(old.priority);
+            spec.preemption_policy = spec.preemption_policy.take().or(old.preemption_policy);
+        }
     }
     Ok(())
 }
 
-/// Priority: sets a pod's priority and preemption policy from its class.
-pub(crate) fn set_priority(request: &Request<'_>, pod: &mut Value) -> Verdict {
-    if request.updates("Pod", "") {
-        for field in ["priority", "preemptionPolicy"] {
-            if let Some(old) =
-                request.old["spec"].get(field).filter(|_| pod["spec"][field].is_null())
-            {
-                pod["spec"][field] = old.clone();
-            }
-        }
-    }
-    if !request.creates("Pod") {
-        return Ok(());
-    }
-    let spec = &mut pod["spec"];
-    let class = match text(&spec["priorityClassName"]) {
-        "" => default_priority_class(request),
-        wanted => match request.context.get("PriorityClass", "", wanted) {
-            None => return forbid(format!("no PriorityClass with name {wanted} was found")),
-            class => class,
+fn apply_priority_class(request: &Request<'_>, spec: &mut PodSpec) -> Verdict {
+    // Without any class, the priority is zero.
+    let class = match spec.priority_class_name.as_str() {
+        "" => default_priority_class(request)?.unwrap_or_default(),
+        name => match request.get::<PriorityClass>("", name)? {
+            Some(class) => class,
+            None => return forbid(format!("no PriorityClass with name {name} was found")),
         },
     };
-    let class: &Value = class.as_ref().map_or(&Value::Null, |class| class);
-    let priority = class["value"].as_i64().unwrap_or_default();
-    let policy = class["preemptionPolicy"].as_str().unwrap_or("PreemptLowerPriority");
+    let policy = class.preemption_policy.unwrap_or(PreemptionPolicy::PreemptLowerPriority);
+
+    // A pod may repeat the values of its class, but not choose others.
     let conflict = |field: &str, given: &str, computed: &str| {
         forbid(format!(
             "the {field} ({given}) must not be provided in pod spec; priority admission controller computed {computed} \
              from the given PriorityClass name"
         ))
     };
-    if let Some(given) = spec["priority"].as_i64().filter(|given| *given != priority) {
-        return conflict("integer value of priority", &given.to_string(), &priority.to_string());
+    if let Some(given) = spec.priority.filter(|given| *given != class.value) {
+        return conflict("integer value of priority", &given.to_string(), &class.value.to_string());
     }
-    if let Some(given) = spec["preemptionPolicy"].as_str().filter(|given| *given != policy) {
-        return conflict("string value of PreemptionPolicy", given, policy);
+    if let Some(given) = spec.preemption_policy.as_ref().filter(|given| **given != policy) {
+        return conflict("string value of PreemptionPolicy", given.as_str(), policy.as_str());
     }
-    (spec["priority"], spec["preemptionPolicy"]) = (priority.into(), policy.into());
-    if !class.is_null() {
-        spec["priorityClassName"] = name(class).into();
-    }
+
+    spec.priority = Some(class.value);
+    spec.preemption_policy = Some(policy);
+    spec.priority_class_name = class.metadata.name;
     Ok(())
 }
 
 /// Priority: only one class may be the default.
-pub(crate) fn check_default_priority(request: &Request<'_>, class: &Value) -> Verdict {
+pub(crate) fn check_default_priority(request: &Request<'_>, object: &Candidate<'_>) -> Verdict {
     if request.writes("PriorityClass")
-        && class["globalDefault"] == true
-        && let Some(other) = default_priority_class(request)
-        && name(&other) != name(request.old)
+        && decode::<PriorityClass>(object.json)?.global_default
+        && let Some(other) = default_priority_class(request)?
+        && other.name() != metadata(request.old)?.name
     {
         return forbid(format!(
             "PriorityClass {} is already marked as default. Only one default can exist",
-            name(&other)
+            other.name()
         ));
     }
     Ok(())
 }
 
 /// RuntimeClass: adds the class's overhead, node selector and tolerations to a pod.
-pub(crate) fn apply_runtime_class(request: &Request<'_>, pod: &mut Value) -> Verdict {
+pub(crate) fn apply_runtime_class(request: &Request<'_>, draft: &mut Draft<'_>) -> Verdict {
     if !request.creates("Pod") {
         return Ok(());
     }
-    let Some(class) = runtime_class(request, pod)? else { return Ok(()) };
-    let spec = &mut pod["spec"];
-    if let Some(overhead) = class["overhead"].get("podFixed").filter(|_| spec["overhead"].is_null())
-    {
-        spec["overhead"] = overhead.clone();
+    let spec = &mut draft.pod()?.spec;
+    let Some(class) = runtime_class(request, spec)? else { return Ok(()) };
+
+    // An overhead of the pod's own stays, for `check_overhead` to compare.
+    if let Some(overhead) = class.overhead.filter(|_| spec.overhead.is_empty()) {
+        spec.overhead = overhead.pod_fixed;
     }
-    for (key, value) in members(&class["scheduling"]["nodeSelector"]) {
-        if let Some(own) = spec["nodeSelector"][key].as_str().filter(|own| *own != text(value)) {
-            let value = text(value);
+
+    let scheduling = *class.scheduling.unwrap_or_default();
+    for (key, value) in scheduling.node_selector {
+        if let Some(own) = spec.node_selector.get(&key).filter(|own| **own != value) {
             return forbid(format!(
                 "conflict: runtimeClass.scheduling.nodeSelector[{key}] = {value}; pod.spec.nodeSelector[{key}] = {own}"
             ));
         }
-        spec["nodeSelector"][key] = value.clone();
+        spec.node_selector.insert(key, value);
     }
-    for toleration in items(&class["scheduling"]["tolerations"]) {
-        if !items(&spec["tolerations"]).contains(toleration) {
-            push(&mut spec["tolerations"], toleration.clone());
+
+    for toleration in scheduling.tolerations {
+        if !spec.tolerations.contains(&toleration) {
+            spec.tolerations.push(toleration);
         }
     }
     Ok(())
 }
 
 /// RuntimeClass: a pod's overhead must be that of its class.
-pub(crate) fn check_overhead(request: &Request<'_>, pod: &Value) -> Verdict {
+pub(crate) fn check_overhead(request: &Request<'_>, object: &Candidate<'_>) -> Verdict {
     if !request.creates("Pod") {
         return Ok(());
     }
-    let amounts = |list: &Value| {
-        members(list).map(|(name, amount)| (name.clone(), quantity(amount))).collect::<Vec<_>>()
-    };
-    let own = amounts(&pod["spec"]["overhead"]);
-    match runtime_class(request, pod)?.filter(|class| !class["overhead"].is_null()) {
-        Some(class) if amounts(&class["overhead"]["podFixed"]) != own => {
-            forbid("pod rejected: Pod's Overhead doesn't match RuntimeClass's defined Overhead")
-        }
-        None if !own.is_empty() => forbid(
-            "pod rejected: Pod Overhead set without corresponding RuntimeClass defined Overhead",
+
+    let spec = &object.pod()?.spec;
+    match runtime_class(request, spec)?.and_then(|class| class.overhead) {
+        Some(overhead) => require(
+            overhead.pod_fixed == spec.overhead,
+            || "pod rejected: Pod's Overhead doesn't match RuntimeClass's defined Overhead",
         ),
-        _ => Ok(()),
+        None => require(
+            spec.overhead.is_empty(),
+            || "pod rejected: Pod Overhead set without corresponding RuntimeClass defined Overhead",
+        ),
     }
 }
 
 /// Returns the default class. If a race left several, it is the one with the lowest priority.
-fn default_priority_class<'a>(request: &Request<'a>) -> Option<Stored<'a>> {
-    let classes = request.context.list("PriorityClass", "").into_iter();
-    classes
-        .filter(|class| class["globalDefault"] == true)
-        .min_by_key(|class| class["value"].as_i64())
+fn default_priority_class(request: &Request<'_>) -> Result<Option<PriorityClass>, Refusal> {
+    let classes = request.list::<PriorityClass>("")?.into_iter();
+    Ok(classes.filter(|class| class.global_default).min_by_key(|class| class.value))
 }
 
-fn runtime_class<'a>(request: &Request<'a>, pod: &Value) -> Result<Option<Stored<'a>>, Refusal> {
-    let Some(wanted) = pod["spec"]["runtimeClassName"].as_str() else { return Ok(None) };
-    let class = request.context.get("RuntimeClass", "", wanted);
-    class.map(Some).ok_or_else(|| {
-        Refusal::Forbidden(format!("pod rejected: RuntimeClass {wanted:?} not found"))
-    })
+/// Returns the class that a pod names, which must exist.
+fn runtime_class(request: &Request<'_>, spec: &PodSpec) -> Result<Option<RuntimeClass>, Refusal> {
+    let Some(name) = &spec.runtime_class_name else { return Ok(None) };
+    let missing = || Refusal::Forbidden(format!("pod rejected: RuntimeClass {name:?} not found"));
+    request.get("", name)?.map(Some).ok_or_else(missing)
 }

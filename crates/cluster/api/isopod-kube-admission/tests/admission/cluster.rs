@@ -4,7 +4,8 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 
 use isopod_kube_admission::{
-    Chain, Context, Operation, Refusal, Request, Stored, charge_quota, restrict_addons,
+    Chain, Context, Operation, PodSecurityConfig, Refusal, Request, Stored, charge_quota,
+    restrict_addons,
 };
 use isopod_kube_kinds::Resource;
 use isopod_kube_schema::{Object, normalize};
@@ -14,10 +15,15 @@ use serde_json::{Value, json};
 type Key = (String, String, String);
 
 pub(crate) struct Cluster {
-    chain: Chain,
+    pub(crate) chain: Chain,
     objects: BTreeMap<Key, Value>,
     pub(crate) warnings: RefCell<Vec<String>>,
     pub(crate) user: String,
+    /// The allowed actions, as `VERB RESOURCE NAME`.
+    pub(crate) grants: Vec<String>,
+    pub(crate) pod_security: PodSecurityConfig,
+    /// A merge patch that stands for a mutating webhook.
+    pub(crate) webhook: Option<Value>,
 }
 
 /// The parts of a request's URL.
@@ -66,6 +72,9 @@ impl Cluster {
             objects: BTreeMap::new(),
             warnings: RefCell::default(),
             user: String::new(),
+            grants: Vec::new(),
+            pod_security: PodSecurityConfig::default(),
+            webhook: None,
         };
         let class = json!({"metadata": {"name": "system-node-critical"}, "value": 2_000_001_000});
         for (url, object) in [
@@ -84,6 +93,13 @@ impl Cluster {
         address: &Address<'_>,
         body: &Value,
     ) -> Result<Value, Refusal> {
+        // These bodies are of another kind than their resource, and are not stored.
+        if matches!(address.subresource, "eviction" | "token") {
+            let mut object = body.clone();
+            self.admit(operation, address, &mut object, &Value::Null)?;
+            return Ok(object);
+        }
+
         let resource = address.resource;
         let old = self.objects.get(&address.key(address.name)).cloned().unwrap_or_default();
         let mut object = Value::Null;
@@ -91,7 +107,7 @@ impl Cluster {
             object = old.clone();
             isopod_kube_patch::merge_patch(&mut object, body).expect("an object");
             object["metadata"]["namespace"] = address.namespace.into();
-            assert_eq!(normalize(resource.message(), &mut object), Ok(Vec::new()));
+            assert_eq!(normalize(resource.message(), &mut object), Ok(Vec::new()), "{body}");
             resource.set_defaults(&mut object);
         }
 
@@ -129,7 +145,10 @@ impl Cluster {
             context: self,
         };
         self.chain.mutate(&request, object)?;
-        if operation == Operation::Create && address.resource.kind == "Pod" {
+        if let Some(patch) = &self.webhook {
+            isopod_kube_patch::merge_patch(object, patch).expect("an object");
+        }
+        if request.old.is_null() && request.kind == "Pod" && request.subresource.is_empty() {
             object["status"]["qosClass"] = isopod_kube_kinds::qos_class(&object["spec"]).into();
         }
         self.chain.validate(&request, object)?;
@@ -160,12 +179,12 @@ impl Context for Cluster {
         self.select(kind, namespace).into_iter().map(|(_, object)| Box::new(object) as _).collect()
     }
 
-    fn is_allowed(&self, _: &str, _: &str, _: &str, _: &str) -> bool {
-        self.user == "admin"
+    fn is_allowed(&self, verb: &str, _: &str, resource: &str, name: &str) -> bool {
+        self.user == "admin" || self.grants.contains(&format!("{verb} {resource} {name}"))
     }
 
-    fn referenced_resource(&self, _: &Value) -> Option<&'static str> {
-        None
+    fn referenced_resource(&self, pod: &Value) -> Option<&'static str> {
+        pod.pointer("/spec/volumes/0/configMap").map(|_| "configmaps")
     }
 
     fn generate_name(&self, prefix: &str) -> String {
@@ -174,5 +193,17 @@ impl Context for Cluster {
 
     fn warn(&self, text: String) {
         self.warnings.borrow_mut().push(text);
+    }
+
+    fn annotate(&self, key: &str, value: String) {
+        self.warn(format!("{key}={value}"));
+    }
+
+    fn user_name(&self) -> &str {
+        &self.user
+    }
+
+    fn pod_security(&self) -> &PodSecurityConfig {
+        &self.pod_security
     }
 }

@@ -1,10 +1,21 @@
 //! The plugins, in process.
 //!
-//! The scripts have the format that `isopod-kube-cli/tests/server/access.rs` describes.
+//! The scripts have the format that `isopod-kube-cli/tests/server/access.rs` describes. They
+//! have these commands besides:
+//!
+//! ```text
+//! enable PLUGIN...            runs these optional plugins
+//! grant VERB RESOURCE NAME    lets every user take this action
+//! configure YAML              sets the configuration of PodSecurity
+//! webhook YAML                applies this merge patch between the two phases
+//! ```
 
 mod cluster;
+mod quota;
 
-use isopod_kube_admission::{Operation, Refusal};
+use base64::Engine;
+use base64::prelude::BASE64_STANDARD;
+use isopod_kube_admission::{Chain, Operation, Refusal};
 use serde_json::Value;
 
 use crate::cluster::{Address, Cluster};
@@ -18,11 +29,31 @@ fn the_default_plugins_answer_as_upstream() {
 #[test]
 fn a_node_and_its_addons_write_only_for_that_node() {
     run(include_str!("nodes.txt"));
+    run(include_str!("node_restriction.txt"));
+    run(include_str!("addons.txt"));
+}
+
+#[test]
+fn each_plugin_refuses_and_admits_by_its_rules() {
+    run(include_str!("defaults.txt"));
+}
+
+#[test]
+fn pod_security_follows_levels_versions_and_exemptions() {
+    run(include_str!("pod_security.txt"));
+}
+
+#[test]
+fn a_write_pays_for_what_it_adds_to_a_quota() {
+    run(include_str!("quota.txt"));
 }
 
 fn run(script: &str) {
     let mut cluster = Cluster::new();
-    let mut variables: Vec<(String, String)> = Vec::new();
+    let mut variables = vec![
+        ("$FOR_NODE".to_owned(), certificate_request("system:node:own", "system:nodes")),
+        ("$FOR_MASTER".to_owned(), certificate_request("admin", "system:masters")),
+    ];
     let mut failures = Vec::new();
     for line in script.lines().filter(|line| !line.is_empty() && !line.starts_with('#')) {
         let expand = |line: String, (name, text): &(String, String)| line.replace(name, text);
@@ -33,6 +64,15 @@ fn run(script: &str) {
                 variables.push((format!("${name}"), text.into()));
             }
             ("as", user) => cluster.user = user.into(),
+            ("enable", plugins) => {
+                let plugins = Vec::from_iter(plugins.split(' ').map(String::from));
+                cluster.chain = Chain::new(&plugins, &[]).expect("known plugins");
+            }
+            ("grant", action) => cluster.grants.push(action.into()),
+            ("configure", text) => {
+                cluster.pod_security = isopod_yaml::from_str(text).expect("a configuration");
+            }
+            ("webhook", text) => cluster.webhook = Some(isopod_yaml::from_str(text).expect("YAML")),
             (method, rest) => {
                 let (request, expected) = rest.split_once(" => ").expect("an expectation");
                 let answer = send(&mut cluster, method, request);
@@ -48,7 +88,7 @@ fn run(script: &str) {
 /// Returns the status code, the warnings, and the object or the cause of the refusal.
 fn send(cluster: &mut Cluster, method: &str, request: &str) -> String {
     let (url, body) = request.split_once(' ').unwrap_or((request, "null"));
-    let body: Value = isopod_yaml::from_str(body).expect("valid YAML");
+    let body: Value = isopod_yaml::from_str(body).expect(request);
     let (operation, success) = match method {
         "POST" => (Operation::Create, 201),
         "PATCH" => (Operation::Update, 200),
@@ -75,4 +115,15 @@ fn meets(answer: &str, expected: &str) -> bool {
         None => answer.contains(part),
     };
     answer.starts_with(code) && cause.split(" && ").all(holds)
+}
+
+/// Returns a certificate request as the API holds it, in quotes.
+fn certificate_request(user: &str, group: &str) -> String {
+    let mut parameters = rcgen::CertificateParams::default();
+    parameters.distinguished_name.push(rcgen::DnType::CommonName, user);
+    parameters.distinguished_name.push(rcgen::DnType::OrganizationName, group);
+
+    let key = rcgen::KeyPair::generate().expect("randomness");
+    let pem = parameters.serialize_request(&key).and_then(|request| request.pem());
+    format!("{:?}", BASE64_STANDARD.encode(pem.expect("valid names")))
 }
