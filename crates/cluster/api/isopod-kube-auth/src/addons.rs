@@ -2,7 +2,8 @@
 
 use serde_json::Value;
 
-use crate::{Attributes, Cluster, User, items, text};
+use crate::views::{Ingress, IngressClass, Object, Secret};
+use crate::{Attributes, Cluster, User};
 
 const GROUP: &str = "system:isopod-network";
 const CLASS: &str = "traefik";
@@ -37,7 +38,7 @@ pub fn serves_ingresses_by_label<'a>(
 }
 
 fn ingress_label(node: &Value) -> Option<&str> {
-    node["metadata"]["labels"][INGRESS_LABEL].as_str()
+    Object(node).metadata().labels().get(INGRESS_LABEL)
 }
 
 /// Returns whether a node's action reads a Secret that it needs to serve Ingresses: an automatic
@@ -59,30 +60,37 @@ pub fn reads_ingress_secret(cluster: &dyn Cluster, node: &str, action: &Attribut
     // The class is gone once the add-on is turned off.
     let builtin = cluster.get("IngressClass", "", CLASS);
     let is_managed = |class: &Value| {
-        class["metadata"]["labels"]["app.kubernetes.io/managed-by"] == "isopod-addons"
+        Object(class).metadata().labels().get("app.kubernetes.io/managed-by")
+            == Some("isopod-addons")
     };
     let Some(builtin) = builtin.filter(|class| is_managed(class)) else { return false };
     if namespace == CERTIFICATES_NAMESPACE {
         return true;
     }
 
-    let is_served = |ingress: &Value| match ingress["spec"]["ingressClassName"].as_str() {
+    // Any other Secret must be asked for by name, and be needed by an Ingress that the add-on serves.
+    if name.is_empty() {
+        return false;
+    }
+    let controller = IngressClass(&builtin).spec().controller();
+    let is_served = |ingress: Ingress<'_>| match ingress.spec().class() {
         Some(class) => (cluster.get("IngressClass", "", class))
-            .is_some_and(|class| class["spec"]["controller"] == builtin["spec"]["controller"]),
+            .is_some_and(|class| IngressClass(&class).spec().controller() == controller),
         None => ["", CLASS].contains(&annotation(ingress, "kubernetes.io/ingress.class")),
     };
-    let secret = cluster.get("Secret", namespace, name);
-    let data = secret.as_ref().map(|secret| &secret["data"]);
+    let stored = cluster.get("Secret", namespace, name);
+    let secret = stored.as_ref().map(|secret| Secret(secret));
     let ingresses = cluster.list("Ingress", namespace);
-    !name.is_empty() && ingresses.iter().any(|it| needs(it, namespace, name, data) && is_served(it))
+    let mut ingresses = ingresses.iter().map(|ingress| Ingress(ingress));
+    ingresses.any(|ingress| needs(ingress, namespace, name, secret) && is_served(ingress))
 }
 
 /// Returns whether an Ingress needs a Secret. Its keys must fit the use, or whoever writes
 /// Ingresses could show any Secret of the namespace to the nodes.
-fn needs(ingress: &Value, namespace: &str, name: &str, data: Option<&Value>) -> bool {
+fn needs(ingress: Ingress<'_>, namespace: &str, name: &str, secret: Option<Secret<'_>>) -> bool {
     // One that does not exist yet may be watched, since a certificate is often issued later.
-    let may_have = |key: &str| data.is_none_or(|data| !data[key].is_null());
-    let is_certificate = items(&ingress["spec"]["tls"]).iter().any(|tls| tls["secretName"] == name);
+    let may_have = |key: &str| secret.is_none_or(|secret| secret.data().get(key).is_some());
+    let is_certificate = ingress.spec().tls().iter().any(|tls| tls.secret_name() == name);
     let auth_secret = annotation(ingress, "nginx.ingress.kubernetes.io/auth-secret");
     let is_auth_file =
         auth_secret == name || auth_secret.split_once('/') == Some((namespace, name));
@@ -91,15 +99,15 @@ fn needs(ingress: &Value, namespace: &str, name: &str, data: Option<&Value>) -> 
     let has_middlewares =
         !annotation(ingress, "traefik.ingress.kubernetes.io/router.middlewares").is_empty();
     let holds_only_users =
-        data.and_then(Value::as_object).is_some_and(|data| data.keys().eq(["users"]));
+        secret.is_some_and(|secret| secret.data().iter().map(|(key, _)| key).eq(["users"]));
 
     is_certificate && may_have("tls.key")
         || is_auth_file && may_have("auth")
         || has_middlewares && holds_only_users
 }
 
-fn annotation<'a>(object: &'a Value, name: &str) -> &'a str {
-    text(&object["metadata"]["annotations"][name])
+fn annotation<'a>(ingress: Ingress<'a>, name: &str) -> &'a str {
+    ingress.metadata().annotations().get(name).unwrap_or_default()
 }
 
 #[cfg(test)]
@@ -162,8 +170,8 @@ mod tests {
             ([Some("true"), Some("yes")], [true, false, false]),
         ] {
             for (namespace, name) in [("shop", "tls"), (CERTIFICATES_NAMESPACE, "")] {
-                let actual =
-                    ["a", "b", "deleted"].map(|it| reads(&cluster(labels), it, namespace, name));
+                let actual = ["a", "b", "deleted"]
+                    .map(|node| reads(&cluster(labels), node, namespace, name));
                 assert_eq!(actual, expected, "{labels:?} in {namespace}");
             }
             assert!(!reads(&cluster(labels), "a", "kube-system", "isopod-certificate-issuer"));

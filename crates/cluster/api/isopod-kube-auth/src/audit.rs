@@ -124,6 +124,7 @@ impl AuditPolicy {
 
 impl Rule {
     fn matches(&self, user: &User, action: &Attributes<'_>) -> bool {
+        // A rule that names resources or namespaces covers no URL, and the other way round.
         let covers_target = match action.path {
             _ if self.namespaces.is_empty()
                 && self.resources.is_empty()
@@ -165,7 +166,7 @@ impl GroupResources {
     }
 }
 
-/// Whether a list has an entry. An empty list has every one.
-fn covers(list: &[String], wanted: &str) -> bool {
-    list.is_empty() || list.iter().any(|entry| entry == wanted)
+/// Returns whether a list has an entry. An empty list has every one.
+fn covers(list: &[String], value: &str) -> bool {
+    list.is_empty() || list.iter().any(|entry| entry == value)
 }

@@ -13,7 +13,8 @@ use std::sync::LazyLock;
 
 use serde_json::{Value, json};
 
-use crate::{RBAC_GROUP, covers, items, text};
+use crate::views::{Aggregation, Binding, Metadata, Object, Role, Rule};
+use crate::{RBAC_GROUP, covers};
 
 const AUTOUPDATE: &str = "rbac.authorization.kubernetes.io/autoupdate";
 
@@ -34,7 +35,7 @@ fn parse(table: &str) -> Vec<Value> {
             (["binding", name, subjects @ ..], Some(role)) => {
                 bindings.push(binding(role, name, subjects))
             }
-            (_, Some(role)) => push(&mut role["rules"], parse_rule(line)),
+            (_, Some(role)) => push(Role::rules_mut(role), parse_rule(line)),
             (_, None) => unreachable!("the table starts with a role"),
         }
     }
@@ -43,50 +44,55 @@ fn parse(table: &str) -> Vec<Value> {
 }
 
 /// Returns the rules of the role `system:node`, as they are by default.
-pub(crate) fn node_rules() -> &'static [Value] {
+pub(crate) fn node_rules() -> impl Iterator<Item = Rule<'static>> {
     static ROLE: LazyLock<Value> = LazyLock::new(|| {
         let mut policy = default_policy().into_iter();
-        policy.find(|role| role["metadata"]["name"] == "system:node").unwrap_or_default()
+        policy.find(|role| Object(role).metadata().name() == "system:node").unwrap_or_default()
     });
-    items(&ROLE["rules"])
+    Role(&ROLE).rules().iter()
 }
 
 /// Restores the default's rules, subjects and labels in a stored role or binding. Additions stay,
 /// and so does everything in an object whose `autoupdate` annotation is `false`.
 pub fn reconcile(stored: &mut Value, default: &Value) {
-    if stored["metadata"]["annotations"][AUTOUPDATE] == "false" {
+    if Object(stored).metadata().annotations().get(AUTOUPDATE) == Some("false") {
         return;
     }
-    for (label, value) in default["metadata"]["labels"].as_object().into_iter().flatten() {
-        if stored["metadata"]["labels"][label].is_null() {
-            stored["metadata"]["labels"][label] = value.clone();
+
+    for (label, value) in Object(default).metadata().labels().iter() {
+        if Object(stored).metadata().labels().get(label).is_none() {
+            labels_mut(stored)[label] = value.into();
         }
     }
 
-    if stored["roleRef"] != default["roleRef"] {
+    let role = Binding(default).role().0;
+    if Binding(stored).role().0 != role {
         // The subjects of another role must not gain this one.
-        stored["roleRef"] = default["roleRef"].clone();
-        stored["subjects"] = Value::Null;
+        *Binding::role_mut(stored) = role.clone();
+        *Binding::subjects_mut(stored) = Value::Null;
     }
 
-    for rule in items(&default["rules"]) {
-        if !covers(items(&stored["rules"]), rule) {
-            push(&mut stored["rules"], rule.clone());
+    for rule in Role(default).rules().json() {
+        if !covers(Role(stored).rules().json(), rule) {
+            push(Role::rules_mut(stored), rule.clone());
         }
     }
 
-    for subject in items(&default["subjects"]) {
-        if !items(&stored["subjects"]).contains(subject) {
-            push(&mut stored["subjects"], subject.clone());
+    for subject in Binding(default).subjects().json() {
+        if !Binding(stored).subjects().json().contains(subject) {
+            push(Binding::subjects_mut(stored), subject.clone());
         }
     }
 
-    for selector in items(&default["aggregationRule"]["clusterRoleSelectors"]) {
-        let selectors = &mut stored["aggregationRule"]["clusterRoleSelectors"];
-        if !items(selectors).contains(selector) {
-            push(selectors, selector.clone());
+    for selector in Role(default).aggregation().selectors().json() {
+        if !Role(stored).aggregation().selectors().json().contains(selector) {
+            push(Aggregation::selectors_mut(Role::aggregation_mut(stored)), selector.clone());
         }
     }
+}
+
+fn labels_mut(object: &mut Value) -> &mut Value {
+    Metadata::labels_mut(Object::metadata_mut(object))
 }
 
 fn push(list: &mut Value, item: Value) {
@@ -100,7 +106,7 @@ fn object(kind: &str, namespace: &str, name: &str) -> Value {
     let mut object = json!({"apiVersion": format!("{RBAC_GROUP}/v1"), "kind": kind, "metadata": {"name": name,
         "labels": {"kubernetes.io/bootstrapping": "rbac-defaults"}, "annotations": {AUTOUPDATE: "true"}}});
     if !namespace.is_empty() {
-        object["metadata"]["namespace"] = namespace.into();
+        *Metadata::namespace_mut(Object::metadata_mut(&mut object)) = namespace.into();
     }
     object
 }
@@ -112,9 +118,9 @@ fn role(name: &str, options: &[&str]) -> Value {
     let label = |target: &str| format!("{RBAC_GROUP}/aggregate-to-{target}");
     for option in options {
         match option.strip_prefix("into=") {
-            Some(target) => role["metadata"]["labels"][label(target)] = "true".into(),
+            Some(target) => labels_mut(&mut role)[label(target)] = "true".into(),
             None => {
-                role["aggregationRule"] =
+                *Role::aggregation_mut(&mut role) =
                     json!({"clusterRoleSelectors": [{"matchLabels": {label(name): "true"}}]})
             }
         }
@@ -123,17 +129,20 @@ fn role(name: &str, options: &[&str]) -> Value {
 }
 
 fn binding(role: &Value, name: &str, subjects: &[&str]) -> Value {
-    let kind = text(&role["kind"]);
-    let role_name = text(&role["metadata"]["name"]);
+    let kind = Object(role).kind();
+    let metadata = Object(role).metadata();
+    let role_name = metadata.name();
     let name = if name == "=" { role_name } else { name };
-    let mut binding = object(&format!("{kind}Binding"), text(&role["metadata"]["namespace"]), name);
-    binding["roleRef"] = json!({"apiGroup": RBAC_GROUP, "kind": kind, "name": role_name});
+
+    let mut binding = object(&format!("{kind}Binding"), metadata.namespace(), name);
+    *Binding::role_mut(&mut binding) =
+        json!({"apiGroup": RBAC_GROUP, "kind": kind, "name": role_name});
     for (kind, name) in subjects.iter().filter_map(|subject| subject.split_once('=')) {
         let subject = match name.split_once('/') {
             Some((namespace, name)) => json!({"kind": kind, "namespace": namespace, "name": name}),
             None => json!({"apiGroup": RBAC_GROUP, "kind": kind, "name": name}),
         };
-        push(&mut binding["subjects"], subject);
+        push(Binding::subjects_mut(&mut binding), subject);
     }
     binding
 }
@@ -147,11 +156,12 @@ pub(crate) fn parse_rule(line: &str) -> Value {
     if lists[1] == ["url"] {
         return json!({"verbs": lists[0], "nonResourceURLs": lists[2]});
     }
+
     let groups: Vec<_> =
         lists[1].iter().map(|group| if *group == "core" { "" } else { group }).collect();
     let mut rule = json!({"verbs": lists[0], "apiGroups": groups, "resources": lists[2]});
     if let Some(names) = lists.get(3) {
-        rule["resourceNames"] = json!(names);
+        *Rule::names_mut(&mut rule) = json!(names);
     }
     rule
 }
@@ -169,7 +179,10 @@ mod tests {
             ["ClusterRole", "ClusterRoleBinding", "Role", "RoleBinding"].map(count),
             [68, 49, 7, 7]
         );
-        assert_eq!(policy.iter().map(|object| items(&object["rules"]).len()).sum::<usize>(), 316);
+        assert_eq!(
+            policy.iter().map(|object| Role(object).rules().json().len()).sum::<usize>(),
+            316
+        );
     }
 
     #[test]

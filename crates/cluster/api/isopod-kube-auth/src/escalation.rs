@@ -2,10 +2,12 @@
 
 use std::collections::BTreeMap;
 
+use isopod_base::go_quote;
 use serde_json::Value;
 
+use crate::Rbac;
 use crate::rbac::{lists, matches_resource, matches_url};
-use crate::{Rbac, items, texts};
+use crate::views::{Rule, Strings};
 
 /// The most comparisons of one check. A rule's lists multiply, so a small role can take billions.
 const COMPARISONS_MAX: usize = 20_000_000;
@@ -44,24 +46,25 @@ impl Rbac<'_> {
     /// Checks that the user holds all of `rules` in a namespace, or in the cluster if it is empty.
     pub fn check_held(&self, namespace: &str, rules: &[Value]) -> Result<(), Escalation> {
         let (held, errors) = self.rules(namespace);
-        let entries = |rule: &Value| {
-            rule.as_object().into_iter().flatten().map(|(_, list)| items(list).len()).sum()
-        };
-        let held_entries: usize = held.iter().map(|rule| -> usize { entries(rule) }).sum();
-        let permissions = rules.iter().map(count).fold(0, usize::saturating_add);
+
+        // Each granted permission is compared with each entry of the held rules.
+        let held_entries: usize = held.iter().map(Rule).map(count_entries).sum();
+        let permissions =
+            rules.iter().map(Rule).map(count_permissions).fold(0, usize::saturating_add);
         if permissions.saturating_mul(held_entries.max(1)) > COMPARISONS_MAX {
             return Err(Escalation::TooLarge);
         }
 
         let mut missing: BTreeMap<Target<'_>, Vec<&str>> = BTreeMap::new();
-        for (target, verb) in rules.iter().flat_map(|rule| not_held(&held, rule)).take(MISSING_MAX)
+        for (target, verb) in
+            rules.iter().flat_map(|rule| not_held(&held, Rule(rule))).take(MISSING_MAX)
         {
             missing.entry(target).or_default().push(verb);
         }
-
         if missing.is_empty() {
             return Ok(());
         }
+
         let lines: Vec<_> =
             missing.iter().map(|(target, verbs)| describe(*target, verbs)).collect();
         let errors =
@@ -74,46 +77,54 @@ impl Rbac<'_> {
     }
 }
 
-/// Whether the `held` rules allow everything that `rule` allows.
+/// Returns whether the `held` rules allow everything that `rule` allows.
 pub fn covers(held: &[Value], rule: &Value) -> bool {
-    not_held(held, rule).next().is_none()
+    not_held(held, Rule(rule)).next().is_none()
+}
+
+fn count_entries(rule: Rule<'_>) -> usize {
+    let lists = [rule.verbs(), rule.groups(), rule.resources(), rule.names(), rule.urls()];
+    lists.iter().map(|list| list.json().len()).sum()
 }
 
 /// Returns an upper bound of the number of single permissions in a rule.
-fn count(rule: &Value) -> usize {
-    let length = |name: &str| items(&rule[name]).len().max(1);
-    let resources = ["apiGroups", "resources", "resourceNames"]
+fn count_permissions(rule: Rule<'_>) -> usize {
+    let length = |list: Strings<'_>| list.json().len().max(1);
+    let resources = [rule.groups(), rule.resources(), rule.names()]
         .map(length)
         .into_iter()
         .fold(1, usize::saturating_mul);
-    resources.saturating_add(length("nonResourceURLs")).saturating_mul(length("verbs"))
+    resources.saturating_add(length(rule.urls())).saturating_mul(length(rule.verbs()))
 }
 
-fn not_held<'a>(held: &'a [Value], rule: &'a Value) -> impl Iterator<Item = (Target<'a>, &'a str)> {
-    let any_name = items(&rule["resourceNames"]).is_empty().then_some(None);
-    let resources = texts(&rule["apiGroups"]).flat_map(move |group| {
-        texts(&rule["resources"]).flat_map(move |resource| {
-            let names = texts(&rule["resourceNames"]).map(Some).chain(any_name);
+/// Splits a rule into single permissions, and returns those that no held rule covers.
+fn not_held<'a>(held: &'a [Value], rule: Rule<'a>) -> impl Iterator<Item = (Target<'a>, &'a str)> {
+    // A rule without names grants the permission on every object, which has the name `None`.
+    let every_name = rule.names().json().is_empty().then_some(None);
+    let resources = rule.groups().iter().flat_map(move |group| {
+        rule.resources().iter().flat_map(move |resource| {
+            let names = rule.names().iter().map(Some).chain(every_name);
             names.map(move |name| Target::Resource { group, resource, name })
         })
     });
+
     resources
-        .chain(texts(&rule["nonResourceURLs"]).map(Target::Url))
-        .flat_map(move |target| texts(&rule["verbs"]).map(move |verb| (target, verb)))
+        .chain(rule.urls().iter().map(Target::Url))
+        .flat_map(move |target| rule.verbs().iter().map(move |verb| (target, verb)))
         .filter(move |(target, verb)| {
-            !held.iter().any(|rule| lists(&rule["verbs"], verb) && includes(rule, *target))
+            !held.iter().map(Rule).any(|rule| lists(rule.verbs(), verb) && includes(rule, *target))
         })
 }
 
-fn includes(rule: &Value, target: Target<'_>) -> bool {
+fn includes(rule: Rule<'_>, target: Target<'_>) -> bool {
     match target {
         Target::Url(url) => matches_url(rule, url),
         Target::Resource { group, resource, name } => {
-            let names = &rule["resourceNames"];
+            let names = rule.names();
             let (parent, child) = resource.split_once('/').unwrap_or((resource, ""));
-            lists(&rule["apiGroups"], group)
+            lists(rule.groups(), group)
                 && matches_resource(rule, if child.is_empty() { resource } else { parent }, child)
-                && (items(names).is_empty() || texts(names).any(|held| Some(held) == name))
+                && (names.is_unset() || names.iter().any(|held| Some(held) == name))
         }
     }
 }
@@ -130,8 +141,8 @@ fn describe(target: Target<'_>, verbs: &[&str]) -> String {
 }
 
 /// Formats strings as Go's `%q` does.
-fn go_list(list: &[impl std::fmt::Debug]) -> String {
-    format!("[{}]", list.iter().map(|entry| format!("{entry:?}")).collect::<Vec<_>>().join(" "))
+fn go_list(list: &[impl AsRef<str>]) -> String {
+    format!("[{}]", list.iter().map(|entry| go_quote(entry.as_ref())).collect::<Vec<_>>().join(" "))
 }
 
 #[cfg(test)]

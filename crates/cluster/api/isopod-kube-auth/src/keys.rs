@@ -81,6 +81,7 @@ impl KeySet {
                 x509_parser::parse_x509_certificate(&der.ok()?).ok()?.1.public_key().raw,
             )
         });
+
         let keys = public
             .chain(private)
             .chain(certified)
@@ -105,6 +106,7 @@ impl KeySet {
         let own = &self.verifying[0];
         let header = json!({"alg": own.name, "kid": own.id});
         let message = [&header, claims].map(|part| BASE64.encode(part.to_string())).join(".");
+
         let signature = self.signer.sign(message.as_bytes()).ok()?;
         let signature = match own.name {
             "ES256" => fixed_width(&signature, 32)?,
@@ -143,10 +145,7 @@ impl VerifyingKey {
         };
 
         let id = BASE64.encode(ring::digest::digest(&ring::digest::SHA256, der));
-        let mut jwk = json_web_key(&info.parsed().ok()?)?;
-        jwk["use"] = "sig".into();
-        jwk["kid"] = id.as_str().into();
-        jwk["alg"] = name.into();
+        let jwk = json_web_key(&info.parsed().ok()?, &id, name)?;
         Some(Self {
             id,
             name,
@@ -156,18 +155,20 @@ impl VerifyingKey {
     }
 }
 
-fn json_web_key(key: &PublicKey<'_>) -> Option<Value> {
+fn json_web_key(key: &PublicKey<'_>, id: &str, algorithm: &str) -> Option<Value> {
     match key {
         PublicKey::RSA(key) => {
+            // DER puts a zero before a high bit. RFC 7518, section 6.3.1.1, has none.
             let modulus = key.modulus.strip_prefix(&[0]).unwrap_or(key.modulus);
-            Some(
-                json!({"kty": "RSA", "n": BASE64.encode(modulus), "e": BASE64.encode(key.exponent)}),
-            )
+            Some(json!({"use": "sig", "kid": id, "alg": algorithm,
+                "kty": "RSA", "n": BASE64.encode(modulus), "e": BASE64.encode(key.exponent)}))
         }
         PublicKey::EC(point) => {
+            // An uncompressed point is the byte 4, then both coordinates (SEC 1, section 2.3.3).
             let (x, y) = point.data().get(1..)?.split_at_checked(point.key_size() / 8)?;
             let curve = format!("P-{}", point.key_size());
-            Some(json!({"kty": "EC", "crv": curve, "x": BASE64.encode(x), "y": BASE64.encode(y)}))
+            Some(json!({"use": "sig", "kid": id, "alg": algorithm,
+                "kty": "EC", "crv": curve, "x": BASE64.encode(x), "y": BASE64.encode(y)}))
         }
         _ => None,
     }

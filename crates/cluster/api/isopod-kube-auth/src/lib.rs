@@ -21,13 +21,17 @@ mod keys;
 mod node;
 mod oidc;
 mod rbac;
+#[cfg(test)]
+mod tests;
 mod token;
 mod user;
+mod views;
 
 use std::ops::Deref;
 
-use isopod_yaml::lenient::{items, text};
 use serde_json::Value;
+
+use crate::views::{NodeBound, Object};
 
 pub use addons::reads_ingress_secret;
 #[doc(hidden)]
@@ -62,26 +66,23 @@ pub trait Cluster {
     /// Returns the pods of a namespace that are bound to a node.
     fn pods_on(&self, node: &str, namespace: &str) -> Vec<Stored<'_>> {
         let mut pods = self.list("Pod", namespace);
-        pods.retain(|pod| pod["spec"]["nodeName"] == node);
+        pods.retain(|pod| NodeBound(pod).spec().node_name() == Some(node));
         pods
     }
 }
 
 impl Cluster for Vec<Value> {
     fn get(&self, kind: &str, namespace: &str, name: &str) -> Option<Stored<'_>> {
-        self.list(kind, namespace).into_iter().find(|object| object["metadata"]["name"] == name)
+        self.list(kind, namespace)
+            .into_iter()
+            .find(|object| Object(object).metadata().name() == name)
     }
 
     fn list(&self, kind: &str, namespace: &str) -> Vec<Stored<'_>> {
-        self.iter()
-            .filter(|object| {
-                object["kind"] == kind && text(&object["metadata"]["namespace"]) == namespace
-            })
-            .map(|object| Box::new(object) as Stored<'_>)
+        let objects = self.iter().map(Object);
+        objects
+            .filter(|object| object.kind() == kind && object.metadata().namespace() == namespace)
+            .map(|object| Box::new(object.0) as Stored<'_>)
             .collect()
     }
-}
-
-fn texts(value: &Value) -> impl Iterator<Item = &str> {
-    items(value).iter().map(text)
 }

@@ -1,9 +1,12 @@
 //! The Node authorizer: a kubelet reaches its own objects, and those that its pods refer to.
+//!
+//! The rules and messages follow Kubernetes' `plugin/pkg/auth/authorizer/node`.
 
 use serde_json::Value;
 
 use crate::rbac::allows;
-use crate::{Attributes, Cluster, Decision, items, text};
+use crate::views::{NodeBound, PersistentVolume, Pod, Reference, Volume, in_tree_secrets};
+use crate::{Attributes, Cluster, Decision};
 
 type Verdict = Result<(), Refusal>;
 
@@ -14,6 +17,7 @@ struct Refusal {
 }
 
 const LEASE_NAMESPACE: &str = "kube-node-lease";
+const MIRROR_ANNOTATION: &str = "kubernetes.io/config.mirror";
 
 /// The permissions of one node.
 pub struct NodeAuthorizer<'a> {
@@ -37,6 +41,7 @@ impl<'a> NodeAuthorizer<'a> {
 
     fn check(&self, action: &Attributes<'_>) -> Verdict {
         require(!self.node.is_empty(), "unknown node for user \"system:node:\"")?;
+
         let Attributes { verb, subresource, .. } = *action;
         match (action.group, action.resource) {
             ("", "secrets" | "configmaps") => {
@@ -84,7 +89,7 @@ impl<'a> NodeAuthorizer<'a> {
             ("resource.k8s.io", "resourceslices") => self.resource_slice(action),
             ("", "nodes") => self.node_object(action),
             ("", "pods") => self.pod(action),
-            _ => require(crate::defaults::node_rules().iter().any(|rule| allows(rule, action)), ""),
+            _ => require(crate::defaults::node_rules().any(|rule| allows(rule, action)), ""),
         }
     }
 
@@ -114,6 +119,7 @@ impl<'a> NodeAuthorizer<'a> {
         }
     }
 
+    /// NodeRestriction confines the writes to the node's own object.
     fn node_object(&self, action: &Attributes<'_>) -> Verdict {
         let node = self.node;
         match (action.verb, action.subresource, action.name) {
@@ -129,6 +135,7 @@ impl<'a> NodeAuthorizer<'a> {
         }
     }
 
+    /// NodeRestriction confines the writes to the node's own pods.
     fn pod(&self, action: &Attributes<'_>) -> Verdict {
         match (action.verb, action.subresource) {
             ("create" | "delete", "") | ("update" | "patch", "status") | ("create", "eviction") => {
@@ -143,13 +150,14 @@ impl<'a> NodeAuthorizer<'a> {
         }
     }
 
+    /// Allows an object that is bound to the node, or that one of its pods needs.
     fn related(&self, action: &Attributes<'_>) -> Verdict {
         let Attributes { resource, namespace, name, .. } = *action;
         require(!name.is_empty(), "No Object name found")?;
         let is_on_node = |kind| {
             self.cluster
                 .get(kind, namespace, name)
-                .is_some_and(|object| object["spec"]["nodeName"] == self.node)
+                .is_some_and(|object| NodeBound(&object).spec().node_name() == Some(self.node))
         };
 
         let is_related = match resource {
@@ -159,7 +167,7 @@ impl<'a> NodeAuthorizer<'a> {
             "persistentvolumes" => self
                 .cluster
                 .get("PersistentVolume", "", name)
-                .is_some_and(|volume| self.mounts(&volume)),
+                .is_some_and(|volume| self.mounts(PersistentVolume(&volume))),
             "secrets" => {
                 self.pod_refers_to(resource, namespace, name)
                     || self.volume_needs_secret(namespace, name)
@@ -173,37 +181,44 @@ impl<'a> NodeAuthorizer<'a> {
         )
     }
 
-    /// A node creates its mirror pods itself, so they grant nothing.
+    /// Returns whether a pod on the node refers to an object.
     fn pod_refers_to(&self, resource: &str, namespace: &str, name: &str) -> bool {
+        // An empty namespace would select the pods of all.
+        if namespace.is_empty() {
+            return false;
+        }
+
+        // A node creates its mirror pods itself, so they grant nothing.
+        let is_mirror =
+            |pod: &Value| Pod(pod).metadata().annotations().get(MIRROR_ANNOTATION).is_some();
         let pods = self.cluster.pods_on(self.node, namespace);
-        let mut pods = pods
-            .iter()
-            .filter(|pod| pod["metadata"]["annotations"]["kubernetes.io/config.mirror"].is_null());
-        !namespace.is_empty()
-            && pods.any(|pod| {
-                pod_references(pod).iter().any(|(kind, own)| *kind == resource && own == name)
-            })
+        let mut references =
+            pods.iter().filter(|pod| !is_mirror(pod)).flat_map(|pod| pod_references(pod));
+        references.any(|(kind, own)| kind == resource && own == name)
     }
 
-    fn mounts(&self, volume: &Value) -> bool {
-        let claim = &volume["spec"]["claimRef"];
-        self.pod_refers_to(
-            "persistentvolumeclaims",
-            text(&claim["namespace"]),
-            text(&claim["name"]),
-        )
+    /// Returns whether a pod on the node mounts the claim that a volume is bound to.
+    fn mounts(&self, volume: PersistentVolume<'_>) -> bool {
+        let claim = volume.spec().claim();
+        let namespace = claim.namespace().unwrap_or_default();
+        self.pod_refers_to("persistentvolumeclaims", namespace, claim.name().unwrap_or_default())
     }
 
+    /// Returns whether the node hands a secret to the driver of a volume that it mounts.
     fn volume_needs_secret(&self, namespace: &str, name: &str) -> bool {
-        const FIELDS: [&str; 4] =
-            ["secretRef", "nodePublishSecretRef", "nodeStageSecretRef", "nodeExpandSecretRef"];
-        self.cluster.list("PersistentVolume", "").iter().any(|volume| {
-            let fallback = &volume["spec"]["claimRef"]["namespace"];
-            let sources = volume["spec"].as_object().into_iter().flatten();
-            let mut references = sources.flat_map(|(_, source)| FIELDS.map(|field| &source[field]));
-            references.any(|secret| {
-                secret["name"] == name && secret.get("namespace").unwrap_or(fallback) == namespace
-            }) && self.mounts(volume)
+        self.cluster.list("PersistentVolume", "").iter().any(|stored| {
+            let volume = PersistentVolume(stored);
+            let spec = volume.spec();
+            let csi = spec.csi();
+            let csi_secrets =
+                [csi.node_publish_secret(), csi.node_stage_secret(), csi.node_expand_secret()];
+
+            // A reference without a namespace means that of the claim.
+            let is_the_secret = |secret: Reference<'_>| {
+                secret.name() == Some(name)
+                    && secret.namespace().or(spec.claim().namespace()) == Some(namespace)
+            };
+            in_tree_secrets(spec.0).chain(csi_secrets).any(is_the_secret) && self.mounts(volume)
         })
     }
 }
@@ -218,47 +233,65 @@ fn refuse(reason: &str) -> Verdict {
 
 /// Returns the resource and the name of each object in its namespace that a pod refers to.
 pub fn pod_references(pod: &Value) -> Vec<(&'static str, String)> {
-    let spec = &pod["spec"];
-    let mut found = Vec::new();
-    let mut add = |resource, name: &Value| {
-        found.extend(name.as_str().map(|name| (resource, name.to_owned())))
-    };
+    let pod = Pod(pod);
+    let spec = pod.spec();
+    let mut references = References::default();
 
-    add("serviceaccounts", &spec["serviceAccountName"]);
-    items(&spec["imagePullSecrets"]).iter().for_each(|secret| add("secrets", &secret["name"]));
-    let lists = ["initContainers", "containers", "ephemeralContainers"];
-    for container in lists.into_iter().flat_map(|list| items(&spec[list])) {
-        for source in items(&container["envFrom"]) {
-            add("secrets", &source["secretRef"]["name"]);
-            add("configmaps", &source["configMapRef"]["name"]);
+    references.add("serviceaccounts", spec.service_account_name());
+    for secret in spec.image_pull_secrets().iter() {
+        references.add("secrets", secret.name());
+    }
+
+    let lists = [spec.init_containers(), spec.containers(), spec.ephemeral_containers()];
+    for container in lists.into_iter().flat_map(|list| list.iter()) {
+        for source in container.env_from().iter() {
+            references.add("secrets", source.secret().name());
+            references.add("configmaps", source.config_map().name());
         }
-        for variable in items(&container["env"]) {
-            add("secrets", &variable["valueFrom"]["secretKeyRef"]["name"]);
-            add("configmaps", &variable["valueFrom"]["configMapKeyRef"]["name"]);
+        for variable in container.env().iter() {
+            references.add("secrets", variable.source().secret().name());
+            references.add("configmaps", variable.source().config_map().name());
         }
     }
 
-    for volume in items(&spec["volumes"]) {
-        for source in [volume].into_iter().chain(items(&volume["projected"]["sources"])) {
-            add("secrets", &source["secret"]["name"]);
-            add("configmaps", &source["configMap"]["name"]);
-        }
-        for source in volume.as_object().into_iter().flat_map(|members| members.values()) {
-            add("secrets", &source["secretName"]);
-            add("secrets", &source["secretRef"]["name"]);
-            add("secrets", &source["nodePublishSecretRef"]["name"]);
-        }
-        add("persistentvolumeclaims", &volume["persistentVolumeClaim"]["claimName"]);
-        if !volume["ephemeral"].is_null() {
-            let claim = format!("{}-{}", text(&pod["metadata"]["name"]), text(&volume["name"]));
-            add("persistentvolumeclaims", &claim.into());
-        }
+    for volume in spec.volumes().iter() {
+        references.add_volume(pod, volume);
     }
 
-    for claim in
-        items(&spec["resourceClaims"]).iter().chain(items(&pod["status"]["resourceClaimStatuses"]))
-    {
-        add("resourceclaims", &claim["resourceClaimName"]);
+    // The status names the claims that were made from templates.
+    for claim in spec.resource_claims().iter().chain(pod.status().resource_claims().iter()) {
+        references.add("resourceclaims", claim.claim_name());
     }
-    found
+    references.0
+}
+
+/// Objects by resource and name.
+#[derive(Default)]
+struct References(Vec<(&'static str, String)>);
+
+impl References {
+    fn add(&mut self, resource: &'static str, name: Option<&str>) {
+        self.0.extend(name.map(|name| (resource, name.to_owned())));
+    }
+
+    fn add_volume(&mut self, pod: Pod<'_>, volume: Volume<'_>) {
+        self.add("configmaps", volume.config_map().name());
+        for source in volume.projected().sources().iter() {
+            self.add("secrets", source.secret().name());
+            self.add("configmaps", source.config_map().name());
+        }
+
+        self.add("secrets", volume.secret().secret_name());
+        self.add("secrets", volume.azure_file().secret_name());
+        self.add("secrets", volume.csi().node_publish_secret().name());
+        for secret in in_tree_secrets(volume.0) {
+            self.add("secrets", secret.name());
+        }
+
+        self.add("persistentvolumeclaims", volume.claim().claim_name());
+        if volume.ephemeral().is_some() {
+            let claim = format!("{}-{}", pod.metadata().name(), volume.name());
+            self.add("persistentvolumeclaims", Some(&claim));
+        }
+    }
 }

@@ -2,16 +2,19 @@
 
 use base64::Engine;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD as BASE64;
+use isopod_yaml::lenient::{items, text};
 use ring::signature::{self, RsaPublicKeyComponents, UnparsedPublicKey};
 use serde_json::Value;
 
-use crate::{User, items, text};
+use crate::User;
+use crate::views::{Claims, Header, Jwk, JwkSet};
 
 /// The signature algorithms that can be accepted.
 pub const OIDC_ALGORITHMS: [&str; 8] =
     ["RS256", "RS384", "RS512", "PS256", "PS384", "PS512", "ES256", "ES384"];
 /// The allowance for clock skew at the start of a token's validity.
 const LEEWAY_S: f64 = 300.0;
+const EMAIL_VERIFIED: &str = "email_verified";
 
 /// The reason for which an ID token is refused.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -46,53 +49,64 @@ pub struct OidcProvider {
 }
 
 impl OidcProvider {
-    /// Whether a token claims to be from this provider. Nothing is verified.
+    /// Returns whether a token claims to be from this provider. Nothing is verified.
     pub fn is_issuer_of(&self, token: &str) -> bool {
-        part(token, 1)["iss"] == self.issuer
+        Claims(&part(token, 1)).issuer() == Some(&self.issuer)
     }
 
     /// Returns a token's user. `keys` is the provider's JSON Web Key Set.
     pub fn authenticate(&self, token: &str, keys: &Value, now_s: i64) -> Result<User, OidcError> {
+        // Only a configured algorithm counts, so a token cannot choose `none`.
         let header = part(token, 0);
-        let claims = part(token, 1);
-        let algorithm = text(&header["alg"]);
+        let algorithm = Header(&header).algorithm();
         let is_signed = self.algorithms.iter().any(|accepted| accepted == algorithm)
-            && items(&keys["keys"]).iter().any(|key| verify(key, algorithm, token).is_some());
+            && JwkSet(keys).keys().iter().any(|key| verify(key, algorithm, token).is_some());
         if !is_signed {
             return Err(OidcError::Signature);
         }
 
-        let check = |claim: &str, holds: bool| {
-            if holds { Ok(()) } else { Err(OidcError::Claim(claim.into())) }
-        };
-        check("iss", claims["iss"] == self.issuer)?;
-        check(
-            "aud",
-            one_or_many(&claims["aud"]).iter().any(|audience| *audience == self.client_id),
-        )?;
-        check("exp", claims["exp"].as_f64().is_some_and(|end_s| now_s as f64 <= end_s))?;
-        check(
-            "nbf",
-            claims["nbf"].as_f64().is_none_or(|start_s| start_s <= now_s as f64 + LEEWAY_S),
-        )?;
+        let claims = part(token, 1);
+        self.check_validity(Claims(&claims), now_s as f64)?;
+        self.user(&claims)
+    }
 
+    /// Checks the registered claims, as in OpenID Connect Core, section 3.1.3.7.
+    fn check_validity(&self, claims: Claims<'_>, now_s: f64) -> Result<(), OidcError> {
+        require("iss", claims.issuer() == Some(&self.issuer))?;
+
+        let audiences = one_or_many(claims.audience());
+        require("aud", audiences.iter().any(|audience| *audience == self.client_id))?;
+
+        require("exp", claims.expires_s().as_f64().is_some_and(|end_s| now_s <= end_s))?;
+        let start_s = claims.not_before_s().as_f64();
+        require("nbf", start_s.is_none_or(|start_s| start_s <= now_s + LEEWAY_S))
+    }
+
+    /// Reads the claims whose names are configured.
+    fn user(&self, claims: &Value) -> Result<User, OidcError> {
         for (claim, value) in &self.required_claims {
-            check(claim, claims[claim] == *value)?;
+            require(claim, claims[claim] == *value)?;
         }
-        let name = text(&claims[&self.username_claim]);
-        check(&self.username_claim, !name.is_empty())?;
-        let is_verified = claims.get("email_verified").is_none_or(|verified| verified == true);
-        check("email_verified", self.username_claim != "email" || is_verified)?;
-        let groups = if self.groups_claim.is_empty() {
-            &[]
-        } else {
-            one_or_many(&claims[&self.groups_claim])
-        };
 
-        check(&self.groups_claim, groups.iter().all(Value::is_string))?;
+        let name = text(&claims[&self.username_claim]);
+        require(&self.username_claim, !name.is_empty())?;
+        // As in Kubernetes, an address counts as verified unless the provider has the claim.
+        let is_verified = claims.get(EMAIL_VERIFIED).is_none_or(|verified| verified == true);
+        require(EMAIL_VERIFIED, self.username_claim != "email" || is_verified)?;
+
+        let groups = match self.groups_claim.as_str() {
+            "" => &[],
+            claim => one_or_many(&claims[claim]),
+        };
+        require(&self.groups_claim, groups.iter().all(Value::is_string))?;
+
         let groups = groups.iter().map(|group| format!("{}{}", self.groups_prefix, text(group)));
         Ok(User::authenticated(&format!("{}{name}", self.username_prefix), groups))
     }
+}
+
+fn require(claim: &str, is_acceptable: bool) -> Result<(), OidcError> {
+    if is_acceptable { Ok(()) } else { Err(OidcError::Claim(claim.into())) }
 }
 
 /// Returns a token's header or claims; null if they are malformed.
@@ -108,23 +122,25 @@ fn one_or_many(claim: &Value) -> &[Value] {
     }
 }
 
-fn verify(key: &Value, algorithm: &str, token: &str) -> Option<()> {
+fn verify(key: Jwk<'_>, algorithm: &str, token: &str) -> Option<()> {
     let (message, signed) = token.rsplit_once('.')?;
     let message = message.as_bytes();
     let signed = BASE64.decode(signed).ok()?;
-    let number = |name: &str| BASE64.decode(key[name].as_str()?.trim_end_matches('=')).ok();
+
+    let number = |encoded: Option<&str>| BASE64.decode(encoded?.trim_end_matches('=')).ok();
     let rsa = |parameters| {
-        let mut modulus = number("n")?;
+        let mut modulus = number(key.modulus())?;
         modulus.drain(..modulus.iter().take_while(|byte| **byte == 0).count());
-        RsaPublicKeyComponents { n: modulus, e: number("e")? }
+        RsaPublicKeyComponents { n: modulus, e: number(key.exponent())? }
             .verify(parameters, message, &signed)
             .ok()
     };
 
     let ecdsa = |curve: &'static signature::EcdsaVerificationAlgorithm| {
-        let point = [vec![4], number("x")?, number("y")?].concat();
+        let point = [vec![4], number(key.x())?, number(key.y())?].concat();
         UnparsedPublicKey::new(curve, point).verify(message, &signed).ok()
     };
+
     match algorithm {
         "RS256" => rsa(&signature::RSA_PKCS1_2048_8192_SHA256),
         "RS384" => rsa(&signature::RSA_PKCS1_2048_8192_SHA384),

@@ -2,7 +2,8 @@
 
 use serde_json::Value;
 
-use crate::{Cluster, RBAC_GROUP, Stored, User, items, text, texts};
+use crate::views::{Binding, Role, Rule, Strings, Subject};
+use crate::{Cluster, RBAC_GROUP, Stored, User};
 
 /// The action that is authorized: on a resource, or on a non-resource URL if `path` is set.
 #[derive(Debug, Clone, Copy, Default)]
@@ -49,16 +50,19 @@ impl<'a> Rbac<'a> {
     /// Decides whether some rule allows an action.
     pub fn authorize(&self, action: &Attributes<'_>) -> Decision {
         let mut errors = Vec::new();
-        for binding in self.bindings(if action.path.is_some() { "" } else { action.namespace }) {
-            let Some(subject) = self.subject_in(&binding) else { continue };
-            match self.role_of(&binding) {
-                Ok(role) if items(&role["rules"]).iter().any(|rule| allows(rule, action)) => {
-                    return Decision { allowed: true, reason: describe(&binding, subject) };
+        // Only a ClusterRoleBinding can grant a non-resource URL.
+        for stored in self.bindings(if action.path.is_some() { "" } else { action.namespace }) {
+            let binding = Binding(&stored);
+            let Some(subject) = self.subject_in(binding) else { continue };
+            match self.role_of(binding) {
+                Ok(role) if Role(&role).rules().iter().any(|rule| allows(rule, action)) => {
+                    return Decision { allowed: true, reason: describe(binding, subject) };
                 }
                 Ok(_) => {}
                 Err(error) => errors.push(error.to_string()),
             }
         }
+
         let reason =
             if errors.is_empty() { String::new() } else { format!("RBAC: {}", summarize(errors)) };
         Decision { allowed: false, reason }
@@ -68,10 +72,13 @@ impl<'a> Rbac<'a> {
     pub fn rules(&self, namespace: &str) -> (Vec<Value>, String) {
         let mut rules = Vec::new();
         let mut errors = Vec::new();
-        for binding in self.bindings(namespace).filter(|binding| self.subject_in(binding).is_some())
-        {
-            match self.role_of(&binding) {
-                Ok(role) => rules.extend_from_slice(items(&role["rules"])),
+        for stored in self.bindings(namespace) {
+            let binding = Binding(&stored);
+            if self.subject_in(binding).is_none() {
+                continue;
+            }
+            match self.role_of(binding) {
+                Ok(role) => rules.extend_from_slice(Role(&role).rules().json()),
                 Err(error) => errors.push(error.to_string()),
             }
         }
@@ -91,25 +98,26 @@ impl<'a> Rbac<'a> {
         self.cluster.list("ClusterRoleBinding", "").into_iter().chain(local)
     }
 
-    fn subject_in<'b>(&self, binding: &'b Value) -> Option<&'b Value> {
-        items(&binding["subjects"]).iter().find(|subject| {
-            let name = text(&subject["name"]);
-            match text(&subject["kind"]) {
+    /// Returns the first of a binding's subjects that stands for the user.
+    fn subject_in<'b>(&self, binding: Binding<'b>) -> Option<Subject<'b>> {
+        binding.subjects().iter().find(|subject| {
+            let name = subject.name();
+            match subject.kind() {
                 "User" => self.user.name == name,
                 "Group" => self.user.groups.iter().any(|group| group == name),
                 "ServiceAccount" => {
-                    self.user.account() == Some((account_namespace(binding, subject), name))
+                    self.user.account() == Some((account_namespace(binding, *subject), name))
                 }
                 _ => false,
             }
         })
     }
 
-    fn role_of(&self, binding: &Value) -> Result<Stored<'a>, RoleError> {
-        let kind = text(&binding["roleRef"]["kind"]);
-        let name = text(&binding["roleRef"]["name"]);
+    fn role_of(&self, binding: Binding<'_>) -> Result<Stored<'a>, RoleError> {
+        let kind = binding.role().kind();
+        let name = binding.role().name();
         let role = match kind {
-            "Role" => self.cluster.get(kind, text(&binding["metadata"]["namespace"]), name),
+            "Role" => self.cluster.get(kind, binding.metadata().namespace(), name),
             "ClusterRole" => self.cluster.get(kind, "", name),
             _ => return Err(RoleError::Kind(kind.into())),
         };
@@ -127,39 +135,43 @@ enum RoleError {
 }
 
 /// Returns a service account's namespace, which defaults to that of the binding.
-fn account_namespace<'a>(binding: &'a Value, subject: &'a Value) -> &'a str {
-    match text(&subject["namespace"]) {
-        "" => text(&binding["metadata"]["namespace"]),
+fn account_namespace<'a>(binding: Binding<'a>, subject: Subject<'a>) -> &'a str {
+    match subject.namespace() {
+        "" => binding.metadata().namespace(),
         namespace => namespace,
     }
 }
 
-pub(crate) fn allows(rule: &Value, action: &Attributes<'_>) -> bool {
-    if !lists(&rule["verbs"], action.verb) {
+pub(crate) fn allows(rule: Rule<'_>, action: &Attributes<'_>) -> bool {
+    if !lists(rule.verbs(), action.verb) {
         return false;
     }
     if let Some(path) = action.path {
         return matches_url(rule, path);
     }
-    let names = &rule["resourceNames"];
-    lists(&rule["apiGroups"], action.group)
+
+    // A rule without names covers every object. Names have no wildcard.
+    let names = rule.names();
+    lists(rule.groups(), action.group)
         && matches_resource(rule, action.resource, action.subresource)
-        && (items(names).is_empty() || texts(names).any(|name| name == action.name))
+        && (names.is_unset() || names.iter().any(|name| name == action.name))
 }
 
-/// Whether a list has an entry, or the wildcard.
-pub(crate) fn lists(list: &Value, wanted: &str) -> bool {
-    texts(list).any(|entry| entry == "*" || entry == wanted)
+/// Returns whether a list has an entry, or the wildcard.
+pub(crate) fn lists(list: Strings<'_>, entry: &str) -> bool {
+    list.iter().any(|listed| listed == "*" || listed == entry)
 }
 
-pub(crate) fn matches_url(rule: &Value, path: &str) -> bool {
-    texts(&rule["nonResourceURLs"]).any(|url| {
+/// Returns whether a rule names a path. Only a final `*` is a wildcard, and it matches slashes too.
+pub(crate) fn matches_url(rule: Rule<'_>, path: &str) -> bool {
+    rule.urls().iter().any(|url| {
         url == path || (url.ends_with('*') && path.starts_with(url.trim_end_matches('*')))
     })
 }
 
-pub(crate) fn matches_resource(rule: &Value, resource: &str, subresource: &str) -> bool {
-    texts(&rule["resources"]).any(|entry| match entry.split_once('/') {
+/// Returns whether a rule names a resource. `*/scale` is a wildcard, but `pods/*` is not.
+pub(crate) fn matches_resource(rule: Rule<'_>, resource: &str, subresource: &str) -> bool {
+    rule.resources().iter().any(|entry| match entry.split_once('/') {
         _ if entry == "*" => true,
         _ if subresource.is_empty() => entry == resource,
         Some((parent, child)) => child == subresource && (parent == "*" || parent == resource),
@@ -167,20 +179,21 @@ pub(crate) fn matches_resource(rule: &Value, resource: &str, subresource: &str) 
     })
 }
 
-fn describe(binding: &Value, subject: &Value) -> String {
-    let label = |object: &Value, name: &Value, namespace: &str| match namespace {
-        "" => format!("{} {name}", text(&object["kind"])),
-        _ => format!("{} {:?}", text(&object["kind"]), format!("{}/{namespace}", text(name))),
+/// Returns the reason for allowing an action. As in Kubernetes, a name precedes its namespace.
+fn describe(binding: Binding<'_>, subject: Subject<'_>) -> String {
+    let label = |kind: &str, name: &str, namespace: &str| match namespace {
+        "" => format!("{kind} {name:?}"),
+        _ => format!("{kind} {:?}", format!("{name}/{namespace}")),
     };
-    let metadata = &binding["metadata"];
-    let role = &binding["roleRef"];
+    let metadata = binding.metadata();
     let namespace =
-        if subject["kind"] == "ServiceAccount" { account_namespace(binding, subject) } else { "" };
+        if subject.kind() == "ServiceAccount" { account_namespace(binding, subject) } else { "" };
+
     format!(
         "RBAC: allowed by {} of {} to {}",
-        label(binding, &metadata["name"], text(&metadata["namespace"])),
-        label(role, &role["name"], ""),
-        label(subject, &subject["name"], namespace)
+        label(binding.kind(), metadata.name(), metadata.namespace()),
+        label(binding.role().kind(), binding.role().name(), ""),
+        label(subject.kind(), subject.name(), namespace)
     )
 }
 
@@ -214,15 +227,15 @@ mod tests {
         ] {
             let action =
                 Attributes { verb: "get", resource, subresource, name, ..Attributes::default() };
-            assert_eq!(allows(&rule, &action), expected, "{rule} {action:?}");
-            assert!(!allows(&rule, &Attributes { verb: "delete", ..action }));
-            assert!(!allows(&rule, &Attributes { group: "apps", ..action }));
+            assert_eq!(allows(Rule(&rule), &action), expected, "{rule} {action:?}");
+            assert!(!allows(Rule(&rule), &Attributes { verb: "delete", ..action }));
+            assert!(!allows(Rule(&rule), &Attributes { group: "apps", ..action }));
         }
 
         let rule = json!({"verbs": ["get"], "nonResourceURLs": ["/a", "/b/*"]});
         for (path, expected) in [("/a", true), ("/a/b", false), ("/b", false), ("/b/c/d", true)] {
             let action = Attributes { verb: "get", path: Some(path), ..Attributes::default() };
-            assert_eq!(allows(&rule, &action), expected, "{path}");
+            assert_eq!(allows(Rule(&rule), &action), expected, "{path}");
         }
     }
 }

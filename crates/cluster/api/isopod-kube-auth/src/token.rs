@@ -5,7 +5,8 @@ use base64::prelude::BASE64_STANDARD;
 use isopod_kube_schema::parse_time;
 use serde_json::{Value, json};
 
-use crate::{Cluster, KeySet, Stored, User, text, texts};
+use crate::views::{Claims, Object, ObjectClaim, Secret, Strings, View};
+use crate::{Cluster, KeySet, Stored, User};
 
 /// The allowance for clock skew, and for a pod that is shutting down.
 const LEEWAY_S: i64 = 60;
@@ -66,14 +67,17 @@ pub struct Issuer {
 impl Issuer {
     /// Returns a signed token; `None` if signing failed.
     pub fn issue(&self, grant: &Grant<'_>) -> Option<String> {
-        let namespace = text(&grant.account["metadata"]["namespace"]);
-        let name = text(&grant.account["metadata"]["name"]);
+        let namespace = Object(grant.account).metadata().namespace();
+        let name = Object(grant.account).metadata().name();
+
+        // Each object's claim is named after its kind.
         let mut private = json!({"namespace": namespace});
-        for object in grant.bound.iter().chain([grant.account]) {
-            let metadata = &object["metadata"];
-            private[text(&object["kind"]).to_lowercase()] =
-                json!({"name": metadata["name"], "uid": text(&metadata["uid"])});
+        for object in grant.bound.iter().chain([grant.account]).map(Object) {
+            let metadata = object.metadata();
+            private[object.kind().to_lowercase()] =
+                json!({"name": metadata.name(), "uid": metadata.uid()});
         }
+
         self.keys.sign(&json!({"iss": self.name, "sub": User::service_account(namespace, name).name,
             "aud": grant.audiences, "iat": grant.issued_s, "nbf": grant.issued_s, "exp": grant.expires_s,
             "jti": grant.id, "kubernetes.io": private}))
@@ -101,14 +105,17 @@ impl Issuer {
         audiences: &[String],
         now_s: i64,
     ) -> Result<(User, Vec<String>), TokenError> {
-        let claims = self.keys.verify(token).ok_or(TokenError::Invalid)?;
-        let (user, granted) = match text(&claims["iss"]) {
+        let verified = self.keys.verify(token).ok_or(TokenError::Invalid)?;
+        let claims = Claims(&verified);
+
+        let (user, granted) = match claims.issuer().unwrap_or_default() {
+            // Such a token names no audience, and is valid for the API server alone.
             LEGACY_ISSUER => {
-                (legacy_user(cluster, &claims, token).ok_or(TokenError::Invalidated)?, own.to_vec())
+                (legacy_user(cluster, claims, token).ok_or(TokenError::Invalidated)?, own.to_vec())
             }
             issuer if own.iter().any(|name| name == issuer) => (
-                bound_user(cluster, &claims, token, now_s)?,
-                texts(&claims["aud"]).map(str::to_owned).collect(),
+                bound_user(cluster, claims, token, now_s)?,
+                Strings::new(claims.audience()).iter().map(str::to_owned).collect(),
             ),
             _ => return Err(TokenError::Invalid),
         };
@@ -123,55 +130,58 @@ impl Issuer {
     }
 }
 
+/// Returns the user of a token that ends with its expiry, its account and its bound object.
 fn bound_user(
     cluster: &dyn Cluster,
-    claims: &Value,
+    claims: Claims<'_>,
     token: &str,
     now_s: i64,
 ) -> Result<User, TokenError> {
-    if claims["exp"].as_i64().ok_or(TokenError::Invalid)? < now_s - LEEWAY_S {
+    if claims.expires_s().as_i64().ok_or(TokenError::Invalid)? < now_s - LEEWAY_S {
         return Err(TokenError::Expired);
     }
-
-    if claims["nbf"].as_i64() > Some(now_s + LEEWAY_S) {
+    if claims.not_before_s().as_i64() > Some(now_s + LEEWAY_S) {
         return Err(TokenError::NotYetValid);
     }
-    let private = &claims["kubernetes.io"];
-    let namespace = text(&private["namespace"]);
-    let account = &private["serviceaccount"];
-    let exists = |kind: &str, namespace: &str, reference: &Value| {
-        cluster.get(kind, namespace, text(&reference["name"])).is_some_and(|object| {
-            let deleted_s = parse_time(text(&object["metadata"]["deletionTimestamp"]));
-            object["metadata"]["uid"] == reference["uid"]
-                && deleted_s.is_none_or(|(deleted_s, _)| deleted_s >= now_s - LEEWAY_S)
+
+    // The UID tells an object from a later one of the same name.
+    let exists = |kind: &str, namespace: &str, claim: ObjectClaim<'_>| {
+        cluster.get(kind, namespace, claim.name()).is_some_and(|object| {
+            let metadata = Object(&object).metadata();
+            let deleted = metadata.deletion_timestamp().and_then(parse_time);
+            metadata.uid() == claim.uid()
+                && deleted.is_none_or(|(deleted_s, _)| deleted_s >= now_s - LEEWAY_S)
         })
     };
-
-    // A pod's token names its node only for information.
-    let bound = [("Pod", namespace, "pod"), ("Secret", namespace, "secret"), ("Node", "", "node")];
-    let bound = bound.into_iter().find(|(.., claim)| !private[claim].is_null());
-    let is_bound = match token_secret(cluster, claims) {
-        Some(secret) => holds(&secret, token),
-        None => {
-            bound.is_none_or(|(kind, namespace, claim)| exists(kind, namespace, &private[claim]))
-        }
+    let private = claims.kubernetes();
+    let namespace = private.namespace();
+    let account = private.account();
+    let is_bound = if let Some(secret) = token_secret(cluster, claims) {
+        holds(Secret(&secret), token)
+    } else if let Some(pod) = private.pod() {
+        // A pod's token names its node only for information.
+        exists("Pod", namespace, pod)
+    } else if let Some(secret) = private.secret() {
+        exists("Secret", namespace, secret)
+    } else {
+        private.node().is_none_or(|node| exists("Node", "", node))
     };
-
     if !is_bound || !exists("ServiceAccount", namespace, account) {
         return Err(TokenError::Invalidated);
     }
-    let mut user = User {
-        uid: text(&account["uid"]).into(),
-        ..User::service_account(namespace, text(&account["name"]))
-    };
 
-    let mut add = |key: &str, value: String| {
-        user.extra.insert(format!("authentication.kubernetes.io/{key}"), vec![value])
-    };
-    add("credential-id", format!("JTI={}", text(&claims["jti"])));
-    for (claim, field) in [("pod", "name"), ("pod", "uid"), ("node", "name"), ("node", "uid")] {
-        if let Some(value) = private[claim][field].as_str().filter(|value| !value.is_empty()) {
-            add(&format!("{claim}-{field}"), value.into());
+    let mut user =
+        User { uid: account.uid().into(), ..User::service_account(namespace, account.name()) };
+    let credential = format!("JTI={}", claims.id());
+    for (key, value) in [
+        ("credential-id", Some(credential.as_str())),
+        ("pod-name", private.pod().map(ObjectClaim::name)),
+        ("pod-uid", private.pod().map(ObjectClaim::uid)),
+        ("node-name", private.node().map(ObjectClaim::name)),
+        ("node-uid", private.node().map(ObjectClaim::uid)),
+    ] {
+        if let Some(value) = value.filter(|value| !value.is_empty()) {
+            user.extra.insert(format!("authentication.kubernetes.io/{key}"), vec![value.into()]);
         }
     }
     Ok(user)
@@ -179,34 +189,37 @@ fn bound_user(
 
 /// Returns the Secret for which the controller requested a token. Such a token behaves as one
 /// without expiry does: it survives a restore of its Secret, and ends when it is replaced there.
-fn token_secret<'a>(cluster: &'a dyn Cluster, claims: &Value) -> Option<Stored<'a>> {
-    let lifetime_s = claims["exp"].as_i64()?.saturating_sub(claims["iat"].as_i64()?);
+fn token_secret<'a>(cluster: &'a dyn Cluster, claims: Claims<'_>) -> Option<Stored<'a>> {
+    let lifetime_s = claims.expires_s().as_i64()?.saturating_sub(claims.issued_s().as_i64()?);
     if lifetime_s < SECRET_TOKEN_LIFETIME_MIN_S {
         return None;
     }
-    let private = &claims["kubernetes.io"];
-    let name = private["secret"]["name"].as_str()?;
-    let secret = cluster.get("Secret", text(&private["namespace"]), name)?;
-    (secret["type"] == "kubernetes.io/service-account-token").then_some(secret)
+
+    let private = claims.kubernetes();
+    let secret = cluster.get("Secret", private.namespace(), private.secret()?.name())?;
+    (Secret(&secret).secret_type() == "kubernetes.io/service-account-token").then_some(secret)
 }
 
-fn holds(secret: &Value, token: &str) -> bool {
-    secret["data"]["token"] == BASE64_STANDARD.encode(token)
-        && secret["metadata"]["labels"]["kubernetes.io/legacy-token-invalid-since"].is_null()
-        && secret["metadata"]["deletionTimestamp"].is_null()
+/// Returns whether a Secret holds a token, and is neither invalidated nor being deleted.
+fn holds(secret: Secret<'_>, token: &str) -> bool {
+    let metadata = secret.metadata();
+    secret.data().get("token") == Some(&BASE64_STANDARD.encode(token))
+        && metadata.labels().get("kubernetes.io/legacy-token-invalid-since").is_none()
+        && metadata.deletion_timestamp().is_none()
 }
 
 /// Returns the user of a token without expiry, which lasts as long as its Secret holds it.
-fn legacy_user(cluster: &dyn Cluster, claims: &Value, token: &str) -> Option<User> {
-    let claim = |name: &str| text(&claims[format!("kubernetes.io/serviceaccount/{name}")]);
-    let namespace = claim("namespace");
-    let name = claim("service-account.name");
-    let uid = claim("service-account.uid");
-    let secret = cluster.get("Secret", namespace, claim("secret.name"))?;
+fn legacy_user(cluster: &dyn Cluster, claims: Claims<'_>, token: &str) -> Option<User> {
+    let namespace = claims.legacy_namespace();
+    let name = claims.legacy_account();
+    let uid = claims.legacy_account_uid();
+    let secret = cluster.get("Secret", namespace, claims.legacy_secret())?;
     let account = cluster.get("ServiceAccount", namespace, name)?;
-    let is_valid = holds(&secret, token)
-        && account["metadata"]["uid"] == uid
-        && account["metadata"]["deletionTimestamp"].is_null();
+
+    let metadata = Object(&account).metadata();
+    let is_valid = holds(Secret(&secret), token)
+        && metadata.uid() == uid
+        && metadata.deletion_timestamp().is_none();
     is_valid.then(|| User { uid: uid.into(), ..User::service_account(namespace, name) })
 }
 

@@ -64,7 +64,7 @@ impl User {
         self.name.strip_prefix("system:node:").filter(|_| is_node)
     }
 
-    /// Whether the user is in `system:masters`, which no authorizer can deny.
+    /// Returns whether the user is in `system:masters`, which no authorizer can deny.
     pub fn is_privileged(&self) -> bool {
         self.groups.iter().any(|group| group == MASTERS)
     }
