@@ -62,7 +62,7 @@ impl Exec {
 
         let output = Command::new(program)
             .args(self.args.iter().flatten())
-            .envs(variables.map(|it| (&it.name, it.value.as_deref().unwrap_or_default())))
+            .envs(variables.map(|entry| (&entry.name, entry.value.as_deref().unwrap_or_default())))
             .env("KUBERNETES_EXEC_INFO", request.to_string())
             .stderr(Stdio::inherit())
             .output()

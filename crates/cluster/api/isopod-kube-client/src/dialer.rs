@@ -58,8 +58,8 @@ impl Dialer {
             let overrides = Overrides { context: Some(&source.context), ..Overrides::default() };
             let newest = kubeconfig::read(&source.paths, &overrides).ok();
             let newest = newest.and_then(|newest| newest.source);
-            let newest =
-                newest.filter(|it| it.cluster_id == source.cluster_id && config.ca == source.ca);
+            let newest = newest
+                .filter(|file| file.cluster_id == source.cluster_id && config.ca == source.ca);
             let newest = newest.unwrap_or_else(|| source.clone());
             if config.ca == source.ca {
                 config.ca = newest.ca;

@@ -223,7 +223,9 @@ pub fn read_document(path: &Path) -> Result<Value, ConfigError> {
 
     let is_map = |value: &Value| value.is_object() || value.is_null();
     let has_list_of = |kind: &str| match &document[format!("{kind}s")] {
-        Value::Array(entries) => entries.iter().all(|it| it.is_object() && is_map(&it[kind])),
+        Value::Array(entries) => {
+            entries.iter().all(|entry| entry.is_object() && is_map(&entry[kind]))
+        }
         other => other.is_null(),
     };
     if !is_map(&document) || !["cluster", "context", "user"].into_iter().all(has_list_of) {
@@ -333,7 +335,9 @@ fn settings(cluster: &Entry<Cluster>, user: &Entry<User>) -> Result<Config, Prob
 /// Returns a cluster's [`SERVERS_EXTENSION`].
 fn listed_servers(cluster: &Cluster) -> Result<Option<Servers>, Problem> {
     let mut extensions = cluster.extensions.iter().flatten();
-    let Some(listed) = extensions.find(|it| it.name.0.as_deref() == Some(SERVERS_EXTENSION)) else {
+    let Some(listed) =
+        extensions.find(|extension| extension.name.0.as_deref() == Some(SERVERS_EXTENSION))
+    else {
         return Ok(None);
     };
 

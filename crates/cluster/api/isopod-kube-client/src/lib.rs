@@ -39,6 +39,7 @@ mod queue;
 mod recorder;
 mod reflector;
 mod resource;
+mod shared;
 mod token;
 mod transport;
 mod typed;
@@ -62,6 +63,8 @@ pub use recorder::Recorder;
 pub use reflector::reflect_unmanaged;
 pub use reflector::{Update, reflect};
 pub use resource::{Query, Resource};
+#[doc(hidden)]
+pub use shared::{Decoded, SharedReflector, SharedUpdate, Subscription};
 pub use transport::{Body, Upgraded};
 #[doc(hidden)]
 pub use typed::TypedInformer;

@@ -98,6 +98,7 @@ impl<K: Clone + Ord + Hash> WorkQueue<K> {
             let taken = lock(&self.0.0).take(Instant::now());
             match taken {
                 Ok(key) => return key,
+                // A change and the deadline are both reasons to look again.
                 Err(Some(deadline)) => _ = tokio::time::timeout_at(deadline, changed).await,
                 Err(None) => changed.await,
             }

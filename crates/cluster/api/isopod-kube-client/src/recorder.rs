@@ -67,7 +67,9 @@ impl Recorder {
             "reportingComponent": self.source["component"], "reportingInstance": self.source["host"],
             "count": 1, "firstTimestamp": now, "lastTimestamp": now,
         });
-        self.sender.try_send(event).ok();
+        if let Err(error) = self.sender.try_send(event) {
+            tracing::debug!(%error, reason, object = object.name(), "dropping an event");
+        }
     }
 }
 

@@ -116,7 +116,9 @@ impl Transport {
         }
         let mut all = self.shared.lock().await;
         let is_current = |shared: &Shared| Arc::ptr_eq(&shared.dialer, &dialer);
-        all.retain(|it| !it.sender.is_closed() && (is_current(it) || it.streams() > 0));
+        all.retain(|shared| {
+            !shared.sender.is_closed() && (is_current(shared) || shared.streams() > 0)
+        });
         let has_room = |it: &&Shared| is_current(it) && it.streams() < STREAMS_PER_CONNECTION;
         let mut shared = match all.iter().find(has_room) {
             Some(shared) => shared.clone(),
@@ -149,7 +151,9 @@ impl Transport {
     /// Closes the connections to other servers, and those to this one too if they hang.
     pub(crate) async fn switch_to(&self, ready: Arc<Endpoint>, are_hanging: bool) {
         tracing::info!(server = &*ready.base, "failing over");
-        close(&mut *self.shared.lock().await, |it| are_hanging || it.endpoint.base != ready.base);
+        close(&mut *self.shared.lock().await, |shared| {
+            are_hanging || shared.endpoint.base != ready.base
+        });
     }
 }
 
@@ -164,6 +168,7 @@ async fn choose(dialer: &Arc<Dialer>) -> Arc<Endpoint> {
 
 fn close(all: &mut Vec<Shared>, is_unwanted: impl Fn(&Shared) -> bool) {
     for shared in all.extract_if(.., |shared| is_unwanted(shared)) {
+        // This fails only if the connection has already ended.
         shared.socket.shutdown(Shutdown::Both).ok();
     }
 }

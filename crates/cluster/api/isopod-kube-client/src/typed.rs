@@ -90,6 +90,7 @@ impl<T: Send + Sync + 'static> TypedInformer<T> {
 
     /// Waits until the first list has arrived.
     pub async fn synced(&self) {
+        // This fails only without a sender, and `self` holds it.
         self.state.is_synced.subscribe().wait_for(|is_synced| *is_synced).await.ok();
     }
 

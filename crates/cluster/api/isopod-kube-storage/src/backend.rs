@@ -62,4 +62,10 @@ pub trait Backend: Send + Sync + 'static {
 
     /// Discards the versions that were superseded before a revision.
     fn compact(&self, revision: Revision) -> BoxFuture<'_, Result<()>>;
+
+    /// Returns whether the values of [`Self::range`] are memory that the backend keeps anyway.
+    #[doc(hidden)]
+    fn shares_memory(&self) -> bool {
+        false
+    }
 }

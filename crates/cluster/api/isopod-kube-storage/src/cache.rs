@@ -78,7 +78,7 @@ impl Collection {
                 break;
             }
             self.dropped = oldest.revision;
-            self.event_bytes -= oldest.json().len();
+            self.event_bytes -= oldest.json_bytes_max();
             self.events.pop_front();
         }
     }
@@ -134,6 +134,9 @@ impl Cache {
         let events: Vec<_> = (changes.into_iter())
             .filter_map(|(key, object)| {
                 let previous = self.get(&key);
+                if let Some(previous) = &previous {
+                    previous.supersede();
+                }
                 let deleted = object.is_none();
                 let object = object.or_else(|| Some(previous.as_ref()?.at_revision(revision)))?;
                 Some((key, Event { object: Arc::new(object), previous, deleted }))
@@ -146,7 +149,7 @@ impl Cache {
                 true => collection.objects.remove(&key.path),
                 false => collection.objects.insert(key.path, Arc::clone(&event.object)),
             };
-            collection.event_bytes += event.object.json().len();
+            collection.event_bytes += event.object.json_bytes_max();
             collection.events.push_back(event);
             collection.trim(0);
             collection.changed.send_replace(());

@@ -99,6 +99,7 @@ impl Backend for Embedded {
                     return Ok(entries);
                 }
                 entries.extend(page.into_iter().map(entry));
+                tokio::task::yield_now().await;
             }
         })
     }
@@ -134,6 +135,10 @@ impl Backend for Embedded {
 
     fn compact(&self, revision: Revision) -> BoxFuture<'_, Result<()>> {
         Box::pin(async move { self.propose(Request::Compact(revision)).await.map(drop) })
+    }
+
+    fn shares_memory(&self) -> bool {
+        true
     }
 }
 

@@ -29,6 +29,7 @@ mod object;
 mod pairs;
 mod record;
 mod remote;
+mod sharing;
 mod storage;
 
 pub use backend::{Backend, Batch, Entry, Transaction};

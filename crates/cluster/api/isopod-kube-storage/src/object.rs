@@ -1,9 +1,12 @@
-//! A stored object, kept as the JSON that clients receive.
+//! A stored object, kept as the JSON that the store holds: what clients receive, less its
+//! `resourceVersion`.
 
 use std::collections::BTreeMap;
-use std::sync::OnceLock;
+use std::io::Write;
+use std::sync::{Mutex, OnceLock};
 
 use bytes::Bytes;
+use isopod_base::lock;
 use serde_json::Value;
 
 use crate::{Pairs, Revision};
@@ -12,6 +15,8 @@ use crate::{Pairs, Revision};
 pub(crate) const PREFIX: &str = "/isopod/objects/";
 /// The text after `kind` and `apiVersion`. JSON strings escape quotes, so neither can contain it.
 const METADATA: &[u8] = b"\"metadata\":{";
+/// The most bytes that the member `resourceVersion` takes.
+const VERSION_BYTES_MAX: usize = 40;
 
 /// The address of an object.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -51,40 +56,57 @@ pub struct Object {
     /// A slot for the values of the selectable fields. The API server uses a smaller form.
     pub fields: OnceLock<Vec<(String, String)>>,
     path: Box<str>,
-    json: Bytes,
+    payload: Mutex<Payload>,
+    /// The whole JSON, for [`Self::json`] alone.
+    json: OnceLock<Bytes>,
     metadata_offset: usize,
     labels: OnceLock<Pairs>,
     selectable: OnceLock<Pairs>,
     value: OnceLock<Value>,
 }
 
+/// An object's JSON without its `resourceVersion`. The bytes never change, but their owner does.
+#[derive(Debug)]
+struct Payload {
+    bytes: Bytes,
+    owner: Owner,
+}
+
+/// The owner of a payload's memory.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Owner {
+    /// The object, until the store offers its own.
+    Object,
+    /// The embedded store. A slice keeps a whole segment of it alive.
+    Store,
+    /// The object for good, since a later version has replaced it.
+    Superseded,
+}
+
 impl Object {
     /// Returns an object that is not in the store, such as the result of a dry run.
     pub fn detached(path: &str, revision: Revision, value: &Value) -> Self {
-        Self::new(path, revision, 0, &payload(value)).expect("a payload has metadata")
+        let payload = payload(value).into_boxed_slice().into();
+        Self::new(path, revision, 0, payload, Owner::Object).expect("a payload has metadata")
     }
 
-    /// Inserts the `resourceVersion` into a payload, without parsing it.
+    /// Wraps a payload without parsing it. Returns `None` if it has no metadata.
     pub(crate) fn new(
         path: &str,
         revision: Revision,
         written_s: i64,
-        payload: &[u8],
+        payload: Bytes,
+        owner: Owner,
     ) -> Option<Self> {
         let metadata_offset = payload.windows(METADATA.len()).position(|text| text == METADATA)?;
-        let (head, tail) = payload.split_at(metadata_offset + METADATA.len());
-        let version = match (revision, tail.first()?) {
-            (0, _) => String::new(),
-            (_, b'}') => format!("\"resourceVersion\":\"{revision}\""),
-            _ => format!("\"resourceVersion\":\"{revision}\","),
-        };
         Some(Self {
             revision,
             written_s,
             protobuf: OnceLock::new(),
             fields: OnceLock::new(),
             path: path.into(),
-            json: [head, version.as_bytes(), tail].concat().into(),
+            payload: Mutex::new(Payload { bytes: payload, owner }),
+            json: OnceLock::new(),
             metadata_offset,
             labels: OnceLock::new(),
             selectable: OnceLock::new(),
@@ -112,19 +134,79 @@ impl Object {
         self.path.split_once('/').unwrap_or_default().1
     }
 
-    /// Returns the JSON.
+    /// Returns the JSON, and keeps this second copy of the object.
     pub fn json(&self) -> &Bytes {
-        &self.json
+        self.json.get_or_init(|| self.to_json().into())
     }
 
     /// Returns the JSON after its opening brace, `kind` and `apiVersion`, for an item of a list.
     pub fn json_members(&self) -> &[u8] {
-        &self.json[self.metadata_offset..]
+        &self.json()[self.metadata_offset..]
+    }
+
+    /// Returns an upper bound of the JSON's length.
+    #[doc(hidden)]
+    pub fn json_bytes_max(&self) -> usize {
+        lock(&self.payload).bytes.len() + VERSION_BYTES_MAX
+    }
+
+    /// Appends the JSON.
+    #[doc(hidden)]
+    pub fn write_json(&self, out: &mut Vec<u8>) {
+        self.write_from(0, out);
+    }
+
+    /// Appends the JSON without `kind` and `apiVersion`, as an item of a built-in list has it.
+    #[doc(hidden)]
+    pub fn write_item(&self, out: &mut Vec<u8>) {
+        out.push(b'{');
+        self.write_from(self.metadata_offset, out);
+    }
+
+    /// Appends the payload from an offset on, with the `resourceVersion` first in its metadata.
+    fn write_from(&self, offset: usize, out: &mut Vec<u8>) {
+        let payload = self.payload();
+        let (head, tail) = payload.split_at(self.metadata_offset + METADATA.len());
+        out.reserve(payload.len() + VERSION_BYTES_MAX);
+        out.extend_from_slice(&head[offset..]);
+        if self.revision != 0 {
+            let comma = if tail.starts_with(b"}") { "" } else { "," };
+            write!(out, "\"resourceVersion\":\"{}\"{comma}", self.revision)
+                .expect("a vector takes every write");
+        }
+        out.extend_from_slice(tail);
+    }
+
+    fn to_json(&self) -> Vec<u8> {
+        let mut json = Vec::new();
+        self.write_json(&mut json);
+        json
+    }
+
+    pub(crate) fn payload(&self) -> Bytes {
+        lock(&self.payload).bytes.clone()
+    }
+
+    /// Releases the payload's memory in favour of the store's bytes of the same version.
+    pub(crate) fn share(&self, stored: Bytes) {
+        let mut payload = lock(&self.payload);
+        if payload.owner != Owner::Superseded {
+            *payload = Payload { bytes: stored, owner: Owner::Store };
+        }
+    }
+
+    /// Stops sharing. Events keep a superseded version after the store has freed its segment.
+    pub(crate) fn supersede(&self) {
+        let mut payload = lock(&self.payload);
+        if payload.owner == Owner::Store {
+            payload.bytes = Bytes::copy_from_slice(&payload.bytes);
+        }
+        payload.owner = Owner::Superseded;
     }
 
     /// Parses the JSON. The result is not kept.
     pub fn parse(&self) -> Value {
-        serde_json::from_slice(&self.json).unwrap_or_default()
+        serde_json::from_slice(&self.to_json()).unwrap_or_default()
     }
 
     /// Returns the parsed JSON and keeps it, which takes several times the object's size. Use it
@@ -143,7 +225,8 @@ impl Object {
         struct Metadata {
             labels: BTreeMap<String, String>,
         }
-        let read = || serde_json::from_slice::<Document>(&self.json).map(|d| d.metadata.labels);
+        let read =
+            || serde_json::from_slice::<Document>(&self.payload()).map(|d| d.metadata.labels);
         self.labels.get_or_init(|| read().unwrap_or_default().into_iter().collect()).get(key)
     }
 
@@ -194,6 +277,11 @@ mod tests {
             let object = Object::detached("/a", 7, &value);
             value["metadata"]["resourceVersion"] = "7".into();
             assert_eq!(object.parse(), value);
+
+            let mut item = Vec::new();
+            object.write_item(&mut item);
+            assert_eq!(item[1..], *object.json_members());
+            assert!(object.json().len() <= object.json_bytes_max());
         }
     }
 }

@@ -76,6 +76,12 @@ impl Record {
             && Self::decode(key, value, std::slice::from_ref(cipher)).is_ok()
     }
 
+    /// Returns a stored value's payload as a slice of it, unless it is encrypted.
+    pub(crate) fn plain_payload(value: &Bytes) -> Option<Bytes> {
+        let [VERSION, PLAIN, ..] = value.strip_prefix(MAGIC)? else { return None };
+        Self::decode(&[], value, &[]).ok().map(|record| record.payload)
+    }
+
     /// Decodes a value. It does not name its key, but only the right one authenticates it.
     pub(crate) fn decode(key: &[u8], value: &Bytes, ciphers: &[EncryptionKey]) -> Result<Self> {
         let fail = |reason| unreadable(key, reason);

@@ -8,12 +8,13 @@ use bytes::Bytes;
 use futures_util::StreamExt;
 use isopod_base::times::Timestamp;
 use serde_json::Value;
-use tokio::task::JoinHandle;
+use tokio::task::{JoinHandle, JoinSet};
 
 use crate::cache::Cache;
 use crate::history::{self, History};
-use crate::object::{PREFIX, payload};
+use crate::object::{Owner, PREFIX, payload};
 use crate::record::{Record, unreadable};
+use crate::sharing::Sharing;
 use crate::{
     Backend, EncryptionKey, Key, Object, Page, Range, Result, Revision, StorageError, Transaction,
     Watch,
@@ -57,6 +58,7 @@ pub(crate) struct Mirror {
     pub(crate) backend: Box<dyn Backend>,
     pub(crate) keys: RwLock<Arc<[EncryptionKey]>>,
     pub(crate) cache: Arc<Cache>,
+    sharing: Sharing,
 }
 
 impl Storage {
@@ -72,7 +74,8 @@ impl Storage {
         keys: Vec<EncryptionKey>,
     ) -> Result<Self> {
         let keys = RwLock::new(keys.into());
-        let mirror = Arc::new(Mirror { backend, keys, cache: Arc::default() });
+        let sharing = Sharing::default();
+        let mirror = Arc::new(Mirror { backend, keys, cache: Arc::default(), sharing });
         // Loading the present first reports unreadable data, which a replay would only log.
         let current = mirror.load(0).await?;
         match mirror.load(REPLAY_REVISIONS).await {
@@ -80,7 +83,7 @@ impl Storage {
             Ok(_) | Err(StorageError::Unreadable { .. }) => {}
             Err(error) => return Err(error),
         }
-        let storage = Self { follower: tokio::spawn(Arc::clone(&mirror).follow()), mirror };
+        let storage = Self { follower: tokio::spawn(Arc::clone(&mirror).run()), mirror };
         storage.wait_for(current).await?;
         Ok(storage)
     }
@@ -232,9 +235,21 @@ fn record(user: &str, payload: Bytes) -> Record {
 }
 
 impl Mirror {
-    fn decode(&self, key: &[u8], path: &str, revision: Revision, value: &Bytes) -> Result<Object> {
-        let record = Record::decode(key, value, &self.keys())?;
-        Object::new(path, revision, record.time_s, &record.payload)
+    /// Decodes a value. Unless `owner` is the store, the object gets a copy, because a value may
+    /// be a slice of a large message.
+    fn decode(
+        &self,
+        key: &[u8],
+        path: &str,
+        revision: Revision,
+        value: &Bytes,
+        owner: Owner,
+    ) -> Result<Object> {
+        let Record { time_s, mut payload, .. } = Record::decode(key, value, &self.keys())?;
+        if owner != Owner::Store {
+            payload = Bytes::copy_from_slice(&payload);
+        }
+        Object::new(path, revision, time_s, payload, owner)
             .ok_or_else(|| unreadable(key, "the object has no metadata"))
     }
 
@@ -250,10 +265,12 @@ impl Mirror {
                 }
                 entries => entries?,
             };
+            let owner = if self.backend.shares_memory() { Owner::Store } else { Owner::Object };
             let mut objects = Vec::with_capacity(entries.len());
             for entry in entries {
                 let Some(key) = Key::decode(&entry.key) else { continue };
-                let object = self.decode(&entry.key, &key.path, entry.revision, &entry.value)?;
+                let object =
+                    self.decode(&entry.key, &key.path, entry.revision, &entry.value, owner)?;
                 objects.push((key, object));
             }
             self.cache.load(revision, objects);
@@ -261,7 +278,19 @@ impl Mirror {
         }
     }
 
-    async fn follow(self: Arc<Self>) {
+    async fn run(self: Arc<Self>) {
+        // A task of its own, so that a sweep does not delay the changes that writers wait for.
+        let mut sweeps = JoinSet::new();
+        if self.backend.shares_memory() {
+            let mirror = Arc::clone(&self);
+            sweeps.spawn(async move {
+                mirror.sharing.run(mirror.backend.as_ref(), &mirror.cache).await;
+            });
+        }
+        self.follow().await;
+    }
+
+    async fn follow(&self) {
         loop {
             let mut result = self.copy_changes().await;
             if matches!(result, Err(StorageError::Compacted | StorageError::Unreadable { .. })) {
@@ -281,9 +310,10 @@ impl Mirror {
             let mut changes = Vec::new();
             for (bytes, value) in &batch.changes {
                 let Some(key) = Key::decode(bytes) else { continue };
-                let object = value
-                    .as_ref()
-                    .map(|value| self.decode(bytes, &key.path, batch.revision, value));
+                self.sharing.count(value.as_ref().map_or(0, Bytes::len));
+                let object = value.as_ref().map(|value| {
+                    self.decode(bytes, &key.path, batch.revision, value, Owner::Object)
+                });
                 changes.push((key, object.transpose()?));
             }
             self.cache.apply(batch.revision, changes);

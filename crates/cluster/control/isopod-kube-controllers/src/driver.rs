@@ -6,10 +6,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use isopod_base::times::Timestamp;
-use isopod_kube_client::{Client, Event, Recorder, Resource, Update, reflect_unmanaged};
+use isopod_kube_client::{
+    Client, Decoded, Event, Recorder, Resource, SharedReflector, SharedUpdate, Update,
+    reflect_unmanaged,
+};
 use isopod_kube_reconcile::{
     Answer, Collection, Manager, Millis, Observed, Query, Task, Work, Write,
 };
+use isopod_kube_types::Kind;
+use isopod_kube_types::lean::Pod;
 use serde_json::Value;
 use tokio::sync::mpsc;
 use tokio::task::{AbortHandle, JoinSet};
@@ -38,17 +43,48 @@ impl Extend<Value> for List {
     }
 }
 
+/// The decoded news of one resource.
+enum Change {
+    Listed(Vec<Observed>, u64),
+    Applied(Observed),
+    Deleted(Observed),
+}
+
+impl Change {
+    fn of_json(update: Update<List>) -> Option<Self> {
+        Some(match update {
+            Update::Listed(List(objects), revision) => Self::Listed(objects, revision),
+            Update::Watched(Event::Applied(object)) => Self::Applied(Observed::decode(&object)),
+            Update::Watched(Event::Deleted(object)) => Self::Deleted(Observed::decode(&object)),
+            Update::Watched(Event::Bookmark(_)) => return None,
+        })
+    }
+
+    fn of_pods(update: SharedUpdate<Pod>) -> Self {
+        let observe =
+            |pod: Decoded<Pod>| pod.map_or_else(|json| Observed::decode(&json), Observed::of_pod);
+        match update {
+            SharedUpdate::Listed(pods, revision) => {
+                Self::Listed(pods.into_iter().map(observe).collect(), revision)
+            }
+            SharedUpdate::Applied(pod) => Self::Applied(observe(pod)),
+            SharedUpdate::Deleted(pod) => Self::Deleted(observe(pod)),
+        }
+    }
+}
+
 /// One watch for each resource. The garbage collector needs them all.
-struct Watches {
+struct Watches<'a> {
     client: Client,
-    sender: mpsc::UnboundedSender<(Arc<Collection>, Update<List>)>,
+    pods: &'a SharedReflector<Pod>,
+    sender: mpsc::UnboundedSender<(Arc<Collection>, Change)>,
     tasks: JoinSet<()>,
     running: BTreeMap<Collection, AbortHandle>,
     /// The built-in resources whose first list is outstanding.
     unlisted: BTreeSet<Collection>,
 }
 
-impl Watches {
+impl Watches<'_> {
     /// Starts and stops watches to match the resources that the manager knows.
     fn follow(&mut self, manager: &mut Manager) {
         let wanted: BTreeSet<Collection> = manager
@@ -79,26 +115,30 @@ impl Watches {
                 };
                 let sender = self.sender.clone();
                 let collection = Arc::new(collection.clone());
-                let sink = move |update| drop(sender.send((collection.clone(), update)));
+                let is_pods = collection.kind_name() == Pod::KIND;
+                let send = move |change| drop(sender.send((collection.clone(), change)));
+                if is_pods {
+                    let subscription = self.pods.subscribe(move |pods| send(Change::of_pods(pods)));
+                    return self.tasks.spawn(async move {
+                        let _subscription = subscription;
+                        std::future::pending().await
+                    });
+                }
+                let sink = move |update| Change::of_json(update).into_iter().for_each(&send);
                 self.tasks.spawn(reflect_unmanaged(self.client.clone(), resource, sink))
             });
         }
     }
 
-    fn deliver(&mut self, manager: &mut Manager, collection: &Collection, update: Update<List>) {
-        match update {
+    fn deliver(&mut self, manager: &mut Manager, collection: &Collection, change: Change) {
+        match change {
             _ if !self.running.contains_key(collection) => {}
-            Update::Listed(List(objects), revision) => {
+            Change::Listed(objects, revision) => {
                 manager.replace(&collection.kind_name(), objects, revision);
                 self.unlisted.remove(collection);
             }
-            Update::Watched(Event::Applied(object)) => {
-                manager.apply(Observed::decode(&object), false)
-            }
-            Update::Watched(Event::Deleted(object)) => {
-                manager.apply(Observed::decode(&object), true)
-            }
-            Update::Watched(Event::Bookmark(_)) => {}
+            Change::Applied(object) => manager.apply(object, false),
+            Change::Deleted(object) => manager.apply(object, true),
         }
         if collection.kind == "CustomResourceDefinition" {
             self.follow(manager);
@@ -109,6 +149,7 @@ impl Watches {
 /// Runs the controllers until the future is dropped, which also ends its requests.
 pub(crate) async fn drive(
     manager: Manager,
+    pods: &SharedReflector<Pod>,
     executor: &Arc<Executor>,
     recorder: &Recorder,
     metrics: Option<&Metrics>,
@@ -118,6 +159,7 @@ pub(crate) async fn drive(
     let client = executor.client.clone();
     let mut watches = Watches {
         client,
+        pods,
         sender,
         tasks: JoinSet::new(),
         running: BTreeMap::new(),

@@ -10,9 +10,10 @@ mod signer;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use isopod_kube_client::{Client, Key, Leadership, LeaseTerm, Recorder};
+use isopod_kube_client::{Client, Key, Leadership, LeaseTerm, Recorder, Resource, SharedReflector};
 use isopod_kube_reconcile::Manager;
 pub use isopod_kube_reconcile::{HelmOptions, Limits, Settings, next_time};
+use isopod_kube_types::lean::Pod;
 #[doc(hidden)]
 pub use metrics::Metrics;
 
@@ -42,6 +43,8 @@ pub struct Extensions {
     pub helm: Option<HelmOptions>,
     /// Receives the metrics of the queues.
     pub metrics: Option<Arc<Metrics>>,
+    /// The source of pods, if a scheduler in this process shares it.
+    pub pods: Option<Arc<SharedReflector<Pod>>>,
 }
 
 /// Runs the controllers whenever this process holds their Lease. Returns only a fatal error.
@@ -78,7 +81,8 @@ pub async fn run_extended(
     options: Options,
     extensions: Extensions,
 ) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
-    let Extensions { periods, limits, helm, metrics } = extensions;
+    let Extensions { periods, limits, helm, metrics, pods } = extensions;
+    let pods = pods.unwrap_or_else(|| Arc::new(SharedReflector::new(&client, Resource::PODS)));
     let signer = options
         .signing_ca
         .map(|(certificate, key)| signer::Signer::load(&certificate, &key))
@@ -107,7 +111,7 @@ pub async fn run_extended(
                 term = next.and_then(Result::ok).unwrap_or_default();
                 tracing::warn!("the controllers lost their lease and wait for it");
             }
-            () = driver::drive(manager, &executor, &recorder, metrics.as_deref()) => {}
+            () = driver::drive(manager, &pods, &executor, &recorder, metrics.as_deref()) => {}
         }
         metrics.iter().for_each(|metrics| metrics.set_leading(false));
     }

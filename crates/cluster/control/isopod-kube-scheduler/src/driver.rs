@@ -2,8 +2,11 @@
 
 use std::time::Duration;
 
-use isopod_kube_client::{Event, Object, Resource, Update, reflect_unmanaged};
+use isopod_kube_client::{
+    Decoded, Event, Key, Object, Resource, SharedReflector, SharedUpdate, Update, reflect_unmanaged,
+};
 use isopod_kube_planner::{Observed, Planner};
+use isopod_kube_types::lean::Pod;
 use serde_json::Value;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
@@ -19,9 +22,9 @@ const POD_GROUPS: Resource =
     Resource::fixed("scheduling.x-k8s.io/v1alpha1", "PodGroup", "podgroups", true);
 const STORAGE_CAPACITIES: Resource =
     Resource::fixed("storage.k8s.io/v1", "CSIStorageCapacity", "csistoragecapacities", true);
-const WATCHED: [Resource; 10] = [
+/// The resources besides pods.
+const WATCHED: [Resource; 9] = [
     Resource::NODES,
-    Resource::PODS,
     Resource::NAMESPACES,
     Resource::PERSISTENT_VOLUME_CLAIMS,
     Resource::PERSISTENT_VOLUMES,
@@ -42,19 +45,53 @@ impl Extend<Value> for List {
     }
 }
 
+/// The decoded news of one resource.
+enum Change {
+    Listed(Vec<Observed>),
+    Applied(Observed),
+    Deleted(Key),
+}
+
+impl Change {
+    fn of_json(update: Update<List>) -> Option<Self> {
+        Some(match update {
+            Update::Listed(List(objects), _) => Self::Listed(objects),
+            Update::Watched(Event::Applied(object)) => Self::Applied(Observed::decode(&object)),
+            Update::Watched(Event::Deleted(object)) => Self::Deleted(object.key()),
+            Update::Watched(Event::Bookmark(_)) => return None,
+        })
+    }
+
+    fn of_pods(update: SharedUpdate<Pod>) -> Self {
+        let observe =
+            |pod: Decoded<Pod>| pod.map_or_else(|json| Observed::decode(&json), Observed::of_pod);
+        match update {
+            SharedUpdate::Listed(pods, _) => Self::Listed(pods.into_iter().map(observe).collect()),
+            SharedUpdate::Applied(pod) => Self::Applied(observe(pod)),
+            SharedUpdate::Deleted(pod) => Self::Deleted(observe(pod).key().clone()),
+        }
+    }
+}
+
 /// Schedules until the future is dropped, which also ends its requests.
-pub(crate) async fn drive(executor: &Executor, metrics: &Metrics) {
+pub(crate) async fn drive(executor: &Executor, pods: &SharedReflector<Pod>, metrics: &Metrics) {
     let mut planner = Planner::new(crate::NAME);
     let (sender, mut updates) = mpsc::unbounded_channel();
+    let _subscription = pods.subscribe({
+        let sender = sender.clone();
+        move |update| drop(sender.send((Resource::PODS.kind, Change::of_pods(update))))
+    });
     let mut watches = JoinSet::new();
     let mut watch = |resource: Resource| {
         let sender = sender.clone();
         let kind = resource.kind.clone();
-        let sink = move |update: Update<List>| drop(sender.send((kind.clone(), update)));
+        let send = move |change| drop(sender.send((kind.clone(), change)));
+        let sink = move |update| Change::of_json(update).into_iter().for_each(&send);
         watches.spawn(reflect_unmanaged(executor.client.clone(), resource, sink));
     };
     WATCHED.into_iter().for_each(&mut watch);
     let mut unlisted: Vec<_> = WATCHED.into_iter().map(|resource| resource.kind).collect();
+    unlisted.push(Resource::PODS.kind);
     // Most clusters do not define PodGroups, so their watch starts when a pod names one.
     let mut pod_groups = Some(POD_GROUPS);
 
@@ -86,12 +123,12 @@ pub(crate) async fn drive(executor: &Executor, metrics: &Metrics) {
             () = sleep_until(start + Duration::from_millis(deadline.unwrap_or_default() as u64)), if deadline.is_some() => {}
         }
 
-        for (kind, update) in arrived {
+        for (kind, change) in arrived {
             let mut watch_groups_of = |object: &Observed| {
                 pod_groups.take_if(|_| object.names_pod_group()).map(&mut watch);
             };
-            match update {
-                Update::Listed(List(mut objects), _) => {
+            match change {
+                Change::Listed(mut objects) => {
                     if kind == Resource::PODS.kind {
                         metrics.forget(None);
                     }
@@ -99,18 +136,16 @@ pub(crate) async fn drive(executor: &Executor, metrics: &Metrics) {
                     planner.replace(&kind, objects.into_iter().inspect(watch_groups_of));
                     unlisted.retain(|other| *other != kind);
                 }
-                Update::Watched(Event::Applied(object)) => {
-                    let object = Observed::decode(&object);
+                Change::Applied(object) => {
                     watch_groups_of(&object);
                     planner.apply(object);
                 }
-                Update::Watched(Event::Deleted(object)) => {
+                Change::Deleted(key) => {
                     if kind == Resource::PODS.kind {
-                        metrics.forget(Some(&object.key()));
+                        metrics.forget(Some(&key));
                     }
-                    planner.forget(&kind, object.key());
+                    planner.forget(&kind, key);
                 }
-                Update::Watched(Event::Bookmark(_)) => {}
             }
         }
     }

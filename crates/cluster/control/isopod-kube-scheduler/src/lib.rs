@@ -8,7 +8,8 @@ mod requests;
 
 use std::sync::Arc;
 
-use isopod_kube_client::{Client, Key, Leadership, LeaseTerm, Recorder};
+use isopod_kube_client::{Client, Key, Leadership, LeaseTerm, Recorder, Resource, SharedReflector};
+use isopod_kube_types::lean::Pod;
 #[doc(hidden)]
 pub use metrics::Metrics;
 
@@ -37,6 +38,18 @@ pub async fn run_with_metrics(
     options: Options,
     metrics: Arc<Metrics>,
 ) -> std::convert::Infallible {
+    let pods = SharedReflector::new(&client, Resource::PODS);
+    run_extended(client, options, &pods, metrics).await
+}
+
+/// The same as [`run`], but shares `pods` with the controllers, and records its work in `metrics`.
+#[doc(hidden)]
+pub async fn run_extended(
+    client: Client,
+    options: Options,
+    pods: &SharedReflector<Pod>,
+    metrics: Arc<Metrics>,
+) -> std::convert::Infallible {
     let executor =
         requests::Executor { client: client.clone(), recorder: Recorder::start(&client, NAME, "") };
     let lease = Key::new("kube-system", "kube-scheduler");
@@ -53,7 +66,7 @@ pub async fn run_with_metrics(
                 term = next.and_then(Result::ok).unwrap_or_default();
                 tracing::warn!("the scheduler lost its lease and waits for it");
             }
-            () = driver::drive(&executor, &metrics) => {}
+            () = driver::drive(&executor, pods, &metrics) => {}
         }
         metrics.set_leading(false);
     }
