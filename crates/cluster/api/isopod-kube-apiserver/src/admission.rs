@@ -87,7 +87,9 @@ impl Admission {
         self.limit_events(call, operation, object)?;
 
         if self.chain.runs("ValidatingAdmissionPolicy") {
-            self.policies.enforce(write, object).await?;
+            self.policies.enforce(write, object).await.inspect_err(|error| {
+                tracing::debug!(reason = error.reason, "an admission policy refused the request");
+            })?;
         }
         if self.chain.runs("ValidatingAdmissionWebhook") {
             self.webhooks.validate(write, object).await?;

@@ -45,6 +45,7 @@ pub(crate) async fn serve<F>(
     F: Future<Output = Response> + Send + 'static,
 {
     let stream = incoming.stream;
+    // Without this option the connection is only slower.
     stream.set_nodelay(true).ok();
     let Ok(address) = stream.peer_addr().map(|address| address.ip().to_canonical()) else {
         return;

@@ -219,6 +219,7 @@ impl Call {
     /// Returns the object that field ownership of a new one starts from.
     pub(crate) fn empty_object(&self) -> Value {
         let mut object = json!({"apiVersion": self.served.api_version, "kind": self.served.kind});
+        // An object without fields has none of the wrong type.
         self.normalize(&mut object).ok();
         object
     }

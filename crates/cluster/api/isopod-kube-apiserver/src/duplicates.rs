@@ -48,6 +48,7 @@ impl<'de> Visitor<'de> for &mut Walk {
     fn visit_seq<A: SeqAccess<'de>>(self, mut items: A) -> Result<(), A::Error> {
         let length = self.path.len();
         for index in 0usize.. {
+            // Writing to a string cannot fail.
             write!(self.path, "[{index}]").ok();
             let item = items.next_element_seed(&mut *self)?;
             self.path.truncate(length);

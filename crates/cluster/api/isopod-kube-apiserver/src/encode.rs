@@ -164,7 +164,10 @@ impl Encoder {
     pub(crate) fn object(&self, code: u16, object: &Object) -> Response {
         match self.format {
             Format::Json if self.is_direct => {
-                respond(code, JSON, [object.json(), &b"\n"[..]].concat())
+                let mut body = Vec::with_capacity(object.json_bytes_max() + 1);
+                object.write_json(&mut body);
+                body.push(b'\n');
+                respond(code, JSON, body)
             }
             Format::Protobuf => {
                 respond(code, protobuf::MEDIA_TYPE, self.envelope(&self.protobuf(object)))
@@ -242,7 +245,7 @@ impl Encoder {
     pub(crate) fn event(&self, out: &mut Vec<u8>, kind: &str, object: &Object, is_first: bool) {
         match self.format {
             Format::Protobuf => protobuf_frame(out, kind, &self.envelope(&self.protobuf(object))),
-            _ if self.is_direct => json_frame(out, kind, object.json()),
+            _ if self.is_direct => stored_frame(out, kind, object),
             _ => json_frame(out, kind, self.transform(object, is_first).to_string().as_bytes()),
         }
     }
@@ -258,7 +261,7 @@ impl Encoder {
             last.take_if(|last| last.object.as_ptr() != Arc::as_ptr(object) || last.kind != kind);
             let frame = last.get_or_insert_with(|| {
                 let mut bytes = Vec::new();
-                json_frame(&mut bytes, kind, object.json());
+                stored_frame(&mut bytes, kind, object);
                 SharedFrame { object: Arc::downgrade(object), kind, bytes: bytes.into() }
             });
             Some(frame.bytes.clone())
@@ -358,18 +361,34 @@ fn join_json(list: &Value, objects: &[Arc<Object>], with_kind: bool) -> Vec<u8> 
         "{{\"kind\":{kind},\"apiVersion\":{api_version},\"metadata\":{metadata},\"items\":["
     );
     let mut out = head.into_bytes();
-    out.reserve(objects.iter().map(|object| object.json().len() + 1).sum::<usize>() + 3);
+    out.reserve(objects.iter().map(|object| object.json_bytes_max() + 1).sum::<usize>() + 3);
     for (index, object) in objects.iter().enumerate() {
-        out.extend_from_slice(if index == 0 { b"{" } else { b",{" });
-        out.extend_from_slice(if with_kind { &object.json()[1..] } else { object.json_members() });
+        if index > 0 {
+            out.push(b',');
+        }
+        if with_kind { object.write_json(&mut out) } else { object.write_item(&mut out) }
     }
     out.extend_from_slice(b"]}\n");
     out
 }
 
 fn json_frame(out: &mut Vec<u8>, kind: &str, object: &[u8]) {
-    out.reserve(object.len() + 32);
-    for part in [b"{\"type\":\"", kind.as_bytes(), b"\",\"object\":", object, b"}\n"] {
+    begin_frame(out, kind, object.len());
+    out.extend_from_slice(object);
+    out.extend_from_slice(FRAME_END);
+}
+
+fn stored_frame(out: &mut Vec<u8>, kind: &str, object: &Object) {
+    begin_frame(out, kind, object.json_bytes_max());
+    object.write_json(out);
+    out.extend_from_slice(FRAME_END);
+}
+
+const FRAME_END: &[u8] = b"}\n";
+
+fn begin_frame(out: &mut Vec<u8>, kind: &str, object_bytes: usize) {
+    out.reserve(object_bytes + 32);
+    for part in [b"{\"type\":\"", kind.as_bytes(), b"\",\"object\":"] {
         out.extend_from_slice(part);
     }
 }

@@ -2,6 +2,7 @@
 
 use std::net::IpAddr;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use http::header::{AUTHORIZATION, CACHE_CONTROL, CONNECTION, HeaderValue, WARNING};
@@ -34,6 +35,9 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
 const DISCARD_BYTES_MAX: usize = 4 * BODY_BYTES_MAX;
 const DISCARD_TIMEOUT: Duration = Duration::from_secs(2);
 const WARNING_LENGTH_MAX: usize = 1024;
+
+/// The number of the next request in the debug log.
+static NEXT_REQUEST_ID: AtomicU64 = AtomicU64::new(1);
 
 /// A request, and the state that outlives a failure to answer it.
 struct Exchange {
@@ -103,10 +107,18 @@ impl Pipeline {
         let mut exchange =
             Exchange { parts, body, info, peer, warnings: Warnings::default(), trail: None };
 
-        let span =
-            tracing::info_span!("request", verb = exchange.info.verb, path = exchange.info.path);
+        // The fields are evaluated only if the span is enabled. The query is left out, since it holds
+        // the arguments of an exec.
+        let span = tracing::debug_span!(
+            "request",
+            id = NEXT_REQUEST_ID.fetch_add(1, Ordering::Relaxed),
+            verb = exchange.info.verb,
+            path = exchange.info.path,
+            %peer,
+        );
         // Boxing keeps the state of every verb out of the future that the connection moves around.
-        let answer = Box::pin(self.answer(server, &mut exchange, certificate).instrument(span));
+        let answer =
+            Box::pin(self.answer(server, &mut exchange, certificate).instrument(span.clone()));
         let timeout = || {
             ApiError::new(
                 504,
@@ -117,7 +129,10 @@ impl Pipeline {
 
         let result =
             tokio::time::timeout(REQUEST_TIMEOUT, answer).await.unwrap_or_else(|_| Err(timeout()));
-        let mut response = result.unwrap_or_else(|error| respond_error(&error));
+        let mut response = result.unwrap_or_else(|error| {
+            span.in_scope(|| log_failure(&exchange.info, &error));
+            respond_error(&error)
+        });
         let Exchange { parts, body, info, warnings, trail, .. } = exchange;
         if !discard(body).await && parts.version < http::Version::HTTP_2 {
             response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
@@ -132,7 +147,7 @@ impl Pipeline {
         }
 
         let code = response.status().as_u16();
-        tracing::debug!(method = %parts.method, uri = %parts.uri, code, "request");
+        tracing::debug!(parent: &span, method = %parts.method, code, "answered");
         self.metrics.record_request(&self.objects.registry, &info, code, started.elapsed());
         match trail {
             Some(trail) => trail.finish(response, &warnings).await,
@@ -158,6 +173,7 @@ impl Pipeline {
         }
 
         let user = user?;
+        tracing::debug!(user = user.name, "authenticated");
         let seat = self.flow_control.seat(&user.name, &exchange.info).await;
         let _seat = seat.inspect_err(|_| self.metrics.count(&REJECTIONS, &["queue-full"]))?;
         let _inflight = self.metrics.start_request(exchange.info.verb);
@@ -291,6 +307,20 @@ impl Pipeline {
         } else {
             response
         })
+    }
+}
+
+/// Logs the reason for which a request failed.
+fn log_failure(info: &RequestInfo, error: &ApiError) {
+    let ApiError { code, reason, .. } = *error;
+    match code {
+        // The message names the rule of the authorizer or of admission.
+        403 => tracing::debug!(cause = %error, "forbidden"),
+        500 => {
+            tracing::warn!(verb = info.verb, path = info.path, cause = %error, "a request failed")
+        }
+        // Other messages may quote the body, which may be a Secret.
+        _ => tracing::debug!(code, reason, "refused"),
     }
 }
 

@@ -38,9 +38,14 @@ pub(crate) fn pass_on(
 }
 
 async fn splice(client: OnUpgrade, server: OnUpgrade) {
-    if let Ok((client, server)) = tokio::try_join!(client, server) {
-        tokio::io::copy_bidirectional(&mut TokioIo::new(client), &mut TokioIo::new(server))
-            .await
-            .ok();
+    let (client, server) = match tokio::try_join!(client, server) {
+        Ok(streams) => streams,
+        Err(error) => return tracing::debug!(%error, "cannot upgrade a relayed connection"),
+    };
+
+    let mut client = TokioIo::new(client);
+    let mut server = TokioIo::new(server);
+    if let Err(error) = tokio::io::copy_bidirectional(&mut client, &mut server).await {
+        tracing::debug!(%error, "a relayed stream broke off");
     }
 }

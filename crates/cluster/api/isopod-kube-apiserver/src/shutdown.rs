@@ -19,6 +19,7 @@ impl Shutdown {
 
     /// Pends until the shutdown begins.
     pub(crate) async fn wait(&self) {
+        // This fails only without a sender, and `self` holds it.
         self.0.subscribe().wait_for(|has_begun| *has_begun).await.ok();
     }
 

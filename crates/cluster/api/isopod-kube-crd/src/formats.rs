@@ -1,9 +1,9 @@
 //! The `format` keyword of strings.
 
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use std::net::{Ipv4Addr, Ipv6Addr};
 
 use base64::Engine;
-use isopod_kube_kinds::names;
+use isopod_kube_kinds::{is_cidr, names};
 use isopod_kube_schema::parse_time;
 
 /// Formats that Kubernetes checks and this crate does not. A definition with one gets a warning.
@@ -33,7 +33,7 @@ pub(crate) fn matches(format: &str, text: &str) -> bool {
         "date-time" | "datetime" => parse_time(&text.to_ascii_uppercase()).is_some(),
         "ipv4" => text.parse::<Ipv4Addr>().is_ok(),
         "ipv6" => text.parse::<Ipv6Addr>().is_ok(),
-        "cidr" => is_cidr(text).unwrap_or(false),
+        "cidr" => is_cidr(text),
         "uri" => text.starts_with('/') || has_scheme(text),
         "uuid" | "uuid3" | "uuid4" | "uuid5" => {
             let digits = text.replace('-', "");
@@ -53,12 +53,6 @@ pub(crate) fn matches(format: &str, text: &str) -> bool {
         "k8s-long-name" => names::dns_subdomain(text).is_empty(),
         _ => true,
     }
-}
-
-fn is_cidr(text: &str) -> Option<bool> {
-    let (address, prefix) = text.split_once('/')?;
-    let bits = if address.parse::<IpAddr>().ok()?.is_ipv4() { 32 } else { 128 };
-    Some(prefix.parse::<u8>().ok()? <= bits)
 }
 
 fn has_scheme(text: &str) -> bool {

@@ -54,7 +54,8 @@ impl Resource {
         let mut fields = Vec::from_iter(self.selectable().map(value));
 
         // An Event of `events.k8s.io` has no source, and its reporting controller stands in.
-        if let Some((_, source)) = fields.iter_mut().find(|it| it.0 == "source" && it.1.is_empty())
+        if let Some((_, source)) =
+            fields.iter_mut().find(|field| field.0 == "source" && field.1.is_empty())
         {
             source.push_str(stored["reportingComponent"].as_str().unwrap_or_default());
         }

@@ -123,7 +123,7 @@ fn subscript(text: &str, depth: usize) -> Result<Step, Syntax> {
     if let Some(filter) = text.strip_prefix("?(") {
         let filter = filter.strip_suffix(')').ok_or(Syntax::UnterminatedFilter)?;
         let start =
-            ['=', '!', '<', '>'].into_iter().filter_map(|it| find_unquoted(filter, it)).min();
+            ['=', '!', '<', '>'].into_iter().filter_map(|sign| find_unquoted(filter, sign)).min();
         let (path, rest) = filter.split_at(start.unwrap_or(filter.len()));
         let comparison = ["==", "!=", "<=", ">=", "<", ">"].into_iter().find_map(|operator| {
             let literal = rest.strip_prefix(operator)?.trim();
@@ -140,7 +140,7 @@ fn subscript(text: &str, depth: usize) -> Result<Step, Syntax> {
         }
         return text
             .split(',')
-            .map(|it| subscript(it.trim(), depth + 1))
+            .map(|part| subscript(part.trim(), depth + 1))
             .collect::<Result<_, _>>()
             .map(Step::Union);
     }
@@ -174,9 +174,10 @@ impl Step {
         match self {
             Self::Field(name) => value.get(name).into_iter().collect(),
             Self::Wildcard => children(value).collect(),
-            Self::Descend => {
-                [value].into_iter().chain(children(value).flat_map(|it| self.apply(it))).collect()
-            }
+            Self::Descend => [value]
+                .into_iter()
+                .chain(children(value).flat_map(|child| self.apply(child)))
+                .collect(),
             Self::Index(index) => {
                 position(*index).and_then(|at| items.get(at)).into_iter().collect()
             }
@@ -272,7 +273,7 @@ impl Template {
                 Vec::from_iter(path.select(value).into_iter().map(display)).join(" ")
             }
             Piece::Range(path, body) => {
-                path.select(value).into_iter().map(|it| body.render(it)).collect()
+                path.select(value).into_iter().map(|item| body.render(item)).collect()
             }
         };
         self.0.iter().map(piece).collect()
@@ -307,7 +308,7 @@ mod tests {
             ("{end}", "not in range, nothing to end"),
             (&"{range .a}".repeat(99), "it is nested too deeply"),
         ] {
-            let found = Template::parse(template).map(|it| it.render(&value));
+            let found = Template::parse(template).map(|parsed| parsed.render(&value));
             assert_eq!(
                 found.unwrap_or_else(|error| error.source.to_string()),
                 expected,

@@ -39,3 +39,5 @@ pub use metadata::{NameCheck, validate_annotations, validate_labels, validate_me
 pub use resource::{Resource, Subresource};
 pub use scale::scale_of;
 pub use strategy::qos_class;
+#[doc(hidden)]
+pub use validation::is_cidr;

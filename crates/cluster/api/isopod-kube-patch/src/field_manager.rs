@@ -194,6 +194,7 @@ impl FieldManager<'_> {
         if entries.is_empty() && !live["metadata"]["uid"].is_null() {
             let mut empty = json!({"metadata": {}});
             if let Schema::Builtin(message) = self.schema {
+                // An object without fields has none of the wrong type.
                 normalize(message, &mut empty).ok();
             }
 

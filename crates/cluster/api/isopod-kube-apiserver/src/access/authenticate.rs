@@ -90,7 +90,9 @@ impl Authenticator {
             // The node may just have joined again through another server.
             if self.epochs.check_not_revoked(&mut user, subject).is_err() {
                 self.objects.catch_up().await;
-                self.epochs.check_not_revoked(&mut user, subject)?;
+                self.epochs.check_not_revoked(&mut user, subject).inspect_err(|_| {
+                    tracing::debug!(user = subject.common_name, "the certificate is revoked");
+                })?;
             }
             return Ok(user);
         }
@@ -105,7 +107,14 @@ impl Authenticator {
             None if certificate.is_absent() && self.is_open_to_anonymous(info) => {
                 Ok(User::anonymous())
             }
-            None => Err(ApiError::unauthorized()),
+            None if certificate.is_absent() => {
+                tracing::debug!("no credentials, and the path is closed to anonymous requests");
+                Err(ApiError::unauthorized())
+            }
+            None => {
+                tracing::debug!("no token, and the certificate is not that of a user");
+                Err(ApiError::unauthorized())
+            }
         }
     }
 

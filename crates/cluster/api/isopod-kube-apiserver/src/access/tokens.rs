@@ -108,7 +108,7 @@ impl TokenIssuer {
         let bound = self.bound_objects(call, &request["spec"]["boundObjectRef"])?;
 
         // Older clients read their pod's token only once, so it outlasts the expiry that the node
-        // is told and renews it by. It still ends with its pod.
+        // is given and renews it by. It still ends with its pod.
         let is_extended = self.extends_pod_tokens
             && lifetime_s == LIFETIME_PROJECTED_S
             && request["spec"]["boundObjectRef"]["kind"] == "Pod"

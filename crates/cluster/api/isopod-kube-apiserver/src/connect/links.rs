@@ -90,7 +90,7 @@ impl Links<'_> {
 
     /// Returns the URL through the proxy, or `None` if it is relative or leads to another host.
     fn url(&self, url: &str) -> Option<String> {
-        let without_scheme = ["http:", "https:"].iter().find_map(|it| url.strip_prefix(it));
+        let without_scheme = ["http:", "https:"].iter().find_map(|scheme| url.strip_prefix(scheme));
         let path = match without_scheme.unwrap_or(url).strip_prefix("//") {
             Some(rest) => rest.strip_prefix(self.backend)?,
             None => url,

@@ -75,11 +75,15 @@ impl ServerList {
             let leases = self.server_leases();
             let own = leases.iter().find(|lease| holder(lease) == name);
             if let Some(own) = own.filter(|_| has_other_holder(&leases, name)) {
-                self.clear_holder(own).await.ok();
+                if let Err(error) = self.clear_holder(own).await {
+                    tracing::warn!(%error, server = name, "cannot release this server's lease");
+                }
                 self.publish_servers().await;
             }
         };
-        tokio::time::timeout(RELEASE_TIMEOUT, release).await.ok();
+        if tokio::time::timeout(RELEASE_TIMEOUT, release).await.is_err() {
+            tracing::warn!(server = name, "timed out leaving the endpoints; the lease will expire");
+        }
     }
 
     /// Keeps the Lease and the endpoints current until the server stops.
@@ -194,8 +198,8 @@ impl ServerList {
                     let fields = ["subsets", "endpoints", "ports"];
                     fields.iter().all(|field| stored.value()[field] == object[field])
                 });
-            if !is_current {
-                self.writer.replace(object).await.ok();
+            if !is_current && let Err(error) = self.writer.replace(object).await {
+                tracing::debug!(%error, "the servers' endpoints stay as they are for now");
             }
         }
     }

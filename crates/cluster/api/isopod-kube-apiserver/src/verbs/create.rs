@@ -41,7 +41,7 @@ impl Writer {
         set_metadata(&mut object, "uid", uuid::random());
         set_metadata(&mut object, "creationTimestamp", call.now.as_str());
         let is_unnamed =
-            ["name", "generateName"].iter().all(|it| metadata_text(&object, it).is_empty());
+            ["name", "generateName"].iter().all(|field| metadata_text(&object, field).is_empty());
         if is_unnamed && call.served.is("LimitRange") {
             set_metadata(&mut object, "name", uuid::random());
         }

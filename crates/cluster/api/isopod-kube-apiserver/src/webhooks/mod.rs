@@ -233,6 +233,7 @@ impl Webhooks {
         if response["allowed"] == true {
             Ok(patch)
         } else {
+            tracing::debug!(webhook = %name, "an admission webhook refused the request");
             Err(refusal(name, &response["status"]))
         }
     }

@@ -1,7 +1,7 @@
 //! IP addresses, CIDR blocks and URLs.
 
 use std::collections::BTreeMap;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use std::net::{IpAddr, Ipv4Addr};
 use std::rc::Rc;
 
 use crate::Value::{self, Bool, Cidr, Int, Ip, Opaque, String as Text};
@@ -64,12 +64,13 @@ fn block(value: &Value<'_>) -> Result<(IpAddr, u8)> {
         return Ok((*address, *length));
     }
     let text = value.as_str().ok_or(Error::Overload)?;
-    let parsed = text.split_once('/').and_then(|(network, digits)| {
-        let network = address(&Value::text(network)).ok()?;
-        let length = digits.parse::<u8>().ok()?;
-        (length.to_string() == digits && length <= if network.is_ipv4() { 32 } else { 128 })
-            .then_some((network, length))
-    });
+
+    // Kubernetes uses Go's stricter `netip.ParsePrefix` here, which refuses a length with a leading
+    // zero. It also refuses an IPv4-mapped address.
+    let parsed = (text.parse::<isopod_base::Cidr>().ok())
+        .map(|block| (block.address(), block.length()))
+        .filter(|(_, length)| text.ends_with(&format!("/{length}")))
+        .filter(|(address, _)| *address == address.to_canonical());
     parsed.map_or_else(
         || fail(format!("network address {text:?} parse error during conversion from string")),
         Ok,
@@ -77,14 +78,7 @@ fn block(value: &Value<'_>) -> Result<(IpAddr, u8)> {
 }
 
 fn mask(address: IpAddr, length: u8) -> IpAddr {
-    match address {
-        IpAddr::V4(own) => {
-            Ipv4Addr::from_bits(own.to_bits() & !u32::MAX.unbounded_shr(length.into())).into()
-        }
-        IpAddr::V6(own) => {
-            Ipv6Addr::from_bits(own.to_bits() & !u128::MAX.unbounded_shr(length.into())).into()
-        }
-    }
+    isopod_base::Cidr::new(address, length).map_or(address, |block| block.network().address())
 }
 
 fn has_property(name: &str, address: IpAddr) -> Option<bool> {

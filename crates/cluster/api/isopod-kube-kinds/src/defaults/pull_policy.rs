@@ -16,17 +16,18 @@ pub(super) fn pull_policy(image: &str) -> &'static str {
 }
 
 fn is_name(name: &str) -> bool {
-    let path = name.split_once('/').filter(|(host, _)| is_host(host)).map_or(name, |it| it.1);
+    let path = name.split_once('/').filter(|(host, _)| is_host(host)).map_or(name, |parts| parts.1);
     path.len() <= 255 && path.split('/').all(is_path_component)
 }
 
 fn is_host(text: &str) -> bool {
-    let is_port = |port: &str| !port.is_empty() && port.bytes().all(|it| it.is_ascii_digit());
-    let host = text.rsplit_once(':').filter(|(_, port)| is_port(port)).map_or(text, |it| it.0);
+    let is_port = |port: &str| !port.is_empty() && port.bytes().all(|byte| byte.is_ascii_digit());
+    let host =
+        text.rsplit_once(':').filter(|(_, port)| is_port(port)).map_or(text, |parts| parts.0);
     let is_label = |label: &str| {
         !label.is_empty()
             && label.trim_matches('-') == label
-            && label.bytes().all(|it| it.is_ascii_alphanumeric() || it == b'-')
+            && label.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-')
     };
     match host.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')) {
         Some(address) => address.parse::<std::net::Ipv6Addr>().is_ok(),
@@ -37,7 +38,8 @@ fn is_host(text: &str) -> bool {
 /// Lower-case letters and digits, joined by a dot, one or two underscores, or dashes.
 fn is_path_component(text: &str) -> bool {
     let is_plain = |it: char| it.is_ascii_lowercase() || it.is_ascii_digit();
-    let is_separator = |it: &str| matches!(it, "." | "_" | "__") || it.bytes().all(|it| it == b'-');
+    let is_separator =
+        |run: &str| matches!(run, "." | "_" | "__") || run.bytes().all(|byte| byte == b'-');
     text.starts_with(is_plain) && text.ends_with(is_plain) && text.split(is_plain).all(is_separator)
 }
 
@@ -48,5 +50,5 @@ fn is_digest(text: &str) -> bool {
 }
 
 fn is_hex(text: &str, length: usize) -> bool {
-    text.len() == length && text.bytes().all(|it| matches!(it, b'0'..=b'9' | b'a'..=b'f'))
+    text.len() == length && text.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f'))
 }

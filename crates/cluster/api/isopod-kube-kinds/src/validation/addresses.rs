@@ -15,9 +15,11 @@ pub(crate) fn parse(text: &str) -> Option<IpAddr> {
     })
 }
 
-/// Parses a range into its address, aligned to the left of 128 bits, and its prefix length.
+/// Parses a range into its address, aligned to the left of 128 bits, and its prefix length. Like
+/// Kubernetes' `ParseCIDRSloppy`, and unlike `isopod_base::Cidr`, it accepts `010.0.0.0/8`.
 fn parse_range(text: &str) -> Option<(u128, u32)> {
-    let (address, length) = text.split_once('/')?;
+    // Rust would also read `+8` as a number.
+    let (address, length) = text.split_once('/').filter(|(_, length)| !length.starts_with('+'))?;
     match (parse(address)?, length.parse().ok()?) {
         (IpAddr::V4(address), length @ ..=32) => {
             Some((u128::from(address.to_bits()) << 96, length))
@@ -25,6 +27,11 @@ fn parse_range(text: &str) -> Option<(u128, u32)> {
         (IpAddr::V6(address), length @ ..=128) => Some((address.to_bits(), length)),
         _ => None,
     }
+}
+
+/// Returns whether Kubernetes accepts a text as a CIDR value.
+pub fn is_cidr(text: &str) -> bool {
+    parse_range(text).is_some()
 }
 
 /// Whether `inner` is a smaller range inside `outer`, or `None` if either is malformed.
@@ -100,6 +107,21 @@ pub(super) fn service_cidr(spec: &Cursor<'_>, old: Option<&Value>) {
         if old.and_then(|old| old["spec"]["cidrs"].get(index)).is_some_and(|old| old != range.value)
         {
             range.invalid("field is immutable");
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::is_cidr;
+
+    #[test]
+    fn ranges_are_read_as_in_kubernetes() {
+        for text in ["10.0.0.0/8", "010.0.0.1/08", "2001:db8::/64"] {
+            assert!(is_cidr(text), "{text}");
+        }
+        for text in ["10.0.0.0", "10.0.0.0/+8", "10.0.0.0/33", "10.0.0.0/"] {
+            assert!(!is_cidr(text), "{text}");
         }
     }
 }

@@ -39,6 +39,7 @@ use serde_json::Value;
 
 use crate::equality::respelled;
 use crate::{NameCheck, Resource, names, validate_metadata};
+pub use addresses::is_cidr;
 pub(crate) use addresses::parse as parse_address;
 use cursor::Cursor;
 pub(crate) use devices::{allocated_devices, device_id};

@@ -41,7 +41,8 @@ pub(super) fn pod(spec: &Cursor<'_>) {
 /// Returns the field by which a pod shares the namespace of a sysctl with the host.
 fn host_namespace(sysctl: &str) -> Option<&'static str> {
     let name = sysctl.replace('/', ".");
-    let is_ipc = ["kernel.shm", "kernel.msg", "fs.mqueue."].iter().any(|it| name.starts_with(it));
+    let is_ipc =
+        ["kernel.shm", "kernel.msg", "fs.mqueue."].iter().any(|prefix| name.starts_with(prefix));
     if is_ipc || name == "kernel.sem" {
         Some("hostIPC")
     } else {

@@ -123,7 +123,9 @@ impl Resource {
             "StorageClass" => {
                 for Place(path, key) in root.all("allowedTopologies.*.matchLabelExpressions.*.key")
                 {
-                    out.extend(deprecated_label(key.text()).map(|it| format!("{path}: {it}")));
+                    out.extend(
+                        deprecated_label(key.text()).map(|advice| format!("{path}: {advice}")),
+                    );
                 }
             }
             "RuntimeClass" => {
@@ -236,7 +238,9 @@ fn node_selector_term(term: &Place<'_>, out: &mut Vec<String>) {
         for Place(path, value) in expression.all("values.*") {
             let value = value.text();
             let problems = names::label_value(value);
-            out.extend(problems.iter().map(|it| format!("{path}: {value} is invalid, {it}")));
+            out.extend(
+                problems.iter().map(|problem| format!("{path}: {value} is invalid, {problem}")),
+            );
         }
     }
 }
