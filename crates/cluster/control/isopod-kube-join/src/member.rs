@@ -175,7 +175,12 @@ impl Member {
 
     /// Hands over leadership, so that the others need no election, and closes the store.
     pub async fn stop(&self) {
-        timeout(STEP_ASIDE_TIMEOUT, self.store.step_aside()).await.ok();
+        // If the handover fails, the others hold an election after all.
+        match timeout(STEP_ASIDE_TIMEOUT, self.store.step_aside()).await {
+            Ok(Ok(_)) => {}
+            Ok(Err(error)) => tracing::debug!(%error, "cannot hand over leadership"),
+            Err(_) => tracing::warn!("handing over leadership has timed out"),
+        }
         self.store.shutdown();
         self.peers.close();
     }

@@ -178,6 +178,7 @@ impl TokenRecords<'_> {
     pub(crate) async fn prune(&self) {
         for record in self.storage.all(COLLECTION, "").iter().filter(|it| has_expired(it, KEPT_S)) {
             let key = Key::new(COLLECTION, "", record.name());
+            // An expired record admits nobody, so one that stays does no harm.
             self.storage.delete(Write::new(&key, record.revision, WRITER)).await.ok();
         }
     }

@@ -1,12 +1,14 @@
 //! The objects that the planner follows, decoded from JSON.
 
+use std::sync::Arc;
+
 use isopod_kube_schema::Object;
 use isopod_kube_types::core::{Namespace, Node, PersistentVolume, PersistentVolumeClaim};
 use isopod_kube_types::lean::Pod;
 use isopod_kube_types::meta::ObjectMeta;
 use isopod_kube_types::policy::PodDisruptionBudget;
 use isopod_kube_types::storage::{CSIDriver, CSINode, StorageClass};
-use isopod_kube_types::{ConditionType, DecodeError, Json, Key, Kind, Meta, Time, message};
+use isopod_kube_types::{DecodeError, Json, Key, Kind, Meta, Time, message};
 use serde_json::Value;
 
 use crate::POD_GROUP_LABEL;
@@ -37,7 +39,7 @@ pub struct Observed {
 /// An object of some kind, or `None` after its deletion.
 #[derive(Debug)]
 pub(crate) enum ObjectState {
-    Pod(Option<Box<Pod>>),
+    Pod(Option<Arc<Pod>>),
     Node(Option<Box<Node>>),
     Namespace(Option<Box<Namespace>>),
     Claim(Option<Box<PersistentVolumeClaim>>),
@@ -56,6 +58,19 @@ impl Observed {
     pub fn decode(object: &Value) -> Self {
         let kind = object.get("kind").map_or("", Object::text);
         Self::new(kind, object.key(), object)
+    }
+
+    /// Takes a pod that is already decoded.
+    #[doc(hidden)]
+    pub fn of_pod(pod: Arc<Pod>) -> Self {
+        let key = Key::new(pod.namespace(), pod.name());
+        Self { key, state: Some(ObjectState::Pod(Some(pod))) }
+    }
+
+    /// Returns the object's namespace and name.
+    #[doc(hidden)]
+    pub fn key(&self) -> &Key {
+        &self.key
     }
 
     /// Returns the deletion of an object.
@@ -92,7 +107,7 @@ impl Observed {
 impl ObjectState {
     fn decode(kind: &str, object: &Value) -> Result<Option<Self>, DecodeError> {
         Ok(Some(match kind {
-            Pod::KIND => Self::Pod(Option::from_json(object)?.map(without_unread_status)),
+            Pod::KIND => Self::Pod(Option::<Pod>::from_json(object)?.map(Arc::new)),
             Node::KIND => Self::Node(Json::from_json(object)?),
             Namespace::KIND => Self::Namespace(Json::from_json(object)?),
             PersistentVolumeClaim::KIND => Self::Claim(Json::from_json(object)?),
@@ -106,21 +121,4 @@ impl ObjectState {
             _ => return Ok(None),
         }))
     }
-}
-
-/// Drops the part of a pod's status that placement does not depend on. A scheduler that starts
-/// holds the list of all pods at once, and this part is a quarter of it.
-fn without_unread_status(mut pod: Box<Pod>) -> Box<Pod> {
-    let status = &mut pod.status;
-    status.pod_ips = Vec::new();
-
-    // Only a resize makes conditions and container statuses count: see `Resources::of_container`.
-    if status.conditions.get(ConditionType::PodResizePending).is_none() {
-        status.conditions = Default::default();
-    }
-    for statuses in [&mut status.init_container_statuses, &mut status.container_statuses] {
-        statuses.retain(|container| container.resources.is_some());
-        statuses.shrink_to_fit();
-    }
-    pod
 }

@@ -113,6 +113,12 @@ impl Observed {
         Self { object, digest, source: None }
     }
 
+    /// Takes a pod that is already decoded.
+    #[doc(hidden)]
+    pub fn of_pod(pod: Arc<lean::Pod>) -> Self {
+        Self { object: pod, digest: None, source: None }
+    }
+
     pub(crate) fn equals(&self, other: &Self) -> bool {
         self.object.equals(&*other.object)
             && self.digest == other.digest

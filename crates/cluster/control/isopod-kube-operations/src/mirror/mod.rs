@@ -4,7 +4,7 @@
 //! machine, and [`stream`] across a network.
 
 mod local;
-pub(crate) mod stream;
+pub mod stream;
 #[cfg(test)]
 mod tests;
 mod walk;

@@ -32,7 +32,7 @@ type Blocks = BTreeMap<u64, [u8; 32]>;
 /// The regular files that a receiver has after a pass. It is valid only if that pass has succeeded
 /// on both sides; the empty one is always valid.
 #[derive(Default)]
-pub(crate) struct Baseline(HashMap<PathBuf, SentFile>);
+pub struct Baseline(HashMap<PathBuf, SentFile>);
 
 struct SentFile {
     /// The version that was read, if any later write changes it.
@@ -67,7 +67,7 @@ struct Sender<'a> {
 }
 
 /// Writes a pass over a directory, all but its end. Returns the baseline of the next pass.
-pub(crate) fn send(
+pub fn send(
     source: &Path,
     pass: Pass,
     baseline: Baseline,
@@ -79,13 +79,13 @@ pub(crate) fn send(
 }
 
 /// Ends a pass, with the cause if it has failed.
-pub(crate) fn send_end(failure: Option<String>, output: &mut dyn Write) -> io::Result<()> {
+pub fn send_end(failure: Option<String>, output: &mut dyn Write) -> io::Result<()> {
     write_header(output, &failure.map_or(Header::End, Header::Failed))?;
     output.flush()
 }
 
 /// Applies a pass to a directory, and syncs it. Returns the number of differences.
-pub(crate) fn receive(destination: &Path, input: &mut dyn Read) -> Result<u64, FileError> {
+pub fn receive(destination: &Path, input: &mut dyn Read) -> Result<u64, FileError> {
     let root = open_root(destination)?;
     let work = || {
         let mut writer = Writer::new(root)?;

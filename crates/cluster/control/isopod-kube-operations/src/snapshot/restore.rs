@@ -232,6 +232,7 @@ impl Staging {
 impl Drop for Staging {
     fn drop(&mut self) {
         if !self.has_backup {
+            // The live store is not in this directory, so a leftover only takes space.
             fs::remove_dir_all(&self.directory).ok();
         }
     }

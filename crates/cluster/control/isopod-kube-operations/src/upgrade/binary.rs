@@ -7,7 +7,8 @@ use std::process::{Command, Stdio};
 
 use bytes::Bytes;
 use isopod_base::files::FileError;
-use isopod_base::{Algorithm, Digest, Hasher};
+use isopod_base::{Digest, hex};
+use ring::digest::{Context, SHA256};
 
 use super::api::{Api, patiently};
 use super::records::CHUNK_BYTES;
@@ -43,7 +44,9 @@ pub fn describe_binary(path: &Path) -> Result<Binary, Error> {
 pub(super) fn identify(path: &Path, version: &str) -> Result<Binary, FileError> {
     let read = || {
         let mut file = File::open(path)?.take(BINARY_BYTES_MAX);
-        let mut hasher = Hasher::new(Algorithm::Sha256);
+        // Every start of a server hashes its binary. On a processor without SHA instructions,
+        // ring's assembly is several times faster than `isopod_base::Hasher`.
+        let mut hasher = Context::new(&SHA256);
         let mut buffer = vec![0; 1 << 16];
         while let length @ 1.. = file.read(&mut buffer)? {
             hasher.update(&buffer[..length]);
@@ -51,7 +54,7 @@ pub(super) fn identify(path: &Path, version: &str) -> Result<Binary, FileError> 
         if file.limit() == 0 {
             return Err(io::Error::other("a binary must be smaller than 1 GiB"));
         }
-        Ok(hasher.finish())
+        format!("sha256:{}", hex::encode(hasher.finish())).parse().map_err(io::Error::other)
     };
     with_digest(path, version, read().map_err(FileError::at("read", path))?)
 }

@@ -2,6 +2,7 @@
 
 use std::fs::{self, File};
 use std::io::Read;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::Duration;
@@ -51,7 +52,7 @@ pub async fn follow(client: Client, options: MachineOptions) {
     if state.as_ref().is_none_or(|state| matches!(state.progress, Progress::Finished(_))) {
         sleep(START_DELAY).await;
     }
-    let recorded = recorded_digest(&installed);
+    let recorded = recorded_digest(&installed).or_else(digest_from_test_runner);
     let identify = || match recorded {
         Some(digest) => {
             binary::with_digest(Path::new(OWN_BINARY), isopod_base::version::current(), digest)
@@ -106,6 +107,7 @@ impl Follower<'_> {
             Progress::Trial if runs_target => self.pass_trial(&state.step).await,
             Progress::Confirmed if runs_target => self.restart_engine().await,
             Progress::Trial | Progress::Confirmed => {
+                // The staged binary may be gone already. The interruption is the error to report.
                 fs::remove_file(trial::staged_path(&self.installed)).ok();
                 Err(StepError::TrialInterrupted)
             }
@@ -199,8 +201,11 @@ impl Follower<'_> {
     }
 
     async fn step_aside(&self) {
-        if let Some(store) = &self.options.store {
-            store.step_aside().await.ok();
+        // If the handover fails, the others hold an election.
+        if let Some(store) = &self.options.store
+            && let Err(error) = store.step_aside().await
+        {
+            tracing::warn!(%error, "cannot hand over leadership before the restart");
         }
     }
 
@@ -260,6 +265,17 @@ fn recorded_digest(installed: &Path) -> Option<Digest> {
         .is_ok_and(|it| it.f_flag.contains(rustix::fs::StatVfsMountFlags::RDONLY));
     let applies = is_read_only && installed == Path::new(binary);
     applies.then(|| fs::read_to_string(record).ok()?.parse().ok())?
+}
+
+/// Returns the digest that `cargo xtask test` has computed, if it is of this very file. Hashing an
+/// unoptimised binary would be most of each server's start.
+fn digest_from_test_runner() -> Option<Digest> {
+    if !cfg!(debug_assertions) {
+        return None;
+    }
+    let own = fs::metadata(OWN_BINARY).ok()?;
+    let identity = format!("{} {} {} ", own.ino(), own.len(), own.mtime());
+    std::env::var("ISOPOD_TEST_DIGEST").ok()?.strip_prefix(&identity)?.parse().ok()
 }
 
 fn obstacle(installed: &Path) -> Option<String> {

@@ -112,6 +112,7 @@ pub async fn run_trial(arguments: &[OsString]) -> io::Result<()> {
     let Err(cause) = verdict else { return Err(command(installed).exec()) };
 
     tracing::error!("{cause}; returning to the previous one");
+    // The return to the previous binary must go on even if the staged one stays.
     std::fs::remove_file(&staged).ok();
     state.progress = Progress::Finished(Some(cause));
     // Without this record, the old binary reports an interrupted trial.
@@ -133,6 +134,7 @@ async fn supervise(mut command: Command, timeout: Duration) -> io::Result<Option
         _ = interrupt.recv() => None,
     };
     if let Some(pid) = child.id().and_then(|id| Pid::from_raw(id.cast_signed())) {
+        // This fails only if the child has already exited.
         kill_process(pid, Signal::TERM).ok();
     }
     if tokio::time::timeout(STOP_TIMEOUT, child.wait()).await.is_err() {

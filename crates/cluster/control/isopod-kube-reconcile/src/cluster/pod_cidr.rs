@@ -2,6 +2,7 @@
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
+use isopod_base::Cidr;
 use isopod_kube_types::Meta;
 use isopod_kube_types::core::Node;
 use isopod_kube_types::networking::ServiceCIDR;
@@ -31,13 +32,12 @@ pub(super) struct Block {
 
 impl Block {
     pub(super) fn parse(text: &str) -> Option<Self> {
-        let (address, prefix) = text.split_once('/')?;
-        let (is_v6, bits) = match address.parse().ok()? {
+        let network = text.parse::<Cidr>().ok()?.network();
+        let (is_v6, first) = match network.address() {
             IpAddr::V4(address) => (false, u128::from(address.to_bits()) << 96),
             IpAddr::V6(address) => (true, address.to_bits()),
         };
-        let block = Self { is_v6, first: bits, prefix: prefix.parse().ok()? };
-        Some(Self { first: bits & !block.host_mask(), ..block })
+        Some(Self { is_v6, first, prefix: network.length().into() })
     }
 
     pub(super) fn contains(self, address: IpAddr) -> bool {
