@@ -6,6 +6,7 @@ use std::net::IpAddr;
 use isopod_kube_network::services::MARK;
 use isopod_netfilter::{Batch, INET, Rule, Subnet, octets, ruleset};
 use isopod_netlink::{ACK, CREATE, REPLACE, Socket, Writer};
+use rustix::io::Errno;
 
 use crate::error::Result;
 
@@ -37,7 +38,12 @@ impl Route {
 
     /// Removes the route if it exists.
     pub(crate) fn remove(self) {
-        let _ = self.request(RTM_DELROUTE, 0);
+        // The kernel reports a missing route as `ESRCH`, and a host without IPv6 as `EOPNOTSUPP`.
+        if let Err(error) = self.request(RTM_DELROUTE, 0)
+            && !matches!(Errno::from_io_error(&error), Some(Errno::SRCH | Errno::OPNOTSUPP))
+        {
+            tracing::warn!(%error, "cannot remove a route for Services");
+        }
     }
 
     fn request(self, kind: u16, flags: u16) -> io::Result<()> {

@@ -129,6 +129,9 @@ impl Proxy {
         if is_replaced || !update.stale_flows.is_empty() {
             conntrack::delete_where(&|flow| self.is_stale(flow, &update.stale_flows))?;
         }
+        if is_replaced || !update.removed.is_empty() {
+            conntrack::delete_unanswered_where(&|flow| self.awaits_lost_endpoint(flow))?;
+        }
         if job == Job::Verify { host::exempt_services(true) } else { Ok(()) }
     }
 
@@ -166,6 +169,23 @@ impl Proxy {
             batch.delete_elements(&map, &Vec::from_iter(entries.into_iter().map(|(key, _)| key)));
         }
         Ok(self.table.run(batch)?)
+    }
+
+    /// A connection that was sent to a pod just as it vanished repeats its SYN to that address, for
+    /// two minutes. Without its entry, the next SYN reaches another endpoint or is refused.
+    fn awaits_lost_endpoint(&self, flow: &Flow) -> bool {
+        let destination = flow.original.destination;
+        let endpoint = flow.reply.source;
+        if flow.original.protocol == UDP || destination == endpoint {
+            return false;
+        }
+
+        let protocol = flow.original.protocol;
+        let exact = Frontend { address: destination.ip(), protocol, port: destination.port() };
+        let mut frontends = [exact, exact.with_all_ports(), exact.on_node()].into_iter();
+        frontends.any(|frontend| self.planner.route(frontend).is_some())
+            && !self.planner.leads_to(exact, endpoint)
+            && !self.planner.leads_to(exact.on_node(), endpoint)
     }
 
     /// NAT is decided on a flow's first packet, and a UDP client that keeps its port keeps its flow.

@@ -17,6 +17,8 @@
 //! ```
 
 pub mod diagnosis;
+#[doc(hidden)]
+pub mod floating;
 mod links;
 mod ping;
 pub mod probe;

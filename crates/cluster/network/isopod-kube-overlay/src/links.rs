@@ -12,7 +12,7 @@ use crate::routes::{RTM_DELNEIGH, RTM_DELROUTE, RTPROT_ISOPOD};
 const RTM_NEWLINK: u16 = 16;
 const RTM_DELLINK: u16 = 17;
 const RTM_GETLINK: u16 = 18;
-const RTM_NEWADDR: u16 = 20;
+pub(crate) const RTM_NEWADDR: u16 = 20;
 const RTM_DELADDR: u16 = 21;
 const RTM_GETADDR: u16 = 22;
 /// The multicast groups of links, neighbours, and the addresses and routes of both families.
@@ -31,12 +31,13 @@ const IFLA_VXLAN_LEARNING: u16 = 7;
 const IFLA_VXLAN_PORT: u16 = 15;
 const IFLA_VXLAN_LOCAL6: u16 = 17;
 const IFA_ADDRESS: u16 = 1;
-const IFA_LOCAL: u16 = 2;
+pub(crate) const IFA_LOCAL: u16 = 2;
 const IFA_F_TEMPORARY: u8 = 1;
-const IFA_F_NODAD: u8 = 2;
+pub(crate) const IFA_F_NODAD: u8 = 2;
+const IFA_F_DEPRECATED: u8 = 0x20;
 const IFF_UP: u32 = 1;
 const IFF_LOOPBACK: u32 = 8;
-const RT_SCOPE_UNIVERSE: u8 = 0;
+pub(crate) const RT_SCOPE_UNIVERSE: u8 = 0;
 const LINK_HEADER: usize = 16;
 const ADDRESS_HEADER: usize = 8;
 const VNI: u32 = 1;
@@ -54,6 +55,15 @@ pub(crate) struct Link {
     pub(crate) is_wireguard: bool,
     /// The source address of a VXLAN device's packets.
     pub(crate) vxlan_source: Option<IpAddr>,
+}
+
+/// A global address of an interface.
+pub(crate) struct Address {
+    pub(crate) link: u32,
+    pub(crate) ip: IpAddr,
+    pub(crate) prefix: u8,
+    /// Whether it has no subnet and is never chosen as a source, as [`crate::floating`] adds it.
+    pub(crate) is_floating: bool,
 }
 
 /// An rtnetlink socket.
@@ -123,7 +133,7 @@ impl Links {
         owner.map_or(Ok(None), |(index, _)| self.get(index, None))
     }
 
-    fn get(&self, index: u32, name: Option<&str>) -> io::Result<Option<Link>> {
+    pub(crate) fn get(&self, index: u32, name: Option<&str>) -> io::Result<Option<Link>> {
         let mut request = Writer::default();
         request.message(RTM_GETLINK, 0, |w| {
             w.raw(&link_header(index, 0));
@@ -134,12 +144,20 @@ impl Links {
 
     /// Returns the lasting global addresses, each with its interface's index.
     fn addresses(&self) -> io::Result<Vec<(u32, IpAddr)>> {
+        let own = self.all_addresses()?.into_iter().filter(|address| !address.is_floating);
+        Ok(own.map(|address| (address.link, address.ip)).collect())
+    }
+
+    /// Returns the global addresses, without IPv6's temporary ones.
+    pub(crate) fn all_addresses(&self) -> io::Result<Vec<Address>> {
         let read = |body: &Vec<u8>| {
             let find = |kind| Attributes::find(body, ADDRESS_HEADER, kind);
             let address = parse_address(find(IFA_LOCAL).or(find(IFA_ADDRESS))?)?;
             let is_temporary = address.is_ipv6() && body[2] & IFA_F_TEMPORARY != 0;
-            (body[3] == RT_SCOPE_UNIVERSE && !is_temporary)
-                .then_some((number(&body[4..])?, address))
+            let (link, prefix) = (number(&body[4..])?, body[1]);
+            let is_floating = prefix == host_prefix(address) && body[2] & IFA_F_DEPRECATED != 0;
+            let found = Address { link, ip: address, prefix, is_floating };
+            (body[3] == RT_SCOPE_UNIVERSE && !is_temporary).then_some(found)
         };
         Ok(self.dump(RTM_GETADDR, &[0; ADDRESS_HEADER])?.iter().filter_map(read).collect())
     }
@@ -160,7 +178,7 @@ impl Links {
     }
 
     pub(crate) fn delete_address(&self, link: u32, address: IpAddr) -> io::Result<()> {
-        let prefix = if address.is_ipv6() { 128 } else { 32 };
+        let prefix = host_prefix(address);
         self.execute(RTM_DELADDR, 0, &|w| {
             w.raw(&[family(address), prefix, 0, RT_SCOPE_UNIVERSE]);
             w.raw(&link.to_ne_bytes());
@@ -206,6 +224,10 @@ impl Links {
     pub(crate) fn delete(&self, link: u32) -> io::Result<()> {
         self.execute(RTM_DELLINK, 0, &|w| w.raw(&link_header(link, 0)))
     }
+}
+
+pub(crate) fn host_prefix(address: IpAddr) -> u8 {
+    if address.is_ipv6() { 128 } else { 32 }
 }
 
 /// Returns `AF_INET` or `AF_INET6`.

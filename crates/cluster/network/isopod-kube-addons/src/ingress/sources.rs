@@ -135,7 +135,10 @@ impl Sources {
 
         let deadline = tokio::time::Instant::now() + LIST_TIMEOUT;
         for watch in &started {
-            tokio::time::timeout_at(deadline, watch.synced()).await.ok();
+            // One slow source must not hold up the others. Its objects arrive later.
+            if tokio::time::timeout_at(deadline, watch.synced()).await.is_err() {
+                tracing::warn!("building the routes before one of their sources has been listed");
+            }
         }
         !started.is_empty()
     }

@@ -1,6 +1,7 @@
 //! Services and the load balancer.
 
-use std::net::TcpListener;
+use std::io::Read;
+use std::net::{TcpListener, TcpStream};
 
 use crate::fixture::{Host, NODE, NODE_IP, eventually, exchange, on_node, reply};
 
@@ -43,6 +44,29 @@ fn cluster_ips_follow_their_endpoints() {
         node.delete("Service", "web");
         client.expect("10.43.0.80:80", &["refused"]);
         eventually("a UDP client of a deleted Service", true, || !exchange(&udp).contains("from"));
+    });
+}
+
+#[test]
+fn a_connection_that_a_lost_endpoint_has_not_answered_goes_to_the_next() {
+    on_node(|node| {
+        let ([lost, _next], client) = ([2, 3].map(Host::pod), Host::pod(9));
+        node.service("web", "clusterIP: 10.43.0.80");
+        node.set_endpoints("web", &["10.42.0.2"]);
+        client.expect("10.43.0.80:80", &["2 from 10.42.0.9"]);
+        lost.shell("nft 'table ip t { chain c { type filter hook input priority 0; tcp dport 8080 drop; }; }'");
+
+        std::thread::scope(|scope| {
+            let connecting = scope.spawn(|| client.enter(|| TcpStream::connect("10.43.0.80:80")));
+            eventually("the first SYN", true, || {
+                !client.shell("ss -Htn state syn-sent").is_empty()
+            });
+            node.set_endpoints("web", &["10.42.0.3"]);
+
+            let mut answer = String::new();
+            connecting.join().unwrap().unwrap().read_to_string(&mut answer).unwrap();
+            assert_eq!(answer, "3 from 10.42.0.9");
+        });
     });
 }
 

@@ -78,8 +78,8 @@ pub fn parse_dump(dump: &str) -> Option<State> {
             return None;
         };
         let network = |text: &str| {
-            let (address, prefix) = text.split_once('/')?;
-            Some((address.parse().ok()?, prefix.parse().ok()?))
+            let cidr: isopod_base::Cidr = text.parse().ok()?;
+            Some((cidr.address(), cidr.length()))
         };
         let allowed = allowed.split(',').filter(|text| *text != "(none)").map(network);
         let allowed = allowed.collect::<Option<_>>()?;

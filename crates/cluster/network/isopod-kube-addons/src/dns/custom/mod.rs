@@ -41,7 +41,10 @@ pub(super) fn watch(client: &Client, events: &Events) -> TypedInformer<ConfigMap
 
 /// Waits until private names would no longer be sent to the node's servers.
 pub(super) async fn synced(informer: &TypedInformer<ConfigMap>) {
-    tokio::time::timeout(SYNC_TIMEOUT, informer.synced()).await.ok();
+    // After the timeout, serving without the custom configuration is better than not serving.
+    if tokio::time::timeout(SYNC_TIMEOUT, informer.synced()).await.is_err() {
+        tracing::warn!("serving DNS before its custom configuration has been read");
+    }
 }
 
 /// Applies the ConfigMap to queries.

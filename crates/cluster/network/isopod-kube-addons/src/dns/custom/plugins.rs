@@ -51,9 +51,10 @@ fn absolute(name: &str) -> String {
 /// Returns a zone's name. A network such as `10.1.0.0/16` stands for its reverse zone.
 pub(super) fn zone_name(word: &str) -> String {
     let reverse = || {
-        let (address, bits) = word.split_once('/')?;
-        let octets = address.parse::<std::net::Ipv4Addr>().ok()?.octets();
-        let kept = octets.get(..bits.parse::<usize>().ok()? / 8)?;
+        let network: isopod_base::Cidr = word.parse().ok()?;
+        let std::net::IpAddr::V4(address) = network.address() else { return None };
+        let octets = address.octets();
+        let kept = &octets[..usize::from(network.length() / 8)];
         Some(
             String::from_iter(kept.iter().rev().map(|octet| format!("{octet}."))) + "in-addr.arpa.",
         )

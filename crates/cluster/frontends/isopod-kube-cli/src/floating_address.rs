@@ -1,0 +1,204 @@
+//! `--floating-address`: an address that follows a healthy server on a shared link.
+//!
+//! The holder of a Lease has it. Only a holder that has just renewed the Lease announces it. One that
+//! cannot reach the API keeps it in silence: if the quorum is lost, its sites are the ones that are
+//! left, and if it is only cut off, the new holder's announcements win.
+
+use std::net::{IpAddr, SocketAddr};
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, ensure};
+use isopod_base::times::Timestamp;
+use isopod_command::{Flag, Parsed, list};
+use isopod_kube_client::{Client, Key, Resource};
+use isopod_kube_operations::objects;
+use isopod_kube_overlay::floating::{self, Announcer};
+use isopod_kube_types::coordination::Lease;
+use isopod_kube_types::core::Node;
+use isopod_kube_types::meta::ObjectMeta;
+use isopod_kube_types::{Json, MicroTime};
+use tokio::net::TcpStream;
+use tokio::time::{sleep, timeout};
+
+use crate::{children, component, process};
+
+pub(crate) const FLAGS: &[Flag] = &[list(
+    "floating-address",
+    ' ',
+    "Spare IP address of the servers' link, which follows a healthy one of them",
+)
+.named("ip")];
+
+const LEASE_NAME: &str = "isopod-floating-address";
+const INTERVAL: Duration = Duration::from_secs(1);
+const ROUND_TIMEOUT: Duration = Duration::from_secs(2);
+/// The time without a renewal after which another server takes the Lease. Each measures it on its
+/// own clock.
+const EXPIRY: Duration = Duration::from_secs(4);
+/// The time for which the kernel keeps the address of a server that has stopped. It covers a restart.
+const LIFETIME_S: u32 = 10;
+const INGRESS_PORTS: [u16; 2] = [443, 80];
+
+/// A server's knowledge of the Lease after one round.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Standing {
+    /// It is the holder, or has become that.
+    Holder,
+    Follower,
+}
+
+/// The Lease's version, as a follower has last seen it.
+struct Sighting {
+    revision: String,
+    since: Instant,
+    /// Whether the round before this one has reached the API. After an outage, the holder gets a
+    /// round in which to renew.
+    is_continuous: bool,
+}
+
+struct Candidate<'a> {
+    client: &'a Client,
+    node: String,
+    addresses: Vec<IpAddr>,
+    /// The address on which its Ingress must answer, unless that is disabled.
+    ingress: Option<IpAddr>,
+    sighting: Sighting,
+}
+
+/// Fails if the flag cannot work.
+pub(crate) fn check(flags: &Parsed) -> Result<()> {
+    for address in process::addresses(flags, "floating-address")? {
+        ensure!(
+            children::has_node(flags) && !flags.on("witness"),
+            "--floating-address needs a server that runs a node"
+        );
+        floating::check(address)
+            .with_context(|| format!("invalid --floating-address {address}"))?;
+    }
+    Ok(())
+}
+
+/// Competes for the addresses for as long as the server runs. Returns at once if there are none.
+pub(crate) async fn maintain(client: &Client, flags: &Parsed) -> Result<()> {
+    let addresses = process::addresses(flags, "floating-address")?;
+    if addresses.is_empty() {
+        return Ok(());
+    }
+    let announcer = Announcer::open().context("--floating-address needs a packet socket")?;
+    let has_ingress = !process::split(flags, "disable").iter().any(|name| name == "traefik");
+    let mut candidate = Candidate {
+        client,
+        node: component::node_name(flags)?,
+        addresses,
+        ingress: component::node_ips(flags)?.first().copied().filter(|_| has_ingress),
+        sighting: Sighting { revision: String::new(), since: Instant::now(), is_continuous: false },
+    };
+
+    let mut last = Standing::Follower;
+    loop {
+        let outcome = timeout(ROUND_TIMEOUT, candidate.compete()).await;
+        let known = outcome.context("the API is slow").flatten();
+        let known = known.inspect_err(|error| tracing::debug!("floating address: {error:#}")).ok();
+        candidate.sighting.is_continuous = known.is_some();
+        if let Some(standing) = known.filter(|standing| *standing != last) {
+            tracing::info!(?standing, "the floating address has changed hands");
+            last = standing;
+        }
+
+        for &address in &candidate.addresses {
+            let applied = match (known, last) {
+                (Some(Standing::Holder), _) => floating::hold(address, LIFETIME_S)
+                    .and_then(|()| floating::announce(&announcer, address)),
+                (Some(Standing::Follower), _) => floating::release(address),
+                (None, Standing::Holder) => floating::hold(address, LIFETIME_S),
+                (None, Standing::Follower) => Ok(()),
+            };
+            if let Err(error) = applied {
+                tracing::warn!(%address, "cannot set the floating address: {error}");
+            }
+        }
+        sleep(INTERVAL).await;
+    }
+}
+
+impl Candidate<'_> {
+    async fn compete(&mut self) -> Result<Standing> {
+        let key = Key::new("kube-system", LEASE_NAME);
+        let found: Option<Lease> = objects::find(self.client, &key).await?;
+        let is_new = found.is_none();
+        let mut lease = found.unwrap_or_else(|| Lease {
+            metadata: ObjectMeta::named(&key.namespace, &key.name),
+            ..Lease::default()
+        });
+
+        let is_own = lease.spec.holder_identity.as_ref() == Some(&self.node);
+        let has_expired = self.sighting.note(&lease.metadata.resource_version, Instant::now());
+        if !is_own && !is_new && !has_expired {
+            return Ok(Standing::Follower);
+        }
+        // An unhealthy holder lets the Lease expire, and keeps the address until another takes it.
+        if !self.is_healthy().await? {
+            return Ok(if is_own { Standing::Holder } else { Standing::Follower });
+        }
+
+        lease.spec.holder_identity = Some(self.node.clone());
+        lease.spec.lease_duration_seconds = Some(EXPIRY.as_secs().cast_signed());
+        let now_us = i64::try_from(Timestamp::now().nanos() / 1000).unwrap_or_default();
+        lease.spec.renew_time = Some(MicroTime::from_micros(now_us));
+        let written = match is_new {
+            true => self.client.create(&Resource::LEASES, &lease.to_json()).await,
+            false => self.client.update(&Resource::LEASES, &lease.to_json()).await,
+        };
+        Ok(written.map(|_| Standing::Holder)?)
+    }
+
+    async fn is_healthy(&self) -> Result<bool> {
+        let node: Option<Node> = objects::find(self.client, &Key::new("", &self.node)).await?;
+        let is_on_link = self.addresses.iter().all(|address| floating::check(*address).is_ok());
+        if !is_on_link || node.is_none_or(|node| node.spec.unschedulable) {
+            return Ok(false);
+        }
+
+        let Some(address) = self.ingress else { return Ok(true) };
+        for port in INGRESS_PORTS {
+            if TcpStream::connect(SocketAddr::new(address, port)).await.is_ok() {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+}
+
+impl Sighting {
+    /// Notes the Lease's present version, and returns whether it has expired.
+    fn note(&mut self, revision: &str, now: Instant) -> bool {
+        if self.revision != revision {
+            revision.clone_into(&mut self.revision);
+            self.since = now;
+        }
+        self.is_continuous && now - self.since >= EXPIRY
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_lease_expires_only_while_the_holder_could_renew_it() {
+        let start = Instant::now();
+        let mut sighting = Sighting { revision: String::new(), since: start, is_continuous: true };
+        for (revision, time_s, is_continuous, has_expired) in [
+            ("1", 10, true, false),
+            ("1", 13, true, false),
+            ("2", 14, true, false),
+            ("2", 30, false, false),
+            ("2", 31, true, true),
+            ("3", 32, true, false),
+        ] {
+            sighting.is_continuous = is_continuous;
+            let now = start + Duration::from_secs(time_s);
+            assert_eq!(sighting.note(revision, now), has_expired, "at {time_s} s");
+        }
+    }
+}
