@@ -20,7 +20,7 @@ use crate::peers::Peers;
 use crate::runtime::Runtime;
 use crate::sources::Sources;
 use crate::volumes::{Drivers, VolumeLocks};
-use crate::worker::Worker;
+use crate::worker::{Worker, span_of};
 use crate::{Error, Options, api};
 
 pub(crate) struct Agent {
@@ -143,8 +143,22 @@ impl Agent {
         self.recorder.record(&node.to_json(), "", kind.as_str(), reason, message);
     }
 
-    /// Records an Event about a pod or, if `container` names one, about that container.
+    /// Records an Event about a pod, and logs it.
     pub(crate) fn pod_event(
+        &self,
+        pod: &Pod,
+        container: &str,
+        kind: EventType,
+        reason: &str,
+        message: &str,
+    ) {
+        log_event(pod, container, &kind, reason, message);
+        self.record_pod_event(pod, container, kind, reason, message);
+    }
+
+    /// Records an Event about a pod or, if `container` names one, about that container.
+    /// The message is not logged, so it may quote a container's output.
+    pub(crate) fn record_pod_event(
         &self,
         pod: &Pod,
         container: &str,
@@ -173,5 +187,15 @@ impl Agent {
 
     pub(crate) fn all_workers(&self) -> Vec<Arc<Worker>> {
         lock(&self.workers).values().cloned().collect()
+    }
+}
+
+fn log_event(pod: &Pod, container: &str, kind: &EventType, reason: &str, message: &str) {
+    let container = (!container.is_empty()).then_some(container);
+    // The caller may be in another task than the pod's worker.
+    if *kind == EventType::Warning {
+        tracing::warn!(parent: &span_of(pod), container, reason, "{message}");
+    } else {
+        tracing::debug!(parent: &span_of(pod), container, reason, "{message}");
     }
 }

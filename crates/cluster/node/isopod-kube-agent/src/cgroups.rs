@@ -112,9 +112,7 @@ impl Cgroups {
     /// because no runtime would report that.
     async fn limit_pids(&self, names: &[String], count: u64) -> Result<(), Error> {
         if self.systemd {
-            let setting = format!("TasksMax={count}");
-            return systemctl(&["set-property".into(), "--runtime".into(), slice(names), setting])
-                .await;
+            return set_properties(names, &[format!("TasksMax={count}")]).await;
         }
 
         let is_v2 = self.hierarchy.mode() == Mode::V2;
@@ -123,7 +121,7 @@ impl Cgroups {
         let mut group = mount.ok_or(Error::NoPidsController)?.clone();
         for name in &self.path(names) {
             if is_v2 {
-                fs::write(group.join("cgroup.subtree_control"), "+pids").ok();
+                delegate(&group, "pids");
             }
             group.push(name);
         }
@@ -141,13 +139,11 @@ impl Cgroups {
             let names = self.names(qos, Some(uid));
             let groups: Vec<_> = mounts.iter().map(|mount| mount.join(self.path(&names))).collect();
             if self.systemd && groups.iter().any(|group| group.exists()) {
-                for verb in ["stop", "revert"] {
-                    systemctl(&[verb.to_owned(), "--no-reload".to_owned(), slice(&names)])
-                        .await
-                        .ok();
-                }
+                remove_slice(&slice(&names)).await;
             }
-            groups.iter().for_each(|group| drop(fs::remove_dir(group)));
+            for group in &groups {
+                crate::log_leftover(group, fs::remove_dir(group));
+            }
         }
     }
 
@@ -167,29 +163,14 @@ impl Cgroups {
 
     async fn apply(&self, names: &[String], limits: CgroupLimits) -> Result<(), Error> {
         if self.systemd {
-            let mut arguments =
-                vec!["set-property".to_owned(), "--runtime".to_owned(), slice(names)];
-            arguments.extend([
-                format!("CPUWeight={}", weight(limits.cpu_shares)),
-                format!(
-                    "CPUQuota={}",
-                    limits.cpu_quota_us.map_or(String::new(), |it| format!(
-                        "{}%",
-                        it.unsigned_abs().div_ceil(1000)
-                    ))
-                ),
-                format!(
-                    "MemoryMax={}",
-                    limits.memory_bytes.map_or("infinity".into(), |it| it.to_string())
-                ),
-            ]);
-            return systemctl(&arguments).await;
+            return set_properties(names, &slice_properties(limits)).await;
         }
-        match self.hierarchy.v2().filter(|_| self.hierarchy.mode() == Mode::V2) {
+
+        let written = match self.hierarchy.v2().filter(|_| self.hierarchy.mode() == Mode::V2) {
             Some(mount) => write_v2(&mount.mountpoint, &self.path(names), limits),
             None => self.write_v1(&self.path(names), limits),
-        }
-        .map_err(Error::File)
+        };
+        Ok(written?)
     }
 
     fn write_v1(&self, path: &Path, limits: CgroupLimits) -> Result<(), FileError> {
@@ -211,17 +192,23 @@ impl Cgroups {
 fn write_v2(mount: &Path, path: &Path, limits: CgroupLimits) -> Result<(), FileError> {
     let mut group = mount.to_owned();
     for name in path {
-        for controller in ["+cpu", "+memory"] {
-            // The kernel may lack a controller.
-            fs::write(group.join("cgroup.subtree_control"), controller).ok();
-        }
+        delegate(&group, "cpu");
+        delegate(&group, "memory");
         group.push(name);
         fs::create_dir_all(&group).map_err(FileError::at("create", &group))?;
     }
+
     let or_max = |limit: Option<i64>| limit.map_or("max".to_owned(), |limit| limit.to_string());
     set(&group.join("cpu.weight"), &weight(limits.cpu_shares).to_string())?;
     set(&group.join("cpu.max"), &format!("{} {CPU_PERIOD_US}", or_max(limits.cpu_quota_us)))?;
     set(&group.join("memory.max"), &or_max(limits.memory_bytes))
+}
+
+/// Enables a controller for a v2 group's children. The kernel may lack it, and they then lack its files.
+fn delegate(group: &Path, controller: &str) {
+    if let Err(error) = fs::write(group.join("cgroup.subtree_control"), format!("+{controller}")) {
+        tracing::debug!(group = %group.display(), controller, %error, "cannot enable a controller");
+    }
 }
 
 /// Writes a setting if the kernel has it. The runtime reports a container's limit that it lacks.
@@ -240,11 +227,41 @@ fn weight(shares: i64) -> i64 {
     1 + (shares - 2) * 9999 / 262_142
 }
 
+/// Returns the name of a group's slice. A hyphen separates its levels (systemd.slice(5)).
 fn slice(names: &[String]) -> String {
     names.iter().map(|name| name.replace('-', "_")).collect::<Vec<_>>().join("-") + ".slice"
 }
 
-async fn systemctl(arguments: &[String]) -> Result<(), Error> {
+/// Returns limits as the properties of systemd.resource-control(5).
+fn slice_properties(limits: CgroupLimits) -> [String; 3] {
+    // The quota is in percent of a period of 100 ms, and an empty one is no limit.
+    let percent = |quota_us: i64| format!("{}%", quota_us.unsigned_abs().div_ceil(1000));
+    let quota = limits.cpu_quota_us.map(percent).unwrap_or_default();
+    let memory = limits.memory_bytes.map_or("infinity".to_owned(), |bytes| bytes.to_string());
+    [
+        format!("CPUWeight={}", weight(limits.cpu_shares)),
+        format!("CPUQuota={quota}"),
+        format!("MemoryMax={memory}"),
+    ]
+}
+
+async fn set_properties(names: &[String], properties: &[String]) -> Result<(), Error> {
+    let slice = slice(names);
+    let mut arguments = vec!["set-property", "--runtime", &slice];
+    arguments.extend(properties.iter().map(String::as_str));
+    systemctl(&arguments).await
+}
+
+/// Stops a slice and deletes its properties. One that stays is empty, and ends with the boot.
+async fn remove_slice(slice: &str) {
+    for verb in ["stop", "revert"] {
+        if let Err(error) = systemctl(&[verb, "--no-reload", slice]).await {
+            tracing::debug!(slice, "cannot {verb} a pod's slice: {}", crate::describe(&error));
+        }
+    }
+}
+
+async fn systemctl(arguments: &[&str]) -> Result<(), Error> {
     let output = tokio::process::Command::new("systemctl").args(arguments).output().await;
     let output = output.map_err(Error::Spawn)?;
     let complaint = || Error::Systemctl(String::from_utf8_lossy(&output.stderr).trim().into());

@@ -159,6 +159,7 @@ impl Devices {
 /// Keeps the Node's capacity of each resource at the number of its healthy devices.
 pub(crate) async fn report(agent: Arc<Agent>) {
     loop {
+        // A change and the interval both start the next report.
         timeout(REPORT_INTERVAL, agent.devices.changed.notified()).await.ok();
         let Some(node) = agent.node() else { continue };
 

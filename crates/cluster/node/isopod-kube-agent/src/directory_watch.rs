@@ -30,6 +30,7 @@ impl DirectoryWatch {
         let Some(queue) = &self.0 else {
             return tokio::time::sleep(POLL_INTERVAL.min(limit)).await;
         };
+        // The caller reads the directory after either outcome.
         tokio::time::timeout(limit, queue.readable()).await.ok();
         while queue.try_read(&mut [0; 4096]).is_ok() {}
     }

@@ -54,6 +54,7 @@ pub(crate) async fn run(agent: Arc<Agent>) -> Infallible {
             let swept = is_complete && adopt_orphans(&agent).await.is_ok();
             next_sweep = Instant::now() + if swept { SWEEP_INTERVAL } else { RETRY_PAUSE };
         }
+        // A change and the time of the sweep both start the next round.
         timeout_at(next_sweep, agent.pods_changed.notified()).await.ok();
     }
 }
@@ -84,7 +85,8 @@ async fn dispatch(agent: &Arc<Agent>, is_complete: bool) {
                 worker.update(pod, |pod| with_admission(agent, pod, |node| node.admit_resize(pod)))
             }
             // A changed static pod waits for its predecessor, which has the same name and ports.
-            None if pod.is_static() && workers.iter().any(|it| it.pod().key() == pod.key()) => {}
+            None if pod.is_static()
+                && workers.iter().any(|worker| worker.pod().key() == pod.key()) => {}
             None => new.push(pod),
         }
     }
@@ -116,11 +118,11 @@ async fn admit(agent: &Agent, pod: &Pod) -> Result<(), Reason> {
         verdict = check();
     }
     if let Err(why) = verdict {
-        tracing::info!(reason = why.reason, "rejected: {}", why.message);
         agent.pod_event(pod, "", EventType::Warning, &why.reason, &why.message);
         return Err(Reason::new(why.reason, format!("Pod was rejected: {}", why.message)));
     }
 
+    tracing::debug!(qos = ?pod.qos(), "admitted the pod");
     let ignored = pod.unsupported().ignored;
     if !ignored.is_empty() {
         let message = format!("This node runs the pod without: {}", ignored.join(", "));
@@ -164,7 +166,9 @@ async fn adopt_orphans(agent: &Arc<Agent>) -> Result<(), CallError> {
     for uid in PodDirectory::list(&agent.options.root_directory) {
         found.insert(uid.clone(), ObjectMeta { uid, ..ObjectMeta::default() });
     }
-    for pod in agent.runtime.sandboxes(None).await?.into_iter().filter_map(|it| it.metadata) {
+    for pod in
+        agent.runtime.sandboxes(None).await?.into_iter().filter_map(|sandbox| sandbox.metadata)
+    {
         let metadata =
             ObjectMeta { uid: pod.uid.clone(), ..ObjectMeta::named(&pod.namespace, &pod.name) };
         found.insert(pod.uid, metadata);
@@ -178,6 +182,10 @@ async fn adopt_orphans(agent: &Arc<Agent>) -> Result<(), CallError> {
     found.retain(|uid, _| is_name(uid) && agent.worker(uid).is_none());
 
     for metadata in found.into_values() {
+        tracing::debug!(
+            uid = metadata.uid,
+            "removing the leftovers of a pod that no longer exists"
+        );
         let mut orphan = core::Pod { metadata, ..core::Pod::default() };
         orphan.metadata.deletion_timestamp = Some(to_time(Timestamp::now()));
         orphan.spec.termination_grace_period_seconds = Some(ORPHAN_GRACE_S);

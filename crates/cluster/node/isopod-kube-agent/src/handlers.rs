@@ -47,6 +47,16 @@ pub(crate) enum Error {
     Network(#[from] network::Error),
 }
 
+impl Error {
+    /// Returns the cause without a command's output, which may hold secrets.
+    pub(crate) fn for_log(&self) -> String {
+        match self {
+            Self::Command(_) => "its command has failed".to_owned(),
+            error => describe(error),
+        }
+    }
+}
+
 pub(crate) async fn run_probe(
     worker: &Worker,
     id: &str,
@@ -71,9 +81,10 @@ async fn try_probe(
 
     if let Some(ExecAction { command, other: _ }) = probe.exec.as_deref() {
         // As upstream, only variables with a literal value are expanded.
-        let literal = spec.env.iter().filter(|it| it.value_from.is_none());
-        let variables =
-            Environment(literal.map(|it| (it.name.clone(), it.value.clone())).collect());
+        let literal = spec.env.iter().filter(|variable| variable.value_from.is_none());
+        let variables = Environment(
+            literal.map(|variable| (variable.name.clone(), variable.value.clone())).collect(),
+        );
         let command = command.iter().map(|word| variables.expand(word)).collect();
         Ok(exec(worker, id, command, Some(limit)).await)
     } else if let Some(action) = &probe.http_get {

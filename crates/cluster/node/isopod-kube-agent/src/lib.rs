@@ -127,3 +127,16 @@ async fn blocking<T: Send + 'static>(
     let span = tracing::Span::current();
     Ok(tokio::task::spawn_blocking(move || span.in_scope(work)).await??)
 }
+
+/// Deletes a file that may be missing. One that stays costs only its space, so a failure is logged.
+fn remove_file(path: &std::path::Path) {
+    log_leftover(path, std::fs::remove_file(path));
+}
+
+/// Logs a failure to delete something that the agent no longer needs.
+fn log_leftover(path: &std::path::Path, removal: std::io::Result<()>) {
+    if let Some(error) = removal.err().filter(|error| error.kind() != std::io::ErrorKind::NotFound)
+    {
+        tracing::warn!(path = %path.display(), %error, "cannot delete a leftover");
+    }
+}

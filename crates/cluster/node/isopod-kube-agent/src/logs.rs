@@ -175,8 +175,12 @@ fn collector_link(worker: &Worker, pod: &Pod, name: &str, id: &str) -> Option<Pa
 
 pub(crate) fn link_for_collectors(worker: &Worker, pod: &Pod, name: &str, id: &str, attempt: u32) {
     let Some(link) = collector_link(worker, pod, name, id) else { return };
-    std::fs::create_dir_all(link.parent().unwrap_or(&link)).ok();
-    std::os::unix::fs::symlink(worker.log_directory.join(log_path(name, attempt)), link).ok();
+    let log = worker.log_directory.join(log_path(name, attempt));
+    let linked = std::fs::create_dir_all(link.parent().unwrap_or(&link))
+        .and_then(|()| std::os::unix::fs::symlink(log, &link));
+    if let Err(error) = linked {
+        tracing::warn!(link = %link.display(), %error, "log collectors will miss a container");
+    }
 }
 
 /// Deletes a container's log, with its rotated files and its link.
@@ -214,12 +218,16 @@ pub(crate) async fn rotate_all(agent: &Agent) {
             let stamp =
                 Timestamp::now().rfc3339_nanos()[..19].replace(['-', ':'], "").replace('T', "-");
             let old = path.with_added_extension(stamp);
-            std::fs::rename(&path, &old).ok();
+            if let Err(error) = std::fs::rename(&path, &old) {
+                tracing::warn!(path = %path.display(), %error, "cannot rotate a container's log");
+            }
+
             let request = v1::ReopenContainerLogRequest { container_id: container.id };
             if call(agent.runtime.pods().reopen_container_log(request)).await.is_err()
                 && !path.exists()
+                && let Err(error) = std::fs::rename(&old, &path)
             {
-                std::fs::rename(&old, &path).ok();
+                tracing::warn!(path = %old.display(), %error, "a container goes on writing to its rotated log");
             }
             let surplus = rotated(&path)
                 .into_iter()

@@ -139,6 +139,7 @@ pub(crate) async fn report(agent: Arc<Agent>) {
             backoff.reset();
             pause = CHECK_INTERVAL;
         }
+        // A change and the end of the pause both start the next update.
         timeout(pause, agent.node_changed.notified()).await.ok();
     }
 }

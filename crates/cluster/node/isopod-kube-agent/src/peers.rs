@@ -40,7 +40,9 @@ impl Peers {
 
     /// Returns all nodes by name, this one too.
     pub(crate) async fn nodes(&self) -> Vec<Arc<Node>> {
-        tokio::time::timeout(SYNC_TIMEOUT, self.nodes.synced()).await.ok();
+        if tokio::time::timeout(SYNC_TIMEOUT, self.nodes.synced()).await.is_err() {
+            tracing::debug!("the list of the other nodes may be incomplete");
+        }
         self.nodes.list()
     }
 

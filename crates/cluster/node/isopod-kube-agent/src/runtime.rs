@@ -257,6 +257,7 @@ pub(crate) async fn follow_events(agent: Arc<Agent>) {
                 known = states;
             }
             let pause = *changes.borrow_and_update();
+            // A new interval and the end of the pause both start the next listing.
             timeout(pause, changes.changed()).await.ok();
             operations::observe(&operations::RELIST_INTERVAL, &[], started.elapsed());
         }

@@ -37,6 +37,7 @@ pub(crate) async fn follow(agent: Arc<Agent>) {
     // The last warning about each file, which is not repeated.
     let mut warnings = HashMap::new();
     loop {
+        // The directory is only a convenience: while it is missing, there are no static pods.
         std::fs::create_dir_all(directory).ok();
         let watch = DirectoryWatch::new(directory);
         let files = visible_files(directory);
@@ -98,6 +99,7 @@ pub(crate) async fn mirror(agent: &Agent) {
         for mirror in agent.pods.list() {
             let Some(uid) = mirror.annotation(Pod::MIRROR_ANNOTATION) else { continue };
             if mirror.is_terminating() || pods.iter().all(|pod| pod.uid() != uid) {
+                // The next round tries again.
                 api::delete_pod(&agent.client, &mirror.key(), mirror.uid()).await.ok();
             }
         }
@@ -113,7 +115,9 @@ pub(crate) async fn mirror(agent: &Agent) {
             }
         }
     };
-    tokio::time::timeout(MIRROR_TIMEOUT, write).await.ok();
+    if tokio::time::timeout(MIRROR_TIMEOUT, write).await.is_err() {
+        tracing::debug!("the API has not answered about the mirror pods");
+    }
 }
 
 fn mirror_of(pod: &Pod, node: &Node) -> core::Pod {

@@ -103,7 +103,8 @@ impl Volumes {
         let is_running = worker.observation().ready_sandbox().is_some();
         let occasion = if is_running { Occasion::Adoption } else { Occasion::Start };
         let consumer = Consumer { worker, pod, occasion };
-        let used = Vec::from_iter(pod.spec().volumes.iter().filter(|it| consumer.uses(&it.name)));
+        let used =
+            Vec::from_iter(pod.spec().volumes.iter().filter(|volume| consumer.uses(&volume.name)));
 
         // A member that does not mount the group's volume still keeps it for later members.
         let mut has_failed = false;
@@ -158,6 +159,7 @@ impl Volumes {
             Some(_) => return Ok(()),
         };
         let volume = Consumer { occasion, ..*consumer }.mount(spec).await?;
+        tracing::debug!(volume = name, path = %volume.path.display(), ?occasion, "set up a volume");
         self.ready.insert(name.clone(), volume);
         Ok(())
     }
@@ -166,8 +168,8 @@ impl Volumes {
 impl Consumer<'_> {
     fn uses(&self, volume: &str) -> bool {
         self.pod.containers().any(|(_, spec)| {
-            spec.volume_mounts.iter().any(|it| it.name == volume)
-                || spec.volume_devices.iter().any(|it| it.name == volume)
+            spec.volume_mounts.iter().any(|mount| mount.name == volume)
+                || spec.volume_devices.iter().any(|device| device.name == volume)
         })
     }
 
@@ -261,7 +263,8 @@ impl Consumer<'_> {
     /// Gives a persistent volume to the pod's `fsGroup`, if it has one.
     async fn apply_fs_group(&self, volume: &Volume) -> Result<(), Error> {
         let Some(group) = self.fs_group().filter(|_| !volume.is_read_only) else { return Ok(()) };
-        let policy = self.pod.security_context().and_then(|it| it.fs_group_change_policy.as_ref());
+        let policy =
+            self.pod.security_context().and_then(|context| context.fs_group_change_policy.as_ref());
         let is_lazy = policy == Some(&FsGroupChangePolicy::OnRootMismatch);
 
         let path = volume.path.clone();

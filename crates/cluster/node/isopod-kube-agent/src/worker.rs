@@ -75,7 +75,7 @@ pub(crate) struct Worker {
 
 /// Returns a span that names a pod.
 pub(crate) fn span_of(pod: &Pod) -> Span {
-    tracing::info_span!(parent: None, "pod", name = %pod.key(), uid = pod.uid())
+    tracing::info_span!(parent: None, "pod", pod = %pod.key(), uid = pod.uid())
 }
 
 impl Worker {
@@ -83,7 +83,8 @@ impl Worker {
     pub(crate) fn spawn(agent: &Arc<Agent>, pod: Pod, rejection: Option<Reason>) -> Arc<Self> {
         let must_stop = rejection.is_some() || pod.is_terminating() || is_terminal(pod.status());
         let logs = format!("{}_{}_{}", pod.namespace(), pod.name(), pod.uid());
-        let reported = status_writer::counterpart(agent, &pod).map(|it| it.status().clone());
+        let reported =
+            status_writer::counterpart(agent, &pod).map(|stored| stored.status().clone());
 
         let worker = Arc::new(Self {
             agent: agent.clone(),
@@ -121,6 +122,7 @@ impl Worker {
         }
 
         self.observer.stop_probes().await;
+        tracing::debug!("the pod is gone from the node");
         lock(&self.agent.workers).remove(&self.uid);
         self.agent.pods_changed.notify_one();
     }
@@ -212,7 +214,10 @@ impl Worker {
         while !self.state().progress.stopped {
             tokio::time::sleep(RETRY_FIRST).await;
         }
-        self.writer.write(self).await.ok();
+        if let Err(error) = self.writer.write(self).await {
+            // The writer's own loop tries again.
+            tracing::debug!(parent: &self.span, %error, "cannot write the evicted pod's status yet");
+        }
     }
 
     fn fail(&self, why: Reason, grace_s: i64, disrupted: bool) {
@@ -240,7 +245,12 @@ impl Worker {
         let runtime = &self.agent.runtime;
         let name = &runtime.version.runtime_name;
         let is_recursive = runtime.has_recursive_read_only();
+        let before = self.state().status().phase.clone();
         if self.state().refresh_status(name, is_recursive, &self.agent.host_ips, Timestamp::now()) {
+            let phase = self.state().status().phase.clone();
+            if let Some(phase) = phase.filter(|phase| before.as_ref() != Some(phase)) {
+                tracing::debug!(parent: &self.span, ?phase, "the pod's phase has changed");
+            }
             self.writer.wake();
         }
     }

@@ -1,7 +1,5 @@
 //! The downward API: a pod's own fields and resources as text.
 
-use std::fmt::Write;
-
 use isopod_kube_types::core::{ObjectFieldSelector, ResourceFieldSelector};
 use isopod_kube_types::{Map, Meta};
 
@@ -44,7 +42,9 @@ impl Downward<'_> {
         let entries = |map: &Map| match subscript {
             Some((_, key)) => map.get(key).cloned().unwrap_or_default(),
             None => {
-                let lines = map.iter().map(|(key, value)| format!("{key}={}", go_quote(value)));
+                let lines = map
+                    .iter()
+                    .map(|(key, value)| format!("{key}={}", isopod_base::go_quote(value)));
                 Vec::from_iter(lines).join("\n")
             }
         };
@@ -95,22 +95,4 @@ impl Downward<'_> {
         let divisor = Some(divisor.millis().unsigned_abs()).filter(|millis| *millis > 0);
         Ok(millis.div_ceil(divisor.unwrap_or(1000)).to_string())
     }
-}
-
-/// Quotes a string as Go's `%q` does.
-fn go_quote(text: &str) -> String {
-    let mut quoted = String::from('"');
-    for c in text.chars() {
-        let short = "\x07\x08\x0c\n\r\t\x0b\"\\".find(c).map(|at| &"abfnrtv\"\\"[at..=at]);
-        // Writing to a String cannot fail.
-        let _ = match short {
-            Some(letter) => write!(quoted, "\\{letter}"),
-            None if c.is_ascii_control() => write!(quoted, "\\x{:02x}", u32::from(c)),
-            None if c.is_control() || (c.is_whitespace() && c != ' ') => {
-                write!(quoted, "\\u{:04x}", u32::from(c))
-            }
-            None => quoted.write_char(c),
-        };
-    }
-    quoted + "\""
 }

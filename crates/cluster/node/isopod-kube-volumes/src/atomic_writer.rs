@@ -112,6 +112,7 @@ fn publish(volume: &Path, payload: &Payload, fs_group: Option<u32>) -> io::Resul
         own(&version.join(path), file.user, file.mode | group_bits)?;
     }
     let link = volume.join("..data_tmp");
+    // A crash may have left one. If it stays, the next line fails.
     fs::remove_file(&link).ok();
     symlink(name, &link)?;
     fs::rename(link, volume.join(DATA))

@@ -54,6 +54,7 @@ impl PodDirectory {
             return Ok(());
         }
 
+        // Usually there is none. If one stays, creating the link fails.
         fs::remove_file(&link).ok();
         fs::create_dir_all(&folder)
             .and_then(|()| std::os::unix::fs::symlink(device, &link))

@@ -19,6 +19,7 @@ pub fn bind_subpath(volume: &Path, subpath: &Path, target: &Path) -> Result<(), 
     let (source, kind) = open_subpath(volume, subpath)?;
     // An earlier run of the container may have seen another file at this path.
     mounts::unmount(target)?;
+    // At a first start there is none. One that stays is used again, or fails the mount.
     fs::remove_file(target).or_else(|_| fs::remove_dir(target)).ok();
     let created = match kind {
         FileType::Directory => fs::create_dir_all(target),

@@ -32,6 +32,7 @@ pub fn disk_usage(path: &Path) -> Usage {
         }
         Ok(())
     };
+    // A tree that changes or disappears meanwhile counts as far as it was read.
     open(path).and_then(|root| walk(&root, None, 0, &mut count)).ok();
     usage
 }

@@ -80,7 +80,7 @@ pub(super) fn add_resource(root: &Path, name: &str) -> Result<(), FileError> {
 }
 
 pub(super) fn remove_resource(root: &Path, name: &str) {
-    fs::remove_file(root.join(RESOURCES).join(name.replace('/', "~"))).ok();
+    crate::remove_file(&root.join(RESOURCES).join(name.replace('/', "~")));
 }
 
 /// Returns whether a name is `DOMAIN/NAME` outside Kubernetes' own domain.

@@ -68,7 +68,7 @@ fn listen(directory: &Path) -> io::Result<UnixListener> {
     // A plugin registers again when its socket disappears.
     for entry in fs::read_dir(directory)?.flatten() {
         if entry.file_type().is_ok_and(|kind| kind.is_socket()) {
-            fs::remove_file(entry.path()).ok();
+            crate::remove_file(&entry.path());
         }
     }
     UnixListener::bind(directory.join("kubelet.sock"))

@@ -96,12 +96,8 @@ fn matches(pattern: &str, repository: &str) -> bool {
     let mut actual = repository.split('/');
     let wanted = Vec::from_iter(host.split(['.', ':']));
     let labels = Vec::from_iter(actual.next().unwrap_or_default().split(['.', ':']));
-    let label_matches = |(wanted, label): (&&str, &&str)| match wanted.split_once('*') {
-        Some((prefix, suffix)) => {
-            label.strip_prefix(prefix).is_some_and(|rest| rest.ends_with(suffix))
-        }
-        None => wanted == label,
-    };
+    let label_matches =
+        |(wanted, label): (&&str, &&str)| isopod_base::wildcard::simple(wanted, label);
     wanted.len() == labels.len()
         && wanted.iter().zip(&labels).all(label_matches)
         && segments.all(|segment| actual.next() == Some(segment))

@@ -21,15 +21,16 @@ impl Markers {
     /// Records a use of an image, if it is the agent's.
     pub(super) fn touch(&self, id: &str) {
         let file = fs::File::options().append(true).open(self.path(id));
+        // An image that the agent has not pulled has no marker.
         file.and_then(|file| file.set_modified(SystemTime::now())).ok();
     }
 
     pub(super) fn last_use(&self, id: &str) -> Option<SystemTime> {
-        fs::metadata(self.path(id)).and_then(|it| it.modified()).ok()
+        fs::metadata(self.path(id)).and_then(|marker| marker.modified()).ok()
     }
 
     pub(super) fn remove(&self, id: &str) {
-        fs::remove_file(self.path(id)).ok();
+        crate::remove_file(&self.path(id));
     }
 
     /// Records that a login, or nobody in particular, obtained an image. `is_new` says that the

@@ -41,16 +41,21 @@ pub(crate) async fn relieve_pressure(agent: Arc<Agent>) {
         // Unused images go before any pod does.
         let image_fs = || image_directory.as_deref().and_then(FileSystem::at);
         let mut shortages = shortages(&agent, image_fs());
-        if shortages.iter().any(|it| it.signal.condition() == "DiskPressure")
+        if shortages.iter().any(|shortage| shortage.signal.condition() == "DiskPressure")
             && images::collect(&agent, u64::MAX).await.is_ok_and(|freed| freed > 0)
         {
             shortages = self::shortages(&agent, image_fs());
         }
 
-        last_crossed.extend(shortages.iter().map(|it| (it.signal.condition(), Instant::now())));
+        last_crossed
+            .extend(shortages.iter().map(|shortage| (shortage.signal.condition(), Instant::now())));
         last_crossed.retain(|_, time| time.elapsed() < TRANSITION_PERIOD);
         let conditions: Vec<_> = last_crossed.keys().copied().collect();
         if std::mem::replace(&mut *lock(&agent.pressure), conditions.clone()) != conditions {
+            match conditions.is_empty() {
+                true => tracing::info!("the node's pressure has ended"),
+                false => tracing::warn!(?conditions, "the node is under pressure"),
+            }
             agent.node_changed.notify_one();
         }
 
@@ -96,6 +101,7 @@ async fn collect_images(agent: &Agent, disk: FileSystem) {
         && used > share(high)
         && let Err(error) = images::collect(agent, used.saturating_sub(share(low))).await
     {
+        tracing::warn!("cannot collect unused images: {}", describe(&error));
         agent.node_event(EventType::Warning, "ImageGCFailed", &describe(&error));
     }
 }
@@ -103,6 +109,7 @@ async fn collect_images(agent: &Agent, disk: FileSystem) {
 async fn evict_one(agent: &Agent, shortage: &Shortage) {
     let Shortage { signal, minimum, available } = *shortage;
     let resource = signal.resource();
+    tracing::warn!(?signal, available, minimum, "an eviction threshold is crossed");
     agent.node_event(
         EventType::Warning,
         "EvictionThresholdMet",
@@ -130,13 +137,17 @@ async fn evict_one(agent: &Agent, shortage: &Shortage) {
         );
         stats::operations::count_eviction(signal);
         evict(&worker, message, true).await;
+    } else {
+        tracing::debug!(?signal, "no pod may be evicted");
     }
 }
 
 async fn evict(worker: &Worker, message: String, disrupted: bool) {
     worker.warning("", "Evicted", &message);
     let evicted = worker.evict(Reason::new("Evicted", message), EVICTION_GRACE_S, disrupted);
-    tokio::time::timeout(INTERVAL * 3, evicted).await.ok();
+    if tokio::time::timeout(INTERVAL * 3, evicted).await.is_err() {
+        tracing::warn!(parent: &worker.span, "the evicted pod has not stopped yet");
+    }
 }
 
 /// Evicts pods that exceed an `ephemeral-storage` limit or an emptyDir's `sizeLimit`.
@@ -163,7 +174,7 @@ async fn enforce_storage_limits(agent: &Agent) {
 }
 
 fn storage_limit(container: &ContainerSpec) -> Option<Quantity> {
-    container.resources.limits.get("ephemeral-storage").copied().filter(|it| it.units() >= 0)
+    container.resources.limits.get("ephemeral-storage").copied().filter(|limit| limit.units() >= 0)
 }
 
 /// A tmpfs enforces its size by itself.

@@ -117,7 +117,9 @@ async fn stop_pods(agent: &Agent) {
                 true,
             )
         });
-        tokio::time::timeout(share + Duration::from_secs(1), join_all(stops)).await.ok();
+        if tokio::time::timeout(share + Duration::from_secs(1), join_all(stops)).await.is_err() {
+            tracing::warn!(?share, "pods have not stopped within their share of the shutdown");
+        }
     }
 }
 

@@ -55,6 +55,7 @@ pub(super) async fn serve(
                 .iter()
                 .any(|it| it.id == container.id && it.state == State::Running)
         };
+        // The response has begun, so a failure can only end its body.
         reader.send(&sender, || follow && runs()).await.ok();
     });
 

@@ -116,6 +116,7 @@ async fn forward(url: &str, mut request: Request) -> Result<Response, ForwardErr
         .filter(|_| url.scheme_str() == Some("http"))
         .ok_or(ForwardError::NotPlain)?;
     let stream = TcpStream::connect(authority.as_str()).await?;
+    // Without it, the stream is only slower.
     stream.set_nodelay(true).ok();
 
     let mut outgoing = http::Request::new(Empty::<bytes::Bytes>::new());
@@ -136,6 +137,7 @@ async fn forward(url: &str, mut request: Request) -> Result<Response, ForwardErr
     let runtime = hyper::upgrade::on(&mut reply);
     tokio::spawn(async move {
         if let (Ok(client), Ok(runtime)) = tokio::join!(client, runtime) {
+            // Either side may hang up at any time, and the other then sees the end.
             tokio::io::copy_bidirectional(&mut TokioIo::new(client), &mut TokioIo::new(runtime))
                 .await
                 .ok();

@@ -122,6 +122,7 @@ impl Meter {
                 *lock(&meter.last) = stats.map(|stats| (Instant::now(), stats));
                 meter.is_measuring.store(false, Ordering::Release);
             };
+            // A slow measurement goes on, and serves a later request.
             timeout(PATIENCE, tokio::spawn(measurement.instrument(worker.span.clone()))).await.ok();
         }
         lock(&self.last).as_ref().map(|(_, stats)| stats.clone())

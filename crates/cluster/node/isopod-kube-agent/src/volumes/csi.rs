@@ -181,7 +181,7 @@ impl Request<'_> {
         }
         self.call_publish(&plugin, request).await?;
 
-        // A driver writes an inline volume's files anew at each call. A claim's are the pod's.
+        // A driver writes an inline volume's files again at each call. A claim's are the pod's.
         let has_new_files = consumer.occasion == Occasion::Start || !record.is_persistent();
         if has_new_files && !capabilities.applies_group && self.takes_fs_group(&driver) {
             consumer.apply_fs_group(&volume).await?;

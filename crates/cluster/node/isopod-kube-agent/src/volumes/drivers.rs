@@ -160,7 +160,7 @@ async fn register(agent: &Agent, socket: &Socket) -> Result<(), RegistrationErro
     };
     let result = result.await;
 
-    // node-driver-registrar exits when it is told of a failure.
+    // node-driver-registrar exits when a failure is reported, perhaps before it answers.
     if !result.as_ref().is_err_and(RegistrationError::is_temporary) {
         registrar.notify(result.as_ref().err().map(describe)).await.ok();
     }

@@ -40,3 +40,13 @@ pub(super) enum StepError {
     #[error(transparent)]
     FileWork(#[from] FileWorkError),
 }
+
+impl StepError {
+    /// Returns the cause for the log.
+    pub(super) fn for_log(&self) -> String {
+        match self {
+            Self::Hook(error) => error.for_log(),
+            error => crate::describe(error),
+        }
+    }
+}

@@ -122,10 +122,25 @@ async fn read_runtime(worker: &Worker) -> Result<Observation, CallError> {
             |old: &&Container| old.id == listed.id && old.state == state_of(listed.state());
         observed.containers.push(match known.containers.iter().find(is_same) {
             Some(old) => old.clone(),
-            None => read_container(worker, &pod, listed).await?,
+            None => log_state(read_container(worker, &pod, listed).await?),
         });
     }
     Ok(observed)
+}
+
+/// Logs a container whose state is new. Its termination message is its own output, and is left out.
+fn log_state(run: Container) -> Container {
+    let has_exited = run.state == State::Exited;
+    tracing::debug!(
+    container = run.name,
+    id = %format_args!("{:.12}", run.id),
+    state = ?run.state,
+    restarts = run.attempt,
+    exit_code = has_exited.then_some(run.exit_code),
+    reason = has_exited.then_some(run.reason.as_str()),
+    "a container's state has changed"
+    );
+    run
 }
 
 async fn sandbox_ips(runtime: &Runtime, id: &str) -> Result<Vec<String>, CallError> {
@@ -208,6 +223,7 @@ async fn termination_message(
     if let Ok(mut file) = std::fs::File::open(path) {
         let length = file.metadata().map_or(0, |metadata| metadata.len());
         let start = file.seek(SeekFrom::Start(length.saturating_sub(MESSAGE_MAX_BYTES)));
+        // A message that cannot be read stays empty, and the exit code is still reported.
         start.and_then(|_| file.take(MESSAGE_MAX_BYTES).read_to_end(&mut message)).ok();
     }
 

@@ -7,6 +7,7 @@ use std::time::Duration;
 use isopod_base::lock;
 use isopod_base::times::Timestamp;
 use isopod_kube_pods::typed::{Container, ContainerSpec, ProbeKind};
+use isopod_kube_types::core::EventType;
 use tokio::task::AbortHandle;
 use tokio::time::{Instant, sleep_until};
 use tracing::Instrument;
@@ -148,6 +149,9 @@ impl Probes {
                 continue;
             }
 
+            if passed != is_passing || kind == ProbeKind::Startup {
+                tracing::debug!(?kind, passed, streak, "a probe has reached its threshold");
+            }
             match (kind, passed) {
                 (ProbeKind::Readiness | ProbeKind::Liveness, _) if passed == is_passing => {}
                 (ProbeKind::Readiness, _) => {
@@ -190,6 +194,23 @@ impl Probes {
             Outcome::Error(text) => ("Unhealthy", "errored", text),
         };
         let message = format!("{kind:?} probe {what}: {text:.900}");
-        self.worker.warning(&self.spec.name, reason, &message);
+        let Self { worker, spec, .. } = self;
+        worker.agent.record_pod_event(
+            &worker.pod(),
+            &spec.name,
+            EventType::Warning,
+            reason,
+            &message,
+        );
+
+        // A command's output may hold secrets, and so may the body of a response with a warning.
+        let is_command = kind.of(spec).is_some_and(|probe| probe.exec.is_some());
+        match outcome {
+            Outcome::Warning(_) => tracing::debug!(?kind, "a probe has passed with a warning"),
+            _ if is_command => {
+                tracing::warn!(?kind, "a probe's command {what}; the pod's Events have its output")
+            }
+            _ => tracing::warn!(?kind, "a probe {what}: {text:.900}"),
+        }
     }
 }

@@ -1,4 +1,4 @@
-//! The signals by which a worker's loops are woken and told to stop.
+//! The signals that wake and stop a worker's loops.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;

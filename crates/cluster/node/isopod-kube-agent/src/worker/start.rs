@@ -110,9 +110,10 @@ impl<'a> Starter<'a> {
         std::fs::create_dir_all(logs).map_err(FileError::at("create", logs))?;
 
         let request = v1::RunPodSandboxRequest { config: Some(config), runtime_handler };
-        call(agent.runtime.pods().run_pod_sandbox(request))
+        let sandbox = call(agent.runtime.pods().run_pod_sandbox(request))
             .inspect(runtime_call("run_podsandbox"))
             .await?;
+        tracing::debug!(sandbox = sandbox.pod_sandbox_id, "the sandbox runs");
         Ok(())
     }
 
@@ -171,7 +172,7 @@ impl<'a> Starter<'a> {
         worker.normal(name, "Created", &format!("Created container: {name}"));
 
         // The observer must not see it as started before its hook has run.
-        let hook = spec.lifecycle.as_ref().and_then(|it| it.post_start.as_deref());
+        let hook = spec.lifecycle.as_ref().and_then(|hooks| hooks.post_start.as_deref());
         worker.state().track(&id, Health { in_post_start: hook.is_some(), ..Health::default() });
 
         let request = v1::StartContainerRequest { container_id: id.clone() };
@@ -232,11 +233,17 @@ impl<'a> Starter<'a> {
         let result = worker.termination.interrupts(hook).await.unwrap_or(Ok(()));
 
         if let Err(error) = &result {
-            tracing::info!(container = spec.name, "the postStart hook failed: {}", describe(error));
+            tracing::info!(container = spec.name, "the postStart hook failed: {}", error.for_log());
             // The hook's output may hold secrets, so the Event does not repeat it.
             worker.warning(&spec.name, "FailedPostStartHook", "PostStartHook failed");
             let stop = GracefulStop::begin(worker, pod, pod.grace_period_s());
-            stop.stop_one(&container, "FailedPostStartHook").await.ok();
+            if let Err(error) = stop.stop_one(&container, "FailedPostStartHook").await {
+                tracing::warn!(
+                    container = spec.name,
+                    "cannot stop the container: {}",
+                    describe(&error)
+                );
+            }
         }
         worker.set_health(&container.id, |health| health.in_post_start = false);
         Ok(result?)

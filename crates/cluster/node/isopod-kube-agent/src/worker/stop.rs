@@ -10,8 +10,8 @@ use tokio::time::{Instant, sleep};
 
 use super::Worker;
 use super::error::StepError;
+use crate::handlers;
 use crate::runtime::CallError;
-use crate::{describe, handlers};
 
 /// The least time between SIGTERM and SIGKILL, unless the grace period itself is shorter.
 const SIGNAL_GRACE_S: i64 = 2;
@@ -45,7 +45,7 @@ impl<'a> GracefulStop<'a> {
         };
         let active = observed.containers.iter().filter(|container| container.is_active());
         let (mut sidecars, others): (Vec<_>, Vec<_>) =
-            active.partition(|it| position(it).is_some());
+            active.partition(|container| position(container).is_some());
         sidecars.sort_by_key(|container| Reverse(position(container)));
 
         let prepare = |container| async move {
@@ -86,7 +86,7 @@ impl<'a> GracefulStop<'a> {
         self.worker.normal(name, "Killing", message);
 
         let Some((_, spec)) = self.pod.container(name) else { return };
-        let hook = spec.lifecycle.as_ref().and_then(|it| it.pre_stop.as_deref());
+        let hook = spec.lifecycle.as_ref().and_then(|hooks| hooks.pre_stop.as_deref());
         let Some(hook) = hook.filter(|_| self.grace_s != 0) else { return };
 
         let result = tokio::select! {
@@ -94,7 +94,7 @@ impl<'a> GracefulStop<'a> {
             result = Box::pin(handlers::run_hook(self.worker, &container.id, spec, hook)) => result,
         };
         if let Err(error) = result {
-            tracing::info!(container = name, "the preStop hook failed: {}", describe(&error));
+            tracing::info!(container = name, "the preStop hook failed: {}", error.for_log());
             self.worker.warning(name, "FailedPreStopHook", "PreStopHook failed");
         }
     }
@@ -110,9 +110,12 @@ impl<'a> GracefulStop<'a> {
             tokio::join!(self.expiry(), sleep(Duration::from_secs(least_s.unsigned_abs())));
         };
         tokio::select! {
-            result = stop(left_s.clamp(least_s, i32::MAX.into())) => result,
-            () = overdue => stop(0).await,
+                    result = stop(left_s.clamp(least_s, i32::MAX.into())) => result,
+                    () = overdue => {
+        tracing::debug!(container = container.name, "the grace period is over: killing it");
+        stop(0).await
         }
+                }
     }
 
     async fn expiry(&self) {
@@ -142,8 +145,10 @@ pub(super) async fn stop_for(
     let mut grace_s = pod.grace_period_s();
     if let StopCause::Probe(kind) = cause {
         restarts = role == Role::Sidecar || pod.restart_policy() != RestartPolicy::Never;
-        grace_s =
-            kind.of(spec).and_then(|it| it.termination_grace_period_seconds).unwrap_or(grace_s);
+        grace_s = kind
+            .of(spec)
+            .and_then(|probe| probe.termination_grace_period_seconds)
+            .unwrap_or(grace_s);
     }
     let message =
         format!("Container {name} {what}{}", if restarts { ", will be restarted" } else { "" });

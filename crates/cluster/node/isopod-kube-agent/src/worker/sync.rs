@@ -69,6 +69,7 @@ impl<'a> Syncer<'a> {
                 worker.publish();
                 self.record_sync(started);
             }
+            // The alarm and a wake-up both start the next sync.
             timeout_at(self.alarm, worker.life_cycle.woken()).await.ok();
         }
     }
@@ -96,6 +97,7 @@ impl<'a> Syncer<'a> {
         let mut steps = plan(&pod, &observed, Timestamp::now());
         steps.retain(|step| !reruns_ended_container(step, &pod, &observed, &worker.directory));
         if steps == [Step::Finish] {
+            tracing::debug!("the pod has run to its end, and no container restarts");
             return worker.terminate(pod.grace_period_s());
         }
         if !self.check_deadline(&pod) {
@@ -111,7 +113,10 @@ impl<'a> Syncer<'a> {
         for step in steps {
             let subject = match &step {
                 _ if worker.termination.is_requested() => return,
-                Step::RunSandbox { .. } | Step::Start { .. } if !can_start => continue,
+                Step::RunSandbox { .. } | Step::Start { .. } if !can_start => {
+                    tracing::debug!(?step, "a step waits for the pod's volumes or its cgroup");
+                    continue;
+                }
                 Step::BackOff { name, delay, remaining } => {
                     self.back_off(&pod, name, *delay);
                     self.wake_by(Instant::now() + *remaining);
@@ -161,13 +166,14 @@ impl<'a> Syncer<'a> {
             return self.wake_by(due);
         }
 
+        tracing::debug!(?step, failures = earlier.map(|retry| retry.failures), "taking a step");
         let result = self.take(step, pod, observed).await;
         self.worker.invalidate();
         let Err(error) = result else {
             self.retries.remove(&subject);
             return;
         };
-        tracing::debug!(?step, "failed: {}", describe(&error));
+        tracing::debug!(?step, "the step has failed: {}", error.for_log());
 
         // Pulls have a back-off of their own, and the image may be built meanwhile.
         let awaits_image = matches!(&error, StepError::Image(why)
@@ -187,7 +193,7 @@ impl<'a> Syncer<'a> {
     ) -> Result<(), StepError> {
         let worker = self.worker;
         let container = |id: &str| {
-            observed.containers.iter().find(|it| it.id == id).ok_or(StepError::NoContainer)
+            observed.containers.iter().find(|run| run.id == id).ok_or(StepError::NoContainer)
         };
 
         match step {
@@ -238,6 +244,7 @@ impl<'a> Syncer<'a> {
         let is_news =
             self.worker.state().set_waiting(name, Reason::new("CrashLoopBackOff", message));
         if is_news {
+            tracing::debug!(container = name, delay, "the restart waits for the back-off");
             let message = format!("Back-off restarting failed container {name} in pod {pod}");
             self.worker.warning(name, "BackOff", &message);
         }

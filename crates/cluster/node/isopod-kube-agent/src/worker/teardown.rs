@@ -30,6 +30,7 @@ impl<'a> Teardown<'a> {
     /// Stops the pod and frees its resources. Once it is deleted, removes its containers and logs.
     pub(super) async fn run(self) {
         let worker = self.worker;
+        tracing::debug!(grace_s = worker.termination.grace_s(), "stopping the pod");
         worker.state().progress.stopping = true;
         worker.subscriptions.clear();
         self.persist(Some("FailedKillPod"), || Box::pin(self.stop_pod())).await;
@@ -75,9 +76,9 @@ impl<'a> Teardown<'a> {
     ) {
         let mut failures = 0;
         while let Err(error) = attempt().await {
+            let message = describe(&error);
+            tracing::debug!(failures, "cannot clean up yet: {message}");
             if let Some(reason) = reason.filter(|_| failures % 30 == 3) {
-                let message = describe(&error);
-                tracing::warn!("cannot clean up: {message}");
                 self.worker.warning("", reason, &message);
             }
             sleep(retry_pause(failures)).await;
@@ -105,7 +106,7 @@ impl<'a> Teardown<'a> {
     async fn remove_from_node(&self) -> Result<(), StepError> {
         let worker = self.worker;
         let observed = worker.observation();
-        for container in observed.containers.iter().filter(|it| !it.sandbox_id.is_empty()) {
+        for container in observed.containers.iter().filter(|run| !run.sandbox_id.is_empty()) {
             remove_container(worker, container).await?;
         }
         for sandbox in &observed.sandboxes {
@@ -116,7 +117,7 @@ impl<'a> Teardown<'a> {
         let directory = worker.directory.clone();
         let logs = worker.log_directory.clone();
         let removal = blocking(move || {
-            std::fs::remove_dir_all(logs).ok();
+            crate::log_leftover(&logs, std::fs::remove_dir_all(&logs));
             directory.remove()
         });
         Ok(removal.await?)
@@ -140,6 +141,6 @@ pub(super) async fn remove_container(
     log_archive::store(worker, container).await;
     logs::remove(worker, container);
     let message = config::termination_log(&worker.directory, &container.name, container.attempt);
-    std::fs::remove_file(message).ok();
+    crate::remove_file(&message);
     Ok(())
 }

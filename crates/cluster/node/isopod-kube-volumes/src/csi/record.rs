@@ -108,7 +108,8 @@ impl Record {
             fs::remove_dir(shared).ok();
         }
 
-        // Without its marks, a record that a crash left would name other paths.
+        // Without its marks, a record that a crash left would name other paths. So it goes
+        // first, and the removal of the tree reports a failure.
         fs::remove_file(self.directory.join(FILE)).ok();
         crate::directory::remove_tree(&self.directory)
     }
