@@ -1,6 +1,6 @@
 //! The domains of an application that moves: their certificates, and their answers.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::time::{Duration, Instant};
 
@@ -101,11 +101,14 @@ fn unless_present<T>(created: Result<T, Error>) -> Result<()> {
     }
 }
 
-/// Returns the HTTP status of each domain and path that this machine serves now.
-pub(super) async fn answers(plan: &Plan) -> BTreeMap<String, u16> {
+/// Returns the HTTP status of each domain and path that the machine at an address serves now.
+pub(super) async fn answers(
+    address: &str,
+    domains: &BTreeSet<(String, String)>,
+) -> BTreeMap<String, u16> {
     let mut answers = BTreeMap::new();
-    for (host, path) in &plan.domains {
-        if let Ok(status) = request(&plan.address, host, path).await {
+    for (host, path) in domains {
+        if let Ok(status) = request(address, host, path).await {
             answers.insert(format!("{host}{path}"), status);
         }
     }
@@ -113,12 +116,17 @@ pub(super) async fn answers(plan: &Plan) -> BTreeMap<String, u16> {
 }
 
 /// Waits until each domain answers as well as it did before the move.
-pub(super) async fn await_answers(plan: &Plan, before: &BTreeMap<String, u16>) -> Result<()> {
-    let deadline = Instant::now() + Duration::from_secs(plan.wait_timeout_s);
-    for (host, path) in &plan.domains {
+pub(super) async fn await_answers(
+    address: &str,
+    domains: &BTreeSet<(String, String)>,
+    before: &BTreeMap<String, u16>,
+    timeout: Duration,
+) -> Result<()> {
+    let deadline = Instant::now() + timeout;
+    for (host, path) in domains {
         let Some(&old) = before.get(&format!("{host}{path}")) else { continue };
         loop {
-            let problem = match request(&plan.address, host, path).await {
+            let problem = match request(address, host, path).await {
                 // A proxy without the route answers 404.
                 Ok(new) if new == old || new < 500 && new != 404 => break,
                 Ok(new) => format!("it answers {new}, and answered {old} before"),

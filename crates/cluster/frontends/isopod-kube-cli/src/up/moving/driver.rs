@@ -12,14 +12,14 @@ use isopod_base::times::Timestamp;
 use isopod_client::api::apps::{self, Lock, Operation, Place};
 use isopod_command::Parsed;
 use isopod_kube_client::{Client, Informer, Query, Resource};
-use isopod_kube_operations::mirror::Mirror;
+use isopod_kube_operations::mirror::{Mirror, used_bytes};
 use isopod_kube_operations::objects;
 use isopod_kube_workload::label_value;
 use tokio::sync::Notify;
 use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 
-use super::super::compose::removal;
+use super::super::compose::{self, removal};
 use super::super::engine::Engine;
 use super::pair::{Pair, check_space};
 use super::phase::Phase;
@@ -28,9 +28,12 @@ use super::verdict::{Verdict, judge};
 use super::{cluster_side, domains, engine_side};
 use crate::component;
 
-const RETRY_DELAY: Duration = Duration::from_secs(3);
+pub(super) const RETRY_DELAY: Duration = Duration::from_secs(3);
 /// The second pass finds what changed during the first, which may have taken hours.
-const LIVE_PASSES: u32 = 2;
+pub(super) const LIVE_PASSES: u32 = 2;
+
+/// The outages of the API that a start may meet before it counts as failed.
+const OUTAGES_MAX: u32 = 5;
 
 /// One move that is being carried out.
 struct Driver<'a> {
@@ -89,6 +92,7 @@ impl Driver<'_> {
             self.engine.version().await.context("the engine does not answer")?;
         }
 
+        let mut outages = 0;
         while !self.record.phase.is_final() {
             let phase = self.record.phase;
             let project = self.record.plan.project.clone();
@@ -97,8 +101,19 @@ impl Driver<'_> {
             let outcome = Box::pin(self.step(phase)).await;
             let record = &mut self.record;
             record.obstacle = None;
-            record.phase =
-                if outcome.is_ok() { phase.after_success() } else { phase.after_failure() };
+            record.phase = match &outcome {
+                Ok(()) => phase.after_success(),
+                // The project may be serving in its new place, and a return would stop it again.
+                Err(error)
+                    if phase == Phase::Starting
+                        && compose::is_outage(error)
+                        && outages < OUTAGES_MAX =>
+                {
+                    outages += 1;
+                    phase
+                }
+                Err(_) => phase.after_failure(),
+            };
             if let Err(error) = outcome {
                 tracing::warn!(project, ?phase, "a step of the move has failed: {error:#}");
                 let field =
@@ -151,20 +166,20 @@ impl Driver<'_> {
     /// Looks for everything that would make the move fail, and changes nothing.
     async fn check(&mut self) -> Result<()> {
         let plan = &self.record.plan;
-        let containers = engine_side::describe(&self.engine, plan).await?;
+        let containers = engine_side::describe(&self.engine, &plan.project).await?;
         for service in &plan.running {
             let mut own = containers.iter().filter(|it| it.service == service.name);
             let exists =
                 own.any(|it| service.is_scheduled || it.was_running == self.is_to_cluster());
             ensure!(exists, "the node's engine does not have {} as the plan expects", service.name);
         }
-        engine_side::ensure_no_other_user(&self.engine, plan, &containers).await?;
+        engine_side::ensure_no_other_user(&self.engine, &plan.workload(), &containers).await?;
         cluster_side::ensure_no_other_user(self.client, plan).await?;
         domains::check(&self.engine, plan, self.has_ca).await?;
 
         let pairs = self.pairs().await?;
-        let pairs = spawn_blocking(move || check_space(pairs.values()).map(|()| pairs)).await??;
-        self.record.answers = domains::answers(plan).await;
+        let pairs = spawn_blocking(move || check_pairs(&pairs).map(|()| pairs)).await??;
+        self.record.answers = domains::answers(&plan.address, &plan.domains).await;
         self.record.containers = containers;
         self.record.pairs = pairs;
         Ok(())
@@ -192,7 +207,7 @@ impl Driver<'_> {
             self.record.stopped_at_ms = now_ms();
         }
         let Move { plan, containers, .. } = &self.record;
-        let present = engine_side::describe(&self.engine, plan).await?;
+        let present = engine_side::describe(&self.engine, &plan.project).await?;
         let is_known = |new: &Container| containers.iter().any(|old| old.id == new.id);
         ensure!(present.iter().all(is_known), "the project's containers were replaced meanwhile");
         if !self.is_to_cluster() {
@@ -203,7 +218,7 @@ impl Driver<'_> {
         let place = Place::Cluster { namespace: plan.namespace.clone() };
         self.engine.apps().set_place(&plan.project, place).await?;
         engine_side::disable_restarts(&self.engine, containers).await?;
-        engine_side::stop(&self.engine, plan, containers).await
+        engine_side::stop(&self.engine, &plan.workload(), containers).await
     }
 
     /// Puts the engine's proxy back on its ports, if an earlier version has begun the move.
@@ -220,25 +235,42 @@ impl Driver<'_> {
 
         self.await_rest().await?;
         self.each_mirror(Mirror::finish).await?;
-        engine_side::ensure_no_other_user(&self.engine, &self.record.plan, &[]).await
+        engine_side::ensure_no_other_user(&self.engine, &self.record.plan.workload(), &[]).await
     }
 
     /// Fails unless nothing uses the volumes, on either side.
     async fn await_rest(&self) -> Result<()> {
         cluster_side::await_rest(self.client, &self.record.plan).await?;
-        engine_side::ensure_no_other_user(&self.engine, &self.record.plan, &[]).await
+        engine_side::ensure_no_other_user(&self.engine, &self.record.plan.workload(), &[]).await
     }
 
     async fn start_target(&mut self) -> Result<()> {
-        let Move { plan, answers, .. } = &self.record;
+        let plan = &self.record.plan;
+        let mut first_answer_ms = None;
         if self.is_to_cluster() {
-            cluster_side::deploy(self.client, plan).await?;
+            // The release also copies its images to a second node, which is no downtime.
+            let watch = async {
+                if !self.record.answers.is_empty() && self.await_answers().await.is_ok() {
+                    first_answer_ms = Some(now_ms());
+                }
+                std::future::pending().await
+            };
+            tokio::select! {
+                deployed = cluster_side::deploy(self.client, plan) => deployed?,
+                () = watch => {}
+            }
         } else {
-            engine_side::start(&self.engine, plan, &self.containers_to_start()).await?;
+            engine_side::start(&self.engine, &plan.workload(), &self.containers_to_start()).await?;
         }
-        domains::await_answers(plan, answers).await?;
-        self.record.started_at_ms = now_ms();
+        self.await_answers().await?;
+        self.record.started_at_ms = first_answer_ms.unwrap_or_else(now_ms);
         Ok(())
+    }
+
+    async fn await_answers(&self) -> Result<()> {
+        let Move { plan, answers, .. } = &self.record;
+        let timeout = Duration::from_secs(plan.wait_timeout_s);
+        domains::await_answers(&plan.address, &plan.domains, answers, timeout).await
     }
 
     async fn commit(&mut self) -> Result<()> {
@@ -248,7 +280,7 @@ impl Driver<'_> {
         cluster_side::mark_claims(self.client, plan, !is_to_cluster).await?;
         if is_to_cluster {
             cluster_side::record_data_node(self.client, plan).await?;
-            engine_side::remove(&self.engine, plan).await?;
+            engine_side::remove(&self.engine, &plan.project).await?;
         } else {
             engine_side::restore_restarts(&self.engine, containers).await?;
             removal::remove_objects(self.client, &plan.query()).await?;
@@ -257,12 +289,7 @@ impl Driver<'_> {
             self.engine.apps().run(&plan.project, &record).await?;
         }
 
-        // Only an empty directory can be removed this way.
-        for aside in pairs.values().map(Pair::aside) {
-            if std::fs::remove_dir(&aside).is_err() && aside.exists() {
-                notes.insert(format!("The data that was in its place is in {}.", aside.display()));
-            }
-        }
+        notes.extend(pairs.values().filter_map(Pair::drop_empty_aside));
         self.return_ports().await
     }
 
@@ -271,7 +298,8 @@ impl Driver<'_> {
         self.record.healthy_claims = if self.is_to_cluster() {
             cluster_side::healthy_claims(self.client, plan).await?
         } else {
-            engine_side::healthy_claims(&self.engine, plan, &self.containers_to_start()).await?
+            engine_side::healthy_claims(&self.engine, &plan.workload(), &self.containers_to_start())
+                .await?
         };
         Ok(())
     }
@@ -279,7 +307,7 @@ impl Driver<'_> {
     async fn stop_target(&mut self) -> Result<()> {
         let Move { plan, containers, .. } = &self.record;
         if !self.is_to_cluster() {
-            return engine_side::stop(&self.engine, plan, containers).await;
+            return engine_side::stop(&self.engine, &plan.workload(), containers).await;
         }
         removal::remove_objects(self.client, &plan.query()).await?;
         removal::await_absence(self.client, &Resource::PODS, &plan.query()).await
@@ -305,25 +333,11 @@ impl Driver<'_> {
         for (claim, pair) in self.pairs().await? {
             // A record of version 1 has no verdicts, and its source may be half overwritten.
             let verdict = self.record.verdicts.entry(claim.clone()).or_insert(Verdict::TakeBack);
-            if *verdict != Verdict::TakeBack {
-                continue;
-            }
-
-            let original = pair.original();
-            let note = match spawn_blocking(move || pair.take_back()).await? {
-                Ok(()) => format!(
-                    "{claim} returns with what was written in the new place. Its data from before \
-                     the move is in {}.",
-                    original.display()
-                ),
-                // The source is untouched, and a full disk must not keep the project down.
-                Err(error) if !original.exists() => {
-                    *verdict = Verdict::KeepOld;
-                    format!("The writes to {claim} cannot be brought back: {error:#}")
-                }
-                Err(error) => return Err(error),
-            };
-            self.record.notes.insert(note);
+            let mut followed = *verdict;
+            let work = move || pair.follow(&claim, &mut followed).map(|note| (note, followed));
+            let (note, followed) = spawn_blocking(work).await??;
+            *verdict = followed;
+            self.record.notes.extend(note);
         }
         Ok(())
     }
@@ -331,23 +345,18 @@ impl Driver<'_> {
     async fn restart_source(&mut self) -> Result<()> {
         let Move { plan, containers, .. } = &self.record;
         let waited = if self.is_to_cluster() {
-            let to_start = self.containers_to_start();
             // Whatever keeps the ports must not keep the containers down too.
             let has_ports = self.return_ports().await;
-            let waited = engine_side::start(&self.engine, plan, &to_start).await;
-            // A service that does not get healthy must not keep the others down.
-            for container in to_start.iter().filter(|_| waited.is_err()) {
-                engine_side::start_one(&self.engine, container).await?;
-            }
-            engine_side::restore_restarts(&self.engine, containers).await?;
-            self.engine.apps().set_place(&plan.project, Place::Engine).await?;
+            let due = self.containers_to_start();
+            let waited =
+                engine_side::resume(&self.engine, &plan.workload(), containers, &due).await?;
             has_ports?;
             waited
         } else {
             cluster_side::restart(self.client, plan).await?
         };
 
-        if let Err(error) = waited.and(domains::await_answers(plan, &self.record.answers).await) {
+        if let Err(error) = waited.and(self.await_answers().await) {
             self.record.notes.insert(format!("It is started in its old place, but {error:#}"));
         }
         Ok(())
@@ -378,7 +387,7 @@ impl Driver<'_> {
         if self.is_to_cluster() {
             cluster_side::discard(self.client, plan, &doomed_claims).await
         } else {
-            engine_side::remove(&self.engine, plan).await?;
+            engine_side::remove(&self.engine, &plan.project).await?;
             self.return_ports().await
         }
     }
@@ -434,6 +443,15 @@ impl Driver<'_> {
     }
 }
 
-fn now_ms() -> i64 {
+/// Fails if a disk cannot take the copies that go to it.
+fn check_pairs(pairs: &BTreeMap<String, Pair>) -> Result<()> {
+    let mut copies = Vec::new();
+    for Pair { source, destination, .. } in pairs.values() {
+        copies.push((destination.as_path(), used_bytes(source)?));
+    }
+    check_space(copies)
+}
+
+pub(super) fn now_ms() -> i64 {
     i64::try_from(Timestamp::now().nanos() / 1_000_000).unwrap_or_default()
 }

@@ -1,4 +1,4 @@
-//! An application's containers on this machine's engine, as a side of a move.
+//! An application's containers on an engine, as a side of a move.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -7,12 +7,13 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
 use isopod_client::Client;
-use isopod_client::api::optional;
+use isopod_client::api::apps::Place;
+use isopod_client::api::{RemoveOptions, optional};
 use isopod_compose_executor::{Labeled, all_containers};
 use isopod_docker_types::{Filters, MountPoint, RestartPolicy, UpdateRequest};
 use tokio::time::sleep;
 
-use super::record::{Container, EngineData, Plan};
+use super::record::{Container, EngineData, Workload};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// The time that the cluster may take to release a published port.
@@ -21,9 +22,9 @@ const PORT_PATIENCE: Duration = Duration::from_secs(20);
 const SETTLING_TIME: Duration = Duration::from_secs(1);
 
 /// Returns the project's containers as they are now.
-pub(super) async fn describe(engine: &Client, plan: &Plan) -> Result<Vec<Container>> {
+pub(super) async fn describe(engine: &Client, project: &str) -> Result<Vec<Container>> {
     let mut containers = Vec::new();
-    for summary in all_containers(engine, &plan.project).await? {
+    for summary in all_containers(engine, project).await? {
         let container = engine.containers().inspect(&summary.id).await?;
         let state = &container.state;
         ensure!(!state.paused, "{} is paused", summary.name());
@@ -61,13 +62,13 @@ pub(super) async fn directory(engine: &Client, data: &EngineData) -> Result<Path
 /// Fails if a running container mounts data that moves, unless it is one of `own`.
 pub(super) async fn ensure_no_other_user(
     engine: &Client,
-    plan: &Plan,
+    workload: &Workload,
     own: &[Container],
 ) -> Result<()> {
     for container in engine.containers().list(false, &Filters::default()).await? {
         let is_mounted =
             |data: &&EngineData| container.mounts.iter().any(|it| is_mount_of(it, data));
-        if let Some(data) = plan.transfers.values().find(is_mounted)
+        if let Some(data) = workload.transfers.values().find(is_mounted)
             && own.iter().all(|own| own.id != container.id)
         {
             bail!("the container {} uses the {data}; stop it first", container.name());
@@ -86,10 +87,10 @@ fn is_mount_of(MountPoint { name, source, .. }: &MountPoint, data: &EngineData) 
 /// Returns the claims that no container can write to which has started and is not healthy.
 pub(super) async fn healthy_claims(
     engine: &Client,
-    plan: &Plan,
+    workload: &Workload,
     containers: &[Container],
 ) -> Result<BTreeSet<String>> {
-    let mut healthy = plan.transfers.clone();
+    let mut healthy = workload.transfers.clone();
     for container in containers {
         let Some(found) = optional(engine.containers().inspect(&container.id).await)? else {
             return Ok(BTreeSet::new());
@@ -130,12 +131,16 @@ async fn set_policy(
 }
 
 /// Stops containers, dependents first.
-pub(super) async fn stop(engine: &Client, plan: &Plan, containers: &[Container]) -> Result<()> {
+pub(super) async fn stop(
+    engine: &Client,
+    workload: &Workload,
+    containers: &[Container],
+) -> Result<()> {
     let mut rest = Vec::from_iter(containers);
     while !rest.is_empty() {
         let is_needed = |container: &&Container| {
             let mut dependents =
-                plan.running.iter().filter(|it| it.awaits.contains_key(&container.service));
+                workload.running.iter().filter(|it| it.awaits.contains_key(&container.service));
             dependents.any(|dependent| rest.iter().any(|it| it.service == dependent.name))
         };
         let (needed, free): (Vec<_>, Vec<_>) = rest.iter().copied().partition(is_needed);
@@ -151,9 +156,13 @@ pub(super) async fn stop(engine: &Client, plan: &Plan, containers: &[Container])
 }
 
 /// Starts the containers of the services that ran, and waits until they are healthy.
-pub(super) async fn start(engine: &Client, plan: &Plan, containers: &[Container]) -> Result<()> {
-    let deadline = Instant::now() + Duration::from_secs(plan.wait_timeout_s);
-    for service in &plan.running {
+pub(super) async fn start(
+    engine: &Client,
+    workload: &Workload,
+    containers: &[Container],
+) -> Result<()> {
+    let deadline = Instant::now() + Duration::from_secs(workload.wait_timeout_s);
+    for service in &workload.running {
         let is_awaited =
             |container: &&Container| service.awaits.get(&container.service) == Some(&true);
         for container in containers.iter().filter(is_awaited) {
@@ -169,6 +178,24 @@ pub(super) async fn start(engine: &Client, plan: &Plan, containers: &[Container]
         await_health(engine, container, deadline).await?;
     }
     Ok(())
+}
+
+/// Starts the containers that are `due` after a failed move, and makes the engine the project's place
+/// again. The inner result says whether they have become healthy.
+pub(super) async fn resume(
+    engine: &Client,
+    workload: &Workload,
+    all: &[Container],
+    due: &[Container],
+) -> Result<Result<()>> {
+    let waited = start(engine, workload, due).await;
+    // A service that does not get healthy must not keep the others down.
+    for container in due.iter().filter(|_| waited.is_err()) {
+        start_one(engine, container).await?;
+    }
+    restore_restarts(engine, all).await?;
+    engine.apps().set_place(&workload.project, Place::Engine).await?;
+    Ok(waited)
 }
 
 pub(super) async fn start_one(engine: &Client, container: &Container) -> Result<()> {
@@ -199,11 +226,20 @@ async fn await_health(engine: &Client, container: &Container, deadline: Instant)
     }
 }
 
+/// Removes containers, and keeps their volumes.
+pub(super) async fn remove_containers(engine: &Client, containers: &[Container]) -> Result<()> {
+    for container in containers {
+        let options = RemoveOptions { force: true, volumes: false };
+        optional(engine.containers().remove(&container.id, options).await)?;
+    }
+    Ok(())
+}
+
 /// Removes the project's containers and networks, and keeps its volumes. It takes the engine's lock.
-pub(super) async fn remove(engine: &Client, plan: &Plan) -> Result<()> {
+pub(super) async fn remove(engine: &Client, project: &str) -> Result<()> {
     let mut command = tokio::process::Command::new("/proc/self/exe");
     command.arg0("isopod").arg(format!("--host={}", engine.endpoint));
-    command.args(["compose", "down", "--cluster=false", "--project-name", &plan.project]);
+    command.args(["compose", "down", "--cluster=false", "--project-name", project]);
 
     let output = command.current_dir("/").stdin(Stdio::null()).output().await?;
     ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr).trim());

@@ -2,24 +2,28 @@
 //!
 //! The client plans and asks ([`planning`]), records the request in the cluster ([`record`]), and
 //! then only watches. The machine's server does the work ([`driver`]), in the order of [`phase`].
+//! A move to another machine's engine needs no cluster, and is in [`machines`].
 
 mod cluster_side;
 mod domains;
 mod driver;
 mod engine_side;
+pub(super) mod machines;
 mod pair;
 mod phase;
 mod planning;
 mod record;
 mod verdict;
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::{IsTerminal, Write};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
-use isopod_client::api::apps::{Lookup, Place};
+use isopod_client::api::apps::Place;
 use isopod_command::output::{align, sanitize, stderr, stdout};
 use isopod_command::{Flag, Operands, Parsed, boolean, text, typed};
+use isopod_compose::Project;
 use isopod_kube_client::Client;
 
 use super::compose::{self, lock, warn};
@@ -28,6 +32,7 @@ use super::server::{self, Policy};
 use super::{block_on, confirm};
 use crate::Action;
 pub(crate) use driver::run_moves;
+use machines::LastMove;
 use phase::Phase;
 use planning::Planner;
 use record::{Direction, Move};
@@ -43,7 +48,8 @@ const PICKUP_TIMEOUT: Duration = Duration::from_secs(60);
 const OUTAGE_TIMEOUT: Duration = Duration::from_secs(300);
 
 const FLAGS: &[Flag] = &[
-    text("to", ' ', "The new place: cluster or engine"),
+    text("to", ' ', "The new place: cluster, engine, or the engine of ssh://USER@HOST"),
+    boolean("abandon", ' ', "End a move to another machine that is off for good"),
     boolean("dry-run", ' ', "Print the plan, and change nothing"),
     boolean("status", ' ', "Wait for the last move, and print its outcome"),
     boolean("yes", 'y', "Do not ask"),
@@ -58,8 +64,8 @@ const FLAGS: &[Flag] = &[
 
 pub(crate) static MOVE: Action = Action {
     names: &["move"],
-    usage: "[OPTIONS] --to cluster|engine [DIR]\n--status [DIR]",
-    summary: "Move an application and its data between the engine and the cluster",
+    usage: "[OPTIONS] --to cluster|engine|ssh://USER@HOST [DIR]\n--status|--abandon [DIR]",
+    summary: "Move an application and its data to the cluster, the engine or another machine",
     details: "The volumes are copied while it runs. It is then stopped, the rest is copied and \
         compared, and it starts in its new place. If that fails, it returns, and no data is deleted. The \
         server does the work, and goes on without this command. The old data is kept.",
@@ -70,6 +76,7 @@ pub(crate) static MOVE: Action = Action {
         ),
         ("move --host ssh://root@server --to cluster", "Do so on a server"),
         ("move --to engine --dry-run", "Print the plan for the way back"),
+        ("move --host ssh://root@old --to ssh://root@new", "Move it to another server"),
     ],
     flags: &[FLAGS, compose::FILE_FLAGS],
     operands: Operands::AtLeast(0),
@@ -83,47 +90,41 @@ pub(super) async fn is_under_way(client: &Client, project: &str) -> Result<bool>
 }
 
 async fn run(flags: &Parsed) -> Result<()> {
-    let direction = match (flags.get("to"), flags.on("status")) {
-        (None, true) => None,
-        (Some("cluster"), false) => Some(Direction::ToCluster),
-        (Some("engine"), false) => Some(Direction::ToEngine),
-        (Some(other), false) if other.starts_with("ssh://") => {
-            bail!(
-                "a project cannot be moved to another machine's engine: use `backup` and `restore`"
-            )
+    let is_about_last = flags.on("status") || flags.on("abandon");
+    let direction = match flags.get("to") {
+        None if is_about_last => return follow_last(flags).await,
+        Some("cluster") if !is_about_last => Direction::ToCluster,
+        Some("engine") if !is_about_last => Direction::ToEngine,
+        Some(url) if !is_about_last && url.starts_with("ssh://") => {
+            return machines::run(flags, &load(flags, false).await?, url).await;
         }
-        _ => bail!("expected --to cluster, --to engine, or --status"),
+        _ => {
+            bail!("expected --to cluster, --to engine, --to ssh://USER@HOST, --status or --abandon")
+        }
     };
-    let (project, named) = compose::load(flags, direction.is_none()).await?;
-    ensure!(named.is_empty(), "a project moves as a whole, so no service can be named");
+    let project = load(flags, false).await?;
 
-    let starts = direction == Some(Direction::ToCluster) && !flags.on("dry-run");
+    let starts = direction == Direction::ToCluster && !flags.on("dry-run");
     let connection =
         server::connect(flags, if starts { Policy::StartNode } else { Policy::Running }).await?;
     let client = &connection.client;
     let name = &project.name;
-    let Some(direction) = direction else { return follow(client, name).await };
     lock::ensure_not_moving(client, name).await?;
 
     let mut query = compose::query(flags, name);
-    if let Lookup::Known(record) = Engine::from_flags(flags)?.client.apps().find(name).await?
-        && let Place::Cluster { namespace } = record.place
-        && !flags.given("namespace")
-    {
-        query.namespace = namespace;
+    match Engine::from_flags(flags)?.place_of(name).await? {
+        Place::Cluster { namespace } if !flags.given("namespace") => query.namespace = namespace,
+        Place::Elsewhere { host } => bail!("{name} has moved to {host}: use that --host"),
+        Place::Cluster { .. } | Place::Engine => {}
     }
 
     let planner = Planner::new(flags, &project, &connection, query.clone()).await?;
     let proposal = planner.propose(direction).await?;
-    let rows = String::from_iter(proposal.rows.iter().map(|row| format!("  {row}\n")));
-    write!(stdout(), "Move {name} to {}:\n{}", place(&proposal.plan), align(&rows))?;
+    print_plan(name, &place(&proposal.plan), &proposal.rows)?;
     if flags.on("dry-run") {
         return Ok(());
     }
-    if !flags.on("yes") {
-        ensure!(std::io::stdin().is_terminal(), "add --yes to move it without a terminal");
-        ensure!(confirm("It is down for a moment. Move it?")?, "nothing was moved");
-    }
+    ask(flags)?;
 
     // No release on the cluster may be under way when the move begins.
     let request = async {
@@ -134,6 +135,66 @@ async fn run(flags: &Parsed) -> Result<()> {
     };
     lock::hold(client, name, &query, "move", request).await?;
     follow(client, name).await
+}
+
+async fn load(flags: &Parsed, is_existing: bool) -> Result<Project> {
+    let (project, named) = compose::load(flags, is_existing).await?;
+    ensure!(named.is_empty(), "a project moves as a whole, so no service can be named");
+    Ok(project)
+}
+
+fn print_plan(project: &str, place: &str, rows: &BTreeSet<String>) -> Result<()> {
+    let rows = String::from_iter(rows.iter().map(|row| format!("  {row}\n")));
+    Ok(write!(stdout(), "Move {project} to {place}:\n{}", align(&rows))?)
+}
+
+fn ask(flags: &Parsed) -> Result<()> {
+    if !flags.on("yes") {
+        ensure!(std::io::stdin().is_terminal(), "add --yes to move it without a terminal");
+        ensure!(confirm("It is down for a moment. Move it?")?, "nothing was moved");
+    }
+    Ok(())
+}
+
+/// Follows a project's latest move, which the machine's engine or its cluster has recorded.
+async fn follow_last(flags: &Parsed) -> Result<()> {
+    ensure!(!flags.on("dry-run"), "--dry-run requires --to");
+    let name = load(flags, true).await?.name;
+    let between_machines = LastMove::find(flags, &name).await;
+    if flags.on("abandon") {
+        let none = || format!("{name} is not being moved to another machine");
+        let mut last = between_machines?.filter(LastMove::is_under_way).with_context(none)?;
+        if !flags.on("yes") {
+            ensure!(std::io::stdin().is_terminal(), "add --yes if the new machine is off");
+            let question = "If the new machine is on, both may run the project. Is it off?";
+            ensure!(confirm(question)?, "the move goes on");
+        }
+        last.abandon().await?;
+        return last.follow().await;
+    }
+
+    let last = match between_machines {
+        Ok(Some(last)) => last,
+        // An account without root can still follow a move of the cluster.
+        unknown => {
+            let connection = server::connect(flags, Policy::Running).await;
+            let connection = connection.map_err(|error| match unknown {
+                Err(cause) => cause,
+                Ok(_) => error.context(format!(
+                    "{name} has never been moved to another machine, and no cluster answers"
+                )),
+            });
+            return follow(&connection?.client, &name).await;
+        }
+    };
+    if !last.is_under_way()
+        && let Ok(connection) = server::connect(flags, Policy::Running).await
+        && let Ok(Some(record)) = Move::read(&connection.client, &name).await
+        && record.plan.requested_at_s > last.requested_at_s()
+    {
+        return follow(&connection.client, &name).await;
+    }
+    last.follow().await
 }
 
 fn place(plan: &record::Plan) -> String {
@@ -147,7 +208,7 @@ fn place(plan: &record::Plan) -> String {
 async fn follow(client: &Client, project: &str) -> Result<()> {
     let began = Instant::now();
     let mut last_answer = began;
-    let mut shown = (Phase::Requested, None);
+    let mut progress = Progress::default();
     loop {
         let record = match Move::read(client, project).await {
             Err(_) if last_answer.elapsed() < OUTAGE_TIMEOUT => {
@@ -163,14 +224,7 @@ async fn follow(client: &Client, project: &str) -> Result<()> {
             return report(&record);
         }
 
-        if record.phase != shown.0 {
-            writeln!(stderr(), "{}", record.phase.description())?;
-        }
-        if let Some(obstacle) = record.obstacle.as_ref().filter(|it| Some(*it) != shown.1.as_ref())
-        {
-            warn(format!("the server keeps trying: {obstacle}"));
-        }
-        shown = (record.phase, record.obstacle.clone());
+        progress.show(record.phase, record.obstacle.as_deref())?;
 
         let is_ignored = record.phase == Phase::Requested && began.elapsed() > PICKUP_TIMEOUT;
         if is_ignored && record.delete(client).await.is_ok() {
@@ -187,16 +241,40 @@ async fn follow(client: &Client, project: &str) -> Result<()> {
     }
 }
 
+/// The last lines that were printed about a move.
+#[derive(Default)]
+struct Progress {
+    phase: Option<Phase>,
+    obstacle: Option<String>,
+}
+
+impl Progress {
+    fn show(&mut self, phase: Phase, obstacle: Option<&str>) -> Result<()> {
+        if self.phase != Some(phase) && phase != Phase::Requested {
+            writeln!(stderr(), "{}", phase.description())?;
+        }
+        if let Some(obstacle) = obstacle.filter(|it| Some(*it) != self.obstacle.as_deref()) {
+            warn(format!("the server keeps trying: {obstacle}"));
+        }
+        *self = Self { phase: Some(phase), obstacle: obstacle.map(str::to_owned) };
+        Ok(())
+    }
+}
+
+fn describe_failure(project: &str, verdicts: &BTreeMap<String, Verdict>, cause: &str) -> String {
+    let lines = Vec::from_iter(cause.lines().map(sanitize)).join("\n");
+    let data = match verdicts.values().any(|it| *it == Verdict::KeepOld) {
+        true => "is back on its data from before the move",
+        false => "has all its data where it was",
+    };
+    format!("{project} has not moved, and {data}: {lines}")
+}
+
 fn report(record: &Move) -> Result<()> {
     let Move { plan, notes, failure, .. } = record;
     notes.iter().try_for_each(|note| writeln!(stderr(), "{}", sanitize(note)))?;
     if let Some(cause) = failure {
-        let lines = Vec::from_iter(cause.lines().map(sanitize)).join("\n");
-        let data = match record.verdicts.values().any(|it| *it == Verdict::KeepOld) {
-            true => "is back on its data from before the move",
-            false => "has all its data where it was",
-        };
-        bail!("{} has not moved, and {data}: {lines}", plan.project);
+        bail!(describe_failure(&plan.project, &record.verdicts, cause));
     }
 
     if plan.running.is_empty() {

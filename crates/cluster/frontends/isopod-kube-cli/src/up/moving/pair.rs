@@ -11,6 +11,8 @@ use isopod_base::files::sync_directory;
 use isopod_kube_operations::mirror::{Mirror, ensure_room, used_bytes};
 use serde::{Deserialize, Serialize};
 
+use super::verdict::Verdict;
+
 /// The paths have no symbolic links, which must go on leading to the data.
 #[derive(Clone, Serialize, Deserialize)]
 pub(super) struct Pair {
@@ -32,7 +34,7 @@ impl Pair {
     }
 
     /// Returns the place of the source's content, once the copy has been taken back.
-    pub(super) fn original(&self) -> PathBuf {
+    fn original(&self) -> PathBuf {
         self.beside(&self.source, "before-move")
     }
 
@@ -62,7 +64,7 @@ impl Pair {
     }
 
     /// Puts the copy in the place of the source, whose content is renamed and not changed.
-    pub(super) fn take_back(&self) -> Result<()> {
+    fn take_back(&self) -> Result<()> {
         let staged = self.staged();
         if !self.original().exists() {
             if !staged.exists() {
@@ -74,6 +76,36 @@ impl Pair {
             rename(&staged, &self.source)?;
         }
         Ok(())
+    }
+
+    /// Takes the copy back if the verdict says so, and returns a line for the user about `name`.
+    pub(super) fn follow(&self, name: &str, verdict: &mut Verdict) -> Result<Option<String>> {
+        if *verdict != Verdict::TakeBack {
+            return Ok(None);
+        }
+
+        let original = self.original();
+        Ok(Some(match self.take_back() {
+            Ok(()) => format!(
+                "{name} returns with what was written in the new place. Its data from before the \
+                 move is in {}.",
+                original.display()
+            ),
+            // The source is untouched, and a full disk must not keep the project down.
+            Err(error) if !original.exists() => {
+                *verdict = Verdict::KeepOld;
+                format!("The writes to {name} cannot be brought back: {error:#}")
+            }
+            Err(error) => return Err(error),
+        }))
+    }
+
+    /// Deletes what was set aside if that is nothing, or else returns a line for the user.
+    pub(super) fn drop_empty_aside(&self) -> Option<String> {
+        let aside = self.aside();
+        // Only an empty directory can be removed this way.
+        let stays = std::fs::remove_dir(&aside).is_err() && aside.exists();
+        stays.then(|| format!("The data that was in its place is in {}.", aside.display()))
     }
 
     /// Saves the copy from [`Self::put_back`], and returns its place.
@@ -121,13 +153,13 @@ impl Pair {
     }
 }
 
-/// Fails if a disk cannot take the copies that go to it.
-pub(super) fn check_space<'a>(pairs: impl IntoIterator<Item = &'a Pair>) -> Result<()> {
+/// Fails if a disk cannot take the copies that go to it. Each is a destination and its bytes.
+pub(super) fn check_space<'a>(copies: impl IntoIterator<Item = (&'a Path, u64)>) -> Result<()> {
     let mut needed = HashMap::<u64, u64>::new();
-    for Pair { source, destination, .. } in pairs {
+    for (destination, size_bytes) in copies {
         let place = destination.ancestors().find(|path| path.exists()).unwrap_or(Path::new("/"));
         let total = needed.entry(rustix::fs::stat(place)?.st_dev).or_default();
-        *total += used_bytes(source)?;
+        *total += size_bytes;
         ensure_room(place, *total)?;
     }
     Ok(())
@@ -138,7 +170,7 @@ fn rename(from: &Path, to: &Path) -> Result<()> {
     Ok(sync_directory(&to.join(".."))?)
 }
 
-fn remove(directory: &Path) -> Result<()> {
+pub(super) fn remove(directory: &Path) -> Result<()> {
     match std::fs::remove_dir_all(directory) {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
         removed => removed.with_context(|| format!("cannot delete {}", directory.display())),

@@ -129,27 +129,36 @@ impl<'a> Planner<'a> {
         }
         Ok(plan)
     }
+}
 
-    fn set_running(&self, running: &BTreeSet<&str>, plan: &mut Plan, rows: &mut BTreeSet<String>) {
-        for service in ordered(self.project, &[], false) {
-            let name = service.name.clone();
-            if !running.contains(&*name) {
-                rows.insert(format!(
-                    "skip\tservice {name}\tit does not run; the next `up` starts it"
-                ));
-                continue;
-            }
-
-            let awaited =
-                service.dependencies().into_iter().filter(|it| running.contains(&*it.service));
-            let awaits =
-                awaited.map(|it| (it.service, it.condition == Condition::Healthy)).collect();
-            let is_scheduled = isopod_compose::jobs::is_scheduled(service);
-            let verb = if is_scheduled { "schedule" } else { "restart" };
-            rows.insert(format!("{verb}\tservice {name}\twith the image that it has now"));
-            plan.running.push(RunningService { name, awaits, is_scheduled });
+/// Returns the services that run, each after those that it depends on, and adds a row for each service.
+pub(super) fn running_services(
+    project: &Project,
+    running: &BTreeSet<&str>,
+    rows: &mut BTreeSet<String>,
+) -> Vec<RunningService> {
+    let mut services = Vec::new();
+    for service in ordered(project, &[], false) {
+        let name = service.name.clone();
+        if !running.contains(&*name) {
+            rows.insert(format!("skip\tservice {name}\tit does not run; the next `up` starts it"));
+            continue;
         }
+
+        let awaited =
+            service.dependencies().into_iter().filter(|it| running.contains(&*it.service));
+        let awaits = awaited.map(|it| (it.service, it.condition == Condition::Healthy)).collect();
+        let is_scheduled = isopod_compose::jobs::is_scheduled(service);
+        let verb = if is_scheduled { "schedule" } else { "restart" };
+        rows.insert(format!("{verb}\tservice {name}\twith the image that it has now"));
+        services.push(RunningService { name, awaits, is_scheduled });
     }
+    services
+}
+
+/// Reports whether a volume holds the engine's copy of a project's files.
+pub(super) fn is_copy(volume: &str) -> bool {
+    volume.contains("_isopod-files-")
 }
 
 fn add_transfer(plan: &mut Plan, claim: &str, mount: &MountPoint) -> Result<()> {

@@ -61,6 +61,17 @@ pub(super) struct Plan {
     pub(super) wait_timeout_s: u64,
 }
 
+/// The part of a plan that concerns one engine.
+#[derive(Clone, Serialize, Deserialize)]
+pub(super) struct Workload {
+    pub(super) project: String,
+    /// The data that moves, by the name of its claim or transfer.
+    pub(super) transfers: BTreeMap<String, EngineData>,
+    /// The services that run, each after those that it depends on.
+    pub(super) running: Vec<RunningService>,
+    pub(super) wait_timeout_s: u64,
+}
+
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(super) enum EngineData {
@@ -122,6 +133,15 @@ pub(super) struct Move {
 }
 
 impl Plan {
+    pub(super) fn workload(&self) -> Workload {
+        Workload {
+            project: self.project.clone(),
+            transfers: self.transfers.clone(),
+            running: self.running.clone(),
+            wait_timeout_s: self.wait_timeout_s,
+        }
+    }
+
     /// Returns the query for the project's objects.
     pub(super) fn query(&self) -> Query {
         let labels = format!("{PROJECT_LABEL}={}", label_value(&self.project));

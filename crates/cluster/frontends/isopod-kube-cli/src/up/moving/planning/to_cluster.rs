@@ -13,7 +13,7 @@ use isopod_kube_types::core::PersistentVolumeClaim;
 use isopod_kube_types::networking::Ingress;
 use isopod_kube_types::{Json, Kind, Meta, PartialObject};
 
-use super::{Planner, Proposal, add_transfer, domains};
+use super::{Planner, Proposal, add_transfer, domains, is_copy, running_services};
 use crate::up::compose::history::ServiceRelease;
 use crate::up::compose::images::{read_configs, split_tag};
 use crate::up::compose::placement::{SELECTED_NODE, admits};
@@ -110,7 +110,7 @@ impl Planner<'_> {
             }
             plan.services.insert(component.object_name.clone(), release);
         }
-        self.set_running(&running, plan, rows);
+        plan.running = running_services(self.project, &running, rows);
 
         for (claim, data) in &plan.transfers {
             rows.insert(format!("copy\t{data}\tto the claim {claim} on node {}", plan.node));
@@ -195,9 +195,4 @@ fn match_mounts(
         }
     }
     Ok(())
-}
-
-/// Reports whether a volume holds the engine's copy of a project's files.
-fn is_copy(volume: &str) -> bool {
-    volume.contains("_isopod-files-")
 }

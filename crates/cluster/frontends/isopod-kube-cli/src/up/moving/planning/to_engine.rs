@@ -13,7 +13,7 @@ use isopod_kube_types::core::{PersistentVolumeClaim, Pod, PodPhase};
 use isopod_kube_types::networking::Ingress;
 use isopod_kube_workload::{WORKLOAD_LABEL, object_name};
 
-use super::{Planner, Proposal, add_transfer, domains};
+use super::{Planner, Proposal, add_transfer, domains, running_services};
 use crate::up::compose;
 use crate::up::lifecycle::{Controller, ControllerKind, claim_name, view};
 use crate::up::moving::record::Plan;
@@ -93,7 +93,7 @@ impl Planner<'_> {
         }
         let ingresses: Vec<Ingress> = objects::list(client, &self.query).await?;
         plan.domains.extend(ingresses.iter().flat_map(domains));
-        self.set_running(&running, plan, rows);
+        plan.running = running_services(self.project, &running, rows);
         Ok(())
     }
 
