@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use crate::document::{CREATED_AT, HOME, Home};
 use crate::json::{parse, view};
 use crate::node::has_wireguard;
-use crate::spec::{ConfigFrom, Ipam, NetworkSpec, Pairs};
+use crate::spec::{ConfigFrom, Ipam, IpamConfig, NetworkSpec, Pairs};
 use crate::subnets::{self, Pool};
 use crate::validation::check_name;
 use crate::{Error, Kind, Node, Record, Result, derive_id, labels, select};
@@ -150,7 +150,11 @@ pub fn check(spec: &Value, existing: &[Record]) -> Result<String> {
     let refusals = [
         (driver != "overlay", "Driver", "a network of the swarm must be an overlay"),
         (!["", "default"].contains(&ipam_driver.as_str()), "IPAM.Driver", SHARED),
-        (*enable_ipv4 == Some(false), "EnableIPv4=false", SHARED),
+        (
+            *enable_ipv4 == Some(false),
+            "EnableIPv4=false",
+            "IPv4 cannot be disabled in a Swarm scoped network",
+        ),
         (*enable_ipv6, "EnableIPv6", SHARED),
         (*config_only, "ConfigOnly", SHARED),
         (!config_from.is_empty(), "ConfigFrom", SHARED),
@@ -220,8 +224,11 @@ pub fn describe(network: &Record, pod_range: &str) -> Value {
         }
     }
     if ipam.config.is_empty() {
+        // Each node is the gateway of its own part of the range. This is the first part's.
         let subnet = pod_range.to_owned();
-        ipam.config.push(isopod_docker_types::IpamConfig { subnet, ..Default::default() });
+        let pool = Pool::parse(&IpamConfig { subnet: subnet.clone(), ..Default::default() });
+        let gateway = pool.ok().flatten().map(|pool| pool.gateway.to_string()).unwrap_or_default();
+        ipam.config.push(isopod_docker_types::IpamConfig { subnet, gateway, ..Default::default() });
     }
 
     json!({

@@ -85,17 +85,25 @@ pub(crate) fn spread_label(preference: &Preference) -> Option<String> {
 }
 
 fn constraint(expression: &str) -> Result<Constraint> {
-    let parsed = expression.replacen("engine.labels.", "node.labels.", 1).parse::<Constraint>();
-    let parsed = parsed.map_err(|reason| Error::rpc(400, "Unknown", reason))?;
     let operator = if expression.contains("==") { "==" } else { "!=" };
     let (attribute, value) = expression.split_once(operator).unwrap_or_default();
     let attribute = match attribute.trim() {
         labels if labels.contains(".labels.") => labels.to_owned(),
         other => other.to_ascii_lowercase(),
     };
+
+    // The cluster's parser checks the syntax. Unlike Docker, it knows no engine labels, and refuses
+    // a role that no node can have.
+    let checked = match attribute.as_str() {
+        "node.role" => format!("node.hostname{operator}{value}"),
+        _ => expression.replacen("engine.labels.", "node.labels.", 1),
+    };
+    let parsed =
+        checked.parse::<Constraint>().map_err(|reason| Error::rpc(400, "Unknown", reason))?;
     if attribute.starts_with("node.platform.") {
         return Ok(parsed);
     }
+
     Ok(Constraint {
         label: attribute_label(&attribute),
         values: vec![attribute_value(value.trim())],

@@ -1,7 +1,9 @@
 //! The subnets of an overlay network: their validation, and the addresses that they offer.
 
-use std::net::Ipv4Addr;
+use std::net::{IpAddr, Ipv4Addr};
 use std::ops::RangeInclusive;
+
+use isopod_base::Cidr;
 
 use crate::document::HAS_LEASES;
 use crate::network::{SHARED, spec_of};
@@ -139,9 +141,8 @@ pub(crate) fn check_fixed(network: &Record, text: &str) -> Result<()> {
 
 /// Returns the addresses of `ADDRESS[/PREFIX]`, and the prefix.
 fn bounds(text: &str) -> Option<(RangeInclusive<Ipv4Addr>, u8)> {
-    let (address, prefix) = text.split_once('/').unwrap_or((text, "32"));
-    let address = address.parse::<Ipv4Addr>().ok()?;
-    let prefix = prefix.parse::<u8>().ok().filter(|prefix| *prefix <= 32)?;
-    let host_bits = Ipv4Addr::from_bits(u32::MAX.checked_shr(prefix.into()).unwrap_or(0));
-    Some((address & !host_bits..=address | host_bits, prefix))
+    let cidr = Cidr::parse_or_host(text).ok()?;
+    let IpAddr::V4(first) = cidr.network().address() else { return None };
+    let host_bits = Ipv4Addr::from_bits(u32::MAX.checked_shr(cidr.length().into()).unwrap_or(0));
+    Some((first..=first | host_bits, cidr.length()))
 }

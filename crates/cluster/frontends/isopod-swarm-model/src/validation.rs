@@ -20,6 +20,8 @@ const MIN_NANO_CPUS: i64 = 1_000_000;
 const MIN_HEALTH_NS: i64 = 1_000_000;
 /// Prefixes of the kernel parameters that belong to the IPC namespace.
 const IPC_SYSCTLS: [&str; 4] = ["kernel.shm", "kernel.msg", "kernel.sem", "fs.mqueue."];
+/// The log options that choose the attributes of `service logs --details`.
+const LOG_DETAILS: [&str; 4] = ["env", "env-regex", "labels", "labels-regex"];
 const LOG_DRIVERS: [&str; 8] =
     ["", "json-file", "local", "none", "journald", "syslog", "gelf", "fluentd"];
 
@@ -236,7 +238,8 @@ fn warnings(spec: &ServiceSpec, container: &ContainerSpec) -> Vec<String> {
 
     let findings = [
         (
-            has_log_file && !task.log_driver.options.is_empty(),
+            has_log_file
+                && task.log_driver.options.keys().any(|key| !LOG_DETAILS.contains(&key.as_str())),
             "LogDriver.Options has no effect: the node rotates task logs itself",
         ),
         (

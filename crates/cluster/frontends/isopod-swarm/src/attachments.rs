@@ -2,7 +2,7 @@
 //!
 //! The container's record in the engine says which networks it has, and its pod follows from that.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -134,7 +134,14 @@ pub(crate) async fn create_container(call: &Call) -> Result<Response> {
     let mut created: ContainerCreateResponse = view(&created);
     if let Err(error) = overlays.replace_pod(&created.id, Change::Join).await {
         let path = format!("/containers/{}?v=1", created.id);
-        engine::request(overlays.paths, Method::DELETE, &path, &Value::Null).await.ok();
+        if let Err(error) =
+            engine::request(overlays.paths, Method::DELETE, &path, &Value::Null).await
+        {
+            tracing::warn!(
+                container = created.id,
+                "cannot remove a container without an address: {error}"
+            );
+        }
         return Err(error);
     }
 
@@ -162,8 +169,13 @@ pub(crate) async fn connect(call: &Call, term: &str) -> Result<Response> {
     let route = |action| format!("/networks/{}/{action}", network.name());
     engine::request(overlays.paths, Method::POST, &route("connect"), &request).await?;
     if let Err(error) = overlays.replace_pod(&container, Change::Join).await {
-        let request = json!(NetworkDisconnectRequest { container, force: false });
-        engine::request(overlays.paths, Method::POST, &route("disconnect"), &request).await.ok();
+        let request =
+            json!(NetworkDisconnectRequest { container: container.clone(), force: false });
+        let undone =
+            engine::request(overlays.paths, Method::POST, &route("disconnect"), &request).await;
+        if let Err(error) = undone {
+            tracing::warn!(%container, "cannot undo a failed connection: {error}");
+        }
         return Err(error);
     }
     empty(200)
@@ -171,10 +183,15 @@ pub(crate) async fn connect(call: &Call, term: &str) -> Result<Response> {
 
 /// `POST /networks/{name}/disconnect`
 pub(crate) async fn disconnect(call: &Call, term: &str) -> Result<Response> {
-    let overlays = Overlays::with(call, term).await?;
+    // The network may have been removed while the container was stopped, and its pod with it.
+    let overlays = match is_local(&call.daemon.paths, term).await {
+        true => None,
+        false => Overlays::of(&call.daemon).await?,
+    };
+
     let _attaching = call.daemon.attaching.read().await;
     let response = engine::forward(call).await?;
-    if let Some((overlays, _)) = overlays.filter(|_| response.status().is_success()) {
+    if let Some(overlays) = overlays.filter(|_| response.status().is_success()) {
         let request: NetworkDisconnectRequest =
             serde_json::from_slice(&call.body).unwrap_or_default();
         match overlays.replace_pod(&request.container, Change::Leave).await {
@@ -320,7 +337,8 @@ impl<'a> Overlays<'a> {
             self.wait(&mirror, |pod| pod.is_none()).await?;
         }
 
-        std::fs::create_dir_all(manifests(self.paths)).ok();
+        std::fs::create_dir_all(manifests(self.paths))
+            .map_err(|error| Error::internal("attach the container", &error))?;
         isopod_base::files::replace(&path, pod.to_string().as_bytes(), 0o600)
             .map_err(|error| Error::internal("attach the container", &error))?;
         let is_ready = |pod: &Pod| pod.status.conditions.is_true(ConditionType::Ready);
@@ -349,6 +367,53 @@ impl<'a> Overlays<'a> {
                 return Err(Error::new(500, format_args!("cannot attach the container: {cause}")));
             }
             tokio::time::sleep(POLL_INTERVAL).await;
+        }
+    }
+}
+
+/// Returns the static pods of this node's containers that do not run, by the names that the cluster
+/// knows them under.
+pub(crate) async fn idle_pods(daemon: &Daemon) -> Result<BTreeMap<String, String>> {
+    let State::Active(session) = daemon.state() else { return Ok(BTreeMap::new()) };
+    let containers: Vec<ContainerSummary> =
+        engine::get_as(&daemon.paths, "/containers/json?all=1").await?;
+    let stopped = containers
+        .iter()
+        .filter(|container| ["created", "exited"].contains(&container.state.as_str()));
+    let prefixes = Vec::from_iter(stopped.map(|container| attachment::pod_prefix(&container.id)));
+
+    let mut pods = pod_names(&daemon.paths);
+    pods.retain(|pod| prefixes.iter().any(|prefix| pod.starts_with(prefix)));
+    Ok(pods.into_iter().map(|pod| (format!("{pod}-{}", session.member.node_name), pod)).collect())
+}
+
+/// Takes the running containers off their overlay networks, as Docker does when a node leaves the
+/// swarm. A failure leaves only a dead interface, and does not keep the node in the swarm.
+pub(crate) async fn disconnect_all(paths: &Paths) {
+    let pods = pod_names(paths);
+    if pods.is_empty() {
+        return;
+    }
+    let mut containers: Vec<ContainerSummary> =
+        match engine::get_as(paths, "/containers/json").await {
+            Ok(containers) => containers,
+            Err(error) => return tracing::warn!("cannot list the attached containers: {error}"),
+        };
+    containers.retain(|container| {
+        let prefix = attachment::pod_prefix(&container.id);
+        pods.iter().any(|pod| pod.starts_with(&prefix))
+    });
+
+    for ContainerSummary { id, network_settings, .. } in containers {
+        for network in network_settings.networks.keys() {
+            if is_local(paths, network).await {
+                continue;
+            }
+            let route = format!("/networks/{}/disconnect", encode(network));
+            let request = json!(NetworkDisconnectRequest { container: id.clone(), force: true });
+            if let Err(error) = engine::request(paths, Method::POST, &route, &request).await {
+                tracing::warn!(container = id, network, "cannot disconnect the container: {error}");
+            }
         }
     }
 }
@@ -421,8 +486,13 @@ fn pod_names(paths: &Paths) -> BTreeSet<String> {
     names.filter(|name| name.starts_with(attachment::NAME_PREFIX)).collect()
 }
 
-fn remove_pod(paths: &Paths, name: &str) {
-    std::fs::remove_file(manifest(paths, name)).ok();
+pub(crate) fn remove_pod(paths: &Paths, name: &str) {
+    // A request and the sweep may both remove it.
+    if let Err(error) = std::fs::remove_file(manifest(paths, name))
+        && error.kind() != std::io::ErrorKind::NotFound
+    {
+        tracing::warn!(pod = name, %error, "cannot release a container's address");
+    }
 }
 
 fn manifest(paths: &Paths, pod: &str) -> PathBuf {

@@ -14,18 +14,21 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD_NO_PAD;
 use isopod_base::files::{replace, sync_directory};
 use isopod_base::id::random_bytes;
+use isopod_kube_client::Informer;
 use isopod_swarm_model::document::UNLOCK_KEY;
 use isopod_swarm_model::json::parse;
 use isopod_swarm_model::spec::{SwarmSpec, UnlockRequest};
-use isopod_swarm_model::{Error, Record, Result};
+use isopod_swarm_model::{Error, Kind, Record, Result};
 use ring::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
 use rustix::fs::{CWD, RenameFlags, renameat_with};
 use rustix::mount::MountFlags;
+use tokio::sync::Notify;
 
 use crate::cleanup::remove_tree;
 use crate::daemon::{Daemon, Session, State};
 use crate::http::{Call, Response, empty};
 use crate::member::Paths;
+use crate::store;
 
 const KEY_PREFIX: &str = "SWMKEY-1-";
 /// The start of the sealed file, with the version of its format.
@@ -88,8 +91,17 @@ pub(crate) async fn unlock(call: &Call) -> Result<Response> {
 /// Follows the swarm's key, which another manager may change, and the server's renewed files.
 pub(crate) async fn follow(daemon: Arc<Daemon>, session: Arc<Session>) {
     let store = session.store().await;
+
+    // A manager that restarts right after a rotation must not need the key that was discarded.
+    let resource = store::resource(Kind::Cluster);
+    let records = Informer::start(&store.client, &resource, store::of_kind(Kind::Cluster));
+    let changed = Arc::new(Notify::new());
+    let notifier = Arc::clone(&changed);
+    records.on_change(move |_| notifier.notify_one());
+
     loop {
-        tokio::time::sleep(CHECK_INTERVAL).await;
+        // A change and the timeout both begin the next round.
+        let _ = tokio::time::timeout(CHECK_INTERVAL, changed.notified()).await;
         let Ok(swarm) = store.cluster().await else { continue };
         let Ok(_transition) = daemon.transition.try_lock() else { continue };
         if let Err(error) = settle(&daemon.paths, &swarm) {

@@ -16,6 +16,7 @@ pub(crate) async fn remove(pod_uids: &[String]) {
     let v1 = hierarchy.v1_mounts().iter().map(|mount| mount.mountpoint.as_path());
     let mounts = Vec::from_iter(v1.chain(hierarchy.v2().map(|mount| mount.mountpoint.as_path())));
 
+    // Most of these groups do not exist: a pod is in one class. One that is in use is meant to stay.
     for class in mounts.iter().flat_map(|mount| CLASSES.map(|class| mount.join(class))) {
         for uid in pod_uids {
             std::fs::remove_dir(class.join(format!("pod{uid}"))).ok();

@@ -48,6 +48,7 @@ pub(crate) async fn erase(paths: &Paths) -> Result<()> {
         remove_tree(&path)
             .map_err(|error| Error::internal(format!("remove {}", path.display()), &error))?;
     }
+    // It stays if it holds volumes.
     std::fs::remove_dir(paths.cluster()).ok();
     Ok(())
 }
@@ -67,6 +68,7 @@ pub(crate) fn remove_tree(path: &Path) -> io::Result<()> {
         io::Result::Ok(Vec::from_iter(points.filter(|point| point.starts_with(&real))))
     };
     for point in mounted()?.iter().rev() {
+        // A mount may have gone with its peer. Any that is left is reported below.
         unmount(point, UnmountFlags::DETACH).ok();
     }
     if let Some(point) = mounted()?.first() {

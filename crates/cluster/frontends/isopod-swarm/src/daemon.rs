@@ -79,6 +79,7 @@ pub(crate) async fn run(paths: Paths) -> io::Result<Infallible> {
     }
 
     let (_directory, path) = daemon.paths.socket("api.sock")?;
+    // An earlier member's socket may be there. If it cannot be removed, binding fails.
     std::fs::remove_file(&path).ok();
     let listener = UnixListener::bind(path)?;
     let connection = |stream| http::serve(Arc::clone(&daemon), stream);

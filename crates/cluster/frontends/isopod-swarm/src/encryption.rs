@@ -47,6 +47,7 @@ pub(crate) async fn follow(paths: Paths, session: Arc<Session>) {
         if let Err(error) = set_required(&paths, is_needed) {
             tracing::warn!("cannot update {}: {error}", marker(&paths).display());
         }
+        // A change and the timeout both begin the next round.
         let _ = tokio::time::timeout(RESYNC, changed.notified()).await;
     }
 }

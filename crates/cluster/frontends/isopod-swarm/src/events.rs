@@ -98,6 +98,7 @@ impl Events {
             recent.pop_front();
         }
         recent.push_back(Arc::clone(&event));
+        // This fails only if no client listens.
         self.sender.send(event).ok();
     }
 }
@@ -188,6 +189,7 @@ pub(crate) async fn serve(call: &Call) -> Result<Response> {
     let replays = since.is_some() || until.is_some() || call.parameter("since") == "0";
     let mut local = local.into_body();
     stream("application/json", |output| async move {
+        // Sending fails once the client has gone, and its response then ends this future.
         for line in past.into_iter().filter(|_| replays).filter_map(&line) {
             output.send(line).await.ok();
         }

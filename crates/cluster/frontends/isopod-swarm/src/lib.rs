@@ -43,11 +43,14 @@ pub use routes::{is_lifecycle, is_served};
 pub fn main(arguments: Vec<OsString>) -> i32 {
     let [_, data_root, exec_root] = &arguments[..] else {
         let text = "isopod: the engine starts swarm-member by itself; see isopod swarm --help";
+        // The exit code says the same if the stream is closed.
         writeln!(std::io::stderr(), "{text}").ok();
         return 125;
     };
-    log::to_stderr(log::LevelFilter::INFO, false);
-    // The cluster's process stays, and the next member adopts it.
+    log::to_stderr(log::LevelFilter::INFO, false).follow_requests();
+
+    // The input ends, or fails, with the engine. The cluster's process stays, and the next member
+    // adopts it.
     std::thread::spawn(|| {
         std::io::copy(&mut std::io::stdin(), &mut std::io::sink()).ok();
         std::process::exit(0);

@@ -14,6 +14,9 @@ const FORMAT: u32 = 1;
 /// Docker stops no task and deletes no image when a node is short of memory or disk, and has no
 /// limit of tasks. The one here is the number of addresses in a node's /24.
 const AGENT_DEFAULTS: [&str; 3] = ["eviction-hard=", "image-gc-high-threshold=100", "max-pods=253"];
+/// Docker replaces a lost node's tasks after about 15 seconds, and Kubernetes would wait for 50. This
+/// is the least that lets a node miss one of its heartbeats, which are 10 seconds apart.
+const CONTROLLER_DEFAULTS: [&str; 1] = ["node-monitor-grace-period=25s"];
 
 /// The engine's directories.
 #[derive(Debug, Clone)]
@@ -56,11 +59,12 @@ struct Header {
 }
 
 /// The part of `server.yaml` or `agent.yaml` that the member's own flags would hide.
+/// Each is one value, or a list.
 #[derive(Default, Deserialize)]
+#[serde(default, rename_all = "kebab-case")]
 struct Configuration {
-    /// One value, or a list.
-    #[serde(rename = "kubelet-arg")]
     kubelet_arg: serde_json::Value,
+    kube_controller_manager_arg: serde_json::Value,
 }
 
 impl Paths {
@@ -156,9 +160,14 @@ impl Member {
 
         // A flag on the command line hides the same key of the file, and the last value wins.
         let file = std::fs::read_to_string(format!("/etc/isopod/{command}.yaml"));
-        let configured = kubelet_arguments(&file.unwrap_or_default());
-        let arguments = AGENT_DEFAULTS.map(str::to_owned).into_iter().chain(configured);
+        let configured = Configuration::parse(&file.unwrap_or_default());
+        let arguments = after_defaults(&AGENT_DEFAULTS, &configured.kubelet_arg);
         flags.extend(arguments.map(|argument| ("kubelet-arg", argument)));
+        if self.is_manager {
+            let arguments =
+                after_defaults(&CONTROLLER_DEFAULTS, &configured.kube_controller_manager_arg);
+            flags.extend(arguments.map(|argument| ("kube-controller-manager-arg", argument)));
+        }
 
         // Leaving the swarm then erases nothing outside the cluster's directory.
         for (name, directory) in [("root-dir", "agent/kubelet"), ("pod-logs-dir", "agent/log/pods")]
@@ -188,16 +197,24 @@ impl Member {
     }
 }
 
-/// Returns the values of `kubelet-arg` in a configuration file. The server or agent reads the file
-/// too, and reports its mistakes.
-fn kubelet_arguments(text: &str) -> Vec<String> {
-    let document = isopod_yaml::parse_one(text, &isopod_yaml::Options::kubernetes());
-    let document = document.ok().and_then(|node| node.to_json().ok());
-    let document = document.filter(serde_json::Value::is_object).unwrap_or_default();
+impl Configuration {
+    /// The server or agent reads the file too, and reports its mistakes.
+    fn parse(text: &str) -> Self {
+        let document = isopod_yaml::parse_one(text, &isopod_yaml::Options::kubernetes());
+        let document = document.ok().and_then(|node| node.to_json().ok());
+        let document = document.filter(serde_json::Value::is_object).unwrap_or_default();
+        isopod_swarm_model::json::view(&document)
+    }
+}
 
-    let value = &isopod_swarm_model::json::view::<Configuration>(&document).kubelet_arg;
-    let items = value.as_array().map_or(std::slice::from_ref(value), Vec::as_slice);
-    items.iter().filter_map(|item| Some(item.as_str()?.to_owned())).collect()
+/// Returns a flag's defaults, and then the configured values, which override them.
+fn after_defaults<'a>(
+    defaults: &'a [&'a str],
+    configured: &'a serde_json::Value,
+) -> impl Iterator<Item = String> + 'a {
+    let items = configured.as_array().map_or(std::slice::from_ref(configured), Vec::as_slice);
+    let values = items.iter().filter_map(serde_json::Value::as_str);
+    defaults.iter().copied().chain(values).map(str::to_owned)
 }
 
 #[cfg(test)]
@@ -205,11 +222,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_file_may_ask_for_limits() {
-        assert_eq!(kubelet_arguments("kubelet-arg: [max-pods=9, a=b]"), ["max-pods=9", "a=b"]);
-        assert_eq!(kubelet_arguments("kubelet-arg: max-pods=9"), ["max-pods=9"]);
+    fn the_file_overrides_the_defaults() {
+        let kubelet = |text: &str| -> Vec<String> {
+            after_defaults(&["d=1"], &Configuration::parse(text).kubelet_arg).collect()
+        };
+        assert_eq!(kubelet("kubelet-arg: [max-pods=9, a=b]"), ["d=1", "max-pods=9", "a=b"]);
+        assert_eq!(kubelet("kubelet-arg: max-pods=9"), ["d=1", "max-pods=9"]);
         for text in ["", "debug: true", "[", "- a"] {
-            assert!(kubelet_arguments(text).is_empty(), "{text}");
+            assert_eq!(kubelet(text), ["d=1"], "{text}");
         }
+
+        let file = Configuration::parse("kube-controller-manager-arg: a=b");
+        assert_eq!(file.kube_controller_manager_arg, "a=b");
     }
 }

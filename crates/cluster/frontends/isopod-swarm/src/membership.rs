@@ -1,5 +1,6 @@
 //! `docker swarm init`, `join` and `leave`.
 
+use std::io::ErrorKind;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::sync::Arc;
 use std::time::Duration;
@@ -26,7 +27,7 @@ use crate::http::{Call, Response, empty, ok};
 use crate::member::{Invitation, Member, Paths};
 use crate::process::{self, Process};
 use crate::store::Store;
-use crate::{addresses, autolock, cleanup, engine, new_id, reconciler, tokens};
+use crate::{addresses, attachments, autolock, cleanup, engine, new_id, reconciler, tokens};
 
 const START_TIMEOUT: Duration = Duration::from_secs(120);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
@@ -65,6 +66,7 @@ pub(crate) async fn init(call: &Call) -> Result<Response> {
     let settings = NodeSettings { listen_addr, advertise_addr, data_path_addr, availability };
     let mut member = prepare(daemon, settings, None).await?;
     member.pod_range = pod_range(&pools)?;
+    check_listen_address(member.listen)?;
 
     let mut spec = cluster::complete(spec, None)?;
     edit(&mut spec, |it: &mut SwarmSpec| {
@@ -143,7 +145,7 @@ pub(crate) async fn join(call: &Call) -> Result<Response> {
     member.invitation = Some(Invitation { manager: manager.to_string(), token });
     // The cluster's own advice names commands that make no token for a swarm.
     let explain = |error: Error| match error.message.contains("isopod cluster token create") {
-        true => Error::invalid("A valid join token is necessary to join this swarm"),
+        true => Error::invalid(tokens::TOKEN_NEEDED),
         false => error,
     };
     enter(daemon, member, availability, async |_| Ok(())).await.map_err(explain)?;
@@ -179,7 +181,9 @@ pub(crate) async fn leave(call: &Call) -> Result<Response> {
     if !refusal.is_empty() {
         return Err(Error::new(503, refusal));
     }
+
     daemon.deactivate().await;
+    attachments::disconnect_all(&daemon.paths).await;
     cleanup::erase(&daemon.paths).await?;
     daemon.set_inactive();
     empty(200)
@@ -226,9 +230,26 @@ async fn prepare(
     let info: Info = engine::get_as(&daemon.paths, "/info").await?;
     let mut member = Member::new(&info.name, listen, advertise);
     member.data_path = given(&data_path_addr, "data path address")?.0.unwrap_or(advertise);
+    if member.data_path.is_unspecified() {
+        return Err(Error::new(
+            400,
+            "data path address must be a non-zero IP address or network interface",
+        ));
+    }
     member.labels =
         registration_labels(&info.name, availability.name(), listen.port(), &info.labels);
     Ok(member)
+}
+
+/// Refuses a port that is taken, without starting a server to find that out.
+fn check_listen_address(address: SocketAddr) -> Result<()> {
+    match TcpListener::bind(address) {
+        Err(error) if error.kind() == ErrorKind::AddrInUse => {
+            Err(Error::new(503, format_args!("cannot listen on {address}: address already in use")))
+        }
+        // The server reports any other failure.
+        _ => Ok(()),
+    }
 }
 
 /// Refuses a machine that has another cluster: leaving the swarm would erase it, and two nodes on
@@ -332,7 +353,12 @@ async fn enter(
 
 /// Links a manager's kubeconfig to the place where `isopod kubectl` looks for it.
 pub(crate) fn publish_kubeconfig(paths: &Paths) {
-    std::os::unix::fs::symlink(paths.kubeconfig(true), paths.cluster().join("kubeconfig")).ok();
+    let link = paths.cluster().join("kubeconfig");
+    if let Err(error) = std::os::unix::fs::symlink(paths.kubeconfig(true), &link)
+        && error.kind() != ErrorKind::AlreadyExists
+    {
+        tracing::warn!(%error, "cannot create {}, which `isopod kubectl` needs", link.display());
+    }
 }
 
 async fn unless_ended<T>(

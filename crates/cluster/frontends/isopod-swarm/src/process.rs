@@ -78,10 +78,12 @@ impl Process {
     }
 
     pub(crate) async fn ended(&self) {
+        // This fails only while the runtime shuts down.
         self.pidfd.readable().await.ok();
     }
 
     async fn stop(&self, signal: Signal) {
+        // Root can signal any process that has not ended.
         pidfd_send_signal(&self.pidfd, signal).ok();
         if tokio::time::timeout(STOP_TIMEOUT, self.ended()).await.is_err() {
             pidfd_send_signal(&self.pidfd, Signal::KILL).ok();
@@ -102,7 +104,9 @@ pub(crate) async fn keep_running(paths: Paths, member: Member) {
         match running.take().map_or_else(|| Process::start(&paths, &member), Ok) {
             Ok(process) => {
                 while tokio::time::timeout(LOG_CHECK_INTERVAL, process.ended()).await.is_err() {
-                    rotate_log(&log_path(&paths)).ok();
+                    if let Err(error) = rotate_log(&log_path(&paths)) {
+                        tracing::warn!(%error, "cannot rotate the cluster's log");
+                    }
                 }
                 tracing::warn!("the cluster's process ended: {}", last_words(&paths));
             }
@@ -117,7 +121,8 @@ pub(crate) async fn keep_running(paths: Paths, member: Member) {
 
 /// Stops the member's process with a signal, and then the children that it left behind.
 pub(crate) async fn stop_all(paths: &Paths, signal: Signal) {
-    // The children would otherwise pass to the engine, which reaps only its own.
+    // The children would otherwise pass to the engine, which reaps only its own. Failing to
+    // adopt or to reap one leaves a zombie at worst.
     rustix::process::set_child_subreaper(Some(rustix::process::getpid())).ok();
     if let Some(process) = Process::find(paths) {
         process.stop(signal).await;

@@ -140,8 +140,10 @@ async fn switch(daemon: Arc<Daemon>, session: Arc<Session>, store: Store, member
     }
     tracing::info!(is_manager = member.is_manager, "changing this node's role");
     // Its server may end before it answers. The leader repeats a removal that did fail.
-    if !member.is_manager {
-        remove_server(&store, &member.node_name).await.ok();
+    if !member.is_manager
+        && let Err(error) = remove_server(&store, &member.node_name).await
+    {
+        tracing::debug!("the server did not confirm its removal: {error}");
     }
     process::stop_all(paths, rustix::process::Signal::TERM).await;
     if member.is_manager {

@@ -171,14 +171,15 @@ impl Store {
         self.delete(&resource(record.kind), record.object.name()).await
     }
 
-    /// Deletes the objects of a service's translation that are not `kept`.
-    pub(crate) async fn prune(&self, service: &str, kept: &[Value]) -> Result<()> {
-        let kept = Vec::from_iter(kept.iter().map(read_object::<PartialObject>));
+    /// Deletes the objects of a service's translation that are not in `current`.
+    pub(crate) async fn prune(&self, service: &str, current: &[Value]) -> Result<()> {
+        let current = Vec::from_iter(current.iter().map(read_object::<PartialObject>));
         let query = labelled(of_service(Some(service)));
 
         for resource in WORKLOADS.iter().chain(&[Resource::SERVICES, Resource::NETWORK_POLICIES]) {
             for object in self.typed::<PartialObject>(resource, &query).await? {
-                if !kept.iter().any(|it| it.kind == resource.kind && it.name() == object.name()) {
+                if !current.iter().any(|it| it.kind == resource.kind && it.name() == object.name())
+                {
                     self.delete(resource, object.name()).await?;
                 }
             }

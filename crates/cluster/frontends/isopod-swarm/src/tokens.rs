@@ -12,6 +12,8 @@ use serde_json::{Value, json};
 use crate::store::{Store, failure};
 
 const ROUTE: &str = "/v1-isopod/tokens";
+/// Docker's answer to a token that is missing, or that the swarm does not know.
+pub(crate) const TOKEN_NEEDED: &str = "A valid join token is necessary to join this swarm";
 
 #[derive(Serialize)]
 struct TokenRequest<'a> {
@@ -34,6 +36,7 @@ pub(crate) fn is_for_manager(token: &str) -> Result<bool> {
         ["SWMTKN", "1", digest, secret] if digest.len() == 50 && secret.len() == 25 => {
             Ok(secret.starts_with('m'))
         }
+        [""] => Err(Error::invalid(TOKEN_NEEDED)),
         _ => Err(Error::new(400, "invalid join token")),
     }
 }

@@ -195,6 +195,25 @@ fn ranges_of_a_network_are_checked() {
 }
 
 #[test]
+fn a_network_without_a_subnet_shows_the_pod_range() {
+    let document = network::describe(&overlay("n", json!({})), "10.42.0.0/16");
+    let range = &document["IPAM"]["Config"][0];
+    assert_eq!([&range["Subnet"], &range["Gateway"]], ["10.42.0.0/16", "10.42.0.1"]);
+}
+
+#[test]
+fn a_role_that_no_node_has_is_a_valid_constraint() {
+    let placement = json!({"Constraints": ["node.role != database"]});
+    let world = world(&json!({"ContainerSpec": {"Image": "a"}, "Placement": placement}));
+    let objects = translate(Service(&world.service), &[], &[], 0).unwrap();
+    let affinity = objects.last().unwrap()["spec"]["template"]["spec"]["affinity"].to_string();
+    assert!(
+        affinity.contains(r#"/node.role","operator":"NotIn","values":["database"]"#),
+        "{affinity}"
+    );
+}
+
+#[test]
 fn a_network_cannot_do_without_ipv4() {
     let check = |enabled| network::check(overlay("n", json!({"EnableIPv4": enabled})).spec(), &[]);
     assert!(check(false).unwrap_err().message.contains("EnableIPv4=false is not supported"));

@@ -8,12 +8,13 @@ use bytes::Bytes;
 use http::{HeaderMap, Method};
 use isopod_base::times::Timestamp;
 use isopod_kube_client::{Key, Resource};
+use isopod_swarm_model::json::view;
 use isopod_swarm_model::labels::NAMESPACE;
 use isopod_swarm_model::{Error, Kind, Record, Result, Service, Task};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
-use super::tasks;
+use super::{log_details, tasks};
 use crate::http::{Call, Response, stream};
 use crate::store::Store;
 
@@ -110,6 +111,7 @@ impl Reader {
 
     /// Sends a task's log or, if its pod is gone, the last output that the history has.
     async fn copy(self: Arc<Self>, task: Task, tail: Option<usize>) {
+        let details = self.details(&task);
         let pod = Resource::PODS.path(&Key::new(NAMESPACE, &task.pod));
         let tail_lines = tail.map(|lines| format!("&tailLines={lines}")).unwrap_or_default();
         let path = format!(
@@ -127,7 +129,7 @@ impl Reader {
             let lines = Vec::from_iter(task.output.split_inclusive('\n'));
             let time = task.ended.unwrap_or(task.created);
             for line in &lines[lines.len().saturating_sub(tail.unwrap_or(usize::MAX))..] {
-                self.send(&task, (time, self.options.stderr), line.as_bytes()).await;
+                self.send(&details, (time, self.options.stderr), line.as_bytes()).await;
             }
             return;
         };
@@ -145,7 +147,7 @@ impl Reader {
                     continue;
                 };
                 origin = Some(own).filter(|_| !line.ends_with(b"\n"));
-                self.send(&task, own, content).await;
+                self.send(&details, own, content).await;
             }
             if chunk.is_none() {
                 return;
@@ -153,27 +155,31 @@ impl Reader {
         }
     }
 
-    async fn send(&self, task: &Task, (time, is_stderr): (Timestamp, bool), content: &[u8]) {
-        let options = &self.options;
+    /// Returns the text between a line's time and its content.
+    fn details(&self, task: &Task) -> String {
+        if !self.options.details {
+            return String::new();
+        }
         let service = Service(&self.service);
+        let node = task.node_id(service);
+        let ids = [("node", &*node), ("service", service.0.id()), ("task", &task.id)];
+        log_details::attributes(&view(&task.spec), ids) + " "
+    }
+
+    async fn send(&self, details: &str, (time, is_stderr): (Timestamp, bool), content: &[u8]) {
+        let options = &self.options;
         let is_wanted = if is_stderr { options.stderr } else { options.stdout };
         if !is_wanted || options.since.is_some_and(|since| time < since) {
             return;
         }
         let mut prefix =
             if options.timestamps { format!("{} ", time.rfc3339_nanos()) } else { String::new() };
-        if options.details {
-            let ids = [
-                ("node", &*task.node_id(service)),
-                ("service", service.0.id()),
-                ("task", &task.id),
-            ];
-            prefix += &ids.map(|(kind, id)| format!("com.docker.swarm.{kind}.id={id}")).join(",");
-            prefix.push(' ');
-        }
+        prefix += details;
+
         let length = u32::try_from(prefix.len() + content.len()).unwrap_or(u32::MAX);
         let header = [[1 + u8::from(is_stderr), 0, 0, 0], length.to_be_bytes()].concat();
         let header = if self.has_tty { &[][..] } else { &header };
+        // This fails once the client has gone, and its response then ends the reader.
         self.output.send([header, prefix.as_bytes(), content].concat().into()).await.ok();
     }
 }

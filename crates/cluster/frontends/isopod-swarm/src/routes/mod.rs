@@ -1,6 +1,7 @@
 //! The table of routes.
 
 mod files;
+mod log_details;
 mod logs;
 mod networks;
 mod nodes;

@@ -111,10 +111,12 @@ fn user<'a>(network: &Record, services: &'a [Record]) -> Option<&'a Record> {
     services.iter().find(|service| parse(service.spec()).ok().is_none_or(needs))
 }
 
-async fn has_containers(store: &Store, network: &Record) -> Result<bool> {
+/// Returns the names of the pods of a network's attached containers.
+async fn attached_pods(store: &Store, network: &Record) -> Result<Vec<String>> {
     let query =
         store::labelled(format!("{},{}", labels::ATTACHMENT, network_label(network.name())));
-    Ok(store.objects(&Resource::PODS, &query).await?.iter().any(|pod| !pod.is_terminating()))
+    let pods = store.objects(&Resource::PODS, &query).await?;
+    Ok(pods.iter().filter(|pod| !pod.is_terminating()).map(|pod| pod.name().to_owned()).collect())
 }
 
 /// `GET /networks`. Without a quorum, it lists the local ones.
@@ -167,7 +169,15 @@ pub(super) async fn inspect(call: &Call, name: &str) -> Result<Response> {
 pub(super) async fn create(call: &Call) -> Result<Response> {
     let spec = call.decode("NetworkSpec")?;
     let NetworkSpec { name, driver, scope, .. } = parse(&spec)?;
+    let taken = || Error::new(409, format_args!("network with name {name} already exists"));
     if driver != "overlay" && scope != "swarm" {
+        // A local network would hide the overlay. Without a quorum, it can still be created.
+        let visible = tokio::time::timeout(WORKER_TIMEOUT, Visible::of(call)).await;
+        if let Ok(Ok(Visible { networks, .. })) = visible
+            && networks.iter().any(|network| network.name() == name)
+        {
+            return Err(taken());
+        }
         return engine::forward(call).await;
     }
 
@@ -175,7 +185,6 @@ pub(super) async fn create(call: &Call) -> Result<Response> {
     let _writing = call.daemon.writing.lock().await;
     let existing = store.list(Kind::Network).await?;
     let warning = network::check(&spec, &existing)?;
-    let taken = || Error::new(409, format_args!("network with name {name} already exists"));
     let local = engine::get(&call.daemon.paths, &format!("/networks/{name}")).await;
     let is_local = local.is_ok_and(|local| view::<NetworkInspect>(&local).name == name);
     if is_local || existing.iter().any(|other| other.name() == name) {
@@ -206,22 +215,35 @@ pub(super) async fn remove(call: &Call, name: &str) -> Result<Response> {
     let _writing = call.daemon.writing.lock().await;
     let network = store.find(Kind::Network, name).await?;
     if let Some(service) = user(&network, &store.list(Kind::Service).await?) {
-        let network = network.id();
         let service = service.id();
-        return Err(Error::precondition(format_args!(
-            "network {network} is in use by service {service}"
-        )));
+        return Err(Error::precondition(match spec_of(&network).ingress {
+            true => {
+                format!("ingress network cannot be removed because service {service} depends on it")
+            }
+            false => format!("network {} is in use by service {service}", network.id()),
+        }));
     }
-    // The pod of a container that was just removed takes a moment to go.
+
+    // The pod of a container that was just removed takes a moment to go. As in Docker, a stopped
+    // container does not count, but only those of this node are known to have stopped.
     let began = Instant::now();
-    while has_containers(&store, &network).await? {
+    let idle = loop {
+        let attached = attached_pods(&store, &network).await?;
+        let mut idle = attachments::idle_pods(&call.daemon).await?;
+        idle.retain(|mirror, _| attached.contains(mirror));
+        if idle.len() == attached.len() {
+            break idle;
+        }
         if began.elapsed() > DETACH_TIMEOUT {
             let id = network.id();
             return Err(Error::precondition(format_args!("network {id} is in use by a container")));
         }
         tokio::time::sleep(DETACH_TIMEOUT / 50).await;
-    }
+    };
+
     store.remove(&network).await?;
+    // Without its pod a container fails to start, and cannot reach a later network of that name.
+    idle.values().for_each(|pod| attachments::remove_pod(&call.daemon.paths, pod));
     empty(204)
 }
 
@@ -241,7 +263,7 @@ pub(super) async fn prune(call: &Call) -> Result<Response> {
         if is_chosen
             && !spec_of(&network).ingress
             && user(&network, &services).is_none()
-            && !has_containers(&store, &network).await?
+            && attached_pods(&store, &network).await?.is_empty()
         {
             store.remove(&network).await?;
             deleted.push(network.name().into());
