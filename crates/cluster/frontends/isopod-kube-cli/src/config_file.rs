@@ -58,6 +58,7 @@ pub(crate) fn prepend_flags(
     if let Some(file) = file {
         for key in settings.keys().filter(|key| !is_flag(key)) {
             let warning = format!("{}: ignoring the unsupported key {key:?}", file.display());
+            // A closed stderr must not keep the command from running.
             writeln!(std::io::stderr(), "isopod: warning: {warning}").ok();
         }
     }

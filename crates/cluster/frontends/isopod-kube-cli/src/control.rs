@@ -7,8 +7,9 @@ use std::time::Duration;
 
 use anyhow::Result;
 use isopod_command::{Flag, Operands, Parsed, boolean, list, text};
-use isopod_kube_client::{Client, Config};
+use isopod_kube_client::{Client, Config, Resource, SharedReflector};
 use isopod_kube_controllers::{Extensions, HelmOptions, Limits};
+use isopod_kube_types::lean::Pod;
 use isopod_tls::Followed;
 
 use self::endpoint::PortOptions;
@@ -84,8 +85,10 @@ fn start(
     let scheduler = isopod_kube_scheduler::Options { identity };
     let has_controllers = !flags.on("disable-controller-manager");
     let has_scheduler = !flags.on("disable-scheduler");
-    let scheduler = run_scheduler(client.with_agent("kube-scheduler"), scheduler, flags)?;
-    let controllers = run_controllers(client, controllers, flags)?;
+    let pods = Arc::new(SharedReflector::new(&client, Resource::PODS));
+    let scheduler =
+        run_scheduler(client.with_agent("kube-scheduler"), scheduler, Arc::clone(&pods), flags)?;
+    let controllers = run_controllers(client, controllers, pods, flags)?;
     Ok(async move {
         tokio::select! {
             outcome = controllers, if has_controllers => outcome,
@@ -125,9 +128,11 @@ fn await_other_cas(config: &Config, flags: &Parsed) -> impl Future<Output = ()> 
 fn run_controllers(
     client: Client,
     options: isopod_kube_controllers::Options,
+    pods: Arc<SharedReflector<Pod>>,
     flags: &Parsed,
 ) -> Result<impl Future<Output = Outcome> + use<>> {
     let mut extensions = Extensions::default();
+    extensions.pods = Some(pods);
     let mut port = PortOptions::default();
     for argument in flags.list("kube-controller-manager-arg") {
         apply(&mut extensions, &mut port, argument)?;
@@ -153,6 +158,7 @@ fn run_controllers(
 fn run_scheduler(
     client: Client,
     options: isopod_kube_scheduler::Options,
+    pods: Arc<SharedReflector<Pod>>,
     flags: &Parsed,
 ) -> Result<impl Future<Output = Outcome> + use<>> {
     let mut port = PortOptions::default();
@@ -162,12 +168,13 @@ fn run_scheduler(
 
     let endpoint = port.endpoint(SCHEDULER_PORT)?;
     Ok(async move {
-        let Some(endpoint) = endpoint else {
-            return isopod_kube_scheduler::run(client, options).await;
-        };
         let metrics = Arc::new(isopod_kube_scheduler::Metrics::default());
+        let Some(endpoint) = endpoint else {
+            match isopod_kube_scheduler::run_extended(client, options, &pods, metrics).await {}
+        };
         let observed = endpoint.observe(&client);
-        let scheduler = isopod_kube_scheduler::run_with_metrics(observed, options, metrics.clone());
+        let scheduler =
+            isopod_kube_scheduler::run_extended(observed, options, &pods, metrics.clone());
         tokio::select! {
             never = scheduler => match never {},
             never = endpoint.serve(client, move |text| metrics.write(text)) => match never {},

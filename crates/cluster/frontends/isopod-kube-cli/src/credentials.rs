@@ -18,7 +18,7 @@ use crate::operations::service::Admission;
 use crate::pki::{self, BUNDLE, MASTERS, Pki};
 use crate::renewal::Renewal;
 use crate::supervisor::Child;
-use crate::{component, join, process};
+use crate::{component, join, outage};
 
 /// The kubeconfig of the server's supervisor, in its directory.
 pub(crate) const OWN_KUBECONFIG: &str = "cred/supervisor.kubeconfig";
@@ -70,11 +70,14 @@ impl Credentials<'_> {
             lifetime: self.lifetime,
         };
         let enrollment = Arc::new(Enrollment::with_ca(options, Arc::clone(&self.ca)));
-        ensure!(self.has_member || enrollment.claim_datastore(server).await?, FOREIGN_DATASTORE);
+        if !self.has_member {
+            let is_own = outage::outlast(async || enrollment.claim_datastore(server).await).await?;
+            ensure!(is_own, FOREIGN_DATASTORE);
+        }
         self.membership.publish_tokens(&enrollment, server, &self.ca.current().trust).await?;
         if children::has_node(self.flags) {
             let (name, password) = (component::node_name(self.flags)?, join::node_password(data)?);
-            process::patiently(async || enrollment.claim_own_name(server, &name, &password).await)
+            outage::outlast(async || enrollment.claim_own_name(server, &name, &password).await)
                 .await?;
         }
         server.add_routes(Arc::new(Admission(Arc::clone(&enrollment))));

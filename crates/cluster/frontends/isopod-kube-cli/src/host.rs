@@ -20,10 +20,12 @@ pub(crate) fn advertise_address(bind: IpAddr) -> IpAddr {
         return bind;
     }
     let read = |name| std::fs::read_to_string(format!("/proc/net/{name}")).unwrap_or_default();
-    default_route_address(&read("route"), &read("fib_trie")).unwrap_or(Ipv4Addr::LOCALHOST).into()
+    let floating = isopod_kube_overlay::floating::held().unwrap_or_default();
+    let own = default_route_address(&read("route"), &read("fib_trie"), &floating);
+    own.unwrap_or(Ipv4Addr::LOCALHOST).into()
 }
 
-fn default_route_address(routes: &str, trie: &str) -> Option<Ipv4Addr> {
+fn default_route_address(routes: &str, trie: &str, floating: &[IpAddr]) -> Option<Ipv4Addr> {
     let number = |text: &str| u32::from_str_radix(text, 16).ok().map(u32::from_be);
     let routes: Vec<(&str, u32, u32)> = (routes.lines())
         .filter_map(|line| match line.split_whitespace().collect::<Vec<_>>()[..] {
@@ -37,7 +39,9 @@ fn default_route_address(routes: &str, trie: &str) -> Option<Ipv4Addr> {
     let locals =
         trie.lines().zip(trie.lines().skip(1)).filter(|(_, next)| next.contains("/32 host LOCAL"));
     let locals = locals.filter_map(|(line, _)| line.rsplit(' ').next()?.parse::<Ipv4Addr>().ok());
-    let locals: Vec<_> = locals.filter(|address| !address.is_loopback()).collect();
+    let is_own =
+        |address: &Ipv4Addr| !address.is_loopback() && !floating.contains(&(*address).into());
+    let locals: Vec<_> = locals.filter(is_own).collect();
     let is_on_link = |address: &&Ipv4Addr| {
         routes.iter().any(|(own, network, mask)| {
             own == interface && *mask != 0 && address.to_bits() & mask == *network
@@ -56,10 +60,14 @@ mod tests {
         let routes = "Iface Destination Gateway Flags RefCnt Use Metric Mask\n\
             docker0 000011AC 00000000 1 0 0 0 0000FFFF\neth0 00000000 010200C0 3 0 0 0 00000000\n\
             eth0 000200C0 00000000 1 0 0 0 00FFFFFF\n";
-        let trie = ["127.0.0.1", "172.17.0.1", "192.0.2.7"]
+        let trie = ["127.0.0.1", "172.17.0.1", "192.0.2.5", "192.0.2.7"]
             .map(|ip| format!(" |-- {ip}\n   /32 host LOCAL\n"))
             .concat();
-        assert_eq!(default_route_address(routes, &trie), Some(Ipv4Addr::new(192, 0, 2, 7)));
-        assert_eq!(default_route_address("", &trie), None);
+        let floating = [[192, 0, 2, 5].into()];
+        assert_eq!(
+            default_route_address(routes, &trie, &floating),
+            Some(Ipv4Addr::new(192, 0, 2, 7))
+        );
+        assert_eq!(default_route_address("", &trie, &[]), None);
     }
 }

@@ -20,6 +20,7 @@ mod control;
 mod credentials;
 mod diff;
 mod doctor;
+mod floating_address;
 mod history;
 mod host;
 mod image_holds;
@@ -34,6 +35,7 @@ mod membership;
 mod network;
 mod offers;
 mod operations;
+mod outage;
 mod pki;
 mod process;
 mod raft_timing;
@@ -160,6 +162,7 @@ fn report(error: &anyhow::Error, code: i32) -> i32 {
         return *code;
     }
     if !isopod_command::output::is_broken_pipe(error.as_ref()) {
+        // If stderr is closed, the exit code still reports the failure.
         writeln!(std::io::stderr(), "isopod: {}", isopod_base::chain(error.as_ref())).ok();
     }
     code

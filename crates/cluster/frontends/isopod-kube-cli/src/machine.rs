@@ -45,6 +45,7 @@ impl Machine<'_> {
             never = crate::image_imports::maintain(self.flags, self.data), if crate::children::has_node(self.flags) => match never {},
             never = crate::up::run_moves(self.client, self.flags), if self.role == Role::Server && self.has_engine() => match never {},
             never = crate::up::run_releases(self.client, &kubeconfig), if self.role == Role::Server => match never {},
+            Err(error) = crate::floating_address::maintain(self.client, self.flags), if self.role == Role::Server => error,
             Err(error) = self.describe_node(), if crate::children::has_node(self.flags) => error,
         }
     }

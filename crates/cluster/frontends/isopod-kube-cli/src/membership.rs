@@ -17,7 +17,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::pki::{self, Pki};
 use crate::renewal::Renewal;
-use crate::{children, component, join, machine, process};
+use crate::{children, component, join, machine, outage, process};
 
 /// Exists on a server that joined, in its directory.
 const JOINED: &str = "joined.json";
@@ -248,10 +248,8 @@ impl Membership<'_> {
             let token =
                 given.or(stored.clone()).unwrap_or_else(Token::generate).pinned_to(ca, user);
             let replaced = stored.as_ref().filter(|stored| stored.pinned_to(ca, user) != token);
-            process::patiently(async || {
-                enrollment.accept_token(server, role, &token, replaced).await
-            })
-            .await?;
+            outage::outlast(async || enrollment.accept_token(server, role, &token, replaced).await)
+                .await?;
             if stored.as_ref() != Some(&token) {
                 files::replace(&path, format!("{token}\n").as_bytes(), 0o600)?;
             }

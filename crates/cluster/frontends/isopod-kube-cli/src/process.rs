@@ -18,7 +18,6 @@ const STACK_BYTES: usize = 16 << 20;
 /// The store keeps its records in blocks of 256 KiB. Mapped on their own, those that a compaction
 /// frees go back to the system, and leave no holes between the cached objects.
 const MAPPED_FROM_BYTES: u32 = 256 << 10;
-const START_ATTEMPTS: u32 = 3;
 const DATASTORE_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Like [`run`], for the API server, which mostly parses and copies objects.
@@ -32,11 +31,16 @@ pub(crate) fn run_api_server(
 
 /// Runs the server's future on a multi-threaded runtime, with logging.
 pub(crate) fn run(is_verbose: bool, server: impl Future<Output = Result<()>>) -> Result<()> {
-    log::to_stderr(if is_verbose { log::LevelFilter::DEBUG } else { log::LevelFilter::INFO }, true);
+    let level = if is_verbose { log::LevelFilter::DEBUG } else { log::LevelFilter::INFO };
+    log::to_stderr(level, true).follow_requests();
+
     // Each HTTP/1.1 watch holds a descriptor. Go programs raise this limit too.
     let limit = rustix::process::getrlimit(rustix::process::Resource::Nofile);
     let raised = rustix::process::Rlimit { current: limit.maximum, ..limit };
-    rustix::process::setrlimit(rustix::process::Resource::Nofile, raised).ok();
+    if let Err(error) = rustix::process::setrlimit(rustix::process::Resource::Nofile, raised) {
+        tracing::warn!(%error, "cannot raise the limit of open files");
+    }
+    // Without this setting, the process only keeps more memory.
     isopod_sys::allocator::map_allocations_from(MAPPED_FROM_BYTES).ok();
 
     let mut runtime = tokio::runtime::Builder::new_multi_thread();
@@ -78,16 +82,6 @@ pub(crate) async fn serve(
     let mut outcome = Ok(());
     server.serve(listener, tls, async { outcome = end.await }).await;
     outcome
-}
-
-/// Repeats a step of the start that the failure of another server may interrupt.
-pub(crate) async fn patiently<T, E>(step: impl AsyncFn() -> Result<T, E>) -> Result<T, E> {
-    for _ in 1..START_ATTEMPTS {
-        if let Ok(done) = step().await {
-            return Ok(done);
-        }
-    }
-    step().await
 }
 
 /// Returns the absolute path of `--data-dir`.
@@ -207,11 +201,7 @@ pub(crate) fn cluster_cidrs(flags: &Parsed) -> Result<Vec<String>> {
 pub(crate) fn cidrs(flags: &Parsed, name: &str, default: &str) -> Result<Vec<String>> {
     let given = split(flags, name);
     for cidr in &given {
-        let is_valid = cidr.split_once('/').is_some_and(|(address, prefix)| {
-            let width =
-                address.parse().map(|address: IpAddr| if address.is_ipv6() { 128 } else { 32 });
-            width.is_ok_and(|width| prefix.parse().is_ok_and(|prefix: u8| prefix <= width))
-        });
+        let is_valid = cidr.parse::<isopod_base::Cidr>().is_ok();
         ensure!(is_valid, "--{name}: {cidr:?} is not a CIDR block such as {default}");
     }
     Ok(if given.is_empty() { vec![default.into()] } else { given })

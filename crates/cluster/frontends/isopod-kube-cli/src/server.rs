@@ -20,7 +20,8 @@ use crate::pki::{self, Pki};
 use crate::process::{self, addresses, split};
 use crate::supervisor::{self, Supervisor};
 use crate::{
-    Action, agent, children, component, control, host, join, joined_agent, k3s, kubeconfig, network,
+    Action, agent, children, component, control, host, join, joined_agent, k3s, kubeconfig,
+    network, outage,
 };
 
 /// The file in the data directory that a server locks while it supervises its children.
@@ -36,6 +37,7 @@ pub(crate) const FLAGS: &[&[Flag]] = &[
     agent::FLAGS,
     network::FLAGS,
     network::ACME_FLAGS,
+    crate::floating_address::FLAGS,
     crate::offers::FLAGS,
     service::FLAGS,
     k3s::NODE_FLAGS,
@@ -124,6 +126,7 @@ async fn start(flags: &Parsed) -> Result<()> {
     network::backend(flags)?;
     network::edge_options(flags)?;
     k3s::check(flags)?;
+    crate::floating_address::check(flags)?;
     addresses(flags, "node-external-ip")?;
     let group = flags.get("write-kubeconfig-group").map(kubeconfig::group_id).transpose()?;
     let mut hardening = AccessFlags::from_arguments(flags)?.hardening()?;
@@ -223,7 +226,7 @@ async fn open_storage(membership: &Membership<'_>) -> Result<(Storage, Option<Ar
         let backend = Embedded::new(member.store().clone());
         let open =
             async || anyhow::Ok(Storage::open_with_keys(Box::new(backend.clone()), keys()?).await?);
-        return Ok((process::patiently(open).await?, Some(Arc::new(member))));
+        return Ok((outage::outlast(open).await?, Some(Arc::new(member))));
     }
     let backend = process::connect(membership.flags, "datastore", endpoints).await?;
     membership.join_external().await?;
@@ -274,7 +277,7 @@ fn kubeconfig_mode(flags: &Parsed) -> Result<u32> {
 
 fn serving_names(flags: &Parsed, config: &Config) -> Vec<String> {
     let mut names = process::serving_names(config, &component::cluster_domain(flags));
-    let sources = ["tls-san", "node-ip", "node-external-ip", "bind-address"];
+    let sources = ["tls-san", "node-ip", "node-external-ip", "bind-address", "floating-address"];
     names.extend(sources.iter().flat_map(|name| split(flags, name)));
     names.extend(Some(host::hostname()).filter(|name| host::is_host_name(name)));
     names

@@ -271,12 +271,14 @@ impl Process {
     }
 
     async fn ended(&mut self) {
+        // This fails only while the async runtime shuts down.
         self.pidfd.readable().await.ok();
         // An adopted process is a child too if this one has re-executed itself.
         waitpid(Some(self.pid), WaitOptions::NOHANG).ok();
     }
 
     async fn stop(&mut self) {
+        // A signal fails if the process has already exited, which `ended` then sees.
         pidfd_send_signal(&self.pidfd, Signal::TERM).ok();
         if tokio::time::timeout(STOP_TIMEOUT, self.ended()).await.is_err() {
             pidfd_send_signal(&self.pidfd, Signal::KILL).ok();

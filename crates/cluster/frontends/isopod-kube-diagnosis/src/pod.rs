@@ -1,31 +1,39 @@
-//! Why a pod is pending or not ready.
+//! The diagnosis of a pod that is pending or not ready.
 
 use isopod_diagnosis::Problem;
 
 use crate::Cluster;
 use crate::model::{Object, Pod, Typed};
 
+/// The annotation with which the scheduler chooses the node for a claim's volume.
 const SELECTED_NODE: &str = "volume.kubernetes.io/selected-node";
-const TAINT: &str = "untolerated taint";
 
-/// Advice for the phrases in the scheduler's message.
+/// Phrases of the scheduler's message that need more than their row in [`SCHEDULING`].
+const TAINT: &str = "untolerated taint";
+const NODE_AFFINITY: &str = "node affinity";
+
+/// Advice by phrase. The scheduler reports its reasons only as text, in the `PodScheduled`
+/// condition.
 const SCHEDULING: [(&str, &str); 10] = [
     ("Insufficient", "Lower the pod's resources.requests, remove other pods, or add a node."),
     ("Too many pods", "Remove pods or add a node."),
     (TAINT, "Add a toleration, or remove the node's taint."),
     ("were unschedulable", "Uncordon a node."),
-    ("node affinity", "Compare the pod's selector with the nodes' labels."),
+    (NODE_AFFINITY, "Compare the pod's selector with the nodes' labels."),
     ("free ports", "Use a Service in place of the hostPort, or add a node."),
     ("affinity rules", "Make the pod affinity rule a preference, or add a node that satisfies it."),
     ("topology spread", "Raise maxSkew, or use whenUnsatisfiable: ScheduleAnyway."),
+    // The message may spell it `persistentvolumeclaim` or `PersistentVolumeClaims`.
     ("ersistent", "Create the claim, or a volume or storage class for it."),
     ("pod group", "Create the group's other pods, or make room for all of them."),
 ];
 
 impl Cluster {
+    /// Returns a pod's problems, from its placement down to its containers.
     pub(crate) fn pod(&self, pod: Typed<'_, Pod>) -> Vec<Problem> {
         self.checks(&["scheduling", "nodes", "claims", "images", "exit codes", "probes"]);
-        let (object, status) = (pod.object, &pod.status);
+        let object = pod.object;
+        let status = &pod.status;
         if status.phase == "Succeeded" {
             return Vec::new();
         }
@@ -41,18 +49,27 @@ impl Cluster {
         }
 
         if problems.is_empty() && !object.is("Ready") {
-            let warning = self.last_event(object, |event| event.kind == "Warning");
-            let condition = object.condition("Ready").map(|it| it.message.as_str());
-            let unplaced = pod.spec.node_name.is_empty().then_some("no scheduler has placed it");
-            let cause = (warning.map(|event| event.message.as_str()))
-                .or(condition.filter(|message| !message.is_empty()))
-                .or(unplaced)
-                .unwrap_or("its node has not started it yet");
-            let describe = self.kubectl(object, &format!("describe {}", object.label()));
-            let advice = format!("Read its Events with {describe}.");
-            problems.push(object.problem(format!("the pod is not ready: {cause}"), advice));
+            problems.push(self.unexplained(pod));
         }
         problems
+    }
+
+    /// Reports a pod that is not ready although no check has found a cause.
+    fn unexplained(&self, pod: Typed<'_, Pod>) -> Problem {
+        let object = pod.object;
+        let warning = self.last_event(object, |event| event.kind == "Warning");
+        let condition = object.condition("Ready").map(|ready| ready.message.as_str());
+        let unplaced = pod.spec.node_name.is_empty().then_some("no scheduler has placed it");
+
+        // Quote the most specific evidence that there is.
+        let cause = (warning.map(|event| event.message.as_str()))
+            .or(condition.filter(|message| !message.is_empty()))
+            .or(unplaced)
+            .unwrap_or("its node has not started it yet");
+
+        let describe = self.kubectl(object, &format!("describe {}", object.label()));
+        let advice = format!("Read its Events with {describe}.");
+        object.problem(format!("the pod is not ready: {cause}"), advice)
     }
 
     fn claims_of<'a>(&'a self, pod: Typed<'a, Pod>) -> impl Iterator<Item = &'a Object> {
@@ -62,6 +79,7 @@ impl Cluster {
         })
     }
 
+    /// Reports why the scheduler has not placed the pod.
     fn scheduling(&self, pod: Typed<'_, Pod>) -> Option<Problem> {
         if let Some(gate) = pod.spec.scheduling_gates.first() {
             let problem = format!("it waits for the scheduling gate {}", gate.name);
@@ -77,10 +95,11 @@ impl Cluster {
             return None;
         }
 
-        let message =
-            &pod.object.condition("PodScheduled").filter(|it| it.status == "False")?.message;
+        let condition = pod.object.condition("PodScheduled");
+        let message = &condition.filter(|scheduled| scheduled.status == "False")?.message;
+        // The rest only says why preemption would not help.
         let message = message.split(" preemption: ").next().unwrap_or(message);
-        if let Some(problem) = self.lost_volume(pod).filter(|_| message.contains("node affinity")) {
+        if let Some(problem) = self.lost_volume(pod).filter(|_| message.contains(NODE_AFFINITY)) {
             return Some(problem);
         }
 
@@ -102,7 +121,8 @@ impl Cluster {
             None => self.complete_kinds.contains("Node"),
         };
         let (claim, node) = self.claims_of(pod).find_map(|claim| {
-            Some((claim, claim.metadata.annotations.get(SELECTED_NODE).filter(|it| is_lost(it))?))
+            let node = claim.metadata.annotations.get(SELECTED_NODE)?;
+            is_lost(node).then_some((claim, node))
         })?;
 
         let problem =
@@ -115,6 +135,7 @@ impl Cluster {
         Some(pod.object.problem(problem, advice))
     }
 
+    /// Reports that the pod's node is not ready.
     pub(crate) fn node_trouble(&self, pod: Typed<'_, Pod>) -> Option<Problem> {
         let node = self.find("Node", "", &pod.spec.node_name).filter(|node| !node.is("Ready"))?;
         let advice = match pod.claim_names().next() {

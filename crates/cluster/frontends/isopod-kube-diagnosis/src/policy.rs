@@ -237,16 +237,5 @@ impl IpBlock {
 }
 
 fn in_cidr(cidr: &str, address: IpAddr) -> bool {
-    let parsed = cidr.split_once('/').and_then(|(base, length)| {
-        Some((base.parse::<IpAddr>().ok()?, length.parse::<u32>().ok()?))
-    });
-    match (parsed, address) {
-        (Some((IpAddr::V4(base), length)), IpAddr::V4(address)) => {
-            (base.to_bits() ^ address.to_bits()).leading_zeros() >= length
-        }
-        (Some((IpAddr::V6(base), length)), IpAddr::V6(address)) => {
-            (base.to_bits() ^ address.to_bits()).leading_zeros() >= length
-        }
-        _ => false,
-    }
+    cidr.parse::<isopod_base::Cidr>().is_ok_and(|network| network.contains(address))
 }

@@ -202,6 +202,7 @@ impl RawMode {
 
 impl Drop for RawMode {
     fn drop(&mut self) {
+        // This fails if the terminal is gone, and then nothing needs restoring.
         termios::tcsetattr(std::io::stdin(), OptionalActions::Now, &self.0).ok();
     }
 }

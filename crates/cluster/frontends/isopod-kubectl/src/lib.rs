@@ -263,5 +263,6 @@ fn say(line: impl Display) -> Result<()> {
 }
 
 fn notice(line: impl Display) {
+    // A closed stderr must not fail the command.
     writeln!(stderr(), "{line}").ok();
 }

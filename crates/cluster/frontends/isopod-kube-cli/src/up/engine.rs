@@ -4,6 +4,7 @@ use std::ffi::OsString;
 use std::process::Command;
 
 use anyhow::Result;
+use isopod_client::api::apps::{Lookup, Place};
 use isopod_client::{Client, Endpoint, PLAIN_PORT, image_path};
 use isopod_command::Parsed;
 use serde_json::Value;
@@ -29,6 +30,18 @@ impl Engine {
             (None, None) => Endpoint::default_socket(),
         };
         Ok(Self { named, client: Client::new(endpoint, false, None) })
+    }
+
+    pub(super) fn at(endpoint: Endpoint) -> Self {
+        Self { named: Some(endpoint.clone()), client: Client::new(endpoint, false, None) }
+    }
+
+    /// Returns the place in a project's record, or the engine itself if there is none.
+    pub(super) async fn place_of(&self, project: &str) -> Result<Place> {
+        Ok(match self.client.apps().find(project).await? {
+            Lookup::Known(record) => record.place,
+            Lookup::Unknown | Lookup::Unsupported => Place::Engine,
+        })
     }
 
     pub(super) async fn inspect(&self, image: &str) -> Result<Value> {

@@ -23,6 +23,7 @@ use serde::Serialize;
 use serde_json::{Value, json};
 
 use super::compose::{self, History, release, rollout, warn};
+use super::moving::machines;
 use super::server::{self, Connection, Policy};
 use super::{FLAGS, block_on, lifecycle, logs, one_off, pods, tunnel};
 use crate::Action;
@@ -75,6 +76,9 @@ pub(crate) static COMMANDS: &[&Action] = &[
         ],
         logs::print
     ),
+    command!("move-agent", [], machines::serve_client),
+    command!("move-target", [], machines::serve_source),
+    command!("move-worker", [], machines::run_worker),
     command!("remove", [DRY_RUN], remove),
     command!("restart", [DRY_RUN], lifecycle::restart),
     command!("resume", [], resume),

@@ -41,6 +41,7 @@ impl Shell {
                 command.args(["-c", AS_ROOT]).stdin(Stdio::piped()).stdout(Stdio::piped());
                 let mut child = command.spawn().context("cannot run sh")?;
                 if let Some(mut stdin) = child.stdin.take() {
+                    // A shell that exits early closes the pipe, and its exit status says why.
                     stdin.write_all(input.as_bytes()).await.ok();
                 }
                 output = child.wait_with_output().await?.stdout;

@@ -101,6 +101,11 @@ pub(super) async fn await_free(client: &Client, project: &str, namespace: &str) 
             seen = (revision, Instant::now());
         } else if seen.1.elapsed() > EXPIRY {
             let unchanged = json!({"preconditions": {"resourceVersion": revision}});
+            tracing::warn!(
+                project,
+                namespace,
+                "breaking the lock of a holder that has gone silent"
+            );
             // This fails if the holder is back, or another has broken the lock first.
             client.delete(&Resource::LEASES, &key, &unchanged).await.ok();
         }
@@ -173,7 +178,7 @@ async fn renew(
         match client.patch(&path, Patch::Merge, &patch).await {
             Ok(_) => renewed_at.set(sent_at),
             Err(error) if matches!(error.code(), 404 | 409 | 422) => return Err(lost()),
-            Err(_) => {}
+            Err(error) => tracing::debug!(lease = %key.name, %error, "cannot renew the lock yet"),
         }
     }
 }

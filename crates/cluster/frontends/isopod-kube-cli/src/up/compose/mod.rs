@@ -82,6 +82,11 @@ fn status_of(error: &anyhow::Error) -> Option<i64> {
     request.map(isopod_kube_client::Error::code)
 }
 
+/// Reports whether an error comes from an API that did not work, and says nothing about a release.
+pub(super) fn is_outage(error: &anyhow::Error) -> bool {
+    Interrupted::is_cause_of(error) || matches!(status_of(error), Some(0 | 500..))
+}
+
 /// Returns whether the command line means a compose project, and not a folder of manifests.
 pub(super) fn is_meant(flags: &Parsed) -> bool {
     let directory = Path::new(flags.operands.first().map_or(".", String::as_str));

@@ -167,7 +167,9 @@ pub(super) async fn deploy(
                 continue;
             }
             let stage = observe(client, component, &pods, options).await?;
-            stages.insert(name, stage);
+            if stages.insert(name, stage) != Some(stage) {
+                tracing::debug!(service = name, ?stage, "a service has reached a stage");
+            }
             if matches!(stage, Stage::Ready | Stage::Completed) {
                 for object in withheld.remove(name).unwrap_or_default() {
                     apply_object(client, object).await?;
@@ -306,6 +308,7 @@ pub(in crate::up) async fn apply_object(client: &Client, object: &Value) -> Resu
     let path = resource_of(object)?.path(&object.key());
     let path = format!("{path}?fieldManager={MANAGER}&force=true&fieldValidation=Strict");
     client.patch(&path, Patch::Apply, object).await?;
+    tracing::debug!(object = %label(object), "applied an object");
     Ok(())
 }
 
@@ -440,6 +443,9 @@ pub(super) async fn explain(
     };
     let newest = |pod: &&Value| pod["metadata"]["creationTimestamp"].seconds();
     let unready = snapshot.0.iter().filter(is_unready).max_by_key(newest);
+    if let Some(pod) = unready {
+        log_unready(component, pod);
+    }
     if let Some((port, _)) = unready.and_then(closed_port) {
         text += &format!(
             "\n  Nothing accepts connections on port {port}, which is its x-isopod.port. It must \
@@ -456,6 +462,23 @@ pub(super) async fn explain(
         write!(text, "\n  Its log: {kubectl} logs -n {} {}", query.namespace, label(applied)).ok();
     }
     text
+}
+
+/// Logs the state of a pod that holds a release up. Its findings may quote its output, so they go
+/// only to the user.
+fn log_unready(component: &Component, pod: &Value) {
+    let status = &pod["status"]["containerStatuses"][0];
+    let ended = [&status["state"], &status["lastState"]].map(|state| &state["terminated"]);
+    tracing::warn!(
+        service = component.name,
+        pod = %format_args!("{}/{}", pod.namespace(), pod.name()),
+        node = pod["spec"]["nodeName"].as_str().unwrap_or("none: it is not scheduled"),
+        waiting = status["state"]["waiting"]["reason"].as_str(),
+        exit_code = ended.iter().find_map(|run| run["exitCode"].as_i64()),
+        restarts = status["restartCount"].as_i64(),
+        closed_port = closed_port(pod).map(|(port, _)| port),
+        "a pod is not ready"
+    );
 }
 
 /// Waits until the services' published ports are open.

@@ -2,10 +2,12 @@
 //! of them drives it. So another goes on when that one dies.
 //!
 //! The driver is a process of its own, `isopod kube-project resume`, so a fault in it cannot end the
-//! server.
+//! server. Its standard output and error go to the client, so it gets the server's log as its
+//! standard input, which it does not need otherwise.
 
 use std::collections::BTreeSet;
 use std::convert::Infallible;
+use std::os::fd::AsFd;
 use std::path::Path;
 use std::process::Stdio;
 use std::sync::Arc;
@@ -14,6 +16,7 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 use futures_util::stream::{self, FuturesUnordered};
 use futures_util::{Stream, StreamExt};
+use isopod_daemon::log;
 use isopod_kube_client::{Client, Informer, Object, Query, Resource};
 use tokio::io::{AsyncBufReadExt, AsyncRead, BufReader};
 use tokio::sync::Notify;
@@ -81,13 +84,15 @@ async fn advance(client: &Client, kubeconfig: &Path, id: &str) -> Result<()> {
         return Ok(());
     }
 
-    tracing::info!(request = id, project, namespace, "driving a release");
+    tracing::info!(request = id, application = %project, namespace, "driving a release");
     let mut command = tokio::process::Command::new("/proc/self/exe");
     command.arg0("isopod").args(["kube-project", "resume", "--cluster"]);
     command.arg("--kubeconfig").arg(kubeconfig);
     command.args([format!("--project-name={project}"), format!("--namespace={namespace}")]);
     command.arg("--").arg(id).env_remove("NOTIFY_SOCKET").kill_on_drop(true);
-    command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
+    log::pass_level_to(command.as_std_mut());
+    command.stdin(std::io::stderr().as_fd().try_clone_to_owned()?);
+    command.stdout(Stdio::piped()).stderr(Stdio::piped());
     let mut child = command.spawn().context("cannot start its driver")?;
 
     let output = lines(child.stdout.take().expect("it was piped"), Line::Stdout);
@@ -119,10 +124,14 @@ pub(in crate::up) async fn resume(
     query: &Query,
     request_id: &str,
 ) -> Result<()> {
+    let server_log = std::io::stdin().as_fd().try_clone_to_owned()?;
+    log::to_file(log::inherited_level(), server_log.into()).follow_requests();
+
     let work = async {
         let mut history = History::read(client, query).await?;
         let last = history.application.releases.last();
         if last.is_none_or(|release| release.request_id != request_id) {
+            tracing::debug!(request = request_id, "the request's release is no longer the last");
             return Ok(());
         }
         target::finish(client, &mut history).await
@@ -130,8 +139,16 @@ pub(in crate::up) async fn resume(
 
     match lock::hold_if_free(client, project, query, "a release on the server", work).await {
         Ok(Some(())) => Ok(()),
-        Ok(None) => Err(crate::Exit(INTERRUPTED).into()),
+        Ok(None) => {
+            tracing::debug!(request = request_id, "another driver has the project's lock");
+            Err(crate::Exit(INTERRUPTED).into())
+        }
         Err(error) if Interrupted::is_cause_of(&error) || target::is_loss(&error) => {
+            tracing::warn!(
+                request = request_id,
+                "a release was interrupted: {}",
+                error.root_cause()
+            );
             warn(format!("the server will continue the release: {}", error.root_cause()));
             Err(crate::Exit(INTERRUPTED).into())
         }

@@ -9,8 +9,9 @@ use isopod_client::api::apps::{Application, Origin, Phase};
 use isopod_command::output::{is_broken_pipe, stderr, stdout};
 use isopod_kube_client::{Client, Object, Resource};
 use isopod_kube_workload::object_name;
-use isopod_transaction::{PhaseOutcome, Target, Verdict};
+use isopod_transaction::{PhaseOutcome, Target, Verdict, summary};
 use serde_json::json;
+use tracing::Instrument;
 
 use super::super::history::History;
 use super::super::rollout;
@@ -30,6 +31,15 @@ struct ClusterTarget<'a> {
 
 /// Runs the record's transaction to its end. Fails unless it commits.
 pub(super) async fn finish(client: &Client, history: &mut History) -> Result<()> {
+    let span = tracing::info_span!(
+        "release",
+        namespace = %history.query.namespace,
+        release = history.application.releases.last().map(|release| release.number)
+    );
+    conclude(client, history).instrument(span).await
+}
+
+async fn conclude(client: &Client, history: &mut History) -> Result<()> {
     let Some(task) = history.task.clone() else { return Ok(()) };
     let mut application = history.application.clone();
     let is_up = application.releases.last().is_some_and(|release| release.origin == Origin::Up);
@@ -39,6 +49,11 @@ pub(super) async fn finish(client: &Client, history: &mut History) -> Result<()>
     let Some(conclusion) = driven.map_err(|error| error.context(Interrupted))? else {
         return Ok(());
     };
+
+    match conclusion.verdict {
+        verdict @ Verdict::Committed(_) => tracing::info!(?verdict, "the release is committed"),
+        verdict => tracing::warn!(?verdict, "the release has failed"),
+    }
 
     let spared = match conclusion.verdict {
         Verdict::Committed(_) if is_up => Some(&[][..]),
@@ -68,6 +83,8 @@ impl Target for ClusterTarget<'_> {
 
     async fn perform(&mut self, application: &Application, phase: Phase) -> Result<PhaseOutcome> {
         let release = application.releases.last().context("the transaction has no release")?;
+        let attempt = application.transaction.as_ref().map(|open| open.attempts);
+        tracing::info!(?phase, attempt, "beginning a phase");
         let result = match phase {
             Phase::Apply => self.cancelable(&release.request_id, self.apply(release.number)).await,
             Phase::Verify => {
@@ -77,9 +94,16 @@ impl Target for ClusterTarget<'_> {
         };
 
         match result {
-            Ok(()) => Ok(PhaseOutcome::Succeeded),
+            Ok(()) => {
+                tracing::debug!(?phase, "the phase has succeeded");
+                Ok(PhaseOutcome::Succeeded)
+            }
             Err(error) if is_loss(&error) => Err(error),
-            Err(error) => Ok(PhaseOutcome::Failed(format!("{error:#}"))),
+            Err(error) => {
+                let cause = format!("{error:#}");
+                tracing::warn!(?phase, "the phase has failed: {}", summary(&cause));
+                Ok(PhaseOutcome::Failed(cause))
+            }
         }
     }
 
@@ -119,7 +143,8 @@ impl ClusterTarget<'_> {
 
         self.remove_controllers(&task.removed_last).await?;
         // No release has an orphan that an earlier isopod deployed, so pruning would spare it.
-        let is_recorded = |name: &&String| history.services().any(|it| object_name(it) == **name);
+        let is_recorded =
+            |name: &&String| history.services().any(|service| object_name(service) == **name);
         for name in task.removed_last.iter().filter(|name| !is_recorded(name)) {
             removal::remove_objects(client, &of_services(query, [name])).await?;
         }
@@ -130,6 +155,7 @@ impl ClusterTarget<'_> {
         let Some(fallback) = application.transaction.as_ref().and_then(|open| open.fallback) else {
             return Ok(());
         };
+        tracing::info!(to = fallback, "returning to the last good release");
         writeln!(stderr(), "The release has failed; returning to release {fallback}")?;
 
         let query = &self.history.query;
@@ -175,6 +201,7 @@ impl ClusterTarget<'_> {
             for controller in removal::list(self.client, &resource, &own).await? {
                 let options = json!({"propagationPolicy": "Background"});
                 self.client.delete(&resource, &controller.key(), &options).await?;
+                tracing::debug!(object = %label(&controller), "deleted a controller");
                 writeln!(stdout(), "{} deleted", label(&controller))?;
             }
         }

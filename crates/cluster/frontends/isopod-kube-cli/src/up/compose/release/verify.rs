@@ -80,6 +80,7 @@ pub(super) async fn services(
             Some(_) => tokio::time::sleep(POLL_INTERVAL).await,
         }
     }
+    tracing::debug!(services = serving.len(), "the services are ready and have settled");
     rollout::await_published_ports(client, application).await
 }
 
@@ -157,11 +158,15 @@ async fn await_answer(address: &str, host: &str, path: &str, grace: Duration) ->
     loop {
         let problem = match visit::get(address, host, path).await {
             // A server may not implement GET.
-            Visit::Status(..=499 | 501) => return Ok(()),
+            Visit::Status(status @ (..=499 | 501)) => {
+                tracing::debug!(host, path, node = address, status, "the domain answers");
+                return Ok(());
+            }
             Visit::Status(status) => format!("it answers {status}"),
             Visit::NoAnswer => "it does not answer".to_owned(),
             // No release repairs a missing certificate, or a network that does not lead there.
             Visit::NoEntry(error) if began.elapsed() > ENTRANCE_PATIENCE => {
+                tracing::warn!(host, path, node = address, "the domain was not checked: {error:#}");
                 warn(format!("https://{host}{path} was not checked at {address}: {error:#}"));
                 return Ok(());
             }
