@@ -16,6 +16,10 @@ pub const DHCP_TIME_SERVERS: &str = "/run/isopod/ntp-servers";
 /// Exists once units are responsible for the clock. Until then, each DHCP lease sets it.
 pub const CLOCK_HANDED_OVER: &str = "/run/isopod/clock-handed-over";
 
+/// Holds a file for each device that has been set up, with the path of the file that applies to it.
+/// That of a device without settings is empty.
+pub const DEVICE_SOURCES: &str = "/run/isopod/network-devices";
+
 /// The settings of all devices.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
@@ -38,6 +42,9 @@ pub struct Profile {
     pub controller: Option<String>,
     /// The names of the VLANs on them.
     pub vlans: Vec<String>,
+    /// Whether they have no IPv6 at all, not even a link-local address.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub disable_ipv6: bool,
 }
 
 /// A bond, bridge or VLAN.
@@ -164,7 +171,7 @@ impl Settings {
             is_by_name && !hardware_only && controller.as_deref() != Some(name)
         };
         let mut matching =
-            self.profiles.iter().filter(|it| it.interface.matches(name, mac_address));
+            self.profiles.iter().filter(|profile| profile.interface.matches(name, mac_address));
         matching.find(|profile| is_hardware || selects_created(profile))
     }
 

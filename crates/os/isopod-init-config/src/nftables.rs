@@ -3,9 +3,14 @@
 //! A file is understood completely or refused. Sets are constant here, so a rule with a set becomes
 //! one rule for each element.
 
+mod error;
 mod parser;
 mod rule;
 mod tokens;
+
+use std::io;
+
+pub use self::error::{ParseError, RulesetError};
 
 /// The places of the main file, as on Fedora and on Debian. The first that exists is loaded.
 pub const RULESET_FILES: [&str; 2] = ["/etc/sysconfig/nftables.conf", "/etc/nftables.conf"];
@@ -17,18 +22,6 @@ pub struct Ruleset {
     pub tables: Vec<Table>,
     /// The paths of the files that were read.
     pub files: Vec<String>,
-}
-
-/// A line that is invalid or not supported.
-#[derive(Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{file}: line {line}: {reason}")]
-pub struct RulesetError {
-    /// The file's path.
-    pub file: String,
-    /// The line's number, from 1.
-    pub line: usize,
-    /// The fault.
-    pub reason: String,
 }
 
 /// A table.
@@ -144,7 +137,7 @@ impl Ruleset {
     /// Parses the file at `path`. `read` returns the text of a file, or the reason why it cannot.
     pub fn parse(
         path: &str,
-        read: &dyn Fn(&str) -> Result<String, String>,
+        read: &dyn Fn(&str) -> io::Result<String>,
     ) -> Result<Self, RulesetError> {
         parser::parse(path, read)
     }
@@ -158,7 +151,7 @@ mod tests {
         Ruleset::parse("/main", &|path| match path {
             "/main" => Ok(text.into()),
             "/ports" => Ok("define WEB = { 80, 443 }".into()),
-            _ => Err("it is missing".into()),
+            _ => Err(io::ErrorKind::NotFound.into()),
         })
     }
 

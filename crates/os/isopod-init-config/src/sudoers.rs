@@ -79,6 +79,23 @@ pub enum Denial {
     Unsupported(Place),
 }
 
+/// The part of a rule that is not understood.
+#[derive(Debug, thiserror::Error)]
+enum RuleError {
+    #[error("users must be names, %groups or ALL")]
+    Users,
+    #[error("the target users must be names, %groups or ALL")]
+    TargetUsers,
+    #[error("the {0} is missing")]
+    Missing(char),
+    #[error("the host must be ALL")]
+    Host,
+    #[error("{0}: is not supported")]
+    Tag(String),
+    #[error("the command {0:?} is not supported")]
+    Command(String),
+}
+
 #[derive(Debug)]
 struct Rule {
     place: Place,
@@ -155,7 +172,7 @@ impl Sudoers {
             let Some(rights) = &rule.rights else {
                 return Err(Denial::Unsupported(rule.place.clone()));
             };
-            let command = rights.commands.iter().rfind(|it| it.matches(program, arguments));
+            let command = rights.commands.iter().rfind(|spec| spec.matches(program, arguments));
             let Some(command) = command.filter(|_| includes(&rights.run_as, target)) else {
                 continue;
             };
@@ -223,7 +240,7 @@ impl Sudoers {
         let (users, rest) = split_members(line);
         let rights = match users {
             Some(_) => parse_rights(rest),
-            None => Err("users must be names, %groups or ALL".into()),
+            None => Err(RuleError::Users),
         };
 
         let mut warn = |message| self.warnings.push((place.clone(), message));
@@ -233,7 +250,9 @@ impl Sudoers {
                 "{reason}; the rule grants nothing, and withdraws earlier rules from {}",
                 if users.is_some() { "its users" } else { "all users" }
             )),
-            Ok(rights) if !is_for_root && rights.commands.iter().any(|it| it.needs_password) => {
+            Ok(rights)
+                if !is_for_root && rights.commands.iter().any(|spec| spec.needs_password) =>
+            {
                 warn("sudo asks for no password here, so it refuses what lacks NOPASSWD:".into());
             }
             Ok(_) => {}
@@ -380,19 +399,19 @@ fn parse_members(list: &str) -> Option<Vec<Member>> {
 }
 
 /// Parses `ALL = (USERS : GROUPS) TAG: COMMAND, TAG: COMMAND`.
-fn parse_rights(text: &str) -> Result<Rights, String> {
-    let (host, mut text) = text.split_once('=').ok_or("the = is missing")?;
+fn parse_rights(text: &str) -> Result<Rights, RuleError> {
+    let (host, mut text) = text.split_once('=').ok_or(RuleError::Missing('='))?;
     if host.trim() != "ALL" {
-        return Err("the host must be ALL".into());
+        return Err(RuleError::Host);
     }
 
     let mut run_as = vec![Member::User("root".into())];
     if let Some(rest) = text.trim_start().strip_prefix('(') {
-        let (list, rest) = rest.split_once(')').ok_or("the ) is missing")?;
+        let (list, rest) = rest.split_once(')').ok_or(RuleError::Missing(')'))?;
         // The groups only concern `sudo -g`, which does not exist here.
         let (users, groups) = list.split_once(':').unwrap_or((list, "ALL"));
         let members = parse_members(groups).and(parse_members(users));
-        run_as = members.ok_or("the target users must be names, %groups or ALL")?;
+        run_as = members.ok_or(RuleError::TargetUsers)?;
         text = rest;
     }
 
@@ -407,7 +426,7 @@ fn parse_rights(text: &str) -> Result<Rights, String> {
             match tag.trim() {
                 tag @ ("PASSWD" | "NOPASSWD") => needs_password = tag == "PASSWD",
                 tag @ ("SETENV" | "NOSETENV") => may_set_environment = Some(tag == "SETENV"),
-                tag => return Err(format!("{tag}: is not supported")),
+                tag => return Err(RuleError::Tag(tag.into())),
             }
         }
         let (program, arguments) = parse_command(command)?;
@@ -418,7 +437,7 @@ fn parse_rights(text: &str) -> Result<Rights, String> {
 }
 
 /// Parses `ALL`, or an absolute path with optional arguments.
-fn parse_command(text: &str) -> Result<(Option<String>, Arguments), String> {
+fn parse_command(text: &str) -> Result<(Option<String>, Arguments), RuleError> {
     let consists_of = |word: &str, others: &[u8]| {
         word.bytes().all(|byte| byte.is_ascii_alphanumeric() || others.contains(&byte))
     };
@@ -434,7 +453,7 @@ fn parse_command(text: &str) -> Result<(Option<String>, Arguments), String> {
         [path, ref patterns @ ..] if is_path(path) && patterns.iter().all(is_pattern) => {
             Ok((Some(path.into()), Arguments::Pattern(patterns.join(" "))))
         }
-        _ => Err(format!("the command {:?} is not supported", text.trim())),
+        _ => Err(RuleError::Command(text.trim().into())),
     }
 }
 
@@ -542,7 +561,8 @@ mod tests {
 
     #[test]
     fn the_directory_is_read_in_order_where_it_is_included() {
-        let directory = ["2", "1", "3.conf", "4~"].map(|it| (it.into(), format!("al ALL=/{it}")));
+        let directory =
+            ["2", "1", "3.conf", "4~"].map(|name| (name.into(), format!("al ALL=/{name}")));
         let user = Identity { name: "al".into(), groups: Vec::new() };
 
         let sudoers = Sudoers::parse("#includedir /etc/sudoers.d\nal ALL=NOPASSWD:/a", &directory);

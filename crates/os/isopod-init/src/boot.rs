@@ -36,7 +36,7 @@ pub(crate) fn kernel_argument(key: &str) -> Option<String> {
 /// Returns the entries of a directory in order; none if it is missing.
 pub(crate) fn sorted_entries(directory: &str) -> Vec<PathBuf> {
     let mut paths: Vec<_> =
-        fs::read_dir(directory).into_iter().flatten().flatten().map(|it| it.path()).collect();
+        fs::read_dir(directory).into_iter().flatten().flatten().map(|entry| entry.path()).collect();
     paths.sort();
     paths
 }
@@ -77,6 +77,7 @@ fn prepare_kernel() -> Result<Loader> {
         }
         mount_run()?;
         symlink("/init", HELPER)?;
+        // A kernel without modules has no such file.
         fs::write("/proc/sys/kernel/modprobe", HELPER).ok();
     }
     let mut loader = Loader::new();
@@ -105,9 +106,11 @@ fn prepare_kernel() -> Result<Loader> {
         ("securityfs", "/sys/kernel/security"),
         ("efivarfs", "/sys/firmware/efi/efivars"),
     ] {
+        // Each of these depends on the kernel or the firmware, and the boot needs none.
         mount(kind, target, kind, RESTRICTED).ok();
     }
     for (name, target) in [("fd", ""), ("stdin", "/0"), ("stdout", "/1"), ("stderr", "/2")] {
+        // The early initramfs or a container runtime may have made the link already.
         symlink(format!("/proc/self/fd{target}"), format!("/dev/{name}")).ok();
     }
     configure(&mut loader);
@@ -129,7 +132,7 @@ fn configure(loader: &mut Loader) {
         rustix::system::sethostname(hostname.trim().as_bytes()).context("cannot set the host name"),
     );
     report(isopod_sys::loopback::bring_up().context("cannot bring up the loopback interface"));
-    // Ctrl-Alt-Del then arrives as SIGINT.
+    // Ctrl-Alt-Del then arrives as SIGINT. In a container the call fails, and there are no keys.
     reboot(RebootCommand::CadOff).ok();
 }
 
@@ -149,6 +152,7 @@ fn mount_volume(volume: &Path) -> Result<()> {
 /// Ends the remaining processes, unmounts, and reboots or powers off.
 pub(crate) fn finish(action: RebootCommand) -> Result<()> {
     for signal in [Signal::TERM, Signal::KILL] {
+        // It fails if no other process is left.
         isopod_sys::caught::kill(-1, signal.as_raw()).ok();
         let deadline = Instant::now() + Duration::from_secs(5);
         while Instant::now() < deadline {
@@ -165,6 +169,7 @@ pub(crate) fn finish(action: RebootCommand) -> Result<()> {
     rustix::fs::sync();
     for target in mount_points().iter().rev().filter(|target| *target != Path::new("/")) {
         if unmount(target, UnmountFlags::empty()).is_err() {
+            // This is the last resort: the data is synced, and the reboot must go on.
             mount_remount(target, MountFlags::RDONLY, "").ok();
         }
     }

@@ -92,6 +92,7 @@ fn prepare_file_systems(preparation: &Preparation, rootfs: &Path) -> Result<()> 
 }
 
 fn bind_namespace(pid: i32, kind: &str, path: &Path) -> std::io::Result<()> {
+    // Only an earlier run leaves a namespace mounted here.
     unmount(path, UnmountFlags::DETACH).ok();
     path.parent().map(fs::create_dir_all).transpose()?;
     fs::write(path, "")?;

@@ -33,7 +33,7 @@ pub(crate) fn parse(mut option: &[u8]) -> Option<Vec<LeasedRoute>> {
         routes.push(LeasedRoute {
             destination: Ipv4Addr::from_bits(u32::from_be_bytes(octets) & mask),
             prefix_length,
-            gateway: Some(Ipv4Addr::from(*gateway)).filter(|it| !it.is_unspecified()),
+            gateway: Some(Ipv4Addr::from(*gateway)).filter(|gateway| !gateway.is_unspecified()),
         });
     }
     Some(routes)
@@ -42,8 +42,8 @@ pub(crate) fn parse(mut option: &[u8]) -> Option<Vec<LeasedRoute>> {
 #[cfg(test)]
 mod tests {
     fn routes(option: &[u8]) -> Option<Vec<String>> {
-        let text = |it: &super::LeasedRoute| {
-            format!("{}/{} {:?}", it.destination, it.prefix_length, it.gateway)
+        let text = |route: &super::LeasedRoute| {
+            format!("{}/{} {:?}", route.destination, route.prefix_length, route.gateway)
         };
         Some(super::parse(option)?.iter().map(text).collect())
     }

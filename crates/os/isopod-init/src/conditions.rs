@@ -32,11 +32,11 @@ pub(crate) fn holds(condition: &Condition) -> bool {
             path.read_dir().is_ok_and(|mut entries| entries.next().is_some())
         }
         Condition::FileNotEmpty(path) => {
-            path.metadata().is_ok_and(|it| it.is_file() && it.len() > 0)
+            path.metadata().is_ok_and(|file| file.is_file() && file.len() > 0)
         }
-        Condition::FileIsExecutable(path) => {
-            path.metadata().is_ok_and(|it| it.is_file() && it.permissions().mode() & 0o111 != 0)
-        }
+        Condition::FileIsExecutable(path) => path
+            .metadata()
+            .is_ok_and(|file| file.is_file() && file.permissions().mode() & 0o111 != 0),
         Condition::KernelCommandLine(word) => match word.split_once('=') {
             Some((key, value)) => boot::kernel_argument(key).is_some_and(|actual| actual == value),
             None => boot::kernel_argument(word).is_some(),

@@ -49,7 +49,7 @@ struct Client {
     /// The leased address and its expiry.
     lease: Option<(Ipv4Addr, Instant)>,
     routes: Vec<LeasedRoute>,
-    /// The host name that the server was last told.
+    /// The host name that was last sent to the server.
     hostname: Option<Vec<u8>>,
     attempts: u32,
     next_send: Instant,
@@ -81,17 +81,21 @@ pub(crate) fn run() -> Result<()> {
             // Sending fails while there is no carrier, and is retried.
             client.send().ok();
         }
+
+        // Units may start once any address exists, or none is awaited, or the wait is over.
         network.dhcp6.iter_mut().for_each(dhcp6::Client::poll);
         let awaits_dhcp6 =
-            !network.dhcp6.is_empty() && !network.dhcp6.iter().any(|it| it.has_lease);
+            !network.dhcp6.is_empty() && !network.dhcp6.iter().any(|client| client.has_lease);
         let is_ready = (clients.is_empty() && !awaits_dhcp6)
             || network.has_address
-            || clients.iter().any(|it| it.lease.is_some())
+            || clients.iter().any(|client| client.lease.is_some())
             || start.elapsed() >= READY_TIMEOUT;
         // The file is written once: it is removed before a restart, so that units wait again.
         if is_ready && !std::mem::replace(&mut was_ready, true) {
             fs::write(READY_FILE, "")?;
         }
+
+        // The loop also wakes regularly, to find devices that have appeared.
         let wake = clients
             .iter()
             .map(|client| client.next_send)
@@ -99,14 +103,14 @@ pub(crate) fn run() -> Result<()> {
         let timeout = wake.saturating_duration_since(Instant::now()).try_into()?;
         let mut sockets: Vec<_> = clients
             .iter()
-            .flat_map(|it| &it.socket)
-            .map(|it| PollFd::new(it, PollFlags::IN))
+            .flat_map(|client| &client.socket)
+            .map(|socket| PollFd::new(socket, PollFlags::IN))
             .collect();
         rustix::event::poll(&mut sockets, Some(&timeout))?;
         let ready: Vec<bool> = sockets.iter().map(|socket| !socket.revents().is_empty()).collect();
         for (client, _) in clients
             .iter_mut()
-            .filter(|it| it.socket.is_some())
+            .filter(|client| client.socket.is_some())
             .zip(ready)
             .filter(|(_, ready)| *ready)
         {
@@ -171,8 +175,8 @@ impl Client {
     fn receive(&mut self, static_resolver: &str) -> Result<()> {
         let bytes = self.socket.as_ref().and_then(|socket| socket.receive(CLIENT_PORT).ok()?);
         let reply = bytes.and_then(|bytes| Packet::read(&bytes));
-        let Some(reply) =
-            reply.filter(|it| it.transaction == self.transaction && it.hardware == self.mac)
+        let Some(reply) = reply
+            .filter(|reply| reply.transaction == self.transaction && reply.hardware == self.mac)
         else {
             return Ok(());
         };
@@ -209,8 +213,11 @@ impl Client {
         }
         apply_names(reply, static_resolver)?;
         if let Some(servers) = reply.option(code::NTP_SERVERS) {
-            let servers = servers.as_chunks::<4>().0.iter().map(|it| Ipv4Addr::from(*it));
-            fs::write(DHCP_TIME_SERVERS, String::from_iter(servers.map(|it| format!("{it}\n"))))?;
+            let servers = servers.as_chunks::<4>().0.iter().map(|octets| Ipv4Addr::from(*octets));
+            fs::write(
+                DHCP_TIME_SERVERS,
+                String::from_iter(servers.map(|server| format!("{server}\n"))),
+            )?;
         }
         if Path::new(CLOCK_HANDED_OVER).exists() {
             return Ok(());
@@ -218,7 +225,7 @@ impl Client {
         let server = kernel_argument("isopod.ntp").and_then(|value| value.parse().ok());
         server
             .or(reply.address_option(code::NTP_SERVERS))
-            .map_or(Ok(()), |it| set_clock(it).context("cannot get the time"))
+            .map_or(Ok(()), |server| set_clock(server).context("cannot get the time"))
     }
 
     /// Replaces the routes of the last lease. One that fails does not keep the others out.
@@ -264,9 +271,10 @@ fn apply_names(reply: &Packet, static_resolver: &str) -> Result<()> {
             .as_chunks::<4>()
             .0
             .iter()
-            .map(|it| format!("nameserver {}\n", Ipv4Addr::from(*it)));
+            .map(|octets| format!("nameserver {}\n", Ipv4Addr::from(*octets)));
         let search = name(code::DOMAIN).filter(|_| !static_resolver.contains("search "));
-        let lines: String = servers.chain(search.map(|it| format!("search {it}\n"))).collect();
+        let lines: String =
+            servers.chain(search.map(|domain| format!("search {domain}\n"))).collect();
         resolver::update(|_| Ok(format!("{static_resolver}{lines}{}", dhcp6::resolver_lines())))?;
     }
     if let Some(hostname) = name(code::HOST_NAME).filter(|_| own_hostname().is_none()) {

@@ -31,6 +31,7 @@ pub(crate) struct Client {
 impl Client {
     pub(crate) fn start(link: &Link) -> Self {
         let mut client = Self { device: link.name.clone(), process: None, has_lease: false };
+        // Only an earlier run leaves a lease, which must not pass for a new one.
         fs::remove_file(lease_file(&link.name)).ok();
         client.spawn();
         client
@@ -38,7 +39,7 @@ impl Client {
 
     /// Restarts the program, which ends while the device cannot send, and reports a first lease.
     pub(crate) fn poll(&mut self) {
-        if self.process.as_mut().is_some_and(|it| matches!(it.try_wait(), Ok(Some(_)))) {
+        if self.process.as_mut().is_some_and(|process| matches!(process.try_wait(), Ok(Some(_)))) {
             self.spawn();
         }
         if !self.has_lease
@@ -89,14 +90,16 @@ pub(crate) fn handle_event() -> Result<()> {
 
         let new = resolver_lines();
         let is_other = |line: &&str| former.lines().chain(new.lines()).all(|own| own != *line);
-        let others: String = current.lines().filter(is_other).flat_map(|it| [it, "\n"]).collect();
+        let others: String =
+            current.lines().filter(is_other).flat_map(|line| [line, "\n"]).collect();
         Ok(others + &new)
     })?)
 }
 
 /// Returns the lines that all leases add to `resolv.conf`.
 pub(crate) fn resolver_lines() -> String {
-    let leases = sorted_entries(LEASES).into_iter().filter_map(|it| fs::read_to_string(it).ok());
+    let leases =
+        sorted_entries(LEASES).into_iter().filter_map(|path| fs::read_to_string(path).ok());
     leases.filter_map(|lease| Some(lease.split_once('\n')?.1.to_owned())).collect()
 }
 

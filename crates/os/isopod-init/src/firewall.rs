@@ -30,10 +30,9 @@ const NFT_REG_1: u32 = 1;
 pub(crate) fn load() -> Result<()> {
     let path = RULESET_FILES.into_iter().find(|path| Path::new(path).exists());
     let path = path.with_context(|| format!("there is no {}", RULESET_FILES.join(" or ")))?;
-    let ruleset =
-        Ruleset::parse(path, &|path| fs::read_to_string(path).map_err(|it| it.to_string()))?;
+    let ruleset = Ruleset::parse(path, &|path| fs::read_to_string(path))?;
     let tables: Vec<_> =
-        ruleset.tables.iter().map(|it| (it.family as u8, it.name.clone())).collect();
+        ruleset.tables.iter().map(|table| (table.family as u8, table.name.clone())).collect();
     let former: Vec<(u8, String)> = match fs::read(LOADED_TABLES) {
         Ok(text) => serde_json::from_slice(&text).context(LOADED_TABLES)?,
         Err(_) => Vec::new(),
@@ -79,7 +78,9 @@ fn add_table(batch: &mut Writer, table: &Table) {
         for rule in &chain.rules {
             message(batch, NFT_MSG_NEWRULE, family, &table.name, |writer| {
                 writer.put_text(2, &chain.name); // NFTA_RULE_CHAIN
-                writer.nest(4, |writer| rule.iter().for_each(|it| put_expression(writer, it)));
+                writer.nest(4, |writer| {
+                    rule.iter().for_each(|expression| put_expression(writer, expression))
+                });
             });
         }
     }
@@ -104,7 +105,7 @@ fn put_expression(writer: &mut Writer, expression: &Expression) {
         }
         Expression::Counter => put(writer, "counter", |_| {}),
         Expression::Log(prefix) => {
-            put(writer, "log", |writer| prefix.iter().for_each(|it| writer.put_text(2, it)));
+            put(writer, "log", |writer| prefix.iter().for_each(|text| writer.put_text(2, text)));
         }
         Expression::Limit { rate, period_s, burst, is_over } => put(writer, "limit", |writer| {
             writer.put(1, &rate.to_be_bytes());

@@ -13,6 +13,7 @@ const MAX_MESSAGE_BYTES: usize = 256 << 10;
 /// Prints one line for each message, forever.
 pub(crate) fn run() -> Result<()> {
     Path::new(JOURNAL_SOCKET).parent().map(fs::create_dir_all).transpose()?;
+    // If an earlier run's socket stays, binding reports it.
     fs::remove_file(JOURNAL_SOCKET).ok();
     let socket = UnixDatagram::bind(JOURNAL_SOCKET).context(JOURNAL_SOCKET)?;
 

@@ -66,8 +66,9 @@ impl Loader {
 
     /// Loads drivers for all devices, including those that a loaded bus driver reveals.
     pub(crate) fn coldplug(&mut self) {
-        let entries =
-            |path: PathBuf| fs::read_dir(path).into_iter().flatten().flatten().map(|it| it.path());
+        let entries = |path: PathBuf| {
+            fs::read_dir(path).into_iter().flatten().flatten().map(|entry| entry.path())
+        };
         let mut progress = !self.index.aliases.is_empty();
         while std::mem::take(&mut progress) {
             for bus in entries("/sys/bus".into()) {

@@ -32,7 +32,7 @@ pub(crate) fn mount(
                     && !option.starts_with("x-")
             };
             let options: Vec<_> =
-                options.iter().filter(is_for_kernel).map(|it| (*it).to_owned()).collect();
+                options.iter().filter(is_for_kernel).map(|option| (*option).to_owned()).collect();
             isopod_runtime::mounts::mount(kind, source, &options, target)?;
         }
         if has("ro") && (has("bind") || has("rbind") || has("remount") || kind == "bind") {

@@ -35,6 +35,7 @@ impl NotifySocket {
     pub(crate) fn bind(unit: &UnitFile, access: NotifyAccess) -> Result<Self> {
         let path = socket_path(std::process::id());
         fs::create_dir_all(DIRECTORY)?;
+        // If the socket of an earlier process with this ID stays, binding reports it.
         fs::remove_file(&path).ok();
         let socket = UnixDatagram::bind(&path)?;
         sockopt::set_socket_passcred(&socket, true)?;
@@ -70,6 +71,7 @@ impl NotifySocket {
 
 impl Drop for NotifySocket {
     fn drop(&mut self) {
+        // The next runner with this process ID removes one that stays.
         fs::remove_file(&self.path).ok();
     }
 }

@@ -43,7 +43,8 @@ pub(crate) fn run() -> Result<()> {
         let mut ready = ready.into_iter();
         let mut is_pressed = false;
         devices.retain(|_, device| {
-            ready.next() != Some(true) || read_events(device).map(|it| is_pressed |= it).is_some()
+            ready.next() != Some(true)
+                || read_events(device).map(|pressed| is_pressed |= pressed).is_some()
         });
         if is_pressed {
             say("the power button was pressed");
@@ -58,7 +59,7 @@ pub(crate) fn run() -> Result<()> {
 fn open_new(devices: &mut BTreeMap<PathBuf, File>) {
     for path in sorted_entries(DEVICES) {
         let is_evdev =
-            path.file_name().is_some_and(|it| it.as_encoded_bytes().starts_with(b"event"));
+            path.file_name().is_some_and(|name| name.as_encoded_bytes().starts_with(b"event"));
         let flags = OFlags::RDONLY | OFlags::NONBLOCK | OFlags::CLOEXEC;
         if is_evdev
             && !devices.contains_key(&path)

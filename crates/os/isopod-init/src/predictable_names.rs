@@ -30,7 +30,7 @@ pub(crate) fn of(sysfs: &Path, name: &str, mac_address: &str) -> Vec<String> {
     };
     let configuration = fs::read(pci.join("config")).unwrap_or_default();
     let is_multi_function =
-        configuration.get(HEADER_TYPE).is_some_and(|it| it & MULTI_FUNCTION != 0);
+        configuration.get(HEADER_TYPE).is_some_and(|header| header & MULTI_FUNCTION != 0);
     let function = match address.function {
         0 if !is_multi_function => String::new(),
         function => format!("f{function}"),

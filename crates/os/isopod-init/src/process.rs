@@ -39,6 +39,7 @@ pub(crate) fn spawn_with(
     match isopod_sys::spawn::fork()? {
         Fork::Child(_guard) => {
             let Err(error) = execute(unit, command, main_pid, runner_pid, sockets);
+            // Without the message, the runner still sees the exit status.
             write!(writer, "{error:#}").ok();
             isopod_sys::clone::exit_now(127)
         }
@@ -62,6 +63,7 @@ fn execute(
     rustix::process::setsid()?;
     isopod_sys::execute::reset_signals()?;
     if unit.output == Output::Terminal {
+        // If the console is no terminal, or is taken, the command runs without job control.
         rustix::process::ioctl_tiocsctty(std::io::stdin()).ok();
     }
     let user = unit.user.as_deref().filter(|_| !command.privileged);
@@ -186,7 +188,7 @@ fn expand(word: &str, environment: &Environment) -> Vec<String> {
     let mut rest = word;
     while let Some((before, after)) = rest.split_once('$') {
         let (replacement, remaining) =
-            match after.strip_prefix('{').and_then(|it| it.split_once('}')) {
+            match after.strip_prefix('{').and_then(|rest| rest.split_once('}')) {
                 Some((name, remaining)) => (value(name), remaining),
                 None => ("$", after.strip_prefix('$').unwrap_or(after)),
             };

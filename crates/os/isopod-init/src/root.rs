@@ -7,15 +7,19 @@ use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail, ensure};
+use isopod_block::devices::Device;
+use isopod_block::partitions::dimensions;
 use isopod_init_config::ROOT_DEVICES;
 use rustix::fs::{CWD, FileType, Mode, mknodat};
 
 use crate::boot::kernel_argument;
+use crate::console::say;
 use crate::modules::Loader;
 use crate::mounts;
 
 const NEW_ROOT: &str = "/sysroot";
-const VERITY_NODE: &str = "/dev/mapper/root";
+/// The number of the data partition on a disk of `isopod host`.
+const HOST_DATA_PARTITION: usize = 6;
 
 /// Makes the initramfs a mount with a parent, which `pivot_root(2)` in containers needs. Binding
 /// it over itself avoids copying the files.
@@ -39,7 +43,7 @@ pub(crate) fn switch_to_disk(loader: &mut Loader) -> Result<()> {
         rustix::mount::mount_move(path, format!("{NEW_ROOT}{path}"))
             .with_context(|| format!("cannot move {path} into the root"))?;
     }
-    // Only deleting the initramfs's files frees their memory.
+    // Only deleting the initramfs's files frees their memory. A failure costs no more than that.
     fs::remove_dir_all("/lib").ok();
     fs::remove_file("/init").ok();
     enter(NEW_ROOT)?;
@@ -74,22 +78,57 @@ fn open_verity(hash: &str, loader: &mut Loader) -> Result<PathBuf> {
     let tree = find(&tag(&hash[32..]), loader)?;
     let (blocks, salt) = read_superblock(&tree)?;
     loader.load("dm_verity")?;
+    fs::write(ROOT_DEVICES, format!("{}\n{}\n", data.display(), tree.display()))?;
+
+    let data = with_twin("root-image", data, loader);
+    let tree = with_twin("root-hashes", tree, loader);
+    let devices = format!("{} {}", data.display(), tree.display());
+    let table = format!("1 {devices} 4096 4096 {blocks} 1 sha256 {hash} {salt}");
+    map("root", blocks.saturating_mul(8), "verity", &table)
+}
+
+/// Creates a read-only mapping, and returns its node.
+fn map(name: &str, sectors: u64, target: &str, table: &str) -> Result<PathBuf> {
     let control =
         File::open("/dev/mapper/control").context("the kernel lacks the device mapper")?;
-    let data = data.display();
-    let tree = tree.display();
-    let table = format!("1 {data} {tree} 4096 4096 {blocks} 1 sha256 {hash} {salt}");
-    let sectors = blocks.saturating_mul(8);
-    let number = isopod_sys::device_mapper::create_read_only(
-        control.as_fd(),
-        "root",
-        sectors,
-        "verity",
-        &table,
-    )?;
-    mknodat(CWD, VERITY_NODE, FileType::BlockDevice, Mode::from(0o600), number)?;
-    fs::write(ROOT_DEVICES, format!("{data}\n{tree}\n"))?;
-    Ok(VERITY_NODE.into())
+    let number =
+        isopod_sys::device_mapper::create_read_only(control.as_fd(), name, sectors, target, table)?;
+    let node = Path::new("/dev/mapper").join(name);
+    mknodat(CWD, &node, FileType::BlockDevice, Mode::from(0o600), number)?;
+    Ok(node)
+}
+
+/// On a host with two boot disks, returns a device that reads from the other when one fails.
+fn with_twin(name: &str, partition: PathBuf, loader: &mut Loader) -> PathBuf {
+    let Some(twin) = twin(&partition) else { return partition };
+    let mut attempt = || {
+        loader.load("dm_mirror")?;
+        let (bytes, _) = dimensions(&File::open(&partition)?)?;
+        // Both are complete, or they would not have this PARTUUID.
+        let devices = format!("2 {} 0 {} 0", partition.display(), twin.display());
+        map(name, bytes / 512, "mirror", &format!("core 2 1024 nosync {devices} 1 handle_errors"))
+    };
+    attempt().unwrap_or_else(|error| {
+        say(&format!("the root is read from {} alone: {error:#}", partition.display()));
+        partition
+    })
+}
+
+/// Finds a partition's copy on the other disk of a mirror. Only such disks share the PARTUUID of
+/// their data partitions: the same release on an unrelated disk is no copy.
+fn twin(partition: &Path) -> Option<PathBuf> {
+    let own = Device::at(partition)?;
+    let number = own.number()?;
+    let identity = |device: &Device| {
+        let data = device.disk()?.partition(HOST_DATA_PARTITION)?;
+        Some((device.names()?, data.names()?))
+    };
+    let wanted = identity(&own)?;
+    let mut others = Device::all().into_iter().filter(|device| *device != own);
+    let twin = others.find(|device| {
+        device.number() == Some(number) && identity(device).as_ref() == Some(&wanted)
+    });
+    Some(twin?.path())
 }
 
 /// Returns the number of data blocks and the salt. The root hash authenticates both indirectly.

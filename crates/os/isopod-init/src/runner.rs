@@ -59,6 +59,7 @@ pub(crate) fn fork(unit: &UnitFile, output: OwnedFd, events: &UnixDatagram) -> R
     }
 }
 
+/// Sends an event to process 1, which counts a run without an outcome as failed.
 fn send(events: &UnixDatagram, event: &Event) {
     events.send(&serde_json::to_vec(&(std::process::id(), event)).unwrap_or_default()).ok();
 }
@@ -76,6 +77,8 @@ fn run(unit: &UnitFile, output: &OwnedFd, events: &UnixDatagram) -> Result<Outco
         }
     }
     execute::close_others(3, &[events.as_fd()])?;
+
+    // As in systemd, a condition skips the unit, and an assertion fails it.
     if let Some(condition) = unit.conditions.iter().find(|condition| !holds(condition)) {
         return Ok(Outcome::Skipped(format!(
             "condition {} does not hold",
@@ -103,6 +106,7 @@ fn run(unit: &UnitFile, output: &OwnedFd, events: &UnixDatagram) -> Result<Outco
         interrupted: false,
         is_cleaning_up: false,
     };
+
     let started = match runner.run_exec_conditions() {
         Ok(Some(reason)) => return runner.clean_up(false).map(|()| Outcome::Skipped(reason)),
         Ok(None) => runner.start(),
@@ -110,6 +114,8 @@ fn run(unit: &UnitFile, output: &OwnedFd, events: &UnixDatagram) -> Result<Outco
     };
     let has_started = started.is_ok();
     let outcome = started.and_then(|()| runner.supervise());
+
+    // A unit that was asked to stop has not failed, however its process ended.
     let outcome = if runner.interrupted { Ok(()) } else { outcome };
     let cleanup = runner.clean_up(has_started);
     outcome.and(cleanup).map(|()| Outcome::Success)
@@ -134,6 +140,7 @@ impl Runner<'_> {
         Ok(None)
     }
 
+    /// Runs all commands up to the point at which the unit counts as started.
     fn start(&mut self) -> Result<()> {
         let unit = self.unit;
         let deadline = unit.start_timeout_ms.map(after_ms);
@@ -149,6 +156,7 @@ impl Runner<'_> {
         if unit.kind == Kind::OneshotBundle {
             check(self.wait(self.main_pid, deadline).context("timed out")?)?;
         }
+
         self.await_readiness(deadline)?;
         if let Some(check) = &unit.health {
             while let Err(error) = health::probe(self, check) {
@@ -168,7 +176,8 @@ impl Runner<'_> {
 
     /// Waits for `READY=1`, if the unit sends it.
     fn await_readiness(&mut self, deadline: Option<Instant>) -> Result<()> {
-        let is_pending = |runner: &Self| runner.notify.as_ref().is_some_and(|it| !it.is_ready);
+        let is_pending =
+            |runner: &Self| runner.notify.as_ref().is_some_and(|notify| !notify.is_ready);
         while is_pending(self) {
             let status = self.wait(self.main_pid, Some(Instant::now() + STARTUP_PROBE_INTERVAL));
             if !is_pending(self) {
@@ -198,7 +207,7 @@ impl Runner<'_> {
         loop {
             let next_check = unit.health.as_ref().map(|check| after_ms(check.interval_ms));
             if let Some(status) = self.wait(main_pid, next_check) {
-                return if unit.start.first().is_some_and(|it| it.ignore_failure) {
+                return if unit.start.first().is_some_and(|command| command.ignore_failure) {
                     Ok(())
                 } else {
                     check(status)
@@ -217,10 +226,13 @@ impl Runner<'_> {
         }
     }
 
+    /// Undoes a run. Each step is tried, and the first failure is returned.
     fn clean_up(&mut self, has_started: bool) -> Result<()> {
         let unit = self.unit;
         self.is_cleaning_up = true;
         let deadline = || Some(after_ms(unit.stop_timeout_ms));
+
+        // systemd.service(5): `ExecStop=` runs only after a successful start, `ExecStopPost=` always.
         let mut outcome =
             if has_started { self.run_commands(&unit.stop, deadline()) } else { Ok(()) };
         if let Some(pid) = self.main_pid {
@@ -248,6 +260,7 @@ impl Runner<'_> {
         let was_cleaning_up = std::mem::replace(&mut self.is_cleaning_up, true);
         for signal in [self.unit.stop_signal, Signal::KILL.as_raw()] {
             if whole_group || !self.exited.contains_key(&pid) {
+                // It fails if the processes have ended.
                 kill(if whole_group { -pid } else { pid }, signal).ok();
             }
             self.wait(Some(pid), Some(after_ms(self.unit.stop_timeout_ms)));
@@ -289,6 +302,7 @@ impl Runner<'_> {
     pub(crate) fn finish_probe(&mut self, pid: i32, deadline: Instant) -> Result<()> {
         let status = self.wait(Some(pid), Some(deadline));
         if status.is_none() {
+            // It fails if the probe has just ended.
             kill(pid, Signal::KILL.as_raw()).ok();
         }
         self.exited.retain(|other, _| Some(*other) == self.main_pid);
@@ -319,7 +333,10 @@ impl Runner<'_> {
             }
             let timeout = remaining.and_then(|remaining| remaining.try_into().ok());
             let mut sources = vec![PollFd::new(&self.signals, PollFlags::IN)];
-            sources.extend(self.notify.iter().map(|it| PollFd::new(&it.socket, PollFlags::IN)));
+            sources.extend(
+                self.notify.iter().map(|notify| PollFd::new(&notify.socket, PollFlags::IN)),
+            );
+            // An interrupted wait only makes the loop look again.
             rustix::event::poll(&mut sources, timeout.as_ref()).ok();
         }
     }
@@ -342,6 +359,12 @@ impl Runner<'_> {
             source = device.to_string_lossy().into_owned();
         }
         let options: Vec<_> = mount.options.iter().map(String::as_str).collect();
+
+        // systemd.mount(5): the missing source of a bind mount is created as a directory.
+        let is_bind = options.iter().any(|option| matches!(*option, "bind" | "rbind"));
+        if is_bind && source.starts_with('/') && !std::fs::exists(&source)? {
+            std::fs::create_dir_all(&source).with_context(|| format!("cannot create {source}"))?;
+        }
         mounts::mount(&source, &mount.target, if kind.is_empty() { "none" } else { kind }, &options)
     }
 }

@@ -117,6 +117,7 @@ pub(crate) fn finish(sandbox: &Sandbox) -> Result<()> {
 /// Removes a unit's private temporary directories.
 pub(crate) fn remove_private_tmp(name: &str) {
     for (_, parent) in PRIVATE_TMP {
+        // They are missing if no command has entered the sandbox.
         fs::remove_dir_all(Path::new(parent).join(name)).ok();
     }
 }

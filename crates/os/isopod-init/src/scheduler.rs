@@ -28,6 +28,7 @@ pub(crate) enum Outcome {
     Failure(String),
 }
 
+/// A unit and its state.
 pub(crate) struct Entry {
     pub(crate) unit: UnitFile,
     pub(crate) status: UnitStatus,
@@ -71,6 +72,8 @@ impl Scheduler {
             self.entry(&name).unit.enabled = false;
         }
         self.entries.retain(|name, entry| units.contains_key(name) || entry.is_running());
+
+        // A unit that exists keeps its state, and gets the new definition for its next run.
         let mut enabled = Vec::new();
         for (name, unit) in units {
             if unit.enabled && self.entries.get(&name).is_none_or(|entry| !entry.unit.enabled) {
@@ -98,6 +101,8 @@ impl Scheduler {
             };
             self.entries.entry(name).or_insert(new).unit = unit;
         }
+
+        // Starting comes last, because it looks up the dependencies.
         enabled.iter().for_each(|name| self.start(name));
     }
 
@@ -120,7 +125,8 @@ impl Scheduler {
     /// Requests that a unit stop, along with the units that require it.
     pub(crate) fn stop(&mut self, name: &str) {
         self.stop_alone(name);
-        let is_dependent = |entry: &Entry| entry.unit.requires.iter().any(|it| it == name);
+        let is_dependent =
+            |entry: &Entry| entry.unit.requires.iter().any(|required| required == name);
         // One that waits for its restart would otherwise come back without its requirement.
         let is_alive =
             |entry: &Entry| entry.is_running() || entry.status.state == State::Restarting;
@@ -160,6 +166,8 @@ impl Scheduler {
             Outcome::Failure(reason) => (State::Failed, Some(reason)),
         };
         (entry.status.state, entry.status.message, entry.status.pid) = (state, message, None);
+
+        // A requested stop overrides the restart policy.
         let restarts = matches!(
             (entry.unit.restart, state),
             (Restart::Always | Restart::OnFailure, State::Failed)
@@ -171,6 +179,7 @@ impl Scheduler {
                 self.start(name);
             }
         } else if restarts {
+            // The delay doubles with each run that ends soon after its start.
             if now_ms - entry.time_ms >= STABLE_MS {
                 entry.quick_failures = 0;
             }
@@ -201,6 +210,7 @@ impl Scheduler {
                 entry.status.restarts += 1;
             }
         }
+
         while let Some((name, problem)) = self.next_ready() {
             let entry = self.entry(&name);
             entry.time_ms = now_ms;
@@ -243,12 +253,13 @@ impl Scheduler {
         // Following waiting blockers for as many steps as there are units ends inside a cycle.
         let in_cycle = waiting().find_map(|start| {
             (0..self.entries.len()).try_fold(start, |entry, _| {
-                self.blockers(entry).find(|it| it.status.state == State::Waiting)
+                self.blockers(entry).find(|blocker| blocker.status.state == State::Waiting)
             })
         })?;
         Some((in_cycle.unit.name.clone(), Some("it is part of an ordering cycle".into())))
     }
 
+    /// Returns the units that `entry` is ordered after, and that have not settled.
     fn blockers<'a>(&'a self, entry: &'a Entry) -> impl Iterator<Item = &'a Entry> {
         self.entries.values().filter(move |other| {
             let is_retrying = other.status.state == State::Restarting
@@ -292,6 +303,7 @@ impl Scheduler {
     }
 }
 
+/// Tests whether a unit only orders others, as a target does, and so needs no runner.
 fn is_synchronization_point(unit: &UnitFile) -> bool {
     let lists = [&unit.start_pre, &unit.start, &unit.start_post, &unit.stop, &unit.stop_post];
     unit.kind == Kind::Oneshot

@@ -1,17 +1,21 @@
 //! Static addresses, routes and name servers, and bonds, bridges and VLANs, for the `network` unit.
 
-use std::fs;
 use std::path::{Path, PathBuf};
+use std::{fs, io};
 
 use anyhow::{Context, Result};
 use isopod_init_config::RESOLV_CONF;
-use isopod_init_config::network::{Device, DeviceKind, Interface, NETWORK_SETTINGS, Settings};
+use isopod_init_config::network::{
+    DEVICE_SOURCES, Device, DeviceKind, Interface, NETWORK_SETTINGS, Settings,
+};
 
 use crate::boot::sorted_entries;
 use crate::console::{report, say};
 use crate::{dhcp6, links, predictable_names, resolver, virtual_links};
 
 const DEVICES: &str = "/sys/class/net";
+/// Holds a file for each device on which the settings have turned IPv6 off.
+const IPV6_DISABLED: &str = "/run/isopod/ipv6-disabled";
 
 /// The settings of all interfaces, and the name servers of those that were found.
 #[derive(Default)]
@@ -77,7 +81,8 @@ impl StaticNetwork {
     /// Returns a device that is not set up yet. Hardware comes first, because it gives a bond its
     /// address. Other programs' bridges and veths are left alone.
     fn next_link(&self) -> Option<Link> {
-        let hardware = sorted_entries(DEVICES).into_iter().filter(|it| it.join("device").exists());
+        let hardware =
+            sorted_entries(DEVICES).into_iter().filter(|path| path.join("device").exists());
         let created = self.settings.devices.iter().map(|device| directory(&device.name));
         let is_new = |path: &PathBuf| !self.links.iter().any(|link| path.ends_with(&link.name));
         hardware.chain(created).filter(is_new).find_map(|path| Link::at(&path))
@@ -87,7 +92,8 @@ impl StaticNetwork {
     fn resolve_predictable_names(&mut self, link: &Link) {
         let names = predictable_names::of(Path::new("/sys"), &link.name, &link.own_mac_address);
         for interface in self.settings.profiles.iter_mut().map(|profile| &mut profile.interface) {
-            let is_selected = names.iter().any(|it| interface.matches(it, &link.own_mac_address));
+            let is_selected =
+                names.iter().any(|name| interface.matches(name, &link.own_mac_address));
             if is_selected && !interface.names.is_empty() {
                 interface.names.push(link.name.clone());
             }
@@ -104,7 +110,16 @@ impl StaticNetwork {
     /// Configures a device, and returns whether DHCP is to run on it.
     fn configure(&mut self, link: &Link) -> bool {
         let name = &link.name;
-        let Some(profile) = self.settings.profile(name, &link.own_mac_address).cloned() else {
+        let profile = self.settings.profile(name, &link.own_mac_address).cloned();
+        let source = profile.as_ref().map_or("", |profile| &profile.interface.source);
+        report(record(DEVICE_SOURCES, name, source).context(DEVICE_SOURCES));
+
+        // This precedes bringing the device up, which would give it a link-local address.
+        let is_disabled = profile.as_ref().is_some_and(|profile| profile.disable_ipv6);
+        let switched = if is_disabled { disable_ipv6(name) } else { restore_ipv6(name) };
+        report(switched.with_context(|| format!("cannot switch IPv6 on {name}")));
+
+        let Some(profile) = profile else {
             report(links::set_up(name, None).with_context(|| format!("cannot bring up {name}")));
             return self.settings.device(name).is_none();
         };
@@ -191,6 +206,34 @@ fn attach(port: &Link, controller: &str) -> Result<()> {
         virtual_links::attach_port(&port.name, controller.index)?;
     }
     Ok(())
+}
+
+fn disable_ipv6(name: &str) -> io::Result<()> {
+    // A kernel without IPv6 has no such switch, and needs none.
+    if !Path::new("/proc/sys/net/ipv6").exists() {
+        return Ok(());
+    }
+    record(IPV6_DISABLED, name, "")?;
+    fs::write(ipv6_switch(name), "1")
+}
+
+/// Undoes [`disable_ipv6`]. A switch that `sysctl.d` has set is left alone.
+fn restore_ipv6(name: &str) -> io::Result<()> {
+    match fs::remove_file(Path::new(IPV6_DISABLED).join(name)) {
+        Ok(()) => fs::write(ipv6_switch(name), "0"),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        Err(error) => Err(error),
+    }
+}
+
+fn ipv6_switch(name: &str) -> String {
+    format!("/proc/sys/net/ipv6/conf/{name}/disable_ipv6")
+}
+
+/// Writes a device's file in one of the directories below `/run`.
+fn record(directory: &str, name: &str, text: &str) -> io::Result<()> {
+    fs::create_dir_all(directory)?;
+    fs::write(Path::new(directory).join(name), text)
 }
 
 fn directory(name: &str) -> PathBuf {

@@ -46,6 +46,7 @@ pub(crate) fn run() -> Result<()> {
         "cannot become root: no new privileges are allowed here, or sudo is not set-user-ID root"
     );
     // A limit on files would suppress the log, and a core dump would hold root's memory.
+    // If the limit cannot be lifted, writing the log reports it.
     setrlimit(Resource::Fsize, Rlimit { current: None, maximum: None }).ok();
     setrlimit(Resource::Core, Rlimit { current: Some(0), maximum: Some(0) })?;
     umask(umask(Mode::empty()) | Mode::WGRP | Mode::WOTH);
@@ -84,6 +85,7 @@ fn execute(user: &Account, options: &Options) -> Result<()> {
     if options.shell == Some(Shell::Login) {
         command.arg0(format!("-{}", target.shell.rsplit('/').next().unwrap_or_default()));
         if let Err(error) = std::env::set_current_dir(&target.home) {
+            // The command runs even if nobody can read this warning.
             writeln!(std::io::stderr(), "sudo: cannot enter {}: {error}", target.home).ok();
         }
     }
@@ -114,8 +116,9 @@ fn find_program(name: &str) -> Result<String> {
     if name.contains('/') {
         return Ok(name.into());
     }
-    let is_executable =
-        |path: &String| fs::metadata(path).is_ok_and(|it| it.is_file() && it.mode() & 0o111 != 0);
+    let is_executable = |path: &String| {
+        fs::metadata(path).is_ok_and(|file| file.is_file() && file.mode() & 0o111 != 0)
+    };
     let mut paths = PATH.split(':').map(|directory| format!("{directory}/{name}"));
     paths.find(is_executable).with_context(|| format!("{name}: command not found"))
 }

@@ -66,8 +66,11 @@ pub(crate) fn run(loader: Option<Loader>) -> Result<RebootCommand> {
     let listener = UnixListener::bind(CONTROL_SOCKET)?;
     fs::set_permissions(CONTROL_SOCKET, fs::Permissions::from_mode(0o600))?;
     listener.set_nonblocking(true)?;
+
+    // All runners report on one socket. Each datagram is a whole message.
     let events = UnixDatagram::pair()?;
     events.0.set_nonblocking(true)?;
+
     let mut supervisor = Supervisor {
         scheduler: Scheduler::default(),
         runners: HashMap::new(),
@@ -81,8 +84,10 @@ pub(crate) fn run(loader: Option<Loader>) -> Result<RebootCommand> {
         epoch: Instant::now(),
         shutdown: None,
     };
+
     supervisor.scheduler.load(units::load());
-    supervisor.run_until(&|it| it.shutdown.is_some(), None);
+    supervisor.run_until(&|supervisor| supervisor.shutdown.is_some(), None);
+
     supervisor.shut_down();
     let action = supervisor.shutdown.unwrap_or(RebootCommand::PowerOff);
     supervisor.watchdog.finish(action);
@@ -96,19 +101,24 @@ impl Supervisor {
         report(fs::write(SHUTDOWN_FLAG, "").context(SHUTDOWN_FLAG));
 
         // Containers outlive a stopped or crashed engine, and only an engine stops them properly.
-        if self.scheduler.entries.get(ENGINE_UNIT).is_some_and(|it| it.has_started) {
+        if self.scheduler.entries.get(ENGINE_UNIT).is_some_and(|engine| engine.has_started) {
             self.scheduler.start(ENGINE_UNIT);
-            let is_up = |it: &Self| !it.scheduler.entries[ENGINE_UNIT].is_busy();
+            let is_up = |supervisor: &Self| !supervisor.scheduler.entries[ENGINE_UNIT].is_busy();
             self.run_until(&is_up, Some(SHUTDOWN_PHASE_TIMEOUT));
         }
 
         let needed = self.scheduler.infrastructure();
-        self.stop_all(&self.scheduler.names(|it| !needed.contains(&it.unit.name)));
+        self.stop_all(&self.scheduler.names(|entry| !needed.contains(&entry.unit.name)));
 
-        if self.scheduler.entries.get(ONSHUTDOWN_UNIT).is_some_and(|it| !it.unit.wants.is_empty()) {
+        if self
+            .scheduler
+            .entries
+            .get(ONSHUTDOWN_UNIT)
+            .is_some_and(|hooks| !hooks.unit.wants.is_empty())
+        {
             let services = self
                 .scheduler
-                .names(|it| it.unit.kind != Kind::Mount && it.unit.name != NETWORK_UNIT);
+                .names(|entry| entry.unit.kind != Kind::Mount && entry.unit.name != NETWORK_UNIT);
             self.stop_all(&services);
             self.scheduler.start(ONSHUTDOWN_UNIT);
             self.run_until(&Self::is_settled, Some(SHUTDOWN_PHASE_TIMEOUT));
@@ -119,13 +129,15 @@ impl Supervisor {
     /// Stops units, and waits for as long as they may take one after the other.
     fn stop_all(&mut self, names: &[String]) {
         let entries = names.iter().map(|name| &self.scheduler.entries[name]);
-        let timeouts_ms = entries.filter(|it| it.is_running()).map(|it| it.unit.stop_timeout_ms);
+        let timeouts_ms =
+            entries.filter(|entry| entry.is_running()).map(|entry| entry.unit.stop_timeout_ms);
         let stop_time = Duration::from_millis(timeouts_ms.fold(0, u64::saturating_add));
         let timeout = SHUTDOWN_PHASE_TIMEOUT + stop_time.min(MAX_STOP_TIME);
 
         names.iter().for_each(|name| self.scheduler.stop_alone(name));
-        let have_stopped =
-            |it: &Self| !names.iter().any(|name| it.scheduler.entries[name].is_running());
+        let have_stopped = |supervisor: &Self| {
+            !names.iter().any(|name| supervisor.scheduler.entries[name].is_running())
+        };
         self.run_until(&have_stopped, Some(timeout));
     }
 
@@ -133,6 +145,7 @@ impl Supervisor {
         !self.scheduler.entries.values().any(|entry| entry.is_busy())
     }
 
+    /// Runs the event loop until `is_done` holds, or the time is over.
     fn run_until(&mut self, is_done: &dyn Fn(&Self) -> bool, timeout: Option<Duration>) {
         let deadline_ms = timeout.map(|timeout| self.now_ms() + timeout.as_millis() as u64);
         loop {
@@ -143,10 +156,12 @@ impl Supervisor {
             if is_done(self) || deadline_ms.is_some_and(|deadline| deadline <= self.now_ms()) {
                 return;
             }
+
             self.watchdog.tick(self.now_ms());
             let deadlines =
                 [self.scheduler.next_deadline_ms(), self.watchdog.deadline_ms(), deadline_ms];
             let has_uevent = self.wait(deadlines.into_iter().flatten().min());
+
             self.take_signals();
             self.reap();
             if has_uevent && let Some((socket, loader)) = &mut self.hotplug {
@@ -174,7 +189,12 @@ impl Supervisor {
             sources.map(|fd| PollFd::from_borrowed_fd(fd, PollFlags::IN)).collect();
         let timeout = deadline_ms
             .map(|deadline| Duration::from_millis(deadline.saturating_sub(self.now_ms())));
-        rustix::event::poll(&mut sources, timeout.and_then(|it| it.try_into().ok()).as_ref()).ok();
+        // An interrupted wait only makes the loop look again.
+        rustix::event::poll(
+            &mut sources,
+            timeout.and_then(|timeout| timeout.try_into().ok()).as_ref(),
+        )
+        .ok();
         !sources[0].revents().is_empty()
     }
 
@@ -185,6 +205,7 @@ impl Supervisor {
             }
             Action::Terminate(name) => {
                 for (pid, _) in self.runners.iter().filter(|(_, (unit, _))| *unit == name) {
+                    // A runner that has ended meanwhile is reaped next.
                     isopod_sys::caught::kill(*pid, Signal::TERM.as_raw()).ok();
                 }
             }
@@ -232,6 +253,7 @@ impl Supervisor {
         let exited: Vec<_> =
             std::iter::from_fn(|| rustix::process::wait(WaitOptions::NOHANG).ok().flatten())
                 .collect();
+
         let mut buffer = [0; 8192];
         while let Ok(length) = self.events.0.recv(&mut buffer) {
             let Ok((pid, event)) = serde_json::from_slice::<(i32, Event)>(&buffer[..length]) else {
@@ -246,6 +268,8 @@ impl Supervisor {
                 Event::Ended(sent) => *outcome = Some(sent),
             }
         }
+
+        // Output comes before the exits, so that a failure is shown with its last lines.
         self.logs.iter_mut().for_each(Log::pump);
         for (pid, _) in exited {
             if let Some((name, outcome)) = self.runners.remove(&pid.as_raw_nonzero().get()) {
@@ -279,15 +303,18 @@ impl Supervisor {
         self.scheduler.exited(name, outcome, self.now_ms());
     }
 
+    /// Reads one request. One that starts or stops a unit is answered when the unit has settled.
     fn serve(&mut self, stream: UnixStream) -> Result<()> {
+        // Process 1 has one thread, so a silent client must not hold it up for long.
         stream.set_read_timeout(Some(Duration::from_secs(2)))?;
         stream.set_write_timeout(Some(Duration::from_secs(2)))?;
         let mut line = String::new();
         BufReader::new((&stream).take(4096)).read_line(&mut line)?;
         let request: Request = serde_json::from_str(&line)?;
+
         let response = match &request {
             Request::Status => Response::Units(
-                self.scheduler.entries.values().map(|it| it.status.clone()).collect(),
+                self.scheduler.entries.values().map(|entry| entry.status.clone()).collect(),
             ),
             Request::Reboot | Request::Poweroff => {
                 let is_reboot = request == Request::Reboot;
@@ -321,6 +348,7 @@ impl Supervisor {
         Ok(())
     }
 
+    /// Answers the clients whose units have finished starting or stopping.
     fn answer_settled(&mut self) {
         self.waiting.retain(|(name, stream)| {
             let response = match self.scheduler.entries.get(name) {
@@ -349,6 +377,7 @@ fn announce(logs: &mut [Log], unit: &str, change: &str) {
     }
 }
 
+/// Answers a client, which need not wait for that: `systemctl --no-block` does not.
 fn respond(mut stream: &UnixStream, response: &Response) {
     stream.write_all((serde_json::to_string(response).unwrap_or_default() + "\n").as_bytes()).ok();
 }

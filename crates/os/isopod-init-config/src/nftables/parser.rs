@@ -1,14 +1,15 @@
 //! The structure of a file: includes, variables, tables, sets and chains.
 
 use std::collections::BTreeMap;
+use std::io;
 
 use super::tokens::{Tokens, unsupported};
-use super::{Chain, Expression, Family, Ruleset, RulesetError, Table, Verdict, rule};
+use super::{Chain, Expression, Family, ParseError, Ruleset, RulesetError, Table, Verdict, rule};
 
-const MAX_FILES: usize = 64;
+pub(super) const MAX_FILES: usize = 64;
 /// The limit on all rules once their sets are expanded, and on the elements of one set.
 pub(super) const MAX_RULES: usize = 10_000;
-const MAX_NAME_BYTES: usize = 255;
+pub(super) const MAX_NAME_BYTES: usize = 255;
 const MAX_VALUE_BYTES: usize = 127;
 
 /// The hooks in the order of their numbers.
@@ -21,7 +22,7 @@ const PRIORITIES: [(&str, i32); 4] =
 pub(super) struct Constants(BTreeMap<String, Vec<String>>);
 
 struct Parser<'a> {
-    read: &'a dyn Fn(&str) -> Result<String, String>,
+    read: &'a dyn Fn(&str) -> io::Result<String>,
     ruleset: Ruleset,
     constants: Constants,
     rule_count: usize,
@@ -29,7 +30,7 @@ struct Parser<'a> {
 
 pub(super) fn parse(
     path: &str,
-    read: &dyn Fn(&str) -> Result<String, String>,
+    read: &dyn Fn(&str) -> io::Result<String>,
 ) -> Result<Ruleset, RulesetError> {
     let mut parser = Parser {
         read,
@@ -37,7 +38,12 @@ pub(super) fn parse(
         constants: Constants::default(),
         rule_count: 0,
     };
-    let text = read(path).map_err(|reason| RulesetError { file: path.into(), line: 1, reason })?;
+
+    let text = read(path).map_err(|error| RulesetError {
+        file: path.into(),
+        line: 1,
+        reason: ParseError::UnreadableMainFile(error),
+    })?;
     parser.file(path, &text)?;
     Ok(parser.ruleset)
 }
@@ -62,7 +68,7 @@ impl Parser<'_> {
     }
 
     /// Reads a command. For `include`, it returns the path and the text of the file.
-    fn command(&mut self, tokens: &mut Tokens<'_>) -> Result<Option<(String, String)>, String> {
+    fn command(&mut self, tokens: &mut Tokens<'_>) -> Result<Option<(String, String)>, ParseError> {
         match tokens.next()? {
             "include" => return self.include(tokens.word()?).map(Some),
             "define" => {
@@ -92,24 +98,25 @@ impl Parser<'_> {
         Ok(None)
     }
 
-    fn include(&self, path: &str) -> Result<(String, String), String> {
+    fn include(&self, path: &str) -> Result<(String, String), ParseError> {
         if !path.starts_with('/') || path.contains(['*', '?', '[']) {
-            return Err("include needs an absolute path without wildcards".into());
+            return Err(ParseError::IncludePath);
         }
         if self.ruleset.files.len() >= MAX_FILES {
-            return Err(format!("more than {MAX_FILES} files are included"));
+            return Err(ParseError::TooManyFiles);
         }
-        let text = (self.read)(path).map_err(|reason| format!("cannot read {path}: {reason}"))?;
+        let text = (self.read)(path)
+            .map_err(|source| ParseError::UnreadableInclude { path: path.into(), source })?;
         Ok((path.into(), text))
     }
 
     /// Reads a family and a name, and returns that table.
-    fn table(&mut self, tokens: &mut Tokens<'_>) -> Result<&mut Table, String> {
+    fn table(&mut self, tokens: &mut Tokens<'_>) -> Result<&mut Table, ParseError> {
         let families = [("inet", Family::Inet), ("ip6", Family::Ip6), ("ip", Family::Ip)];
         let family = families.into_iter().find(|(word, _)| tokens.take(word));
         match name(tokens)? {
             other @ ("arp" | "bridge" | "netdev") => Err(unsupported(other)),
-            name if name.starts_with("isopod") => Err("tables named isopod… are reserved".into()),
+            name if name.starts_with("isopod") => Err(ParseError::ReservedTable),
             name => Ok(self.find_table(family.map_or(Family::Ip, |(_, family)| family), name)),
         }
     }
@@ -129,7 +136,7 @@ impl Parser<'_> {
         tokens: &mut Tokens<'_>,
         family: Family,
         chains: &mut Vec<Chain>,
-    ) -> Result<(), String> {
+    ) -> Result<(), ParseError> {
         self.constants.0.retain(|name, _| !name.starts_with('@'));
         block(tokens, |tokens| match tokens.next()? {
             "comment" => tokens.word().map(drop),
@@ -149,7 +156,7 @@ impl Parser<'_> {
         check_chains(chains)
     }
 
-    fn set(&mut self, tokens: &mut Tokens<'_>) -> Result<(), String> {
+    fn set(&mut self, tokens: &mut Tokens<'_>) -> Result<(), ParseError> {
         let name = format!("@{}", tokens.word()?);
         let mut elements = Vec::new();
         tokens.expect("{")?;
@@ -176,7 +183,7 @@ impl Parser<'_> {
         tokens: &mut Tokens<'_>,
         family: Family,
         chain: &mut Chain,
-    ) -> Result<(), String> {
+    ) -> Result<(), ParseError> {
         if tokens.take("type") {
             tokens.expect("filter")?;
             tokens.expect("hook")?;
@@ -196,7 +203,7 @@ impl Parser<'_> {
             let rules = rule::parse(tokens, family, &self.constants)?;
             self.rule_count += rules.len();
             if self.rule_count > MAX_RULES {
-                return Err(format!("with its sets expanded, it has more than {MAX_RULES} rules"));
+                return Err(ParseError::TooManyRules);
             }
             chain.rules.extend(rules);
         }
@@ -206,20 +213,20 @@ impl Parser<'_> {
 
 impl Constants {
     /// Reads a value or a set of values, and replaces the names of variables and sets.
-    pub(super) fn values(&self, tokens: &mut Tokens<'_>) -> Result<Vec<String>, String> {
+    pub(super) fn values(&self, tokens: &mut Tokens<'_>) -> Result<Vec<String>, ParseError> {
         let mut values = Vec::new();
         let is_set = tokens.take("{");
         let mut element = |tokens: &mut Tokens<'_>| {
             match tokens.word()? {
                 name if name.starts_with(['$', '@']) => {
                     let defined =
-                        self.0.get(name).ok_or_else(|| format!("{name} is not defined above"))?;
+                        self.0.get(name).ok_or_else(|| ParseError::Undefined(name.into()))?;
                     values.extend(defined.iter().cloned());
                 }
-                word if word.len() > MAX_VALUE_BYTES => return Err("a value is too long".into()),
+                word if word.len() > MAX_VALUE_BYTES => return Err(ParseError::ValueTooLong),
                 word => values.push(word.into()),
             }
-            if values.len() > MAX_RULES { Err("the set is too large".into()) } else { Ok(()) }
+            if values.len() > MAX_RULES { Err(ParseError::SetTooLarge) } else { Ok(()) }
         };
         if is_set { tokens.list(element) } else { element(tokens) }?;
         Ok(values)
@@ -229,28 +236,28 @@ impl Constants {
 /// Reads the statements of a block and its closing brace.
 fn block<'a>(
     tokens: &mut Tokens<'a>,
-    mut statement: impl FnMut(&mut Tokens<'a>) -> Result<(), String>,
-) -> Result<(), String> {
+    mut statement: impl FnMut(&mut Tokens<'a>) -> Result<(), ParseError>,
+) -> Result<(), ParseError> {
     loop {
         tokens.skip_ends();
         if tokens.take("}") {
             return Ok(());
         }
-        tokens.peek().ok_or("a { is not closed")?;
+        tokens.peek().ok_or(ParseError::UnclosedBrace)?;
         statement(tokens)?;
         tokens.end_statement()?;
     }
 }
 
-fn name<'a>(tokens: &mut Tokens<'a>) -> Result<&'a str, String> {
+fn name<'a>(tokens: &mut Tokens<'a>) -> Result<&'a str, ParseError> {
     let name = tokens.word()?;
     let is_valid = (1..=MAX_NAME_BYTES).contains(&name.len());
-    if is_valid { Ok(name) } else { Err(format!("a name must have 1 to {MAX_NAME_BYTES} bytes")) }
+    if is_valid { Ok(name) } else { Err(ParseError::NameLength) }
 }
 
 /// Reads a number, or a name with an optional `+ N` or `- N`.
-fn priority(tokens: &mut Tokens<'_>) -> Result<i32, String> {
-    let number = |word: &str| word.parse::<i32>().map_err(|_| format!("{word} is not a priority"));
+fn priority(tokens: &mut Tokens<'_>) -> Result<i32, ParseError> {
+    let number = |word: &str| word.parse::<i32>().map_err(|_| ParseError::Priority(word.into()));
     let word = tokens.word()?;
     let Some((_, base)) = PRIORITIES.iter().find(|(name, _)| *name == word) else {
         return number(word);
@@ -265,16 +272,16 @@ fn priority(tokens: &mut Tokens<'_>) -> Result<i32, String> {
 }
 
 /// Finds the mistakes that the kernel would otherwise report only at boot.
-fn check_chains(chains: &[Chain]) -> Result<(), String> {
+fn check_chains(chains: &[Chain]) -> Result<(), ParseError> {
     for chain in chains {
         if chain.drops && chain.hook.is_none() {
-            return Err(format!("the chain {} has a policy, but no hook", chain.name));
+            return Err(ParseError::PolicyWithoutHook { chain: chain.name.clone() });
         }
         for expression in chain.rules.iter().flatten() {
             if let Expression::Verdict(Verdict::Jump(name) | Verdict::Goto(name)) = expression
                 && !chains.iter().any(|other| other.name == *name && other.hook.is_none())
             {
-                return Err(format!("the table has no regular chain {name}"));
+                return Err(ParseError::UnknownChain(name.clone()));
             }
         }
     }

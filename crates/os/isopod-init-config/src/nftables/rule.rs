@@ -4,7 +4,7 @@ use std::net::IpAddr;
 
 use super::parser::{Constants, MAX_RULES};
 use super::tokens::{Tokens, unsupported};
-use super::{Expression, Family, Field, Test, Verdict};
+use super::{Expression, Family, Field, ParseError, Test, Verdict};
 
 const NFT_META_IIFNAME: Field = Field::Meta(6);
 const NFT_META_OIFNAME: Field = Field::Meta(7);
@@ -89,20 +89,21 @@ pub(super) fn parse(
     tokens: &mut Tokens<'_>,
     family: Family,
     constants: &Constants,
-) -> Result<Vec<Vec<Expression>>, String> {
+) -> Result<Vec<Vec<Expression>>, ParseError> {
     let mut expansion = Expansion { family, rules: vec![Vec::new()] };
     let mut is_decided = false;
     while !tokens.is_at_end_of_statement() {
         match tokens.next()? {
             "comment" => drop(tokens.word()?),
-            word if is_decided => return Err(format!("{word} follows the verdict")),
+            word if is_decided => return Err(ParseError::AfterVerdict(word.into())),
             word => is_decided = expansion.statement(word, tokens, constants)?,
         }
     }
 
+    // Each copy of the rule would count its own packets, and so multiply the rate.
     let is_limit = |expression: &Expression| matches!(expression, Expression::Limit { .. });
     if expansion.rules.len() > 1 && expansion.rules[0].iter().any(is_limit) {
-        return Err("a rule with a limit cannot have a set: jump to a chain with the limit".into());
+        return Err(ParseError::LimitWithSet);
     }
     Ok(expansion.rules)
 }
@@ -114,7 +115,7 @@ impl Expansion {
         word: &str,
         tokens: &mut Tokens<'_>,
         constants: &Constants,
-    ) -> Result<bool, String> {
+    ) -> Result<bool, ParseError> {
         let expression = match word {
             "counter" => {
                 // `nft list ruleset` prints the counts.
@@ -125,7 +126,7 @@ impl Expansion {
             }
             "log" => match tokens.take("prefix").then(|| tokens.word()).transpose()? {
                 Some(prefix) if prefix.len() > MAX_PREFIX_BYTES => {
-                    return Err("the prefix is too long".into());
+                    return Err(ParseError::LogPrefixTooLong);
                 }
                 prefix => Expression::Log(prefix.map(Into::into)),
             },
@@ -147,11 +148,11 @@ impl Expansion {
         selector: &Selector,
         tokens: &mut Tokens<'_>,
         constants: &Constants,
-    ) -> Result<bool, String> {
+    ) -> Result<bool, ParseError> {
         let Selector { field, kind, network, transport } = *selector;
         self.require(network, transport)?;
         let matching = |value: &str, is_negated| {
-            Ok::<_, String>(Expression::Match { field, test: kind.test(value)?, is_negated })
+            Ok::<_, ParseError>(Expression::Match { field, test: kind.test(value)?, is_negated })
         };
 
         // In nft, a map or `!=` compares all bits of the status, which is hardly ever meant.
@@ -174,19 +175,23 @@ impl Expansion {
                 values.push(tokens.word()?.into());
             }
             let bits =
-                values.iter().try_fold(0, |bits, it| named(names, it).map(|bit| bits | bit))?;
+                values.iter().try_fold(0, |bits, name| named(names, name).map(|bit| bits | bit))?;
             self.add(Expression::Match { field, test: Test::AnyBit(bits.into()), is_negated })?;
         } else if is_negated {
             values.iter().try_for_each(|value| self.add(matching(value, true)?))?;
         } else {
             let branches = values.iter().map(|value| Ok(vec![matching(value, false)?]));
-            self.branch(&branches.collect::<Result<Vec<_>, String>>()?)?;
+            self.branch(&branches.collect::<Result<Vec<_>, ParseError>>()?)?;
         }
         Ok(false)
     }
 
     /// Adds the tests of the protocols that a field belongs to.
-    fn require(&mut self, network: Option<Family>, transport: Option<u8>) -> Result<(), String> {
+    fn require(
+        &mut self,
+        network: Option<Family>,
+        transport: Option<u8>,
+    ) -> Result<(), ParseError> {
         let equal = |field, byte| Expression::Match {
             field,
             test: Test::Equal(vec![byte]),
@@ -196,13 +201,13 @@ impl Expansion {
             Some(network) if self.family == Family::Inet => {
                 self.add(equal(NFT_META_NFPROTO, network as u8))?
             }
-            Some(_) => return Err("the table's family has no such field".into()),
+            Some(_) => return Err(ParseError::FieldOfOtherFamily),
             None => {}
         }
         transport.map_or(Ok(()), |protocol| self.add(equal(NFT_META_L4PROTO, protocol)))
     }
 
-    fn reject(&mut self, tokens: &mut Tokens<'_>) -> Result<Expression, String> {
+    fn reject(&mut self, tokens: &mut Tokens<'_>) -> Result<Expression, ParseError> {
         if !tokens.take("with") {
             // "Port unreachable" in each family's numbering.
             return Ok(match self.family {
@@ -228,26 +233,26 @@ impl Expansion {
         }
     }
 
-    fn add(&mut self, expression: Expression) -> Result<(), String> {
+    fn add(&mut self, expression: Expression) -> Result<(), ParseError> {
         self.branch(&[vec![expression]])
     }
 
     /// Continues each rule with each of the branches.
-    fn branch(&mut self, branches: &[Vec<Expression>]) -> Result<(), String> {
+    fn branch(&mut self, branches: &[Vec<Expression>]) -> Result<(), ParseError> {
         if self.rules.len().saturating_mul(branches.len()) > MAX_RULES {
-            return Err(format!("with its sets expanded, it is more than {MAX_RULES} rules"));
+            return Err(ParseError::RuleTooLarge);
         }
         let continued =
             |rule| branches.iter().map(move |branch| [rule, branch.as_slice()].concat());
         self.rules = self.rules.iter().map(Vec::as_slice).flat_map(continued).collect();
         if self.rules.iter().any(|rule| rule.len() > MAX_EXPRESSIONS) {
-            return Err("the rule has too many matches, or too large a set after !=".into());
+            return Err(ParseError::TooManyMatches);
         }
         Ok(())
     }
 }
 
-fn selector(word: &str, tokens: &mut Tokens<'_>) -> Result<Selector, String> {
+fn selector(word: &str, tokens: &mut Tokens<'_>) -> Result<Selector, ParseError> {
     let (header, name) = match word {
         "iif" | "iifname" | "oif" | "oifname" => ("meta", word),
         "meta" | "ct" | "ip" | "ip6" | "tcp" | "udp" | "th" | "icmp" | "icmpv6" => {
@@ -287,7 +292,7 @@ fn selector(word: &str, tokens: &mut Tokens<'_>) -> Result<Selector, String> {
 }
 
 impl Kind {
-    fn test(self, value: &str) -> Result<Test, String> {
+    fn test(self, value: &str) -> Result<Test, ParseError> {
         let test = match self {
             Self::Flags(names) => Some(Test::AnyBit(named(names, value)?.into())),
             Self::Interface => interface(value).map(Test::Equal),
@@ -299,7 +304,7 @@ impl Kind {
                 equal_or_range(value, |text| number(text, length, names))
             }
         };
-        test.ok_or_else(|| format!("{value} is not a value of this field"))
+        test.ok_or_else(|| ParseError::FieldValue(value.into()))
     }
 }
 
@@ -348,12 +353,12 @@ fn number(text: &str, length: usize, names: Names) -> Option<Vec<u8>> {
     high.iter().all(|byte| *byte == 0).then(|| low.to_vec())
 }
 
-fn named(names: Names, word: &str) -> Result<u16, String> {
+fn named(names: Names, word: &str) -> Result<u16, ParseError> {
     let entry = names.iter().find(|(name, _)| *name == word);
     entry.map(|(_, value)| *value).ok_or_else(|| unsupported(word))
 }
 
-fn verdict(word: &str, tokens: &mut Tokens<'_>) -> Result<Verdict, String> {
+fn verdict(word: &str, tokens: &mut Tokens<'_>) -> Result<Verdict, ParseError> {
     match word {
         "accept" => Ok(Verdict::Accept),
         "drop" => Ok(Verdict::Drop),
@@ -365,19 +370,18 @@ fn verdict(word: &str, tokens: &mut Tokens<'_>) -> Result<Verdict, String> {
 }
 
 /// Reads `rate [over] N/PERIOD [burst N packets]`.
-fn limit(tokens: &mut Tokens<'_>) -> Result<Expression, String> {
+fn limit(tokens: &mut Tokens<'_>) -> Result<Expression, ParseError> {
     tokens.expect("rate")?;
     let is_over = tokens.take("over");
     let word = tokens.word()?;
     let (rate, period) = word.split_once('/').unwrap_or_default();
     let rate = rate.parse().ok().filter(|rate| *rate > 0);
     let period_s = PERIODS.iter().find(|(name, _)| *name == period).map(|(_, seconds)| *seconds);
-    let (rate, period_s) =
-        rate.zip(period_s).ok_or_else(|| format!("{word} is not a rate such as 5/second"))?;
+    let (rate, period_s) = rate.zip(period_s).ok_or_else(|| ParseError::Rate(word.into()))?;
 
     let mut burst = 5;
     if tokens.take("burst") {
-        burst = tokens.word()?.parse().map_err(|_| "the burst is not a number")?;
+        burst = tokens.word()?.parse().map_err(|_| ParseError::Burst)?;
         tokens.expect("packets")?;
     }
     Ok(Expression::Limit { rate, period_s, burst, is_over })

@@ -2,6 +2,8 @@
 
 use std::collections::VecDeque;
 
+use super::ParseError;
+
 /// The token at the end of a statement. A line break becomes one too.
 pub(super) const END: &str = ";";
 
@@ -33,8 +35,8 @@ impl<'a> Tokens<'a> {
         self.pending.front().map(|(token, _)| *token)
     }
 
-    pub(super) fn next(&mut self) -> Result<&'a str, String> {
-        let (token, line) = self.pending.pop_front().ok_or("the file ends too early")?;
+    pub(super) fn next(&mut self) -> Result<&'a str, ParseError> {
+        let (token, line) = self.pending.pop_front().ok_or(ParseError::UnexpectedEnd)?;
         self.line = line;
         Ok(token)
     }
@@ -44,20 +46,20 @@ impl<'a> Tokens<'a> {
         self.peek() == Some(token) && self.next().is_ok()
     }
 
-    pub(super) fn expect(&mut self, expected: &str) -> Result<(), String> {
+    pub(super) fn expect(&mut self, expected: &'static str) -> Result<(), ParseError> {
         match self.next()? {
             token if token == expected => Ok(()),
-            token => Err(format!("expected {expected}, found {token}")),
+            token => Err(ParseError::Expected { expected, found: token.into() }),
         }
     }
 
     /// Takes a word, or a string without its quotes.
-    pub(super) fn word(&mut self) -> Result<&'a str, String> {
+    pub(super) fn word(&mut self) -> Result<&'a str, ParseError> {
         let token = self.next()?;
         match token.strip_prefix('"') {
-            _ if token.contains('\0') => Err("a word holds a NUL byte".into()),
-            Some(rest) => rest.strip_suffix('"').ok_or_else(|| "a quote is not closed".into()),
-            None if token.starts_with(is_punctuation) => Err(format!("unexpected {token}")),
+            _ if token.contains('\0') => Err(ParseError::NulByte),
+            Some(rest) => rest.strip_suffix('"').ok_or(ParseError::UnclosedQuote),
+            None if token.starts_with(is_punctuation) => Err(ParseError::Unexpected(token.into())),
             None => Ok(token),
         }
     }
@@ -71,15 +73,15 @@ impl<'a> Tokens<'a> {
     }
 
     /// Fails unless the statement is complete.
-    pub(super) fn end_statement(&mut self) -> Result<(), String> {
+    pub(super) fn end_statement(&mut self) -> Result<(), ParseError> {
         if self.is_at_end_of_statement() { Ok(()) } else { Err(unsupported(self.next()?)) }
     }
 
     /// Reads the rest of a list in braces, calling `element` for each entry.
     pub(super) fn list(
         &mut self,
-        mut element: impl FnMut(&mut Self) -> Result<(), String>,
-    ) -> Result<(), String> {
+        mut element: impl FnMut(&mut Self) -> Result<(), ParseError>,
+    ) -> Result<(), ParseError> {
         loop {
             self.skip_ends();
             if self.take("}") {
@@ -94,8 +96,8 @@ impl<'a> Tokens<'a> {
     }
 }
 
-pub(super) fn unsupported(word: &str) -> String {
-    format!("{word} is not supported here")
+pub(super) fn unsupported(word: &str) -> ParseError {
+    ParseError::Unsupported(word.into())
 }
 
 fn is_punctuation(letter: char) -> bool {

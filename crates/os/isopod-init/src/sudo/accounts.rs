@@ -36,7 +36,8 @@ impl Account {
         let users = read_trusted("/etc/passwd")?;
         let groups = read_trusted("/etc/group")?;
         let mut accounts = users.lines().filter_map(Self::parse);
-        let account = accounts.find(|it| is_wanted(&it.identity.name, it.uid.as_raw()));
+        let account =
+            accounts.find(|account| is_wanted(&account.identity.name, account.uid.as_raw()));
         Ok(account.map(|account| account.with_groups(&groups)))
     }
 

@@ -43,6 +43,7 @@ pub(super) fn record(
         field(&directory.to_string_lossy()),
     );
     if let Err(error) = append(path, &entry) {
+        // There is no further place to report it.
         writeln!(std::io::stderr(), "sudo: cannot write {path}: {error}").ok();
     }
 }

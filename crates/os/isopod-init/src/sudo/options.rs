@@ -64,9 +64,12 @@ impl Options {
                 break;
             } else if let Some(long) = word.strip_prefix("--") {
                 options.add_long(long, &mut words)?;
-            } else if let Some(letters) = word.strip_prefix('-').filter(|it| !it.is_empty()) {
+            } else if let Some(letters) =
+                word.strip_prefix('-').filter(|letters| !letters.is_empty())
+            {
                 options.add_letters(letters, &mut words)?;
-            } else if let Some((name, value)) = word.split_once('=').filter(|it| is_variable(it.0))
+            } else if let Some((name, value)) =
+                word.split_once('=').filter(|pair| is_variable(pair.0))
             {
                 options.variables.push((name.into(), value.into()));
             } else {
@@ -106,7 +109,8 @@ impl Options {
     }
 
     fn add_long(&mut self, option: &str, words: &mut VecDeque<String>) -> Result<()> {
-        let (name, value) = option.split_once('=').map_or((option, None), |it| (it.0, Some(it.1)));
+        let (name, value) =
+            option.split_once('=').map_or((option, None), |pair| (pair.0, Some(pair.1)));
         match (LONG_OPTIONS.iter().find(|(long, _)| *long == name), value) {
             (Some((_, letter)), None) => self.add_letters(&letter.to_string(), words),
             (Some((_, letter @ ('u' | 'p'))), Some(value)) => {
@@ -132,7 +136,10 @@ impl Options {
                 'i' | 's' => {
                     let shell = if letter == 'i' { Shell::Login } else { Shell::Plain };
                     let earlier = self.shell.replace(shell);
-                    ensure!(earlier.is_none_or(|it| it == shell), "-i and -s exclude each other");
+                    ensure!(
+                        earlier.is_none_or(|earlier| earlier == shell),
+                        "-i and -s exclude each other"
+                    );
                 }
                 'h' => self.action = Action::Help,
                 'l' => self.action = Action::List,
