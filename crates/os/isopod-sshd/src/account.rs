@@ -70,7 +70,7 @@ impl Account {
     pub(crate) fn authorized_keys(&self, root: &Path, policy: &Policy) -> Vec<String> {
         let standard = self.home.join(".ssh/authorized_keys");
         let mut files: Vec<PathBuf> = match &policy.key_files {
-            Some(patterns) => patterns.iter().map(|it| self.key_file(root, it)).collect(),
+            Some(patterns) => patterns.iter().map(|pattern| self.key_file(root, pattern)).collect(),
             None => vec![standard.clone()],
         };
         // Ignition puts keys only into this directory, which counts as a part of the standard file.
@@ -81,7 +81,7 @@ impl Account {
         }
 
         let is_usable = |file: &&PathBuf| {
-            fs::metadata(file).is_ok_and(|it| it.is_file() && it.len() <= MAX_KEY_FILE_BYTES)
+            fs::metadata(file).is_ok_and(|file| file.is_file() && file.len() <= MAX_KEY_FILE_BYTES)
                 && (!policy.strict_modes || self.is_private(root, file))
         };
         files.iter().filter(is_usable).filter_map(|file| fs::read_to_string(file).ok()).collect()
@@ -97,8 +97,9 @@ impl Account {
     /// Applies OpenSSH's `StrictModes`: nobody else may write the file or a directory up to home.
     fn is_private(&self, root: &Path, file: &Path) -> bool {
         let is_own = |path: &Path| {
-            fs::metadata(path)
-                .is_ok_and(|it| [0, self.uid].contains(&it.uid()) && it.mode() & 0o022 == 0)
+            fs::metadata(path).is_ok_and(|metadata| {
+                [0, self.uid].contains(&metadata.uid()) && metadata.mode() & 0o022 == 0
+            })
         };
         let top = if file.starts_with(&self.home) { &self.home } else { root };
         file.ancestors().take_while(|path| path.starts_with(top)).all(is_own)

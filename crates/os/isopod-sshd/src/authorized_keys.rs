@@ -5,6 +5,7 @@ use std::net::IpAddr;
 use chrono::NaiveDateTime;
 use russh::keys::PublicKey;
 
+use crate::error::SettingError;
 use crate::pattern::{address_matches, check_addresses};
 use crate::policy::{check_sftp_options, lists_destination};
 
@@ -34,7 +35,7 @@ pub(crate) struct KeyOptions {
 
 /// Returns the reason why a line of `authorized_keys` can admit nobody, if its options give one.
 pub fn check_key_options(line: &str) -> Result<(), String> {
-    KeyOptions::parse(&split(line.trim()).0).map(drop)
+    KeyOptions::parse(&split(line.trim()).0).map(drop).map_err(|error| error.to_string())
 }
 
 /// Returns the options of the first line that admits a key from a client at a Unix time.
@@ -80,7 +81,7 @@ fn split(line: &str) -> (Vec<String>, &str) {
 }
 
 impl KeyOptions {
-    fn parse(options: &[String]) -> Result<Self, String> {
+    fn parse(options: &[String]) -> Result<Self, SettingError> {
         let mut key = Self::default();
         for option in options {
             let (name, value) = option.split_once('=').unwrap_or((option, ""));
@@ -102,9 +103,7 @@ impl KeyOptions {
                 "expiry-time" => key.expiry = key.expiry.into_iter().chain([time(value)?]).min(),
                 name if WITHOUT_EFFECT.contains(&name) => {}
                 _ => {
-                    return Err(format!(
-                        "the option {name} is not supported, so the key is refused"
-                    ));
+                    return Err(SettingError::KeyOption(name.into()));
                 }
             }
         }
@@ -119,11 +118,11 @@ impl KeyOptions {
 }
 
 /// Parses `YYYYMMDD[HHMM[SS]][Z]` as UTC.
-fn time(text: &str) -> Result<i64, String> {
+fn time(text: &str) -> Result<i64, SettingError> {
     let digits = text.trim_end_matches(['Z', 'z']);
     let time = NaiveDateTime::parse_from_str(&format!("{digits:0<14}"), "%Y%m%d%H%M%S").ok();
     let time = time.filter(|_| matches!(digits.len(), 8 | 12 | 14));
-    Ok(time.ok_or_else(|| format!("{text} is not YYYYMMDD[HHMM[SS]]"))?.and_utc().timestamp())
+    Ok(time.ok_or_else(|| SettingError::ExpiryTime(text.into()))?.and_utc().timestamp())
 }
 
 #[cfg(test)]

@@ -4,11 +4,12 @@
 //! might be a restriction, so the server does not start, or refuses the logins that it applies to.
 
 use std::fs;
-use std::io::ErrorKind;
+use std::io::{self, ErrorKind};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use crate::error::{Refusal, SettingError};
 use crate::pattern;
 use crate::policy::{Login, Policy, single, yes};
 
@@ -21,7 +22,7 @@ const MAX_INCLUDE_DEPTH: usize = 16;
 const ABSENT_FEATURES: &str = "allowagentforwarding allowstreamlocalforwarding \
     authorizedkeyscommand authorizedprincipalsfile challengeresponseauthentication compression \
     gatewayports gssapiauthentication hostbasedauthentication kbdinteractiveauthentication \
-    kerberosauthentication passwordauthentication permitemptypasswords permitlisten permittunnel \
+    kerberosauthentication permitemptypasswords permitlisten permittunnel \
     permituserenvironment permituserrc printlastlog printmotd trustedusercakeys usedns usepam \
     x11forwarding";
 
@@ -38,7 +39,16 @@ pub struct ConfigError {
     /// The file's path inside the root.
     pub file: String,
     line: usize,
-    reason: String,
+    reason: Fault,
+}
+
+/// The fault of a file or of one of its lines.
+#[derive(Debug, thiserror::Error)]
+enum Fault {
+    #[error(transparent)]
+    Unreadable(io::Error),
+    #[error("{keyword}: {reason}")]
+    Setting { keyword: String, reason: SettingError },
 }
 
 /// A line that applies to logins.
@@ -105,6 +115,13 @@ impl Config {
         sockets
     }
 
+    /// Tests whether any login may use a password.
+    pub(crate) fn offers_passwords(&self) -> bool {
+        self.directives.iter().any(|line| {
+            line.keyword == "passwordauthentication" && matches!(yes(&line.arguments), Ok(true))
+        })
+    }
+
     /// Tests an address against `AddressFamily`.
     pub(crate) fn allows(&self, address: IpAddr) -> bool {
         self.family.as_deref() != Some(if address.is_ipv4() { "inet6" } else { "inet" })
@@ -117,19 +134,21 @@ impl Config {
     }
 
     /// Returns the rules for a login. An error is the reason to refuse it.
-    pub(crate) fn policy(&self, login: &Login<'_>) -> Result<Policy, String> {
+    pub(crate) fn policy(&self, login: &Login<'_>) -> Result<Policy, Refusal> {
         let applies =
-            |it: &&Directive| it.criteria.iter().all(|pair| login.meets(&pair.0, &pair.1));
+            |line: &&Directive| line.criteria.iter().all(|(kind, list)| login.meets(kind, list));
         let (global, matched): (Vec<_>, Vec<_>) =
-            self.directives.iter().filter(applies).partition(|it| it.criteria.is_empty());
+            self.directives.iter().filter(applies).partition(|line| line.criteria.is_empty());
         let is_overridden =
-            |it: &Directive| matched.iter().any(|other| other.keyword == it.keyword);
+            |line: &Directive| matched.iter().any(|other| other.keyword == line.keyword);
 
         // The first value of a keyword counts, so it is applied last.
         let mut policy = Policy::default();
-        let global = global.iter().filter(|it| !is_overridden(it));
+        let global = global.iter().filter(|line| !is_overridden(line));
         for Directive { keyword, arguments, .. } in matched.iter().chain(global).rev() {
-            policy.assign(keyword, arguments).map_err(|why| format!("{keyword}: {why}"))?;
+            policy
+                .assign(keyword, arguments)
+                .map_err(|source| Refusal::Setting { keyword: keyword.clone(), source })?;
         }
         Ok(policy)
     }
@@ -144,7 +163,7 @@ impl Config {
         let error = |line, reason| ConfigError { file: file.into(), line, reason };
         let text = match fs::read_to_string(inside(root, file)) {
             Err(why) if why.kind() == ErrorKind::NotFound && depth == 0 => DEFAULT_CONFIG.into(),
-            text => text.map_err(|why| error(0, why.to_string()))?,
+            text => text.map_err(|why| error(0, Fault::Unreadable(why)))?,
         };
         self.files.push(file.into());
 
@@ -156,7 +175,7 @@ impl Config {
             let (name, rest) = line.split_once([' ', '\t', '=']).unwrap_or((line, ""));
             let rest = rest.trim_start().trim_start_matches('=').trim_start();
             let keyword = name.to_ascii_lowercase();
-            let failed = |why: String| error(number, format!("{name}: {why}"));
+            let failed = |reason| error(number, Fault::Setting { keyword: name.into(), reason });
             let arguments = match keyword.as_str() {
                 "forcecommand" => vec![rest.to_owned()],
                 _ => split(rest).map_err(failed)?,
@@ -164,7 +183,9 @@ impl Config {
 
             match keyword.as_str() {
                 "match" => criteria = [outer, &parse_match(&arguments).map_err(failed)?].concat(),
-                "include" if depth == MAX_INCLUDE_DEPTH => return Err(failed("too deep".into())),
+                "include" if depth == MAX_INCLUDE_DEPTH => {
+                    return Err(failed(SettingError::IncludeDepth));
+                }
                 "include" => {
                     for included in arguments.iter().flat_map(|pattern| expand(root, pattern)) {
                         self.read_file(root, &included, &criteria, depth + 1)?;
@@ -182,10 +203,11 @@ impl Config {
     }
 
     /// Adds a line, and returns a warning about it.
-    fn add(&mut self, directive: Directive) -> Result<Option<String>, String> {
+    fn add(&mut self, directive: Directive) -> Result<Option<String>, SettingError> {
         let Directive { criteria, keyword, arguments } = &directive;
         let is_in = |list: &str| list.split(' ').any(|known| known == keyword);
-        if is_in(ABSENT_FEATURES) && (arguments[0] == "none" || yes(arguments) == Ok(false)) {
+        if is_in(ABSENT_FEATURES) && (arguments[0] == "none" || matches!(yes(arguments), Ok(false)))
+        {
             return Ok(None);
         }
         if is_in(ABSENT_FEATURES) || is_in(IGNORED) {
@@ -205,9 +227,9 @@ impl Config {
     }
 
     /// Applies a keyword of the whole server, and returns whether it is one.
-    fn assign(&mut self, keyword: &str, arguments: &[String]) -> Result<bool, String> {
+    fn assign(&mut self, keyword: &str, arguments: &[String]) -> Result<bool, SettingError> {
         let value = || single(arguments).map(str::to_owned);
-        let not_a_number = |_| "the value is not a number in range".to_owned();
+        let not_a_number = |_| SettingError::OutOfRange;
         match keyword {
             "port" => self.ports.push(value()?.parse().map_err(not_a_number)?),
             "listenaddress" => self.addresses.push(listen_address(&value()?)?),
@@ -249,63 +271,66 @@ fn expand(root: &Path, pattern: &str) -> Vec<String> {
     }
     let entries = fs::read_dir(inside(root, directory)).into_iter().flatten().flatten();
     let mut names: Vec<String> =
-        entries.filter_map(|it| it.file_name().into_string().ok()).collect();
+        entries.filter_map(|entry| entry.file_name().into_string().ok()).collect();
     names.retain(|name| !name.starts_with('.') && pattern::matches(pattern, name));
     names.sort();
     names.iter().map(|name| format!("{directory}/{name}")).collect()
 }
 
 /// Splits arguments at white space outside quotes, up to a comment. There is at least one.
-fn split(text: &str) -> Result<Vec<String>, String> {
+fn split(text: &str) -> Result<Vec<String>, SettingError> {
     let mut words = Vec::new();
     let mut rest = text;
     while !rest.is_empty() && !rest.starts_with('#') {
         let (word, tail) = match rest.chars().next() {
             Some(quote @ ('"' | '\'')) => {
-                rest[1..].split_once(quote).ok_or("a quote is not closed")?
+                rest[1..].split_once(quote).ok_or(SettingError::UnclosedQuote)?
             }
             _ => rest.split_once([' ', '\t']).unwrap_or((rest, "")),
         };
         words.push(word.to_owned());
         rest = tail.trim_start();
     }
-    if words.is_empty() { Err("the value is missing".into()) } else { Ok(words) }
+    if words.is_empty() { Err(SettingError::MissingValue) } else { Ok(words) }
 }
 
-fn parse_match(arguments: &[String]) -> Result<Vec<(String, String)>, String> {
+fn parse_match(arguments: &[String]) -> Result<Vec<(String, String)>, SettingError> {
     let mut words = arguments.iter().flat_map(|word| word.splitn(2, '='));
     let mut criteria = Vec::new();
     while let Some(kind) = words.next().map(str::to_ascii_lowercase) {
         if kind == "all" {
             continue;
         }
-        let list = words.next().ok_or_else(|| format!("{kind} lacks its patterns"))?;
+        let list = words
+            .next()
+            .ok_or_else(|| SettingError::MissingPatterns { criterion: kind.clone() })?;
         match kind.as_str() {
             "user" | "group" | "localport" => {}
             "address" | "host" | "localaddress" => pattern::check_addresses(list)?,
-            _ => return Err(format!("the criterion {kind} is not supported")),
+            _ => return Err(SettingError::Criterion(kind)),
         }
         criteria.push((kind, list.to_owned()));
     }
     Ok(criteria)
 }
 
-fn listen_address(text: &str) -> Result<(IpAddr, Option<u16>), String> {
+fn listen_address(text: &str) -> Result<(IpAddr, Option<u16>), SettingError> {
     let with_port = text.parse().map(|socket: SocketAddr| (socket.ip(), Some(socket.port())));
     let alone = || text.trim_matches(['[', ']']).parse().map(|address| (address, None));
-    with_port.or_else(|_| alone()).map_err(|_| format!("{text} is not an IP address"))
+    with_port.or_else(|_| alone()).map_err(|_| SettingError::Address(text.into()))
 }
 
 /// Parses a time such as `90` or `1m30s`.
-fn duration(text: &str) -> Result<Duration, String> {
+fn duration(text: &str) -> Result<Duration, SettingError> {
     let unit = if text.ends_with(|letter: char| letter.is_ascii_digit()) { "s" } else { "" };
     isopod_base::units::parse_duration(&format!("{}{unit}", text.to_ascii_lowercase()))
-        .map_err(|_| format!("{text} is not a time in h, m and s"))
+        .map_err(|_| SettingError::Duration(text.into()))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::policy::Credential;
 
     fn load(files: &[(&str, &str)]) -> Result<Config, ConfigError> {
         let root = tempfile::tempdir().unwrap();
@@ -317,6 +342,10 @@ mod tests {
 
     /// Tests whether a user, whose only group is `staff`, may log in from 10.0.0.1.
     fn admits(config: &Config, user: &str) -> bool {
+        admits_with(config, user, Credential::Key)
+    }
+
+    fn admits_with(config: &Config, user: &str, credential: Credential) -> bool {
         let login = Login {
             user,
             is_root: user == "root",
@@ -324,7 +353,7 @@ mod tests {
             client: [10, 0, 0, 1].into(),
             server: ([10, 0, 0, 2], 22).into(),
         };
-        config.policy(&login).is_ok_and(|policy| policy.admits(&login, false).is_ok())
+        config.policy(&login).is_ok_and(|policy| policy.admits(&login, credential).is_ok())
     }
 
     #[test]
@@ -348,6 +377,28 @@ mod tests {
         ] {
             let config = load(&[("a.conf", text)]).unwrap();
             assert_eq!((admits(&config, "root"), admits(&config, "core")), (root, core), "{text}");
+        }
+    }
+
+    #[test]
+    fn a_password_counts_only_where_the_configuration_asks_for_it() {
+        const ON: &str = "PasswordAuthentication yes";
+        for (lines, root, core) in [
+            (["", ""], false, false),
+            ([ON, ""], false, true),
+            ([ON, "PermitRootLogin yes"], true, true),
+            ([ON, "PermitRootLogin forced-commands-only"], false, true),
+            ([ON, "DenyUsers core"], false, false),
+            ([ON, "AuthenticationMethods publickey"], false, false),
+            ([ON, "AuthenticationMethods publickey,password"], false, false),
+            ([ON, "Match User core\nPasswordAuthentication no"], false, false),
+            (["PasswordAuthentication no", ON], false, false),
+            (["Match Address 10.0.0.0/8", ON], false, true),
+            (["Match Address 192.0.2.0/24", ON], false, false),
+        ] {
+            let config = load(&[("a.conf", &lines.join("\n"))]).unwrap();
+            let admits = |user| admits_with(&config, user, Credential::Password);
+            assert_eq!((admits("root"), admits("core")), (root, core), "{lines:?}");
         }
     }
 

@@ -5,8 +5,9 @@ use std::ffi::OsStr;
 use std::net::SocketAddr;
 use std::os::unix::ffi::OsStrExt;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
+use isopod_base::chain;
 use isopod_base::times::Timestamp;
 use russh::server::{Auth, ChannelOpenHandle, Handler, Msg, Session, VerifiedPublicKey};
 use russh::{Channel, ChannelId, ChannelOpenFailure, Pty};
@@ -17,7 +18,8 @@ use tokio::task::JoinHandle;
 use crate::account::{Account, SFTP_VARIABLE};
 use crate::authorized_keys::{self, KeyOptions, parse_key};
 use crate::config::inside;
-use crate::policy::{INTERNAL_SFTP, Login, Policy, lists_algorithm};
+use crate::error::Refusal;
+use crate::policy::{Credential, INTERNAL_SFTP, Login, Policy, lists_algorithm};
 use crate::server::Shared;
 use crate::session::{self, Terminal};
 
@@ -72,30 +74,73 @@ impl Connection {
         }
     }
 
-    /// Decides about a key whose signature is verified. An error is the reason to refuse it.
-    fn authorize(&self, user: &str, key: &VerifiedPublicKey<'_>) -> Result<Grant, String> {
+    /// Returns a user's account, and the names of its groups.
+    fn account(&self, user: &str) -> Result<(Account, Vec<String>), Refusal> {
         let root = &self.shared.server.root;
-        let account = Account::find(root, user).ok_or("no such user")?;
-        let groups = account.groups(root).map_err(|error| format!("/etc/group: {error}"))?;
-        let groups: Vec<String> = groups.into_iter().map(|(name, _)| name).collect();
+        let account = Account::find(root, user).ok_or(Refusal::UnknownUser)?;
+        let groups = account.groups(root);
+        let groups =
+            groups.map_err(|source| Refusal::AccountFile { path: "/etc/group", source })?;
+        Ok((account, groups.into_iter().map(|(name, _)| name).collect()))
+    }
+
+    fn login<'a>(&self, user: &'a str, account: &Account, groups: &'a [String]) -> Login<'a> {
+        Login {
+            user,
+            is_root: account.uid == 0,
+            groups,
+            client: self.client.ip(),
+            server: self.local,
+        }
+    }
+
+    fn accept(&mut self, grant: Grant) -> Auth {
+        self.grant = Some(grant);
+        // Nobody listens any more if the grace time is over, and then the socket is shut down.
+        self.logged_in.take().map(|sender| sender.send(()));
+        Auth::Accept
+    }
+
+    /// Decides about a password.
+    async fn authorize_password(&mut self, user: &str, password: &str) -> Result<Grant, Refusal> {
+        let shared = self.shared.clone();
+        shared.passwords.begin_attempt(self.client.ip(), Instant::now())?;
+
+        let (account, groups) = self.account(user)?;
+        let login = self.login(user, &account, &groups);
+        let policy = shared.config.policy(&login)?;
+        policy.admits(&login, Credential::Password)?;
+
+        shared.passwords.check(&shared.server.root, user, password).await?;
+        shared.passwords.record_success(self.client.ip());
+        let key = KeyOptions::default();
+        Ok(Grant { user: user.into(), has_shell: account.has_shell(), policy, key })
+    }
+
+    /// Decides about a key whose signature is verified.
+    fn authorize_key(&self, user: &str, key: &VerifiedPublicKey<'_>) -> Result<Grant, Refusal> {
+        let root = &self.shared.server.root;
         let client = self.client.ip();
-        let login =
-            Login { user, is_root: account.uid == 0, groups: &groups, client, server: self.local };
+        let (account, groups) = self.account(user)?;
+        let login = self.login(user, &account, &groups);
         let policy = self.shared.config.policy(&login)?;
 
         if !lists_algorithm(policy.key_algorithms.as_deref(), key.algorithm.as_str()) {
-            return Err("PubkeyAcceptedAlgorithms".into());
+            return Err(Refusal::Forbidden { keyword: "PubkeyAcceptedAlgorithms" });
         }
         if let Some(file) = &policy.revoked_keys {
             // A list that cannot be read, such as a binary one, might hold any key.
-            let text = std::fs::read_to_string(inside(root, file)).ok();
-            let text = text.ok_or("RevokedKeys cannot be read as a list of keys")?;
-            let mut lines =
-                text.lines().map(str::trim).filter(|it| !it.is_empty() && !it.starts_with('#'));
+            let text = std::fs::read_to_string(inside(root, file));
+            let text = text.map_err(Refusal::RevokedKeysUnreadable)?;
+            let mut lines = text
+                .lines()
+                .map(str::trim)
+                .filter(|line| !line.is_empty() && !line.starts_with('#'));
             if lines.any(|line| {
-                parse_key(line).is_none_or(|it| it.key_data() == key.public_key.key_data())
+                parse_key(line)
+                    .is_none_or(|revoked| revoked.key_data() == key.public_key.key_data())
             }) {
-                return Err("RevokedKeys".into());
+                return Err(Refusal::Forbidden { keyword: "RevokedKeys" });
             }
         }
 
@@ -103,8 +148,12 @@ impl Connection {
         let files = account.authorized_keys(root, &policy);
         let options =
             files.iter().find_map(|text| authorized_keys::find(text, key.public_key, client, now));
-        let options = options.ok_or("the key is not authorized")?;
-        policy.admits(&login, options.command.is_some())?;
+        let options = options.ok_or(Refusal::KeyNotAuthorized)?;
+        let has_command = options.command.is_some();
+        policy.admits(
+            &login,
+            if has_command { Credential::KeyWithCommand } else { Credential::Key },
+        )?;
         Ok(Grant { user: user.into(), has_shell: account.has_shell(), policy, key: options })
     }
 
@@ -154,14 +203,18 @@ async fn forward(channel: Channel<Msg>, reply: ChannelOpenHandle, host: String, 
     let connected = tokio::time::timeout(CONNECT_TIMEOUT, async {
         let addresses =
             tokio::task::spawn_blocking(move || isopod_dns::lookup(&host)).await.ok()?;
-        let sockets: Vec<_> = addresses.ok()?.iter().map(|it| SocketAddr::new(*it, port)).collect();
+        let sockets: Vec<_> =
+            addresses.ok()?.iter().map(|address| SocketAddr::new(*address, port)).collect();
         TcpStream::connect(&sockets[..]).await.ok()
     });
     let Ok(Some(mut stream)) = connected.await else {
         return reply.reject(ChannelOpenFailure::ConnectFailed).await;
     };
     reply.accept().await;
-    tokio::io::copy_bidirectional(&mut channel.into_stream(), &mut stream).await.ok();
+    if let Err(error) = tokio::io::copy_bidirectional(&mut channel.into_stream(), &mut stream).await
+    {
+        tracing::debug!(port, "a forwarded connection has failed: {error}");
+    }
 }
 
 impl Handler for Connection {
@@ -178,16 +231,36 @@ impl Handler for Connection {
         user: &str,
         key: VerifiedPublicKey<'_>,
     ) -> Result<Auth, Self::Error> {
-        match self.authorize(user, &key) {
-            Ok(grant) => self.grant = Some(grant),
+        match self.authorize_key(user, &key) {
+            Ok(grant) => {
+                tracing::info!(?user, client = %self.client, "accepted a key");
+                Ok(self.accept(grant))
+            }
             Err(reason) => {
-                tracing::warn!(?user, client = %self.client, "rejected a key: {reason}");
-                return Ok(Auth::reject());
+                tracing::warn!(?user, client = %self.client, "rejected a key: {}", chain(&reason));
+                Ok(Auth::reject())
             }
         }
-        tracing::info!(?user, client = %self.client, "accepted a key");
-        self.logged_in.take().map(|sender| sender.send(()));
-        Ok(Auth::Accept)
+    }
+
+    async fn auth_password(&mut self, user: &str, password: &str) -> Result<Auth, Self::Error> {
+        let reason = match self.authorize_password(user, password).await {
+            Ok(grant) => {
+                tracing::info!(?user, client = %self.client, "accepted a password");
+                return Ok(self.accept(grant));
+            }
+            Err(reason) => reason,
+        };
+
+        // An unknown name may be a password that was typed too early.
+        let is_known = !matches!(reason, Refusal::UnknownUser | Refusal::TooManyAttempts);
+        let user = is_known.then_some(user);
+        tracing::warn!(user, client = %self.client, "rejected a password: {}", chain(&reason));
+
+        // russh delays each rejection to a second, whatever its reason, and enforces MaxAuthTries.
+        // Without the list of methods, it would allow no second try.
+        let methods = self.shared.transport.methods.clone();
+        Ok(Auth::Reject { proceed_with_methods: Some(methods), partial_success: false })
     }
 
     async fn channel_open_session(
@@ -198,7 +271,7 @@ impl Handler for Connection {
     ) -> Result<(), Self::Error> {
         self.running.retain(|_, task| !task.is_finished());
         let sessions = self.running.len() + self.pending.len();
-        if self.grant.as_ref().is_none_or(|it| sessions >= it.policy.max_sessions) {
+        if self.grant.as_ref().is_none_or(|grant| sessions >= grant.policy.max_sessions) {
             reply.reject(ChannelOpenFailure::AdministrativelyProhibited).await;
             return Ok(());
         }
@@ -246,7 +319,7 @@ impl Handler for Connection {
         session: &mut Session,
     ) -> Result<(), Self::Error> {
         let is_allowed =
-            self.grant.as_ref().is_some_and(|it| it.policy.permit_tty && !it.key.no_pty);
+            self.grant.as_ref().is_some_and(|grant| grant.policy.permit_tty && !grant.key.no_pty);
         let Some((_, terminal)) = self.pending.get_mut(&id).filter(|_| is_allowed) else {
             return session.channel_failure(id);
         };

@@ -1,6 +1,7 @@
 //! An SSH server with login by public key: shells, commands, terminals, SFTP and local forwarding.
 //!
-//! It reads OpenSSH's `sshd_config`, and has no passwords. A session's process is started through a
+//! It reads OpenSSH's `sshd_config`, and takes passwords only where that asks for them.
+//! A session's process is started through a
 //! helper command that calls [`enter_session`], because a threaded process cannot do that work after fork.
 //!
 //! ```no_run
@@ -14,6 +15,8 @@ mod account;
 mod authorized_keys;
 mod config;
 mod connection;
+mod error;
+mod password;
 mod pattern;
 mod policy;
 mod server;

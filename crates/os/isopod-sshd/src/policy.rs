@@ -2,6 +2,7 @@
 
 use std::net::{IpAddr, SocketAddr};
 
+use crate::error::{Refusal, SettingError};
 use crate::pattern::{address_matches, check_addresses, list_matches, matches};
 
 /// The command that stands for the built-in SFTP server.
@@ -16,9 +17,20 @@ pub(crate) struct Login<'a> {
     pub(crate) server: SocketAddr,
 }
 
+/// The proof of identity that a client offers.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Credential {
+    Key,
+    /// A key whose line in `authorized_keys` has `command=`.
+    KeyWithCommand,
+    Password,
+}
+
+/// The values of `PermitRootLogin`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum RootLogin {
     Yes,
+    ProhibitPassword,
     ForcedCommandsOnly,
     No,
 }
@@ -28,8 +40,9 @@ enum RootLogin {
 pub(crate) struct Policy {
     root_login: RootLogin,
     public_keys: bool,
-    /// Whether `AuthenticationMethods` is satisfied by one key.
-    one_key_suffices: bool,
+    passwords: bool,
+    /// The alternatives of `AuthenticationMethods`. One that demands several methods is never met.
+    methods: Vec<String>,
     allow_users: Vec<String>,
     deny_users: Vec<String>,
     allow_groups: Vec<String>,
@@ -52,9 +65,10 @@ pub(crate) struct Policy {
 impl Default for Policy {
     fn default() -> Self {
         Self {
-            root_login: RootLogin::Yes,
+            root_login: RootLogin::ProhibitPassword,
             public_keys: true,
-            one_key_suffices: true,
+            passwords: false,
+            methods: vec!["any".into()],
             allow_users: Vec::new(),
             deny_users: Vec::new(),
             allow_groups: Vec::new(),
@@ -99,10 +113,15 @@ impl Login<'_> {
 
 impl Policy {
     /// Applies a line. Lists of users and groups accumulate, and other values are replaced.
-    pub(crate) fn assign(&mut self, keyword: &str, arguments: &[String]) -> Result<(), String> {
-        let unless_none = || single(arguments).map(|it| (it != "none").then(|| it.to_owned()));
+    pub(crate) fn assign(
+        &mut self,
+        keyword: &str,
+        arguments: &[String],
+    ) -> Result<(), SettingError> {
+        let unless_none =
+            || single(arguments).map(|value| (value != "none").then(|| value.to_owned()));
         let lowercase = || single(arguments).map(str::to_ascii_lowercase);
-        let unsupported = || Err("this is not supported".to_owned());
+        let unsupported = || Err(SettingError::Unsupported);
         if matches!(keyword, "allowusers" | "denyusers") {
             let mut hosts = arguments.iter().filter_map(|pattern| pattern.rsplit_once('@'));
             hosts.try_for_each(|(_, hosts)| check_addresses(hosts))?;
@@ -111,16 +130,16 @@ impl Policy {
         match keyword {
             "permitrootlogin" => {
                 self.root_login = match lowercase()?.as_str() {
-                    "yes" | "prohibit-password" | "without-password" => RootLogin::Yes,
+                    "yes" => RootLogin::Yes,
+                    "prohibit-password" | "without-password" => RootLogin::ProhibitPassword,
                     "forced-commands-only" => RootLogin::ForcedCommandsOnly,
                     "no" => RootLogin::No,
                     _ => return unsupported(),
                 }
             }
             "pubkeyauthentication" => self.public_keys = yes(arguments)?,
-            "authenticationmethods" => {
-                self.one_key_suffices = arguments.iter().any(|it| it == "publickey" || it == "any");
-            }
+            "passwordauthentication" => self.passwords = yes(arguments)?,
+            "authenticationmethods" => self.methods = arguments.to_vec(),
             "allowusers" => self.allow_users.extend_from_slice(arguments),
             "denyusers" => self.deny_users.extend_from_slice(arguments),
             "allowgroups" => self.allow_groups.extend_from_slice(arguments),
@@ -130,7 +149,7 @@ impl Policy {
             }
             "authorizedkeysfile" => {
                 self.key_files =
-                    Some(arguments.iter().filter(|it| *it != "none").cloned().collect());
+                    Some(arguments.iter().filter(|file| *file != "none").cloned().collect());
             }
             "revokedkeys" => self.revoked_keys = unless_none()?,
             "strictmodes" => self.strict_modes = yes(arguments)?,
@@ -140,7 +159,7 @@ impl Policy {
             }
             "permittty" => self.permit_tty = yes(arguments)?,
             "maxsessions" => {
-                self.max_sessions = single(arguments)?.parse().map_err(|_| "expected a number")?;
+                self.max_sessions = single(arguments)?.parse().map_err(|_| SettingError::Number)?;
             }
             "subsystem" if arguments.len() > 1 && arguments[0] == "sftp" => {
                 check_sftp_options(&format!("{INTERNAL_SFTP} {}", arguments[2..].join(" ")))?;
@@ -165,25 +184,34 @@ impl Policy {
     }
 
     /// Returns the reason to refuse a login, if there is one.
-    pub(crate) fn admits(
-        &self,
-        login: &Login<'_>,
-        key_has_command: bool,
-    ) -> Result<(), &'static str> {
+    pub(crate) fn admits(&self, login: &Login<'_>, credential: Credential) -> Result<(), Refusal> {
         let has_user = |list: &[String]| list.iter().any(|pattern| login.is_user(pattern));
         let has_group = |list: &[String]| list.iter().any(|pattern| login.is_in_group(pattern));
-        let permits_root = self.root_login == RootLogin::Yes
-            || (self.root_login == RootLogin::ForcedCommandsOnly && key_has_command);
+        let permits_root = match self.root_login {
+            RootLogin::Yes => true,
+            RootLogin::ProhibitPassword => credential != Credential::Password,
+            RootLogin::ForcedCommandsOnly => credential == Credential::KeyWithCommand,
+            RootLogin::No => false,
+        };
+        let (method, is_enabled, keyword) = match credential {
+            Credential::Password => ("password", self.passwords, "PasswordAuthentication"),
+            _ => ("publickey", self.public_keys, "PubkeyAuthentication"),
+        };
+        let suffices = self.methods.iter().any(|listed| listed == method || listed == "any");
+
         let rules = [
-            (self.public_keys, "PubkeyAuthentication"),
-            (self.one_key_suffices, "AuthenticationMethods"),
+            (is_enabled, keyword),
+            (suffices, "AuthenticationMethods"),
             (!login.is_root || permits_root, "PermitRootLogin"),
             (!has_user(&self.deny_users), "DenyUsers"),
             (self.allow_users.is_empty() || has_user(&self.allow_users), "AllowUsers"),
             (!has_group(&self.deny_groups), "DenyGroups"),
             (self.allow_groups.is_empty() || has_group(&self.allow_groups), "AllowGroups"),
         ];
-        rules.iter().find(|(holds, _)| !holds).map_or(Ok(()), |(_, keyword)| Err(keyword))
+        rules
+            .iter()
+            .find(|(holds, _)| !holds)
+            .map_or(Ok(()), |&(_, keyword)| Err(Refusal::Forbidden { keyword }))
     }
 
     /// Tests whether the client may have a connection forwarded to a destination.
@@ -213,28 +241,30 @@ pub(crate) fn lists_algorithm(list: Option<&str>, name: &str) -> bool {
 }
 
 /// Refuses options of the SFTP server other than those for logging, since they restrict it.
-pub(crate) fn check_sftp_options(command: &str) -> Result<(), String> {
+pub(crate) fn check_sftp_options(command: &str) -> Result<(), SettingError> {
     let mut words = command.split_whitespace();
     if words.next() != Some(INTERNAL_SFTP) {
         return Ok(());
     }
     match words.find(|word| word.starts_with('-') && !matches!(*word, "-e" | "-f" | "-l")) {
-        Some(option) => Err(format!("the SFTP option {option} is not supported")),
+        Some(option) => Err(SettingError::SftpOption(option.into())),
         None => Ok(()),
     }
 }
 
-pub(crate) fn single(arguments: &[String]) -> Result<&str, String> {
+/// Returns the only argument of a keyword.
+pub(crate) fn single(arguments: &[String]) -> Result<&str, SettingError> {
     match arguments {
         [value] => Ok(value),
-        _ => Err("expected one value".into()),
+        _ => Err(SettingError::SeveralValues),
     }
 }
 
-pub(crate) fn yes(arguments: &[String]) -> Result<bool, String> {
+/// Parses the only argument of a keyword as `yes` or `no`.
+pub(crate) fn yes(arguments: &[String]) -> Result<bool, SettingError> {
     match single(arguments)?.to_ascii_lowercase().as_str() {
         "yes" => Ok(true),
         "no" => Ok(false),
-        _ => Err("expected yes or no".into()),
+        _ => Err(SettingError::Boolean),
     }
 }

@@ -15,6 +15,7 @@ use tokio::sync::{Semaphore, oneshot};
 
 use crate::config::{Config, inside};
 use crate::connection::Connection;
+use crate::password::Passwords;
 use crate::policy::lists_algorithm;
 
 /// The default host keys. The first is created if it is missing.
@@ -38,7 +39,8 @@ pub struct Server {
 pub(crate) struct Shared {
     pub(crate) server: Server,
     pub(crate) config: Config,
-    transport: Arc<russh::server::Config>,
+    pub(crate) passwords: Passwords,
+    pub(crate) transport: Arc<russh::server::Config>,
     startups: Arc<Semaphore>,
 }
 
@@ -57,7 +59,13 @@ impl Server {
         }
         let transport = Arc::new(self.transport(&config)?);
         let startups = Arc::new(Semaphore::new(MAX_STARTUPS));
-        let shared = Arc::new(Shared { server: self, config, transport, startups });
+        let shared = Arc::new(Shared {
+            server: self,
+            config,
+            passwords: Passwords::new(),
+            transport,
+            startups,
+        });
 
         let tasks = listeners.into_iter().map(|listener| accept(shared.clone(), listener));
         tasks.collect::<tokio::task::JoinSet<()>>().join_all().await;
@@ -67,11 +75,13 @@ impl Server {
     fn transport(&self, config: &Config) -> io::Result<russh::server::Config> {
         let mut transport = russh::server::Config::default();
         transport.keys = self.host_keys(config)?;
-        transport.methods = MethodSet::from(&[MethodKind::PublicKey][..]);
+        let mut methods = vec![MethodKind::PublicKey];
+        methods.extend(config.offers_passwords().then_some(MethodKind::Password));
+        transport.methods = MethodSet::from(&methods[..]);
         transport.auth_rejection_time_initial = Some(Duration::ZERO);
         transport.inactivity_timeout = None;
-        transport.keepalive_interval =
-            Some(config.alive_interval.unwrap_or(ALIVE_INTERVAL)).filter(|it| !it.is_zero());
+        transport.keepalive_interval = Some(config.alive_interval.unwrap_or(ALIVE_INTERVAL))
+            .filter(|interval| !interval.is_zero());
         transport.keepalive_max = config.alive_count.unwrap_or(transport.keepalive_max);
         transport.max_auth_attempts = config.auth_tries.unwrap_or(transport.max_auth_attempts);
 
@@ -138,8 +148,9 @@ fn restrict<T: AsRef<str>>(
     list: Option<&str>,
 ) -> io::Result<()> {
     // These names in the list of key exchanges announce extensions of the protocol.
-    let is_marker =
-        |name: &T| ["ext-info-", "kex-strict-"].iter().any(|it| name.as_ref().starts_with(it));
+    let is_marker = |name: &T| {
+        ["ext-info-", "kex-strict-"].iter().any(|start| name.as_ref().starts_with(start))
+    };
     names.retain(|name| is_marker(name) || lists_algorithm(list, name.as_ref()));
     if names.iter().all(is_marker) {
         return Err(io::Error::other(format!("{keyword} lists no algorithm that this server has")));
@@ -156,7 +167,9 @@ async fn accept(shared: Arc<Shared>, listener: TcpListener) {
         };
         let login = log_in(shared.clone(), stream);
         tokio::spawn(async move {
-            login.await.ok();
+            if let Err(error) = login.await {
+                tracing::debug!("a connection has ended before its login: {error}");
+            }
             drop(startup);
         });
     }
@@ -182,7 +195,7 @@ async fn log_in(shared: Arc<Shared>, stream: TcpStream) -> io::Result<()> {
     let stream = TcpStream::from_std(stream)?;
 
     // 0 asks for no limit, which would let 64 idle clients lock everybody out.
-    let grace = shared.config.login_grace.filter(|it| !it.is_zero()).unwrap_or(LOGIN_GRACE);
+    let grace = shared.config.login_grace.filter(|grace| !grace.is_zero()).unwrap_or(LOGIN_GRACE);
     let transport = shared.transport.clone();
     let (sender, logged_in) = oneshot::channel();
     let connection = Connection::new(shared, client, local, sender);

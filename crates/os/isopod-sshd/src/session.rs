@@ -26,6 +26,8 @@ pub(crate) async fn run(channel: Channel<Msg>, command: Command, terminal: Optio
         tracing::warn!(%error, "a session failed");
         255
     });
+
+    // These fail only if the client has gone.
     replies.exit_status(status).await.ok();
     replies.eof().await.ok();
     replies.close().await.ok();
@@ -48,6 +50,7 @@ async fn supervise(
                 (ChannelMsg::Data { data }, Some(input)) => drop(input.write_all(&data).await),
                 (ChannelMsg::Eof, _) if terminal.is_none() => input = None,
                 (ChannelMsg::WindowChange { col_width, row_height, .. }, Some(input)) => {
+                    // A session without a terminal has no size.
                     tcsetwinsize(input, size(col_width, row_height)).ok();
                 }
                 (ChannelMsg::Close, _) => break,

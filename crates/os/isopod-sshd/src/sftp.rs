@@ -147,8 +147,9 @@ impl Handles {
         let Some(Handle::Directory(entries)) = self.open.get_mut(packet.bytes()?) else {
             return Err(no_handle());
         };
-        let name =
-            |entry: io::Result<fs::DirEntry>| entry.map(|it| (it.file_name(), it.metadata().ok()));
+        let name = |entry: io::Result<fs::DirEntry>| {
+            entry.map(|entry| (entry.file_name(), entry.metadata().ok()))
+        };
         let names: Vec<_> = entries.take(NAMES_PER_REPLY).map(name).collect::<io::Result<_>>()?;
         Ok(if names.is_empty() { Reply::End } else { Reply::Names(names) })
     }
