@@ -86,8 +86,8 @@ impl Calendar {
         for date in dates.filter(|date| self.has_date(*date)) {
             for &hour in &self.hours {
                 let minutes = self.minutes.iter();
-                let times =
-                    minutes.flat_map(|minute| self.seconds.iter().map(move |it| (minute, it)));
+                let times = minutes
+                    .flat_map(|minute| self.seconds.iter().map(move |second| (minute, second)));
                 let event = times
                     .filter_map(|(&minute, &second)| date.and_hms_opt(hour, minute, second))
                     .filter(|time| *time > now)
@@ -178,7 +178,7 @@ mod tests {
             let next = Calendar::parse(text).unwrap().next_after(now, Tz::UTC);
             let next = next.and_then(|seconds| DateTime::from_timestamp(seconds, 0));
             assert_eq!(
-                next.map_or("never".into(), |it| it.naive_utc().to_string()),
+                next.map_or("never".into(), |time| time.naive_utc().to_string()),
                 expected,
                 "{text}"
             );

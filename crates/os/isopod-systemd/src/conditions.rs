@@ -4,6 +4,7 @@ use isopod_init_config::Condition;
 use isopod_init_config::extended::Check;
 
 use crate::FIRST_BOOT_FLAG;
+use crate::error::KeyError;
 use crate::values::{boolean, size};
 
 /// Security technologies that systemd can test for and this host never enables.
@@ -19,7 +20,7 @@ pub(crate) struct Checks {
 
 impl Checks {
     /// Adds a check, where `test` is the key without its prefix. An empty value removes all.
-    pub(crate) fn add(&mut self, test: &str, value: &str) -> Result<(), String> {
+    pub(crate) fn add(&mut self, test: &str, value: &str) -> Result<(), KeyError> {
         if value.is_empty() {
             *self = Self::default();
             return Ok(());
@@ -54,12 +55,13 @@ pub(crate) fn as_basic(check: &Check) -> Option<Condition> {
     }
 }
 
-fn parse(test: &str, operand: &str) -> Result<Check, String> {
+fn parse(test: &str, operand: &str) -> Result<Check, KeyError> {
     let path = || match operand.starts_with('/') {
         true => Ok(operand.into()),
-        false => Err("the path is not absolute".to_owned()),
+        false => Err(KeyError::RelativeConditionPath),
     };
-    let if_true = |check| Ok::<_, String>(if boolean(operand)? { check } else { not(check) });
+    let if_true = |check| Ok::<_, KeyError>(if boolean(operand)? { check } else { not(check) });
+
     Ok(match test {
         "PathExists" => Check::Basic(Condition::PathExists(path()?)),
         "PathIsDirectory" => Check::Basic(Condition::PathIsDirectory(path()?)),
@@ -76,7 +78,7 @@ fn parse(test: &str, operand: &str) -> Result<Check, String> {
         "Firmware" if operand == "uefi" => exists("/sys/firmware/efi"),
         "Firmware" if operand == "device-tree" => exists("/sys/firmware/devicetree"),
         "Virtualization" if boolean(operand).is_ok() => if_true(Check::Any(
-            ["vm", "container"].map(|it| Check::Virtualization(it.into())).into(),
+            ["vm", "container"].map(|kind| Check::Virtualization(kind.into())).into(),
         ))?,
         "Virtualization" => Check::Virtualization(operand.into()),
         "Host" => Check::Host(operand.into()),
@@ -94,7 +96,7 @@ fn parse(test: &str, operand: &str) -> Result<Check, String> {
         "KernelVersion" => kernel_version(operand)?,
         "Memory" => compare(operand, Check::MemoryAtLeast)?,
         "CPUs" => compare(operand, Check::CpusAtLeast)?,
-        _ => return Err("this host cannot test it".into()),
+        _ => return Err(KeyError::UnknownCondition),
     })
 }
 
@@ -114,29 +116,29 @@ fn split_operator(text: &str) -> (&str, &str) {
     (&text[..text.len() - rest.len()], rest.trim())
 }
 
-fn os_release(operand: &str) -> Result<Check, String> {
+fn os_release(operand: &str) -> Result<Check, KeyError> {
     let start = operand.find(['<', '>', '=', '!', '$']).unwrap_or(operand.len());
     let (operator, value) = split_operator(&operand[start..]);
     let check = Check::OsRelease(format!("{}={value}", &operand[..start]));
     match operator {
-        _ if operand.contains(' ') => Err("only one comparison is supported".into()),
+        _ if operand.contains(' ') => Err(KeyError::SeveralComparisons),
         "=" => Ok(check),
         "!=" => Ok(not(check)),
-        _ => Err("only = and != are supported".into()),
+        _ => Err(KeyError::OsReleaseOperator),
     }
 }
 
-fn kernel_version(operand: &str) -> Result<Check, String> {
+fn kernel_version(operand: &str) -> Result<Check, KeyError> {
     match split_operator(operand) {
-        (_, version) if version.contains(' ') => Err("only one comparison is supported".into()),
+        (_, version) if version.contains(' ') => Err(KeyError::SeveralComparisons),
         ("" | "$=", pattern) => Ok(Check::KernelRelease(pattern.into())),
         ("<", version) => Ok(Check::KernelBefore(version.into())),
         (">=", version) => Ok(not(Check::KernelBefore(version.into()))),
-        _ => Err("only a pattern, < and >= are supported".into()),
+        _ => Err(KeyError::KernelVersionOperator),
     }
 }
 
-fn compare(operand: &str, at_least: fn(u64) -> Check) -> Result<Check, String> {
+fn compare(operand: &str, at_least: fn(u64) -> Check) -> Result<Check, KeyError> {
     let (operator, number) = split_operator(operand);
     let number = size(number)?;
     let above = at_least(number.saturating_add(1));
@@ -148,6 +150,6 @@ fn compare(operand: &str, at_least: fn(u64) -> Check) -> Result<Check, String> {
         "<=" => Ok(not(above.clone())),
         "=" | "==" => Ok(not(differs())),
         "!=" | "<>" => Ok(differs()),
-        _ => Err(format!("{operator} is not an operator")),
+        _ => Err(KeyError::Operator(operator.into())),
     }
 }

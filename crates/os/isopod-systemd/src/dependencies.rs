@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
+use isopod_base::chain;
 use isopod_init_config::extended::{Extensions, UnitFile};
 use isopod_init_config::{ENGINE_UNIT, Kind, NETWORK_UNIT, Unit};
 
@@ -90,12 +91,14 @@ pub fn translate_extended(directory: &UnitDirectory) -> (Vec<UnitFile>, Vec<Note
     let enabled = directory.enabled();
     let mut units = load(directory, &enabled, &mut notes);
     enable(directory, &enabled, &mut units);
+
     // This needs the names of the targets, which the next step drops.
     let required_mounts = required_mounts(&units);
     resolve_names(directory, &mut units);
     order_after_mounts(&mut units);
     order_after_preparation(&mut units);
     require_mounts(&mut units, required_mounts);
+
     for (name, settings) in &mut units {
         for message in settings.notes.drain(..) {
             let note = Note { unit: name.clone(), message };
@@ -111,11 +114,13 @@ pub fn translate_extended(directory: &UnitDirectory) -> (Vec<UnitFile>, Vec<Note
 fn load(directory: &UnitDirectory, enabled: &BTreeSet<String>, notes: &mut Vec<Note>) -> Units {
     let owners = directory.entries.keys().filter_map(|path| match path.split_once('/') {
         None => Some(path.as_str()),
-        Some((owner, _)) => owner.strip_suffix(".d").filter(|owner| owner.contains('.')),
+        Some((owner, _)) => owner.strip_suffix(".d").filter(|owner| is_unit_name(owner)),
     });
     let mut configured: BTreeSet<&str> = owners.collect();
     configured.extend(directory.links().map(|(_, unit, _)| unit));
     configured.extend(enabled.iter().map(String::as_str));
+
+    // Reading a unit adds those that it wants, requires or activates.
     let mut pending: Vec<String> = configured.iter().rev().map(|&name| name.into()).collect();
     let mut units = Units::new();
     let mut seen = BTreeSet::new();
@@ -126,6 +131,8 @@ fn load(directory: &UnitDirectory, enabled: &BTreeSet<String>, notes: &mut Vec<N
                 configured.contains(name.as_str()).then(|| Note { unit: name.clone(), message }),
             );
         }
+
+        // A template runs only as an instance, and a name becomes that of a file for init.
         if name.contains("@.") || name.contains(['/', '\0']) || name.len() > 250 {
             continue;
         }
@@ -137,6 +144,7 @@ fn load(directory: &UnitDirectory, enabled: &BTreeSet<String>, notes: &mut Vec<N
             note(format!("there are more than {MAX_UNITS} units; the rest do not run"));
             break;
         }
+
         match (directory.file(&name), suffix(&name)) {
             (Some(Entry::Masked), _) => {}
             // It is read as the service of its name.
@@ -169,13 +177,18 @@ fn load(directory: &UnitDirectory, enabled: &BTreeSet<String>, notes: &mut Vec<N
                         pending.extend(settings.activates.clone());
                         units.insert(name, settings);
                     }
-                    Err(reason) => note(format!("{reason}; the unit does not run")),
+                    Err(error) => note(format!("{}; the unit does not run", chain(&error))),
                 }
             }
             (Some(_), kind) => note(format!(".{kind} units are not supported; it does not run")),
         }
     }
     units
+}
+
+/// Tests whether a drop-in directory is for one unit, and not for a type or a prefix such as `a-`.
+fn is_unit_name(owner: &str) -> bool {
+    owner.rsplit_once('.').is_some_and(|(stem, _)| stem == "-" || !stem.ends_with('-'))
 }
 
 /// Applies `[Install]` sections and `.wants` links.
@@ -186,6 +199,8 @@ fn enable(directory: &UnitDirectory, enabled: &BTreeSet<String>, units: &mut Uni
         let owners = units.get(name).into_iter().flat_map(|settings| &settings.installed_in);
         links.extend(owners.map(|(owner, required)| (owner.clone(), name.as_str(), *required)));
     }
+
+    // An owner that is a unit pulls the other in. A target of the boot enables it.
     for (owner, name, required) in links {
         if let Some(Settings { unit: UnitFile { unit, .. }, .. }) = units.get_mut(&owner) {
             if required { &mut unit.requires } else { &mut unit.wants }.push(name.into());
@@ -213,8 +228,8 @@ fn required_mounts(units: &Units) -> Vec<(String, Vec<String>)> {
     for (name, Settings { unit, required_by, .. }) in units {
         let Some(mount) = unit.mount.as_ref().filter(|_| unit.enabled) else { continue };
         let is_optional = mount.options.iter().any(|option| option == "nofail");
-        let stops_boot =
-            !is_optional && required_by.iter().any(|it| EARLY_TARGETS.contains(&it.as_str()));
+        let stops_boot = !is_optional
+            && required_by.iter().any(|target| EARLY_TARGETS.contains(&target.as_str()));
         let holds_engine_data = mount.target.starts_with(ENGINE_DATA)
             || Path::new(ENGINE_DATA).starts_with(&mount.target);
 
@@ -266,19 +281,24 @@ fn resolve_names(directory: &UnitDirectory, units: &mut Units) {
         _ if suffix(name) == "device" && !known.contains(name) => None,
         _ => Some(name.clone()),
     };
+
     for (name, Settings { unit, notes, default_dependencies, activates, .. }) in units {
         let unit = &mut unit.unit;
         if let Some(other) = activates.as_ref().filter(|other| !known.contains(*other)) {
             notes.push(format!("it starts {other}, which cannot run here"));
         }
+
+        // systemd.target(5): by default, a target is ordered after the units that it pulls in.
         if suffix(name) == "target" && *default_dependencies {
             unit.after.extend(unit.wants.iter().chain(&unit.requires).cloned());
         }
+
         let is_unknown_device =
             |other: &&String| suffix(other) == "device" && !known.contains(*other);
         for device in unit.wants.iter().chain(&unit.requires).filter(is_unknown_device) {
             notes.push(format!("it cannot wait for {device}, and starts without it"));
         }
+
         // A mount waits for its own device by itself.
         let source = unit.mount.as_ref().map(|mount| mount.source.clone());
         for list in [&mut unit.after, &mut unit.before, &mut unit.wants, &mut unit.requires] {
@@ -286,6 +306,7 @@ fn resolve_names(directory: &UnitDirectory, units: &mut Units) {
             let names: BTreeSet<_> = list.iter().filter_map(resolve).collect();
             *list = names.into_iter().filter(|other| other != name).collect();
         }
+
         if let Some(index) = unit.before.iter().position(|other| other == NETWORK_UNIT) {
             unit.before.remove(index);
             notes.push("Before= cannot order a unit before the network".into());
@@ -299,7 +320,8 @@ fn resolve_names(directory: &UnitDirectory, units: &mut Units) {
 
 /// Orders mounts after their parents, and services after mounts, as `local-fs.target` does.
 fn order_after_mounts(units: &mut Units) {
-    let delayed: BTreeSet<String> = units.values().flat_map(|it| it.unit.before.clone()).collect();
+    let delayed: BTreeSet<String> =
+        units.values().flat_map(|other| other.unit.before.clone()).collect();
     let mut mounts = Vec::new();
     for (name, Settings { unit, .. }) in units.iter() {
         if let Some(mount) = &unit.mount {
@@ -309,10 +331,14 @@ fn order_after_mounts(units: &mut Units) {
             mounts.push((name.clone(), mount.target.clone(), waits));
         }
     }
+
     for (name, Settings { unit, mounts_for, default_dependencies, .. }) in units {
         let unit = &mut unit.unit;
         for (other, target, _) in mounts.iter().filter(|(other, ..)| other != name) {
-            let own = unit.mount.iter().flat_map(|it| [it.target.as_path(), Path::new(&it.source)]);
+            let own = unit
+                .mount
+                .iter()
+                .flat_map(|mount| [mount.target.as_path(), Path::new(&mount.source)]);
             let mut paths = mounts_for.iter().map(Path::new).chain(own);
             // Ordering every service after a mount that itself waits for one would be a cycle.
             let waits = mounts.iter().any(|(_, above, waits)| *waits && target.starts_with(above));
@@ -328,7 +354,8 @@ fn order_after_mounts(units: &mut Units) {
 
 /// Orders services after the early units, and the engine's clients after its images are loaded.
 fn order_after_preparation(units: &mut Units) {
-    let firewall = units.get(FIREWALL_UNIT).filter(|it| it.unit.enabled).map(|_| FIREWALL_UNIT);
+    let firewall =
+        units.get(FIREWALL_UNIT).filter(|firewall| firewall.unit.enabled).map(|_| FIREWALL_UNIT);
     for first in EARLY_UNITS.into_iter().chain(firewall).chain([IMAGES_UNIT]) {
         if !units.contains_key(first) {
             continue;
@@ -355,7 +382,7 @@ fn predecessors(units: &Units, name: &str) -> BTreeSet<String> {
         if !found.insert(name.clone()) {
             continue;
         }
-        pending.extend(units.get(&name).into_iter().flat_map(|it| it.unit.after.clone()));
+        pending.extend(units.get(&name).into_iter().flat_map(|own| own.unit.after.clone()));
         let earlier = units.iter().filter(|(_, other)| other.unit.before.contains(&name));
         pending.extend(earlier.map(|(other, _)| other.clone()));
     }

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use crate::error::{FileError, UnitError};
 use crate::names::{split_instance, suffix};
 use crate::quadlet::{KINDS, service_of, to_service};
 use crate::syntax::{Assignment, parse};
@@ -43,37 +44,66 @@ impl UnitDirectory {
         let source = |(suffix, service): &(&str, &str)| {
             Some(format!("{}{suffix}", name.strip_suffix(service)?))
         };
-        let mut sources = KINDS.iter().filter_map(source);
-        sources.find(|source| self.own_file(name).is_none() && self.own_file(source).is_some())
+        if self.own_file(name).is_some() {
+            return None;
+        }
+        let by_file_name =
+            KINDS.iter().filter_map(source).filter(|file| self.own_file(file).is_some());
+        let renamed = self.entries.keys().filter(|file| self.service_name(file).is_some());
+        let mut sources = by_file_name.chain(renamed.cloned());
+        sources.find(|source| self.service_of(source).as_deref() == Some(name))
+    }
+
+    /// Returns the name of the service that a Quadlet file generates.
+    pub(crate) fn service_of(&self, file: &str) -> Option<String> {
+        self.service_name(file).map(|name| format!("{name}.service")).or_else(|| service_of(file))
+    }
+
+    /// Returns `ServiceName=` of a Quadlet file that is no template. Drop-ins cannot set it.
+    pub(crate) fn service_name(&self, file: &str) -> Option<String> {
+        let Entry::File(text) = self.entries.get(file)? else { return None };
+        if file.contains(['@', '/']) || service_of(file).is_none() || !text.contains("ServiceName")
+        {
+            return None;
+        }
+        let line = parse(text).ok()?.into_iter().rfind(|line| line.key == "ServiceName")?;
+        Some(line.value).filter(|name| !name.is_empty())
     }
 
     /// Returns the assignments of a Quadlet file and of its drop-ins.
-    pub(crate) fn quadlet_assignments(&self, file: &str) -> Result<Vec<Assignment>, String> {
+    pub(crate) fn quadlet_assignments(&self, file: &str) -> Result<Vec<Assignment>, FileError> {
         match self.own_file(file) {
             Some(Entry::File(text)) => self.with_dropins(file, text),
-            _ => Err(format!("there is no file {file}")),
+            _ => Err(FileError::Missing(file.into())),
         }
     }
 
     /// Returns the assignments of a unit's file, followed by those of its drop-ins.
-    pub(crate) fn assignments(&self, name: &str, text: &str) -> Result<Vec<Assignment>, String> {
-        let Some(source) = self.quadlet(name) else { return self.with_dropins(name, text) };
+    pub(crate) fn assignments(&self, name: &str, text: &str) -> Result<Vec<Assignment>, UnitError> {
+        let Some(source) = self.quadlet(name) else { return Ok(self.with_dropins(name, text)?) };
         let mut assignments = to_service(self, &source, self.quadlet_assignments(&source)?)?;
         assignments.extend(self.with_dropins(name, "")?);
         Ok(assignments)
     }
 
-    fn with_dropins(&self, name: &str, text: &str) -> Result<Vec<Assignment>, String> {
+    fn with_dropins(&self, name: &str, text: &str) -> Result<Vec<Assignment>, FileError> {
         let template = split_instance(name).map(|(template, _)| template);
         // A more specific directory replaces a drop-in of the same name.
         let mut dropins = BTreeMap::new();
-        for owner in [Some(suffix(name)), template.as_deref(), Some(name)].into_iter().flatten() {
+        // systemd.unit(5): `a-b-c.service` also reads `a-.service.d` and `a-b-.service.d`.
+        let prefixes = name.split('@').next().unwrap_or(name).match_indices('-');
+        let groups = prefixes.map(|(end, _)| format!("{}.{}", &name[..=end], suffix(name)));
+        let owners = [suffix(name).to_owned()].into_iter().chain(groups).chain(template);
+        let owners: Vec<String> = owners.chain([name.to_owned()]).collect();
+        for owner in &owners {
             dropins.extend(self.children(owner, "d").filter(|(file, _)| file.ends_with(".conf")));
         }
-        let mut assignments = parse(text).map_err(|error| error.to_string())?;
+
+        let mut assignments = parse(text)?;
         for (file, entry) in dropins {
             if let Entry::File(text) = entry {
-                assignments.extend(parse(text).map_err(|error| format!("{file}: {error}"))?);
+                let malformed = |source| FileError::DropIn { file: file.into(), source };
+                assignments.extend(parse(text).map_err(malformed)?);
             }
         }
         Ok(assignments)
@@ -102,8 +132,10 @@ impl UnitDirectory {
             let [verb @ ("enable" | "disable"), name, instances @ ..] = &words[..] else {
                 continue;
             };
-            let mut names: Vec<_> =
-                instances.iter().map(|it| name.replacen('@', &format!("@{it}"), 1)).collect();
+            let mut names: Vec<_> = instances
+                .iter()
+                .map(|instance| name.replacen('@', &format!("@{instance}"), 1))
+                .collect();
             if names.is_empty() {
                 names.push((*name).to_owned());
             }
@@ -112,7 +144,7 @@ impl UnitDirectory {
             }
         }
         // Generated units need no preset.
-        for service in self.entries.keys().filter_map(|path| service_of(path)) {
+        for service in self.entries.keys().filter_map(|path| self.service_of(path)) {
             decisions.entry(service).or_insert(true);
         }
         decisions.into_iter().filter(|(_, enabled)| *enabled).map(|(name, _)| name).collect()

@@ -20,6 +20,7 @@ mod conditions;
 mod dependencies;
 mod devices;
 mod directory;
+mod error;
 mod manager;
 mod names;
 mod network;

@@ -2,6 +2,7 @@
 
 use isopod_init_config::watchdog::Watchdog;
 
+use crate::error::{KeyError, ValueError};
 use crate::syntax::parse;
 use crate::values::milliseconds;
 
@@ -38,7 +39,7 @@ impl Manager {
         Some(self.0).filter(|watchdog| watchdog.timeout_s > 0)
     }
 
-    fn assign(&mut self, section: &str, key: &str, value: &str) -> Result<(), String> {
+    fn assign(&mut self, section: &str, key: &str, value: &str) -> Result<(), KeyError> {
         match (section, key) {
             ("Manager", "RuntimeWatchdogSec") => self.0.timeout_s = seconds(value)?,
             ("Manager", "RebootWatchdogSec" | "ShutdownWatchdogSec") => {
@@ -47,15 +48,19 @@ impl Manager {
             ("Manager", "WatchdogDevice") if value.starts_with("/dev/") => {
                 self.0.device = value.into();
             }
-            _ => return Err("it is not supported".into()),
+            _ => return Err(KeyError::UnsupportedKey),
         }
         Ok(())
     }
 }
 
-fn seconds(text: &str) -> Result<u32, String> {
+fn seconds(text: &str) -> Result<u32, ValueError> {
     let span_ms = if text == "off" { None } else { milliseconds(text)? };
-    span_ms.unwrap_or(0).div_ceil(1000).try_into().map_err(|_| format!("{text} is too long"))
+    span_ms
+        .unwrap_or(0)
+        .div_ceil(1000)
+        .try_into()
+        .map_err(|_| ValueError::TimeSpanTooLong(text.into()))
 }
 
 #[cfg(test)]

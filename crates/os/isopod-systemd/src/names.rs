@@ -1,5 +1,7 @@
 //! Unit names: templates, path escaping and specifiers, systemd.unit(5).
 
+use crate::error::ValueError;
+
 /// Splits `getty@tty1.service` into `getty@.service` and `tty1`.
 pub fn split_instance(name: &str) -> Option<(String, &str)> {
     let (prefix, rest) = name.split_once('@')?;
@@ -27,12 +29,13 @@ pub(crate) fn suffix(name: &str) -> &str {
     name.rsplit_once('.').map_or("", |(_, suffix)| suffix)
 }
 
+/// Reverses [`escape_path`], without the leading slash.
 pub(crate) fn unescape(text: &str) -> String {
     let mut bytes = Vec::new();
     let mut rest = text.as_bytes();
     while let [first, tail @ ..] = rest {
         let digits = rest.strip_prefix(b"\\x").and_then(|digits| digits.get(..2));
-        match digits.and_then(|it| u8::from_str_radix(std::str::from_utf8(it).ok()?, 16).ok()) {
+        match digits.and_then(|hex| u8::from_str_radix(std::str::from_utf8(hex).ok()?, 16).ok()) {
             Some(byte) => {
                 bytes.push(byte);
                 rest = &rest[4..];
@@ -55,7 +58,7 @@ pub(crate) struct Specifiers<'a> {
 
 impl Specifiers<'_> {
     /// Replaces the specifiers in `text`.
-    pub(crate) fn expand(&self, text: &str) -> Result<String, String> {
+    pub(crate) fn expand(&self, text: &str) -> Result<String, ValueError> {
         let stem = self.name.rsplit_once('.').map_or(self.name, |(stem, _)| stem);
         let (prefix, instance) = stem.split_once('@').unwrap_or((stem, ""));
         let mut expanded = String::new();
@@ -88,10 +91,11 @@ impl Specifiers<'_> {
                 Some('T') => expanded += "/tmp",
                 Some('V') => expanded += "/var/tmp",
                 Some('h') => expanded += "/root",
+                Some('s') => expanded += "/bin/sh",
                 Some('u' | 'g') => expanded += "root",
                 Some('U' | 'G') => expanded += "0",
                 Some(other) if other.is_ascii_alphanumeric() => {
-                    return Err(format!("the specifier %{other} is not supported"));
+                    return Err(ValueError::Specifier(other));
                 }
                 Some(other) => expanded.extend(['%', other]),
             }

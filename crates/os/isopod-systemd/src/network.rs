@@ -3,36 +3,48 @@
 //! Both readers return the settings and the keys that they ignore. An error means that the file
 //! cannot be applied at all, because it would then configure the wrong device or half a bond.
 
+mod error;
 mod topology;
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
+use isopod_base::chain;
 use isopod_init_config::network::{Interface, Prefix, Profile, Route};
 
+use self::error::NetworkError;
 pub use self::topology::read_network;
 use crate::syntax::{Assignment, parse};
 use crate::values::boolean;
 
+/// The released result of both readers, whose error is a message.
 type Outcome = Result<(Interface, Vec<String>), String>;
 
 /// Reads a `.network` file that refers to no other.
 pub fn read_networkd(text: &str) -> Outcome {
-    standalone(networkd_profile(text)?)
+    networkd_profile(text).and_then(standalone).map_err(|error| chain(&error).to_string())
 }
 
 /// Reads the NetworkManager keyfile of an Ethernet device that is no port.
 pub fn read_keyfile(text: &str) -> Outcome {
-    standalone(keyfile_profile(&parse(text).map_err(|error| error.to_string())?)?)
+    let lines = parse(text).map_err(NetworkError::from);
+    let profile = lines.and_then(|lines| keyfile_profile(&lines));
+    profile.and_then(standalone).map_err(|error| chain(&error).to_string())
 }
 
-fn standalone((profile, ignored): (Profile, Vec<String>)) -> Outcome {
+fn standalone(
+    (profile, mut ignored): (Profile, Vec<String>),
+) -> Result<(Interface, Vec<String>), NetworkError> {
     if profile.controller.is_some() || !profile.vlans.is_empty() {
-        return Err("it needs the file of a bond, bridge or VLAN".into());
+        return Err(NetworkError::NeedsOtherFiles);
+    }
+    if profile.disable_ipv6 {
+        // An `Interface` cannot express it.
+        ignored.push("[ipv6] method=disabled is not supported and is ignored".into());
     }
     Ok((profile.interface, ignored))
 }
 
-fn networkd_profile(text: &str) -> Result<(Profile, Vec<String>), String> {
+fn networkd_profile(text: &str) -> Result<(Profile, Vec<String>), NetworkError> {
     let mut profile = Profile::default();
     let mut ignored = Vec::new();
     let mut has_match = false;
@@ -40,15 +52,15 @@ fn networkd_profile(text: &str) -> Result<(Profile, Vec<String>), String> {
     // `[Route]` may be repeated, so each section is parsed alone.
     let text = format!("\n{}", text.lines().map(str::trim).collect::<Vec<_>>().join("\n"));
     for section in text.split("\n[").skip(1) {
-        let lines = parse(&format!("[{section}")).map_err(|error| error.to_string())?;
+        let lines = parse(&format!("[{section}"))?;
         for line in &lines {
-            let is_known = networkd_key(&mut profile, line).map_err(|why| refused(line, &why))?;
+            let is_known = networkd_key(&mut profile, line).map_err(|error| error.in_line(line))?;
             ignored.extend((!is_known).then(|| ignored_key(line)));
             has_match |= line.section == "Match" && !line.value.is_empty();
         }
         if section.starts_with("Route]") {
             let value =
-                |key| lines.iter().rfind(|line| line.key == key).map(|it| it.value.as_str());
+                |key| lines.iter().rfind(|line| line.key == key).map(|line| line.value.as_str());
             let route = route(value("Destination"), value("Gateway"), value("Metric"))?;
             profile.interface.routes.push(route);
         }
@@ -56,7 +68,7 @@ fn networkd_profile(text: &str) -> Result<(Profile, Vec<String>), String> {
 
     // networkd skips such a file too. Applied to every device, it would turn DHCP off on all.
     if !has_match {
-        return Err("[Match] selects no device; use Name=* for all".into());
+        return Err(NetworkError::EmptyMatch);
     }
     Ok((without_addresses_if_port(profile, &mut ignored), ignored))
 }
@@ -76,7 +88,8 @@ fn without_addresses_if_port(mut profile: Profile, ignored: &mut Vec<String>) ->
     profile
 }
 
-fn networkd_key(profile: &mut Profile, line: &Assignment) -> Result<bool, String> {
+/// Applies a line of a `.network` file, and returns whether it is supported.
+fn networkd_key(profile: &mut Profile, line: &Assignment) -> Result<bool, NetworkError> {
     let interface = &mut profile.interface;
     let value = line.value.as_str();
     let words = value.split_whitespace();
@@ -88,7 +101,7 @@ fn networkd_key(profile: &mut Profile, line: &Assignment) -> Result<bool, String
             interface.mac_addresses.extend(words.map(str::to_lowercase));
         }
         ("Match", "Type") if value == "ether" => profile.hardware_only = true,
-        ("Match", _) => return Err("only Name= and MACAddress= can select a device".into()),
+        ("Match", _) => return Err(NetworkError::NetworkdMatch),
         ("Network", "Bond" | "Bridge") => profile.controller = words.map(Into::into).next(),
         ("Network", "VLAN") => profile.vlans.extend(words.map(Into::into)),
         ("Link", "Unmanaged") if boolean(value)? => {}
@@ -111,27 +124,30 @@ fn networkd_key(profile: &mut Profile, line: &Assignment) -> Result<bool, String
         }
         // Every gateway counts as on the link.
         ("Route", "GatewayOnLink") => {}
-        ("Route", _) => return Err("it would change the route".into()),
+        ("Route", _) => return Err(NetworkError::RouteKey),
         _ => return Ok(false),
     }
     Ok(true)
 }
 
-fn keyfile_profile(lines: &[Assignment]) -> Result<(Profile, Vec<String>), String> {
+fn keyfile_profile(lines: &[Assignment]) -> Result<(Profile, Vec<String>), NetworkError> {
     let mut profile = Profile::default();
     profile.interface.dhcp = true;
     let mut ignored = Vec::new();
     for line in lines {
-        let is_known = keyfile_key(&mut profile, line).map_err(|why| refused(line, &why))?;
+        let is_known = keyfile_key(&mut profile, line).map_err(|error| error.in_line(line))?;
         ignored.extend((!is_known).then(|| ignored_key(line)));
     }
     Ok((without_addresses_if_port(profile, &mut ignored), ignored))
 }
 
-fn keyfile_key(profile: &mut Profile, line: &Assignment) -> Result<bool, String> {
+/// Applies a line of a keyfile, and returns whether it is supported.
+fn keyfile_key(profile: &mut Profile, line: &Assignment) -> Result<bool, NetworkError> {
     let interface = &mut profile.interface;
     let value = line.value.as_str();
     let items = || value.split([';', ',']).map(str::trim).filter(|item| !item.is_empty());
+
+    // Addresses and routes are numbered: `address1`, `route2`.
     let key = line.key.trim_end_matches(|letter: char| letter.is_ascii_digit());
     match (line.section.as_str(), key) {
         _ if value.is_empty() => {}
@@ -140,18 +156,18 @@ fn keyfile_key(profile: &mut Profile, line: &Assignment) -> Result<bool, String>
             profile.hardware_only = true;
         }
         ("connection", "type") => {
-            return Err("only ethernet, bond, bridge and vlan are supported".into());
+            return Err(NetworkError::ConnectionType);
         }
         ("connection", "master" | "controller") => profile.controller = Some(value.into()),
         // The controller has the type, and all ports are always attached.
         ("connection", "slave-type" | "port-type" | "autoconnect-slaves" | "autoconnect-ports") => {
         }
         ("connection", "autoconnect") if boolean(value)? => {}
-        ("connection", "autoconnect") => return Err("nothing could activate it".into()),
+        ("connection", "autoconnect") => return Err(NetworkError::NoAutoconnect),
         ("connection" | "match", "interface-name") => {
             interface.names.extend(items().map(Into::into))
         }
-        ("match", _) => return Err("only names and MAC addresses can select a device".into()),
+        ("match", _) => return Err(NetworkError::KeyfileMatch),
         ("ethernet" | "802-3-ethernet", "mac-address") => {
             interface.mac_addresses.push(value.to_lowercase());
         }
@@ -164,8 +180,11 @@ fn keyfile_key(profile: &mut Profile, line: &Assignment) -> Result<bool, String>
         ("ipv6", "may-fail") if boolean(value)? => {}
         ("ipv6", "addr-gen-mode") if matches!(value, "eui64" | "0") => {}
         // The kernel takes addresses from router advertisements by itself.
-        ("ipv6", "method") if matches!(value, "auto" | "dhcp" | "manual" | "ignore") => {
+        ("ipv6", "method")
+            if matches!(value, "auto" | "dhcp" | "manual" | "ignore" | "disabled") =>
+        {
             interface.dhcp6 = value == "dhcp";
+            profile.disable_ipv6 = value == "disabled";
         }
         ("ipv4" | "ipv6", "address" | "addresses") => {
             let mut items = items();
@@ -176,7 +195,7 @@ fn keyfile_key(profile: &mut Profile, line: &Assignment) -> Result<bool, String>
         }
         ("ipv4" | "ipv6", "gateway") => interface.routes.push(route(None, Some(value), None)?),
         ("ipv4" | "ipv6", "route") => {
-            let mut items = value.split(',').map(|item| Some(item).filter(|it| !it.is_empty()));
+            let mut items = value.split(',').map(|item| Some(item).filter(|item| !item.is_empty()));
             let mut next = || items.next().flatten();
             interface.routes.push(route(next(), next(), next())?);
         }
@@ -193,37 +212,34 @@ fn route(
     destination: Option<&str>,
     gateway: Option<&str>,
     metric: Option<&str>,
-) -> Result<Route, String> {
+) -> Result<Route, NetworkError> {
     let gateway = gateway.map(address).transpose()?;
     let destination = match (destination, gateway) {
         (Some(destination), _) => prefix(destination)?,
         (None, Some(IpAddr::V4(_))) => (Ipv4Addr::UNSPECIFIED.into(), 0),
         (None, Some(IpAddr::V6(_))) => (Ipv6Addr::UNSPECIFIED.into(), 0),
-        (None, None) => return Err("a route has neither a destination nor a gateway".into()),
+        (None, None) => return Err(NetworkError::EmptyRoute),
     };
     let gateway = gateway.filter(|gateway| !gateway.is_unspecified());
     Ok(Route { destination, gateway, metric: metric.map(number).transpose()? })
 }
 
-fn prefix(text: &str) -> Result<Prefix, String> {
-    let (host, length) = text.split_once('/').ok_or_else(|| format!("{text} lacks a /LENGTH"))?;
+fn prefix(text: &str) -> Result<Prefix, NetworkError> {
+    let (host, length) =
+        text.split_once('/').ok_or_else(|| NetworkError::MissingPrefixLength(text.into()))?;
     let host = address(host)?;
     match number(length)? {
         length if length <= if host.is_ipv4() { 32 } else { 128 } => Ok((host, length)),
-        _ => Err(format!("the prefix of {text} is too long")),
+        _ => Err(NetworkError::PrefixTooLong(text.into())),
     }
 }
 
-fn address(text: &str) -> Result<IpAddr, String> {
-    text.parse().map_err(|_| format!("{text:?} is not an IP address"))
+fn address(text: &str) -> Result<IpAddr, NetworkError> {
+    text.parse().map_err(|_| NetworkError::Address(text.into()))
 }
 
-fn number<T: std::str::FromStr>(text: &str) -> Result<T, String> {
-    text.parse().map_err(|_| format!("{text:?} is not a number in range"))
-}
-
-fn refused(line: &Assignment, why: &str) -> String {
-    format!("{}={}: {why}", line.key, line.value)
+fn number<T: std::str::FromStr>(text: &str) -> Result<T, NetworkError> {
+    text.parse().map_err(|_| NetworkError::Number(text.into()))
 }
 
 fn ignored_key(line: &Assignment) -> String {

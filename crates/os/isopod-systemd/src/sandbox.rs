@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use isopod_init_config::extended::{Access, Limit, Process, Sandbox};
 use rustix::thread::CapabilitySet;
 
+use crate::error::{KeyError, UnitError, ValueError};
 use crate::values::{boolean, size, words};
 
 /// The keys with one value, of which the last counts.
@@ -41,7 +42,7 @@ impl SandboxKeys {
     }
 
     /// Applies a key, and returns whether it is one of these.
-    pub(crate) fn assign(&mut self, key: &str, value: &str) -> Result<bool, String> {
+    pub(crate) fn assign(&mut self, key: &str, value: &str) -> Result<bool, KeyError> {
         match key {
             _ if SWITCHES.contains(&key) => _ = self.switches.insert(key.into(), value.into()),
             "ReadWritePaths" | "ReadWriteDirectories" => {
@@ -60,7 +61,7 @@ impl SandboxKeys {
         Ok(true)
     }
 
-    fn add_paths(&mut self, value: &str, access: Access) -> Result<(), String> {
+    fn add_paths(&mut self, value: &str, access: Access) -> Result<(), KeyError> {
         if value.is_empty() {
             self.paths.retain(|(_, other)| *other != access);
         }
@@ -68,7 +69,7 @@ impl SandboxKeys {
             // `+` makes a path relative to RootDirectory=, which is always / here.
             let path = word.trim_start_matches(['-', '+']);
             if !path.starts_with('/') {
-                return Err(format!("{path} is not an absolute path"));
+                return Err(KeyError::RelativePath(path.into()));
             }
             let prefix = if word.starts_with('-') { "-" } else { "" };
             self.paths.push((format!("{prefix}{path}"), access));
@@ -77,7 +78,7 @@ impl SandboxKeys {
     }
 
     /// Returns the sandbox. The unit's own `directories` stay writable.
-    pub(crate) fn finish(self, directories: &[String]) -> Result<Sandbox, String> {
+    pub(crate) fn finish(self, directories: &[String]) -> Result<Sandbox, UnitError> {
         let mut sandbox = Sandbox {
             dropped_capabilities: self.bounding_set.map_or(0, |kept| !kept),
             ambient_capabilities: self.ambient.unwrap_or(0),
@@ -87,7 +88,7 @@ impl SandboxKeys {
         };
         for (key, value) in &self.switches {
             switch(&mut sandbox, key, value)
-                .ok_or_else(|| format!("{key}={value} cannot be honoured"))?;
+                .ok_or_else(|| UnitError::Essential { key: key.clone(), value: value.clone() })?;
         }
         if !sandbox.paths.is_empty() {
             sandbox
@@ -153,13 +154,14 @@ fn switch(sandbox: &mut Sandbox, key: &str, value: &str) -> Option<()> {
 }
 
 /// Adds a list of capabilities to a mask, or with `~` removes it. An empty list resets the mask.
-fn merge_capabilities(mask: &mut Option<u64>, value: &str) -> Result<(), String> {
+fn merge_capabilities(mask: &mut Option<u64>, value: &str) -> Result<(), KeyError> {
     let mut listed = 0;
     for name in value.trim_start_matches('~').split_whitespace() {
         let upper = name.to_ascii_uppercase();
         let capability = upper.strip_prefix("CAP_").and_then(CapabilitySet::from_name);
-        listed |= capability.ok_or_else(|| format!("{name} is not a capability"))?.bits();
+        listed |= capability.ok_or_else(|| KeyError::Capability(name.into()))?.bits();
     }
+
     let earlier = mask.filter(|_| listed != 0);
     *mask = Some(match value.starts_with('~') {
         true => earlier.unwrap_or(u64::MAX) & !listed,
@@ -169,12 +171,13 @@ fn merge_capabilities(mask: &mut Option<u64>, value: &str) -> Result<(), String>
 }
 
 /// Applies a key that sets an attribute of the process, and returns whether it is one.
-pub(crate) fn process_key(process: &mut Process, key: &str, value: &str) -> Result<bool, String> {
-    let invalid = || format!("{value:?} is out of range");
+pub(crate) fn process_key(process: &mut Process, key: &str, value: &str) -> Result<bool, KeyError> {
+    let invalid = || ValueError::OutOfRange(value.into());
     let within = |least, most| {
         value.parse().ok().filter(|number| (least..=most).contains(number)).ok_or_else(invalid)
     };
     let bound = |text: &str| if text == "infinity" { Ok(None) } else { size(text).map(Some) };
+
     match (key, key.strip_prefix("Limit")) {
         ("UMask", _) => process.umask = Some(u32::from_str_radix(value, 8).map_err(|_| invalid())?),
         ("Nice", _) => process.nice = Some(within(-20, 19)?),

@@ -6,6 +6,7 @@ use isopod_init_config::{Command, KillMode, Kind, Mount, Output, Restart, Unit};
 
 use crate::conditions::{Checks, as_basic};
 use crate::devices;
+use crate::error::{KeyError, UnitError};
 use crate::names::{Specifiers, suffix};
 use crate::sandbox::{SandboxKeys, process_key};
 use crate::syntax::Assignment;
@@ -53,7 +54,7 @@ impl Settings {
     pub(crate) fn read(
         assignments: &[Assignment],
         specifiers: &Specifiers<'_>,
-    ) -> Result<Self, String> {
+    ) -> Result<Self, UnitError> {
         let mut unit = Unit::new(specifiers.name, Kind::Simple);
         unit.enabled = false;
         unit.stop_timeout_ms = DEFAULT_TIMEOUT_MS;
@@ -84,11 +85,14 @@ impl Settings {
         Ok(settings)
     }
 
-    fn assign(&mut self, line: &Assignment, specifiers: &Specifiers<'_>) -> Result<(), String> {
+    fn assign(&mut self, line: &Assignment, specifiers: &Specifiers<'_>) -> Result<(), UnitError> {
         let Assignment { section, key, value } = line;
+        // systemd.unit(5) reserves this prefix for other programs.
         if section.starts_with("X-") || key.starts_with("X-") {
             return Ok(());
         }
+
+        // Commands are split into words before their specifiers are expanded.
         let UnitFile { unit, extensions } = &mut self.unit;
         let list = match (section.as_str(), key.as_str()) {
             ("Service", "ExecCondition") => Some(&mut extensions.exec_conditions),
@@ -103,26 +107,32 @@ impl Settings {
             if value.is_empty() {
                 list.clear();
             }
-            list.extend(commands(value, specifiers).map_err(|why| format!("{key}=: {why}"))?);
+            let malformed = |source| UnitError::Command { key: key.clone(), source };
+            list.extend(commands(value, specifiers).map_err(malformed)?);
             return Ok(());
         }
-        let refused = |why| format!("{key}={value} cannot be honoured: {why}");
+
+        // Guards and sockets fail closed: the unit does not run without them.
+        let refused =
+            |source| UnitError::Refused { key: key.clone(), value: value.clone(), source };
         if self.guard_key(line, specifiers).map_err(refused)? {
             return Ok(());
         }
         if section == "Socket" && suffix(specifiers.name) == "socket" {
-            let value = specifiers.expand(value).map_err(refused)?;
+            let value = specifiers.expand(value).map_err(|error| refused(error.into()))?;
             if !crate::socket::assign(&mut self.socket, key, &value).map_err(refused)? {
                 self.notes.push(format!("{key}= is not supported and is ignored"));
             }
             return Ok(());
         }
 
-        let outcome = specifiers.expand(value).and_then(|value| match section.as_str() {
+        // Any other key is reported and ignored, unless it is essential.
+        let expanded = specifiers.expand(value).map_err(KeyError::from);
+        let outcome = expanded.and_then(|value| match section.as_str() {
             "Unit" => self.unit_key(key, &value),
             "Service" => self.service_key(key, &value),
             "Timer" if suffix(specifiers.name) == "timer" => {
-                let is_supported = self.timer.assign(key, &value)?;
+                let is_supported = self.timer.apply(key, &value)?;
                 self.timer_lines.extend(is_supported.then(|| format!("{key}={value}")));
                 Ok(is_supported)
             }
@@ -137,7 +147,7 @@ impl Settings {
         match outcome {
             Ok(true) => {}
             _ if ESSENTIAL_KEYS.contains(&key.as_str()) => {
-                return Err(format!("{key}={value} cannot be honoured"));
+                return Err(UnitError::Essential { key: key.clone(), value: value.clone() });
             }
             Ok(false) => self.notes.push(format!("{key}= is not supported and is ignored")),
             Err(why) => self.notes.push(format!("{key}= is ignored: {why}")),
@@ -151,7 +161,7 @@ impl Settings {
         &mut self,
         line: &Assignment,
         specifiers: &Specifiers<'_>,
-    ) -> Result<bool, String> {
+    ) -> Result<bool, KeyError> {
         let Assignment { section, key, value } = line;
         let value = specifiers.expand(value);
         if let Some(test) = key.strip_prefix("Condition") {
@@ -167,7 +177,7 @@ impl Settings {
     }
 
     /// Applies a key of `[Unit]`, and returns whether it is supported.
-    fn unit_key(&mut self, key: &str, value: &str) -> Result<bool, String> {
+    fn unit_key(&mut self, key: &str, value: &str) -> Result<bool, KeyError> {
         let names = value.split_whitespace().map(String::from);
         match key {
             "Description" => self.unit.description = value.into(),
@@ -190,10 +200,10 @@ impl Settings {
     }
 
     /// Applies a key of `[Service]`, and returns whether it is supported.
-    fn service_key(&mut self, key: &str, value: &str) -> Result<bool, String> {
+    fn service_key(&mut self, key: &str, value: &str) -> Result<bool, KeyError> {
         let unit = &mut self.unit;
         let text = || Some(value.to_owned()).filter(|value| !value.is_empty());
-        let unsupported = || Err(format!("the value {value:?} is not supported"));
+        let unsupported = || Err(KeyError::UnsupportedValue(value.into()));
         let timeout_ms = || milliseconds(value).map(|span| span.filter(|&span| span > 0));
         match key {
             "Type" => self.service_type = value.into(),
@@ -271,13 +281,15 @@ impl Settings {
             "CacheDirectory" => self.add_directories("/var/cache", value)?,
             "LogsDirectory" => self.add_directories("/var/log", value)?,
             "KillMode" => return unsupported(),
+            // Init does none of these to a terminal.
+            "TTYReset" | "TTYVHangup" | "TTYVTDisallocate" => return Ok(!boolean(value)?),
             "StartLimitInterval" => return Ok(value == "0"),
             _ => return process_key(&mut unit.extensions.process, key, value),
         }
         Ok(true)
     }
 
-    fn add_directories(&mut self, parent: &str, value: &str) -> Result<(), String> {
+    fn add_directories(&mut self, parent: &str, value: &str) -> Result<(), KeyError> {
         self.directories.extend(words(value)?.iter().map(|name| format!("{parent}/{name}")));
         Ok(())
     }
@@ -297,8 +309,9 @@ impl Settings {
     }
 
     /// Decides the unit's kind, once all keys are known.
-    fn finish(&mut self) -> Result<(), String> {
+    fn finish(&mut self) -> Result<(), UnitError> {
         let UnitFile { unit, extensions } = &mut self.unit;
+        // Basic conditions stay in version 1 of the unit format, which every init reads.
         for check in std::mem::take(&mut self.conditions).finish() {
             match as_basic(&check) {
                 Some(condition) => unit.conditions.push(condition),
@@ -315,7 +328,7 @@ impl Settings {
                 self.activates =
                     Some(crate::socket::finish(std::mem::take(&mut self.socket), unit)?);
             }
-            "timer" if self.timer.is_empty() => return Err("the timer has no event".into()),
+            "timer" if self.timer.is_empty() => return Err(UnitError::TimerWithoutEvent),
             "timer" => {
                 let service = format!("{}.service", unit.name.trim_end_matches(".timer"));
                 let service = self.timer.unit.clone().unwrap_or(service);
@@ -326,9 +339,11 @@ impl Settings {
                 unit.restart = Restart::OnFailure;
                 self.activates = Some(service);
             }
-            "mount" | "swap" if mount.source.is_empty() => return Err("What= is missing".into()),
+            "mount" | "swap" if mount.source.is_empty() => {
+                return Err(UnitError::MissingMountSource);
+            }
             "mount" if !mount.target.is_absolute() => {
-                return Err("Where= is not an absolute path".into());
+                return Err(UnitError::RelativeMountPoint);
             }
             "mount" => (unit.kind, unit.mount) = (Kind::Mount, Some(mount.clone())),
             "swap" => {
@@ -343,7 +358,8 @@ impl Settings {
             }
             "device" => {
                 (unit.kind, unit.remain_after_exit) = (Kind::Oneshot, true);
-                unit.start.extend(devices::path_of(&unit.name).map(|it| devices::wait_for(&it)));
+                unit.start
+                    .extend(devices::path_of(&unit.name).map(|path| devices::wait_for(&path)));
                 self.default_dependencies = false;
             }
             _ => (unit.kind, unit.remain_after_exit) = (Kind::Oneshot, true),
@@ -351,7 +367,7 @@ impl Settings {
         Ok(())
     }
 
-    fn finish_service(&mut self) -> Result<(), String> {
+    fn finish_service(&mut self) -> Result<(), UnitError> {
         let UnitFile { unit, extensions } = &mut self.unit;
         match self.service_type.as_str() {
             "notify" | "notify-reload" => {
@@ -372,10 +388,14 @@ impl Settings {
             self.notes.push("NotifyAccess= is ignored without Type=notify".into());
         }
         if unit.kind == Kind::Simple && unit.start.len() != 1 {
-            return Err("a service needs exactly one ExecStart=, unless it has Type=oneshot".into());
+            return Err(UnitError::StartCommandCount);
         }
+
+        // As in systemd, a oneshot has no start timeout unless it sets one.
         let default_timeout_ms = (unit.kind == Kind::Simple).then_some(DEFAULT_TIMEOUT_MS);
         unit.start_timeout_ms = self.start_timeout_ms.unwrap_or(default_timeout_ms);
+
+        // `StateDirectory=` and its siblings are created, and given to the unit's user, first.
         if !self.directories.is_empty() {
             let as_root = |program: &str, argument: &str| {
                 let directories = self.directories.iter().map(String::as_str);

@@ -3,6 +3,7 @@
 use isopod_init_config::socket::{Address, MAX_ADDRESSES, SocketKind, SocketUnit};
 use isopod_init_config::{Command, HealthCheck, Probe, Unit};
 
+use crate::error::{KeyError, UnitError};
 use crate::values::boolean;
 
 /// Keys that only tune a socket. Any other might limit who can connect.
@@ -17,13 +18,13 @@ const SELF_BINDING: [(&str, &str); 2] = [
 ];
 
 /// Applies a key, and returns whether it is supported. After an error the unit must not run.
-pub(crate) fn assign(socket: &mut SocketUnit, key: &str, value: &str) -> Result<bool, String> {
+pub(crate) fn assign(socket: &mut SocketUnit, key: &str, value: &str) -> Result<bool, KeyError> {
     let text = || Some(value.to_owned()).filter(|value| !value.is_empty());
     match key {
         _ if key.starts_with("Listen") && value.is_empty() => socket.listen.clear(),
         "ListenStream" => socket.listen.push((SocketKind::Stream, address(value)?)),
         "ListenDatagram" => socket.listen.push((SocketKind::Datagram, address(value)?)),
-        "Accept" if boolean(value)? => return Err("no service is started per connection".into()),
+        "Accept" if boolean(value)? => return Err(KeyError::SocketAccept),
         "Accept" => {}
         "Service" if value.ends_with(".service") && !value.contains('/') => {
             socket.service = value.into();
@@ -33,29 +34,30 @@ pub(crate) fn assign(socket: &mut SocketUnit, key: &str, value: &str) -> Result<
         "SocketGroup" => socket.group = text(),
         "SocketMode" => {
             let mode = u32::from_str_radix(value, 8).ok().filter(|&mode| mode <= 0o777);
-            socket.mode = Some(mode.ok_or("it is not an octal mode")?);
+            socket.mode = Some(mode.ok_or(KeyError::SocketMode)?);
         }
         "BindIPv6Only" if matches!(value, "default" | "both" | "ipv6-only") => {
             socket.ipv6_only = value == "ipv6-only";
         }
         "FreeBind" => socket.free_bind = boolean(value)?,
         _ if TUNING_KEYS.split(' ').any(|known| known == key) => return Ok(false),
-        _ => return Err("it is not supported".into()),
+        _ => return Err(KeyError::UnsupportedKey),
     }
     Ok(true)
 }
 
 /// Makes `unit` hold the sockets, and returns the name of the service that it activates.
-pub(crate) fn finish(mut socket: SocketUnit, unit: &mut Unit) -> Result<String, String> {
+pub(crate) fn finish(mut socket: SocketUnit, unit: &mut Unit) -> Result<String, UnitError> {
     if !(1..=MAX_ADDRESSES).contains(&socket.listen.len()) {
-        return Err(format!("it needs 1 to {MAX_ADDRESSES} ListenStream= or ListenDatagram="));
+        return Err(UnitError::ListenerCount);
     }
+
     socket.name.clone_from(&unit.name);
     if socket.service.is_empty() {
         socket.service = format!("{}.service", unit.name.trim_end_matches(".socket"));
     }
-    if let Some((name, hint)) = SELF_BINDING.iter().find(|(name, _)| *name == socket.service) {
-        return Err(format!("{name} opens its own sockets: {hint}"));
+    if let Some(&(service, hint)) = SELF_BINDING.iter().find(|(name, _)| *name == socket.service) {
+        return Err(UnitError::SelfBinding { service, hint });
     }
 
     let handover = socket.handover_path();
@@ -66,10 +68,10 @@ pub(crate) fn finish(mut socket: SocketUnit, unit: &mut Unit) -> Result<String, 
     Ok(socket.service)
 }
 
-fn address(text: &str) -> Result<Address, String> {
+fn address(text: &str) -> Result<Address, KeyError> {
     if text.starts_with('/') {
         return Ok(Address::Path(text.into()));
     }
     let address = text.parse().map(Address::Port).or_else(|_| text.parse().map(Address::Inet));
-    address.map_err(|_| "it is not a port, an IP address with a port, or a path".into())
+    address.map_err(|_| KeyError::SocketAddress)
 }

@@ -3,6 +3,7 @@
 use chrono_tz::Tz;
 
 use crate::calendar::Calendar;
+use crate::error::ValueError;
 use crate::values::{boolean, milliseconds};
 
 /// A timer's settings.
@@ -43,9 +44,14 @@ pub struct Observed {
 impl Timer {
     /// Applies a key, and returns whether it is supported.
     pub fn assign(&mut self, key: &str, value: &str) -> Result<bool, String> {
+        self.apply(key, value).map_err(|error| error.to_string())
+    }
+
+    /// Does the work of [`Self::assign`], whose error type is released.
+    pub(crate) fn apply(&mut self, key: &str, value: &str) -> Result<bool, ValueError> {
         let mut delay = |origin| {
             self.delays.extend(milliseconds(value)?.map(|delay_ms| (origin, delay_ms)));
-            Ok::<_, String>(())
+            Ok::<_, ValueError>(())
         };
         match key {
             _ if key.starts_with("On") && value.is_empty() => {
@@ -57,7 +63,7 @@ impl Timer {
             "OnUnitActiveSec" => delay(Origin::UnitStart)?,
             "OnUnitInactiveSec" => delay(Origin::UnitEnd)?,
             "OnCalendar" => {
-                let invalid = || format!("{value:?} is not a calendar event");
+                let invalid = || ValueError::CalendarEvent(value.into());
                 self.calendars.push(Calendar::parse(value).ok_or_else(invalid)?);
             }
             "Unit" => self.unit = Some(value.into()),

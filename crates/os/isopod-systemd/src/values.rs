@@ -5,18 +5,19 @@ use std::str::Chars;
 
 use isopod_init_config::Command;
 
+use crate::error::ValueError;
 use crate::names::Specifiers;
 
 /// A century. Longer time spans are cut to it, so that adding one to a time cannot overflow.
 const MAX_SPAN_MS: f64 = 3.15576e12;
 
 /// Splits a value at white space, with systemd's quotes and C escapes.
-pub(crate) fn words(text: &str) -> Result<Vec<String>, String> {
+pub(crate) fn words(text: &str) -> Result<Vec<String>, ValueError> {
     Ok(tokens(text)?.into_iter().map(|word| word.unwrap_or_else(|| ";".into())).collect())
 }
 
 /// Returns the words, and `None` for each bare `;`.
-fn tokens(text: &str) -> Result<Vec<Option<String>>, String> {
+fn tokens(text: &str) -> Result<Vec<Option<String>>, ValueError> {
     let mut tokens = Vec::new();
     let mut letters = text.chars().peekable();
     loop {
@@ -34,7 +35,7 @@ fn tokens(text: &str) -> Result<Vec<Option<String>>, String> {
             }
         }
         if quote.is_some() {
-            return Err("a quote is not closed".into());
+            return Err(ValueError::UnclosedQuote);
         }
         tokens.push((first != ';' || word != ";").then_some(word));
     }
@@ -74,20 +75,26 @@ fn push_escape(word: &mut String, letters: &mut Peekable<Chars<'_>>) {
 }
 
 /// Parses the value of an `Exec...=` key, which may hold several commands.
-pub(crate) fn commands(text: &str, specifiers: &Specifiers<'_>) -> Result<Vec<Command>, String> {
+pub(crate) fn commands(
+    text: &str,
+    specifiers: &Specifiers<'_>,
+) -> Result<Vec<Command>, ValueError> {
     let mut commands = Vec::new();
     for line in tokens(text)?.split(Option::is_none) {
         let words = line.iter().flatten().map(|word| specifiers.expand(word));
         let mut args = words.collect::<Result<Vec<_>, _>>()?;
         let Some(first) = args.first_mut() else { continue };
+
+        // systemd.service(5) allows these characters before the program, in any order.
         let length = first.len() - first.trim_start_matches(['-', '+', '!', ':', '@']).len();
         let prefixes: String = first.drain(..length).collect();
         if first.is_empty() {
-            return Err("the program's name is missing".into());
+            return Err(ValueError::MissingProgram);
         }
         if prefixes.contains('@') {
-            return Err("the prefix @ is not supported".into());
+            return Err(ValueError::CommandPrefix('@'));
         }
+
         commands.push(Command {
             ignore_failure: prefixes.contains('-'),
             privileged: prefixes.contains(['+', '!']),
@@ -98,29 +105,31 @@ pub(crate) fn commands(text: &str, specifiers: &Specifiers<'_>) -> Result<Vec<Co
     Ok(commands)
 }
 
-pub(crate) fn boolean(text: &str) -> Result<bool, String> {
+/// Parses one of the spellings of yes and no in systemd.syntax(7).
+pub(crate) fn boolean(text: &str) -> Result<bool, ValueError> {
     match text.to_ascii_lowercase().as_str() {
         "1" | "yes" | "y" | "true" | "t" | "on" => Ok(true),
         "0" | "no" | "n" | "false" | "f" | "off" => Ok(false),
-        _ => Err(format!("{text:?} is not yes or no")),
+        _ => Err(ValueError::Boolean(text.into())),
     }
 }
 
 /// Parses a count with an optional binary suffix, such as `64K`.
-pub(crate) fn size(text: &str) -> Result<u64, String> {
+pub(crate) fn size(text: &str) -> Result<u64, ValueError> {
     let digits = text.trim_end_matches(char::is_alphabetic);
     let power = ["", "K", "M", "G", "T"].iter().position(|unit| *unit == &text[digits.len()..]);
     let number = digits.trim().parse::<u64>().ok();
     let size = number.zip(power).and_then(|(number, power)| number.checked_mul(1 << (10 * power)));
-    size.ok_or_else(|| format!("{text:?} is not a number"))
+    size.ok_or_else(|| ValueError::Number(text.into()))
 }
 
 /// Parses a time span such as `90` or `1min 30s`. `infinity` gives `None`.
-pub(crate) fn milliseconds(text: &str) -> Result<Option<u64>, String> {
+pub(crate) fn milliseconds(text: &str) -> Result<Option<u64>, ValueError> {
     if text == "infinity" {
         return Ok(None);
     }
-    let invalid = || format!("{text:?} is not a time span");
+
+    let invalid = || ValueError::TimeSpan(text.into());
     let mut rest = text;
     let mut total = 0.0;
     while !rest.is_empty() {
@@ -128,6 +137,8 @@ pub(crate) fn milliseconds(text: &str) -> Result<Option<u64>, String> {
         let number: f64 = rest[..rest.len() - tail.len()].parse().map_err(|_| invalid())?;
         let tail = tail.trim_start();
         rest = tail.trim_start_matches(char::is_alphabetic);
+
+        // systemd.time(7): a month has 30.44 days, and a year 365.25.
         let unit_ms = match &tail[..tail.len() - rest.len()] {
             "us" | "usec" | "µs" => 0.001,
             "ms" | "msec" => 1.0,

@@ -3,9 +3,11 @@
 
 use std::collections::BTreeMap;
 
+use isopod_base::chain;
 use isopod_init_config::network::{Bond, Bridge, Device, DeviceKind, Profile, Settings};
 
-use super::{ignored_key, keyfile_profile, networkd_profile, number, refused};
+use super::{NetworkError, ignored_key, keyfile_profile, networkd_profile, number};
+use crate::error::ValueError;
 use crate::syntax::{Assignment, parse};
 use crate::values::{boolean, milliseconds};
 
@@ -29,7 +31,7 @@ pub fn read_network(files: &[(String, String)]) -> (Settings, Vec<Note>) {
     for (path, text) in files {
         let messages = match reader.add(path, text) {
             Ok(ignored) => ignored,
-            Err(reason) => vec![format!("{reason}; the file is not applied")],
+            Err(error) => vec![format!("{}; the file is not applied", chain(&error))],
         };
         reader.notes.extend(messages.into_iter().map(|message| (path.clone(), message)));
     }
@@ -47,8 +49,8 @@ struct Reader {
 }
 
 impl Reader {
-    fn add(&mut self, path: &str, text: &str) -> Result<Vec<String>, String> {
-        let lines = parse(text).map_err(|error| error.to_string())?;
+    fn add(&mut self, path: &str, text: &str) -> Result<Vec<String>, NetworkError> {
+        let lines = parse(text)?;
         let (device, profile, ignored) = if path.ends_with(".netdev") {
             let (device, ignored) = read_netdev(&lines)?;
             (Some(device), None, ignored)
@@ -64,15 +66,15 @@ impl Reader {
             let name = &device.name;
             let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
             if !(1..=MAX_NAME_BYTES).contains(&name.len()) || !name.bytes().all(is_allowed) {
-                return Err(format!("{name:?} is not a device name of 1 to 15 characters"));
+                return Err(NetworkError::DeviceName(name.clone()));
             }
             if self.settings.device(name).is_some() {
-                return Err(format!("another file creates {name}"));
+                return Err(NetworkError::DuplicateDevice(name.clone()));
             }
             if let DeviceKind::Vlan { id, .. } = device.kind
                 && !(1..=4094).contains(&id)
             {
-                return Err("a VLAN needs an id from 1 to 4094".into());
+                return Err(NetworkError::VlanId);
             }
             self.settings.devices.push(Device { source: path.into(), ..device });
         }
@@ -87,7 +89,7 @@ impl Reader {
     fn read_connection(
         &mut self,
         lines: &[Assignment],
-    ) -> Result<(Option<Device>, Profile, Vec<String>), String> {
+    ) -> Result<(Option<Device>, Profile, Vec<String>), NetworkError> {
         let type_name = value_of(lines, "connection", "type").unwrap_or_default();
         // These are NetworkManager's defaults, which differ from the kernel's.
         let mut kind = match type_name {
@@ -106,7 +108,7 @@ impl Reader {
                     mac_address = Some(mac(&line.value)?);
                     true
                 }
-                (Some(kind), ..) => device_key(kind, line).map_err(|why| refused(line, &why))?,
+                (Some(kind), ..) => device_key(kind, line).map_err(|error| error.in_line(line))?,
                 (None, ..) => false,
             };
             rest.extend((!is_taken).then(|| line.clone()));
@@ -125,7 +127,7 @@ impl Reader {
 
         let Some(kind) = kind else { return Ok((None, profile, ignored)) };
         if !profile.interface.mac_addresses.is_empty() {
-            return Err("mac-address cannot select the parent: name it".into());
+            return Err(NetworkError::ParentByMacAddress);
         }
         profile.interface.names = vec![name.clone()];
         let device = Device { source: String::new(), name, kind, mac_address, mtu: None };
@@ -169,8 +171,8 @@ impl Reader {
     fn report_unconnected(&mut self) {
         let profiles = &self.settings.profiles;
         for Device { source, name, kind, .. } in &self.settings.devices {
-            let has_port = profiles.iter().any(|it| it.controller.as_ref() == Some(name));
-            let has_parent = profiles.iter().any(|it| it.vlans.contains(name));
+            let has_port = profiles.iter().any(|profile| profile.controller.as_ref() == Some(name));
+            let has_parent = profiles.iter().any(|profile| profile.vlans.contains(name));
             let message = match kind {
                 DeviceKind::Bond(_) if !has_port => "no file gives the bond a port",
                 DeviceKind::Vlan { parent: None, .. } if !has_parent => "the VLAN has no parent",
@@ -181,28 +183,28 @@ impl Reader {
     }
 }
 
-fn read_netdev(lines: &[Assignment]) -> Result<(Device, Vec<String>), String> {
+fn read_netdev(lines: &[Assignment]) -> Result<(Device, Vec<String>), NetworkError> {
     let kind = match value_of(lines, "NetDev", "Kind").unwrap_or_default() {
         "bond" => DeviceKind::Bond(Bond::default()),
         "bridge" => DeviceKind::Bridge(Bridge::default()),
         "vlan" => DeviceKind::Vlan { id: 0, parent: None },
-        other => return Err(format!("Kind={other}: only bond, bridge and vlan are supported")),
+        other => return Err(NetworkError::NetdevKind(other.into())),
     };
     let mut device =
         Device { source: String::new(), name: String::new(), kind, mac_address: None, mtu: None };
 
     let mut ignored = Vec::new();
     for line in lines {
-        let is_known = netdev_key(&mut device, line).map_err(|why| refused(line, &why))?;
+        let is_known = netdev_key(&mut device, line).map_err(|error| error.in_line(line))?;
         ignored.extend((!is_known).then(|| ignored_key(line)));
     }
     Ok((device, ignored))
 }
 
-fn netdev_key(device: &mut Device, line: &Assignment) -> Result<bool, String> {
+fn netdev_key(device: &mut Device, line: &Assignment) -> Result<bool, NetworkError> {
     let value = line.value.as_str();
     match (line.section.as_str(), line.key.as_str()) {
-        ("Match", _) => return Err("a device cannot have conditions".into()),
+        ("Match", _) => return Err(NetworkError::NetdevMatch),
         ("NetDev", "Kind" | "Description") => {}
         ("NetDev", "Name") => device.name = value.into(),
         ("NetDev", "MTUBytes") => device.mtu = Some(number(value)?),
@@ -214,7 +216,7 @@ fn netdev_key(device: &mut Device, line: &Assignment) -> Result<bool, String> {
 }
 
 /// Applies a key of a device's own section, in the spelling of either format.
-fn device_key(kind: &mut DeviceKind, line: &Assignment) -> Result<bool, String> {
+fn device_key(kind: &mut DeviceKind, line: &Assignment) -> Result<bool, NetworkError> {
     let value = line.value.as_str();
     match (kind, line.section.to_lowercase().as_str(), line.key.as_str()) {
         (DeviceKind::Bond(bond), "bond", key) => match key {
@@ -237,7 +239,7 @@ fn device_key(kind: &mut DeviceKind, line: &Assignment) -> Result<bool, String> 
             "Priority" | "priority" => bridge.priority = Some(number(value)?),
             "ForwardDelaySec" | "forward-delay" => bridge.forward_delay_ms = Some(span_ms(value)?),
             "VLANFiltering" | "vlan-filtering" if boolean(value)? => {
-                return Err("without it, the bridge would join the VLANs".into());
+                return Err(NetworkError::VlanFiltering);
             }
             _ => return Ok(false),
         },
@@ -245,7 +247,7 @@ fn device_key(kind: &mut DeviceKind, line: &Assignment) -> Result<bool, String> 
             "Id" | "id" => *id = number(value)?,
             "parent" => *parent = Some(value.into()),
             "Protocol" | "protocol" if value.eq_ignore_ascii_case("802.1q") => {}
-            "Protocol" | "protocol" => return Err("only 802.1Q is supported".into()),
+            "Protocol" | "protocol" => return Err(NetworkError::VlanProtocol),
             // The flag 1, for reordered headers, is the kernel's default.
             "flags" if value == "1" => {}
             "egress-priority-map" | "ingress-priority-map" if value.is_empty() => {}
@@ -262,20 +264,22 @@ fn value_of<'a>(lines: &'a [Assignment], section: &str, key: &str) -> Option<&'a
 }
 
 /// Returns the number of a value that is given by name or by number.
-fn choice(value: &str, names: &str) -> Result<u8, String> {
+fn choice(value: &str, names: &'static str) -> Result<u8, NetworkError> {
     let mut numbered = (0u8..).zip(names.split(' '));
     let found = numbered.find(|(number, name)| *name == value || number.to_string() == value);
-    found.map(|(number, _)| number).ok_or_else(|| format!("the values are {names}"))
+    found.map(|(number, _)| number).ok_or(NetworkError::Choice { allowed: names })
 }
 
-fn span_ms(text: &str) -> Result<u32, String> {
+fn span_ms(text: &str) -> Result<u32, ValueError> {
     let span = milliseconds(text)?.and_then(|span| span.try_into().ok());
-    span.ok_or_else(|| format!("{text} is too long"))
+    span.ok_or_else(|| ValueError::TimeSpanTooLong(text.into()))
 }
 
-fn mac(text: &str) -> Result<[u8; 6], String> {
+fn mac(text: &str) -> Result<[u8; 6], NetworkError> {
     let octets = isopod_base::hex::decode(&text.replace([':', '-'], "").to_lowercase());
-    octets.and_then(|it| it.try_into().ok()).ok_or_else(|| format!("{text:?} is not a MAC address"))
+    octets
+        .and_then(|octets| octets.try_into().ok())
+        .ok_or_else(|| NetworkError::MacAddress(text.into()))
 }
 
 #[cfg(test)]
@@ -306,7 +310,8 @@ mod tests {
             (
                 "b.nmconnection",
                 "[connection] id=uplink uuid=0123-4567-89ab-cdef type=bond interface-name=bond0 \
-                 [bond] mode=4 lacp_rate=1 xmit_hash_policy=layer3+4 [ipv4] method=disabled",
+                 [bond] mode=4 lacp_rate=1 xmit_hash_policy=layer3+4 [ipv4] method=disabled \
+                 [ipv6] method=disabled",
             ),
             (
                 "c.nmconnection",
@@ -324,8 +329,10 @@ mod tests {
             assert_eq!(settings.devices[0].kind, DeviceKind::Bond(bond));
             assert_eq!(profile("eth1").controller.as_deref(), Some("bond0"));
             assert!(profile("bond0").controller.is_none() && !profile("bond0").interface.dhcp);
-            assert!(profile("lan").interface.dhcp);
-            let vlans = |name| settings.vlans_on(name, "").map(|it| &it.name).collect::<Vec<_>>();
+            assert!(profile("lan").interface.dhcp && !profile("lan").disable_ipv6);
+            assert_eq!(profile("bond0").disable_ipv6, files == keyfiles);
+            let vlans =
+                |name| settings.vlans_on(name, "").map(|vlan| &vlan.name).collect::<Vec<_>>();
             assert_eq!((vlans("bond0"), vlans("eth0").len()), (vec![&"lan".to_owned()], 0));
         }
     }

@@ -1,6 +1,6 @@
 //! `.pod` files: an idle container that owns the network and the ports, as podman's infra container.
 
-use super::{DOCKER, Quadlet, service_of};
+use super::{DOCKER, Quadlet, QuadletError};
 use crate::values::boolean;
 
 /// The image of the idle container. It is made from the host's toolbox, so nothing is pulled.
@@ -19,12 +19,13 @@ const NETWORK_KEYS: [&str; 10] = [
     "PublishPort",
 ];
 
-pub(super) fn run(quadlet: &mut Quadlet<'_>, file: &str) -> Result<(), String> {
+/// Makes the idle container the main process of the pod's service.
+pub(super) fn run(quadlet: &mut Quadlet<'_>, file: &str) -> Result<(), QuadletError> {
     let pod = quadlet.object_name(file)?;
     let mut arguments = quadlet.flags(|quadlet, key, value| match key {
-        "PodName" => Ok(Vec::new()),
+        "PodName" | "ShmSize" => Ok(Vec::new()),
         _ if NETWORK_KEYS.contains(&key) => quadlet.container_flags(key, value),
-        _ => Err("the key is not supported".into()),
+        _ => Err(QuadletError::UnsupportedPodKey),
     })?;
 
     // Other containers reach the pod by its name, on a network that has names.
@@ -43,14 +44,23 @@ pub(super) fn run(quadlet: &mut Quadlet<'_>, file: &str) -> Result<(), String> {
     Ok(())
 }
 
-/// Makes a container a member of the pod in `file`, and returns the flag for that.
-pub(super) fn join(quadlet: &mut Quadlet<'_>, file: &str) -> Result<String, String> {
-    if let Some(key) = NETWORK_KEYS.iter().find(|key| quadlet.last(key).is_some()) {
-        return Err(format!("{key}= belongs into the pod's file"));
+/// Makes a container a member of the pod in `file`, and returns the flags for that.
+pub(super) fn join(quadlet: &mut Quadlet<'_>, file: &str) -> Result<Vec<String>, QuadletError> {
+    if let Some(&key) = NETWORK_KEYS.iter().find(|key| quadlet.last(key).is_some()) {
+        return Err(QuadletError::NetworkKeyInPodMember { key });
     }
+
     let pod = quadlet.resolve(file)?;
     if quadlet.last("StartWithPod").map_or(Ok(true), boolean)? {
-        quadlet.add("Install", "WantedBy", service_of(file).unwrap_or_default());
+        let service = quadlet.directory.service_of(file).unwrap_or_default();
+        quadlet.add("Install", "WantedBy", service);
     }
-    Ok(format!("--network={}", quadlet.share_network(&format!("{pod}-infra"))))
+    let mut flags = vec![format!("--network={}", quadlet.share_network(&format!("{pod}-infra")))];
+
+    // The members do not share `/dev/shm`, so each gets the pod's size.
+    let settings =
+        Quadlet::new(quadlet.directory, file, quadlet.directory.quadlet_assignments(file)?);
+    let size = settings.last("ShmSize").filter(|_| quadlet.last("ShmSize").is_none());
+    flags.extend(size.map(|size| format!("--shm-size={size}")));
+    Ok(flags)
 }
