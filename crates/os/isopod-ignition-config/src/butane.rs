@@ -10,6 +10,7 @@ use crate::document::{merge, parse_ignition};
 use crate::report::Report;
 use crate::schema::{CONFIG, Type};
 use crate::validate::clean;
+use crate::volumes::BOOT_MIRROR_FILE;
 
 /// Each variant's versions 1.0.0, 1.1.0 and so on, as the minor version of their specification.
 const VARIANTS: &[(&str, &[u8])] =
@@ -37,6 +38,13 @@ pub enum TreeEntry {
     },
     /// A symbolic link and its target.
     Link(String),
+}
+
+/// An entry of a tree whose path the configuration already gives contents.
+#[derive(Debug, thiserror::Error)]
+#[error("{path} already has contents from another entry")]
+struct TreeConflict {
+    path: String,
 }
 
 /// Refuses every local file.
@@ -67,12 +75,8 @@ pub(crate) fn translate(
     expander.expand(&mut config, "$");
     expander.trees(&mut config);
     expander.mount_units(&mut config);
+    expander.boot_device(&mut config);
     let object = config.as_object_mut()?;
-    if let Some(device) = object.remove("bootDevice")
-        && (!device["luks"].is_null() || !device["mirror"].is_null())
-    {
-        report.error("$.bootDevice", "an encrypted or mirrored boot disk is not supported");
-    }
     if object.remove("grub").is_some() {
         report.warning("$.grub", "this section is ignored: the boot loader is not GRUB");
     }
@@ -217,6 +221,7 @@ impl Expander<'_> {
                 entries
                     .into_iter()
                     .try_for_each(|(name, entry)| add_entry(storage, tree, &name, entry))
+                    .map_err(|conflict| conflict.to_string())
             });
             if let Err(message) = added {
                 self.report.error(format!("$.storage.trees.{index}"), message);
@@ -224,11 +229,37 @@ impl Expander<'_> {
         }
     }
 
+    /// Replaces `boot_device.mirror` by a file, which the installation and the first boot check.
+    /// Butane's own translation describes Fedora CoreOS's partitions.
+    fn boot_device(&mut self, config: &mut Value) {
+        let Some(device) = config.as_object_mut().and_then(|config| config.remove("bootDevice"))
+        else {
+            return;
+        };
+        if !device["luks"].is_null() {
+            let message =
+                "an encrypted boot disk is not supported: use storage.luks on a data disk";
+            self.report.error("$.bootDevice", message);
+        }
+        if device["mirror"].is_null() {
+            return;
+        }
+
+        let disks = device["mirror"]["devices"].as_array().map_or(&[][..], Vec::as_slice);
+        let [Value::String(one), Value::String(other)] = disks else {
+            return self.report.error("$.bootDevice", "mirror.devices must name two disks");
+        };
+        let source = encode_data_url(format!("{one}\n{other}\n").as_bytes());
+        let file = json!({"path": BOOT_MIRROR_FILE, "contents": {"source": source}});
+        list(&mut config["storage"]["files"]).push(file);
+    }
+
     fn mount_units(&mut self, config: &mut Value) {
         let mut units = Vec::new();
         let filesystems = config.pointer_mut("/storage/filesystems").and_then(Value::as_array_mut);
         for (index, filesystem) in filesystems.into_iter().flatten().enumerate() {
-            let option = filesystem.as_object_mut().and_then(|it| it.remove("withMountUnit"));
+            let option =
+                filesystem.as_object_mut().and_then(|fields| fields.remove("withMountUnit"));
             if option == Some(true.into()) {
                 match mount_unit(filesystem) {
                     Ok(unit) => units.push(unit),
@@ -268,7 +299,7 @@ fn add_entry(
     tree: &Value,
     name: &str,
     entry: TreeEntry,
-) -> Result<(), String> {
+) -> Result<(), TreeConflict> {
     let path = clean(&format!("{}/{name}", tree["path"].as_str().unwrap_or_default()));
     let mode = |key: &str, default: u32| tree.get(key).cloned().unwrap_or(default.into());
     let (kind, mode, content) = match entry {
@@ -285,6 +316,7 @@ fn add_entry(
         }
         TreeEntry::Link(target) => ("links", None, Some(("target", target.into()))),
     };
+
     let nodes = list(&mut storage[kind]);
     let index = nodes.iter().position(|node| node["path"] == path).unwrap_or_else(|| {
         nodes.push(json!({"path": path}));
@@ -292,8 +324,9 @@ fn add_entry(
     });
     let node = &mut nodes[index];
     if node.get("target").is_some() || node.pointer("/contents/source").is_some() {
-        return Err(format!("{path} already has contents from another entry"));
+        return Err(TreeConflict { path });
     }
+
     if let Some((key, value)) = content {
         node[key] = value;
     }

@@ -13,6 +13,7 @@ use crate::report::Report;
 use crate::schema::{CONFIG, Field, Key, LATEST, Type};
 use crate::types::Config;
 use crate::validate::validate;
+use crate::volumes::Volumes;
 
 /// The size of the largest configuration that is read.
 pub const MAX_CONFIG_BYTES: usize = 64 << 20;
@@ -81,7 +82,8 @@ fn decode_json(text: &[u8], report: &mut Report) -> Option<(Value, u8)> {
     };
     let version = member(member(&json, "ignition"), "version").as_str();
     let Some(minor) = (0..=LATEST).find(|minor| version == Some(&format!("3.{minor}.0"))) else {
-        let problem = version.map_or("is missing".into(), |it| format!("{it:?} is not supported"));
+        let problem =
+            version.map_or("is missing".into(), |version| format!("{version:?} is not supported"));
         let message = format!("the version {problem}: use one from 3.0.0 to 3.{LATEST}.0");
         report.error("$.ignition.version", message);
         return None;
@@ -93,7 +95,7 @@ fn decode_json(text: &[u8], report: &mut Report) -> Option<(Value, u8)> {
 /// Looks up a key without regard to case, as Go's JSON decoder does.
 fn member<'a>(object: &'a Value, name: &str) -> &'a Value {
     let mut entries = object.as_object().into_iter().flatten();
-    entries.find(|(key, _)| key.eq_ignore_ascii_case(name)).map_or(&Value::Null, |(_, it)| it)
+    entries.find(|(key, _)| key.eq_ignore_ascii_case(name)).map_or(&Value::Null, |(_, value)| value)
 }
 
 impl Default for Document {
@@ -107,6 +109,12 @@ impl Document {
     /// Returns the settings as written. Use those of [`Self::upgraded`] to provision a machine.
     pub fn config(&self) -> Config {
         Config::deserialize(&self.json).expect("the decoder has checked every type")
+    }
+
+    /// Returns the RAID arrays and LUKS volumes, with the settings that [`Config`] leaves out.
+    pub fn volumes(&self) -> Volumes {
+        let volumes = self.json.get("storage").map(Volumes::deserialize).transpose();
+        volumes.expect("the decoder has checked every type").unwrap_or_default()
     }
 
     /// Returns Ignition JSON in the specification that the source had.
@@ -182,7 +190,7 @@ pub(crate) fn merge(parent: &Value, child: &Value, fields: &[Field]) -> Value {
                     inherited.insert(Some(key));
                 }
                 list.extend(
-                    items(new).iter().filter(|it| !inherited.contains(&key.of(it))).cloned(),
+                    items(new).iter().filter(|item| !inherited.contains(&key.of(item))).cloned(),
                 );
                 list.into()
             }

@@ -20,9 +20,11 @@ mod report;
 mod schema;
 mod types;
 mod validate;
+mod volumes;
 
 pub use butane::{LocalFiles, NoLocalFiles, TreeEntry};
 pub use data_url::{decode_data_url, encode_data_url};
 pub use document::{Document, MAX_CONFIG_BYTES, parse, parse_ignition};
 pub use report::{Diagnostic, Report, Severity};
 pub use types::*;
+pub use volumes::{BOOT_MIRROR_FILE, LuksVolume, RaidArray, Volumes};

@@ -57,15 +57,7 @@ fn is_set(text: &Option<String>) -> bool {
     text.as_ref().is_some_and(|text| !text.is_empty())
 }
 
-/// Simplifies an absolute path without looking at any file system.
+/// Simplifies a path, which counts from the root, without looking at any file system.
 pub(crate) fn clean(path: &str) -> String {
-    let mut components = Vec::new();
-    for component in path.split('/') {
-        match component {
-            "" | "." => {}
-            ".." => drop(components.pop()),
-            name => components.push(name),
-        }
-    }
-    format!("/{}", components.join("/"))
+    isopod_base::path::resolve("/", path)
 }

@@ -107,7 +107,7 @@ impl Fetcher {
         let mut input: Box<dyn Read> = match source.split_once(':') {
             None if source.is_empty() => Box::new(std::io::empty()),
             Some(("data", _)) => {
-                Box::new(Cursor::new(decode_data_url(source).map_err(|it| fail(&it))?))
+                Box::new(Cursor::new(decode_data_url(source).map_err(|reason| fail(&reason))?))
             }
             _ => self.open(resource, source)?,
         };
@@ -146,7 +146,10 @@ impl Fetcher {
         let mut backoff =
             Backoff::without_jitter(Duration::from_millis(100), Duration::from_secs(5));
         loop {
-            let error = match self.client.send(request.clone()).and_then(|it| it.error_for_status())
+            let error = match self
+                .client
+                .send(request.clone())
+                .and_then(|response| response.error_for_status())
             {
                 Ok(response) => return Ok(Box::new(response)),
                 Err(error) => error,

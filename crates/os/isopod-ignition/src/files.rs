@@ -159,7 +159,8 @@ fn write_file(node: &Node, place: &Path, fetcher: &Fetcher, existing: Existing) 
 fn write_link(node: &Node, place: &Path, root: &Root, existing: Existing) -> Result<()> {
     let target = node.target.as_deref().unwrap_or_default();
     let original = if node.hard { Some(root.join(target)?) } else { None };
-    let identity = |path: &Path| fs::symlink_metadata(path).ok().map(|it| (it.dev(), it.ino()));
+    let identity =
+        |path: &Path| fs::symlink_metadata(path).ok().map(|file| (file.dev(), file.ino()));
     if identity(place).is_some() {
         let is_right = match &original {
             Some(original) => identity(original) == identity(place),

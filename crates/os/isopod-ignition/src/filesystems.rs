@@ -44,7 +44,8 @@ pub fn create_filesystems(filesystems: &[Filesystem]) -> Result<()> {
         let program = if format == "swap" { "mkswap".into() } else { format!("mkfs.{format}") };
         let search_path = std::env::var_os("PATH").unwrap_or_default();
         if format != "none"
-            && !std::env::split_paths(&search_path).any(|it| it.join(&program).exists())
+            && !std::env::split_paths(&search_path)
+                .any(|directory| directory.join(&program).exists())
         {
             return Err(refuse(device, format!("this system has no {program}")));
         }
@@ -91,12 +92,14 @@ pub fn mount_filesystems(filesystems: &[Filesystem], root: &Root) -> Result<()> 
 /// Undoes [`mount_filesystems`].
 pub fn unmount_filesystems(filesystems: &[Filesystem], root: &Root) -> Result<()> {
     let mut filesystems = mountable(filesystems).into_iter().rev();
-    filesystems.try_for_each(|it| run(Command::new("umount").arg(root.follow(&it.path)?)))
+    filesystems
+        .try_for_each(|filesystem| run(Command::new("umount").arg(root.follow(&filesystem.path)?)))
 }
 
 fn mountable(filesystems: &[Filesystem]) -> Vec<&Filesystem> {
-    let has_files =
-        |it: &&Filesystem| !it.path.is_empty() && it.format != "swap" && it.format != "none";
+    let has_files = |filesystem: &&Filesystem| {
+        !filesystem.path.is_empty() && filesystem.format != "swap" && filesystem.format != "none"
+    };
     let mut mountable: Vec<_> = filesystems.iter().filter(has_files).collect();
     mountable.sort_by_key(|filesystem| filesystem.path.len());
     mountable
@@ -108,3 +111,6 @@ fn run(command: &mut Command) -> Result<()> {
     let message = String::from_utf8_lossy(&output.stderr);
     if output.status.success() { Ok(()) } else { Err(refuse(program, message.trim())) }
 }
+
+#[cfg(test)]
+mod tests;

@@ -21,6 +21,8 @@ mod passwd;
 mod root;
 mod units;
 
+#[doc(hidden)]
+pub use disks::find_device;
 pub use disks::partition_disks;
 pub use fetch::{Fetcher, render};
 pub use files::{Existing, desired_contents, write_files};
@@ -68,6 +70,15 @@ pub fn check_support(config: &Config) -> Report {
     if !storage.luks.is_empty() {
         report.error("$.storage.luks", "LUKS is not supported");
     }
+    report.entries.extend(check_sources(config).entries);
+    report
+}
+
+/// Reports the URLs that cannot be fetched, as errors.
+#[doc(hidden)]
+pub fn check_sources(config: &Config) -> Report {
+    let mut report = Report::default();
+    let storage = &config.storage;
     let mut check_source = |path: &str, resource: &Resource| {
         let source = resource.source.as_deref().unwrap_or_default();
         if let Some((scheme @ ("tftp" | "s3" | "gs" | "arn"), _)) = source.split_once(':') {
@@ -75,7 +86,13 @@ pub fn check_support(config: &Config) -> Report {
         }
     };
     for (path, node) in storage.nodes() {
-        node.append.iter().chain([&node.contents]).for_each(|it| check_source(&path, it));
+        node.append
+            .iter()
+            .chain([&node.contents])
+            .for_each(|resource| check_source(&path, resource));
+    }
+    for (index, volume) in storage.luks.iter().enumerate() {
+        check_source(&format!("$.storage.luks.{index}.keyFile"), &volume.key_file);
     }
     let Ignition { config: references, security, .. } = &config.ignition;
     for resource in references.merge.iter().chain([&references.replace]) {

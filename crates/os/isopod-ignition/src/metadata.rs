@@ -96,8 +96,9 @@ fn send(client: &Client, request: &Request, passing: &[u16]) -> Result<Vec<u8>> 
     let started = Instant::now();
     let mut backoff = Backoff::without_jitter(Duration::from_millis(100), Duration::from_secs(5));
     loop {
-        let response = client.send(request.clone()).and_then(|it| it.error_for_status());
-        let error = match response.and_then(|it| it.bytes(MAX_CONFIG_BYTES)) {
+        let response =
+            client.send(request.clone()).and_then(|response| response.error_for_status());
+        let error = match response.and_then(|response| response.bytes(MAX_CONFIG_BYTES)) {
             Ok(body) => return Ok(body),
             Err(error) => error,
         };

@@ -9,17 +9,18 @@ use crate::root::{Root, create_directory, create_parents, set_owner};
 use crate::{Result, refuse};
 
 /// A colon-separated file such as `/etc/passwd`.
-#[derive(Clone, PartialEq)]
 struct Table {
     path: &'static str,
     rows: Vec<Vec<String>>,
+    /// The IDs that the configuration sets. An account without one must not take them first.
+    claimed: Vec<i64>,
 }
 
 impl Table {
     fn read(root: &Root, path: &'static str) -> Result<Self> {
         let text = root.read(path)?;
         let rows = text.lines().map(|line| line.split(':').map(String::from).collect()).collect();
-        Ok(Self { path, rows })
+        Ok(Self { path, rows, claimed: Vec::new() })
     }
 
     fn get(&self, name: &str, column: usize) -> Option<&str> {
@@ -38,10 +39,11 @@ impl Table {
     /// Returns the requested id, or a free one from the range that useradd takes them from.
     fn allocate(&self, name: &str, requested: Option<i64>, system: bool) -> Result<u32> {
         let is_free = |id: &u32| !self.has_id(*id);
+        let is_unclaimed = |id: &u32| is_free(id) && !self.claimed.contains(&i64::from(*id));
         let id = match requested {
             Some(id) => u32::try_from(id).ok().filter(is_free),
-            None if system => (100..1000).rev().find(is_free),
-            None => (1000..60_000).find(is_free),
+            None if system => (100..1000).rev().find(is_unclaimed),
+            None => (1000..60_000).find(is_unclaimed),
         };
         id.ok_or_else(|| refuse(name, "its id is taken or out of range"))
     }
@@ -62,7 +64,7 @@ impl Table {
     }
 
     fn save(&self, root: &Root, default_mode: u32) -> Result<()> {
-        if Self::read(root, self.path)? == *self {
+        if Self::read(root, self.path)?.rows == self.rows {
             return Ok(());
         }
         let old = fs::metadata(root.follow(self.path)?).ok();
@@ -94,11 +96,18 @@ impl Accounts {
                 if passwd.users.is_empty() { "/etc/passwd" } else { "/etc/shadow" },
             )?,
         };
+        accounts.users.claimed = passwd.users.iter().filter_map(|user| user.uid).collect();
+        accounts.groups.claimed = passwd.groups.iter().filter_map(|group| group.gid).collect();
+
+        // Groups come first, because users name them.
         passwd.groups.iter().try_for_each(|group| accounts.ensure_group(group))?;
         passwd.users.iter().try_for_each(|user| accounts.ensure_user(user))?;
+
+        // A user is saved last, so that it never exists without its group and its password.
         accounts.groups.save(root, 0o644)?;
         accounts.shadow.save(root, 0o600)?;
         accounts.users.save(root, 0o644)?;
+
         for user in passwd.users.iter().filter(|user| user.should_exist != Some(false)) {
             accounts.write_home(root, user)?;
         }
@@ -180,7 +189,7 @@ impl Accounts {
         let ids = ids.collect::<Result<Vec<_>>>()?;
         for row in self.groups.rows.iter_mut().filter(|row| row.len() > 3) {
             let mut members: Vec<_> =
-                row[3].split(',').filter(|it| !it.is_empty() && *it != user).collect();
+                row[3].split(',').filter(|member| !member.is_empty() && *member != user).collect();
             members.extend(ids.contains(&row[2]).then_some(user));
             row[3] = members.join(",");
         }

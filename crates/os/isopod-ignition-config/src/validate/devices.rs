@@ -19,7 +19,7 @@ impl Validator<'_> {
         }
         for (path, filesystem) in each("$.storage.filesystems", &storage.filesystems) {
             self.filesystem(filesystem, &path);
-            let message = match storage.disks.iter().find(|it| it.device == filesystem.device) {
+            let message = match storage.disks.iter().find(|disk| disk.device == filesystem.device) {
                 Some(disk) if !disk.partitions.is_empty() => {
                     "this file system overwrites the disk's partitions"
                 }

@@ -26,14 +26,16 @@ impl Validator<'_> {
     pub(super) fn units(&mut self, units: &[Unit], storage: &Storage) {
         let mut files = HashSet::new();
         for (path, unit) in each("$.systemd.units", units) {
-            let has_type = unit.name.rsplit_once('.').is_some_and(|it| UNIT_TYPES.contains(&it.1));
+            let has_type =
+                unit.name.rsplit_once('.').is_some_and(|parts| UNIT_TYPES.contains(&parts.1));
             self.refuse(!has_type, &path, "name", "the name must end in a type such as .service");
             let own = self.unit_file(&unit.contents, &path);
             let template = split_instance(&unit.name)
                 .and_then(|(template, _)| units.iter().find(|other| other.name == template))
                 .and_then(|template| parse(&template.contents).ok());
             let lines = template.filter(|_| own.is_empty()).unwrap_or(own);
-            let is_installable = lines.is_empty() || lines.iter().any(|it| it.section == "Install");
+            let is_installable =
+                lines.is_empty() || lines.iter().any(|line| line.section == "Install");
             if unit.enabled == Some(true) && !is_installable {
                 let message = "enabling has no effect without WantedBy= in an [Install] section";
                 self.report.warning(join(&path, "contents"), message);
