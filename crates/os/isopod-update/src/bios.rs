@@ -64,12 +64,12 @@ fn kernel_files(slot: Slot, uki: &[u8]) -> Result<[EspFile; 2]> {
     Ok([(linux, section(".linux")?), (initrd, section(".initrd")?)])
 }
 
-fn kernel_paths(slot: Slot) -> [String; 2] {
+pub(crate) fn kernel_paths(slot: Slot) -> [String; 2] {
     let letter = if slot == Slot::A { 'a' } else { 'b' };
     ["linux", "initrd"].map(|suffix| format!("{BIOS_DIRECTORY}/{letter}.{suffix}"))
 }
 
-fn state_path(generation: u64) -> String {
+pub(crate) fn state_path(generation: u64) -> String {
     format!("{BIOS_DIRECTORY}/{generation}.env")
 }
 

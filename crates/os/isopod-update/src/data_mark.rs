@@ -26,3 +26,9 @@ pub fn is_marked_unformatted(partition: &File, part: &Part) -> io::Result<bool> 
     partition.read_exact_at(&mut found, 0)?;
     Ok(found == mark.as_bytes())
 }
+
+/// Erases the mark of a mirror's partition. It lies before the array, so formatting leaves it.
+pub fn erase_mark(partition: &File, part: &Part) -> io::Result<()> {
+    partition.write_all_at(&vec![0; mark(part).len()], 0)?;
+    partition.sync_all()
+}

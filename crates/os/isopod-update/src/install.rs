@@ -2,7 +2,7 @@
 
 use std::fs::File;
 use std::io::{Seek, SeekFrom};
-use std::os::unix::fs::FileExt;
+use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::Path;
 
 use isopod_base::files::FileError;
@@ -12,6 +12,7 @@ use isopod_block::{probe, uuid};
 use isopod_boot_image::{Architecture, MIB, Node, Tree, Uuid, fat};
 
 use crate::entry::{Entry, KernelArguments, Slot};
+use crate::mirror::LINUX_RAID;
 use crate::release::{Directory, Source};
 use crate::slots::ENTRIES;
 use crate::{Result, bios, data_mark, refuse};
@@ -21,50 +22,157 @@ pub const DATA_PARTITION: usize = 6;
 /// The place on the ESP of a configuration for the first boot.
 pub const INSTALLED_CONFIG: &str = "isopod/config.ign";
 
+const ESP_LABEL: &str = "ISOPOD-ESP";
 const MIN_ESP_BYTES: u64 = 128 * MIB;
 const MIN_ROOT_BYTES: u64 = 256 * MIB;
 const MIN_DATA_BYTES: u64 = 64 * MIB;
 
 /// Installs a release. A disk that holds data is refused unless `wipe` is set.
 pub fn install(disk: &Path, source: &Directory, config: Option<&[u8]>, wipe: bool) -> Result<()> {
-    let failed = || FileError::at("write", disk);
-    let mut file = File::options().read(true).write(true).open(disk).map_err(failed())?;
-    let device = Device::at(disk);
-    if device.as_ref().is_some_and(|device| device.is_busy() || device.number().is_some()) {
-        return Err(refuse(format!("{} is in use, or is a partition", disk.display())));
+    install_on(&[Target::open(disk, wipe)?], Uuid::LINUX_DATA, source, config)
+}
+
+/// Installs a release on both disks of a mirror. The first boot joins their data partitions.
+pub fn install_mirror(
+    [one, other]: [&Path; 2],
+    source: &Directory,
+    config: Option<&[u8]>,
+    wipe: bool,
+) -> Result<()> {
+    let targets = [Target::open(one, wipe)?, Target::open(other, wipe)?];
+    if targets[0].identity()? == targets[1].identity()? {
+        return Err(refuse("a mirror needs two different disks"));
     }
-    if !wipe && let Some(contents) = contents(&file, disk).map_err(failed())? {
-        return Err(refuse(format!("{} holds {contents}: use --wipe to erase it", disk.display())));
-    }
-    let (bytes, sector_bytes) = dimensions(&file).map_err(failed())?;
-    if sector_bytes != 512 {
-        return Err(refuse("only disks with logical sectors of 512 bytes are supported"));
-    }
+    install_on(&targets, LINUX_RAID, source, config)
+}
+
+fn install_on(
+    targets: &[Target<'_>],
+    data_type: Uuid,
+    source: &Directory,
+    config: Option<&[u8]>,
+) -> Result<()> {
     let bios_loader = source.bios_loader()?;
     bios_loader.as_deref().map(bios::check_loader).transpose()?;
-    let mut table = lay_out(source, bytes, bios_loader.is_some())?;
-    let release = source.release();
-    // Check the whole release before the disk loses anything.
-    for blob in [&release.root, &release.verity] {
+    let data_id = uuid::mixed(uuid::random());
+    let mut tables = Vec::new();
+    for target in targets {
+        let mut table = lay_out(source, target.bytes, bios_loader.is_some())?;
+        let data = &mut table.parts[DATA_PARTITION - 1];
+        data.guid = uuid::mixed(data_type.0.to_be_bytes());
+        data.id = data_id;
+        tables.push(table);
+    }
+
+    // Check the whole release before a disk loses anything.
+    let images = [&source.release().root, &source.release().verity];
+    for blob in images {
         source.copy(blob, &mut std::io::sink())?;
     }
     let files = esp_files(source, config, bios_loader.is_some())?;
-    let esp = fat(&files, "ISOPOD-ESP", table.parts[0].sectors * 512)?;
-    devices::wipe(&file).map_err(failed())?;
-    file.write_all_at(&esp.to_vec(), table.parts[0].start * 512).map_err(failed())?;
-    for part in &table.parts[3..DATA_PARTITION] {
-        file.write_all_at(&vec![0; MIB as usize], part.start * 512).map_err(failed())?;
+    let esp = fat(&files, ESP_LABEL, tables[0].parts[0].sectors * 512)?.to_vec();
+
+    for (target, mut table) in targets.iter().zip(tables) {
+        let failed = || FileError::at("write", target.path);
+        let mut file = &target.file;
+        target.erase(&table)?;
+        file.write_all_at(&esp, table.parts[0].start * 512).map_err(failed())?;
+        data_mark::write(file, &table, &table.parts[DATA_PARTITION - 1]).map_err(failed())?;
+        for (index, blob) in Slot::A.partitions().into_iter().zip(images) {
+            file.seek(SeekFrom::Start(table.parts[index].start * 512)).map_err(failed())?;
+            source.copy(blob, &mut file)?;
+        }
+        if let Some(loader) = &bios_loader {
+            bios::write_loader(file, loader).map_err(failed())?;
+        }
+        target.commit(&mut table)?;
     }
-    data_mark::write(&file, &table, &table.parts[DATA_PARTITION - 1]).map_err(failed())?;
-    for (index, blob) in Slot::A.partitions().into_iter().zip([&release.root, &release.verity]) {
-        file.seek(SeekFrom::Start(table.parts[index].start * 512)).map_err(failed())?;
-        source.copy(blob, &mut file)?;
+    Ok(())
+}
+
+/// Gives a new disk the partitions of a mirror's remaining one, all of them empty.
+pub fn partition_like(model: &Table, disk: &Path, wipe: bool) -> Result<()> {
+    let target = Target::open(disk, wipe)?;
+    let mut table = Table::new(true, target.bytes, 512);
+    table.parts[..=DATA_PARTITION].clone_from_slice(&model.parts[..=DATA_PARTITION]);
+    for (index, part) in table.parts.iter_mut().enumerate() {
+        if part.sectors > 0 && index != DATA_PARTITION - 1 {
+            part.id = uuid::mixed(uuid::random());
+        }
     }
-    if let Some(loader) = &bios_loader {
-        bios::write_loader(&file, loader).map_err(failed())?;
+
+    let end = table.usable().1 + 1;
+    let data = &mut table.parts[DATA_PARTITION - 1];
+    data.sectors = (end - end % (MIB / 512)).saturating_sub(data.start);
+    if data.sectors * 512 < MIN_DATA_BYTES {
+        return Err(refuse(format!("{} is too small", disk.display())));
     }
-    file.sync_all().and_then(|()| table.write(&file)).map_err(failed())?;
-    Ok(device.map_or(Ok(()), |device| device.update_partitions(&file, &table)).map_err(failed())?)
+    target.erase(&table)?;
+    target.commit(&mut table)
+}
+
+/// Writes an empty FAT file system to the partition of an ESP.
+pub fn format_esp(partition: &Path) -> Result<()> {
+    let failed = || FileError::at("format", partition);
+    let file = File::options().write(true).open(partition).map_err(failed())?;
+    let (bytes, _) = dimensions(&file).map_err(failed())?;
+    let esp = fat(&Tree::default(), ESP_LABEL, bytes)?.to_vec();
+    Ok(file.write_all_at(&esp, 0).and_then(|()| file.sync_all()).map_err(failed())?)
+}
+
+/// A disk that may be overwritten.
+struct Target<'a> {
+    path: &'a Path,
+    file: File,
+    device: Option<Device>,
+    bytes: u64,
+}
+
+impl<'a> Target<'a> {
+    fn open(path: &'a Path, wipe: bool) -> Result<Self> {
+        let name = path.display();
+        let failed = || FileError::at("write", path);
+        let file = File::options().read(true).write(true).open(path).map_err(failed())?;
+        let device = Device::at(path);
+        if device.as_ref().is_some_and(|device| device.is_busy() || device.number().is_some()) {
+            return Err(refuse(format!("{name} is in use, or is a partition")));
+        }
+        if !wipe && let Some(contents) = contents(&file, path).map_err(failed())? {
+            return Err(refuse(format!("{name} holds {contents}: use --wipe to erase it")));
+        }
+        let (bytes, sector_bytes) = dimensions(&file).map_err(failed())?;
+        if sector_bytes != 512 {
+            return Err(refuse("only disks with logical sectors of 512 bytes are supported"));
+        }
+        Ok(Self { path, file, device, bytes })
+    }
+
+    /// Returns the same pair for all names of a disk or file.
+    fn identity(&self) -> Result<(u64, u64)> {
+        let node = self.file.metadata().map_err(FileError::at("read", self.path))?;
+        Ok(if self.device.is_some() { (node.rdev(), 0) } else { (node.dev(), node.ino()) })
+    }
+
+    /// Erases the old table, and the signatures where the new one has partitions.
+    fn erase(&self, table: &Table) -> Result<()> {
+        let failed = || FileError::at("write", self.path);
+        devices::wipe(&self.file).map_err(failed())?;
+        for part in &table.parts[..DATA_PARTITION] {
+            self.file.write_all_at(&vec![0; MIB as usize], part.start * 512).map_err(failed())?;
+        }
+        Ok(())
+    }
+
+    /// Writes the table, after all that it points to.
+    fn commit(&self, table: &mut Table) -> Result<()> {
+        let Self { path, file, device, .. } = self;
+        let failed = || FileError::at("write", path);
+        file.sync_all().and_then(|()| table.write(file)).map_err(failed())?;
+        if let Some(device) = device {
+            device.update_partitions(file, table).map_err(failed())?;
+        }
+        Ok(())
+    }
 }
 
 /// Describes what a disk holds, if anything.

@@ -60,7 +60,7 @@ pub fn publish(directory: &Directory, image: &str, private_key: Option<&str>) ->
         config: config.clone(),
         layers: files.iter().map(|(_, blob)| descriptor(blob)).collect(),
         subject: None,
-        annotations: signature.map(|it| (SIGNATURE.into(), it)).into_iter().collect(),
+        annotations: signature.map(|signature| (SIGNATURE.into(), signature)).into_iter().collect(),
     };
     let manifest = serde_json::to_vec(&manifest).map_err(refuse)?;
     let (runtime, reference, repository) = connect(image, false)?;

@@ -107,6 +107,7 @@ impl Slots {
             }
         }
         self.remove_entries(slot, "")?;
+        forget_slot(&file, &mut table, slot).map_err(failed())?;
         for ((index, blob), id) in images().zip(ids) {
             file.seek(SeekFrom::Start(table.parts[index].start * table.sector_bytes))
                 .map_err(failed())?;
@@ -199,9 +200,19 @@ impl Slots {
     }
 }
 
+/// Gives a slot random PARTUUIDs before it is overwritten. An entry on the other disk of a mirror
+/// would otherwise take a half-written partition for its root.
+pub(crate) fn forget_slot(disk: &File, table: &mut Table, slot: Slot) -> std::io::Result<()> {
+    for index in slot.partitions() {
+        table.parts[index].id = uuid::mixed(uuid::random());
+    }
+    table.write(disk)
+}
+
 pub(crate) const ENTRIES: &str = "loader/entries";
 
-fn read_entries(esp: &Path) -> Result<Vec<Entry>> {
+/// Returns the entries on a mounted ESP, sorted by the loader's preference, the best first.
+pub fn read_entries(esp: &Path) -> Result<Vec<Entry>> {
     let directory = esp.join(ENTRIES);
     let files = fs::read_dir(&directory).map_err(FileError::at("read", &directory))?.flatten();
     let read = |file: fs::DirEntry| {
