@@ -1,5 +1,7 @@
 //! `podman`: the engine's command line, with the additions that scripts and Quadlet files use.
 
+mod cgroup;
+mod pull;
 mod secrets;
 
 use std::os::unix::process::CommandExt;
@@ -9,7 +11,9 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
 use isopod_command::{Operands, Parsed};
+use rustix::process::{Resource, getrlimit};
 
+use self::pull::Retry;
 use self::secrets::{Delivery, Secrets};
 use crate::host::{Host, ROOT_FLAGS};
 use crate::workloads::State;
@@ -43,7 +47,7 @@ pub(crate) static PODMAN: Action = Action {
     names: &["podman"],
     usage: "[OPTIONS] -- COMMAND [ARGUMENT]...",
     summary: "Run a podman command on the engine (the host's podman runs this)",
-    details: "It runs docker, and adds: secret create, exists, ls and rm; container, image, network and volume\nexists; create --ignore; run --secret, --replace and --tz; and wait --condition=running or healthy.",
+    details: "It runs docker, and adds: secret create, exists, ls and rm; container, image, network and volume\nexists; create --ignore; run --secret, --replace, --tz and --ulimit=host; --retry and\n--retry-delay for run and pull; update --cgroup-conf=FILE=VALUE; and wait --condition=running or healthy.",
     examples: &[("Store a secret", "printf %s \"$PASSWORD\" | podman secret create db -")],
     flags: &[ROOT_FLAGS],
     operands: Operands::AtLeast(0),
@@ -75,6 +79,18 @@ fn run(flags: &Parsed) -> Result<()> {
         }
         ["wait", "--condition=running", name] | ["wait", "--condition", "running", name] => {
             return await_start(&host, name);
+        }
+        ["update", ref flags @ .., name]
+            if flags.iter().any(|flag| flag.starts_with(cgroup::FLAG)) =>
+        {
+            return cgroup::configure(&host, name, flags);
+        }
+        ["pull", ref rest @ ..] if rest.iter().any(|word| word.starts_with("--retry")) => {
+            let (mut flags, operands) = split_flags(rest)?;
+            let (Some(retry), [image]) = (Retry::take(&mut flags)?, operands) else {
+                bail!("pull needs its flags first, and then one image");
+            };
+            return retry.pull(&host, &flags, image);
         }
         [verb @ ("run" | "create"), ref rest @ ..]
         | ["container", verb @ ("run" | "create"), ref rest @ ..] => {
@@ -150,7 +166,11 @@ fn await_health(host: &Host, name: &str) -> Result<()> {
 
 /// Passes the arguments of `run` on, with podman's own flags replaced.
 fn add_run_arguments(host: &Host, command: &mut Command, words: &[&str]) -> Result<()> {
-    let (flags, operands) = split_flags(words)?;
+    let (mut flags, operands) = split_flags(words)?;
+    if let (Some(retry), [image, ..]) = (Retry::take(&mut flags)?, operands) {
+        pull_in_advance(host, &retry, &mut flags, image)?;
+    }
+
     for &(flag, value) in &flags {
         match (flag, value) {
             ("--secret", Some(secret)) => match Secrets::new(host).deliver(secret)? {
@@ -162,6 +182,9 @@ fn add_run_arguments(host: &Host, command: &mut Command, words: &[&str]) -> Resu
                     command.arg(format!("--volume={}:{target}:ro", source.display()));
                 }
             },
+            ("--ulimit", Some("host")) => {
+                command.args(own_limits());
+            }
             ("--tz", Some("local")) => {
                 command.arg(format!("--env=TZ={}", local_zone(host)?));
             }
@@ -188,6 +211,47 @@ fn add_run_arguments(host: &Host, command: &mut Command, words: &[&str]) -> Resu
     Ok(())
 }
 
+/// Makes the pull that `run` would make, which cannot repeat it.
+fn pull_in_advance(
+    host: &Host,
+    retry: &Retry,
+    flags: &mut Vec<Flag<'_>>,
+    image: &str,
+) -> Result<()> {
+    let policy = flags.iter().rfind(|(flag, _)| *flag == "--pull").and_then(|(_, policy)| *policy);
+    let is_needed = match policy {
+        Some("always") => true,
+        None | Some("missing") => !exists(host, "image", image)?,
+        Some(_) => false,
+    };
+    if is_needed {
+        let platform = flags.iter().copied().filter(|(flag, _)| *flag == "--platform");
+        retry.pull(host, &platform.collect::<Vec<_>>(), image)?;
+        flags.retain(|(flag, _)| *flag != "--pull");
+    }
+    Ok(())
+}
+
+/// Returns the flags that give a container this process's resource limits.
+fn own_limits() -> impl Iterator<Item = String> {
+    const RESOURCES: [(&str, Resource); 8] = [
+        ("core", Resource::Core),
+        ("cpu", Resource::Cpu),
+        ("data", Resource::Data),
+        ("fsize", Resource::Fsize),
+        ("memlock", Resource::Memlock),
+        ("nofile", Resource::Nofile),
+        ("nproc", Resource::Nproc),
+        ("stack", Resource::Stack),
+    ];
+
+    let bound = |limit: Option<u64>| limit.map_or("-1".into(), |limit| limit.to_string());
+    RESOURCES.into_iter().map(move |(name, resource)| {
+        let limit = getrlimit(resource);
+        format!("--ulimit={name}={}:{}", bound(limit.current), bound(limit.maximum))
+    })
+}
+
 /// Stops a container in its own way before it is removed.
 fn remove_container(host: &Host, name: &str) -> Result<()> {
     if exists(host, "container", name)? {
@@ -211,7 +275,9 @@ fn split_flags<'a>(mut words: &'a [&'a str]) -> Result<(Vec<Flag<'a>>, &'a [&'a 
         let takes_next = match word.strip_prefix("--") {
             Some(long) => !long.contains('=') && !SWITCHES.contains(&long),
             // In `-itv a:b` the last letter takes the next word, and in `-p80:80` none does.
-            None => word[1..].trim_start_matches(|it| SHORT_SWITCHES.contains(it)).len() == 1,
+            None => {
+                word[1..].trim_start_matches(|letter| SHORT_SWITCHES.contains(letter)).len() == 1
+            }
         };
         if takes_next {
             let (value, rest) =
