@@ -12,7 +12,8 @@ use crate::Scratch;
 
 const SYSTEM: &str =
     "kernel: {image: isopod/kernel:host, tar: none}\ninit: [isopod/init, isopod/shell]";
-const BUILD: &str = "host build --version 1 --cache cache --program stand-in host.yml release";
+const BUILD: &str =
+    "host build --version 1 --minimal --cache cache --program stand-in host.yml release";
 
 fn add_image(scratch: &Scratch, name: &str, file: &str) -> Result<()> {
     let mut tree = Tree::default();

@@ -13,7 +13,7 @@ const CONFIG: &str = r#"{"ignition": {"version": "3.4.0"},
 const MACHINE: &str = r#"
 mkdir -p root/var root/run root/sbin root/usr/lib/systemd/system; ln -s var/home root/home; cp /sbin/e2fsck root/sbin
 for unit in sshd app; do printf '[Service]\nExecStart=/a\n' >root/usr/lib/systemd/system/$unit.service; done
-ln -s "$ISOBOX_BIN" bin/mkfs.ext4; PATH=$PWD/bin:$PATH
+ln -s "$ISOBOX_BIN" bin/mkfs.ext4; PATH=$PWD/bin:$PATH; export E2FSCK_CONFIG=$PWD/e2fsck.conf
 loop=$(losetup --find --partscan --show disk); trap 'losetup -d $loop' EXIT; export data=${loop}p6 host="--root $PWD/root --disk $loop"
 # Not every kernel reads a GPT by itself.
 partx --update $loop
@@ -30,6 +30,7 @@ fn check(test: &str, script: &str, expected: &str) -> Result<()> {
     }
     let scratch = installed()?;
     scratch.write("root/boot/isopod/config.ign", CONFIG)?;
+    scratch.write("e2fsck.conf", include_str!("../../src/units/e2fsck.conf"))?;
     let output = scratch.script(&format!("{MACHINE}{script}"))?;
     assert!(output == expected, "{output}\nThe last boot:\n{}", scratch.read("log")?);
     Ok(())
@@ -50,6 +51,8 @@ for block in $(seq 0 15); do
     ! grep formatting log
     isopod host repair $host >/dev/null 2>&1
     [ "$(blkid -p -s UUID -o value $data)" = "$uuid" ] || echo "block $block loses the file system"
+    # Block 4 holds the inodes of the root directory and of this file, which have no backup.
+    [ $block = 4 ] || debugfs -R 'cat /rows' $data 2>/dev/null | grep -q precious || echo "block $block loses the rows"
 done
 echo checked
 "#;

@@ -6,6 +6,8 @@ mod data;
 mod fleet;
 mod long;
 mod metadata;
+mod mirror;
+mod nmcli;
 mod provisioning;
 mod quadlet;
 mod rebuild;

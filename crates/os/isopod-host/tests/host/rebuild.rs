@@ -32,7 +32,7 @@ const HISTORY: &str = r#"
 kernel 6.1.0-1; package libnet 1 '' usr/lib/libnet.so usr/bin/which usr/share/doc/libnet/README
 package wget 1 libnet bin/wget; package intel-microcode 1 '' lib/firmware/intel-ucode/06-01
 isopod host keygen signing
-isopod host build --version 1.9 --cache cache --program program --kernel repo/linux-image-6*.deb \
+isopod host build --version 1.9 --minimal --cache cache --program program --kernel repo/linux-image-6*.deb \
     --package wget --microcode intel-microcode host.yml release >build.log 2>&1 || cat build.log
 show bin/wget usr/lib/libnet.so; unsquashfs -ll release/root.img | grep -c -e 'usr/bin/wget -> /bin/wget' -e 'usr/bin/which -> /bin/isobox' -e share/doc
 grep -ac kernel/x86/microcode/GenuineIntel.bin release/kernel.efi

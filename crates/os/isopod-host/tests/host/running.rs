@@ -12,7 +12,7 @@ printf 'Package: k\nVersion: 1\nArchitecture: %s\nMaintainer: k\nDescription: k\
 dpkg-deb -b k k.deb >/dev/null; echo '{kernel: {image: "isopod/kernel:host"}, init: [isopod/init, isopod/toolbox]}' >host.yml
 # The programs are mounted over stand-ins, so that nothing large is compressed.
 printf '#!/bin/sh\nexec %s "$@"\n' "$ISOBOX_BIN" >toolbox; chmod +x toolbox
-ISOPOD_INIT_BIN=program ISOBOX_BIN=./toolbox isopod host build --version 1 --cache cache --kernel k.deb --program program host.yml release >/dev/null 2>&1
+ISOPOD_INIT_BIN=program ISOBOX_BIN=./toolbox isopod host build --version 1 --minimal --cache cache --kernel k.deb --program program host.yml release >/dev/null 2>&1
 unsquashfs -q -n -d os release/root.img; mount --bind os os; rm os/etc/isopod/units/host-*.json; mkdir os/kept os/old
 mount --bind "$ISOPOD" os/usr/bin/isopod; mount --bind "$ISOBOX_BIN" os/bin/isobox; mount --bind "$ISOPOD_INIT_BIN" os/sbin/isopod-init
 mount --rbind /sys os/sys; mount --rbind /dev os/dev; mount --bind kept os/kept
@@ -39,17 +39,18 @@ fn check(test: &str, config: &str, script: &str, expected: &str) -> Result<()> {
 
 #[test]
 fn a_missing_disk_holds_back_the_engine_and_status_says_why() -> Result<()> {
+    // A bind mount creates a missing source, as under systemd. Below a file it cannot.
     let config = r#"
 systemd:
   units:
-    - {name: var-mnt-a.mount, enabled: true, contents: "[Mount]\nWhat=/kept/disk\nWhere=/var/mnt/a\nOptions=bind\n[Install]\nRequiredBy=local-fs.target"}
+    - {name: var-mnt-a.mount, enabled: true, contents: "[Mount]\nWhat=/kept/host.bu/disk\nWhere=/var/mnt/a\nOptions=bind\n[Install]\nRequiredBy=local-fs.target"}
     - {name: db.service, contents: "[Service]\nExecStart=sh -c 'echo serving; exec sleep 600'\n[Install]\nWantedBy=multi-user.target"}
 "#;
     let script = r#"
 on 'systemctl enable --now db; echo $?; systemctl start sshd systemd-timesyncd; systemctl is-active sshd db; systemctl is-enabled db
     docker ps 2>&1 | grep -o "requires var-mnt-a.mount"; test ! -e /var/lib/isopod || echo an engine ran
     isopod host status 2>&1 | grep -o -e "var-mnt-a.mount failed" -e "Held back: db.service, docker.service" -e "clock drifts"
-    mkdir /kept/disk; systemctl start db; until journalctl -u db -o cat | grep serving; do sleep 0.1; done
+    rm /kept/host.bu; mkdir -p /kept/host.bu/disk; systemctl start db; until journalctl -u db -o cat | grep serving; do sleep 0.1; done
     systemctl disable --now db; systemctl status db >/dev/null; echo $?; systemctl -q is-enabled db; echo $?; systemctl reload db'
 "#;
     let expected = "isopod: db.service failed: it requires var-mnt-a.mount, which failed\n1\n\

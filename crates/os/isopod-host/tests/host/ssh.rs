@@ -54,6 +54,36 @@ fn only_an_authorized_key_logs_in_as_its_user() -> Result<()> {
     Ok(())
 }
 
+#[test]
+fn a_password_logs_in_only_where_it_is_turned_on() -> Result<()> {
+    /// The SHA-512 hash of `Hello world!`, from the test vectors of that method.
+    const HASH: &str = "$6$saltstring$svn8UoSVapNtMuq1ukKS4tPQd8iKwSMHWjl/O817G3uBnIFNjnQJue\
+                        sI68u4OTLiBFdcbYEdFCoEOfaS35inz1";
+    const ON: &str = "PasswordAuthentication yes\nPermitRootLogin yes";
+
+    if !isopod_testkit::is_root() {
+        isopod_testkit::skip("sshd", "it needs root");
+        return Ok(());
+    }
+    for (config, stored, typed, expected) in [
+        (ON, HASH, "Hello world!", "in\n"),
+        (ON, HASH, "Hello", "refused\n"),
+        (ON, "", "", "refused\n"),
+        ("PasswordAuthentication yes", HASH, "Hello world!", "refused\n"),
+        ("PermitRootLogin yes", HASH, "Hello world!", "refused\n"),
+    ] {
+        let script = format!(
+            "echo 'root:{stored}:::::::' >root/etc/shadow
+            printf '#!/bin/sh\\necho \"{typed}\"\\n' >ask; chmod +x ask
+            export SSH_ASKPASS=$PWD/ask SSH_ASKPASS_REQUIRE=force
+            ssh -o BatchMode=no -o PubkeyAuthentication=no -o NumberOfPasswordPrompts=1 \
+                host echo in </dev/null || echo refused"
+        );
+        assert_eq!(session(config, "", &script)?, expected, "{config} {stored} {typed}");
+    }
+    Ok(())
+}
+
 /// Starts a server with a configuration and a key for root, and returns the output of a script.
 /// In it, `ssh`, `scp` and `sftp` use that key, and `$PORT` is the server's.
 fn session(config: &str, key_options: &str, script: &str) -> Result<String> {

@@ -14,7 +14,7 @@ use crate::Scratch;
 
 const HOST: &str = "--root root --disk disk";
 
-fn release(scratch: &Scratch, version: u8) -> Result<Directory> {
+pub(crate) fn release(scratch: &Scratch, version: u8) -> Result<Directory> {
     let files: [&[u8]; 3] = [&[version; 8192], &[version; 100], b"loader"];
     Ok(Directory::create(
         &scratch.path(&format!("v{version}")),

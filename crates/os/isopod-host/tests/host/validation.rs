@@ -57,6 +57,7 @@ fn butane_mistakes_have_their_line_and_cause() {
         ),
         ("storage:\n  trees:\n    - local: a", "--files-dir"),
         ("boot_device:\n  luks: {tpm2: true}", "$.boot_device: an encrypted"),
+        ("boot_device:\n  mirror: {devices: [/dev/a]}", "must name two disks"),
         ("storage: [", "invalid YAML"),
     ] {
         let (_, report) =
@@ -81,10 +82,10 @@ fn validate_names_what_the_host_cannot_honour() -> Result<()> {
     assert!(scratch.run("host validate a.bu")?.contains("a.service: CPUQuota= is not supported"));
     scratch.write(
         "b.bu",
-        "variant: fcos\nversion: 1.5.0\nstorage: {luks: [{name: a, device: /dev/a}]}",
+        "variant: fcos\nversion: 1.5.0\nstorage: {luks: [{name: a, device: /dev/a, clevis: {tpm2: true}}]}",
     )?;
     scratch.run("host validate --spec-only b.bu")?;
-    scratch.refuses("host plan b.bu", "b.bu:3:17: error: $.storage.luks: LUKS is not supported")
+    scratch.refuses("host plan b.bu", "b.bu:3:18: error: $.storage.luks.0: Clevis")
 }
 
 #[test]
@@ -94,12 +95,12 @@ version: 1.5.0
 passwd: {users: [{name: core, ssh_authorized_keys: ["cert-authority ssh-ed25519 AAAA"]}]}
 storage:
   files:
-    - {path: /etc/vconsole.conf, contents: {inline: "server a"}}
+    - {path: /etc/locale.conf, contents: {inline: "LANG=C"}}
     - {path: /etc/app/app.conf, contents: {inline: "a"}}
     - {path: /etc/sysctl.d/a.conf, contents: {inline: "a.b = 1"}}
-    - {path: /etc/ssh/sshd_config.d/a.conf, contents: {inline: "PasswordAuthentication yes"}}
+    - {path: /etc/ssh/sshd_config.d/a.conf, contents: {inline: "X11Forwarding yes"}}
     - {path: /etc/systemd/network/a.network, contents: {inline: "[Match]\nName=wlan0"}}
-    - {path: /var/opt/run, contents: {inline: "#!/bin/bash\nif hostnamectl a; then echo curl; fi"}}
+    - {path: /var/opt/run, contents: {inline: "#!/bin/zsh\nif timedatectl a; then echo curl; fi"}}
     - {path: /home/core/.config/systemd/user/a.service}
     - {path: /etc/systemd/system/b.service, contents: {inline: "[Service]\nExecStart=crictl ps"}}
 systemd:
@@ -117,19 +118,19 @@ systemd:
 
     let report = scratch.run("host validate a.bu")?;
     let expected = [
-        "units.0: a.service: it calls /bin/bash,",
-        "units.0: a.service: it calls hostnamectl,",
+        "units.0: a.service: it calls /bin/zsh,",
+        "units.0: a.service: it calls timedatectl,",
         "files.7: b.service: it calls crictl,",
         "files.4: /etc/systemd/network/a.network: it matches no device",
-        "files.3: /etc/ssh/sshd_config.d/a.conf: PasswordAuthentication yes",
-        "files.0: /etc/vconsole.conf: nothing on this host reads it",
+        "files.3: /etc/ssh/sshd_config.d/a.conf: X11Forwarding yes",
+        "files.0: /etc/locale.conf: nothing on this host reads it",
         "files.6: /home/core/.config/systemd/user/a.service: this host does not act on it",
         "the option cert-authority is not supported",
     ];
     assert!(expected.iter().all(|text| report.contains(text)), "{report}");
     assert_eq!(report.lines().count(), expected.len(), "{report}");
 
-    scratch.write("a.bu", config.replace("PasswordAuthentication yes", "ChrootDirectory /a"))?;
+    scratch.write("a.bu", config.replace("X11Forwarding yes", "ChrootDirectory /a"))?;
     scratch.refuses("host plan a.bu", "the SSH server would not start")
 }
 
@@ -187,9 +188,16 @@ fn validate_names_what_only_other_hosts_have() -> Result<()> {
     for (body, expected) in [
         ("passwd: {users: [{name: a, password_hash: $y$j9T$a$b}]}".into(), ""),
         ("passwd: {users: [{name: a, password_hash: $2b$a}]}".into(), "cannot check this hash"),
-        ("passwd: {users: [{name: a, shell: /bin/bash}]}".into(), "cannot log in"),
+        ("passwd: {users: [{name: a, shell: /bin/zsh}]}".into(), "cannot log in"),
         ("passwd: {users: [{name: a, groups: [docker, plugdev]}]}".into(), "no group plugdev"),
         ("passwd: {users: [{name: a, groups: [docker], shell: /sbin/nologin}]}".into(), ""),
+        ("passwd: {users: [{name: a, uid: 1000}]}".into(), ""),
+        (
+            "passwd: {users: [{name: core, uid: 1000}, {name: a, uid: 1000}]}".into(),
+            "core has the ID 1000",
+        ),
+        ("passwd: {groups: [{name: a, gid: 7}, {name: b, gid: 7}]}".into(), "a has the ID 7"),
+        ("passwd: {users: [{name: core, should_exist: false}, {name: a, uid: 1000}]}".into(), ""),
         ("storage: {files: [{path: /var/a, user: {name: b}}]}".into(), "no user b"),
         ("kernel_arguments: {should_exist: [quiet, flatcar.autologin]}".into(), "reads flatcar"),
         ("ignition: {config: {replace: {source: 's3://a/b'}}}".into(), "error: $.ignition.config"),
@@ -207,7 +215,11 @@ fn validate_names_what_only_other_hosts_have() -> Result<()> {
         (mount("Where=/data"), "read-only"),
         (mount("Where=/var/lib/docker"), "/var/lib/isopod"),
         (unit("a.service", "[Service]\nExecStart=/bin/true\nUser=web"), "it runs as web"),
-        (drop_in("getty@.service", "Nice=1"), "no such template"),
+        (drop_in("user@.service", "Nice=1"), "no such template"),
+        (drop_in("serial-getty@ttyS0.service", "TTYVTDisallocate=no"), ""),
+        (mount("What=/dev/group/volume"), "no LVM"),
+        (file("/etc/vconsole.conf", "KEYMAP=de"), "kbd and console-data"),
+        (file("/etc/ssh/sshd_config.d/a.conf", "PasswordAuthentication yes"), ""),
         (drop_in("docker.service", "Environment=DOCKER_OPTS=-D"), "DOCKER_OPTS is ignored"),
         (
             file("/etc/systemd/timesyncd.conf", "[Time]\nNTP=a\nSaveIntervalSec=1"),

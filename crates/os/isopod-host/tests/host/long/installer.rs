@@ -77,8 +77,8 @@ fn a_machine_goes_from_the_iso_to_pods() -> Result<()> {
     assert!(changes.contains("change file /etc/systemd/system/word.service"), "{changes}");
     guest.expect("cat /run/word", "second")?;
 
-    // Without the record, the next boot is a first one, and follows the new kernel argument.
-    guest.ssh("root", "rm /var/lib/isopod-host/config.ign; isopod-init reboot")?;
+    // Without the records, the next boot is a first one, and follows the new kernel argument.
+    guest.ssh("root", "rm /var/lib/isopod-host/config.ign /boot/isopod/access-1.tar; reboot")?;
     guest.expect("isopod kubectl get nodes", "from-url Ready")?;
     check_pods(&guest)
 }
