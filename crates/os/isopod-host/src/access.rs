@@ -14,7 +14,7 @@ use isopod_boot_image::{Content, Node, Tree, write_tar};
 use rustix::fs::{AtFlags, Dir, FileType, Mode, OFlags, fstat, openat, readlinkat, statat};
 use rustix::io::Errno;
 
-use crate::host::Host;
+use crate::host::{Host, drop_ins};
 
 /// A tar archive. The number is the version of the format.
 pub(crate) const ACCESS_COPY: &str = "/boot/isopod/access-1.tar";
@@ -66,13 +66,26 @@ pub(crate) fn refresh(host: &Host) -> Result<()> {
 /// Reads the files. It fails only if the file system is damaged.
 pub(crate) fn collect(host: &Host) -> Result<Tree> {
     let mut tree = Tree::default();
-    copy_below(host, "/etc", &ETC_PATHS, MAX_ETC_BYTES, &mut tree)?;
+    let gettys = getty_files(host);
+    let mut paths: Vec<&str> = ETC_PATHS.to_vec();
+    paths.extend(gettys.iter().map(String::as_str));
+    copy_below(host, "/etc", &paths, MAX_ETC_BYTES, &mut tree)?;
+
     let accounts =
         String::from_utf8_lossy(tree.read("etc/passwd").unwrap_or_default()).into_owned();
     for home in accounts.lines().filter_map(|line| line.split(':').nth(5)) {
         copy_below(host, home, &HOME_PATHS, MAX_HOME_BYTES, &mut tree)?;
     }
     Ok(tree)
+}
+
+/// Returns the paths below `/etc` of the gettys' unit files. Without a mask among them, a rescue
+/// would offer a login that the configuration has turned off.
+fn getty_files(host: &Host) -> Vec<String> {
+    // If the directory is damaged, copying its other files reports that.
+    let units = drop_ins(&host.root, &["/etc/systemd/system"], ".service").unwrap_or_default();
+    let gettys = units.iter().filter(|path| path.contains("getty@"));
+    gettys.filter_map(|path| path.strip_prefix("/etc/")).map(String::from).collect()
 }
 
 /// Writes the copy if it has changed. The ESP is thus seldom written.
@@ -84,7 +97,9 @@ pub(crate) fn store(host: &Host, tree: &Tree) -> Result<()> {
         return Ok(());
     }
     tracing::debug!("saving the logins in {ACCESS_COPY}");
-    Ok(isopod_base::files::replace(&path, &archive, 0o600)?)
+    isopod_base::files::replace(&path, &archive, 0o600)?;
+    crate::mirror::synchronize(host);
+    Ok(())
 }
 
 /// Writes the copied files into the host's `/etc` and `/var`, which must be empty stand-ins.
@@ -103,6 +118,7 @@ pub(crate) fn restore(host: &Host) -> Result<()> {
 
 fn restore_node(place: &Path, node: &Node) -> std::io::Result<()> {
     if !node.is_directory() {
+        // It is usually missing. Any other cause also fails the write below.
         fs::remove_file(place).ok();
     }
     match &node.content {

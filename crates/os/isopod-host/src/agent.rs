@@ -12,6 +12,7 @@ use isopod_init_config::{Request, State};
 
 use crate::baseline::Baseline;
 use crate::host::{DISK_FLAGS, Host, ROOT_FLAGS};
+use crate::mirror::Mirror;
 use crate::settings::{SETTINGS, Settings};
 use crate::updates::{Accept, KNOWN_FAILURES, stage};
 use crate::{Action, access};
@@ -36,19 +37,21 @@ pub(crate) static AGENT: Action = Action {
 
 fn run(host: &Host) -> Result<()> {
     let read = || Settings::parse(&host.root.read(SETTINGS)?);
+    keep_esp_mounted(host);
     if host.slots()?.running().tries_left.is_some() {
         // Unreadable settings must not keep a release on trial for ever.
         if let Err(reason) = await_health(host, &read().unwrap_or_default()) {
             tracing::error!("the new release is not healthy, so the host falls back: {reason:#}");
-            host.slots()?.roll_back()?;
+            host.change_slots(|slots| slots.roll_back().map(drop))?;
             return reboot(host);
         }
-        host.slots()?.confirm()?;
+        host.change_slots(|slots| slots.confirm())?;
         tracing::info!("the new release is healthy");
     }
     let mut is_steady = false;
     let mut last_check = None::<Instant>;
     loop {
+        keep_esp_mounted(host);
         succeeds(access::refresh(host));
         let settings = read()?;
         let id = host.root.read("/etc/machine-id")?;
@@ -61,15 +64,15 @@ fn run(host: &Host) -> Result<()> {
             last_check = Some(Instant::now());
             succeeds(stage(host, image, Accept::Newer).map(drop));
         }
-        let staged = host.slots()?.passive().filter(|it| it.tries_left > Some(0)).cloned();
+        let staged = host.slots()?.passive().filter(|entry| entry.tries_left > Some(0)).cloned();
         let is_staged = staged.is_some();
         // The reboot may come days after the download, and the host changes meanwhile.
         if let Some(release) = staged.as_ref().and_then(|entry| entry.root_hash()) {
             succeeds(Baseline::record(host, release));
         }
         let now = Timestamp::now().seconds();
-        let is_open =
-            settings.windows.is_empty() || settings.windows.iter().any(|it| it.contains(now));
+        let is_open = settings.windows.is_empty()
+            || settings.windows.iter().any(|window| window.contains(now));
         if is_staged && is_open && settings.reboot && settings.image.is_some() {
             if succeeds(lock.map_or(Ok(()), |lock| Ok(lock.acquire()?))) {
                 return reboot(host);
@@ -78,6 +81,12 @@ fn run(host: &Host) -> Result<()> {
             is_steady = false;
         }
         sleep(settings.interval.clamp(HEALTH_INTERVAL, RETRY_INTERVAL));
+    }
+}
+
+fn keep_esp_mounted(host: &Host) {
+    if let Some(mirror) = Mirror::of(host) {
+        succeeds(mirror.follow_survivor(host));
     }
 }
 

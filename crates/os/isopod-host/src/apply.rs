@@ -6,9 +6,7 @@ use std::os::unix::fs::PermissionsExt;
 
 use anyhow::{Context, Result, bail, ensure};
 use isopod_command::{Operands, Parsed, boolean, text};
-use isopod_ignition::{
-    Existing, Fetcher, Root, desired_contents, read_units, render, unit_files, write_files,
-};
+use isopod_ignition::{Existing, Fetcher, Root, desired_contents, render, unit_files, write_files};
 use isopod_ignition_config::{Config, Node, Resource, encode_data_url};
 use isopod_init_config::extended::UnitFile;
 use isopod_init_config::{CONTROL_SOCKET, Request, State};
@@ -18,7 +16,7 @@ use crate::check::wants_json;
 use crate::diff::changed_lines;
 use crate::host::{APPLIED_CONFIG, Host, PREVIOUS_CONFIG, ROOT_FLAGS, kernel_arguments};
 use crate::input::{FILE_FLAGS, load};
-use crate::{Action, firewall, say, timesync};
+use crate::{Action, engine_storage, firewall, mirror, say, timesync, volumes, zram};
 
 pub(crate) static PLAN: Action = Action {
     names: &["plan"],
@@ -81,20 +79,28 @@ fn apply(flags: &Parsed) -> Result<()> {
     let document = render(&load(&flags.operands[0], flags, true)?)?;
     let old = previous.config();
     let new = document.config();
-    if let Some(entry) = isopod_ignition::check_support(&new).entries.first() {
+
+    // Everything that can be refused is refused before anything is written.
+    if let Some(entry) = volumes::check_support(&document).entries.first() {
         bail!("{}", entry.message);
     }
     let same_disks = old.storage.disks == new.storage.disks
-        && old.storage.filesystems == new.storage.filesystems;
+        && old.storage.filesystems == new.storage.filesystems
+        && previous.volumes() == document.volumes();
     ensure!(
         same_disks,
         "disks and file systems are set up only on the first boot: leave them as they were"
     );
+    mirror::check_requirement(&host, &new)?;
+
     let changes = changes(&old, &new, &host.root)?;
     print(&changes)?;
-    let old_units = isopod_systemd::translate_extended(&read_units(&host.root)?).0;
+
+    // The state before the change decides later which units restart.
+    let old_units = isopod_systemd::translate_extended(&host.unit_directory()?).0;
     let old_network = crate::network::read(&host.root)?.0;
     let old_firewall = firewall::read(&host.root);
+
     write_files(&new, &host.root, &Fetcher::new(&new.ignition)?, Existing::Converge)?;
     for change in changes.iter().filter(|change| change.action == "delete") {
         if matches!(change.kind, "file" | "link") {
@@ -104,20 +110,28 @@ fn apply(flags: &Parsed) -> Result<()> {
     if old.kernel_arguments != new.kernel_arguments {
         let mut arguments = kernel_arguments(&new);
         arguments.absent.extend(old.kernel_arguments.should_exist.iter().cloned());
-        host.slots()?.change_arguments(&arguments)?;
+        host.change_slots(|slots| slots.change_arguments(&arguments))?;
         say("The kernel arguments take effect at the next boot.")?;
     }
+
+    // Applying the same file twice must not lose the way back.
     if previous != document {
         host.record(PREVIOUS_CONFIG, &previous)?;
         host.record(APPLIED_CONFIG, &document)?;
     }
+
     if crate::network::read(&host.root)?.0 != old_network {
         say("The network settings take effect at the next boot.")?;
+    }
+    if engine_storage::mount_point(&new) != engine_storage::mount_point(&old) {
+        say("The engine's data stays where it is: only the first boot chooses its disk.")?;
     }
     crate::watchdog::configure(&host)?;
     crate::trust::refresh(&host.root)?;
     crate::access::refresh(&host)?;
     let units = host.generate_units()?;
+
+    // The rest concerns a running init, which a root below a directory lacks.
     if !host.path(CONTROL_SOCKET)?.exists() {
         return Ok(());
     }
@@ -131,10 +145,15 @@ fn apply(flags: &Parsed) -> Result<()> {
         crate::tmpfiles::create(&host.root)?;
     }
     init.send(&Request::Reload)?;
+    if changed(zram::SETTINGS) {
+        say("The zram settings take effect at the next boot.")?;
+    }
     if changed("/etc/ssh") {
         // Restarting it here would end the session that this command may run in.
         say("The SSH settings take effect after: isopod-init restart sshd.service")?;
     }
+
+    // Only units that have been started restart. Init itself starts the newly enabled ones.
     let has_new_settings = |name: &str| match name {
         firewall::UNIT => firewall::read(&host.root) != old_firewall,
         timesync::UNIT => changed(timesync::SETTINGS),
@@ -146,7 +165,7 @@ fn apply(flags: &Parsed) -> Result<()> {
     let changed_units = units.iter().filter(is_changed);
     for unit in changed_units.filter(|_| !flags.on("no-restart")) {
         let was_enabled = old_units.iter().any(|old| old.name == unit.name && old.enabled);
-        if before.iter().any(|it| it.name == unit.name && it.state != State::Inactive) {
+        if before.iter().any(|status| status.name == unit.name && status.state != State::Inactive) {
             let request =
                 if was_enabled && !unit.enabled { Request::Stop } else { Request::Restart };
             init.send(&request(unit.name.clone())).with_context(|| unit.name.clone())?;
@@ -262,12 +281,16 @@ fn nodes(config: &Config) -> BTreeMap<String, (&'static str, Node)> {
 fn settings_changes(old: &Config, new: &Config) -> Vec<Change> {
     let mut changes = Vec::new();
     for disk in new.storage.disks.iter().filter(|disk| !old.storage.disks.contains(disk)) {
-        let describe = |it: &isopod_ignition_config::Partition| {
-            let size = it
+        let describe = |partition: &isopod_ignition_config::Partition| {
+            let size = partition
                 .size_mib
                 .filter(|&size| size > 0)
                 .map_or("largest size".into(), |size| format!("{size} MiB"));
-            format!("partition {} {:?}, {size}", it.number, it.label.as_deref().unwrap_or_default())
+            format!(
+                "partition {} {:?}, {size}",
+                partition.number,
+                partition.label.as_deref().unwrap_or_default()
+            )
         };
         let action = if disk.wipe_table { "erase and partition" } else { "partition" };
         changes.push(Change::new(
@@ -277,9 +300,27 @@ fn settings_changes(old: &Config, new: &Config) -> Vec<Change> {
             disk.partitions.iter().map(describe).collect(),
         ));
     }
-    for it in new.storage.filesystems.iter().filter(|it| !old.storage.filesystems.contains(it)) {
-        let action = if it.wipe_filesystem { "erase and format" } else { "format" };
-        changes.push(Change::new(action, "device", &it.device, vec![it.format.clone()]));
+    for array in new.storage.raid.iter().filter(|array| !old.storage.raid.contains(array)) {
+        let level = array.level.iter().cloned().collect();
+        changes.push(Change::new("create", "array", &array.devices.join(" "), level));
+    }
+    for volume in new.storage.luks.iter().filter(|volume| !old.storage.luks.contains(volume)) {
+        let device = volume.device.as_deref().unwrap_or_default();
+        changes.push(Change::new("encrypt", "device", device, vec![volume.name.clone()]));
+    }
+    for filesystem in new
+        .storage
+        .filesystems
+        .iter()
+        .filter(|filesystem| !old.storage.filesystems.contains(filesystem))
+    {
+        let action = if filesystem.wipe_filesystem { "erase and format" } else { "format" };
+        changes.push(Change::new(
+            action,
+            "device",
+            &filesystem.device,
+            vec![filesystem.format.clone()],
+        ));
     }
     let verb = |should_exist| if should_exist == Some(false) { "delete" } else { "set up" };
     for group in new.passwd.groups.iter().filter(|group| !old.passwd.groups.contains(group)) {
@@ -298,7 +339,7 @@ fn settings_changes(old: &Config, new: &Config) -> Vec<Change> {
         .passwd
         .users
         .iter()
-        .filter(|user| !new.passwd.users.iter().any(|it| it.name == user.name))
+        .filter(|user| !new.passwd.users.iter().any(|other| other.name == user.name))
     {
         let hint = "the account and its keys stay: set should_exist to false to delete it";
         changes.push(Change::new("keep", "user", &user.name, vec![hint.into()]));

@@ -4,6 +4,7 @@
 //! nothing there.
 
 use std::fs;
+use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
@@ -61,12 +62,26 @@ impl Apt {
         self.get(needs.find(|name| name.starts_with("linux-image-")).unwrap_or(source))
     }
 
-    /// Returns the newest packages of these names, and all that they depend on.
-    pub(crate) fn get_with_dependencies(&mut self, names: &[&str]) -> Result<Vec<Deb>> {
+    /// Returns the newest packages of these names, and all that they depend on except by way of
+    /// the `needless` ones.
+    pub(crate) fn get_with_dependencies(
+        &mut self,
+        names: &[&str],
+        needless: &[&str],
+    ) -> Result<Vec<Deb>> {
         if names.is_empty() {
             return Ok(Vec::new());
         }
-        self.download(&["install", "--download-only", "--yes", "--no-install-recommends"], names)
+
+        // apt takes these for installed, in a version that satisfies every dependency.
+        let mut status = tempfile::NamedTempFile::new()?;
+        for name in needless.iter().filter(|name| !names.contains(name)) {
+            writeln!(status, "Package: {name}\nStatus: install ok installed\nVersion: 999:0")?;
+            writeln!(status, "Architecture: all\nMulti-Arch: allowed\n")?;
+        }
+        let option = format!("-oDir::State::Status={}", status.path().display());
+        let install = ["install", "--download-only", "--yes", "--no-install-recommends", &option];
+        self.download(&install, names)
     }
 
     fn download(&mut self, arguments: &[&str], names: &[&str]) -> Result<Vec<Deb>> {
@@ -78,7 +93,7 @@ impl Apt {
 
         let files = fs::read_dir(&directory)?.map(|file| Ok(file?.path()));
         let mut files = files.collect::<Result<Vec<_>>>()?;
-        files.retain(|path| path.extension().is_some_and(|it| it == "deb"));
+        files.retain(|path| path.extension().is_some_and(|extension| extension == "deb"));
         files.sort();
         files.iter().map(|path| Deb::read(path)).collect()
     }

@@ -49,9 +49,10 @@ impl Baseline {
         let workloads = match workloads::list(host) {
             Ok(mut workloads) => {
                 // A pod's count also grows with each reboot.
-                workloads
-                    .retain(|name, it| name.starts_with("pod ") || it.restarts < HABITUAL_RESTARTS);
-                workloads.into_iter().map(|(name, it)| (name, it.condition)).collect()
+                workloads.retain(|name, workload| {
+                    name.starts_with("pod ") || workload.restarts < HABITUAL_RESTARTS
+                });
+                workloads.into_iter().map(|(name, workload)| (name, workload.condition)).collect()
             }
             Err(error) => {
                 tracing::debug!("no new list of the workloads: {error:#}");
@@ -138,7 +139,8 @@ fn addresses() -> Result<Vec<Address>> {
 fn parse_address(line: &str) -> Option<Address> {
     let words: Vec<_> = line.split_whitespace().collect();
     let [_, interface, _, prefix, flags @ ..] = &words[..] else { return None };
-    if !flags.contains(&"global") || CONTAINER_INTERFACES.iter().any(|it| interface.starts_with(it))
+    if !flags.contains(&"global")
+        || CONTAINER_INTERFACES.iter().any(|prefix| interface.starts_with(prefix))
     {
         return None;
     }
@@ -195,7 +197,7 @@ mod tests {
             };
             baseline
                 .check_workloads(&present.iter().map(workload).collect())
-                .map_err(|it| it.to_string())
+                .map_err(|error| error.to_string())
         };
 
         assert_eq!(check(&[]), Err("the container db is gone".into()));

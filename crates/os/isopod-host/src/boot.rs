@@ -11,7 +11,10 @@ use isopod_update::INSTALLED_CONFIG;
 
 use crate::access::{self, ACCESS_COPY};
 use crate::host::{APPLIED_CONFIG, DISK_FLAGS, ESP, Host, ROOT_FLAGS, kernel_arguments};
-use crate::{Action, data, network, platform, rescue, sudo, trust, watchdog};
+use crate::{
+    Action, core_account, data, engine_storage, mirror, network, platform, rescue, sudo, trust,
+    volumes, watchdog, zram,
+};
 
 /// Exists from a first boot's provisioning until its units are generated, across a reboot for
 /// kernel arguments.
@@ -37,6 +40,10 @@ enum Data {
 fn boot(host: &Host) -> Result<()> {
     ensure!(!rescue::is_active(host)?, "run isopod host repair, and reboot");
     let esp = data::mount_esp(host);
+    if esp.is_ok() && mirror::has_booted_stale_release(host)? {
+        tracing::warn!("the boot disk had missed an update: rebooting");
+        return Ok(host.init()?.send(&Request::Reboot).map(drop)?);
+    }
     let data = or_rescue(host, open_data(host))?;
 
     if data == Data::New {
@@ -101,6 +108,8 @@ fn configure(host: &Host) -> Result<()> {
         watchdog::configure(host),
         trust::refresh(&host.root),
         network::apply(host),
+        volumes::open(host),
+        zram::start(host),
         host.root.write(CLOCK_HANDED_OVER, b"", 0o644).map_err(Into::into),
     ] {
         if let Err(error) = outcome {
@@ -124,6 +133,7 @@ fn provision_or_rescue(host: &Host) -> Result<bool> {
         sudo::grant_to_core(&host.root)?;
         let document = stages::render(&document)?;
         config = document.config();
+        core_account::make_room(&config.passwd, &host.root)?;
         provision(host, &document)
     };
 
@@ -139,25 +149,34 @@ fn provision_or_rescue(host: &Host) -> Result<bool> {
 /// Runs Ignition's stages, each of which can be repeated after a failure or a power cut.
 fn provision(host: &Host, document: &Document) -> Result<bool> {
     let config = document.config();
-    if let Some(entry) = stages::check_support(&config).entries.first() {
+    if let Some(entry) = volumes::check_support(document).entries.first() {
         bail!("{}: {}", entry.path, entry.message);
     }
+    mirror::check_requirement(host, &config)?;
+
     let filesystems = &config.storage.filesystems;
+    let fetcher = Fetcher::new(&config.ignition)?;
     stages::partition_disks(&config.storage.disks)?;
+    volumes::create(host, &document.volumes(), &fetcher)?;
     stages::create_filesystems(filesystems)?;
     stages::mount_filesystems(filesystems, &host.root)?;
-    let written = stages::write_files(
-        &config,
-        &host.root,
-        &Fetcher::new(&config.ignition)?,
-        Existing::Converge,
-    );
+    let written = stages::write_files(&config, &host.root, &fetcher, Existing::Converge);
     written.and(stages::unmount_filesystems(filesystems, &host.root))?;
+    engine_storage::provision(&config, &host.root)?;
+
     let arguments = kernel_arguments(&config);
     host.slots()?.change_arguments(&arguments)?;
     host.root.write(UNITS_PENDING, b"", 0o644)?;
     host.record(APPLIED_CONFIG, document)?;
-    std::fs::remove_file(host.path(&format!("{ESP}/{INSTALLED_CONFIG}"))?).ok();
+
+    // The file may hold secrets. It exists only if `install --ignition` has written it.
+    if let Err(error) = std::fs::remove_file(host.path(&format!("{ESP}/{INSTALLED_CONFIG}"))?)
+        && error.kind() != std::io::ErrorKind::NotFound
+    {
+        tracing::warn!("cannot remove {INSTALLED_CONFIG} from the ESP: {error}");
+    }
+    mirror::synchronize(host);
+
     let cmdline = host.cmdline()?;
     Ok(!arguments.apply(&cmdline).split_whitespace().eq(cmdline.split_whitespace()))
 }

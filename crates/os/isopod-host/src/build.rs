@@ -13,9 +13,9 @@ use isopod_linuxkit::Config;
 use isopod_update::{Directory, Source};
 
 use crate::apt::{self, Apt, Deb};
-use crate::packages::{self, Role};
+use crate::packages::{self, DEFAULT_PACKAGES, NEEDLESS, Role};
 use crate::recipe::Recipe;
-use crate::{Action, bios, image, preload, say, vagrant_box};
+use crate::{Action, bios, image, preload, say, vagrant_box, warn};
 
 /// The component whose version is the kernel's release, as `uname -r` prints it.
 pub(crate) const KERNEL_COMPONENT: &str = "kernel";
@@ -36,11 +36,11 @@ pub(crate) static BUILD: Action = Action {
     names: &["build"],
     usage: "[OPTIONS] --version VERSION FILE DIRECTORY",
     summary: "Build a release of the host OS from a LinuxKit file",
-    details: "A PACKAGE is a .deb file, or a name that this machine's apt downloads.\n\n--image takes an image's name, an archive from isopod save, or a directory with a compose\nfile or a Dockerfile. Only a directory needs the engine.",
+    details: "A PACKAGE is a .deb file, or a name that this machine's apt downloads. The default packages are\napparmor, bash, cryptsetup-bin, curl, mdadm, tzdata and xfsprogs.\n\n--image takes an image's name, an archive from isopod save, or a directory with a compose\nfile or a Dockerfile. Only a directory needs the engine.",
     examples: &[
         (
             "Build a release and its installer",
-            "isopod host build --version 1.0 --kernel linux-image-cloud-amd64 --package bash,curl --iso host.iso host.yml release",
+            "isopod host build --version 1.0 --kernel linux-image-cloud-amd64 --iso host.iso host.yml release",
         ),
         (
             "Add an application's images, and write a box for isopod devbox",
@@ -57,6 +57,7 @@ pub(crate) static BUILD: Action = Action {
         list("microcode", ' ', "Debian package with CPU microcode").named("PACKAGE"),
         list("package", 'p', "Debian package to add; a name brings its dependencies")
             .named("PACKAGE"),
+        boolean("minimal", ' ', "Leave out the default packages"),
         boolean("bios", ' ', "Also boot without UEFI, by this machine's GRUB"),
         list("image", ' ', "Container image that hosts load at boot").named("SOURCE"),
         text("iso", ' ', "Also write an installer").named("FILE"),
@@ -71,7 +72,16 @@ pub(crate) static BUILD: Action = Action {
 
 fn build(flags: &Parsed) -> Result<()> {
     let recipe = Recipe::from_flags(flags)?;
-    Prepared::new(&recipe)?.write(recipe, Path::new(&flags.operands[1])).map(drop)
+    Prepared::new(&recipe, WithoutApt::Warn)?.write(recipe, Path::new(&flags.operands[1])).map(drop)
+}
+
+/// The outcome of a build whose apt cannot supply the default packages.
+#[derive(Clone, Copy, PartialEq)]
+pub(crate) enum WithoutApt {
+    /// A machine without a network, or without Debian, can still build a release.
+    Warn,
+    /// Nobody reads the warnings of a daily rebuild.
+    Fail,
 }
 
 /// A system with its kernel and packages, before it becomes a host.
@@ -83,7 +93,7 @@ pub(crate) struct Prepared {
 }
 
 impl Prepared {
-    pub(crate) fn new(recipe: &Recipe) -> Result<Self> {
+    pub(crate) fn new(recipe: &Recipe, without_apt: WithoutApt) -> Result<Self> {
         let file = &recipe.file;
         let text = fs::read_to_string(file).with_context(|| format!("cannot read {file}"))?;
         let mut config = Config::default();
@@ -108,6 +118,9 @@ impl Prepared {
         }
         prepared.add_firmware(recipe, &mut apt)?;
         prepared.add_packages(recipe, &mut apt)?;
+        if !recipe.minimal {
+            prepared.add_default_packages(&mut apt, without_apt)?;
+        }
         Ok(prepared)
     }
 
@@ -136,20 +149,41 @@ impl Prepared {
 
     fn add_packages(&mut self, recipe: &Recipe, apt: &mut Apt) -> Result<()> {
         let sources = recipe.packages.iter().map(String::as_str);
-        let (files, names): (Vec<_>, Vec<_>) = sources.partition(|it| apt::is_file(it));
-        let mut debs = Vec::new();
+        let (files, names): (Vec<_>, Vec<_>) = sources.partition(|source| apt::is_file(source));
         for file in files {
-            debs.push((apt.get(file)?, Role::Requested));
+            self.install(&apt.get(file)?, Role::Requested)?;
         }
-        for deb in apt.get_with_dependencies(&names)? {
+        for deb in apt.get_with_dependencies(&names, &NEEDLESS)? {
             let is_named = names.contains(&deb.package.name.as_str());
-            debs.push((deb, if is_named { Role::Requested } else { Role::Dependency }));
+            self.install(&deb, if is_named { Role::Requested } else { Role::Dependency })?;
         }
+        Ok(())
+    }
 
-        for (deb, role) in debs {
-            if packages::install(&mut self.system.root, &deb, role)? {
-                self.note(&deb);
+    fn add_default_packages(&mut self, apt: &mut Apt, without_apt: WithoutApt) -> Result<()> {
+        // Only xfs_scrub needs Python and ICU, which are larger than all the rest.
+        let needless = [&NEEDLESS[..], &["python3"]].concat();
+        let debs = match apt.get_with_dependencies(&DEFAULT_PACKAGES, &needless) {
+            Err(error) if without_apt == WithoutApt::Warn => {
+                let names = DEFAULT_PACKAGES.join(", ");
+                warn(format_args!("the release lacks {names}, as with --minimal: {error:#}"));
+                return Ok(());
             }
+            outcome => outcome?,
+        };
+
+        for deb in debs {
+            let name = &deb.package.name;
+            if !name.starts_with("libicu") && !self.components.contains_key(name) {
+                self.install(&deb, Role::Dependency)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn install(&mut self, deb: &Deb, role: Role) -> Result<()> {
+        if packages::install(&mut self.system.root, deb, role)? {
+            self.note(deb);
         }
         Ok(())
     }
@@ -163,7 +197,7 @@ impl Prepared {
         }
         let bios_loader = recipe.bios.then(|| bios::disk_loader(&system)).transpose()?;
         let program =
-            recipe.program.as_ref().map_or_else(std::env::current_exe, |it| Ok(it.into()))?;
+            recipe.program.as_ref().map_or_else(std::env::current_exe, |path| Ok(path.into()))?;
         image::add_programs(&mut system, &program, version)?;
 
         let mut root = system.root.clone();

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result, ensure};
 use isopod_base::files::sync_directory;
 use isopod_block::devices::Device;
-use isopod_block::partitions::{Part, Table};
+use isopod_block::partitions::{Part, Table, dimensions};
 use isopod_block::{fsck, probe};
 use isopod_ignition_config::Filesystem;
 use isopod_sys::requests::{RESIZE_EXT4, exchange};
@@ -17,24 +17,28 @@ use rustix::mount::{MountFlags, UnmountFlags, mount, unmount};
 
 use crate::host::{ESP, Host};
 use crate::image::VAR_LINKS;
+use crate::mirror::Mirror;
 use crate::reserve;
 
 /// Exists while the data partition is being formatted, which erases the installation's mark first.
 const FORMATTING: &str = "/boot/isopod/formatting";
 
-fn partition(disk: &Path, number: usize) -> Result<PathBuf> {
+pub(crate) fn partition(disk: &Path, number: usize) -> Result<PathBuf> {
     let partition = Device::at(disk).and_then(|disk| disk.partition(number));
     Ok(partition.with_context(|| format!("{} has no partition {number}", disk.display()))?.path())
 }
 
-/// Returns the device of the data partition.
+/// Returns the device of the data partition. On a mirror it starts the array for that.
 pub(crate) fn device(host: &Host) -> Result<PathBuf> {
-    partition(&host.disk()?, DATA_PARTITION)
+    match Mirror::of(host) {
+        Some(mirror) => mirror.assemble(),
+        None => partition(&host.disk()?, DATA_PARTITION),
+    }
 }
 
-fn is_mounted_on(device: &Path, directory: &Path) -> bool {
-    let number = fs::metadata(device).map(|it| it.rdev()).ok();
-    number.is_some() && number == fs::metadata(directory).map(|it| it.dev()).ok()
+pub(crate) fn is_mounted_on(device: &Path, directory: &Path) -> bool {
+    let number = fs::metadata(device).map(|metadata| metadata.rdev()).ok();
+    number.is_some() && number == fs::metadata(directory).map(|metadata| metadata.dev()).ok()
 }
 
 pub(crate) fn mount_esp(host: &Host) -> Result<()> {
@@ -42,19 +46,24 @@ pub(crate) fn mount_esp(host: &Host) -> Result<()> {
     if target.join("loader").exists() {
         return Ok(());
     }
+    match Mirror::of(host) {
+        Some(mirror) => mirror.mount_esp(host),
+        None => mount_fat(&partition(&host.disk()?, 1)?, &target),
+    }
+}
+
+pub(crate) fn mount_fat(esp: &Path, target: &Path) -> Result<()> {
     let flags = MountFlags::NOSUID | MountFlags::NODEV | MountFlags::NOEXEC;
     let options = c"umask=077";
-    mount(partition(&host.disk()?, 1)?, target, "vfat", flags, options)
-        .context("cannot mount the ESP")
+    mount(esp, target, "vfat", flags, options).context("cannot mount the ESP")
 }
 
 /// Grows the data partition into the free space behind it, formats it if it is new, and mounts it.
 pub(crate) fn mount_data(host: &Host) -> Result<()> {
-    let disk = host.disk()?;
-    let (part, bytes) =
-        grow_partition(&disk).with_context(|| format!("cannot grow {}", disk.display()))?;
-    let device = device(host)?;
-    format_if_new(host, &device, &part)?;
+    let device = match Mirror::of(host) {
+        Some(mirror) => mirror.open_data()?,
+        None => open_partition(host)?,
+    };
 
     let has_superblock = probe::file(device.as_os_str()).is_some();
     ensure!(has_superblock, "the superblock of {} is damaged or missing", device.display());
@@ -63,6 +72,7 @@ pub(crate) fn mount_data(host: &Host) -> Result<()> {
     mount(&device, &var, "ext4", MountFlags::NOATIME, None)
         .with_context(|| format!("cannot mount {}", device.display()))?;
 
+    let (bytes, _) = dimensions(&File::open(&device)?)?;
     let block_bytes = rustix::fs::statvfs(&var)?.f_bsize;
     if let Err(error) = exchange(File::open(&var)?, &RESIZE_EXT4, bytes / block_bytes) {
         tracing::warn!("cannot grow the file system of the data partition: {error}");
@@ -71,6 +81,14 @@ pub(crate) fn mount_data(host: &Host) -> Result<()> {
         tracing::warn!("cannot keep a reserve on the data partition: {error:#}");
     }
     mount_etc(host)
+}
+
+fn open_partition(host: &Host) -> Result<PathBuf> {
+    let disk = host.disk()?;
+    let part = grow_partition(&disk).with_context(|| format!("cannot grow {}", disk.display()))?;
+    let device = partition(&disk, DATA_PARTITION)?;
+    format_if_new(host, &device, &part)?;
+    Ok(device)
 }
 
 /// Undoes as much of [`mount_data`] as has succeeded, so that the partition can be repaired.
@@ -97,18 +115,24 @@ fn format_if_new(host: &Host, device: &Path, part: &Part) -> Result<()> {
     }
 
     if is_empty {
-        isopod_ignition::create_filesystems(&[Filesystem {
-            device: device.display().to_string(),
-            label: Some("isopod-data".into()),
-            options: vec!["-b".into(), "4096".into()],
-            format: "ext4".into(),
-            ..Filesystem::default()
-        }])?;
+        format(device)?;
     }
     fs::remove_file(&flag).context(FORMATTING)?;
     sync_directory(flag.parent().unwrap_or(&flag))?;
     // FAT may still hold the removal back in its tables.
     Ok(rustix::fs::syncfs(File::open(host.path(ESP)?)?)?)
+}
+
+/// Makes the file system of the data partition, whatever the device holds.
+pub(crate) fn format(device: &Path) -> Result<()> {
+    Ok(isopod_ignition::create_filesystems(&[Filesystem {
+        device: device.display().to_string(),
+        label: Some("isopod-data".into()),
+        options: vec!["-b".into(), "4096".into()],
+        format: "ext4".into(),
+        wipe_filesystem: true,
+        ..Filesystem::default()
+    }])?)
 }
 
 /// Creates the directories of `/var`, and mounts the overlay whose changes they hold on `/etc`.
@@ -137,8 +161,8 @@ pub(crate) fn mount_etc(host: &Host) -> Result<()> {
         .context("cannot mount /etc")
 }
 
-/// Returns the partition, and its size in bytes.
-fn grow_partition(disk: &Path) -> Result<(Part, u64)> {
+/// Grows the data partition into the free space behind it, and returns its entry.
+pub(crate) fn grow_partition(disk: &Path) -> Result<Part> {
     let file = File::options().read(true).write(true).open(disk)?;
     let mut table = Table::read(&file)?
         .filter(|table| table.parts.len() >= DATA_PARTITION)
@@ -153,6 +177,5 @@ fn grow_partition(disk: &Path) -> Result<(Part, u64)> {
         table.write(&file)?;
     }
     Device::at(disk).context("it is not a block device")?.update_partitions(&file, &table)?;
-    let bytes = sectors.max(data.sectors) * table.sector_bytes;
-    Ok((data, bytes))
+    Ok(data)
 }

@@ -1,7 +1,9 @@
 //! The check of the nftables file, which init loads when `nftables.service` starts.
 
 use std::cell::RefCell;
+use std::io;
 
+use isopod_base::chain;
 use isopod_ignition::Root;
 use isopod_ignition_config::Config;
 use isopod_init_config::nftables::{RULESET_FILES, Ruleset};
@@ -32,7 +34,10 @@ pub(crate) fn check(config: &Config, texts: &Texts, is_enabled: bool) -> Verdict
     let files = RefCell::new(Vec::new());
     let outcome = Ruleset::parse(main, &|path| {
         files.borrow_mut().push(path.to_owned());
-        texts.get(path).cloned().ok_or_else(|| "the configuration does not embed it".into())
+        texts
+            .get(path)
+            .cloned()
+            .ok_or_else(|| io::Error::other("the configuration does not embed it"))
     });
     let mut verdict = Verdict { files: files.into_inner(), ..Verdict::default() };
     let is_complete = verdict.files.iter().all(|path| texts.contains_key(path));
@@ -48,7 +53,7 @@ pub(crate) fn check(config: &Config, texts: &Texts, is_enabled: bool) -> Verdict
             } else {
                 "the rules are not checked"
             };
-            let message = format!("line {}: {}; {consequence}", error.line, error.reason);
+            let message = format!("line {}: {}; {consequence}", error.line, chain(&error.reason));
             let finding = Some(Finding { file: error.file, message });
             if is_complete { verdict.error = finding } else { verdict.warning = finding }
         }
@@ -60,5 +65,5 @@ pub(crate) fn check(config: &Config, texts: &Texts, is_enabled: bool) -> Verdict
 pub(crate) fn read(root: &Root) -> Option<Ruleset> {
     let exists = |path: &&str| root.follow(path).is_ok_and(|place| place.exists());
     let main = RULESET_FILES.into_iter().find(exists)?;
-    Ruleset::parse(main, &|path| root.read(path).map_err(|error| error.to_string())).ok()
+    Ruleset::parse(main, &|path| root.read(path).map_err(io::Error::other)).ok()
 }

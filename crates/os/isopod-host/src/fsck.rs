@@ -5,11 +5,14 @@ use isopod_block::fsck::E2FSCK;
 use isopod_boot_image::{Node, Tree};
 
 const INSTALLED: [&str; 2] = ["/usr/sbin/e2fsck.static", "/sbin/e2fsck.static"];
-/// A clock that is wrong at boot is no damage of the file system.
-const SETTINGS: &str = "[options]\nbroken_system_clock = true\n";
+const SETTINGS_PATH: &str = "etc/e2fsck.conf";
+const SETTINGS: &str = include_str!("units/e2fsck.conf");
 
 /// Adds the build machine's static e2fsck to an image, unless the system has one of its own.
 pub(crate) fn install(root: &mut Tree) -> Result<()> {
+    if root.get(SETTINGS_PATH).is_none() {
+        root.insert(SETTINGS_PATH, Node::file(SETTINGS, 0o644))?;
+    }
     if root.follow(E2FSCK).is_some() {
         return Ok(());
     }
@@ -21,5 +24,5 @@ pub(crate) fn install(root: &mut Tree) -> Result<()> {
     for name in ["fsck.ext2", "fsck.ext3", "fsck.ext4"] {
         root.insert(format!("sbin/{name}"), Node::symlink("e2fsck"))?;
     }
-    Ok(root.insert("etc/e2fsck.conf", Node::file(SETTINGS, 0o644))?)
+    Ok(())
 }

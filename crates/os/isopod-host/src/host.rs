@@ -10,7 +10,10 @@ use isopod_ignition::{Root, read_units};
 use isopod_ignition_config::{Config, Document, parse_ignition};
 use isopod_init_config::extended::UnitFile;
 use isopod_init_config::{CONTROL_SOCKET, Client, ROOT_DEVICES, RUNTIME_UNITS};
+use isopod_systemd::UnitDirectory;
 use isopod_update::{KernelArguments, Slots};
+
+use crate::getty;
 
 pub(crate) const ROOT_FLAGS: &[Flag] =
     &[text("root", ' ', "Root directory of the host").named("DIR").default("/")];
@@ -21,6 +24,8 @@ pub(crate) const DISK_FLAGS: &[Flag] =
 pub(crate) const APPLIED_CONFIG: &str = "/var/lib/isopod-host/config.ign";
 pub(crate) const PREVIOUS_CONFIG: &str = "/var/lib/isopod-host/previous.ign";
 pub(crate) const ESP: &str = "/boot";
+/// On a mirror, holds the disk whose ESP is mounted.
+pub(crate) const CHOSEN_DISK: &str = "/run/isopod/host/disk";
 /// The names of the units that were generated from systemd's, one a line.
 const GENERATED_UNITS: &str = "/run/isopod/host/units";
 
@@ -36,7 +41,7 @@ impl Host {
 
     pub(crate) fn with_disk(flags: &Parsed) -> Self {
         Self {
-            disk: flags.get("disk").filter(|it| !it.is_empty()).map(Into::into),
+            disk: flags.get("disk").filter(|disk| !disk.is_empty()).map(Into::into),
             ..Self::new(flags)
         }
     }
@@ -66,6 +71,10 @@ impl Host {
     }
 
     pub(crate) fn disk(&self) -> Result<PathBuf> {
+        let chosen = self.root.read(CHOSEN_DISK)?;
+        if !chosen.is_empty() {
+            return Ok(chosen.into());
+        }
         let devices = self.root.read(ROOT_DEVICES)?;
         let from_root = || Some(Device::at(Path::new(devices.lines().next()?))?.disk()?.path());
         self.disk.clone().or_else(from_root).context("this system did not boot from a host disk")
@@ -75,6 +84,16 @@ impl Host {
     pub(crate) fn slots(&self) -> Result<Slots> {
         Slots::lock(&self.path(ESP)?, &self.cmdline()?)
             .context("cannot read the host's boot entries")
+    }
+
+    /// Changes the slots, on both disks of a mirror.
+    pub(crate) fn change_slots<T>(
+        &self,
+        change: impl FnOnce(&mut Slots) -> Result<T, isopod_update::Error>,
+    ) -> Result<T> {
+        let outcome = change(&mut self.slots()?)?;
+        crate::mirror::synchronize(self);
+        Ok(outcome)
     }
 
     pub(crate) fn init(&self) -> Result<Client> {
@@ -113,8 +132,16 @@ impl Host {
         Ok(units)
     }
 
+    /// Reads the systemd units, with the gettys that this boot's consoles get.
+    pub(crate) fn unit_directory(&self) -> Result<UnitDirectory> {
+        let mut directory = read_units(&self.root)?;
+        getty::add_console_logins(&mut directory, &self.root.read(getty::ACTIVE_CONSOLES)?);
+        Ok(directory)
+    }
+
+    /// Translates the systemd units, and logs all that is not honoured.
     pub(crate) fn translate_units(&self) -> Result<Vec<UnitFile>> {
-        let (units, notes) = isopod_systemd::translate_extended(&read_units(&self.root)?);
+        let (units, notes) = isopod_systemd::translate_extended(&self.unit_directory()?);
         notes.iter().for_each(|note| tracing::warn!("{note}"));
         Ok(units)
     }
@@ -123,8 +150,10 @@ impl Host {
     pub(crate) fn install_units(&self, units: &[UnitFile]) -> Result<()> {
         let file = |name: &str| format!("{RUNTIME_UNITS}/{name}.json");
         for name in self.root.read(GENERATED_UNITS)?.lines() {
-            if !units.iter().any(|unit| unit.name == name) {
-                fs::remove_file(self.path(&file(name))?).ok();
+            if !units.iter().any(|unit| unit.name == name)
+                && let Err(error) = fs::remove_file(self.path(&file(name))?)
+            {
+                tracing::warn!(unit = name, "cannot remove the unit, so it may still run: {error}");
             }
         }
         for unit in units {

@@ -36,7 +36,7 @@ pub(crate) const VAR_LINKS: [(&str, &str); 7] = [
 ];
 
 /// The image's own systemd units, which a configuration can mask or change with drop-ins.
-pub(crate) const SYSTEMD_UNITS: [(&str, &str); 11] = [
+pub(crate) const SYSTEMD_UNITS: [(&str, &str); 14] = [
     ("docker.service", include_str!("units/docker.service")),
     ("console-getty.service", include_str!("units/console-getty.service")),
     (
@@ -44,6 +44,9 @@ pub(crate) const SYSTEMD_UNITS: [(&str, &str); 11] = [
         "[Unit]\nDescription=SSH server\n[Service]\nExecStart=/usr/bin/isopod host sshd\n\
          Restart=always\n[Install]\nWantedBy=multi-user.target\n",
     ),
+    ("getty@.service", include_str!("units/getty@.service")),
+    ("serial-getty@.service", include_str!("units/serial-getty@.service")),
+    ("systemd-vconsole-setup.service", include_str!("units/systemd-vconsole-setup.service")),
     ("isopod-server.service", include_str!("units/isopod-server.service")),
     ("isopod-agent.service", include_str!("units/isopod-agent.service")),
     ("isopod-disks.service", include_str!("units/isopod-disks.service")),
@@ -58,8 +61,10 @@ const CLUSTER_HEALTH: &str = include_str!("units/cluster-health.sh");
 
 /// The image's `/etc/passwd`.
 pub(crate) const USERS: &str = "root:x:0:0::/root:/bin/sh\ncore:x:1000:1000::/home/core:/bin/sh\n";
-/// The image's `/etc/group`.
-pub(crate) const GROUPS: &str = "root:x:0:\nadm:x:4:\ntty:x:5:\nwheel:x:10:\nsudo:x:16:\nusers:x:100:\ndocker:x:233:\ncore:x:1000:\n";
+/// The image's `/etc/group`, with the groups of Fedora CoreOS that configurations put users in.
+pub(crate) const GROUPS: &str = "root:x:0:\nadm:x:4:\ntty:x:5:\nwheel:x:10:\nsudo:x:16:\n\
+    dialout:x:18:\nkvm:x:36:\nvideo:x:39:\naudio:x:63:\nusers:x:100:\nrender:x:105:\n\
+    systemd-journal:x:190:\ndocker:x:233:\ncore:x:1000:\n";
 
 const DEFAULT_FILES: [(&str, &str, u32); 6] = [
     (
@@ -70,7 +75,12 @@ const DEFAULT_FILES: [(&str, &str, u32); 6] = [
          [ ! -r /run/isopod/host/rescue ] || echo \"Warning: $(cat /run/isopod/host/rescue)\" >&2\n",
         0o644,
     ),
-    ("usr/lib/tmpfiles.d/isopod.conf", "L /run/docker.sock - - - - isopod.sock\n", 0o644),
+    (
+        "usr/lib/tmpfiles.d/isopod.conf",
+        "L /run/docker.sock - - - - isopod.sock\n\
+         d /run/podman 0755\nL /run/podman/podman.sock - - - - ../isopod.sock\n",
+        0o644,
+    ),
     ("etc/passwd", USERS, 0o644),
     ("etc/group", GROUPS, 0o644),
     ("etc/shadow", "root:*:::::::\ncore:*:::::::\n", 0o600),
@@ -80,7 +90,8 @@ const DEFAULT_FILES: [(&str, &str, u32); 6] = [
          enable isopod-server.service\nenable isopod-agent.service\n\
          enable isopod-disks.service\nenable systemd-tmpfiles-setup.service\n\
          enable isopod-journal.service\nenable isopod-power-button.service\n\
-         enable systemd-timesyncd.service\nenable console-getty.service\n",
+         enable systemd-timesyncd.service\nenable console-getty.service\n\
+         enable systemd-vconsole-setup.service\n",
         0o644,
     ),
 ];
@@ -138,12 +149,7 @@ pub(crate) fn add_host(root: &mut Tree) -> Result<()> {
     crate::sudo::install(root)?;
     add(root, "usr/bin/toolbox", Node::file(include_str!("units/toolbox.sh"), 0o755))?;
     add(root, "bin/toolbox", Node::symlink("/usr/bin/toolbox"))?;
-    for name in ["journalctl", "podman", "systemctl"] {
-        let separator = if name == "podman" { " --" } else { "" };
-        let script = format!("#!/bin/sh\nexec /usr/bin/isopod host {name}{separator} \"$@\"\n");
-        add(root, &format!("usr/bin/{name}"), Node::file(script, 0o755))?;
-        add(root, &format!("bin/{name}"), Node::symlink(format!("/usr/bin/{name}")))?;
-    }
+    add_commands(root)?;
     add(root, "etc/isopod/health.d/cluster", Node::file(CLUSTER_HEALTH, 0o755))?;
     let unit = |name: &str, kind, after: &str| Unit {
         start: vec![Command::new(["/usr/bin/isopod", "host", name])],
@@ -155,6 +161,25 @@ pub(crate) fn add_host(root: &mut Tree) -> Result<()> {
     // The agent runs even after a failed boot, which it must then reject.
     let agent = unit("agent", Kind::Simple, "host-boot");
     add_unit(root, &Unit { restart: Restart::OnFailure, restart_delay_ms: 5000, ..agent })
+}
+
+/// Adds the scripts that stand for the programs of other hosts.
+fn add_commands(root: &mut Tree) -> Result<()> {
+    let script = |subcommand: &str| {
+        Node::file(format!("#!/bin/sh\nexec /usr/bin/isopod host {subcommand} \"$@\"\n"), 0o755)
+    };
+
+    // After `--`, a command reads its options itself.
+    for subcommand in ["hostnamectl", "journalctl", "nmcli --", "podman --", "systemctl"] {
+        let name = subcommand.trim_end_matches(" --");
+        add(root, &format!("usr/bin/{name}"), script(subcommand))?;
+        add(root, &format!("bin/{name}"), Node::symlink(format!("/usr/bin/{name}")))?;
+    }
+
+    // A package may have brought util-linux's agetty, whose `login -f` the toolbox would refuse.
+    root.insert("usr/sbin/agetty", script("agetty --"))?;
+    root.insert("sbin/agetty", script("agetty --"))?;
+    add(root, crate::getty::AUTOLOGIN, Node::file(include_str!("units/autologin.sh"), 0o755))
 }
 
 /// Adds a release and a shell on the console.

@@ -7,7 +7,6 @@ use std::path::{Component, Path, PathBuf};
 
 use anyhow::{Context, Result};
 use isopod_command::{Flag, Parsed, text};
-use isopod_ignition::check_support;
 use isopod_ignition_config::{
     Config, Document, LocalFiles, MAX_CONFIG_BYTES, NoLocalFiles, Report, TreeEntry,
     decode_data_url, parse,
@@ -15,6 +14,7 @@ use isopod_ignition_config::{
 
 use crate::image::WRITABLE;
 use crate::settings::{SETTINGS, Settings};
+use crate::volumes::check_support;
 
 pub(crate) const FILE_FLAGS: &[Flag] =
     &[text("files-dir", 'd', "Directory of the files that Butane's local keys name").named("DIR")];
@@ -40,6 +40,7 @@ pub(crate) fn inspect(
         directory => parse(&text, &FilesDirectory(directory.into())),
     };
     if let Some(document) = document.as_ref().filter(|_| for_host) {
+        report.entries.extend(check_support(document).entries);
         check_for_host(&document.config(), &mut report)?;
         report.locate(&text);
     }
@@ -56,10 +57,9 @@ pub(crate) fn load(file: &str, flags: &Parsed, for_host: bool) -> Result<Documen
 }
 
 fn check_for_host(config: &Config, report: &mut Report) -> Result<()> {
-    report.entries.extend(check_support(config).entries);
     for (index, filesystem) in config.storage.filesystems.iter().enumerate() {
-        if matches!(filesystem.format.as_str(), "xfs" | "btrfs") {
-            let message = format!("the toolbox has no mkfs.{}: use ext4", filesystem.format);
+        if filesystem.format == "btrfs" {
+            let message = "this host has mkfs.btrfs only with host build --package btrfs-progs";
             report.warning(format!("$.storage.filesystems.{index}.format"), message);
         }
     }

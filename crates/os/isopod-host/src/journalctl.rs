@@ -111,7 +111,10 @@ impl Reader<'_> {
             for path in drop_ins(&self.host.root, &[LOGS], suffix)? {
                 let unit = &path[LOGS.len() + 1..path.len() - suffix.len()];
                 if !self.patterns.is_empty()
-                    && !self.patterns.iter().any(|it| it == unit || matches(it, unit))
+                    && !self
+                        .patterns
+                        .iter()
+                        .any(|pattern| pattern == unit || matches(pattern, unit))
                 {
                     continue;
                 }
@@ -138,7 +141,7 @@ impl Reader<'_> {
         offsets: &mut BTreeMap<u64, u64>,
     ) -> std::io::Result<String> {
         let metadata = file.metadata()?;
-        let known = self.offsets.get(&metadata.ino()).filter(|it| **it <= metadata.len());
+        let known = self.offsets.get(&metadata.ino()).filter(|offset| **offset <= metadata.len());
         let start = known.copied().unwrap_or(0).max(metadata.len().saturating_sub(MAX_READ_BYTES));
         let mut bytes = Vec::new();
         file.seek(SeekFrom::Start(start))?;
@@ -160,7 +163,7 @@ impl Line {
             time: stamped.map(|(time, _)| time),
             unit: unit.into(),
             // A unit must not control the reader's terminal.
-            message: message.replace(|it: char| it.is_control() && it != '\t', " "),
+            message: message.replace(|letter: char| letter.is_control() && letter != '\t', " "),
         }
     }
 

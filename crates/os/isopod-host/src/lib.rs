@@ -16,18 +16,24 @@ mod boot;
 mod build;
 mod check;
 mod cluster_step;
+mod core_account;
 mod data;
 mod diff;
 mod disk_links;
+mod engine_storage;
 mod firewall;
 mod fsck;
+mod getty;
 mod host;
+mod hostnamectl;
 mod ignition;
 mod image;
 mod input;
 mod journalctl;
 mod lint;
+mod mirror;
 mod network;
+mod nmcli;
 mod packages;
 mod platform;
 mod podman;
@@ -49,8 +55,10 @@ mod tmpfiles;
 mod trust;
 mod updates;
 mod vagrant_box;
+mod volumes;
 mod watchdog;
 mod workloads;
+mod zram;
 
 use std::ffi::OsString;
 use std::io::Write;
@@ -78,6 +86,7 @@ const COMMANDS: &[&Action] = &[
     &updates::UPDATE,
     &updates::ROLLBACK,
     &repair::REPAIR,
+    &mirror::MIRROR,
     &releases::INSTALL,
     &build::BUILD,
     &rebuild::REBUILD,
@@ -86,6 +95,9 @@ const COMMANDS: &[&Action] = &[
     &systemctl::SYSTEMCTL,
     &journalctl::JOURNALCTL,
     &podman::PODMAN,
+    &nmcli::NMCLI,
+    &hostnamectl::HOSTNAMECTL,
+    &getty::AGETTY,
     &services::FLEETLOCK,
     &services::DISCOVER,
     &services::SSHD,
@@ -98,6 +110,10 @@ const COMMANDS: &[&Action] = &[
     &disk_links::DISK_LINKS,
     &cluster_step::CLUSTER_STEP,
 ];
+
+/// The commands that run for long, and so follow `isopod log-level`. That takes a thread, which
+/// `ssh-session` must not have when it changes its user.
+const DAEMONS: [&Action; 4] = [&agent::AGENT, &services::FLEETLOCK, &services::SSHD, &timer::TIMER];
 
 /// Runs `isopod host`.
 pub fn main(arguments: Vec<OsString>) -> i32 {
@@ -112,6 +128,10 @@ pub fn main(arguments: Vec<OsString>) -> i32 {
             let is_build =
                 [build::BUILD.names, rebuild::REBUILD.names].contains(&COMMANDS[index].names);
             let level = if is_build { LevelFilter::WARN } else { LevelFilter::INFO };
+            if DAEMONS.iter().any(|daemon| daemon.names == COMMANDS[index].names) {
+                // This logger stays when `finish` asks for one.
+                isopod_daemon::log::to_stderr(level, false).follow_requests();
+            }
             finish(level, || (COMMANDS[index].run)((), flags))
         }
         Ok(Request::Part { .. }) => unreachable!("the program has no parts"),
@@ -130,6 +150,7 @@ fn finish(level: LevelFilter, command: impl FnOnce() -> anyhow::Result<()>) -> i
     if let Some(Exit(code)) = error.downcast_ref() {
         return *code;
     }
+    // Here and in `warn`, a failure to write to standard error has nowhere to be reported.
     if !isopod_command::output::is_broken_pipe(error.as_ref()) {
         writeln!(std::io::stderr(), "isopod: {}", isopod_base::chain(error.as_ref())).ok();
     }

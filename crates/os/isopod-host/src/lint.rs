@@ -19,7 +19,7 @@ use isopod_systemd::Note;
 use self::accounts::Accounts;
 use self::programs::Image;
 use crate::image::{SYSTEMD_UNITS, VAR_LINKS};
-use crate::{firewall, network, sudo, timesync, tmpfiles, trust, watchdog};
+use crate::{firewall, network, sudo, timesync, tmpfiles, trust, watchdog, zram};
 
 const MAX_TEXT_BYTES: u64 = 1 << 20;
 
@@ -68,6 +68,7 @@ pub(crate) fn check(config: &Config, report: &mut Report) -> Result<()> {
     findings.extend(tmpfiles::read(&root)?.1);
     findings.extend(watchdog::read(&root)?.1);
     findings.extend(timesync::read(&root)?.1);
+    findings.extend(zram::read(&root)?.1);
     findings.extend(trust::read(&root)?.1);
     let (mut included, sudo_findings) = sudo::check(config, &root)?;
     findings.extend(sudo_findings);
@@ -101,7 +102,7 @@ pub(crate) fn check(config: &Config, report: &mut Report) -> Result<()> {
         for (key, line) in account.ssh_authorized_keys.iter().enumerate() {
             let keys = line.lines().filter(|line| line.contains(' ') && !line.starts_with('#'));
             if let Some(reason) =
-                keys.filter_map(|it| isopod_sshd::check_key_options(it).err()).next()
+                keys.filter_map(|line| isopod_sshd::check_key_options(line).err()).next()
             {
                 report.warning(format!("$.passwd.users.{user}.sshAuthorizedKeys.{key}"), reason);
             }
@@ -120,7 +121,7 @@ pub(crate) fn settles_the_clock(config: &Config) -> Result<bool> {
         unit.name == timesync::UNIT && (unit.mask == Some(true) || unit.enabled == Some(false))
     });
     let arguments = &config.kernel_arguments.should_exist;
-    let has_argument = arguments.iter().any(|it| it.starts_with("isopod.ntp="));
+    let has_argument = arguments.iter().any(|argument| argument.starts_with("isopod.ntp="));
     Ok(is_off || has_argument || !timesync::read(&root)?.0.is_empty())
 }
 
@@ -162,7 +163,7 @@ fn write_root(config: &Config, texts: &Texts, root: &Root) {
 
     // Links come last, so that nothing is written through one. Units are read inside the root.
     let links =
-        config.storage.links.iter().filter(|it| it.path.starts_with("/etc/systemd/system/"));
+        config.storage.links.iter().filter(|link| link.path.starts_with("/etc/systemd/system/"));
     for Node { path, target, .. } in links {
         place(path).zip(target.as_ref()).map(|(place, to)| std::os::unix::fs::symlink(to, place));
     }
@@ -192,6 +193,6 @@ fn place_of_unit(config: &Config, note: &Note) -> String {
         return format!("$.systemd.units.{index}");
     }
     let node =
-        config.storage.nodes().find(|(_, it)| it.path.rsplit('/').next().is_some_and(is_named));
+        config.storage.nodes().find(|(_, node)| node.path.rsplit('/').next().is_some_and(is_named));
     node.map_or("$.systemd".into(), |(place, _)| place)
 }

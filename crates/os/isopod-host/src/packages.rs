@@ -7,6 +7,21 @@ use isopod_boot_image::{Content, Node, Tree};
 use crate::apt::Deb;
 use crate::image::WRITABLE;
 
+/// The packages of every release that is not built with `--minimal`.
+pub(crate) const DEFAULT_PACKAGES: [&str; 7] =
+    ["apparmor", "bash", "cryptsetup-bin", "curl", "mdadm", "tzdata", "xfsprogs"];
+/// Dependencies that serve only maintainer scripts and services, and would bring Perl and PAM.
+pub(crate) const NEEDLESS: [&str; 9] = [
+    "adduser",
+    "base-files",
+    "debconf",
+    "dpkg",
+    "init-system-helpers",
+    "lsb-base",
+    "udev",
+    "usr-is-merged",
+    "usrmerge",
+];
 /// Packages that only lay out a Debian system.
 const SKIPPED_PACKAGES: [&str; 2] = ["base-files", "usrmerge"];
 /// Manuals, translations, and the files of services that the host lacks, without `usr/`.

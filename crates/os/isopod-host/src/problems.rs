@@ -1,16 +1,22 @@
-//! The problems that `status` reports: missing disks, a full data partition, and a free-running clock.
+//! The problems that `status` reports: missing disks, a full data partition, a free-running clock.
 
 use anyhow::Result;
 use isopod_init_config::{Kind, State, UnitStatus};
 
 use crate::host::Host;
 use crate::rescue::RESCUE_REASON;
-use crate::{reserve, timesync};
+use crate::volumes::mdadm::{self, Health};
+use crate::{mirror, reserve, timesync, volumes};
 
 /// Returns each problem with its remedy.
 pub(crate) fn find(host: &Host) -> Result<Vec<String>> {
     let mut problems = Vec::new();
-    problems.extend(host.root.read(RESCUE_REASON)?.lines().map(String::from));
+    for file in [RESCUE_REASON, mirror::COPY_FAILURE, volumes::FAILURES] {
+        problems.extend(host.root.read(file)?.lines().map(String::from));
+    }
+    if host.is_running()? {
+        problems.extend(mdadm::names().iter().filter_map(|name| missing_redundancy(name)));
+    }
     if reserve::is_full(host).unwrap_or(false) {
         problems
             .push("the data partition is full: isopod host repair makes room to clean up".into());
@@ -19,11 +25,24 @@ pub(crate) fn find(host: &Host) -> Result<Vec<String>> {
     // Only root can ask init.
     let units = host.init()?.status().unwrap_or_default();
     problems.extend(failed_mounts(&units));
-    let keeps_time = units.iter().any(|it| it.name == timesync::UNIT && it.state == State::Active);
+    let keeps_time =
+        units.iter().any(|unit| unit.name == timesync::UNIT && unit.state == State::Active);
     if keeps_time && !timesync::has_server(host)? {
         problems.push(format!("the clock drifts, because {}", timesync::NO_SERVER));
     }
     Ok(problems)
+}
+
+fn missing_redundancy(array: &str) -> Option<String> {
+    let (subject, remedy) = match array {
+        mirror::ARRAY_NAME => ("the boot disks' mirror".into(), "isopod host mirror DISK".into()),
+        _ => (format!("the array {array}"), format!("mdadm /dev/md/{array} --add DEVICE")),
+    };
+    match mdadm::health(array) {
+        Health::Complete => None,
+        Health::Rebuilding => Some(format!("{subject} is being rebuilt: see /proc/mdstat")),
+        Health::Degraded => Some(format!("{subject} lacks a disk: add one with {remedy}")),
+    }
 }
 
 fn failed_mounts(units: &[UnitStatus]) -> Vec<String> {

@@ -7,7 +7,7 @@ use anyhow::{Context, Result, ensure};
 use isopod_command::{Operands, Parsed, boolean, text};
 use isopod_update::Directory;
 
-use crate::build::{KERNEL_COMPONENT, Prepared};
+use crate::build::{KERNEL_COMPONENT, Prepared, WithoutApt};
 use crate::recipe::Recipe;
 use crate::{Action, apt, say, warn};
 
@@ -44,7 +44,7 @@ fn rebuild(flags: &Parsed) -> Result<()> {
     std::env::set_current_dir(&old.directory).with_context(|| {
         format!("cannot enter {}, where the last build ran", old.directory.display())
     })?;
-    let prepared = Prepared::new(&recipe)?;
+    let prepared = Prepared::new(&recipe, WithoutApt::Fail)?;
     let changes = changes(&old.components, &prepared.components);
     changes.iter().try_for_each(say)?;
 
@@ -91,7 +91,7 @@ fn successor(old: &Recipe, version: Option<&str>) -> Result<Recipe> {
     for file in [&old.firmware, &old.microcode, &old.packages]
         .into_iter()
         .flatten()
-        .filter(|it| apt::is_file(it))
+        .filter(|source| apt::is_file(source))
     {
         warn(format_args!("{file} is a file, so apt does not update it"));
     }

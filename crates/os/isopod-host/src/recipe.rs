@@ -23,6 +23,8 @@ pub(crate) struct Recipe {
     pub(crate) firmware: Vec<String>,
     pub(crate) microcode: Vec<String>,
     pub(crate) packages: Vec<String>,
+    /// Leaves out the default packages.
+    pub(crate) minimal: bool,
     pub(crate) images: Vec<String>,
     pub(crate) bios: bool,
     pub(crate) iso: Option<String>,
@@ -38,8 +40,9 @@ pub(crate) struct Recipe {
 impl Recipe {
     pub(crate) fn from_flags(flags: &Parsed) -> Result<Self> {
         let text = |name| flags.get(name).map(String::from);
-        let words =
-            |name| flags.list(name).iter().flat_map(|it| it.split(',')).map(String::from).collect();
+        let words = |name| {
+            flags.list(name).iter().flat_map(|value| value.split(',')).map(String::from).collect()
+        };
         Ok(Self {
             format: FORMAT,
             directory: std::env::current_dir()?,
@@ -50,6 +53,7 @@ impl Recipe {
             firmware: flags.list("firmware").to_vec(),
             microcode: words("microcode"),
             packages: words("package"),
+            minimal: flags.on("minimal"),
             images: flags.list("image").to_vec(),
             bios: flags.on("bios"),
             iso: text("iso"),

@@ -9,7 +9,8 @@ use isopod_command::{Operands, Parsed, boolean, text};
 use isopod_update::{Directory, Source};
 
 use crate::input::{FILE_FLAGS, load};
-use crate::{Action, image, say};
+use crate::recipe::Recipe;
+use crate::{Action, image, mirror, say};
 
 pub(crate) static KEYGEN: Action = Action {
     names: &["keygen"],
@@ -36,12 +37,13 @@ pub(crate) static PUBLISH: Action = Action {
 
 pub(crate) static INSTALL: Action = Action {
     names: &["install"],
-    usage: "[OPTIONS] DISK",
+    usage: "[OPTIONS] DISK [DISK]",
     summary: "Install a release on a disk or an image file",
-    examples: &[(
-        "Install and provision",
-        "isopod host install --from release -i host.bu /dev/vda",
-    )],
+    details: "Two disks become a mirror.",
+    examples: &[
+        ("Install and provision", "isopod host install --from release -i host.bu /dev/vda"),
+        ("Install a mirror from the installer", "isopod host install /dev/sda /dev/sdb"),
+    ],
     flags: &[
         FILE_FLAGS,
         &[
@@ -52,7 +54,7 @@ pub(crate) static INSTALL: Action = Action {
             boolean("wipe", ' ', "Erase a disk that holds data"),
         ],
     ],
-    operands: Operands::Exactly(1),
+    operands: Operands::Between(1, 2),
     run: |(), flags| install(&flags),
     ..Action::DEFAULT
 };
@@ -71,9 +73,8 @@ fn keygen(name: &str) -> Result<()> {
 }
 
 fn install(flags: &Parsed) -> Result<()> {
-    let release =
-        Directory::open(Path::new(flags.get("from").unwrap_or(image::INSTALLER_RELEASE)))?;
-    let disk = &flags.operands[0];
+    let directory = Path::new(flags.get("from").unwrap_or(image::INSTALLER_RELEASE));
+    let release = Directory::open(directory)?;
     let config =
         flags.given("ignition").then(|| load(&flags.text("ignition"), flags, true)).transpose()?;
     // In the installer, the machine that runs this command is the one that will boot the disk.
@@ -82,12 +83,28 @@ fn install(flags: &Parsed) -> Result<()> {
         !has_bios || release.bios_loader()?.is_some(),
         "this machine has started without UEFI, which the release needs: build it with --bios"
     );
+
+    let needs_mirror =
+        config.as_ref().is_some_and(|document| mirror::is_required_by(&document.config()));
     let config = config.map(|document| document.json().to_string());
-    isopod_update::install(
-        Path::new(disk),
-        &release,
-        config.as_deref().map(str::as_bytes),
-        flags.on("wipe"),
-    )?;
-    say(format_args!("Installed version {} on {disk}.", release.release().version))
+    let config = config.as_deref().map(str::as_bytes);
+    let wipe = flags.on("wipe");
+    if let [one, other] = &flags.operands[..] {
+        ensure!(has_mdadm(directory), "a mirror needs mdadm: build with the default packages");
+        isopod_update::install_mirror([one, other].map(Path::new), &release, config, wipe)?;
+    } else {
+        ensure!(!needs_mirror, "the configuration has boot_device.mirror: name both disks");
+        isopod_update::install(Path::new(&flags.operands[0]), &release, config, wipe)?;
+    }
+    let disks = flags.operands.join(" and ");
+    say(format_args!("Installed version {} on {disks}.", release.release().version))
+}
+
+/// Tests whether a release has mdadm. One without the record of its build gets the benefit of the doubt.
+fn has_mdadm(release: &Path) -> bool {
+    // An installer has the packages of its release.
+    if release == Path::new(image::INSTALLER_RELEASE) {
+        return Path::new("/sbin/mdadm").exists();
+    }
+    Recipe::read(release).map_or(true, |recipe| recipe.components.contains_key("mdadm"))
 }

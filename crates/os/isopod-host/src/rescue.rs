@@ -8,14 +8,13 @@ use isopod_init_config::{
 };
 
 use crate::host::Host;
-use crate::{access, data, firewall, network, timesync};
+use crate::{access, data, firewall, getty, network, timesync};
 
 /// Holds the reason why the host runs without its data partition.
 pub(crate) const RESCUE_REASON: &str = "/run/isopod/host/rescue";
 
-/// The units that run without the data partition.
-const RESCUE_UNITS: [&str; 6] = [
-    "console-getty.service",
+/// The units that run without the data partition, besides the gettys.
+const RESCUE_UNITS: [&str; 5] = [
     "isopod-disks.service",
     "isopod-power-button.service",
     "sshd.service",
@@ -43,7 +42,9 @@ pub(crate) fn start_without_data(host: &Host, cause: &anyhow::Error) -> Result<(
     }
 
     let mut units = host.translate_units()?;
-    units.retain(|unit| RESCUE_UNITS.contains(&unit.name.as_str()));
+    units.retain(|unit| {
+        RESCUE_UNITS.contains(&unit.name.as_str()) || getty::is_login_unit(&unit.name)
+    });
     // The `docker` command starts an engine by itself unless init has the unit. This one fails.
     let engine =
         Unit { requires: vec!["var.mount".into()], ..Unit::new(ENGINE_UNIT, Kind::Oneshot) };

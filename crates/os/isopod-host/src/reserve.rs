@@ -51,7 +51,7 @@ pub(crate) fn adjust(host: &Host) -> Result<()> {
         && usage.f_ffree > 2 * RESERVE_FILES;
     let reserve = host.path(RESERVE)?;
     let blocks = reserve.join("blocks");
-    if !has_room || fs::metadata(&blocks).is_ok_and(|it| it.len() >= bytes) {
+    if !has_room || fs::metadata(&blocks).is_ok_and(|metadata| metadata.len() >= bytes) {
         return Ok(());
     }
 

@@ -60,7 +60,7 @@ pub(crate) static DISCOVER: Action = Action {
 pub(crate) static SSHD: Action = Action {
     names: &["sshd"],
     usage: "[OPTIONS]",
-    summary: "Run an SSH server with login by key",
+    summary: "Run an SSH server with login by key or password",
     flags: &[
         ROOT_FLAGS,
         &[text("listen", 'l', "Address to listen on (default: as in sshd_config, or port 22)")],
@@ -100,6 +100,7 @@ async fn listen(address: &str) -> Result<TcpListener> {
 async fn connect(flags: &Parsed) -> Result<Client> {
     let file = |name| flags.given(name).then(|| PathBuf::from(flags.text(name)));
     let mut options = Options::new(flags.get("endpoints").unwrap_or(ENDPOINTS).split(','));
+    ensure!(flags.given("cert") == flags.given("key"), "--cert and --key need each other");
     if flags.given("cacert") || flags.given("cert") {
         let identity = file("cert").zip(file("key"));
         options.tls =
@@ -131,7 +132,7 @@ async fn discover(flags: &Parsed) -> Result<()> {
     } else {
         let [token, name, url] = ["token", "name", "peer-url"].map(|flag| flags.text(flag));
         ensure!(
-            ![&token, &name, &url].iter().any(|it| it.is_empty()),
+            ![&token, &name, &url].iter().any(|value| value.is_empty()),
             "give --srv, or --token, --name and --peer-url"
         );
         discover_by_token(&connect(flags).await?, &token, &name, &url).await?

@@ -54,7 +54,8 @@ pub(crate) fn check(config: &Config, root: &Root) -> Result<(Vec<String>, Vec<Fi
     let mut findings = Vec::new();
     for (_, node) in config.storage.nodes().filter(|(_, node)| node.path.starts_with(SUDOERS)) {
         let is_other = |owner: &Owner| {
-            owner.id.is_some_and(|id| id != 0) || owner.name.as_ref().is_some_and(|it| it != "root")
+            owner.id.is_some_and(|id| id != 0)
+                || owner.name.as_ref().is_some_and(|name| name != "root")
         };
         let others = if is_other(&node.group) { 0o022 } else { 0o002 };
         if is_other(&node.user) || node.mode.is_some_and(|mode| mode & others != 0) {

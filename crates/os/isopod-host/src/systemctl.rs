@@ -108,7 +108,7 @@ fn reload(host: &Host) -> Result<()> {
 fn try_restart(host: &Host, names: &[String], is_async: bool) -> Result<()> {
     let units = host.init()?.status()?;
     let mut active =
-        units.iter().filter(|it| it.state == State::Active && names.contains(&it.name));
+        units.iter().filter(|unit| unit.state == State::Active && names.contains(&unit.name));
     active.try_for_each(|unit| send(host, &Request::Restart(unit.name.clone()), is_async))
 }
 
@@ -160,9 +160,11 @@ fn status(host: &Host, names: &[String]) -> Result<()> {
 /// Prints each unit's state, and succeeds if any has the one that the verb asks for.
 fn query(host: &Host, verb: &str, names: &[String], is_quiet: bool) -> Result<()> {
     let states: Vec<(String, &str)> = if verb == "is-enabled" {
-        let directory = isopod_ignition::read_units(&host.root)?;
+        let directory = host.unit_directory()?;
         let units = isopod_systemd::translate_extended(&directory).0.into_iter();
-        units.map(|it| (it.name.clone(), if it.enabled { "enabled" } else { "disabled" })).collect()
+        units
+            .map(|unit| (unit.name.clone(), if unit.enabled { "enabled" } else { "disabled" }))
+            .collect()
     } else {
         let units = host.init()?.status()?.into_iter();
         units.map(|unit| (unit.name, active_state(unit.state))).collect()
@@ -184,7 +186,7 @@ fn query(host: &Host, verb: &str, names: &[String], is_quiet: bool) -> Result<()
 
 /// Puts a line for each unit first in the preset file, where it decides.
 fn set_preset(host: &Host, verb: &str, names: &[String]) -> Result<()> {
-    let mut directory = isopod_ignition::read_units(&host.root)?;
+    let mut directory = host.unit_directory()?;
     let new_lines: String = names.iter().map(|name| format!("{verb} {name}\n")).collect();
     directory.presets.insert_str(0, &new_lines);
     let (units, notes) = isopod_systemd::translate_extended(&directory);
@@ -202,10 +204,10 @@ fn set_preset(host: &Host, verb: &str, names: &[String]) -> Result<()> {
     }
 
     let is_replaced = |line: &&str| {
-        line.split_once(' ').is_some_and(|(_, unit)| names.iter().any(|it| it == unit))
+        line.split_once(' ').is_some_and(|(_, unit)| names.iter().any(|name| name == unit))
     };
     let old = host.root.read(PRESETS)?;
     let kept: String =
-        old.lines().filter(|line| !is_replaced(line)).flat_map(|it| [it, "\n"]).collect();
+        old.lines().filter(|line| !is_replaced(line)).flat_map(|line| [line, "\n"]).collect();
     Ok(host.root.write(PRESETS, (new_lines + &kept).as_bytes(), 0o644)?)
 }

@@ -98,7 +98,7 @@ struct Watch {
 impl Watch {
     fn poll(&mut self, host: &Host, unit: &str) -> Result<()> {
         let units = host.init()?.status()?;
-        let state = units.iter().find(|it| it.name == unit).map(|it| it.state);
+        let state = units.iter().find(|status| status.name == unit).map(|status| status.state);
         let is_running = matches!(state, Some(State::Starting | State::Active | State::Stopping));
         // A unit that is also started at boot may have run before the first poll.
         let was_missed = self.observed.unit_start_ms.is_none()

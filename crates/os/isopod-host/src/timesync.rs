@@ -69,7 +69,8 @@ pub(crate) fn has_server(host: &Host) -> Result<bool> {
 /// Returns the servers of the first source that has any.
 fn choose(host: &Host, configured: &Servers) -> Result<Vec<String>> {
     let cmdline = host.cmdline()?;
-    let argument = cmdline.split_whitespace().rev().find_map(|it| it.strip_prefix("isopod.ntp="));
+    let argument =
+        cmdline.split_whitespace().rev().find_map(|word| word.strip_prefix("isopod.ntp="));
     let sources = [
         configured.preferred.clone(),
         words(argument.unwrap_or_default()),
@@ -86,11 +87,11 @@ pub(crate) fn read(root: &Root) -> Result<(Servers, Vec<Finding>)> {
     let mut findings = Vec::new();
     for file in [SETTINGS.to_owned()].into_iter().chain(drop_ins) {
         // The service is not root. Failing on a private file would make every update unhealthy.
-        let text = root.read(&file).map_err(|error| isopod_base::chain(&error).to_string());
-        let lines = text.and_then(|text| isopod_systemd::parse(&text).map_err(|it| it.to_string()));
+        let text = root.read(&file).map_err(anyhow::Error::from);
+        let lines = text.and_then(|text| Ok(isopod_systemd::parse(&text)?));
         let notes = match lines {
-            Ok(lines) => lines.iter().filter_map(|line| servers.assign(line).err()).collect(),
-            Err(error) => vec![format!("{error}; the file is not applied")],
+            Ok(lines) => lines.iter().filter(|line| !servers.assign(line)).map(ignored).collect(),
+            Err(error) => vec![format!("{error:#}; the file is not applied")],
         };
         findings.extend(notes.into_iter().map(|message| Finding { file: file.clone(), message }));
     }
@@ -102,18 +103,23 @@ impl Servers {
         self.preferred.is_empty() && self.fallback.is_empty()
     }
 
-    fn assign(&mut self, Assignment { section, key, value }: &Assignment) -> Result<(), String> {
+    /// Applies a line, and returns whether it is supported.
+    fn assign(&mut self, Assignment { section, key, value }: &Assignment) -> bool {
         let list = match (section.as_str(), key.as_str()) {
             ("Time", "NTP") => &mut self.preferred,
             ("Time", "FallbackNTP") => &mut self.fallback,
-            _ => return Err(format!("[{section}] {key}= is not supported and is ignored")),
+            _ => return false,
         };
         if value.is_empty() {
             list.clear();
         }
         list.extend(words(value));
-        Ok(())
+        true
     }
+}
+
+fn ignored(Assignment { section, key, .. }: &Assignment) -> String {
+    format!("[{section}] {key}= is not supported and is ignored")
 }
 
 fn words(text: &str) -> Vec<String> {

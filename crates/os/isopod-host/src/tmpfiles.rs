@@ -65,7 +65,8 @@ pub(crate) fn read(root: &Root) -> Result<(Vec<Line>, Vec<Finding>)> {
     let mut findings = Vec::new();
     for file in drop_ins(root, &DIRECTORIES, ".conf")? {
         let text = root.read(&file)?;
-        for text in text.lines().map(str::trim).filter(|it| !it.is_empty() && !it.starts_with('#'))
+        for text in
+            text.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with('#'))
         {
             let mut report = |problem: String| {
                 findings

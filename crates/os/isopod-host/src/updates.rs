@@ -10,7 +10,7 @@ use crate::baseline::Baseline;
 use crate::check::wants_json;
 use crate::host::{DISK_FLAGS, Host, ROOT_FLAGS, kernel_arguments};
 use crate::settings::{SETTINGS, Settings};
-use crate::{Action, problems, reserve, say, warn};
+use crate::{Action, mirror, problems, reserve, say, warn};
 
 const KEYS: &str = "/etc/isopod/update-keys";
 /// The units that were unhealthy before the last update, which is not to blame for them.
@@ -63,7 +63,7 @@ pub(crate) static ROLLBACK: Action = Action {
     operands: Operands::None,
     run: |(), flags| {
         let host = Host::new(&flags);
-        let version = host.slots()?.roll_back()?.version.clone();
+        let version = host.change_slots(|slots| Ok(slots.roll_back()?.version.clone()))?;
         conclude(&host, &flags, &version)
     },
     ..Action::DEFAULT
@@ -171,5 +171,7 @@ pub(crate) fn stage(host: &Host, image: &str, accept: Accept) -> Result<Option<S
     let arguments = kernel_arguments(&host.applied()?.unwrap_or_default().config());
     host.root.write(&source_path(slots.running().slot.other()), image.as_bytes(), 0o644)?;
     slots.stage(&host.disk()?, &remote, &arguments)?;
+    drop(slots);
+    mirror::synchronize(host);
     Ok(Some(version.clone()))
 }

@@ -26,7 +26,9 @@ pub(crate) fn configure(host: &Host) -> Result<()> {
     findings.iter().for_each(|finding| tracing::warn!("{finding}"));
     let path = host.path(WATCHDOG_SETTINGS)?;
     match watchdog {
-        Some(it) => host.root.write(WATCHDOG_SETTINGS, &serde_json::to_vec(&it)?, 0o644)?,
+        Some(settings) => {
+            host.root.write(WATCHDOG_SETTINGS, &serde_json::to_vec(&settings)?, 0o644)?
+        }
         None if path.exists() => std::fs::remove_file(path)?,
         None => {}
     }

@@ -152,8 +152,8 @@ fn pod_workloads(sandboxes: &[v1::PodSandbox], containers: &[v1::Container]) -> 
     let mut workloads = Workloads::new();
     for container in containers {
         let sandbox = sandboxes.iter().find(|sandbox| sandbox.id == container.pod_sandbox_id);
-        let sandbox =
-            sandbox.filter(|it| SERVICE_LABELS.iter().any(|key| it.labels.contains_key(*key)));
+        let sandbox = sandbox
+            .filter(|sandbox| SERVICE_LABELS.iter().any(|key| sandbox.labels.contains_key(*key)));
         let pod = sandbox.and_then(|sandbox| sandbox.metadata.as_ref());
         let (Some(pod), Some(run)) = (pod, &container.metadata) else { continue };
 
@@ -203,7 +203,9 @@ mod tests {
         ];
 
         let workloads = pod_workloads(&sandboxes, &containers);
-        let found = workloads.iter().map(|(name, it)| (name.as_str(), it.condition, it.restarts));
+        let found = workloads
+            .iter()
+            .map(|(name, workload)| (name.as_str(), workload.condition, workload.restarts));
         let expected = [
             ("pod shop/db/main", Condition::Healthy, 1),
             ("pod shop/web/main", Condition::Down, 0),

@@ -1,5 +1,7 @@
 //! Finds the accounts that a configuration needs and the host lacks, and passwords that it cannot check.
 
+use std::collections::BTreeMap;
+
 use isopod_ignition_config::{Config, Report};
 use isopod_init_config::extended::UnitFile;
 use isopod_systemd::Note;
@@ -50,6 +52,19 @@ impl<'a> Accounts<'a> {
             node.user.name.iter().for_each(|name| require(&place, &self.users, "user", name));
             node.group.name.iter().for_each(|name| require(&place, &self.groups, "group", name));
         }
+
+        let users = config.passwd.users.iter().map(|user| Account {
+            name: &user.name,
+            id: user.uid,
+            is_removed: user.should_exist == Some(false),
+        });
+        check_ids("users", USERS, users, report);
+        let groups = config.passwd.groups.iter().map(|group| Account {
+            name: &group.name,
+            id: group.gid,
+            is_removed: group.should_exist == Some(false),
+        });
+        check_ids("groups", GROUPS, groups, report);
     }
 
     /// Returns a note if a unit's user or group is missing.
@@ -61,6 +76,42 @@ impl<'a> Accounts<'a> {
     }
 }
 
+/// A configured user or group.
+struct Account<'a> {
+    name: &'a str,
+    id: Option<i64>,
+    is_removed: bool,
+}
+
+/// Warns of each new account whose ID the image or an earlier account has. Provisioning would fail
+/// before any user can log in.
+fn check_ids<'a>(
+    section: &str,
+    table: &'a str,
+    accounts: impl Iterator<Item = Account<'a>>,
+    report: &mut Report,
+) {
+    let parse = |line: &'a str| {
+        let mut columns = line.split(':');
+        let name = columns.next()?;
+        Some((columns.nth(1)?.parse().ok()?, name))
+    };
+    let mut owners: BTreeMap<i64, &str> = table.lines().filter_map(parse).collect();
+    // The first boot gives `core` another ID, unless the configuration sets one.
+    owners.retain(|_, owner| *owner != "core");
+
+    for (index, Account { name, id, is_removed }) in accounts.enumerate() {
+        if is_removed || id.is_some() {
+            owners.retain(|_, owner| *owner != name);
+        }
+        let Some(id) = id.filter(|_| !is_removed) else { continue };
+        if let Some(owner) = owners.insert(id, name) {
+            let message = format!("{owner} has the ID {id}, so provisioning fails: choose another");
+            report.warning(format!("$.passwd.{section}.{index}"), message);
+        }
+    }
+}
+
 /// Warns of password hashes that the console's login cannot check, and of login shells that `has_program` does not know.
 pub(super) fn check_logins(
     config: &Config,
@@ -69,14 +120,16 @@ pub(super) fn check_logins(
 ) {
     for (index, user) in config.passwd.users.iter().enumerate() {
         // A hash that does not start with `$` locks the account.
-        let is_unknown =
-            |hash: &String| hash.starts_with('$') && !HASHES.iter().any(|it| hash.starts_with(it));
+        let is_unknown = |hash: &String| {
+            hash.starts_with('$') && !HASHES.iter().any(|start| hash.starts_with(start))
+        };
         if user.password_hash.as_ref().is_some_and(is_unknown) {
             let message = "the console's login cannot check this hash: use yescrypt or SHA-512";
             report.warning(format!("$.passwd.users.{index}.passwordHash"), message);
         }
         let denies_login = |shell: &str| shell.ends_with("/nologin") || shell.ends_with("/false");
-        if let Some(shell) = user.shell.as_deref().filter(|it| !it.is_empty() && !denies_login(it))
+        if let Some(shell) =
+            user.shell.as_deref().filter(|shell| !shell.is_empty() && !denies_login(shell))
             && !has_program(shell)
         {
             let message = format!(

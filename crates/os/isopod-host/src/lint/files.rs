@@ -9,7 +9,7 @@ use isopod_init_config::sudoers::SUDOERS_DIRECTORY;
 use super::{Finding, Texts, real_path};
 
 /// The files that the host's own programs read.
-const READ: [&str; 42] = [
+const READ: [&str; 44] = [
     "/etc/NetworkManager/system-connections/*.nmconnection",
     "/etc/cni/*",
     "/etc/containers/systemd/*.container",
@@ -26,6 +26,7 @@ const READ: [&str; 42] = [
     "/etc/group",
     "/etc/hostname",
     "/etc/hosts",
+    "/etc/localtime",
     "/etc/default/toolbox",
     "/etc/e2fsck.conf",
     "/etc/isopod/*",
@@ -50,12 +51,13 @@ const READ: [&str; 42] = [
     "/etc/systemd/system/*",
     "/etc/systemd/timesyncd.conf",
     "/etc/systemd/timesyncd.conf.d/*.conf",
+    "/etc/systemd/zram-generator.conf",
     "/etc/tmpfiles.d/*.conf",
     "/etc/os-release",
 ];
 
 /// Files that other systems act on by themselves, and what applies here instead.
-const UNREAD: [(&str, &str); 15] = [
+const UNREAD: [(&str, &str); 14] = [
     ("/etc/zincati/*", "updates are set in /etc/isopod/host.yaml"),
     ("/etc/flatcar/*", "updates are set in /etc/isopod/host.yaml"),
     ("/etc/docker/daemon.json", "the engine reads /etc/isopod/daemon.json"),
@@ -73,7 +75,6 @@ const UNREAD: [(&str, &str); 15] = [
     ("*/.config/systemd/*", "there are no user units"),
     ("*/.config/containers/*", "there are no user units"),
     ("/var/lib/systemd/*", "there is no systemd"),
-    ("/etc/localtime", "only timers follow it"),
 ];
 
 /// Returns a finding for each file or link in `/etc`, or in a well-known place, that neither the
@@ -94,6 +95,10 @@ pub(super) fn unread(config: &Config, texts: &Texts, included: &[String]) -> Vec
         let is_for_sudo = Path::new(path).starts_with(SUDOERS_DIRECTORY);
 
         let message = match hint {
+            _ if path == "/etc/vconsole.conf" => {
+                "its KEYMAP and FONT apply only if host build --package adds kbd and console-data"
+                    .into()
+            }
             _ if !is_for_sudo && is_mentioned(path, texts) => continue,
             Some(hint) => format!("this host does not act on it: {hint}"),
             None if is_read || is_linked || !path.starts_with("/etc/") => continue,

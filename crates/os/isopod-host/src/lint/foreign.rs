@@ -1,11 +1,10 @@
 //! Finds the devices, mounts and settings that only Fedora CoreOS and Flatcar have.
 
-use std::path::Path;
-
 use isopod_ignition_config::{Config, Report};
 use isopod_init_config::extended::UnitFile;
 use isopod_systemd::Note;
 
+use crate::engine_storage::{self, FOREIGN_DIRECTORIES};
 use crate::image::WRITABLE;
 
 /// The prefixes of kernel arguments that are meant for programs which this host lacks.
@@ -39,7 +38,8 @@ pub(super) fn check(config: &Config, report: &mut Report) {
     }
 
     for (index, link) in storage.links.iter().enumerate() {
-        if let Some(target) = link.target.as_ref().filter(|it| it.contains("/run/systemd/")) {
+        if let Some(target) = link.target.as_ref().filter(|target| target.contains("/run/systemd/"))
+        {
             let message = format!("this host has no systemd, so {target} never exists");
             report.warning(format!("$.storage.links.{index}.target"), message);
         }
@@ -56,7 +56,7 @@ pub(super) fn check_unit(config: &Config, unit: &UnitFile) -> Vec<Note> {
         }
         // That option is what mount.nfs adds, which the host lacks.
         if mount.fs_type.starts_with("nfs")
-            && !mount.options.iter().any(|it| it.starts_with("addr="))
+            && !mount.options.iter().any(|option| option.starts_with("addr="))
         {
             messages
                 .push("an NFS mount needs the server's IP address in Options=addr=ADDRESS".into());
@@ -64,16 +64,17 @@ pub(super) fn check_unit(config: &Config, unit: &UnitFile) -> Vec<Note> {
         if !WRITABLE.iter().any(|directory| mount.target.starts_with(directory)) {
             messages.push("the root is read-only: mount it below /var, /mnt or /media".into());
         }
-        if ["/var/lib/docker", "/var/lib/containers"]
-            .map(Path::new)
-            .contains(&mount.target.as_path())
+        let target = mount.target.to_str().unwrap_or_default();
+        if FOREIGN_DIRECTORIES.contains(&target)
+            && engine_storage::mount_point(config) != Some(target)
         {
             messages.push("the engine keeps its data in /var/lib/isopod".into());
         }
     }
 
-    let is_used =
-        |name: &str| unit.start.iter().flat_map(|it| &it.args).any(|it| it.contains(name));
+    let is_used = |name: &str| {
+        unit.start.iter().flat_map(|command| &command.args).any(|word| word.contains(name))
+    };
     if unit.name == "docker.service"
         && unit.environment.contains_key("DOCKER_OPTS")
         && !is_used("DOCKER_OPTS")
@@ -84,12 +85,20 @@ pub(super) fn check_unit(config: &Config, unit: &UnitFile) -> Vec<Note> {
 }
 
 fn device_problem(config: &Config, device: &str) -> Option<String> {
+    // Any other directory in `/dev` is named after a volume group.
+    if let Some((directory, _)) = device.strip_prefix("/dev/").and_then(|rest| rest.split_once('/'))
+        && !["block", "disk", "mapper", "md", "shm"].contains(&directory)
+    {
+        return Some(format!("this host activates no LVM volumes, so it has no {device}"));
+    }
+
     let link = device.strip_prefix("/dev/disk/by-")?;
     let (kind, name) = link.split_once('/')?;
     if link == "id/coreos-boot-disk" {
         return Some("the boot disk has no room for further partitions: use another disk".into());
     }
-    if kind == "path" || (kind == "id" && !IDENTIFIERS.iter().any(|it| name.starts_with(it))) {
+    if kind == "path" || (kind == "id" && !IDENTIFIERS.iter().any(|start| name.starts_with(start)))
+    {
         let kinds = IDENTIFIERS.join(", ");
         return Some(format!("this host has no {device}: use a label, a UUID or an ID ({kinds})"));
     }
@@ -97,11 +106,12 @@ fn device_problem(config: &Config, device: &str) -> Option<String> {
     let storage = &config.storage;
     let partitions = storage.disks.iter().flat_map(|disk| &disk.partitions);
     let is_created = match kind {
-        "partlabel" => partitions.filter_map(|it| it.label.as_ref()).any(|label| label == name),
-        _ => storage
-            .filesystems
-            .iter()
-            .any(|it| it.device != device && it.label.as_deref() == Some(name)),
+        "partlabel" => {
+            partitions.filter_map(|partition| partition.label.as_ref()).any(|label| label == name)
+        }
+        _ => storage.filesystems.iter().any(|filesystem| {
+            filesystem.device != device && filesystem.label.as_deref() == Some(name)
+        }),
     };
     (PARTITIONS.contains(&link.to_lowercase().as_str()) && !is_created)
         .then(|| format!("this host's disk has no partition {name}"))

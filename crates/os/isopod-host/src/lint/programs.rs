@@ -12,18 +12,32 @@ use super::{Texts, real_path};
 
 /// The toolbox's links. The image has each in `/usr` too.
 const APPLETS: &str = include_str!("applets.txt");
-const OWN_PROGRAMS: [&str; 11] = [
+/// The host's own programs, and those of the default packages.
+const OWN_PROGRAMS: [&str; 24] = [
+    "bin/bash",
+    "bin/curl",
     "bin/docker",
+    "bin/hostnamectl",
     "bin/isobox",
     "bin/isopod",
     "bin/journalctl",
+    "bin/nmcli",
     "bin/podman",
     "bin/sudo",
     "bin/systemctl",
     "bin/toolbox",
+    "sbin/agetty",
+    "sbin/apparmor_parser",
+    "sbin/cryptsetup",
+    "sbin/dmsetup",
     "sbin/e2fsck",
     "sbin/fsck.ext4",
     "sbin/isopod-init",
+    "sbin/mdadm",
+    "sbin/mkfs.xfs",
+    "sbin/xfs_growfs",
+    "sbin/xfs_quota",
+    "sbin/xfs_repair",
 ];
 
 const SEARCH_PATH: [&str; 4] = ["/usr/local/sbin", "/usr/local/bin", "/usr/sbin", "/usr/bin"];
@@ -41,7 +55,8 @@ pub(super) fn missing(image: &Image<'_>, units: &[UnitFile]) -> Vec<Note> {
     for unit in units {
         let lists = [&unit.start_pre, &unit.start, &unit.start_post, &unit.stop, &unit.stop_post];
         let commands = lists.into_iter().flatten().chain(&unit.extensions.exec_conditions);
-        let called: BTreeSet<String> = commands.flat_map(|it| image.called_by(it)).collect();
+        let called: BTreeSet<String> =
+            commands.flat_map(|command| image.called_by(command)).collect();
         for program in called.iter().filter(|program| !image.has(program)) {
             let message = format!(
                 "it calls {program}, which this host has only if host build --package adds it"
@@ -72,7 +87,7 @@ impl<'a> Image<'a> {
         let mut called = vec![program.clone()];
 
         if program.rsplit('/').next().is_some_and(|name| matches!(name, "sh" | "ash" | "bash")) {
-            called.extend(arguments.iter().flat_map(|it| well_known(file(it).unwrap_or(it))));
+            called.extend(arguments.iter().flat_map(|word| well_known(file(word).unwrap_or(word))));
         }
         if let Some(script) = file(program).and_then(|text| text.strip_prefix("#!")) {
             let mut words = script.lines().next().unwrap_or_default().split_whitespace();
@@ -91,14 +106,16 @@ impl<'a> Image<'a> {
         }
         let path = real_path(program);
         let short = path.strip_prefix("/usr").unwrap_or(&path).trim_start_matches('/');
-        let is_built_in = APPLETS.split_whitespace().chain(OWN_PROGRAMS).any(|it| it == short);
+        let is_built_in = APPLETS.split_whitespace().chain(OWN_PROGRAMS).any(|own| own == short);
 
         // A program in a writable place that the configuration names twice is probably downloaded.
-        let is_writable =
-            ["/var/", "/etc/", "/run/", "/tmp/"].iter().any(|it| path.starts_with(it));
+        let is_writable = ["/var/", "/etc/", "/run/", "/tmp/"]
+            .iter()
+            .any(|directory| path.starts_with(directory));
         let directory = path.rsplit_once('/').map_or("", |(directory, _)| directory);
         let named = self.texts.values().flat_map(|text| paths_in(text)).map(real_path);
-        let mentions = named.filter(|it| *it == path || it.trim_end_matches('/') == directory);
+        let mentions =
+            named.filter(|other| *other == path || other.trim_end_matches('/') == directory);
 
         is_built_in || self.configured.contains(&path) || (is_writable && mentions.count() > 1)
     }
@@ -111,9 +128,10 @@ fn well_known(script: &str) -> Vec<String> {
 
     let lines = script.lines().filter(|line| !line.trim_start().starts_with('#'));
     let commands = lines.flat_map(|line| line.split([';', '|', '&', '(', '`']));
-    let programs =
-        commands.filter_map(|it| it.split_whitespace().find(|it| !PREFIXES.contains(it)));
-    let is_known =
-        |program: &&str| WELL_KNOWN.split(' ').any(|it| program.rsplit('/').next() == Some(it));
+    let programs = commands
+        .filter_map(|command| command.split_whitespace().find(|word| !PREFIXES.contains(word)));
+    let is_known = |program: &&str| {
+        WELL_KNOWN.split(' ').any(|known| program.rsplit('/').next() == Some(known))
+    };
     programs.filter(is_known).map(Into::into).collect()
 }
