@@ -45,6 +45,9 @@ pub fn main(arguments: Vec<OsString>) -> i32 {
     };
     let words: Vec<_> =
         arguments.iter().skip(1).map(|word| long_form(&word.to_string_lossy())).collect();
+
+    // The writers of images warn of what a format cannot store.
+    isopod_daemon::log::to_stderr(isopod_daemon::log::LevelFilter::WARN, false);
     match program.select(&words) {
         Ok(Request::Command { index, flags }) => match (COMMANDS[index].run)((), flags) {
             Ok(()) => 0,
@@ -65,7 +68,7 @@ fn long_form(word: &str) -> String {
     if NAMES.split(' ').any(|known| Some(known) == name) { format!("-{word}") } else { word.into() }
 }
 
-/// Prints a line of progress on standard error.
+/// Prints a line of progress on standard error. A build goes on if nobody reads it.
 fn say(text: &str) {
     writeln!(output::stderr(), "{text}").ok();
 }

@@ -161,7 +161,7 @@ fn attach_system(machine: &mut Machine, path: &str, flags: &Parsed) -> Result<()
         let cmdline = format!("{root}{} {accelerator} {}", cmdline.trim(), flags.text("append"));
         Ok(Some(Kernel {
             image: sibling("kernel"),
-            initrd: Some(initrd).filter(|it| it.exists()),
+            initrd: Some(initrd).filter(|path| path.exists()),
             cmdline,
         }))
     };

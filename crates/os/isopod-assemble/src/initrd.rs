@@ -11,9 +11,9 @@ use crate::{Error, System};
 
 const ZSTD_LEVEL: i32 = 9;
 /// The modules that can be needed to reach a root, by their directory below `kernel/`.
-const STORAGE_MODULES: &str = "drivers/ata/ drivers/block/ drivers/md/dm-verity drivers/mmc/ \
-    drivers/nvme/host/ drivers/pci/ drivers/scsi/ drivers/usb/host/ drivers/usb/storage/ \
-    drivers/virtio/ fs/erofs/ fs/squashfs/";
+const STORAGE_MODULES: &str = "drivers/ata/ drivers/block/ drivers/md/dm-mirror \
+    drivers/md/dm-verity drivers/mmc/ drivers/nvme/host/ drivers/pci/ drivers/scsi/ \
+    drivers/usb/host/ drivers/usb/storage/ drivers/virtio/ fs/erofs/ fs/squashfs/";
 
 impl System {
     /// Returns an initramfs that holds the whole root.

@@ -31,7 +31,7 @@ impl Outputs {
             )));
         }
         let directory =
-            path.parent().filter(|it| !it.as_os_str().is_empty()).unwrap_or(".".as_ref());
+            path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(".".as_ref());
         let mut builder = tempfile::Builder::new();
         builder.prefix(".assemble-").permissions(Permissions::from_mode(0o666));
         let file = builder.tempfile_in(directory).map_err(FileError::at("create", path))?;

@@ -130,8 +130,11 @@ impl Builder<'_> {
         if !item.text("ucode").is_empty() {
             self.system.microcode = file(item.text("ucode"))?.into();
         }
-        self.system.reads_zstd =
-            image.config.labels.get(COMPRESSION_LABEL).is_some_and(|it| it == "zstd");
+        self.system.reads_zstd = image
+            .config
+            .labels
+            .get(COMPRESSION_LABEL)
+            .is_some_and(|compression| compression == "zstd");
         Ok(())
     }
 

@@ -95,7 +95,8 @@ pub fn write_vmdk(image: &SparseImage, name: &str, output: &mut dyn Write) -> Re
 
 fn vmdk_descriptor(image: &SparseImage, name: &str, capacity: u64) -> String {
     let content_id = identity(image).0 as u32;
-    let name: String = name.chars().filter(|it| *it != '"' && !it.is_control()).take(255).collect();
+    let name: String =
+        name.chars().filter(|letter| *letter != '"' && !letter.is_control()).take(255).collect();
     let cylinders = (capacity / (16 * 63)).min(16_383);
     format!(
         "# Disk DescriptorFile\nversion=1\nCID={content_id:08x}\nparentCID=ffffffff\n\

@@ -135,8 +135,8 @@ pub fn uki_section<'a>(image: &'a [u8], name: &str) -> Option<&'a [u8]> {
     let layout = Layout::parse(image)?;
     let table_start = layout.table_end - layout.section_count * SECTION_HEADER_BYTES;
     let mut headers = image.get(table_start..layout.table_end)?.chunks(SECTION_HEADER_BYTES);
-    let header =
-        headers.find(|it| it[..8].split(|byte| *byte == 0).next() == Some(name.as_bytes()))?;
+    let header = headers
+        .find(|header| header[..8].split(|byte| *byte == 0).next() == Some(name.as_bytes()))?;
 
     let field = |offset: usize| Some(u32::from_le_bytes(*header[offset..].first_chunk()?) as usize);
     image.get(field(20)?..)?.get(..field(8)?)

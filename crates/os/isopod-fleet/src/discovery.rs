@@ -35,8 +35,10 @@ pub async fn discover_by_token(
         let mut members = store.range(all.clone()).await?.kvs;
         if members.len() >= size {
             members.sort_by_key(|member| member.create_revision);
-            let members =
-                members.iter().take(size).map(|it| String::from_utf8_lossy(&it.value).into());
+            let members = members
+                .iter()
+                .take(size)
+                .map(|member| String::from_utf8_lossy(&member.value).into());
             let members: Vec<String> = members.collect();
             let full = || Error::Refused(format!("the cluster already has its {size} members"));
             return if members.contains(&own) { Ok(members) } else { Err(full()) };

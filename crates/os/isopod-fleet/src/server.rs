@@ -44,7 +44,7 @@ impl LockServer {
     async fn serve_connection(self: Arc<Self>, stream: TcpStream) {
         let handler = |request| async { respond(self.handle(request).await) };
         let connection = Http::new().without_keep_alive().serve(stream, handler);
-        // This also bounds a body that trickles in.
+        // This also bounds a body that trickles in. A client that is cut off asks again.
         tokio::time::timeout(CONNECTION_TIMEOUT, connection).await.ok();
     }
 
@@ -62,7 +62,7 @@ impl LockServer {
         let body = body.map(|body| body.to_bytes()).unwrap_or_default();
         let body: Value = serde_json::from_slice(&body).unwrap_or_default();
         let parameter =
-            |name: &str| body["client_params"][name].as_str().filter(|it| !it.is_empty());
+            |name: &str| body["client_params"][name].as_str().filter(|text| !text.is_empty());
         let (id, group) = parameter("id")
             .zip(parameter("group"))
             .ok_or_else(|| bad("invalid_body", "client_params needs an id and a group"))?;

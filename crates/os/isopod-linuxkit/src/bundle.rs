@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use isopod_yaml::lenient::items;
 use serde_json::{Value, json};
 
+use crate::error::SettingError;
 use crate::values::{self, virtual_mount};
 use crate::{CONFIG_LABEL, Config, Error, Item, config, schema};
 
@@ -96,7 +97,7 @@ fn copy_keys(target: &mut Value, source: &Item, keys: &[&str]) {
     }
 }
 
-fn spec(config: &Config, container: &Item) -> Result<Value, String> {
+fn spec(config: &Config, container: &Item) -> Result<Value, SettingError> {
     let mut linux = json!({"namespaces": namespaces(container)});
     let keys = [
         "uidMappings",
@@ -121,8 +122,8 @@ fn spec(config: &Config, container: &Item) -> Result<Value, String> {
     Ok(spec)
 }
 
-fn process(config: &Config, container: &Item) -> Result<Value, String> {
-    let set = |keys: &[&str]| -> Result<BTreeSet<String>, String> {
+fn process(config: &Config, container: &Item) -> Result<Value, SettingError> {
+    let set = |keys: &[&str]| -> Result<BTreeSet<String>, SettingError> {
         let names = keys.iter().flat_map(|key| container.texts(key)).map(values::capabilities);
         Ok(names.collect::<Result<Vec<_>, _>>()?.into_iter().flatten().collect())
     };
@@ -130,10 +131,10 @@ fn process(config: &Config, container: &Item) -> Result<Value, String> {
     let fields = &container.fields;
     let groups = items(&fields["additionalGids"])
         .iter()
-        .map(|id| config.id(id))
+        .map(|id| config.resolve_id(id))
         .collect::<Result<Vec<_>, _>>()?;
     let mut process = json!({
-        "user": {"uid": config.id(&fields["uid"])?, "gid": config.id(&fields["gid"])?, "additionalGids": groups},
+        "user": {"uid": config.resolve_id(&fields["uid"])?, "gid": config.resolve_id(&fields["gid"])?, "additionalGids": groups},
         "args": fields["command"],
         "cwd": if container.text("cwd").is_empty() { "/" } else { container.text("cwd") },
         "capabilities": {
@@ -165,7 +166,7 @@ fn namespaces(container: &Item) -> Vec<Value> {
     list
 }
 
-fn add_devices(linux: &mut Value, container: &Item) -> Result<(), String> {
+fn add_devices(linux: &mut Value, container: &Item) -> Result<(), SettingError> {
     let mut rules = items(&linux["resources"]["devices"]).to_vec();
     let mut nodes = Vec::new();
     for device in items(&container.fields["devices"]) {
@@ -189,7 +190,7 @@ fn add_devices(linux: &mut Value, container: &Item) -> Result<(), String> {
 }
 
 /// Returns the mounts sorted by destination, so that parents come first. Later ones win.
-fn mounts(config: &Config, container: &Item) -> Result<Vec<Value>, String> {
+fn mounts(config: &Config, container: &Item) -> Result<Vec<Value>, SettingError> {
     let read_only = if container.flag("readonly") { "ro" } else { "" };
     let mut all = vec![
         virtual_mount("proc", "/proc", "nosuid,nodev,noexec,relatime"),
@@ -217,7 +218,7 @@ fn mounts(config: &Config, container: &Item) -> Result<Vec<Value>, String> {
 }
 
 /// Fills in the type, source and destination where the others imply them.
-fn complete_mount(mount: &Value) -> Result<Value, String> {
+fn complete_mount(mount: &Value) -> Result<Value, SettingError> {
     const USUAL: [(&str, &str); 5] = [
         ("proc", "/proc"),
         ("devpts", "/dev/pts"),
@@ -230,10 +231,10 @@ fn complete_mount(mount: &Value) -> Result<Value, String> {
     let implied = text("source")
         .filter(|source| usual(source).is_some())
         .or((mount["destination"] == "/dev").then_some("tmpfs"));
-    let kind = text("type").or(implied).ok_or("a mount has no type")?;
+    let kind = text("type").or(implied).ok_or(SettingError::MountWithoutType)?;
     let destination = text("destination")
         .or(usual(kind).map(|(_, path)| path))
-        .ok_or("a mount has no destination")?;
+        .ok_or(SettingError::MountWithoutDestination)?;
     let mut complete = mount.clone();
     overlay(
         &mut complete,
@@ -242,7 +243,7 @@ fn complete_mount(mount: &Value) -> Result<Value, String> {
     Ok(complete)
 }
 
-fn resolve_volume(config: &Config, mut mount: Value) -> Result<Value, String> {
+fn resolve_volume(config: &Config, mut mount: Value) -> Result<Value, SettingError> {
     let Some(name) = mount["source"]
         .as_str()
         .filter(|source| mount["type"] == "bind" && !source.starts_with('/'))
@@ -250,11 +251,9 @@ fn resolve_volume(config: &Config, mut mount: Value) -> Result<Value, String> {
         return Ok(mount);
     };
     let volume = config.volumes.iter().find(|volume| volume.name() == name);
-    let volume = volume.ok_or_else(|| {
-        format!("there is no volume named {name}; a path must start with a slash")
-    })?;
+    let volume = volume.ok_or_else(|| SettingError::UnknownVolume(name.into()))?;
     if volume.flag("readonly") && !items(&mount["options"]).iter().any(|option| option == "ro") {
-        return Err(format!("the volume {name} is read-only, so its mount needs the option ro"));
+        return Err(SettingError::ReadOnlyVolume(name.into()));
     }
     mount["source"] = format!("/containers/volumes/{name}/merged").into();
     Ok(mount)

@@ -4,6 +4,7 @@ use isopod_yaml::{Node, Options, Position};
 use serde_json::{Map, Value, json};
 
 use crate::bundle::{Bundle, ImageDefaults};
+use crate::error::SettingError;
 use crate::schema::{self, Type};
 use crate::{unit, values};
 
@@ -196,7 +197,7 @@ impl Config {
         unit::check_services(self)
     }
 
-    fn check_file(&self, file: &Item) -> Result<(), String> {
+    fn check_file(&self, file: &Item) -> Result<(), SettingError> {
         let has = |key| !file.text(key).is_empty();
         let sources = [
             file.flag("directory"),
@@ -206,27 +207,27 @@ impl Config {
             has("metadata"),
         ];
         if !has("path") {
-            return Err("\"path\" is missing".into());
+            return Err(SettingError::FileWithoutPath);
         }
         if sources.into_iter().filter(|given| *given).count() != 1 {
-            return Err(
-                "a file needs exactly one of contents, source, metadata, symlink and directory"
-                    .into(),
-            );
+            return Err(SettingError::FileSourceCount);
         }
-        self.id(&file.fields["uid"]).and(self.id(&file.fields["gid"])).map(drop)
+        self.resolve_id(&file.fields["uid"]).and(self.resolve_id(&file.fields["gid"])).map(drop)
     }
 
     /// Resolves a `uid` or `gid`: a number, `root`, or a container's name.
     pub fn id(&self, value: &Value) -> Result<u32, String> {
+        self.resolve_id(value).map_err(|error| error.to_string())
+    }
+
+    /// Does the work of [`Self::id`], whose error type is released.
+    pub(crate) fn resolve_id(&self, value: &Value) -> Result<u32, SettingError> {
         let Some(name) = value.as_str().filter(|name| !matches!(*name, "" | "root")) else {
             return Ok(value.as_u64().unwrap_or(0) as u32);
         };
         let named =
             self.containers().zip(FIRST_NAMED_ID..).filter(|(item, _)| item.name() == name).last();
-        named
-            .map(|(_, id)| id)
-            .ok_or_else(|| format!("unknown id {name:?}; use a number or a container's name"))
+        named.map(|(_, id)| id).ok_or_else(|| SettingError::UnknownId(name.into()))
     }
 
     /// Returns the merged configuration as one document.

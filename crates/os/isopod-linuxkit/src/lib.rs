@@ -11,6 +11,7 @@
 
 mod bundle;
 mod config;
+mod error;
 mod schema;
 mod unit;
 mod values;

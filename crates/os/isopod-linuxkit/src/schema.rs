@@ -3,6 +3,7 @@
 use isopod_yaml::{Error, Node, Value as Yaml};
 use serde_json::{Map, Value};
 
+use crate::error::SettingError;
 use crate::values;
 use Type::{Bool, Checked, Choice, Id, Int, List, Object, Text, TextMap};
 
@@ -11,7 +12,7 @@ type Fields = &'static [(&'static str, Type)];
 pub(crate) enum Type {
     /// Any scalar, as it was written.
     Text,
-    Checked(fn(&str) -> Result<(), String>),
+    Checked(fn(&str) -> Result<(), SettingError>),
     Choice(&'static [&'static str]),
     Bool,
     Int,
@@ -190,7 +191,9 @@ pub(crate) fn convert(node: &Node, expected: &Type) -> Result<Value, Error> {
         (Int, Yaml::Int(_)) => node.to_json(),
         (Int, _) => Err(fail("expected an integer".into())),
         (Text | Id, _) => Ok(text()?.into()),
-        (Checked(check), _) => check(&text()?).map_err(fail).and_then(|()| Ok(text()?.into())),
+        (Checked(check), _) => check(&text()?)
+            .map_err(|error| fail(error.to_string()))
+            .and_then(|()| Ok(text()?.into())),
         (Choice(choices), _) if choices.contains(&&*text()?) => Ok(text()?.into()),
         (Choice(choices), _) => Err(fail(format!("expected one of {choices:?}"))),
         (List(item), Yaml::Sequence(items)) => {

@@ -2,6 +2,8 @@
 
 use serde_json::{Value, json};
 
+use crate::error::SettingError;
+
 const CAPABILITIES: &str = "CHOWN DAC_OVERRIDE DAC_READ_SEARCH FOWNER FSETID KILL SETGID SETUID \
     SETPCAP LINUX_IMMUTABLE NET_BIND_SERVICE NET_BROADCAST NET_ADMIN NET_RAW IPC_LOCK IPC_OWNER \
     SYS_MODULE SYS_RAWIO SYS_CHROOT SYS_PTRACE SYS_PACCT SYS_ADMIN SYS_BOOT SYS_NICE SYS_RESOURCE \
@@ -10,35 +12,33 @@ const CAPABILITIES: &str = "CHOWN DAC_OVERRIDE DAC_READ_SEARCH FOWNER FSETID KIL
 const RLIMITS: &str = "CPU FSIZE DATA STACK CORE RSS NPROC NOFILE MEMLOCK AS LOCKS SIGPENDING MSGQUEUE NICE RTPRIO RTTIME";
 
 /// Returns the capabilities that a name, `all` or `none` stands for.
-pub(crate) fn capabilities(text: &str) -> Result<Vec<String>, String> {
+pub(crate) fn capabilities(text: &str) -> Result<Vec<String>, SettingError> {
     let mut all = CAPABILITIES.split(' ').map(|name| format!("CAP_{name}"));
     match text.to_lowercase().as_str() {
         "all" => Ok(all.collect()),
         "none" => Ok(Vec::new()),
         _ if all.any(|name| name == text) => Ok(vec![text.into()]),
-        _ => Err(format!(
-            "unknown capability {text:?}; expected all, none or a name like CAP_NET_ADMIN"
-        )),
+        _ => Err(SettingError::Capability(text.into())),
     }
 }
 
 /// Parses `SOURCE:DESTINATION[:OPTIONS]` into an OCI mount.
-pub(crate) fn bind(text: &str) -> Result<Value, String> {
+pub(crate) fn bind(text: &str) -> Result<Value, SettingError> {
     let (source, destination, options) = match text.split(':').collect::<Vec<_>>()[..] {
         [source, destination] => (source, destination, vec!["rw", "rbind", "rshared"]),
         [source, destination, options] => {
             (source, destination, options.split(',').chain(["rbind"]).collect())
         }
-        _ => return Err(format!("invalid bind {text:?}; expected SOURCE:DESTINATION[:OPTIONS]")),
+        _ => return Err(SettingError::Bind(text.into())),
     };
     Ok(json!({"destination": destination, "type": "bind", "source": source, "options": options}))
 }
 
 /// Parses `DESTINATION[:OPTIONS]` into an OCI mount.
-pub(crate) fn tmpfs(text: &str) -> Result<Value, String> {
+pub(crate) fn tmpfs(text: &str) -> Result<Value, SettingError> {
     let (destination, options) = text.split_once(':').unwrap_or((text, ""));
     if options.contains(':') {
-        return Err(format!("invalid tmpfs {text:?}; expected DESTINATION[:OPTIONS]"));
+        return Err(SettingError::Tmpfs(text.into()));
     }
     Ok(virtual_mount("tmpfs", destination, options))
 }
@@ -50,9 +50,8 @@ pub(crate) fn virtual_mount(kind: &str, destination: &str, options: &str) -> Val
 }
 
 /// Parses `NAME,SOFT,HARD` into an OCI rlimit.
-pub(crate) fn rlimit(text: &str) -> Result<Value, String> {
-    let invalid =
-        || format!("invalid rlimit {text:?}; expected NAME,SOFT,HARD, as in nofile,1024,unlimited");
+pub(crate) fn rlimit(text: &str) -> Result<Value, SettingError> {
+    let invalid = || SettingError::Rlimit(text.into());
     let upper = text.to_uppercase();
     let [name, soft, hard] = upper.split(',').map(str::trim).collect::<Vec<_>>()[..] else {
         return Err(invalid());
@@ -68,44 +67,36 @@ pub(crate) fn rlimit(text: &str) -> Result<Value, String> {
 }
 
 /// Parses permission bits in octal.
-pub(crate) fn mode(text: &str) -> Result<u32, String> {
+pub(crate) fn mode(text: &str) -> Result<u32, SettingError> {
     let mode = u32::from_str_radix(text.trim_start_matches("0o"), 8)
         .ok()
         .filter(|mode| *mode <= 0o177_777);
-    mode.map(|mode| mode & 0o7777)
-        .ok_or_else(|| format!("invalid mode {text:?}; expected octal digits, as in \"0644\""))
+    mode.map(|mode| mode & 0o7777).ok_or_else(|| SettingError::Mode(text.into()))
 }
 
 /// Parses a duration such as `1m30s` into milliseconds.
-pub(crate) fn duration_ms(text: &str) -> Result<u64, String> {
+pub(crate) fn duration_ms(text: &str) -> Result<u64, SettingError> {
     let milliseconds =
-        isopod_base::units::parse_duration(text).ok().map(|it| it.as_millis() as u64);
-    milliseconds
-        .filter(|ms| *ms > 0)
-        .ok_or_else(|| format!("invalid duration {text:?}; expected one like 10s"))
+        isopod_base::units::parse_duration(text).ok().map(|span| span.as_millis() as u64);
+    milliseconds.filter(|ms| *ms > 0).ok_or_else(|| SettingError::Duration(text.into()))
 }
 
 /// Checks a name that becomes a directory, a container id and part of a mount option.
-pub(crate) fn name(text: &str) -> Result<(), String> {
+pub(crate) fn name(text: &str) -> Result<(), SettingError> {
     let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"_.+-".contains(&byte);
     if (1..=200).contains(&text.len()) && text.bytes().all(is_allowed) && !text.starts_with('.') {
         return Ok(());
     }
-    Err(format!(
-        "invalid name {text:?}; use up to 200 letters, digits, dots, dashes and underscores"
-    ))
+    Err(SettingError::Name(text.into()))
 }
 
 /// Checks the URL of an HTTP health check.
-pub(crate) fn http_url(text: &str) -> Result<(), String> {
+pub(crate) fn http_url(text: &str) -> Result<(), SettingError> {
     let address = text.strip_prefix("http://").and_then(|rest| rest.split('/').next());
-    socket_address(address.unwrap_or(""))
-        .map_err(|_| format!("invalid URL {text:?}; expected http://IP:PORT/PATH"))
+    socket_address(address.unwrap_or("")).map_err(|_| SettingError::Url(text.into()))
 }
 
 /// Checks the address of a TCP health check.
-pub(crate) fn socket_address(text: &str) -> Result<(), String> {
-    text.parse::<std::net::SocketAddr>()
-        .map(drop)
-        .map_err(|_| format!("invalid address {text:?}; expected IP:PORT"))
+pub(crate) fn socket_address(text: &str) -> Result<(), SettingError> {
+    text.parse::<std::net::SocketAddr>().map(drop).map_err(|_| SettingError::Address(text.into()))
 }

@@ -20,29 +20,35 @@ const EXPECTED: [&str; 11] = [
     "init: powering off",
 ];
 
-fn boot(systems: &[(&str, &str)]) {
-    let vm = match Vm::prepare() {
-        Ok(vm) => vm,
-        Err(error) => return skip("machines", &format!("{error:#}")),
-    };
+fn workspace() -> Option<Workspace> {
+    let vm = Vm::prepare().map_err(|error| skip("machines", &format!("{error:#}"))).ok()?;
     let workspace = Workspace::new();
     let package = vm.modules().ancestors().find(|path| path.join("boot").is_dir()).unwrap();
     workspace.add_kernel(&package.to_string_lossy());
     workspace.write("os.yml", include_str!("system.yml"));
+    Some(workspace)
+}
+
+fn boot(systems: &[(&str, &str)]) {
+    let Some(workspace) = workspace() else { return };
     for (options, root) in systems {
         workspace.run(&format!("rm -f os-* os.efi; linuxkit build -f {options} os.yml"));
-        // The emulator loses an interrupt now and then, and its guest hangs for good.
-        let run = "timeout 180 linuxkit run --accel tcg --mem 512 os";
-        let console = workspace.run(&format!("{run} || {run} || true"));
-        let mut rest = console.as_str();
-        for line in EXPECTED {
-            rest = rest
-                .split_once(line)
-                .unwrap_or_else(|| panic!("{options}: no {line:?} in:\n{console}"))
-                .1;
-        }
-        assert!(console.contains(&format!("root: {root} ro")), "{options}:\n{console}");
+        check_console(&workspace, options, "os", root);
     }
+}
+
+fn check_console(workspace: &Workspace, format: &str, arguments: &str, root: &str) {
+    // The emulator loses an interrupt now and then, and its guest hangs for good.
+    let run = format!("timeout 180 linuxkit run --accel tcg --mem 512 {arguments}");
+    let console = workspace.run(&format!("{run} || {run} || true"));
+    let mut rest = console.as_str();
+    for line in EXPECTED {
+        rest = rest
+            .split_once(line)
+            .unwrap_or_else(|| panic!("{format}: no {line:?} in:\n{console}"))
+            .1;
+    }
+    assert!(console.contains(&format!("root: {root} ro")), "{format}:\n{console}");
 }
 
 #[test]
@@ -61,5 +67,26 @@ mod long {
             ("uki", "rootfs rootfs"),
             ("kernel+squashfs", "/dev/vda squashfs"),
         ]);
+    }
+
+    #[test]
+    #[cfg(target_arch = "x86_64")]
+    fn the_bios_and_cloud_formats_boot() {
+        let Some(workspace) = super::workspace() else { return };
+        for (format, arguments) in [
+            ("iso-bios", "--bios os.iso"),
+            ("raw-bios", "os-bios.img"),
+            ("qcow2-bios", "--bios os.qcow2"),
+            ("aws", "--bios os.raw"),
+            ("gcp", "--bios disk.raw"),
+            ("vhd", "os.vhd"),
+            ("vmdk", "os.vmdk"),
+        ] {
+            workspace.run(&format!("linuxkit build -f {format} os.yml"));
+            if format == "gcp" {
+                workspace.run("tar -xzf os.img.tar.gz");
+            }
+            super::check_console(&workspace, format, arguments, "rootfs rootfs");
+        }
     }
 }
