@@ -93,6 +93,7 @@ impl Arguments {
                 .split_once([' ', '\t', '='])
                 .map_or(line.to_owned(), |(name, value)| format!("{name}={}", value.trim()));
             if let Err(reason) = self.long(&table, &option, &mut std::iter::empty()) {
+                // A closed stderr must not fail the command.
                 let _ = std::io::Write::write_all(
                     &mut std::io::stderr(),
                     format!("WARNING: {path}: {reason}\n").as_bytes(),

@@ -140,6 +140,8 @@ impl Reporter for Console {
         let line = format!("{prefix}{text}\n");
         let mut state = self.state();
         if let Some(log) = state.log.as_mut().filter(|_| level != Level::Debug) {
+            // Write errors are dropped, because a full log or a closed terminal must not interrupt
+            // a transaction.
             let _ = log.write_all(line.as_bytes());
         }
         if state.loudness < least_loudness {
@@ -161,6 +163,7 @@ impl Reporter for Console {
             return;
         }
         if let Some(fd) = state.progress_fd {
+            // The reader of the progress may have gone.
             let _ = rustix::io::write(
                 isopod_sys::descriptor::numbered(fd),
                 format!("{done}/{total}\n").as_bytes(),

@@ -177,6 +177,7 @@ impl<'a> Context<'a> {
         let has_log = logs && self.open_log(&options.root).is_ok();
         let database = Database::open(options, self.console).map_err(Failure::Open)?;
         if logs && !has_log {
+            // The transaction goes ahead without a log.
             let _ = self.open_log(&database.options.root);
         }
         Ok(database)

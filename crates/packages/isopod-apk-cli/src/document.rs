@@ -61,6 +61,7 @@ impl Node {
             return out + "\n";
         }
         if let Self::Counted(items) = self {
+            // Writing to a `String` cannot fail, here or below.
             let _ = writeln!(out, "# {} items", items.len());
         }
         self.yaml_block(&mut out, 0, false);

@@ -20,6 +20,7 @@ pub(crate) fn text(command: Option<&Command>, with_global: bool) -> String {
         None => {
             text += "Usage: apk [OPTIONS] COMMAND [ARGUMENTS]\n\nManage Alpine packages.\n\nCommands:\n";
             for command in COMMANDS {
+                // Writing to a `String` cannot fail, here or below.
                 let _ = writeln!(text, "  {:10} {}", command.name, command.summary);
             }
         }

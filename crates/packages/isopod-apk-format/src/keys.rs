@@ -118,7 +118,7 @@ impl SigningKey {
     pub fn public(&self) -> PublicKey {
         let bytes = match &self.pair {
             Pair::Rsa(pair) => pair.public().as_ref().to_vec(),
-            Pair::Ecdsa(key) => key.verifying_key().to_encoded_point(false).as_bytes().to_vec(),
+            Pair::Ecdsa(key) => key.verifying_key().to_sec1_point(false).as_bytes().to_vec(),
         };
         PublicKey { bytes }
     }

@@ -14,6 +14,7 @@ impl<'a> State<'_, 'a> {
         if !edge.dependency.conflict {
             self.require(edge.name);
         }
+
         let graph = self.graph;
         for &offer in &graph.names[edge.name].offers {
             if !graph.accepts(owner, edge, Some(offer)) {
@@ -32,6 +33,7 @@ impl<'a> State<'_, 'a> {
         if !std::mem::replace(&mut self.candidates[node].viable, false) {
             return;
         }
+
         let graph = self.graph;
         for &(name, _) in &graph.nodes[node].provides {
             self.mark_dirty(name);
@@ -50,6 +52,7 @@ impl<'a> State<'_, 'a> {
         }
     }
 
+    /// Schedules a new check of the dependencies of the packages that depend on `name`.
     pub(crate) fn recheck_dependents(&mut self, name: NameIndex) {
         let graph = self.graph;
         for &dependent in &graph.names[name].dependents {
@@ -58,6 +61,7 @@ impl<'a> State<'_, 'a> {
         }
     }
 
+    /// Schedules a new check of the `install_if` conditions that mention `name`.
     pub(crate) fn recheck_install_if_users(&mut self, name: NameIndex) {
         let graph = self.graph;
         for &user in &graph.names[name].install_if_users {
@@ -66,6 +70,8 @@ impl<'a> State<'_, 'a> {
         }
     }
 
+    /// Queues a name for [`Self::propagate`], unless it is decided, queued already or of no
+    /// interest.
     fn mark_dirty(&mut self, name: NameIndex) {
         let choice = &mut self.choices[name];
         let matters = choice.requirers > 0 || choice.recheck_install_if;
@@ -74,6 +80,7 @@ impl<'a> State<'_, 'a> {
         }
     }
 
+    /// Counts one more reason to install a provider of `name`.
     fn require(&mut self, name: NameIndex) {
         self.choices[name].requirers += 1;
         if self.choices[name].requirers == 1 {
@@ -83,18 +90,22 @@ impl<'a> State<'_, 'a> {
         }
     }
 
+    /// Passes a package's inherited flags and allowed repositories on to a package that it pulls
+    /// in.
     fn inherit(&mut self, node: NodeIndex, from: NodeIndex) {
         let flags = self.candidates[from].inherited_flags;
         let allowed = self.candidates[from].allowed;
         self.grant(node, flags, allowed);
     }
 
+    /// Gives a package that the world names the request's flags, and the repositories of its tag.
     fn inherit_from_world(&mut self, node: NodeIndex, tag: &str) {
         let preferred = self.tagged(tag);
         self.candidates[node].is_preferred = self.repositories(node) & preferred != 0;
         self.grant(node, self.request.flags, preferred);
     }
 
+    /// Adds flags and a mask of allowed repositories to a candidate.
     fn grant(&mut self, node: NodeIndex, flags: crate::Flags, allowed: u64) {
         let is_allowed = self.candidates[node].is_allowed || self.repositories(node) & allowed != 0;
         let candidate = &mut self.candidates[node];
@@ -110,8 +121,10 @@ impl<'a> State<'_, 'a> {
         if choice.decided || matches!(choice.urgency, Some(Urgency::Forced(_))) {
             return;
         }
+
         let rank = self.graph.names[name].rank;
         let is_required = choice.requirers > 0;
+        // A required name with a single possible provider needs no search.
         let urgency = if is_required
             && choice.dependents_decided
             && choice.has_automatic
@@ -126,6 +139,7 @@ impl<'a> State<'_, 'a> {
         } else {
             Some(Urgency::Waiting(rank))
         };
+
         if let Some(old) = std::mem::replace(&mut choice.urgency, urgency) {
             self.undecided.remove(&(old, name));
         }
@@ -139,6 +153,8 @@ impl<'a> State<'_, 'a> {
         let offers = &graph.names[name].offers;
         let recheck_depends = std::mem::take(&mut self.choices[name].recheck_depends);
         let recheck_install_if = std::mem::take(&mut self.choices[name].recheck_install_if);
+
+        // Exclude the providers with a dependency that can no longer be met.
         let mut remaining = Vec::new();
         for &offer in offers {
             let possible = |edge| self.is_possible(offer.node, edge);
@@ -155,12 +171,14 @@ impl<'a> State<'_, 'a> {
                 remaining.push(offer);
             }
         }
+
         let has_triggered = remaining
             .iter()
             .any(|offer| self.candidates[offer.node].install_if == InstallIf::Triggered);
         if self.choices[name].requirers == 0 {
             remaining.clear();
         }
+
         let has_automatic =
             has_triggered || remaining.iter().any(|&offer| self.is_automatic(offer));
         let choice = &mut self.choices[name];
@@ -169,6 +187,7 @@ impl<'a> State<'_, 'a> {
         choice.has_alternatives = remaining.len() > 1
             || remaining.iter().any(|offer| !self.candidates[offer.node].is_allowed);
         self.enqueue(name);
+
         if !remaining.is_empty() {
             for offer in offers {
                 self.candidates[offer.node].contended =
@@ -176,10 +195,12 @@ impl<'a> State<'_, 'a> {
             }
             self.impose_common(name, &remaining);
         }
+
         self.choices[name].dependents_decided =
             graph.names[name].dependents.iter().all(|&dependent| self.choices[dependent].decided);
     }
 
+    /// Returns whether a dependency of `owner` can still be satisfied.
     fn is_possible(&self, owner: NodeIndex, edge: &Edge<'a>) -> bool {
         let choice = &self.choices[edge.name];
         if self.is_ignored(edge) {
@@ -188,6 +209,7 @@ impl<'a> State<'_, 'a> {
         if choice.decided {
             return self.satisfies(Some(owner), edge);
         }
+
         (choice.requirers == 0 && edge.dependency.conflict)
             || self.graph.names[edge.name].offers.iter().any(|&offer| {
                 self.candidates[offer.node].viable
@@ -195,17 +217,21 @@ impl<'a> State<'_, 'a> {
             })
     }
 
+    /// Updates the state of a package's `install_if`, which triggers once all its conditions are
+    /// decided and hold.
     fn evaluate_install_if(&mut self, node: NodeIndex) {
         let conditions = &self.graph.nodes[node].install_if;
         if self.candidates[node].install_if == InstallIf::Undecided {
-            match conditions
-                .iter()
-                .find(|edge| !self.choices[edge.name].decided || !self.satisfies(Some(node), edge))
-            {
+            let is_unmet = |edge: &&Edge<'a>| {
+                !self.choices[edge.name].decided || !self.satisfies(Some(node), edge)
+            };
+            match conditions.iter().find(is_unmet) {
                 None => self.candidates[node].install_if = InstallIf::Triggered,
                 Some(edge) if self.choices[edge.name].decided => {
                     self.candidates[node].install_if = InstallIf::Failed
                 }
+                // A `!name` condition holds only once that name is decided, even if nothing
+                // requires it.
                 Some(edge) if edge.dependency.conflict => {
                     self.choices[edge.name].awaited = true;
                     self.enqueue(edge.name);
@@ -213,6 +239,8 @@ impl<'a> State<'_, 'a> {
                 Some(_) => {}
             }
         }
+
+        // A triggered package inherits from the packages that triggered it.
         if self.candidates[node].install_if == InstallIf::Triggered {
             for edge in conditions {
                 if let Some(cause) = self.choices[edge.name].offer {
@@ -222,10 +250,14 @@ impl<'a> State<'_, 'a> {
         }
     }
 
+    /// Imposes what holds whichever of the `remaining` providers of `name` is chosen.
     fn impose_common(&mut self, name: NameIndex, remaining: &[Offer<'a>]) {
         let graph = self.graph;
         let first = &graph.nodes[remaining[0].node];
         let others = || remaining[1..].iter().map(|offer| &graph.nodes[offer.node]);
+
+        // A single provider's dependencies apply in full. Of several, only the names that all
+        // require.
         for edge in &first.depends {
             if remaining.len() == 1 {
                 self.impose(Some(remaining[0].node), edge);
@@ -239,6 +271,7 @@ impl<'a> State<'_, 'a> {
                 }
             }
         }
+
         // A name that every remaining provider would own cannot go to a package that does not
         // provide `name`.
         for &(owned, version) in &first.provides {

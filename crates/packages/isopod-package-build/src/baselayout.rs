@@ -152,7 +152,8 @@ fn add_release(tree: &mut Tree, alpine_release: Option<&str>) -> Result<(), Stri
          PRETTY_NAME=\"isopod base\"\n"
     );
     tree.write("etc/os-release", 0o644, os_release)?;
-    alpine_release.map_or(Ok(()), |it| tree.write("etc/alpine-release", 0o644, format!("{it}\n")))
+    alpine_release
+        .map_or(Ok(()), |release| tree.write("etc/alpine-release", 0o644, format!("{release}\n")))
 }
 
 fn add_accounts(tree: &mut Tree) -> Result<(), String> {

@@ -102,6 +102,7 @@ impl Reporter for Terminal {
 
 /// Prints a line of progress.
 fn say(text: impl std::fmt::Display) {
+    // A closed stderr must not fail the build.
     let _ = writeln!(std::io::stderr(), "{text}");
 }
 

@@ -10,7 +10,7 @@ use isopod_apk_format::{
     ControlOnly, Index, Keyring, PackageInfo, SigningKey, Trust, read_package, v2,
 };
 use rsa::pkcs8::{EncodePrivateKey, EncodePublicKey, LineEnding};
-use rsa::rand_core::{self, CryptoRng, RngCore};
+use rsa::rand_core::{TryCryptoRng, TryRng, utils};
 
 const INDEX: &str = "APKINDEX.tar.gz";
 const SNAPSHOTS: &str = "snapshots";
@@ -18,32 +18,29 @@ const SNAPSHOTS: &str = "snapshots";
 /// The kernel's random numbers, in the form that the RSA library takes.
 struct SystemRandom(File);
 
-impl RngCore for SystemRandom {
-    fn next_u32(&mut self) -> u32 {
-        rand_core::impls::next_u32_via_fill(self)
+impl TryRng for SystemRandom {
+    type Error = std::io::Error;
+
+    fn try_next_u32(&mut self) -> Result<u32, Self::Error> {
+        utils::next_word_via_fill(self)
     }
 
-    fn next_u64(&mut self) -> u64 {
-        rand_core::impls::next_u64_via_fill(self)
+    fn try_next_u64(&mut self) -> Result<u64, Self::Error> {
+        utils::next_word_via_fill(self)
     }
 
-    fn fill_bytes(&mut self, bytes: &mut [u8]) {
-        self.0.read_exact(bytes).expect("reading /dev/urandom does not fail");
-    }
-
-    fn try_fill_bytes(&mut self, bytes: &mut [u8]) -> Result<(), rand_core::Error> {
-        self.fill_bytes(bytes);
-        Ok(())
+    fn try_fill_bytes(&mut self, bytes: &mut [u8]) -> Result<(), Self::Error> {
+        self.0.read_exact(bytes)
     }
 }
 
-impl CryptoRng for SystemRandom {}
+impl TryCryptoRng for SystemRandom {}
 
 /// Writes a new RSA key to `path`, which must not exist, and its public key to `path.pub`.
 pub(crate) fn generate_key(path: &Path, bits: usize) -> Result<(), Error> {
     let failed = |error: &dyn std::fmt::Display| Error::Refused(format!("generate a key: {error}"));
     let mut random = SystemRandom(File::open("/dev/urandom").map_err(Error::io("/dev/urandom"))?);
-    let key = rsa::RsaPrivateKey::new(&mut random, bits).map_err(|error| failed(&error))?;
+    let key = rsa::PrivateKey::new(&mut random, bits).map_err(|error| failed(&error))?;
     let private = key.to_pkcs8_pem(LineEnding::LF).map_err(|error| failed(&error))?;
     let public =
         key.to_public_key().to_public_key_pem(LineEnding::LF).map_err(|error| failed(&error))?;

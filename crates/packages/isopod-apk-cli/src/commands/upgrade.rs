@@ -56,10 +56,13 @@ fn upgrade(context: &Context<'_>) -> Status {
             "Not continuing due to stale/unavailable repositories. Use --force-missing-repositories to continue.",
         ));
     }
+
     let mut request = commit::request(context, &mut database)?;
     if context.on("preupgrade-only") || context.on("self-upgrade-only") {
         return Ok(preupgrade(context, &mut database, &request)?.unwrap_or(0));
     }
+
+    // The package manager goes first, in a transaction of its own.
     let is_skipped = context.arguments.off("preupgrade")
         || context.arguments.off("self-upgrade")
         || database.options.simulate;
@@ -73,6 +76,8 @@ fn upgrade(context: &Context<'_>) -> Status {
             None => {}
         }
     }
+
+    // The named packages are upgraded or, with `--ignore`, held while all others are.
     request.flags =
         Flags::AVAILABLE.when(context.on("available")) | Flags::LATEST.when(context.on("latest"));
     let own = if context.on("ignore") { Flags::KEEP } else { Flags::UPGRADE };
@@ -81,6 +86,7 @@ fn upgrade(context: &Context<'_>) -> Status {
         .map(|name| NameFlags { name, own, inherited: Flags::NONE })
         .collect();
     request.flags |= Flags::UPGRADE.when(context.operands().is_empty() || context.on("ignore"));
+
     if context.on("available") {
         // A constraint on a checksum would hold on to a package that was added as a file.
         for text in &mut request.world {
@@ -91,6 +97,7 @@ fn upgrade(context: &Context<'_>) -> Status {
             }
         }
     }
+
     if context.on("prune") {
         let universe = &database.universe;
         let is_available = |name: &str| {
@@ -103,6 +110,7 @@ fn upgrade(context: &Context<'_>) -> Status {
             .world
             .retain(|text| text.starts_with('!') || is_available(Dependency::parse(text).name));
     }
+
     let changes = database.solve(&request)?;
     if context.verbosity() > 1 || commit::is_interactive(context) {
         note_orphans(context, &database, &changes);
@@ -130,6 +138,7 @@ fn preupgrade(
     {
         set_constraint(&mut conditions, condition);
     }
+
     let mut request = Request { keep_installed: true, ..request.clone() };
     for condition in conditions
         .iter()
@@ -146,11 +155,14 @@ fn preupgrade(
             });
         }
     }
+
+    // If the solver fails here, the main upgrade reports why.
     let changes = if request.names.is_empty() {
         Vec::new()
     } else {
         database.solve(&request).unwrap_or_default()
     };
+
     if changes.iter().all(|change| change.old == change.new) {
         return Ok(None);
     }
@@ -158,6 +170,7 @@ fn preupgrade(
     commit::commit(context, database, &request.world, &changes).map(Some)
 }
 
+/// Lists the packages that stay installed although no repository has them any more.
 fn note_orphans(context: &Context<'_>, database: &Database<'_>, changes: &[Change]) {
     let packages = changes.iter().filter_map(|change| Some(&database.universe[change.new?]));
     let orphans =
@@ -177,6 +190,7 @@ fn fix(context: &Context<'_>) -> Status {
     if context.on("directory-permissions") {
         database.reset_directory_permissions()?;
     }
+
     let mut names = named(context, &database)?;
     if context.operands().is_empty() {
         let broken = database.installed.iter().filter(|(_, package)| {
@@ -186,6 +200,7 @@ fn fix(context: &Context<'_>) -> Status {
         });
         names.extend(broken.map(|(name, _)| name.clone()));
     }
+
     let own = Flags::UPGRADE.when(context.on("upgrade"))
         | Flags::REINSTALL.when(context.on("reinstall") || !context.on("upgrade"));
     request.names = names
@@ -195,6 +210,7 @@ fn fix(context: &Context<'_>) -> Status {
     commit::solve_and_commit(context, &mut database, &request)
 }
 
+/// Expands the operands to package names. Each must match at least one.
 fn named(context: &Context<'_>, database: &Database<'_>) -> Result<Vec<String>, Failure> {
     let mut names = Vec::new();
     for operand in context.operands() {

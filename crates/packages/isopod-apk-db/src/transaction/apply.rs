@@ -13,7 +13,7 @@ use isopod_archive::path::split;
 
 use super::areas::Areas;
 use super::files::Tree;
-use super::ownership::{Previous, acl_of, may_replace, record_of, take_file};
+use super::ownership::{Previous, Replacement, acl_of, record_of, take_file};
 use super::plan::{Action, Plan, Step};
 use crate::protected::ProtectedPaths;
 use crate::{Accounts, Database, Directory, Error, Level};
@@ -55,6 +55,7 @@ impl Database<'_> {
         if !plan.steps.is_empty() {
             transaction.index_files();
         }
+
         let mut errors = 0;
         for (position, step) in plan.steps.iter().enumerate() {
             let broken = transaction.step(position, step).map_err(Error::io(&step.name))?;
@@ -66,6 +67,7 @@ impl Database<'_> {
 }
 
 impl Transaction<'_, '_> {
+    /// Indexes the installed packages' files and directories.
     fn index_files(&mut self) {
         for (name, package) in &self.database.installed {
             let name: std::rc::Rc<str> = name.as_str().into();
@@ -76,14 +78,17 @@ impl Transaction<'_, '_> {
         }
     }
 
+    /// Applies or replays one step, and returns what it has left broken.
     fn step(&mut self, position: usize, step: &Step) -> io::Result<Broken> {
         // A symbolic link is created atomically with its content, and needs no block.
         let mark = format!("done-{position}");
         let marked = rustix::fs::readlinkat(self.staging, &mark, Vec::new()).ok();
         self.is_replay = marked.is_some();
         self.broken = marked.map(|letters| Broken::parse(letters.as_bytes())).unwrap_or_default();
+
         self.report(Level::Info, &step.line);
         self.database.reporter.progress(position as u64, self.plan.steps.len() as u64);
+
         let old = self.database.installed.remove(&step.name);
         let new = match (&step.action, old) {
             (Action::Install { staged, manifest }, old) => {
@@ -95,6 +100,7 @@ impl Transaction<'_, '_> {
         self.database
             .installed
             .extend(new.map(|new| (step.name.clone(), Installed { tag: step.tag.clone(), ..new })));
+
         if !self.is_replay {
             self.checkpoint()?;
             rustix::fs::symlinkat(format!("-{}", self.broken.letters()), self.staging, &mark)?;
@@ -102,6 +108,7 @@ impl Transaction<'_, '_> {
         Ok(self.broken)
     }
 
+    /// Installs or upgrades a package, and returns its new record.
     fn install(
         &mut self,
         position: usize,
@@ -110,24 +117,29 @@ impl Transaction<'_, '_> {
         old: Option<&Installed>,
     ) -> io::Result<Installed> {
         let control = &manifest.control;
-        let versions: Vec<&str> = [Some(control), old.map(|old| &old.control)]
-            .iter()
-            .flatten()
-            .map(|control| &*control.info.version)
-            .collect();
+        // Scripts get the new version, and then the old one if there is one.
+        let mut versions = vec![&*control.info.version];
+        versions.extend(old.map(|old| &*old.control.info.version));
         let (before, after) = match old {
             Some(_) => (Script::PreUpgrade, Script::PostUpgrade),
             None => (Script::PreInstall, Script::PostInstall),
         };
         self.run_script(control, before, &versions)?;
+
         // The script may have added the users that own the files.
         let accounts = Accounts::read(&self.database.root);
+
+        // Decide which files the package gets. A replay does this too, because it changes the
+        // records.
         let mut previous: HashMap<Vec<u8>, Previous> = HashMap::new();
         if let Some(old) = old {
+            let is_sha256 = old.control.sha256;
             previous.extend(
-                old.files().map(|(path, file)| (path, (file.checksum, old.control.sha256))),
+                old.files()
+                    .map(|(path, file)| (path, Previous { checksum: file.checksum, is_sha256 })),
             );
         }
+
         let mut owned = Vec::new();
         for (index, file) in manifest.files.iter().enumerate() {
             if file.entry.kind == Kind::Directory
@@ -136,11 +148,14 @@ impl Transaction<'_, '_> {
                 owned.push((index, file));
             }
         }
+
         let record = record_of(control, owned.iter().map(|&(_, file)| file), &accounts);
         for directory in &record.directories {
             *self.directory_users.entry(directory.path.clone()).or_default() += 1;
             self.modified_directories.insert(directory.path.clone());
         }
+
+        // Move the files into place. Those that a directory blocks are tried again below.
         let mut blocked = Vec::new();
         let staged = self.areas.of_package(staged)?;
         if !self.is_replay && !owned.is_empty() {
@@ -149,7 +164,9 @@ impl Transaction<'_, '_> {
                 self.report(Level::Error, &format!("{}: {text}", control.info));
                 self.broken.files = true;
             }
+
             let created = self.create_directories(&record, old, &previous)?;
+
             for (index, file) in
                 owned.into_iter().filter(|(_, file)| file.entry.kind != Kind::Directory)
             {
@@ -168,14 +185,18 @@ impl Transaction<'_, '_> {
                     result => self.tolerate(control, "extract", &file.entry.path, result)?,
                 }
             }
+
+            // The directories get their modes last, children first.
             for directory in created.into_iter().rev() {
                 let result = self.tree.set_directory_acl(&directory.path, &directory.acl);
                 self.tolerate(control, "set permissions of", &directory.path, result)?;
             }
         }
+
         if let Some(old) = old {
             self.remove_files(old, Some(&record))?;
         }
+
         // A directory of the old version may have made way by now.
         for (index, PackageFile { entry, .. }) in blocked {
             let name = index.to_string();
@@ -185,10 +206,12 @@ impl Transaction<'_, '_> {
             let result = self.tree.move_in(staged, &name, &entry.path, entry.kind);
             self.tolerate(control, "extract", &entry.path, result)?;
         }
+
         self.run_script(control, after, &versions)?;
         Ok(Installed { broken: self.broken, ..record })
     }
 
+    /// Removes a package's files, between its two removal scripts.
     fn uninstall(&mut self, old: &Installed) -> io::Result<()> {
         let version = [&*old.control.info.version];
         self.run_script(&old.control, Script::PreDeinstall, &version)?;
@@ -209,17 +232,17 @@ impl Transaction<'_, '_> {
         if let Some(owner) = owner.and_then(|owner| self.database.installed.get(&**owner)) {
             let info = &owner.control.info;
             let shown = String::from_utf8_lossy(path);
-            match may_replace(control, &owner.control) {
-                Some(true) => {}
-                Some(false) => return false,
-                None if self.gives_up_later(position, &info.name, path) => {}
-                None if self.plan.options.force_overwrite => {
+            match Replacement::decide(control, &owner.control) {
+                Replacement::Allowed => {}
+                Replacement::KeepOwner => return false,
+                Replacement::Conflict if self.gives_up_later(position, &info.name, path) => {}
+                Replacement::Conflict if self.plan.options.force_overwrite => {
                     self.report(
                         Level::Warning,
                         &format!("{}: overwriting {shown} owned by {info}.", control.info),
                     );
                 }
-                None => {
+                Replacement::Conflict => {
                     self.report(
                         Level::Error,
                         &format!("{}: trying to overwrite {shown} owned by {info}.", control.info),
@@ -228,6 +251,7 @@ impl Transaction<'_, '_> {
                     return false;
                 }
             }
+
             let owner = info.name.to_string();
             previous.extend(
                 self.database
@@ -243,9 +267,8 @@ impl Transaction<'_, '_> {
 
     /// Returns whether a later step removes `owner`, or replaces it by a version without `path`.
     fn gives_up_later(&self, position: usize, owner: &str, path: &[u8]) -> bool {
-        self.plan.steps[position..].iter().filter(|step| step.name == owner).any(|step| match &step
-            .action
-        {
+        let mut steps = self.plan.steps[position..].iter().filter(|step| step.name == owner);
+        steps.any(|step| match &step.action {
             Action::Install { manifest, .. } => {
                 manifest.files.iter().all(|file| file.entry.path != path)
             }
@@ -268,12 +291,16 @@ impl Transaction<'_, '_> {
             .map(|directory| (&directory.path, directory.acl))
             .collect();
         let mut to_set = Vec::new();
+
         for directory in record.directories.iter().filter(|directory| !directory.path.is_empty()) {
             let path = &directory.path;
             self.checkpoint()?;
+
+            // A file of an earlier package may be where the directory belongs.
             if previous.contains_key(path) && self.tree.root.directory(path).is_err() {
                 self.tree.remove_file(path)?;
             }
+
             let is_new = self.tree.create_directory(path);
             // Without an earlier version, a directory that nobody else lists and that looks freshly
             // made counts as new too: an interrupted attempt leaves it so.
@@ -315,6 +342,7 @@ impl Transaction<'_, '_> {
         if self.plan.options.overlay.contains(&entry.path) {
             return Ok(());
         }
+
         if let Some(volume) = super::uvol::volume(control, &entry.path) {
             return self.database.create_volume(
                 &self.plan.options,
@@ -322,6 +350,7 @@ impl Transaction<'_, '_> {
                 staged.open_file(&name)?,
             );
         }
+
         let mut path = entry.path.clone();
         if self.is_modified_configuration(&path, previous)? {
             if self.plan.options.clean_protected
@@ -335,6 +364,7 @@ impl Transaction<'_, '_> {
                 &format!("  Installing file to {}", String::from_utf8_lossy(&path)),
             );
         }
+
         self.broken.xattrs |=
             !self.tree.set_attributes(staged, &name, entry, &acl_of(file, accounts))?;
         self.tree.move_in(staged, &name, &path, entry.kind)
@@ -349,8 +379,8 @@ impl Transaction<'_, '_> {
         if !self.protected.of(split(path).0).is_protected() {
             return Ok(false);
         }
-        let actual = self.tree.checksum(path, previous.is_some_and(|&(_, sha256)| sha256))?;
-        Ok(actual.is_some_and(|actual| previous.is_none_or(|&(recorded, _)| recorded != actual)))
+        let actual = self.tree.checksum(path, previous.is_some_and(|file| file.is_sha256))?;
+        Ok(actual.is_some_and(|actual| previous.is_none_or(|file| file.checksum != actual)))
     }
 
     /// Removes the files and directories of `old` that `new` does not have.
@@ -358,6 +388,7 @@ impl Transaction<'_, '_> {
         let kept: HashSet<Vec<u8>> =
             new.iter().flat_map(|new| new.files()).map(|(path, _)| path).collect();
         let obsolete: Vec<_> = old.files().filter(|(path, _)| !kept.contains(path)).collect();
+
         // After a /usr merge, an old path may lead to a file of the new version.
         let names: HashSet<_> = obsolete.iter().map(|(_, file)| &file.name[..]).collect();
         let locations: HashSet<_> = kept
@@ -365,6 +396,7 @@ impl Transaction<'_, '_> {
             .filter(|path| names.contains(split(path).1))
             .filter_map(|path| self.location(path))
             .collect();
+
         for (path, file) in &obsolete {
             self.owners.remove(path);
             if self.is_replay
@@ -378,6 +410,9 @@ impl Transaction<'_, '_> {
             self.tolerate(&old.control, "remove", path, result)?;
         }
         self.tree.root.clear_cache();
+
+        // A directory goes with the last package that lists it. The reverse order has children
+        // first.
         let mut directories: Vec<_> =
             old.directories.iter().map(|directory| &directory.path).collect();
         directories.sort();
@@ -402,6 +437,7 @@ impl Transaction<'_, '_> {
         Some((stat.st_dev, stat.st_ino, name.to_vec()))
     }
 
+    /// Removes one file. A modified configuration file stays, unless `--purge` is given.
     fn remove_file(
         &mut self,
         old: &Installed,
@@ -414,14 +450,15 @@ impl Transaction<'_, '_> {
         if self.protected.of(split(path).0).is_protected() {
             self.tree.remove_file(&[path, b".apk-new"].concat())?;
         }
-        if !self.plan.options.purge
-            && self.is_modified_configuration(path, Some(&(file.checksum, old.control.sha256)))?
-        {
+
+        let recorded = Previous { checksum: file.checksum, is_sha256: old.control.sha256 };
+        if !self.plan.options.purge && self.is_modified_configuration(path, Some(&recorded))? {
             return Ok(());
         }
         self.tree.remove_file(path)
     }
 
+    /// Runs a package's script. A failure marks the package as broken, and the transaction goes on.
     fn run_script(
         &mut self,
         control: &Control,
@@ -432,6 +469,7 @@ impl Transaction<'_, '_> {
             self.checkpoint()?;
             self.broken.scripts |=
                 !self.database.run_script(&self.plan.options, control, script, arguments)?;
+            // The script may have replaced any directory.
             self.tree.root.clear_cache();
         }
         Ok(())
@@ -447,15 +485,19 @@ impl Transaction<'_, '_> {
         };
         let all: BTreeSet<_> =
             self.directory_users.keys().chain(&self.modified_directories).collect();
+
         let mut errors = 0;
-        for package in
-            self.plan.trigger_order.iter().filter_map(|name| self.database.installed.get(name))
-        {
+        let packages =
+            self.plan.trigger_order.iter().filter_map(|name| self.database.installed.get(name));
+        for package in packages {
             let control = &package.control;
             if control.triggers.is_empty() {
                 continue;
             }
+
             let is_new = is_installed(&control.info.name);
+            // A newly installed trigger fires for all matching directories, and others only for
+            // modified ones. A pattern with `+` passes only modified ones as arguments.
             let mut fires = false;
             let mut arguments = Vec::new();
             for &directory in &all {
@@ -474,6 +516,7 @@ impl Transaction<'_, '_> {
                     );
                 }
             }
+
             if fires {
                 self.checkpoint()?;
                 let arguments: Vec<_> = arguments.iter().map(String::as_str).collect();
@@ -512,6 +555,7 @@ impl Transaction<'_, '_> {
         }
     }
 
+    /// Reports to the user, except about a step that was done before an interruption.
     fn report(&self, level: Level, text: &str) {
         if !self.is_replay {
             self.database.reporter.report(level, text);

@@ -137,6 +137,7 @@ impl Tree {
                 copy(staged, name, &parent, self.is_privileged)
                     .and_then(|()| Ok(rustix::fs::renameat(&parent, TEMPORARY, &parent, target)?))
                     .inspect_err(|_| {
+                        // The first error is the one to report.
                         let _ = rustix::fs::unlinkat(&parent, TEMPORARY, AtFlags::empty());
                     })?;
                 staged.remove(name)?;

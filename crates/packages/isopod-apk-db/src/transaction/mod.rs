@@ -69,20 +69,18 @@ impl Database<'_> {
         let (Some(old), Some(new)) = (change.old, change.new) else {
             return Some(if change.new.is_some() { Verb::Installing } else { Verb::Purging });
         };
-        Some(
-            match version::compare(
-                &self.universe[new].info.version,
-                &self.universe[old].info.version,
-            ) {
-                std::cmp::Ordering::Greater => Verb::Upgrading,
-                std::cmp::Ordering::Less => Verb::Downgrading,
-                _ if old != new => Verb::Replacing,
-                _ if change.reinstall && self.universe.is_obtainable(new) => Verb::Reinstalling,
-                _ if change.reinstall => Verb::Skipping,
-                _ if self.universe[old].installed.as_ref() != Some(&change.tag) => Verb::Repinning,
-                _ => return None,
-            },
-        )
+
+        let new_version = &self.universe[new].info.version;
+        let old_version = &self.universe[old].info.version;
+        Some(match version::compare(new_version, old_version) {
+            std::cmp::Ordering::Greater => Verb::Upgrading,
+            std::cmp::Ordering::Less => Verb::Downgrading,
+            _ if old != new => Verb::Replacing,
+            _ if change.reinstall && self.universe.is_obtainable(new) => Verb::Reinstalling,
+            _ if change.reinstall => Verb::Skipping,
+            _ if self.universe[old].installed.as_ref() != Some(&change.tag) => Verb::Repinning,
+            _ => return None,
+        })
     }
 
     /// Applies a solution and makes `world` the root's world.
@@ -96,6 +94,7 @@ impl Database<'_> {
             format!("({number:width$}/{}) {}", active.len(), self.describe(change, verb))
         });
         let lines: Vec<_> = lines.collect();
+
         let sizes = changes
             .iter()
             .filter_map(|change| Some(self.universe[change.new?].info.installed_size));
@@ -104,21 +103,28 @@ impl Database<'_> {
             bytes: sizes.fold(0, u64::saturating_add),
             errors: 0,
         };
+
         if self.options.simulate {
             lines.iter().for_each(|line| self.reporter.report(Level::Info, line));
             return Ok(outcome);
         }
+
+        // The root does not change before the journal is written, so a failure only needs tidying
+        // up. If that fails too, the next `recover` finds what is left.
         let directory = self.directory().map_err(Error::io("Unable to open database"))?;
         let prepared = self.prepare(&directory, world, changes, &active, lines);
         let plan = prepared.inspect_err(|_| {
             drop(directory.remove(JOURNAL).and_then(|()| areas::remove_all(&self.root, &directory)))
         })?;
+
+        // From here on, an interrupted transaction is completed by the next run.
         outcome.errors = self.complete(&directory, &plan)?;
         self.index_installed();
         self.save_loose_packages().map_err(Error::io("cache"))?;
         if !plan.steps.is_empty() {
             outcome.errors += usize::from(!self.run_hooks(&plan.options, "post-commit"));
         }
+
         outcome.errors += self
             .installed
             .values()
@@ -133,9 +139,12 @@ impl Database<'_> {
         let Some(bytes) = directory.read(JOURNAL).map_err(Error::io(JOURNAL))? else {
             return areas::remove_all(&self.root, &directory).map_err(Error::io(STAGING));
         };
+
         let mut plan = Plan::decode(&bytes).map_err(Error::format(
             "lib/apk/db/transaction (remove it to abandon the transaction)",
         ))?;
+
+        // The remaining steps are valid only for the database from which they were planned.
         let is_written = directory.child(STAGING).is_ok_and(|staging| staging.has(WRITTEN));
         if !is_written && (plan.base != installed_checksum(&directory)? || !directory.has(STAGING))
         {
@@ -146,6 +155,7 @@ impl Database<'_> {
                 .and_then(|()| areas::remove_all(&self.root, &directory))
                 .map_err(Error::io(JOURNAL));
         }
+
         self.reporter.report(
             Level::Info,
             &format!("Completing the interrupted transaction '{}'", plan.options.command),
@@ -157,6 +167,7 @@ impl Database<'_> {
         Ok(())
     }
 
+    /// Returns the line that announces a change.
     fn describe(&self, change: &Change, verb: Verb) -> String {
         let old = change.old.map(|id| &self.universe[id].info);
         let new = change.new.map(|id| &self.universe[id].info);
@@ -165,6 +176,7 @@ impl Database<'_> {
         };
         let name =
             if change.tag.is_empty() { name.to_string() } else { format!("{name}@{}", change.tag) };
+
         match (verb, old) {
             (Verb::Upgrading | Verb::Downgrading | Verb::Replacing, Some(old)) => {
                 format!("{verb:?} {name} ({} -> {version})", old.version)
@@ -192,6 +204,7 @@ impl Database<'_> {
             .filter_map(|(change, _)| change.new)
             .collect();
         let mut manifests = self.stage(&staging, &ids)?.into_iter().enumerate();
+
         let name = |change: &Change| {
             change
                 .new
@@ -209,6 +222,7 @@ impl Database<'_> {
             };
             Step { name: name(change), tag: change.tag.clone(), line, action }
         });
+
         let plan = Plan {
             base: installed_checksum(directory)?,
             world: world.to_vec(),
@@ -217,11 +231,14 @@ impl Database<'_> {
             history: self.history_entry(world, changes)?,
             options: self.options.commit.clone(),
         };
+
         if !plan.steps.is_empty() && !self.run_hooks(&plan.options, "pre-commit") {
             return Err(Error::Refused(
                 "A pre-commit hook failed; nothing was changed.".to_owned(),
             ));
         }
+
+        // The staged files must be on disk before the journal that refers to them.
         let bytes = plan.encode().map_err(Error::format(JOURNAL))?;
         self.flush(directory)
             .and_then(|()| self.reporter.checkpoint())
@@ -247,6 +264,7 @@ impl Database<'_> {
         run().map_err(|error| Error::Interrupted(Box::new(error)))
     }
 
+    /// Writes the new database into the staging directory, and marks it as complete.
     fn write_database(
         &self,
         directory: &Directory,
@@ -255,6 +273,7 @@ impl Database<'_> {
     ) -> io::Result<()> {
         let compressed = !directory.has("scripts.tar");
         self.write_layer(staging, 0, compressed)?;
+
         if self.installed.values().any(|package| package.control.info.layer == 1)
             || self.root.child(UVOL_DATABASE).is_ok()
         {
@@ -263,11 +282,15 @@ impl Database<'_> {
             volumes.replace("world", self.world_text(plan, 1).as_bytes(), false)?;
         }
         staging.replace("world", self.world_text(plan, 0).as_bytes(), false)?;
+
+        // The mark must not reach the disk before the files that it vouches for.
         self.flush(directory)?;
         self.reporter.checkpoint()?;
         staging.replace(WRITTEN, b"", self.syncs())
     }
 
+    /// Writes the database files of one layer: 0 is the root's, and 1 holds the packages in
+    /// volumes.
     fn write_layer(&self, directory: &Directory, layer: u64, compressed: bool) -> io::Result<()> {
         let packages: Vec<&Installed> =
             self.installed.values().filter(|package| package.control.info.layer == layer).collect();
@@ -277,6 +300,7 @@ impl Database<'_> {
         directory.replace("installed", &installed::to_bytes(&packages), false)
     }
 
+    /// Returns the `world` file of one layer.
     fn world_text(&self, plan: &Plan, layer: u64) -> String {
         let layer_of = |text| {
             self.installed
@@ -302,6 +326,7 @@ impl Database<'_> {
             staging.rename(name, directory, name)?;
         }
         self.reporter.checkpoint()?;
+
         let world = staging.read_text("world")?;
         self.root.create_child("etc/apk", 0o755)?.replace(
             "world",
@@ -309,10 +334,13 @@ impl Database<'_> {
             self.syncs(),
         )?;
         self.world.clone_from(&plan.world);
+
         if let Some((number, text)) = &plan.history {
             self.reporter.checkpoint()?;
             crate::history::store(directory, *number, text)?;
         }
+
+        // The journal goes last, once everything that it could repeat is on disk.
         self.flush(directory)?;
         self.reporter.checkpoint()?;
         directory.remove(JOURNAL)?;
@@ -320,6 +348,7 @@ impl Database<'_> {
         areas::remove_all(&self.root, directory)
     }
 
+    /// Writes all changes so far to disk, unless syncing is turned off.
     fn flush(&self, directory: &Directory) -> io::Result<()> {
         if self.syncs() {
             // Packages may span several file systems; errors are reported for the database's.
@@ -330,12 +359,8 @@ impl Database<'_> {
     }
 }
 
+/// Returns the checksum of the `installed` file, which identifies the database that a plan is for.
 fn installed_checksum(directory: &Directory) -> Result<isopod_apk_format::Checksum, Error> {
-    Ok(Hasher::of(
-        true,
-        &directory
-            .read("installed")
-            .map_err(Error::io("Unable to read database"))?
-            .unwrap_or_default(),
-    ))
+    let installed = directory.read("installed").map_err(Error::io("Unable to read database"))?;
+    Ok(Hasher::of(true, &installed.unwrap_or_default()))
 }

@@ -60,6 +60,7 @@ impl Database<'_> {
         command.args(arguments).env("APK_PACKAGE", &*control.info.name);
         let succeeded = self.run(&mut command, &path, &format!("{indent}* "));
         directory.remove(&name)?;
+        // The directory stays if it holds other files.
         let _ = self
             .root
             .child("lib/apk")

@@ -56,6 +56,7 @@ pub(crate) fn build(
     if contents.packages.is_empty() {
         return Err(Error::Refused("contents.packages lists no package".to_owned()));
     }
+
     let mut key_files = Vec::new();
     for location in &contents.keyring {
         let name = location.rsplit('/').next().unwrap_or(location).replace("%40", "@");
@@ -64,6 +65,8 @@ pub(crate) fn build(
     let keys = key_files.iter().map(|(name, pem)| {
         Ok((name.clone(), PublicKey::from_pem(pem).map_err(Error::format(name))?))
     });
+
+    // The host's packages, repositories, keys and cache must not affect the image.
     let lines = contents.build_repositories.iter().chain(&contents.repositories);
     let options = Options {
         installed: false,
@@ -82,6 +85,8 @@ pub(crate) fn build(
             isopod_apk_db::printable(&repository.url)
         )));
     }
+
+    // Solve the world. An image with services needs s6 to supervise them.
     let mut request = Request::default();
     let supervisor = (!config.entrypoint.services.is_empty()).then_some("s6");
     supervisor
@@ -90,6 +95,7 @@ pub(crate) fn build(
         .for_each(|text| set_constraint(&mut request.world, text));
     lock.inspect(|lock| database.confine(&mut request, lock));
     let changes = database.solve(&request)?;
+
     let ids: Vec<_> = changes.iter().filter_map(|change| change.new).collect();
     let packages = database.for_each_package(&ids, |_, id, meter| {
         let (mut manifest, collector) =
@@ -97,14 +103,18 @@ pub(crate) fn build(
         manifest.control.info.file_size = database.universe[id].info.file_size;
         Ok((manifest, collector.0))
     })?;
+
     let infos: Vec<PackageInfo> =
         ids.iter().map(|&id| database.universe[id].info.clone()).collect();
+
+    // Assemble the tree.
     let mut tree = Tree::default();
     let mut records = install(&mut tree, config, packages).map_err(Error::Refused)?;
     records.iter_mut().zip(changes).for_each(|(record, change)| record.tag = change.tag);
     let lock = Lock { world: request.world, packages: infos };
     write_configuration(&mut tree, config, arch, &lock, &key_files, &records)
         .map_err(Error::Refused)?;
+
     for change in &config.paths {
         change_path(&mut tree, change)
             .map_err(|reason| Error::Refused(format!("paths: {}: {reason}", change.path)))?;
@@ -112,6 +122,7 @@ pub(crate) fn build(
     Ok(Rootfs { tree, lock })
 }
 
+/// Adds the packages' files, the accounts and the applets' links. Returns the packages' records.
 fn install(
     tree: &mut Tree,
     config: &ImageConfig,
@@ -122,19 +133,23 @@ fn install(
     let owns = |package, entry: &Entry| {
         entry.kind == Kind::Directory || owners[&entry.path[..]] == package
     };
+
     for (package, (manifest, data)) in manifests.iter().zip(data).enumerate() {
-        for (file, data) in
-            manifest.files.iter().zip(data).filter(|(file, _)| owns(package, &file.entry))
-        {
+        let files = manifest.files.iter().zip(data);
+        for (file, data) in files.filter(|(file, _)| owns(package, &file.entry)) {
             tree.insert(file.entry.clone(), data)
                 .map_err(|reason| format!("{}: {reason}", manifest.control.info))?;
         }
     }
+
+    // Owners are resolved by name, so all accounts must exist first.
     add_accounts(tree, config)?;
     let accounts = Accounts::parse(&tree.text("etc/passwd"), &tree.text("etc/group"));
     for node in tree.0.values_mut() {
         (node.entry.uid, node.entry.gid) = accounts.owner(&node.entry);
     }
+
+    // Create the links that BusyBox's install script would.
     let lists: Vec<_> = tree
         .0
         .iter()
@@ -157,6 +172,7 @@ fn install(
         }
         previous.clone_from(&path);
     }
+
     let record = |(package, manifest): (usize, &Manifest)| {
         record_of(
             &manifest.control,
@@ -177,6 +193,7 @@ fn assign_files(manifests: &[Manifest]) -> Result<HashMap<&[u8], usize>, String>
             let old = &manifests[owner.0].control;
             match may_replace(new, old) {
                 Some(true) => *owner = (package, file.checksum),
+                // Two packages may both have a file if its content is the same.
                 None if owner.1 != file.checksum => {
                     return Err(format!(
                         "{}: trying to overwrite {} owned by {}",
@@ -192,7 +209,9 @@ fn assign_files(manifests: &[Manifest]) -> Result<HashMap<&[u8], usize>, String>
     Ok(owners.into_iter().map(|(path, (package, _))| (path, package)).collect())
 }
 
+/// Adds the configured groups and users, and the users' home directories.
 fn add_accounts(tree: &mut Tree, config: &ImageConfig) -> Result<(), String> {
+    // An account replaces one of the same name that a package has brought.
     let mut append = |path: &str, line: String| {
         let name = line.split(':').next().unwrap_or_default();
         let old = tree.text(path);
@@ -209,6 +228,7 @@ fn add_accounts(tree: &mut Tree, config: &ImageConfig) -> Result<(), String> {
             format!("{}:x:{}:{}", group.groupname, group.gid, group.members.join(",")),
         )?;
     }
+
     let mut homes = Vec::new();
     for user in &config.accounts.users {
         let name = &user.username;
@@ -224,6 +244,7 @@ fn add_accounts(tree: &mut Tree, config: &ImageConfig) -> Result<(), String> {
         )?;
         homes.push(Entry { uid, gid, ..Entry::plain(home.as_bytes(), Kind::Directory, 0o700) });
     }
+
     add_shadow_entries(tree, config)?;
     for home in homes.into_iter().filter(|home| home.path != b"/dev/null") {
         let path = tree.resolve(&home.path);
@@ -266,6 +287,7 @@ fn write_configuration(
         lines.map(|line| format!("{line}\n")).collect::<String>()
     };
     let contents = &config.contents;
+
     tree.write("etc/apk/arch", 0o644, format!("{arch}\n"))?;
     tree.write("etc/apk/world", 0o644, lines(&mut lock.world.iter()))?;
     tree.write(
@@ -276,6 +298,7 @@ fn write_configuration(
     keys.iter().try_for_each(|(name, pem)| {
         tree.write(&format!("etc/apk/keys/{name}"), 0o644, pem.clone())
     })?;
+
     let mut records: Vec<_> = records.iter().collect();
     records.sort_by(|a, b| a.control.info.display_order(&b.control.info));
     tree.write("lib/apk/db/installed", 0o644, installed::to_bytes(&records))?;
@@ -285,15 +308,19 @@ fn write_configuration(
         0o644,
         installed::scripts_archive(&records, false).map_err(|error| error.to_string())?,
     )?;
+
     for (name, command) in &config.entrypoint.services {
         tree.write(&format!("sv/{name}/run"), 0o755, format!("#!/bin/execlineb\n{command}\n"))?;
     }
+
+    // Add the mount points and working directories that packages may lack.
     ["dev", "proc", "sys", "var/cache/apk"]
         .iter()
         .try_for_each(|path| tree.directory(path, 0o755))?;
     if tree.0.contains_key(&b"tmp"[..]) { Ok(()) } else { tree.directory("tmp", 0o1777) }
 }
 
+/// Applies one entry of `paths`: creates the file if asked to, then sets its owner and mode.
 fn change_path(tree: &mut Tree, change: &PathChange) -> Result<(), String> {
     let path = normalize(change.path.as_bytes()).ok_or("the path leads out of the root")?;
     // As in apko, the owner stays unless an id is given, and then the other id defaults to 0.
@@ -301,6 +328,7 @@ fn change_path(tree: &mut Tree, change: &PathChange) -> Result<(), String> {
     let uid = change.uid.unwrap_or(0);
     let gid = change.gid.unwrap_or(0);
     let new = |kind, mode| Entry { uid, gid, ..Entry::plain(&path, kind, mode) };
+
     match change.kind {
         PathKind::Directory => tree.insert(new(Kind::Directory, 0o755), Vec::new())?,
         PathKind::EmptyFile => tree.insert(new(Kind::File, 0o644), Vec::new())?,
@@ -316,6 +344,8 @@ fn change_path(tree: &mut Tree, change: &PathChange) -> Result<(), String> {
         )?,
         PathKind::Permissions => {}
     }
+
+    // Hard links share their data in the tree, and must all get the new attributes.
     let path = tree.resolve(&path);
     let inode = tree.0.get(&path).ok_or("no such file")?.clone();
     let below = [&path[..], b"/"].concat();
