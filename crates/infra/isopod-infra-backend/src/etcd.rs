@@ -9,16 +9,20 @@ use isopod_etcd_client::{Client, Options, TlsOptions};
 use crate::settings::Settings;
 use crate::{BackendError, LockInfo, Storage, tls};
 
+/// The suffix of the key that holds a workspace's lock.
 const LOCK_SUFFIX: &str = ".lockinfo";
 
 struct Etcd {
     client: Client,
+    /// The client is asynchronous, and [`Storage`] is not.
     runtime: tokio::runtime::Runtime,
+    /// The sorted endpoints, which identify the cluster in [`Storage::location`].
     endpoints: Vec<String>,
     prefix: String,
     locking: bool,
 }
 
+/// Validates the backend's settings, and connects to the cluster.
 pub(crate) fn open(settings: &mut Settings) -> Result<Box<dyn Storage>, BackendError> {
     let endpoints = settings.take("endpoints");
     let mut options = Options::new(
@@ -27,8 +31,10 @@ pub(crate) fn open(settings: &mut Settings) -> Result<Box<dyn Storage>, BackendE
     if options.endpoints.is_empty() {
         return Err(BackendError::MissingArgument("endpoints"));
     }
+
     let mut endpoints: Vec<String> = options.endpoints.iter().map(ToString::to_string).collect();
     endpoints.sort();
+
     // Half of a login or of a client certificate must not connect as somebody else.
     options.user = tls::identity(
         ("username", settings.text("username", &["ETCDV3_USERNAME"])),
@@ -44,20 +50,14 @@ pub(crate) fn open(settings: &mut Settings) -> Result<Box<dyn Storage>, BackendE
         options.tls = Some(TlsOptions { authorities, identity, ..TlsOptions::default() });
     }
 
-    let (prefix, locking) = (
-        settings.text("prefix", &[]).unwrap_or_default(),
-        settings.text("lock", &[]).is_none_or(|lock| lock != "false"),
-    );
+    let prefix = settings.text("prefix", &[]).unwrap_or_default();
+    let locking = settings.text("lock", &[]).is_none_or(|lock| lock != "false");
     settings.done();
+
     let runtime =
         tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
-    Ok(Box::new(Etcd {
-        client: runtime.block_on(Client::connect(options))?,
-        runtime,
-        endpoints,
-        prefix,
-        locking,
-    }))
+    let client = runtime.block_on(Client::connect(options))?;
+    Ok(Box::new(Etcd { client, runtime, endpoints, prefix, locking }))
 }
 
 impl Etcd {
@@ -66,22 +66,33 @@ impl Etcd {
     }
 
     fn value(&self, key: Vec<u8>) -> Result<Option<Vec<u8>>, BackendError> {
-        Ok(self
-            .runtime
-            .block_on(self.client.range(RangeRequest { key: key.into(), ..Default::default() }))?
-            .kvs
-            .pop()
-            .map(|pair| pair.value.to_vec()))
+        let request = RangeRequest { key: key.into(), ..Default::default() };
+        let mut response = self.runtime.block_on(self.client.range(request))?;
+        Ok(response.kvs.pop().map(|pair| pair.value.to_vec()))
     }
 
     fn remove(&self, key: Vec<u8>) -> Result<(), BackendError> {
-        Ok(self
-            .runtime
-            .block_on(
-                self.client
-                    .delete_range(DeleteRangeRequest { key: key.into(), ..Default::default() }),
-            )
-            .map(drop)?)
+        let request = DeleteRangeRequest { key: key.into(), ..Default::default() };
+        self.runtime.block_on(self.client.delete_range(request))?;
+        Ok(())
+    }
+
+    /// Creates a key in one transaction, unless it exists. Returns whether it was created.
+    fn create(&self, key: &[u8], value: Vec<u8>) -> Result<bool, BackendError> {
+        // A key that does not exist has the creation revision 0.
+        let is_absent = Compare {
+            key: key.to_vec().into(),
+            target: CompareTarget::Create.into(),
+            target_union: Some(TargetUnion::CreateRevision(0)),
+            ..Default::default()
+        };
+        let put =
+            PutRequest { key: key.to_vec().into(), value: value.into(), ..Default::default() };
+        let put = RequestOp { request: Some(request_op::Request::RequestPut(put)) };
+
+        let request =
+            TxnRequest { compare: vec![is_absent], success: vec![put], failure: Vec::new() };
+        Ok(self.runtime.block_on(self.client.txn(request))?.succeeded)
     }
 }
 
@@ -95,14 +106,13 @@ impl Storage for Etcd {
     }
 
     fn put(&self, workspace: &str, bytes: &[u8]) -> Result<(), BackendError> {
-        Ok(self
-            .runtime
-            .block_on(self.client.put(PutRequest {
-                key: self.key(workspace, "").into(),
-                value: bytes.to_vec().into(),
-                ..Default::default()
-            }))
-            .map(drop)?)
+        let request = PutRequest {
+            key: self.key(workspace, "").into(),
+            value: bytes.to_vec().into(),
+            ..Default::default()
+        };
+        self.runtime.block_on(self.client.put(request))?;
+        Ok(())
     }
 
     fn delete(&self, workspace: &str) -> Result<(), BackendError> {
@@ -110,6 +120,7 @@ impl Storage for Etcd {
     }
 
     fn workspaces(&self) -> Result<Vec<String>, BackendError> {
+        // The range holds every name after the prefix that starts with an ASCII character.
         let request = RangeRequest {
             key: self.key("", "\0").into(),
             range_end: self.key("", "\x7f").into(),
@@ -117,6 +128,8 @@ impl Storage for Etcd {
             ..Default::default()
         };
         let keys = self.runtime.block_on(self.client.range(request))?.kvs;
+
+        // A name with a slash belongs to a longer prefix.
         Ok(keys
             .iter()
             .map(|pair| String::from_utf8_lossy(&pair.key[self.prefix.len()..]).into_owned())
@@ -125,37 +138,27 @@ impl Storage for Etcd {
     }
 
     fn lock(&self, workspace: &str, info: &LockInfo) -> Result<Option<LockInfo>, BackendError> {
-        let key = self.key(workspace, LOCK_SUFFIX);
-        let absent = Compare {
-            key: key.clone().into(),
-            target: CompareTarget::Create.into(),
-            target_union: Some(TargetUnion::CreateRevision(0)),
-            ..Default::default()
-        };
-        let put = RequestOp {
-            request: Some(request_op::Request::RequestPut(PutRequest {
-                key: key.clone().into(),
-                value: info.to_json().into(),
-                ..Default::default()
-            })),
-        };
         if !self.locking {
             return Ok(None);
         }
 
-        let take = TxnRequest { compare: vec![absent], success: vec![put], failure: Vec::new() };
-        if self.runtime.block_on(self.client.txn(take))?.succeeded {
+        let key = self.key(workspace, LOCK_SUFFIX);
+        let is_acquired = self.create(&key, info.to_json().into())?;
+        if is_acquired {
             return Ok(None);
         }
-        Ok(Some(LockInfo::parse(&self.value(key)?.unwrap_or_default())))
+
+        // If the holder has released the lock meanwhile, its details are empty.
+        let holder = self.value(key)?.unwrap_or_default();
+        Ok(Some(LockInfo::parse(&holder)))
     }
 
     fn unlock(&self, workspace: &str, info: &LockInfo) -> Result<(), BackendError> {
-        let Some(holder) = self.value(self.key(workspace, LOCK_SUFFIX))?.filter(|_| self.locking)
-        else {
-            return Ok(());
-        };
+        let key = self.key(workspace, LOCK_SUFFIX);
+        let holder = self.value(key.clone())?;
+        let Some(holder) = holder.filter(|_| self.locking) else { return Ok(()) };
+
         info.check_holder(&LockInfo::parse(&holder))?;
-        self.remove(self.key(workspace, LOCK_SUFFIX))
+        self.remove(key)
     }
 }

@@ -50,6 +50,7 @@ impl History {
     }
 
     pub(crate) fn clear(&self) {
+        // The workspace may have no history, and a leftover only takes space.
         fs::remove_dir_all(&self.directory).ok();
     }
 

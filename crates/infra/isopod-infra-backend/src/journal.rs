@@ -123,6 +123,8 @@ impl ApplyJournal {
             .tempfile_in(directory_of(path))
             .map_err(io)?
             .into_parts();
+        // Nobody else can hold a new temporary file, so this fails only on a file system without
+        // locks.
         file.try_lock().ok();
         let tail = Tail {
             offset: 0,

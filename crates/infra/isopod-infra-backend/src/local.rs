@@ -176,6 +176,7 @@ impl Storage for Local {
             "a local state cannot be unlocked by another process; the lock ends with the process \
              that holds it",
         ))?;
+        // Closing `file` releases the lock. The removals only tidy up.
         fs::remove_file(beside(&path, "lock.info")).ok();
         if file.metadata()?.len() == 0 {
             fs::remove_file(&path).ok();

@@ -195,7 +195,7 @@ fn typed(kind: Kind, value: &Value) -> Value {
 /// Returns OpenTofu's hash of a backend block: go-cty's CRC-32 of the tuple of type and arguments.
 pub fn hash(backend: &str, config: &Attributes) -> u32 {
     let arguments = hash_text(&Value::object(complete(backend, config)));
-    crc32fast::hash(format!("<{};{arguments};>", go_quote(backend)).as_bytes())
+    crc32fast::hash(format!("<{};{arguments};>", isopod_base::go_quote(backend)).as_bytes())
 }
 
 fn hash_text(value: &Value) -> String {
@@ -205,28 +205,16 @@ fn hash_text(value: &Value) -> String {
         Value::Bool(true) => "T".into(),
         Value::Bool(false) => "F".into(),
         Value::Number(_) => isopod_infra_values::json::encode(value),
-        Value::String(text) => go_quote(text),
+        Value::String(text) => isopod_base::go_quote(text),
         Value::Object(_) => format!("<{}>", children()),
         // The only tuples in a completed block stand for lists of nested blocks.
         Value::List(..) | Value::Set(..) | Value::Tuple(_) => format!("[{}]", children()),
         Value::Map(_, entries) => {
-            let entries =
-                entries.iter().map(|(key, item)| go_quote(key) + ":" + &hash_text(item) + ";");
+            let entries = entries
+                .iter()
+                .map(|(key, item)| isopod_base::go_quote(key) + ":" + &hash_text(item) + ";");
             format!("{{{}}}", entries.collect::<String>())
         }
         _ => "?".into(),
     }
-}
-
-/// Quotes as Go's `%q` does, for text without exotic characters.
-fn go_quote(text: &str) -> String {
-    let mut quoted = String::from('"');
-    for c in text.chars() {
-        match c {
-            '"' | '\\' | '\n' | '\r' | '\t' => quoted.extend(c.escape_default()),
-            _ if c.is_ascii_control() => quoted += &format!("\\x{:02x}", u32::from(c)),
-            _ => quoted.push(c),
-        }
-    }
-    quoted + "\""
 }

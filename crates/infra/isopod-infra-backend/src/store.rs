@@ -474,6 +474,7 @@ impl Store {
 
 impl Drop for Store {
     fn drop(&mut self) {
+        // A destructor cannot report an error. Callers that need it call `unlock` themselves.
         self.unlock().ok();
     }
 }

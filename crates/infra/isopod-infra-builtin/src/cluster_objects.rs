@@ -50,7 +50,7 @@ pub(crate) fn parse(manifest: &str) -> Result<Json, BuiltinError> {
 pub(crate) fn changes_identity(old: &Value, new: &Value) -> bool {
     let identity = |manifest: &Value| {
         let object = parse(manifest.as_str()?).ok()?;
-        let group = object["apiVersion"].text().rsplit_once('/').map(|it| it.0.to_owned());
+        let group = object["apiVersion"].text().rsplit_once('/').map(|parts| parts.0.to_owned());
         Some((group, object["kind"].clone(), object.key()))
     };
     // An imported object has no manifest yet.

@@ -179,6 +179,7 @@ impl Engine {
         let removed = match kind {
             "isopod_image" => Ok(()),
             "isopod_container" => {
+                // The stop is a courtesy. The forced removal reports any real failure.
                 self.call(Method::POST, &format!("{path}/stop")).ok();
                 self.call(Method::DELETE, &format!("{path}?force=1&v=1"))
             }

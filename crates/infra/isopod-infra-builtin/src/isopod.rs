@@ -113,6 +113,7 @@ impl Provider for IsopodProvider {
                 .worker_threads(1)
                 .enable_all()
                 .build()?;
+            // A provider that is configured again keeps its first client.
             self.engine.set(Engine { client: Client::new(endpoint, is_own, None), runtime }).ok();
             Ok(Value::NULL)
         };

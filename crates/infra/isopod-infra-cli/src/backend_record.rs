@@ -80,13 +80,20 @@ impl Choice {
     pub(crate) fn record(choice: Option<&Self>, data_directory: &Path) -> Result<()> {
         let path = data_directory.join(RECORD);
         let Some(Self { kind, config, hash, overrides: _ }) = choice else {
-            std::fs::remove_file(path).ok();
-            return Ok(());
+            // A record that stayed would make the next command ask for `init` again.
+            return match std::fs::remove_file(&path) {
+                Err(error) if path.exists() => {
+                    let detail = format!("cannot delete {}: {error}", path.display());
+                    Err(Diagnostic::error("Failed to record the backend", detail))
+                }
+                _ => Ok(()),
+            };
         };
 
         let config = value_json(&Value::object(schema::complete(kind, config)));
         let record =
             json!({"version": 3, "backend": {"type": kind, "config": config, "hash": hash}});
+        // If the directory is missing, the write below reports it.
         std::fs::create_dir_all(data_directory).ok();
         isopod_base::files::replace(&path, format!("{record:#}\n").as_bytes(), 0o600).map_err(
             |error| {

@@ -14,10 +14,12 @@ use isopod_infra_model::{ProviderSource, State};
 use crate::providers::reattached;
 use crate::{Outcome, Session, backend, fail, generate, test};
 
+/// Runs `init`: prepares the backend, then installs modules and providers.
 pub(crate) fn init(mut session: Session) -> Outcome {
     if let Some(source) = session.option("from-module") {
         copy_module(&session, source)?;
     }
+
     let root = session.root()?;
     let flags = &session.flags;
     let ui = &session.ui;
@@ -29,12 +31,16 @@ pub(crate) fn init(mut session: Session) -> Outcome {
         );
         return Ok(0);
     }
+
+    // The state is needed because its objects may require providers that the configuration does
+    // not.
     let mut state = State::default();
     if !flags.off("backend") && !flags.off("cloud") {
         ui.line("\nInitializing the backend...");
         backend::initialize(&session, &root)?;
         state = session.read_state(&root)?;
     }
+
     let config = if flags.off("get") {
         session.load(root, &InstalledModules::read(&session.data_directory))?
     } else {
@@ -43,11 +49,13 @@ pub(crate) fn init(mut session: Session) -> Outcome {
         }
         install_modules(&session, root, &settings, flags.on("upgrade"))?
     };
+
     if !flags.list("plugin-dir").is_empty() {
         settings.use_only(flags.list("plugin-dir"));
     }
     ui.line("\nInitializing provider plugins...");
     install_providers(&session, &config, &state, &settings)?;
+
     ui.line(&format!(
         "\nOpenTofu has been successfully initialized!\n\nRun \"{} plan\" to see the changes that \
          the configuration calls for. Run init\nagain whenever you change modules, providers or \
@@ -57,6 +65,7 @@ pub(crate) fn init(mut session: Session) -> Outcome {
     Ok(0)
 }
 
+/// Copies the module of `-from-module` into the working directory.
 fn copy_module(session: &Session, source: &str) -> Outcome<()> {
     if !isopod_infra_config::read_directory(".")?.is_empty() {
         return fail(
@@ -64,6 +73,7 @@ fn copy_module(session: &Session, source: &str) -> Outcome<()> {
             "-from-module needs a directory without configuration files.",
         );
     }
+
     let settings = CliConfig::load()?;
     let say = |text: &str| session.ui.line(text);
     let copied = ModuleInstaller::new(&settings, &session.data_directory, true, &say)
@@ -94,11 +104,13 @@ pub(crate) fn inherited_entry(
     Some(entry)
 }
 
+/// Runs `get`, which installs only modules.
 pub(crate) fn get(mut session: Session) -> Outcome {
     let root = session.root()?;
     install_modules(&session, root, &CliConfig::load()?, session.flags.on("update")).map(|_| 0)
 }
 
+/// Installs the modules of the configuration and its tests, and returns the loaded configuration.
 fn install_modules(
     session: &Session,
     root: Module,
@@ -109,10 +121,14 @@ fn install_modules(
     let installer = ModuleInstaller::new(settings, &session.data_directory, upgrade, &say);
     let config = session.load(root, &installer);
     let helpers = test::install_helpers(session, &installer);
+
+    // The modules that were installed are recorded even if another has failed.
     installer.finish()?;
     config.and_then(|config| helpers.map(|()| config))
 }
 
+/// Installs the providers that the configuration, the state and the tests need, and updates the
+/// lock file.
 fn install_providers(
     session: &Session,
     config: &Config,
@@ -128,16 +144,19 @@ fn install_providers(
     for source in stored.into_iter().chain(imported).chain(test::helper_providers(session)) {
         required.entry(source).or_default();
     }
+
     let say = |text: &str| session.ui.line(text);
     let installer = ProviderInstaller::new(settings, &session.data_directory, &say);
     let old = LockFile::read()?;
-    let (mut new, mut errors) = (LockFile::default(), Vec::new());
+    let mut new = LockFile::default();
+    let mut errors = Vec::new();
     for (source, constraints) in &required {
         // A lock file that may not change is used as it is, whichever public host it names.
         let locked = match session.option("lockfile") {
             Some(_) => old.entry(source).cloned(),
             None => inherited_entry(&old, source, &required),
         };
+
         if source.is_builtin() {
             say(&format!("- {source} is built in"));
         } else if settings.dev_override(source).is_some() || reattached(source)?.is_some() {
@@ -160,7 +179,15 @@ fn install_providers(
             }
         }
     }
+
     session.ui.check(errors)?;
+
+    // A read-only lock file may list more providers and hashes than are needed.
+    let is_covered = new.providers.iter().all(|(source, locked)| {
+        old.providers.get(source).is_some_and(|known| {
+            known.version == locked.version && known.hashes.is_superset(&locked.hashes)
+        })
+    });
     match session.flags.text("lockfile").as_str() {
         "" | "readonly" if new == old => {}
         "" => {
@@ -170,12 +197,7 @@ fn install_providers(
                  in\nversion control, so that init makes the same selections everywhere."
             ));
         }
-        "readonly"
-            if new.providers.iter().all(|(source, locked)| {
-                old.providers.get(source).is_some_and(|known| {
-                    known.version == locked.version && known.hashes.is_superset(&locked.hashes)
-                })
-            }) => {}
+        "readonly" if is_covered => {}
         "readonly" => {
             return fail(
                 "Provider dependency changes detected",

@@ -182,8 +182,9 @@ impl PlanFile {
         bytes = session.encryption(&root, "plan")?.open(bytes)?.0;
 
         let Some(rest) = bytes.strip_prefix(MAGIC) else { return Ok(None) };
-        let compressed =
-            [VERSION_1, VERSION_2, VERSION_3].iter().find_map(|it| rest.strip_prefix(*it));
+        let compressed = [VERSION_1, VERSION_2, VERSION_3]
+            .iter()
+            .find_map(|version| rest.strip_prefix(*version));
         let compressed = compressed.ok_or_else(|| {
             failed(&"It was saved by a newer release of isopod. Use that release, or plan again")
         })?;

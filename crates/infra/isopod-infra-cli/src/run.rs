@@ -42,6 +42,7 @@ pub(crate) struct Run {
 }
 
 impl Run {
+    /// Locks and loads the configured backend's state. `operation` is recorded in the lock.
     pub(crate) fn open(session: Session, config: Config, operation: &str) -> Outcome<Self> {
         let store = session.store(&config.module)?;
         Self::with_store(session, config, store, operation)
@@ -60,6 +61,7 @@ impl Run {
                 json!({"tofu": LANGUAGE_VERSION, "terraform": LANGUAGE_VERSION, "ui": "1.2"}),
             );
         }
+
         let providers = session.providers(&config)?;
         let mut state = session.lock_and_load(&mut store, operation)?;
         providers.adopt(&mut state);
@@ -84,6 +86,7 @@ impl Run {
                 );
             }
         };
+
         if self.config.module.sources.is_empty() && mode == PlanMode::Normal {
             return fail(
                 "No configuration files",
@@ -91,15 +94,12 @@ impl Run {
                  would be destroyed. To destroy everything, use the -destroy option.",
             );
         }
-        let (targets, excludes, replace) = (
-            targets(&self.session, "target")?,
-            targets(&self.session, "exclude")?,
-            flags
-                .list("replace")
-                .iter()
-                .map(|text| text.parse())
-                .collect::<Result<Vec<Address>, _>>()?,
-        );
+
+        let targets = read_targets(&self.session, "target")?;
+        let excludes = read_targets(&self.session, "exclude")?;
+        let replace = flags.list("replace").iter().map(|text| text.parse());
+        let replace = replace.collect::<Result<Vec<Address>, _>>()?;
+
         if !targets.is_empty() && !excludes.is_empty() {
             return fail(
                 "Invalid combination of arguments",
@@ -112,15 +112,18 @@ impl Run {
                 "-replace is allowed only in the normal planning mode.",
             );
         }
+
         let skip_refresh = flags.off("refresh");
         let variables = self.session.inputs.resolve(&self.config.module, &self.session.ui)?;
+
         // The plan repeats the warnings of validation, with the addresses of instances.
         let errors = self
             .session
             .with_engine(&self.config, &self.providers, |engine| engine.validate())?
             .into_iter()
-            .filter(|it| !it.is_warning && !LEFT_TO_THE_PLAN.contains(&&*it.summary));
+            .filter(|error| !error.is_warning && !LEFT_TO_THE_PLAN.contains(&&*error.summary));
         self.session.ui.check(errors.collect())?;
+
         Ok(PlanOptions {
             mode,
             skip_refresh,
@@ -137,6 +140,7 @@ impl Run {
             .with_engine(&self.config, &self.providers, |engine| engine.plan(&self.state, options))
     }
 
+    /// Plans, and prints the plan as text or as JSON messages. Fails if planning did.
     fn plan_and_show(&self, options: PlanOptions) -> Outcome<Plan> {
         let (plan, mut diagnostics) = self.plan(options)?;
         let ui = &self.session.ui;
@@ -147,6 +151,7 @@ impl Run {
                  configuration calls for.",
             ));
         }
+
         if !ui.json {
             show::print_plan(&self.session, &plan, &self.providers);
         } else if !plan.errored {
@@ -156,7 +161,12 @@ impl Run {
                 .filter(|change| change.is_visible())
                 .for_each(|change| self.announce("planned_change", change));
             self.summarize(Counts::of(&plan), "plan", &Counts::of(&plan).plan_summary());
-            let outputs: serde_json::Value = plan.outputs.iter().map(|(name, change)| (&**name, json!({"sensitive": change.after.is_sensitive(), "action": action_name(change.action)}))).collect();
+
+            let outputs = plan.outputs.iter().map(|(name, change)| {
+                let action = action_name(change.action);
+                (&**name, json!({"sensitive": change.after.is_sensitive(), "action": action}))
+            });
+            let outputs: serde_json::Value = outputs.collect();
             if !plan.outputs.is_empty() {
                 ui.message(
                     "outputs",
@@ -165,26 +175,31 @@ impl Run {
                 );
             }
         }
+
         ui.check(diagnostics).map(|()| plan)
     }
 
+    /// Prints a change as a `planned_change` or `resource_drift` message of `-json`.
     fn announce(&self, kind: &str, change: &Change) {
         let action = match (change.action, &change.import_id) {
             (Action::NoOp, None) => "move",
             (Action::NoOp, Some(_)) => "import",
             (action, _) => action_name(action),
         };
+
         let mut details = json!({"resource": resource_json(&change.id.address), "action": action});
         if let Some(previous) = &change.previous_address {
             details["previous_resource"] = resource_json(previous);
         }
         if let Some(reason) = json!(change.reason).as_str() {
+            // These messages spell the reasons differently from the JSON plan.
             details["reason"] = reason
                 .trim_start_matches("replace_because_")
                 .replace("replace_by_request", "requested")
                 .replace("replace_by_triggers", "replace_triggered_by")
                 .into();
         }
+
         self.session.ui.message(
             kind,
             &format!(
@@ -196,13 +211,22 @@ impl Run {
         );
     }
 
+    /// Prints the totals of a plan or an apply.
     fn summarize(
         &self,
         Counts { import, add, change, remove, forget }: Counts,
         operation: &str,
         text: &str,
     ) {
-        self.session.ui.message("change_summary", text, json!({"changes": {"add": add, "change": change, "import": import, "remove": remove, "forget": forget, "operation": operation}}));
+        let changes = json!({
+            "add": add,
+            "change": change,
+            "import": import,
+            "remove": remove,
+            "forget": forget,
+            "operation": operation,
+        });
+        self.session.ui.message("change_summary", text, json!({"changes": changes}));
     }
 
     /// Applies a plan, and counts what was done: `-target` can leave planned changes out.
@@ -231,6 +255,7 @@ impl Run {
         Ok(*lock(&counts))
     }
 
+    /// Writes a plan file, with all that is needed to detect that it has gone stale.
     fn save(&self, plan: Plan, path: &str) -> Outcome<()> {
         let session = &self.session;
         if let Some(first) = plan.deferred.first().filter(|_| !session.flags.on("allow-deferral")) {
@@ -256,6 +281,7 @@ impl Run {
         Ok(file.write(path, &session.encryption(&self.config.module, "plan")?)?)
     }
 
+    /// Asks for approval, unless there is nothing to do or `-auto-approve` is given.
     fn approve(&self, plan: &Plan) -> Outcome<bool> {
         let question = match plan.options.mode {
             PlanMode::Normal => "Do you want to perform these actions?",
@@ -271,6 +297,7 @@ impl Run {
             || self.session.ui.confirm(question)?)
     }
 
+    /// Prints the totals and outputs of an apply, and releases the lock.
     fn finish(mut self, counts: Counts, destroy: bool) -> Outcome {
         let text = if destroy {
             format!("\nDestroy complete! Resources: {} destroyed.", counts.remove)
@@ -288,12 +315,14 @@ impl Run {
     fn show_outputs(&self) {
         let ui = &self.session.ui;
         let mut outputs = outputs_json(&self.state);
-        outputs
-            .as_object_mut()
-            .into_iter()
-            .flat_map(|outputs| outputs.values_mut())
-            .filter(|output| output["sensitive"] == true)
-            .for_each(|output| drop(output.as_object_mut().map(|fields| fields.remove("value"))));
+        for output in outputs.as_object_mut().into_iter().flat_map(|outputs| outputs.values_mut()) {
+            if output["sensitive"] == true
+                && let Some(fields) = output.as_object_mut()
+            {
+                fields.remove("value");
+            }
+        }
+
         if ui.json {
             ui.message(
                 "outputs",
@@ -310,23 +339,20 @@ impl Run {
 }
 
 /// Reads the addresses of `-FLAG`, and those in the files of `-FLAG-file`, one to a line.
-fn targets(session: &Session, flag: &str) -> Outcome<Vec<Target>> {
+fn read_targets(session: &Session, flag: &str) -> Outcome<Vec<Target>> {
     let mut targets =
         session.flags.list(flag).iter().map(|text| text.parse()).collect::<Result<Vec<_>, _>>()?;
     for path in session.flags.list(&format!("{flag}-file")) {
         let source = crate::variables::read_source(path)?;
-        for line in source
-            .text
-            .lines()
-            .map(str::trim)
-            .filter(|line| !line.is_empty() && !line.starts_with('#'))
-        {
+        let lines = source.text.lines().map(str::trim);
+        for line in lines.filter(|line| !line.is_empty() && !line.starts_with('#')) {
             targets.push(line.parse()?);
         }
     }
     Ok(targets)
 }
 
+/// Returns an action's name in the messages of `-json`.
 fn action_name(action: Action) -> &'static str {
     match action {
         Action::NoOp => "noop",
@@ -339,6 +365,7 @@ fn action_name(action: Action) -> &'static str {
     }
 }
 
+/// Runs `plan`.
 pub(crate) fn plan(mut session: Session) -> Outcome {
     let mut config = session.config()?;
     let generator = session
@@ -348,6 +375,7 @@ pub(crate) fn plan(mut session: Session) -> Outcome {
     if let Some(generator) = &generator {
         config = generator.draft(&session)?;
     }
+
     let mut run = Run::open(session, config, "OperationTypePlan")?;
     if let Some(generator) = generator {
         run.config = generator.run(&mut run.session, &run.config, &run.providers, &run.state)?;
@@ -368,10 +396,13 @@ pub(crate) fn plan(mut session: Session) -> Outcome {
             ));
         }
     }
+
     run.store.unlock()?;
     Ok(if has_changes && session.flags.on("detailed-exitcode") { EXIT_CHANGES_REMAIN } else { 0 })
 }
 
+/// Runs `apply` or `destroy`. Resources whose instances depend on other changes are planned and
+/// applied in further rounds.
 pub(crate) fn apply(mut session: Session, destroy: bool) -> Outcome {
     if let Some(path) = session.flags.operands.first().cloned() {
         return apply_saved(session, &path);
@@ -382,16 +413,18 @@ pub(crate) fn apply(mut session: Session, destroy: bool) -> Outcome {
             "With -json, nobody can be asked for approval. Give a saved plan or -auto-approve.",
         );
     }
+
     let config = session.config()?;
     let mut run = Run::open(session, config, "OperationTypeApply")?;
     let mut options = run.prepare(destroy.then_some(PlanMode::Destroy))?;
+
     let mut total = Counts::default();
     for round in 1..=MAX_ROUNDS {
         let plan = run.plan_and_show(options.clone())?;
         let deferred = plan.deferred.first().cloned();
-        if let Some(target) = deferred.as_ref().filter(|_| {
-            round == MAX_ROUNDS || (round > 1 && !plan.changes.iter().any(Change::is_visible))
-        }) {
+        let is_stuck =
+            round == MAX_ROUNDS || (round > 1 && !plan.changes.iter().any(Change::is_visible));
+        if let Some(target) = deferred.as_ref().filter(|_| is_stuck) {
             return fail(
                 "Instances are never known",
                 format!(
@@ -401,10 +434,14 @@ pub(crate) fn apply(mut session: Session, destroy: bool) -> Outcome {
                 ),
             );
         }
+
         if !run.approve(&plan)? {
             run.session.ui.line(if destroy { "Destroy cancelled." } else { "Apply cancelled." });
+            run.store.unlock()?;
             return Ok(1);
         }
+
+        // A later round must not replace the same object again.
         options
             .replace
             .retain(|address| !plan.changes.iter().any(|change| change.id.address == *address));
@@ -416,6 +453,7 @@ pub(crate) fn apply(mut session: Session, destroy: bool) -> Outcome {
             remove: total.remove + counts.remove,
             forget: total.forget + counts.forget,
         };
+
         if deferred.is_none() {
             break;
         }
@@ -424,6 +462,7 @@ pub(crate) fn apply(mut session: Session, destroy: bool) -> Outcome {
     run.finish(total, destroy)
 }
 
+/// Runs `apply` with a plan file.
 fn apply_saved(mut session: Session, path: &str) -> Outcome {
     if ["target", "target-file", "exclude", "exclude-file", "replace"]
         .iter()
@@ -434,6 +473,7 @@ fn apply_saved(mut session: Session, path: &str) -> Outcome {
             "-target, -exclude and -replace belong to the plan command that saves the plan.",
         );
     }
+
     let Some(mut saved) = PlanFile::read(path, &mut session)? else {
         return fail(
             format!("Failed to load \"{path}\" as a plan file"),
@@ -473,33 +513,38 @@ fn apply_saved(mut session: Session, path: &str) -> Outcome {
     Ok(EXIT_CHANGES_REMAIN)
 }
 
+/// Runs `refresh`, which applies a refresh-only plan without asking.
 pub(crate) fn refresh(mut session: Session) -> Outcome {
     let config = session.config()?;
     let mut run = Run::open(session, config, "OperationTypeRefresh")?;
     let options = run.prepare(Some(PlanMode::RefreshOnly))?;
     let (plan, diagnostics) = run.plan(options)?;
     run.session.ui.check(diagnostics)?;
+
     run.execute(plan)?;
     run.show_outputs();
+    run.store.unlock()?;
     Ok(0)
 }
 
+/// Runs `import ADDRESS ID`.
 pub(crate) fn import(mut session: Session) -> Outcome {
-    let (address, id): (Address, _) =
-        (session.flags.operands[0].parse()?, session.flags.operands[1].clone());
+    let address: Address = session.flags.operands[0].parse()?;
+    let id = session.flags.operands[1].clone();
     let directory = session.option("config").unwrap_or(".").to_owned();
     let root = session.root_in(&directory)?;
     let config = session.load(root, &InstalledModules::read(&session.data_directory))?;
-    if address.resource.mode != Mode::Managed
-        || !config
-            .descendant(&address.module)
-            .is_some_and(|config| config.module.resources.contains_key(&address.resource))
-    {
+
+    let module = config.descendant(&address.module);
+    let is_declared =
+        module.is_some_and(|found| found.module.resources.contains_key(&address.resource));
+    if address.resource.mode != Mode::Managed || !is_declared {
         return fail(
             format!("resource address \"{address}\" does not exist in the configuration"),
             "Before importing this resource, add its resource block.",
         );
     }
+
     let mut run = Run::open(session, config, "OperationTypeImport")?;
     let object_id = address.clone().into();
     if run.state.objects.contains_key(&object_id) {
@@ -508,6 +553,7 @@ pub(crate) fn import(mut session: Session) -> Outcome {
             format!("To import to {address}, first remove the existing object from the state."),
         );
     }
+
     let options = run.prepare(Some(PlanMode::RefreshOnly))?;
     let (plan, diagnostics) = run.session.with_engine(&run.config, &run.providers, |engine| {
         engine.import(&run.state, options, &address, &id)
@@ -523,11 +569,13 @@ pub(crate) fn import(mut session: Session) -> Outcome {
             ),
         );
     };
+
     run.state.set(object_id, Some(object.clone()));
     run.store.save(&mut run.state)?;
     run.session.ui.line(
         "\nImport successful!\n\nThe resources that were imported are shown above. These \
          resources are now in\nyour state and will henceforth be managed with it.\n",
     );
+    run.store.unlock()?;
     Ok(0)
 }

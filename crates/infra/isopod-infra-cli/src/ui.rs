@@ -41,6 +41,7 @@ pub(crate) struct Ui {
 /// A closed pipe must not stop an apply half-way, so errors of writing are ignored.
 pub(crate) fn to_stdout(text: &str) {
     let mut out = std::io::stdout().lock();
+    // A closed terminal must not interrupt an apply, so write errors are dropped here and below.
     out.write_all(text.as_bytes()).and_then(|()| out.flush()).ok();
 }
 
@@ -240,6 +241,7 @@ impl Ui {
         let mut silent = saved.clone();
         silent.local_modes.remove(LocalModes::ECHO);
         crate::handle_interrupts(crate::FirstSignal::Stops);
+        // These fail only if the terminal has gone since its settings were read.
         tcsetattr(std::io::stdin(), OptionalActions::Now, &silent).ok();
         let answer = self.ask(question);
         tcsetattr(std::io::stdin(), OptionalActions::Now, &saved).ok();

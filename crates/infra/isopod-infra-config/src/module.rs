@@ -337,7 +337,11 @@ fn check_provider_meta(block: &Block) -> Result<()> {
             format!("\"{name}\" may contain only lowercase letters, digits and dashes."),
         ));
     }
-    block.body.attributes.iter().try_for_each(|it| evaluate(&it.expr, &Constants).map(drop))
+    block
+        .body
+        .attributes
+        .iter()
+        .try_for_each(|attribute| evaluate(&attribute.expr, &Constants).map(drop))
 }
 
 fn top_level_blocks(source: &Arc<Source>) -> Result<Vec<Block>> {

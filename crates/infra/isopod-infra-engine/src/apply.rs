@@ -20,6 +20,8 @@ use crate::walk::{Job, Walk};
 use crate::{Event, Operation, lock};
 
 impl Walk<'_> {
+    /// Applies the planned change of one instance, and returns its value. Deletions are separate
+    /// steps: see [`Walk::delete`].
     pub(crate) fn apply_instance(
         &self,
         node: usize,
@@ -29,6 +31,7 @@ impl Walk<'_> {
         let id = ObjectId::from(job.address(block));
         let outer = ModuleScope(self, &job.module);
         let scope = Bindings(&outer, &job.instance.binding);
+
         let change = lock(&self.changes)
             .get(&id)
             .filter(|change| !matches!(change.action, Action::Delete | Action::Forget))
@@ -37,6 +40,7 @@ impl Walk<'_> {
         if change.is_none() && block.resource.mode == Mode::Managed {
             return Ok(self.stored_value(&id.address)?);
         }
+
         self.preconditions(node, job, block, &scope)?;
         let value = match change {
             None if block.resource.mode == Mode::Data => self.stored_value(&id.address)?,
@@ -65,6 +69,7 @@ impl Walk<'_> {
                 }
             }
         };
+
         self.postconditions(node, job, block, &scope, value)
     }
 
@@ -82,13 +87,19 @@ impl Walk<'_> {
         let schema = &handle.schema;
         let creating = change.action != Action::Update;
         let old = self.stored(id);
+
+        // A replacement starts from nothing, like any other creation.
         let prior = match old.as_ref().filter(|_| !creating) {
             Some(old) => Snapshot { value: change.before.clone(), private: old.private.clone() },
             None => Value::Null(schema.ty.clone()).into(),
         };
+
         let diff = self.diff(block, handle, &id.address, &prior, config, None)?;
         let before = prior.value.deep_unmarked();
         let planned = diff.planned.value.deep_unmarked();
+
+        // The final plan may fill in unknown values, but must not contradict the approved plan.
+        // Providers on the legacy SDK are excused from the comparison of values.
         let inconsistent = |summary, path: &[_]| inconsistent(summary, id, handle, path);
         let replaced = diff.action.is_replace().then(|| diff.replace_paths.concat());
         if let Some(path) = replaced.or_else(|| {
@@ -96,6 +107,7 @@ impl Walk<'_> {
         }) {
             return Err(inconsistent("Provider produced inconsistent final plan", &path).into());
         }
+
         // The unknown arguments have turned out to be the old ones, so the object stays as it is.
         if diff.action == Action::NoOp {
             return Ok(prior.value);
@@ -118,10 +130,14 @@ impl Walk<'_> {
                 private: &diff.planned.private,
             })
         };
+
         let result = std::mem::replace(&mut reply.object, Value::NULL.into());
         let uncertain = reply.uncertain;
         let legacy = reply.legacy;
         let mut outcome = self.accept(reply, id, Some((&block.span, &block.body))).map(drop);
+
+        // Check the result against the plan. The object is recorded even if this fails, because it
+        // may exist.
         let value = schema.without_write_only(&result.value.unknown_as_null());
         if outcome.is_ok()
             && let Some(path) =
@@ -142,11 +158,14 @@ impl Walk<'_> {
             )
             .into());
         }
+
+        // Only a creation runs provisioners.
         let provisioners: Vec<&Provisioner> = block
             .provisioners
             .iter()
             .filter(|provisioner| creating && !provisioner.on_destroy)
             .collect();
+
         let value = if value.is_null() {
             value
         } else {
@@ -170,24 +189,29 @@ impl Walk<'_> {
                 )
             }))
         };
+
         if !value.is_null() {
             // The object counts as tainted until its provisioners have run.
             let mut records = vec![(
                 id.clone(),
                 object(creating && (outcome.is_err() || !provisioners.is_empty())),
             )];
+            // With `create_before_destroy`, the old object is still there.
             if creating && old.is_some() {
                 records.push((self.depose(id), old.clone()));
             }
             self.record(records, handle)?;
         } else if !uncertain {
+            // No object came of it, so the state keeps what it had.
             self.record(vec![(id.clone(), old.clone())], handle)?;
         }
+
         if outcome.is_ok() && !provisioners.is_empty() {
             outcome = self
                 .provision(id, &provisioners, scope, &value)
                 .and_then(|()| self.record(vec![(id.clone(), object(false))], handle));
         }
+
         (self.context.progress)(id, Event::Finished(operation, outcome.is_ok().then_some(&value)));
         outcome.map(|()| value)
     }
@@ -199,16 +223,22 @@ impl Walk<'_> {
         deposed
     }
 
+    /// Runs an object's destroy-time provisioners and deletes it, or only forgets it.
     pub(crate) fn delete(&self, planned_id: &ObjectId) -> Result<(), Diagnostics> {
         let Some(change) = lock(&self.changes).get(planned_id).cloned() else { return Ok(()) };
         let id = &change.id;
+        // With `create_before_destroy`, the old object must stay unless a new one has deposed it.
         let replacement_missing = change.action == Action::CreateThenDelete && id.deposed.is_none();
         let Some(stored) = self.stored(id).filter(|_| !replacement_missing) else { return Ok(()) };
         if change.action == Action::Forget || id.address.resource.mode == Mode::Data {
             return self.store(vec![(id.clone(), None)], false);
         }
+
         let handle = self.handle(change.provider.clone(), &id.address)?;
         self.begin(id, Operation::Delete, &handle, &change.before)?;
+
+        // The provisioners come from the resource's block, or else from a `removed` block. Tainted
+        // and deposed objects run none.
         let node = self
             .graph
             .resources
@@ -227,6 +257,7 @@ impl Walk<'_> {
             .flatten()
             .filter(|provisioner| provisioner.on_destroy && !stored.tainted && id.deposed.is_none())
             .collect();
+
         let mut outcome = Ok(());
         if !provisioners.is_empty() {
             // `path.module` is the object's own module, or else that of its `removed` block.
@@ -251,6 +282,7 @@ impl Walk<'_> {
                 &change.before,
             );
         }
+
         let mut uncertain = false;
         let outcome = outcome.and_then(|()| {
             let null = Value::Null(handle.schema.ty.clone());
@@ -266,9 +298,12 @@ impl Walk<'_> {
             uncertain = reply.uncertain;
             self.accept(reply, id, None).map(drop)
         });
+
+        // An object whose deletion failed stays in the state.
         if !uncertain {
             self.record(vec![(id.clone(), outcome.is_err().then_some(stored))], &handle)?;
         }
+
         (self.context.progress)(
             id,
             Event::Finished(Operation::Delete, outcome.is_ok().then_some(&Value::NULL)),
@@ -276,6 +311,7 @@ impl Walk<'_> {
         outcome
     }
 
+    /// Runs provisioners in order, with `self` bound to `value`.
     fn provision(
         &self,
         id: &ObjectId,
@@ -288,6 +324,8 @@ impl Walk<'_> {
             let kind = &*provisioner.kind;
             let (config, connection) =
                 self.decode_provisioner(provisioner, &Bindings(outer, &names))?;
+
+            // A command's output could repeat a sensitive argument.
             let hidden = config.deep_marks() != Marks::NONE;
             (self.context.progress)(id, Event::Provisioning(kind));
             if hidden {
@@ -296,11 +334,13 @@ impl Walk<'_> {
                     Event::Output(kind, "(output suppressed due to sensitive value in config)"),
                 );
             }
+
             let output = |line: &str| {
                 if !hidden {
                     (self.context.progress)(id, Event::Output(kind, line));
                 }
             };
+
             if let Err(why) = self.context.provisioners.run(
                 kind,
                 &config.deep_unmarked(),
@@ -326,6 +366,7 @@ impl Walk<'_> {
         Ok(())
     }
 
+    /// Journals and announces an operation, before the provider is called.
     fn begin(
         &self,
         id: &ObjectId,
@@ -342,6 +383,7 @@ impl Walk<'_> {
         Ok(())
     }
 
+    /// Stores the results of an operation, durably if its provider has side effects.
     fn record(
         &self,
         objects: Vec<(ObjectId, Option<Arc<Object>>)>,
@@ -350,6 +392,7 @@ impl Walk<'_> {
         self.store(objects, handle.provider.has_side_effects())
     }
 
+    /// Writes objects to the journal and the state. `None` removes an object.
     fn store(
         &self,
         objects: Vec<(ObjectId, Option<Arc<Object>>)>,
@@ -359,12 +402,15 @@ impl Walk<'_> {
             .journal
             .map_or(Ok(()), |journal| journal.record(&objects, sync))
             .inspect_err(|_| self.halted.store(true, Relaxed));
+
+        // The state in memory gets the objects even if the journal has failed.
         let mut state = lock(&self.state);
         objects.into_iter().for_each(|(id, object)| state.set(id, object));
         Ok(recorded?)
     }
 }
 
+/// Returns the error for a value at `path` that contradicts the plan.
 fn inconsistent(summary: &str, id: &ObjectId, handle: &Handle, path: &[Step]) -> Diagnostic {
     let provider = &handle.address;
     let path = format_path(path);

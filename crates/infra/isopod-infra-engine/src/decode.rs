@@ -10,6 +10,7 @@ use isopod_infra_values::{Attributes, Marks, Name, Type, Value, convert};
 
 /// Returns the object that a body describes, with null for each attribute that is not set.
 pub fn decode(body: &Body, schema: &Schema, scope: &dyn Scope) -> Result<Value, Diagnostics> {
+    // In JSON, only the schema shows which properties are blocks.
     let with_blocks;
     let body = if body.is_json {
         let kinds = schema
@@ -22,6 +23,8 @@ pub fn decode(body: &Body, schema: &Schema, scope: &dyn Scope) -> Result<Value, 
     } else {
         body
     };
+
+    // Errors are collected, so that one run reports all of a body's mistakes.
     let mut values = Attributes::new();
     let mut errors = Vec::new();
     for attribute in &body.attributes {
@@ -30,14 +33,12 @@ pub fn decode(body: &Body, schema: &Schema, scope: &dyn Scope) -> Result<Value, 
             Err(error) => errors.push(error),
         }
     }
+
+    // Group the blocks by type. A `dynamic` block has its type as its label.
     let mut groups = BTreeMap::<&Name, Vec<&Block>>::new();
     for block in &body.blocks {
-        groups
-            .entry(
-                block.labels.first().filter(|_| &*block.kind == "dynamic").unwrap_or(&block.kind),
-            )
-            .or_default()
-            .push(block);
+        let dynamic_kind = block.labels.first().filter(|_| &*block.kind == "dynamic");
+        groups.entry(dynamic_kind.unwrap_or(&block.kind)).or_default().push(block);
     }
     for (name, nested) in &schema.blocks {
         match decode_blocks(body, name, &groups.remove(name).unwrap_or_default(), nested, scope) {
@@ -45,13 +46,11 @@ pub fn decode(body: &Body, schema: &Schema, scope: &dyn Scope) -> Result<Value, 
             Err(more) => errors.extend(more),
         }
     }
+
+    // The other blocks stand for an attribute, or are mistakes.
     for (name, blocks) in groups {
-        let result = match schema
-            .attributes
-            .get(name)
-            .filter(|_| body.get(name).is_none())
-            .and_then(as_blocks)
-        {
+        let attribute = schema.attributes.get(name).filter(|_| body.get(name).is_none());
+        let result = match attribute.and_then(as_blocks) {
             // A `dynamic` block that makes no block leaves the attribute unset, not empty.
             Some(nested) => decode_blocks(body, name, &blocks, &nested, scope).map(|value| {
                 if value.items() == Some(&[]) { Value::Null(value.ty()) } else { value }
@@ -79,6 +78,8 @@ pub fn decode(body: &Body, schema: &Schema, scope: &dyn Scope) -> Result<Value, 
             Err(more) => errors.extend(more),
         }
     }
+
+    // An attribute whose value failed above is not reported as missing too.
     for (name, attribute) in &schema.attributes {
         if attribute.required && !values.contains_key(name) && body.get(name).is_none() {
             errors.push(body.span.error(
@@ -88,6 +89,7 @@ pub fn decode(body: &Body, schema: &Schema, scope: &dyn Scope) -> Result<Value, 
         }
         values.entry(name.clone()).or_insert_with(|| Value::Null(attribute.ty.clone()));
     }
+
     if errors.is_empty() { Ok(Value::Object(values.into())) } else { Err(errors) }
 }
 
@@ -97,7 +99,7 @@ fn decode_attribute<'a>(
     schema: &'a Schema,
     scope: &dyn Scope,
 ) -> Result<(&'a Name, Value)> {
-    let Some((name, wanted)) = schema.attributes.get_key_value(name) else {
+    let Some((name, declared)) = schema.attributes.get_key_value(name) else {
         let hint = if schema.blocks.contains_key(name) {
             format!(" Did you mean to define a block of type \"{name}\"?")
         } else {
@@ -108,13 +110,15 @@ fn decode_attribute<'a>(
             format!("An argument named \"{name}\" is not expected here.{hint}"),
         ));
     };
-    let value = convert(&evaluate(expr, scope)?, &constraint(wanted)).map_err(|error| {
+
+    let value = convert(&evaluate(expr, scope)?, &constraint(declared)).map_err(|error| {
         let detail = format!("Inappropriate value for attribute \"{name}\": {error}.");
         expr.span
             .error("Incorrect attribute value type", detail)
             .with_values(describe_references(expr, scope))
     })?;
-    if !wanted.required && !wanted.optional && value.is_known() && !value.is_null() {
+
+    if !declared.required && !declared.optional && value.is_known() && !value.is_null() {
         let detail = format!(
             "The provider decides the value of \"{name}\". Remove it from the configuration."
         );
@@ -127,23 +131,17 @@ fn decode_attribute<'a>(
 fn constraint(attribute: &AttributeSchema) -> Type {
     let Some(nested) = &attribute.nested else { return attribute.ty.clone() };
     let attributes = &nested.schema.attributes;
-    nested.attribute_type(Type::Object(
-        isopod_infra_values::ObjectType {
-            attributes: attributes
-                .iter()
-                .map(|(name, inner)| (name.clone(), constraint(inner)))
-                .collect(),
-            optional: attributes
-                .iter()
-                .filter(|(_, inner)| !inner.required)
-                .map(|(name, _)| (name.clone(), Value::NULL))
-                .collect(),
-        }
-        .into(),
-    ))
+    let types = attributes.iter().map(|(name, inner)| (name.clone(), constraint(inner)));
+    let optional = attributes.iter().filter(|(_, inner)| !inner.required);
+    let object = isopod_infra_values::ObjectType {
+        attributes: types.collect(),
+        optional: optional.map(|(name, _)| (name.clone(), Value::NULL)).collect(),
+    };
+    nested.attribute_type(Type::Object(object.into()))
 }
 
-/// Providers on the old SDK let a list or set of objects be written as blocks.
+/// Returns the block schema of a list or set of objects, which providers on the legacy SDK accept
+/// as blocks.
 fn as_blocks(attribute: &AttributeSchema) -> Option<NestedSchema> {
     let nesting = match attribute.ty {
         Type::List(_) => Nesting::List,
@@ -160,6 +158,7 @@ fn as_blocks(attribute: &AttributeSchema) -> Option<NestedSchema> {
     Some(NestedSchema { nesting, schema: Schema::new(attributes, []), min_items: 0, max_items: 0 })
 }
 
+/// Decodes all blocks of one type, and checks their number.
 fn decode_blocks(
     parent: &Body,
     name: &str,
@@ -187,9 +186,11 @@ fn decode_blocks(
                 .into());
         }
     }
+
     if !known {
         return Ok(Value::unknown(nested.block_type()));
     }
+
     let most = if nested.is_single() { 1 } else { nested.max_items };
     if items.len() < nested.min_items {
         return Err(parent
@@ -209,10 +210,11 @@ fn decode_blocks(
             )
             .into());
     }
+
     Ok(nested.collect(items))
 }
 
-/// Adds the blocks that a `dynamic` block makes, and tells whether their number is known.
+/// Adds the blocks that a `dynamic` block generates, and returns whether their number is known.
 fn expand(
     block: &Block,
     nested: &NestedSchema,
@@ -235,7 +237,9 @@ fn expand(
             )
             .into());
     };
+
     let collection = evaluate(&for_each, scope)?;
+    // For an unknown collection the content is decoded once, so that its mistakes are reported.
     let entries = if collection.is_known() {
         collection.entries()
     } else {
@@ -253,6 +257,7 @@ fn expand(
             )
             .with_values(describe_references(&for_each, scope))
     })?;
+
     let marks = collection.marks();
     for (key, value) in entries {
         let names = [(
@@ -260,6 +265,7 @@ fn expand(
             Value::object([("key", key.marked(marks)), ("value", value.marked(marks))]),
         )];
         let scope = Bindings(scope, &names);
+
         let label = labels.as_ref().map(|labels| evaluate(labels, &scope)).transpose()?;
         let label = label
             .as_ref()

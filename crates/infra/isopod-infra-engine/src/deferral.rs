@@ -46,7 +46,8 @@ impl Walk<'_> {
         }
 
         let changes = lock(&self.changes);
-        let disruptive: Vec<&Change> = changes.values().filter(|it| is_disruptive(it)).collect();
+        let disruptive: Vec<&Change> =
+            changes.values().filter(|change| is_disruptive(change)).collect();
         let Some(first) = disruptive.first() else { return Ok(()) };
 
         let protected = self.dependencies_of_deferred_objects();

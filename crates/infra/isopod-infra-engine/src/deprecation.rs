@@ -57,7 +57,9 @@ impl Walk<'_> {
     }
 
     fn probe(&self, expr: &Expr, module: &ModuleInstance, instance: &Instance) {
-        for reference in expr.references().into_iter().filter(|it| output_name(it).is_none()) {
+        for reference in
+            expr.references().into_iter().filter(|reference| output_name(reference).is_none())
+        {
             let Ok(Referent::Module(child)) = self.graph.resolve(module.module, reference) else {
                 continue;
             };
@@ -65,7 +67,8 @@ impl Walk<'_> {
             for (name, output) in &config.module.outputs {
                 let Some(message) = &output.deprecated else { continue };
                 let probe = Probe { inner: ModuleScope(self, module), child, output: name };
-                let binding = instance.binding.clone().map(|(name, it)| (name, it.deep_unmarked()));
+                let binding =
+                    instance.binding.clone().map(|(name, value)| (name, value.deep_unmarked()));
                 let value = evaluate(expr, &Bindings(&probe, &binding));
                 if value.is_ok_and(|value| value.deep_marks().has(TRACER)) {
                     let source = format!("{}output.{name}", config.path.prefix());

@@ -163,7 +163,7 @@ impl<'a> Walk<'a> {
         let closure = transitive_closure(&edges, &sorted(&edges).0, |_| true);
 
         let mut changing: HashSet<String> = ids.iter().map(block_name).collect();
-        for change in lock(&self.changes).values().filter(|it| it.action != Action::NoOp) {
+        for change in lock(&self.changes).values().filter(|change| change.action != Action::NoOp) {
             changing.insert(block_name(&change.id));
         }
 
@@ -212,7 +212,8 @@ impl<'a> Walk<'a> {
                 break;
             };
             let relative = Address { module: ModulePath(inner.to_vec()), ..block.clone() };
-            let covering = config.module.removed.iter().filter(|it| it.from.contains(&relative));
+            let covering =
+                config.module.removed.iter().filter(|removed| removed.from.contains(&relative));
             found.extend(covering.map(|removed| (depth, removed)));
         }
         found
@@ -266,7 +267,11 @@ impl Orphans<'_> {
             return Ok(());
         };
         // As in OpenTofu the last block decides, so one can make an exception from an earlier one.
-        let action = if walk.removed_blocks(address).last().is_some_and(|(_, it)| !it.destroy) {
+        let action = if walk
+            .removed_blocks(address)
+            .last()
+            .is_some_and(|(_, removed)| !removed.destroy)
+        {
             walk.report(Diagnostic::warning(
                 "Resource going to be removed from the state",
                 format!("After this plan is applied, {id} is no longer managed. To manage it again, import it."),

@@ -49,14 +49,19 @@ impl Execution<'_> {
     fn start_node(&self, node: usize) -> Option<Vec<Job>> {
         let Some(grouped) = self.grouped.get(&node) else { return self.walk.start(node) };
         let modules = self.walk.instances_of(self.walk.graph.nodes[node].module);
-        self.walk.start_in(node, modules.iter().filter(|it| !grouped.contains(&it.path)))
+        self.walk
+            .start_in(node, modules.iter().filter(|instance| !grouped.contains(&instance.path)))
     }
 
     fn expand(&self, index: usize) -> Option<()> {
         let Group { node, module: path, .. } = &self.order.groups[index];
         let module = self.walk.graph.nodes[*node].module;
         let instances = self.modules[module].get_or_init(|| {
-            self.walk.instances_of(module).iter().map(|it| (&it.path, it)).collect()
+            self.walk
+                .instances_of(module)
+                .iter()
+                .map(|instance| (&instance.path, instance))
+                .collect()
         });
 
         let jobs = self.walk.start_in(*node, instances.get(path).copied().into_iter())?;

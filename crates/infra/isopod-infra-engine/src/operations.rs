@@ -193,7 +193,7 @@ impl Context<'_> {
             change.action != Action::Delete && change.after.is_wholly_known()
         });
         let known: BTreeMap<_, _> =
-            known.map(|(name, it)| (name.clone(), it.after.clone())).collect();
+            known.map(|(name, change)| (name.clone(), change.after.clone())).collect();
 
         let mut walk = Walk {
             journal,

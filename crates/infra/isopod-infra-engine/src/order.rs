@@ -248,7 +248,10 @@ impl<'a> Builder<'a> {
         let is_reached = reachable(&self.edges.required, origins.map(|origin| origin.task));
 
         let writes = self.operations.iter().filter(|operation| operation.role == Role::Write);
-        writes.filter(|it| is_reached[it.task]).map(|it| it.change.id.address.clone()).collect()
+        writes
+            .filter(|write| is_reached[write.task])
+            .map(|write| write.change.id.address.clone())
+            .collect()
     }
 
     /// A destroy configures its providers from stored values, which must be read before they go.

@@ -18,6 +18,7 @@ use crate::walk::{Job, Walk};
 use crate::{Event, Operation, lock};
 
 impl Walk<'_> {
+    /// Validates an instance's arguments and conditions. Its value is unknown.
     pub(crate) fn validate_instance(
         &self,
         node: usize,
@@ -29,24 +30,19 @@ impl Walk<'_> {
         let scope = Bindings(&outer, &job.instance.binding);
         let config = self.configuration(block, &handle, &scope)?;
         self.validate_config(block, &handle, &job.address(block), &config)?;
+
         self.warn_of_ignored_map_attributes(block, &config);
+        // Each entry of `ignore_changes` must start with an attribute of the schema.
         for name in block.ignore_changes.iter().filter_map(|path| path.first()?.name()) {
             isopod_infra_language::get_attribute(&Value::unknown(handle.schema.ty.clone()), name)?;
         }
+
         let value = Value::unknown(handle.schema.ty.clone());
         self.validate_provisioners(block, &scope, &value)?;
         self.preconditions(node, job, block, &scope)?;
-        self.postconditions(
-            node,
-            job,
-            block,
-            &scope,
-            value.marked(if block.resource.mode == Mode::Ephemeral {
-                Marks::EPHEMERAL
-            } else {
-                Marks::NONE
-            }),
-        )
+        let is_ephemeral = block.resource.mode == Mode::Ephemeral;
+        let marks = if is_ephemeral { Marks::EPHEMERAL } else { Marks::NONE };
+        self.postconditions(node, job, block, &scope, value.marked(marks))
     }
 
     /// Warns of `ignore_changes = [tags.Name]`, which OpenTofu accepts although it has no effect.
@@ -72,6 +68,7 @@ impl Walk<'_> {
         }
     }
 
+    /// Checks an instance's preconditions.
     pub(crate) fn preconditions(
         &self,
         node: usize,
@@ -107,6 +104,7 @@ impl Walk<'_> {
         .map(|()| value)
     }
 
+    /// Returns an object of the walk's current state.
     pub(crate) fn stored(&self, id: &ObjectId) -> Option<Arc<Object>> {
         lock(&self.state).objects.get(id).cloned()
     }
@@ -115,6 +113,7 @@ impl Walk<'_> {
         crate::targets::is_targeted(self.options, address)
     }
 
+    /// Plans one instance, and returns its planned value.
     pub(crate) fn plan_instance(
         &self,
         node: usize,
@@ -123,17 +122,21 @@ impl Walk<'_> {
     ) -> Result<Value, Diagnostics> {
         let address = job.address(block);
         lock(&self.visited).insert(address.clone());
+
+        // An instance that the plan leaves out keeps its stored value.
         let unread = self.options.mode == PlanMode::Destroy
             && !self.refreshes_before_destroy
             && block.resource.mode == Mode::Data;
         if unread || (!self.whole[node] && !self.is_targeted(&address)) {
             return Ok(self.stored_value(&address)?);
         }
+
         self.warn_of_deprecated(node, &job.module, &job.instance);
         let outer = ModuleScope(self, &job.module);
         let handle = self.handle_for(node, job, &block.resource)?;
         let scope = Bindings(&outer, &job.instance.binding);
         self.preconditions(node, job, block, &scope)?;
+
         let value = match block.resource.mode {
             Mode::Managed => self.plan_managed(node, job, block, &handle, &scope)?,
             _ => self.plan_read(node, block, &handle, address, &scope)?,
@@ -141,6 +144,7 @@ impl Walk<'_> {
         self.postconditions(node, job, block, &scope, value)
     }
 
+    /// Refreshes or imports a managed resource's instance, and records its planned change.
     fn plan_managed(
         &self,
         node: usize,
@@ -150,6 +154,8 @@ impl Walk<'_> {
         scope: &dyn Scope,
     ) -> Result<Value, Diagnostics> {
         let id = ObjectId::from(job.address(block));
+
+        // An `import` block has no effect on an object that is already in the state.
         let import_id = lock(&self.imports)
             .get(&id.address)
             .map(|(id, _)| id.clone())
@@ -160,6 +166,8 @@ impl Walk<'_> {
         };
         let stored = self.stored(&id);
         self.update_lifecycle(node, &id, true);
+
+        // A destroy plan and a refresh-only plan propose no change here.
         if self.options.mode != PlanMode::Normal {
             return Ok(if prior.value.is_null() {
                 Value::unknown(handle.schema.ty.clone())
@@ -167,18 +175,24 @@ impl Walk<'_> {
                 prior.value
             });
         }
+
         let before = prior.value.clone();
         let tainted = stored.is_some_and(|object| object.tainted);
         if tainted {
+            // Its replacement is planned as a creation.
             prior = Value::Null(handle.schema.ty.clone()).into();
         }
+
         let triggered = self.is_triggered(job, block, scope)?.then_some(Reason::ReplaceByTriggers);
         let requested =
             self.options.replace.contains(&id.address).then_some(Reason::ReplaceByRequest);
         let forced = triggered.or(requested);
+
         let config = self.configuration(block, handle, scope)?;
         self.warn_of_ignored_map_attributes(block, &config);
         let diff = self.diff(block, handle, &id.address, &prior, &config, forced)?;
+
+        // Decide on the action, and on the reason to show for it.
         let replace = if self.create_before_destroy[node] {
             Action::CreateThenDelete
         } else {
@@ -188,11 +202,13 @@ impl Walk<'_> {
         let reason = triggered.or(tainted.then_some(Reason::ReplaceBecauseTainted)).or(diff.reason);
         let previous_address = self.moves.previous.get(&id.address).cloned();
         let after = diff.planned.value;
+
         if action == Action::NoOp {
             self.update_lifecycle(node, &id, false);
         } else {
             self.note_change(node, &id.address);
         }
+
         let change = Change {
             reason,
             previous_address,
@@ -201,6 +217,7 @@ impl Walk<'_> {
             ..Change::new(id.clone(), handle.address.clone(), action, before, after.clone())
         };
         lock(&self.changes).insert(id.clone(), change);
+
         if action.is_replace() {
             check_prevent_destroy(block, &id, scope)?;
         }
@@ -257,7 +274,7 @@ impl Walk<'_> {
         lock(&self.changing).entry(node).or_default().insert(address.module.clone());
     }
 
-    /// Tells whether a data source has to wait for the apply, because that may change its result.
+    /// Returns whether a data source must wait for the apply, because that may change its result.
     fn has_pending_dependency(&self, node: usize, address: &Address) -> bool {
         let blockers = self.graph.read_blockers(node);
         let changing = lock(&self.changing);
@@ -277,6 +294,9 @@ impl Walk<'_> {
         let Some(stored) = self.stored(id) else {
             return Ok(Value::Null(schema.ty.clone()).into());
         };
+
+        // Convert the stored object to the current schema. A `moved` block may have changed its
+        // type.
         let previous_address = self.moves.previous.get(&id.address).cloned();
         let upgraded = match previous_address
             .as_ref()
@@ -298,6 +318,7 @@ impl Walk<'_> {
         if upgraded.private.is_empty() {
             upgraded.private.clone_from(&stored.private);
         }
+
         let mut current = upgraded.clone();
         if !self.options.skip_refresh {
             (self.context.progress)(
@@ -311,6 +332,7 @@ impl Walk<'_> {
             );
             current = self.accept(handle.provider.read(kind, &upgraded), id, None)?.object;
         }
+
         let marked = |value: &Value| {
             if value.is_null() {
                 value.clone()
@@ -324,6 +346,8 @@ impl Walk<'_> {
         if !self.options.skip_refresh {
             (self.context.progress)(id, Event::Finished(Operation::Refresh, Some(&current.value)));
         }
+
+        // Report any change that was made outside the configuration.
         let drift = if !exists {
             Action::Delete
         } else if before == current.value {
@@ -346,6 +370,8 @@ impl Walk<'_> {
                 )
             });
         }
+
+        // The provider knows nothing of the lifecycle's fields, so they carry over.
         let fresh = Object::new(handle.address.clone(), schema, &current);
         let object = Object {
             dependencies: stored.dependencies.clone(),
@@ -359,6 +385,7 @@ impl Walk<'_> {
         Ok(current)
     }
 
+    /// Imports an existing object into the state, and reads it.
     fn import_object(
         &self,
         id: &ObjectId,
@@ -371,6 +398,7 @@ impl Walk<'_> {
             Event::Started(Operation::Import, &Value::object([("id", import_id.into())])),
         );
         let imported = self.accept(handle.provider.import(kind, import_id), id, None)?.object;
+
         (self.context.progress)(
             id,
             Event::Started(Operation::Refresh, &handle.schema.mark_sensitive(&imported.value)),
@@ -380,6 +408,7 @@ impl Walk<'_> {
         } else {
             self.accept(handle.provider.read(kind, &imported), id, None)?.object
         };
+
         if current.value.is_null() {
             return Err(Diagnostic::error(
                 "Cannot import non-existent remote object",
@@ -390,6 +419,7 @@ impl Walk<'_> {
             )
             .into());
         }
+
         current.value = handle.schema.mark_sensitive(&current.value);
         lock(&self.state).set(
             id.clone(),
@@ -398,7 +428,7 @@ impl Walk<'_> {
         Ok(current)
     }
 
-    /// Tells whether anything in `replace_triggered_by` is planned to change.
+    /// Returns whether anything in `replace_triggered_by` is planned to change.
     fn is_triggered(
         &self,
         job: &Job,
@@ -413,6 +443,8 @@ impl Walk<'_> {
                      are allowed here.",
                 )
             };
+
+            // Split the reference into a resource, an instance key and an attribute path.
             let root = *expr.references().first().ok_or_else(invalid)?;
             let Referent::Node(node, used) = self.graph.resolve(job.module.module, root)? else {
                 return Err(invalid().into());
@@ -420,6 +452,7 @@ impl Walk<'_> {
             let Item::Resource(other) = self.graph.nodes[node].item else {
                 return Err(invalid().into());
             };
+
             let keys = keys_of(expr, scope)?.ok_or_else(invalid)?;
             let repeated =
                 matches!(other.repetition, Repetition::Count(_) | Repetition::ForEach(_));
@@ -435,11 +468,14 @@ impl Walk<'_> {
                     Key::None => Step::Index(0),
                 })
                 .collect();
+
+            // Without a key, a change to any instance of the resource counts.
             let first = ObjectId::from(Address {
                 module: job.module.path.clone(),
                 resource: other.resource.clone(),
                 key: key.clone(),
             });
+
             let changes = lock(&self.changes);
             let related = changes.range(&first..).take_while(|(id, _)| {
                 id.address.module == first.address.module
@@ -447,13 +483,9 @@ impl Walk<'_> {
                     && (key.is_none() || id.address.key == key)
             });
             let differs = |change: &Change| {
-                path.is_empty()
-                    || change
-                        .before
-                        .at(&path)
-                        .unwrap_or(&Value::NULL)
-                        .equals(change.after.at(&path).unwrap_or(&Value::NULL))
-                        != Some(true)
+                let before = change.before.at(&path).unwrap_or(&Value::NULL);
+                let after = change.after.at(&path).unwrap_or(&Value::NULL);
+                path.is_empty() || before.equals(after) != Some(true)
             };
             if related.into_iter().any(|(_, change)| {
                 (change.action == Action::Update || change.action.is_replace()) && differs(change)
@@ -496,6 +528,8 @@ impl Walk<'_> {
             if !block.in_check || self.options.mode != PlanMode::Normal {
                 return Ok(value);
             }
+
+            // A data source in a `check` block is read again during the apply.
             let change = Change::new(
                 id.clone(),
                 handle.address.clone(),
@@ -507,6 +541,7 @@ impl Walk<'_> {
                 .insert(id, Change { reason: Some(Reason::ReadBecauseCheckNested), ..change });
             return Ok(value);
         };
+
         let schema = &handle.schema;
         let planned = proposed(schema, &Value::UNKNOWN, &config.deep_unmarked());
         let value = schema.mark_sensitive(
@@ -518,6 +553,7 @@ impl Walk<'_> {
         if self.options.mode != PlanMode::Normal {
             return Ok(self.stored_value(&id.address)?);
         }
+
         self.note_change(node, &id.address);
         lock(&self.state).set(id.clone(), None);
         lock(&self.changes).insert(
@@ -531,6 +567,7 @@ impl Walk<'_> {
         Ok(value)
     }
 
+    /// Reads a data source or opens an ephemeral resource.
     pub(crate) fn read(
         &self,
         node: usize,
@@ -542,6 +579,7 @@ impl Walk<'_> {
         let mode = block.resource.mode;
         let schema = &handle.schema;
         let operation = if mode == Mode::Data { Operation::Read } else { Operation::Open };
+
         self.validate_config(block, handle, &id.address, config)?;
         (self.context.progress)(id, Event::Started(operation, &Value::NULL));
         let (reply, renew_at) = match mode {
@@ -554,11 +592,13 @@ impl Walk<'_> {
         let Snapshot { value, private } = reply
             .inspect_err(|_| (self.context.progress)(id, Event::Finished(operation, None)))?
             .object;
+
         let mut value = schema.mark_sensitive(
             &value
                 .unknown_as_null()
                 .mark_paths(&config.marked_paths(Marks::SENSITIVE), Marks::SENSITIVE),
         );
+
         if mode == Mode::Data {
             let object = Object {
                 dependencies: if block.in_check {
@@ -570,6 +610,7 @@ impl Walk<'_> {
             };
             lock(&self.state).set(id.clone(), Some(Arc::new(object)));
         } else {
+            // It stays open until its last user has finished.
             lock(&self.open).push(OpenResource::new(
                 id.clone(),
                 handle.provider.clone(),
@@ -578,6 +619,7 @@ impl Walk<'_> {
             ));
             value = value.marked(Marks::EPHEMERAL);
         }
+
         (self.context.progress)(id, Event::Finished(operation, Some(&value)));
         Ok(value)
     }
@@ -596,17 +638,18 @@ fn keys_of(expr: &Expr, scope: &dyn Scope) -> Result<Option<Vec<Key>>, Diagnosti
     Ok(keys_of(source, scope)?.zip(key).map(|(keys, key)| [keys, vec![key]].concat()))
 }
 
+/// Refuses to destroy an object unless `prevent_destroy` is absent or false.
 pub(crate) fn check_prevent_destroy(
     block: &ResourceBlock,
     id: &ObjectId,
     scope: &dyn Scope,
 ) -> Result<(), Diagnostic> {
     let Some(expr) = &block.prevent_destroy else { return Ok(()) };
-    if evaluate_as(expr, &Type::Bool, "Invalid value for prevent_destroy", scope)?.as_bool()
-        == Some(false)
-    {
+    let is_protected = evaluate_as(expr, &Type::Bool, "Invalid value for prevent_destroy", scope)?;
+    if is_protected.as_bool() == Some(false) {
         return Ok(());
     }
+
     Err(block.span.error(
         "Instance cannot be destroyed",
         format!(

@@ -39,7 +39,7 @@ impl Walk<'_> {
         planned: &Value,
     ) -> Result<(), Diagnostics> {
         let names = [("self", planned.clone())];
-        for provisioner in block.provisioners.iter().filter(|it| !it.on_destroy) {
+        for provisioner in block.provisioners.iter().filter(|provisioner| !provisioner.on_destroy) {
             // An argument may read a file that only the apply writes.
             let decoded = self.decode_provisioner(provisioner, &Bindings(outer, &names));
             let Ok((config, connection)) = decoded else { continue };

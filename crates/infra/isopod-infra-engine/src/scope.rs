@@ -55,6 +55,7 @@ impl ModuleInstance {
     }
 
     pub(crate) fn set(&self, node: usize, value: Value) {
+        // A node's first value is final.
         self.values[node - self.first_node].set(value).ok();
     }
 

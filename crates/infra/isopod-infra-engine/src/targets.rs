@@ -76,7 +76,7 @@ impl Graph<'_> {
             let is_needed = reachable(&self.dependencies, origins.iter().copied());
             let is_selected = |stray: &mut &Stray| {
                 is_targeted(options, &stray.id.address)
-                    || stray.close.is_some_and(|it| is_needed[it])
+                    || stray.close.is_some_and(|node| is_needed[node])
             };
             let selected: Vec<&Stray> = spared.extract_if(.., is_selected).collect();
             if selected.is_empty() {

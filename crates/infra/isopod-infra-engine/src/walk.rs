@@ -24,6 +24,7 @@ use crate::schedule::{self, Work};
 use crate::scope::{ModuleInstance, ModuleScope};
 use crate::{Context, Journal, lock};
 
+/// The purpose of a walk.
 #[derive(Clone, Copy, PartialEq)]
 pub(crate) enum Phase {
     /// Each block is evaluated once, with all inputs unknown.
@@ -34,6 +35,7 @@ pub(crate) enum Phase {
     Inspect,
 }
 
+/// The state of one walk, which its worker threads share. A `usize` is an index into the graph.
 pub(crate) struct Walk<'a> {
     pub context: Context<'a>,
     pub graph: &'a Graph<'a>,
@@ -44,7 +46,9 @@ pub(crate) struct Walk<'a> {
     pub selected: Vec<bool>,
     /// The resources whose instances are all planned, whatever `-target` says of their keys.
     pub whole: Vec<bool>,
+    /// The instances of each module, once it has been expanded.
     pub instances: Vec<OnceLock<Vec<Arc<ModuleInstance>>>>,
+    /// The number of each module's output nodes that have finished.
     pub outputs_done: Vec<AtomicUsize>,
     /// The nodes that wait for a later round.
     pub deferred: Vec<AtomicBool>,
@@ -67,12 +71,18 @@ pub(crate) struct Walk<'a> {
     pub providers: Mutex<HashMap<ProviderAddress, Arc<ProviderSlot>>>,
     pub state: Mutex<State>,
     pub changes: Mutex<BTreeMap<ObjectId, Change>>,
+    /// The changes that were made outside the configuration.
     pub drift: Mutex<Vec<Change>>,
+    /// The root module's outputs.
     pub outputs: Mutex<BTreeMap<Name, Value>>,
+    /// The ID to import for an address, and the `import` block that gives it.
     pub imports: Mutex<HashMap<Address, (String, Span)>>,
+    /// The value of each object after its refresh.
     pub refreshed: Mutex<HashMap<ObjectId, Value>>,
+    /// The instances that the configuration declares, as far as they have been planned.
     pub visited: Mutex<HashSet<Address>>,
     pub checks: Mutex<Checks>,
+    /// The ephemeral resources that have not been closed yet.
     pub open: Mutex<Vec<OpenResource>>,
     pub ephemeral_users: EphemeralUsers,
     pub diagnostics: Mutex<Diagnostics>,
@@ -101,6 +111,7 @@ impl Job {
 }
 
 impl<'a> Walk<'a> {
+    /// Prepares a walk that visits every node.
     pub(crate) fn new(
         context: Context<'a>,
         graph: &'a Graph<'a>,
@@ -150,6 +161,7 @@ impl<'a> Walk<'a> {
         }
     }
 
+    /// Visits the nodes in dependency order, in parallel.
     pub(crate) fn run_graph(&self) {
         schedule::run(&self.graph.dependencies, self.context.parallelism, self);
     }
@@ -166,6 +178,7 @@ impl<'a> Walk<'a> {
         step().map_err(|errors| lock(&self.diagnostics).extend(errors)).ok()
     }
 
+    /// Returns whether the walk was interrupted or has reported an error.
     pub(crate) fn failed(&self) -> bool {
         self.context.interrupted.load(Relaxed)
             || lock(&self.diagnostics).iter().any(|diagnostic| !diagnostic.is_warning)
@@ -174,6 +187,7 @@ impl<'a> Walk<'a> {
     /// Closes ephemeral resources and returns the diagnostics in source order, without repeats.
     pub(crate) fn close(&self) -> Diagnostics {
         self.close_ephemeral(|_| true);
+
         let mut diagnostics = std::mem::take(&mut *lock(&self.diagnostics));
         if matches!(self.phase, Phase::Validate | Phase::Plan) {
             diagnostics.extend(self.graph.warnings.iter().cloned());
@@ -184,12 +198,12 @@ impl<'a> Walk<'a> {
                 "The operations that had begun were finished; no further ones were started.",
             ));
         }
-        diagnostics.sort_by_cached_key(|d| {
-            (
-                !d.is_warning,
-                d.span.as_ref().map(|span| (span.file().to_owned(), span.range().start)),
-                d.address.clone(),
-            )
+
+        // Warnings come first.
+        diagnostics.sort_by_cached_key(|diagnostic| {
+            let span = diagnostic.span.as_ref();
+            let position = span.map(|span| (span.file().to_owned(), span.range().start));
+            (!diagnostic.is_warning, position, diagnostic.address.clone())
         });
         diagnostics.dedup_by(|a, b| {
             a.span.as_ref().map(Span::range) == b.span.as_ref().map(Span::range)
@@ -218,8 +232,10 @@ impl<'a> Walk<'a> {
         Ok(instances)
     }
 
+    /// Creates a module's instances, within each instance of its parent.
     fn expand_module(&self, node: usize, index: usize) -> Result<(), Diagnostics> {
         let mut all = Vec::new();
+        // A module is expanded only once, so neither `set` below finds its cell filled.
         let Some((parent, call)) = self.graph.modules[index].parent else {
             self.instances[0]
                 .set(vec![ModuleInstance::new(
@@ -232,6 +248,7 @@ impl<'a> Walk<'a> {
                 .ok();
             return Ok(());
         };
+
         for parent in self.instances_of(parent) {
             let Some(instances) = self.expand(node, &call.repetition, parent)? else { continue };
             let child = |instance: Instance| {
@@ -247,10 +264,12 @@ impl<'a> Walk<'a> {
             all.extend(children.iter().cloned());
             parent.set_children(index, children);
         }
+
         self.instances[index].set(all).ok();
         Ok(())
     }
 
+    /// Evaluates, converts and validates an input variable in one instance of its module.
     fn variable(
         &self,
         node: usize,
@@ -259,6 +278,8 @@ impl<'a> Walk<'a> {
     ) -> Result<(), Diagnostics> {
         let name = &variable.name;
         let ty = variable.ty.as_ref().unwrap_or(&Type::Dynamic);
+
+        // A child module gets the value from its call, and the root module from the options.
         let argument =
             self.graph.modules[module.module].parent.and_then(|(_, call)| call.arguments.get(name));
         let given = match (module.parent.upgrade(), argument) {
@@ -270,6 +291,7 @@ impl<'a> Walk<'a> {
             (None, _) if self.phase == Phase::Validate => Some(Value::UNKNOWN),
             (None, _) => self.options.variables.get(name).cloned(),
         };
+
         let span = argument.map_or(&variable.span, |expr| &expr.span);
         let invalid = |why: &str| {
             span.error(
@@ -281,6 +303,7 @@ impl<'a> Walk<'a> {
                 ),
             )
         };
+
         if let Some(message) = variable.deprecated.as_ref().filter(|_| {
             self.phase == Phase::Plan && given.as_ref().is_some_and(|value| !value.is_null())
         }) {
@@ -295,22 +318,27 @@ impl<'a> Walk<'a> {
                 .at(span),
             );
         }
+
+        // With `nullable = false`, a null argument selects the default.
         let value = given
             .filter(|value| variable.nullable || !value.is_null())
             .or_else(|| variable.default.clone())
             .or((self.phase == Phase::Inspect).then_some(Value::UNKNOWN));
-        let value =
-            convert(&value.ok_or_else(|| invalid("required variable may not be set to null"))?, ty)
-                .map_err(|error| {
-                    invalid(&if variable.sensitive { error.message } else { error.to_string() })
-                })?;
+
+        let value = value.ok_or_else(|| invalid("required variable may not be set to null"))?;
+        let value = convert(&value, ty).map_err(|error| {
+            invalid(&if variable.sensitive { error.message } else { error.to_string() })
+        })?;
+
         if !variable.ephemeral && argument.is_some() && value.deep_marks().has(Marks::EPHEMERAL) {
             return Err(invalid(
                 "it is ephemeral, and the variable does not have ephemeral = true",
             )
             .into());
         }
-        // Modules rely on this: a block with `count = 0` may be invalid for the values that disable it.
+
+        // Validation sees the variable as unknown. Modules rely on this: a block with `count = 0`
+        // may be invalid for the values that disable it.
         let marks = declared_marks(variable.sensitive, variable.ephemeral);
         let is_hidden = self.phase == Phase::Validate;
         let visible = if is_hidden { Value::unknown(ty.concrete()) } else { value.clone() };
@@ -337,6 +365,7 @@ impl<'a> Walk<'a> {
         )
     }
 
+    /// Evaluates an output in one instance of its module.
     fn output(
         &self,
         node: usize,
@@ -345,6 +374,7 @@ impl<'a> Walk<'a> {
     ) -> Result<(), Diagnostics> {
         let scope = ModuleScope(self, module);
         let is_root = module.module == 0;
+
         self.check(
             node,
             &|| format!("{}output.{}", module.path.prefix(), output.name),
@@ -352,10 +382,13 @@ impl<'a> Walk<'a> {
             "Module output value precondition failed",
             &scope,
         )?;
+
         let value = evaluate(&output.value, &scope)?;
         if is_root {
             crate::diff::check_depth(&value, &output.span)?;
         }
+
+        // The root's outputs are stored and printed, so they must not leak a marked value.
         let marks = value.deep_marks();
         if (is_root && output.ephemeral) || (marks.has(Marks::EPHEMERAL) && !output.ephemeral) {
             return Err(output
@@ -380,6 +413,7 @@ impl<'a> Walk<'a> {
                 )
                 .into());
         }
+
         let value = if is_root { value.deep_unmarked() } else { value }
             .marked(declared_marks(output.sensitive, output.ephemeral));
         if is_root {
@@ -389,10 +423,12 @@ impl<'a> Walk<'a> {
         Ok(())
     }
 
+    /// Evaluates an `import` block, and records the ID for each address that it names.
     fn import(&self, module: &ModuleInstance, import: &Import) -> Result<(), Diagnostics> {
         let outer = ModuleScope(self, module);
         for instance in expand_import(import.repetition.expr(), &outer)? {
             let scope = Bindings(&outer, &instance.binding);
+
             let mut parts = Vec::new();
             for (name, key) in &import.to {
                 let key = key
@@ -409,6 +445,7 @@ impl<'a> Walk<'a> {
                     .transpose()?;
                 parts.push((name.clone(), key.unwrap_or_default()));
             }
+
             let address = Target::from_parts(&parts)
                 .and_then(|target| target.address())
                 .ok_or_else(|| {
@@ -417,6 +454,7 @@ impl<'a> Walk<'a> {
                         "The address must name a resource instance.",
                     )
                 })?;
+
             let Value::String(id) =
                 evaluate_as(&import.id, &Type::String, "Invalid import id argument", &scope)?
             else {
@@ -430,6 +468,7 @@ impl<'a> Walk<'a> {
                     )
                     .into());
             };
+
             if lock(&self.imports)
                 .insert(address.clone(), (id.to_string(), import.span.clone()))
                 .is_some()
@@ -484,7 +523,7 @@ impl<'a> Walk<'a> {
         visited.map(|()| jobs)
     }
 
-    /// Takes the results of a node's jobs, and tells whether all succeeded.
+    /// Takes the results of a node's jobs, and returns whether all succeeded.
     pub(crate) fn conclude(&self, node: usize, jobs: &[Job]) -> bool {
         if jobs.iter().any(|job| job.result.get().is_none()) {
             return false;
@@ -503,6 +542,8 @@ impl<'a> Walk<'a> {
         self.set_block_values(node, jobs).is_some()
     }
 
+    /// Evaluates a node in one instance of its module. A resource adds a job for each of its
+    /// instances.
     fn visit(
         &self,
         node: usize,
@@ -513,6 +554,7 @@ impl<'a> Walk<'a> {
         if self.graph.mode(node).is_none() {
             self.warn_of_deprecated(node, module, &Instance::single());
         }
+
         match &self.graph.nodes[node].item {
             Item::Variable(variable) => self.variable(node, module, variable)?,
             Item::Local(_, expr) => module.set(node, evaluate(expr, &scope)?),
@@ -543,6 +585,7 @@ impl<'a> Walk<'a> {
     }
 }
 
+/// Returns the marks that a variable's or an output's declaration gives its value.
 fn declared_marks(sensitive: bool, ephemeral: bool) -> Marks {
     (if sensitive { Marks::SENSITIVE } else { Marks::NONE })
         | if ephemeral { Marks::EPHEMERAL } else { Marks::NONE }
@@ -564,9 +607,11 @@ impl Work for Walk<'_> {
                 Phase::Apply => self.apply_instance(node, job, block),
                 Phase::Inspect => self.stored_value(&job.address(block)).map_err(Into::into),
             };
+
             let placed =
                 |errors: Diagnostics| errors.into_iter().map(|error| error.at(&block.span));
             match result {
+                // A failure inside a `check` block is only a warning.
                 Err(errors) if block.in_check && self.phase != Phase::Validate => {
                     placed(errors).for_each(|error| self.report(error.into_warning()));
                     Ok(Value::UNKNOWN)
@@ -574,7 +619,11 @@ impl Work for Walk<'_> {
                 other => other.map_err(|errors| placed(errors).collect()),
             }
         });
-        value.into_iter().for_each(|value| drop(job.result.set(value)));
+
+        if let Some(value) = value {
+            // Each job runs once, so its cell is empty.
+            job.result.set(value).ok();
+        }
     }
 
     fn finish(&self, node: usize, jobs: &[Job]) -> bool {

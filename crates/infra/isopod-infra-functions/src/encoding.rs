@@ -7,7 +7,7 @@ use encoding_rs::{Encoding, UTF_16BE, UTF_16LE};
 use isopod_base::{hex, id::random_bytes, percent, uuid};
 use isopod_infra_values::{Type, Value, json, quote};
 use md5::Md5;
-use rsa::{Pkcs1v15Encrypt, RsaPrivateKey, pkcs1::DecodeRsaPrivateKey, pkcs8::DecodePrivateKey};
+use rsa::{Pkcs1v15Encrypt, PrivateKey, pkcs1::DecodeRsaPrivateKey, pkcs8::DecodePrivateKey};
 use sha1::Sha1;
 use sha2::{Digest, Sha256, Sha512};
 
@@ -67,8 +67,8 @@ pub(crate) const TABLE: &[Entry] = &[
     }),
     ("rsadecrypt(ciphertext string, privatekey string) string", Strict, |c| {
         let pem = c.text(1).trim();
-        let key = RsaPrivateKey::from_pkcs1_pem(pem)
-            .or_else(|_| RsaPrivateKey::from_pkcs8_pem(pem))
+        let key = PrivateKey::from_pkcs1_pem(pem)
+            .or_else(|_| PrivateKey::from_pkcs8_pem(pem))
             .map_err(|_| bad(1, "an RSA key in PKCS #1 or PKCS #8 PEM is required"))?;
         utf8(key.decrypt(Pkcs1v15Encrypt, &unbase64(c.text(0))?)?)
     }),

@@ -4,6 +4,7 @@ use std::io::ErrorKind;
 
 use base64::prelude::{BASE64_STANDARD as BASE64, Engine};
 use isopod_base::hex;
+use isopod_base::path::clean;
 use isopod_infra_language::{self as language, CallError, Scope, Source, Traversal};
 use isopod_infra_values::{Type, Value, quote};
 use md5::Md5;
@@ -62,24 +63,6 @@ pub(crate) const TABLE: &[Entry] = &[
     ("templatefile(path string, vars any) any", Shallow, |c| render(c, c.text(0), &read_text(c)?)),
     ("templatestring(data string, vars any) any", Shallow, |c| render(c, "<template>", c.text(0))),
 ];
-
-/// Removes `.`, `..` and doubled slashes without looking at the file system.
-fn clean(path: &str) -> String {
-    let rooted = path.starts_with('/');
-    let mut parts = Vec::new();
-    for part in path.split('/').filter(|part| !matches!(*part, "" | ".")) {
-        if part != ".." || (parts.pop_if(|last| *last != "..").is_none() && !rooted) {
-            parts.push(part);
-        }
-    }
-    if rooted {
-        format!("/{}", parts.join("/"))
-    } else if parts.is_empty() {
-        ".".into()
-    } else {
-        parts.join("/")
-    }
-}
 
 fn expand(path: &str) -> Outcome<String> {
     match path.strip_prefix('~') {

@@ -30,6 +30,7 @@ pub(crate) const TABLE: &[Entry] = &[
     }),
 ];
 
+/// A network. Unlike `isopod_base::Cidr`, it accepts octets with leading zeros, as Terraform does.
 #[derive(Clone, Copy)]
 struct Prefix {
     base: u128,

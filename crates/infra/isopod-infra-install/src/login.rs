@@ -98,6 +98,7 @@ fn receive_code(listener: &TcpListener, state: &str) -> Result<String, InstallEr
             url.query_pairs().find(|(name, _)| name == wanted).map(|(_, value)| value.into_owned())
         };
         if field("state").as_deref() != Some(state) {
+            // The replies only inform the browser, which may have closed the connection.
             stream.write_all(b"HTTP/1.0 400 Bad Request\r\n\r\n").ok();
             continue;
         }

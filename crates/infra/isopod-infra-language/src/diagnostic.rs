@@ -172,6 +172,7 @@ impl Diagnostic {
 
     /// Renders the text below the summary line, wrapped to `width` columns.
     pub fn body(&self, width: usize) -> String {
+        // Writing to a `String` cannot fail.
         let mut out = String::new();
         if let Some(address) = &self.address {
             writeln!(out, "  with {address},").ok();
@@ -263,19 +264,11 @@ pub fn wrap(text: &str, width: usize) -> String {
 /// Returns ` Did you mean "x"?` if a candidate is within two edits of `given`, and else nothing.
 pub fn suggest<S: AsRef<str>>(given: &str, candidates: impl IntoIterator<Item = S>) -> String {
     let close = |candidate: &S| {
-        let candidate = candidate.as_ref().as_bytes();
+        let candidate = candidate.as_ref();
         if candidate.len().abs_diff(given.len()) > 2 || given.len() > 100 {
             return false;
         }
-        let mut row: Vec<usize> = (0..=candidate.len()).collect();
-        for (i, a) in given.bytes().enumerate() {
-            let mut diagonal = std::mem::replace(&mut row[0], i + 1);
-            for (j, b) in candidate.iter().enumerate() {
-                let cost = (diagonal + usize::from(a != *b)).min(row[j] + 1).min(row[j + 1] + 1);
-                diagonal = std::mem::replace(&mut row[j + 1], cost);
-            }
-        }
-        row[candidate.len()] < 3
+        strsim::levenshtein(given, candidate) < 3
     };
     candidates
         .into_iter()

@@ -40,6 +40,7 @@ impl Log {
         };
         let level = LEVELS.into_iter().find(has_level).unwrap_or("debug");
         if !self.muted.contains(&level) {
+            // The plugin's output must be drained even if the log cannot be written.
             self.sink.write_all(format!("{text}\n").as_bytes()).ok();
         }
     }

@@ -46,6 +46,7 @@ struct Running {
 
 impl Drop for Running {
     fn drop(&mut self) {
+        // These fail only if the plugin has already exited or been reaped.
         self.process.kill().ok();
         self.process.wait().ok();
     }
@@ -100,6 +101,8 @@ impl Process {
         std::thread::spawn(move || {
             let mut stdout = BufReader::new(stdout);
             let mut line = String::new();
+            // A failed read gives an invalid handshake, which the receiver reports unless it has
+            // timed out. Later output is discarded, so that the plugin never blocks.
             stdout.by_ref().take(1 << 16).read_line(&mut line).ok();
             send.send(line).ok();
             std::io::copy(&mut stdout, &mut std::io::sink()).ok();

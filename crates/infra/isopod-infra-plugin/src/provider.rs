@@ -85,6 +85,7 @@ impl Plugin {
 
     /// Asks the plugin to cancel its running operations, which then return what they have done so far.
     pub fn stop(&self) {
+        // If the request fails, the operations run to their end or report their own errors.
         self.process.call(self.method("Stop", "StopProvider"), &[]).ok();
     }
 

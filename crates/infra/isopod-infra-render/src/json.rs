@@ -213,9 +213,13 @@ fn checks_json(checks: &[CheckResult]) -> Json {
 
 fn planned_values(plan: &Plan, providers: &dyn Providers) -> Json {
     // OpenTofu lists a forgotten object too, without values.
-    let is_forgotten = |it: &Change| it.action == Action::Forget && it.id.deposed.is_none();
-    let mut remaining: Vec<&Change> =
-        plan.changes.iter().filter(|it| !it.after.is_null() || is_forgotten(it)).collect();
+    let is_forgotten =
+        |change: &Change| change.action == Action::Forget && change.id.deposed.is_none();
+    let mut remaining: Vec<&Change> = plan
+        .changes
+        .iter()
+        .filter(|change| !change.after.is_null() || is_forgotten(change))
+        .collect();
     remaining.sort_by_cached_key(|change| change.id.address.to_string());
     let resources = remaining.into_iter().map(|change| {
         let version = schema_of(providers, &change.provider.source, &change.id.address.resource)

@@ -215,6 +215,7 @@ pub fn encode_typed(value: &Value, ty: &Type) -> String {
 
 fn write(out: &mut String, value: &Value, ty: Option<&Type>) {
     if ty == Some(&Type::Dynamic) && value.ty() != Type::Dynamic {
+        // Writing to a `String` cannot fail.
         write!(out, "{{\"value\":{},\"type\":{}}}", encode(value), value.ty().to_json()).ok();
     } else if let Some(items) = value.items() {
         out.push('[');

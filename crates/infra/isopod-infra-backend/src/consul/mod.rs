@@ -108,7 +108,9 @@ impl Consul {
         let written = match self.api.transact(&[operation])? {
             Some(mut entries) => entries.pop(),
             // A retried request finds the write of its first attempt.
-            None => self.api.get(key)?.filter(|entry| entry.bytes().is_ok_and(|it| it == value)),
+            None => {
+                self.api.get(key)?.filter(|entry| entry.bytes().is_ok_and(|stored| stored == value))
+            }
         };
         let written = written.ok_or_else(|| BackendError::KeyChanged(key.to_string()))?;
         indexes.insert(key.into(), written.modify_index);

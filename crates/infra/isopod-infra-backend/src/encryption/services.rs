@@ -180,7 +180,7 @@ impl KeyService for AzureVault {
         let VaultResult { kid, value, iv, tag, aad } = self.call("encrypt", &request)?;
 
         let standard = |text: String| {
-            BASE64_URL.decode(text.trim_end_matches('=')).map(|it| BASE64.encode(it))
+            BASE64_URL.decode(text.trim_end_matches('=')).map(|bytes| BASE64.encode(bytes))
         };
         let metadata = VaultMetadata {
             ciphertext: standard(value)?,

@@ -54,6 +54,7 @@ struct Held {
 
 /// Reads any bytes as a connection string, and as the messages of a server. For the fuzzer.
 pub fn parse_untrusted(bytes: &[u8]) {
+    // Errors are expected here. The fuzzer looks for panics.
     options::parse_given(&String::from_utf8_lossy(bytes)).ok();
 
     authentication::log_in(&mut Connection::receiving(bytes), "user", "password").ok();

@@ -159,6 +159,7 @@ impl Connection {
 impl Drop for Connection {
     /// Sends Terminate, without which the server logs an error.
     fn drop(&mut self) {
+        // The connection may already be broken.
         self.send(&[(b'X', &[])]).ok();
     }
 }

@@ -223,7 +223,7 @@ fn overrides(body: &mut Body, kinds: &[(&str, usize)]) -> Result<Overrides> {
         }
         // A mistyped key would match nothing, and the test would create the real object.
         let module_keys = target.module.0.iter().map(|(_, key)| key);
-        if module_keys.chain(target.resource.iter().map(|(_, key)| key)).any(|it| !it.is_none()) {
+        if module_keys.chain(target.resource.iter().map(|(_, key)| key)).any(|key| !key.is_none()) {
             let detail = "An override counts for all instances. Remove the key.";
             return Err(span.error("Resource instance address with keys is not allowed", detail));
         }

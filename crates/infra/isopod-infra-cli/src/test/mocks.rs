@@ -65,7 +65,8 @@ impl Providers for Mocked<'_> {
             self.mocks.get(&(provider.source.clone(), provider.alias.clone())).or_else(by_type);
         let overrides = mock.into_iter().flat_map(|mock| &mock.overrides);
         let block = instance.without_keys();
-        let overridden = overrides.chain(&self.overrides).rfind(|(it, _)| it.contains(&block));
+        let overridden =
+            overrides.chain(&self.overrides).rfind(|(target, _)| target.contains(&block));
 
         let kind = (instance.resource.mode, instance.resource.kind.clone());
         let values = match overridden {
@@ -118,7 +119,7 @@ fn compose(schema: &Schema, object: &Value, values: &Value, seed: &str) -> Value
         let given = values.get(name);
         let seed = format!("{seed}.{name}");
 
-        if let Some(attribute) = schema.attributes.get(name).filter(|it| it.computed)
+        if let Some(attribute) = schema.attributes.get(name).filter(|attribute| attribute.computed)
             && child.is_null()
         {
             let given = convert(given, &attribute.ty).ok().filter(|value| !value.is_null());
@@ -126,7 +127,7 @@ fn compose(schema: &Schema, object: &Value, values: &Value, seed: &str) -> Value
         }
         match schema.nested(name) {
             Some(nested) => {
-                nested.map_objects(child, &|it| compose(&nested.schema, it, given, &seed))
+                nested.map_objects(child, &|object| compose(&nested.schema, object, given, &seed))
             }
             None => child.clone(),
         }
@@ -217,7 +218,10 @@ pub(super) fn check_target(root: &Config, target: &Target) -> Result<()> {
     let config = calls.try_fold(root, |config, (name, _)| config.children.get(name));
     let is_declared = |config: &Config| {
         let mut blocks = config.module.resources.values();
-        target.resource.as_ref().is_none_or(|(it, _)| blocks.any(|block| block.resource == *it))
+        target
+            .resource
+            .as_ref()
+            .is_none_or(|(resource, _)| blocks.any(|block| block.resource == *resource))
     };
 
     if config.is_some_and(is_declared) {

@@ -53,9 +53,10 @@ pub(super) fn install(
         let mut stored = state.objects.values().map(|object| &object.provider);
         let is_used = match &block.alias {
             None => config.providers()?.contains_key(&source),
-            Some(_) => references(&config.module).any(|it| names(it, &block)),
+            Some(_) => references(&config.module).any(|reference| names(reference, &block)),
         };
-        let is_used = is_used || stored.any(|it| it.source == source && it.alias == block.alias);
+        let is_used = is_used
+            || stored.any(|provider| provider.source == source && provider.alias == block.alias);
 
         let is_mock = mock.is_some();
         if let Some(mock) = mock {
@@ -79,7 +80,10 @@ pub(super) fn install(
         };
         resolve_arguments(&mut block.body, &needs_scope, scope)?;
 
-        config.module.providers.retain(|it| it.name != block.name || it.alias != block.alias);
+        config
+            .module
+            .providers
+            .retain(|provider| provider.name != block.name || provider.alias != block.alias);
         config.module.providers.push(block);
     }
     Ok(mocks)
@@ -104,7 +108,7 @@ fn resolve_arguments(
     needs_scope: &dyn Fn(&Expr) -> bool,
     scope: &dyn Scope,
 ) -> Result<()> {
-    for attribute in body.attributes.iter_mut().filter(|it| needs_scope(&it.expr)) {
+    for attribute in body.attributes.iter_mut().filter(|attribute| needs_scope(&attribute.expr)) {
         resolve(&mut attribute.expr, scope)?;
     }
     for block in &mut body.blocks {

@@ -86,7 +86,11 @@ impl<'a> Runner<'a> {
             ];
 
             let scope = Bindings(scope, &names);
-            failures = run.assertions.iter().filter_map(|it| check(it, &scope).err()).collect();
+            failures = run
+                .assertions
+                .iter()
+                .filter_map(|assertion| check(assertion, &scope).err())
+                .collect();
         };
 
         let options = PlanOptions {
@@ -141,7 +145,8 @@ impl<'a> Runner<'a> {
     /// Returns `var` and `run` for the expressions of a test file.
     fn names(&self, config: &Config, inputs: &Inputs) -> [(&'static str, Value); 2] {
         let declared = config.module.variables.values();
-        let defaults = declared.filter_map(|it| Some((it.name.clone(), it.default.clone()?)));
+        let defaults = declared
+            .filter_map(|variable| Some((variable.name.clone(), variable.default.clone()?)));
         [
             ("var", Value::object(defaults.chain(inputs.untyped()))),
             ("run", Value::object(self.outputs.clone())),
@@ -195,9 +200,10 @@ impl<'a> Runner<'a> {
         state: &State,
         assert: Inspector<'_>,
     ) -> Execution {
-        let has_errors = |diagnostics: &Diagnostics| diagnostics.iter().any(|it| !it.is_warning);
+        let has_errors =
+            |diagnostics: &Diagnostics| diagnostics.iter().any(|diagnostic| !diagnostic.is_warning);
         let mut diagnostics = engine.validate();
-        diagnostics.retain(|it| !LEFT_TO_THE_PLAN.contains(&&*it.summary));
+        diagnostics.retain(|diagnostic| !LEFT_TO_THE_PLAN.contains(&&*diagnostic.summary));
         if has_errors(&diagnostics) {
             return Execution { diagnostics, ..Execution::default() };
         }
@@ -220,7 +226,9 @@ impl<'a> Runner<'a> {
 
             // The assertions of the last round count.
             let is_complete = plan.deferred.is_empty();
-            options.replace.retain(|it| plan.changes.iter().all(|change| change.id.address != *it));
+            options
+                .replace
+                .retain(|address| plan.changes.iter().all(|change| change.id.address != *address));
             let (state, diagnostics) = engine.apply(plan, None, assert);
             if has_errors(&diagnostics) {
                 // The failure may be expected, and the walk has no values for what has failed.
@@ -323,13 +331,16 @@ fn unexpected_errors(
     let has_status =
         |check: &CheckResult, status| check.object_kind == "check" && check.status == status;
     let has_broken_check = checks.iter().any(|check| has_status(check, CheckStatus::Error));
-    diagnostics.retain(|it| {
-        !it.is_warning || has_broken_check || it.summary == "Check block assertion failed"
+    diagnostics.retain(|diagnostic| {
+        !diagnostic.is_warning
+            || has_broken_check
+            || diagnostic.summary == "Check block assertion failed"
     });
 
     // Objects may fail with the same text, and an expected failure must not hide the others.
-    let is_expected =
-        |name: &str| run.expected_failures.iter().any(|it| it.prefix(usize::MAX) == name);
+    let is_expected = |name: &str| {
+        run.expected_failures.iter().any(|expected| expected.prefix(usize::MAX) == name)
+    };
     let other_checks = checks.iter().filter(|check| !is_expected(&check.config_addr));
     let other_objects = other_checks
         .flat_map(|check| check.objects.iter().flatten())
@@ -338,7 +349,8 @@ fn unexpected_errors(
 
     // In OpenTofu, a `check` that a plan cannot decide counts as one that fails. After a whole apply,
     // only one whose data source has failed is undecided.
-    let is_whole = run.options.targets.is_empty() && diagnostics.iter().all(|it| it.is_warning);
+    let is_whole = run.options.targets.is_empty()
+        && diagnostics.iter().all(|diagnostic| diagnostic.is_warning);
     let is_undecided =
         |check: &&CheckResult| (!run.apply || is_whole) && has_status(check, CheckStatus::Unknown);
     let mut undecided: Vec<&str> =

@@ -119,7 +119,7 @@ impl<'a> Cohorts<'a> {
         }
 
         let renames = renamed_blocks(changes);
-        for (cohort, gates) in self.cohorts.iter().filter(|(it, _)| it.role.is_deletion()) {
+        for (cohort, gates) in self.cohorts.iter().filter(|(cohort, _)| cohort.role.is_deletion()) {
             let old = cohort.recorded.iter().chain(cohort.deposed);
             let renamed = old.filter_map(|name| renames.get(name)).flatten();
             for needed in renamed.chain(cohort.deposed) {
@@ -156,7 +156,8 @@ impl<'a> Cohorts<'a> {
 impl<'a> Cohort<'a> {
     fn of(operation: &Operation<'a>, builder: &Builder<'a>, state: &'a State) -> Self {
         let id = &operation.change.id;
-        let stored = |id: &ObjectId| state.objects.get(id).map(|it| it.dependencies.as_slice());
+        let stored =
+            |id: &ObjectId| state.objects.get(id).map(|object| object.dependencies.as_slice());
 
         // The refresh has added the configured dependencies to those of a stored object.
         let recorded = stored(&id.address.clone().into()).or_else(|| {
@@ -178,7 +179,8 @@ impl Side<'_> {
     /// Returns the operations that a dependency means if an object in `module` records it.
     fn seen_from(&self, module: &ModulePath) -> Option<Gates> {
         let (own, _) = self.by_module.first_key_value()?;
-        let is_same_call = own.0.iter().map(|(name, _)| name).eq(module.0.iter().map(|it| &it.0));
+        let is_same_call =
+            own.0.iter().map(|(name, _)| name).eq(module.0.iter().map(|step| &step.0));
         if is_same_call { self.by_module.get(module).copied() } else { Some(self.all) }
     }
 }
@@ -213,7 +215,7 @@ impl Builder<'_> {
 
     /// Orders each deletion and the write to the same instance.
     fn connect_replacements(&mut self) {
-        for deletion in self.operations.iter().filter(|it| it.role.is_deletion()) {
+        for deletion in self.operations.iter().filter(|operation| operation.role.is_deletion()) {
             let address = &deletion.change.id.address;
             let group = deletion.node.and_then(|node| self.groups_of[node].get(&address.module));
             let write = group.and_then(|group| self.groups[*group].writes.get(&address.key));

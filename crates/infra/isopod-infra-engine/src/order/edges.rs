@@ -93,7 +93,7 @@ impl Edges {
                     Some(next) if !is_on_path[next] => path.push(next),
                     Some(next) => {
                         let cycle =
-                            Vec::from_iter(path.iter().copied().skip_while(|it| *it != next));
+                            Vec::from_iter(path.iter().copied().skip_while(|task| *task != next));
                         let Some((strength, (later, earlier))) = self.weakest_edge(&cycle) else {
                             return Err(cycle);
                         };

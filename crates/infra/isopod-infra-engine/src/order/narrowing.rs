@@ -75,10 +75,12 @@ impl Builder<'_> {
 
         let selected: Vec<usize> = if options.targets.is_empty() {
             let is_excluded = self.excluded_tasks(&subjects, &dependents, is_used, options);
-            subjects.iter().map(|it| it.task).filter(|task| !is_excluded[*task]).collect()
+            subjects.iter().map(|subject| subject.task).filter(|task| !is_excluded[*task]).collect()
         } else {
-            let blocks = self.graph.named(&options.targets).into_iter().filter(|it| is_used[*it]);
-            let operations = self.operations.iter().filter(|it| it.is_targeted(options));
+            let blocks =
+                self.graph.named(&options.targets).into_iter().filter(|node| is_used[*node]);
+            let operations =
+                self.operations.iter().filter(|operation| operation.is_targeted(options));
             blocks.chain(operations.map(|operation| operation.task)).collect()
         };
         let is_kept = reachable(&dependencies, selected.iter().copied());
@@ -87,14 +89,18 @@ impl Builder<'_> {
         let tasks = || subjects.iter().map(|subject| subject.task);
         let has_resource = reachable(&dependents, tasks());
         let lacks_resource = reachable(&dependents, tasks().filter(|task| !is_kept[*task]));
-        let outputs = self.graph.outputs(0).filter(|it| has_resource[*it] && !lacks_resource[*it]);
+        let outputs =
+            self.graph.outputs(0).filter(|node| has_resource[*node] && !lacks_resource[*node]);
         reachable(&dependencies, outputs.chain(selected))
     }
 
     fn subjects(&self, is_used: &[bool]) -> Vec<Subject> {
         let blocks = self.graph.resources.values().copied().filter(|node| is_used[*node]);
         let blocks = blocks.map(|node| Subject { task: node, block: Some(node) });
-        let operations = self.operations.iter().map(|it| Subject { task: it.task, block: it.node });
+        let operations = self
+            .operations
+            .iter()
+            .map(|operation| Subject { task: operation.task, block: operation.node });
         blocks.chain(operations).collect()
     }
 
@@ -107,13 +113,14 @@ impl Builder<'_> {
         is_used: &[bool],
         options: &PlanOptions,
     ) -> Vec<bool> {
-        let blocks = self.graph.named(&options.excludes).into_iter().filter(|it| is_used[*it]);
-        let operations = self.operations.iter().filter(|it| !it.is_targeted(options));
+        let blocks = self.graph.named(&options.excludes).into_iter().filter(|node| is_used[*node]);
+        let operations = self.operations.iter().filter(|operation| !operation.is_targeted(options));
 
         // A cause is a block, or `None` for an operation. One of two different causes is always
         // another than the task's own block, so each task passes on at most two.
         let mut causes = vec![Vec::new(); dependents.len()];
-        let mut pending: Vec<(usize, Option<usize>)> = blocks.map(|it| (it, Some(it))).collect();
+        let mut pending: Vec<(usize, Option<usize>)> =
+            blocks.map(|node| (node, Some(node))).collect();
         pending.extend(operations.map(|operation| (operation.task, None)));
         while let Some((task, cause)) = pending.pop() {
             if causes[task].len() < 2 && !causes[task].contains(&cause) {
@@ -124,7 +131,8 @@ impl Builder<'_> {
 
         let mut is_excluded = vec![false; dependents.len()];
         for Subject { task, block } in subjects {
-            is_excluded[*task] = causes[*task].iter().any(|it| it.is_none() || it != block);
+            is_excluded[*task] =
+                causes[*task].iter().any(|cause| cause.is_none() || cause != block);
         }
         let has_no_key = |target: &&Target| **target == target.without_keys();
         for node in self.graph.named(options.excludes.iter().filter(has_no_key)) {

@@ -48,7 +48,7 @@ impl Builder<'_> {
         }
 
         // Unlike a deletion, forgetting an object is a part of its module.
-        for operation in self.operations.iter().filter(|it| it.role == Role::Forget) {
+        for operation in self.operations.iter().filter(|operation| operation.role == Role::Forget) {
             if let Some(module) = graph.module_at(&operation.change.id.address.module) {
                 self.edges.require(operation.task, module.expansion());
                 self.edges.require(module.close(), operation.task);
@@ -98,7 +98,8 @@ impl Builder<'_> {
 
             let keys = graph.referenced_keys(node, other);
             let writes = |key: &Key| referents.writes.get(&(other, key.clone()));
-            let names_only_writes = !keys.is_empty() && keys.iter().all(|it| writes(it).is_some());
+            let names_only_writes =
+                !keys.is_empty() && keys.iter().all(|key| writes(key).is_some());
 
             match (names_only_writes, module) {
                 (true, Some(_)) => {
@@ -129,7 +130,8 @@ impl Builder<'_> {
         let graph = self.graph;
         let item = |task: usize| graph.nodes.get(task).map(|node| &node.item);
 
-        let mut origins: Vec<usize> = self.operations.iter().map(|it| it.task).collect();
+        let mut origins: Vec<usize> =
+            self.operations.iter().map(|operation| operation.task).collect();
         origins.extend((0..graph.nodes.len()).filter(|node| {
             matches!(item(*node), Some(Item::Check(_)))
                 || graph.mode(*node) == Some(Mode::Ephemeral)

@@ -305,6 +305,7 @@ fn publish(staged: &Path, home: &Path, hash: &str) -> Result<(), InstallError> {
 }
 
 pub(crate) fn remove(path: &Path) {
+    // The path may be a link, a directory or absent.
     fs::remove_file(path).or_else(|_| fs::remove_dir_all(path)).ok();
 }
 
