@@ -93,7 +93,7 @@ pub(crate) fn mounts(machine: &Machine<'_>, path: &str) -> Result<bool> {
         .as_array()
         .into_iter()
         .flatten()
-        .any(|it| it["Type"] == "bind" && it["Destination"] == path))
+        .any(|mount| mount["Type"] == "bind" && mount["Destination"] == path))
 }
 
 /// Returns the machine's image, which it builds if there is a `build_dir`.

@@ -93,7 +93,7 @@ pub(crate) fn reconcile(machine: &Machine<'_>) -> Result<()> {
 
     for disk in &declared {
         let known =
-            disk.name.as_ref().map_or(Some(0), |name| names.iter().position(|it| it == name));
+            disk.name.as_ref().map_or(Some(0), |name| names.iter().position(|known| known == name));
         if let Some(index) = known {
             if grow(&path(directory, index), disk.size_bytes)? > disk.size_bytes {
                 let name = disk.name.as_deref().unwrap_or("primary");
@@ -129,8 +129,8 @@ pub(crate) fn reconcile(machine: &Machine<'_>) -> Result<()> {
 pub(crate) fn optical(machine: &Machine<'_>) -> Vec<PathBuf> {
     let images = declarations(machine).filter(|options| is_optical(options));
     images
-        .filter_map(|it| text(&it["file"]).or(text(&it["path"])))
-        .map(|it| machine.path(&it))
+        .filter_map(|options| text(&options["file"]).or(text(&options["path"])))
+        .map(|path| machine.path(&path))
         .collect()
 }
 
@@ -165,7 +165,7 @@ fn declared(machine: &Machine<'_>) -> Result<Vec<Declared>> {
             declare(name, &options["size"])?;
         }
     }
-    if let Some(size) = config.plugins.get("disksize").and_then(|it| it.text("size")) {
+    if let Some(size) = config.plugins.get("disksize").and_then(|plugin| plugin.text("size")) {
         // The plugin reads a plain number as megabytes.
         let unit = if size.bytes().all(|digit| digit.is_ascii_digit()) { "M" } else { "" };
         declare(None, &format!("{size}{unit}").into())?;
@@ -177,7 +177,8 @@ fn declared(machine: &Machine<'_>) -> Result<Vec<Declared>> {
             && let Some(size) = option("--size")
         {
             // The file's directory changes when the project moves.
-            let file = option("--filename").and_then(|it| it.rsplit('/').next()).map(str::to_owned);
+            let file =
+                option("--filename").and_then(|path| path.rsplit('/').next()).map(str::to_owned);
             declare(file.or_else(|| unnamed.next()), &format!("{size}M").into())?;
         }
     }

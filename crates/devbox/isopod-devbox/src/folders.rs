@@ -29,7 +29,7 @@ pub(crate) struct Attributes {
 }
 
 pub(crate) fn enabled<'a>(machine: &'a Machine<'_>) -> impl Iterator<Item = Folder<'a>> {
-    let folders = machine.config.synced_folders.iter().filter(|it| it["disabled"] != true);
+    let folders = machine.config.synced_folders.iter().filter(|folder| folder["disabled"] != true);
     folders.filter_map(|options| {
         let host_path = machine.path(&text(&options["hostpath"]).unwrap_or_default());
         Some(Folder { host_path, guest_path: text(&options["guestpath"])?, options })
@@ -64,7 +64,7 @@ impl Folder<'_> {
         texts(&self.options["mount_options"])
             .join(",")
             .split(',')
-            .map(|it| it.trim().to_owned())
+            .map(|option| option.trim().to_owned())
             .collect()
     }
 
@@ -73,7 +73,7 @@ impl Folder<'_> {
         options
             .iter()
             .rev()
-            .find_map(|it| Some(it.strip_prefix(name)?.strip_prefix('=')?.to_owned()))
+            .find_map(|option| Some(option.strip_prefix(name)?.strip_prefix('=')?.to_owned()))
     }
 
     /// Returns the permissions that VirtualBox's `fmode` and `fmask`, or `dmode` and `dmask`, give.
@@ -120,7 +120,8 @@ pub(crate) fn resolve_owners(guest: &Guest<'_>) -> Result<String> {
             directory_mode: folder.mode("dmode", "dmask"),
         };
         let file = folder.attributes_file(machine);
-        let earlier = std::fs::read(&file).ok().and_then(|it| serde_json::from_slice(&it).ok());
+        let earlier =
+            std::fs::read(&file).ok().and_then(|bytes| serde_json::from_slice(&bytes).ok());
         if attributes != earlier.unwrap_or_default() {
             let (tag, path) = (folder.tag(), quote(&folder.guest_path));
             unmounts += &format!("! grep -q '^{tag} ' /proc/mounts || umount -l {path}\n");

@@ -114,3 +114,11 @@ pub(crate) fn children(directory: &Path) -> Vec<PathBuf> {
     paths.sort();
     paths
 }
+
+/// Deletes a file. A missing one is no error.
+pub(crate) fn remove_if_exists(path: &Path) -> Result<()> {
+    match std::fs::remove_file(path) {
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(()),
+        removed => removed.with_context(|| format!("cannot delete {}", path.display())),
+    }
+}

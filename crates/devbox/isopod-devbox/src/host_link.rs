@@ -20,7 +20,8 @@ const PREFIX: &str = "host-";
 
 /// Connects the host to a machine's private networks, or says what to do instead.
 pub(crate) fn connect(machine: &Machine<'_>, runtime: &Path) -> Result<()> {
-    for interface in network::interfaces(machine)?.iter().filter(|it| !it.is_internal) {
+    for interface in network::interfaces(machine)?.iter().filter(|interface| !interface.is_internal)
+    {
         if let Err(error) = link(machine, interface, runtime) {
             let name = &machine.name;
             ui::warn(&format!(
@@ -46,7 +47,8 @@ fn link(machine: &Machine<'_>, interface: &Interface, runtime: &Path) -> Result<
     let subnet = Ipv4Addr::from_bits(interface.address.to_bits() >> (32 - prefix) << (32 - prefix));
     let own = Ipv4Addr::from_bits(subnet.to_bits() + 1);
     for other in machine.project.select(&[])? {
-        let is_taken = network::interfaces(&other)?.iter().any(|it| it.address == own);
+        let is_taken =
+            network::interfaces(&other)?.iter().any(|interface| interface.address == own);
         ensure!(!is_taken, "{} has the host's address {own}", other.name);
     }
 
@@ -70,6 +72,7 @@ fn link(machine: &Machine<'_>, interface: &Interface, runtime: &Path) -> Result<
 fn start(directory: &Path, runtime: &Path, device: &str) -> Result<()> {
     let escape = |path: PathBuf| path.display().to_string().replace(',', ",,");
     std::fs::create_dir_all(directory)?;
+    // Only an earlier run leaves this file.
     std::fs::remove_file(directory.with_extension("port")).ok();
     let port = escape(directory.with_extension("port"));
     let switch = escape(runtime.join("switch"));
@@ -109,15 +112,16 @@ fn is_link(path: &Path) -> bool {
 /// Returns whether a running machine has a port on the switch in `runtime`.
 pub(crate) fn has_machines(runtime: &Path) -> bool {
     let is_port = |path: &PathBuf| path.extension().is_some_and(|suffix| suffix == "port");
-    let is_bound = |port: PathBuf| UnixDatagram::unbound().and_then(|it| it.connect(port)).is_ok();
-    host::children(runtime).into_iter().filter(|it| is_port(it) && !is_link(it)).any(is_bound)
+    let is_bound =
+        |port: PathBuf| UnixDatagram::unbound().and_then(|socket| socket.connect(port)).is_ok();
+    host::children(runtime).into_iter().filter(|path| is_port(path) && !is_link(path)).any(is_bound)
 }
 
 /// Disconnects the host if the stopped machine in `directory` was its project's last. The switch
 /// does the same, unless it was killed or is the first release's.
 pub(crate) fn release(directory: &Path) -> Result<()> {
     let monitor = qemu::monitor_path(directory).unwrap_or_default();
-    let has_links = |runtime: &&Path| host::children(runtime).iter().any(|it| is_link(it));
+    let has_links = |runtime: &&Path| host::children(runtime).iter().any(|path| is_link(path));
     let Some(runtime) = monitor.parent().filter(has_links) else { return Ok(()) };
 
     let _lock = qemu::lock_starts(runtime)?;
@@ -126,6 +130,7 @@ pub(crate) fn release(directory: &Path) -> Result<()> {
 
 /// Removes the host from all of a project's networks.
 pub(crate) fn disconnect(runtime: &Path) -> Result<()> {
-    let mut links = host::children(runtime).into_iter().filter(|it| is_link(it) && it.is_dir());
+    let mut links =
+        host::children(runtime).into_iter().filter(|path| is_link(path) && path.is_dir());
     links.try_for_each(|directory| qemu::power_off(&directory))
 }

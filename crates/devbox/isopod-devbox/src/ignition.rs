@@ -21,7 +21,7 @@ const FILE_NAME: &str = "config.ign";
 pub(crate) fn is_used(machine: &Machine<'_>) -> bool {
     let metadata = host::read_json(&machine.directory.join("box/metadata.json"));
     metadata.is_ok_and(|metadata| metadata["ignition"] == true)
-        || machine.config.provisioners.iter().any(|it| it.kind == "ignition")
+        || machine.config.provisioners.iter().any(|provisioner| provisioner.kind == "ignition")
 }
 
 /// Writes the machine's configuration, and returns its path.
@@ -73,12 +73,14 @@ fn network_unit(machine: &Machine<'_>) -> Result<Value> {
     let mut contents = "[Unit]\nBefore=isopod-server.service isopod-agent.service\n\
         [Service]\nType=oneshot\nRemainAfterExit=yes\nExecStart=/bin/true\n"
         .to_owned();
-    for it in network::interfaces(machine)?.iter().filter(|it| it.is_configured) {
+    for interface in
+        network::interfaces(machine)?.iter().filter(|interface| interface.is_configured)
+    {
         // In a unit, `$$` is a dollar sign.
         contents += &format!(
             "ExecStart=/bin/sh -ec 'nic=$$(grep -l {} /sys/class/net/*/address | cut -d/ -f5); \
              ip link set $$nic up; ip addr replace {}/{} dev $$nic'\n",
-            it.mac, it.address, it.prefix
+            interface.mac, interface.address, interface.prefix
         );
     }
     contents += "[Install]\nWantedBy=multi-user.target\n";

@@ -108,7 +108,7 @@ impl Machine<'_> {
     /// Returns the private keys to try, best first.
     pub(crate) fn key_files(&self) -> Result<Vec<PathBuf>> {
         let mut files =
-            Vec::from_iter(Some(self.directory.join("private_key")).filter(|it| it.exists()));
+            Vec::from_iter(Some(self.directory.join("private_key")).filter(|path| path.exists()));
         for path in texts(self.config.ssh("private_key_path")).iter().map(|path| self.path(path)) {
             // Vagrantfiles name the copy that Vagrant would have made.
             let is_published = path.ends_with(SHARED_KEY_FILE) && !path.exists();

@@ -32,15 +32,42 @@ use isopod_command::{Group, Program, Request};
 
 /// A flag without a short form.
 const NONE: char = ' ';
-/// The options before the command, which are the Vagrantfile's own.
-static FILE_OPTIONS: OnceLock<Vec<String>> = OnceLock::new();
-/// The rest of the command line. Vagrantfiles read both as `ARGV`.
-static WORDS: OnceLock<Vec<String>> = OnceLock::new();
+/// The command line without the global flags, which Vagrantfiles read as `ARGV`.
+static COMMAND_LINE: OnceLock<CommandLine> = OnceLock::new();
+
+struct CommandLine {
+    /// The options before the command, which are the Vagrantfile's own.
+    file_options: Vec<String>,
+    /// The command and its arguments.
+    words: Vec<String>,
+}
+
+impl CommandLine {
+    /// Splits off the Vagrantfile's options, as in `--nodes=3 up`.
+    fn split(mut words: Vec<String>) -> Self {
+        // Help and these commands read no Vagrantfile that could take the options.
+        let command_at = words.iter().position(|word| !word.starts_with('-')).filter(|&at| {
+            !["box", "global-status", "help", "init"].contains(&words[at].as_str())
+                && !words[..at].iter().any(|word| word == "--help" || word == "-h")
+        });
+
+        let file_options = words.drain(..command_at.unwrap_or(0)).collect();
+        Self { file_options, words }
+    }
+
+    /// Returns this process's command line, which is empty until [`main`] has parsed it.
+    fn current() -> &'static Self {
+        static EMPTY: CommandLine = CommandLine { file_options: Vec::new(), words: Vec::new() };
+        COMMAND_LINE.get().unwrap_or(&EMPTY)
+    }
+}
 
 /// Runs `isopod devbox`, and returns its exit code.
 pub fn main(arguments: Vec<OsString>) -> i32 {
     let mut words: Vec<_> =
         arguments.iter().skip(1).map(|word| word.to_string_lossy().into_owned()).collect();
+
+    // A machine's background services run this program again, with a hidden command.
     if let [command, request] = words.as_slice()
         && command == services::COMMAND
     {
@@ -48,30 +75,19 @@ pub fn main(arguments: Vec<OsString>) -> i32 {
             .map_err(|error| ui::print(&format!("{error:#}")))
             .map_or(1, |()| 0);
     }
-    // These may stand anywhere before `--`. Output has no colours or terminal codes to turn off.
-    let end = words.iter().position(|word| word == "--").unwrap_or(words.len());
-    let has_own_tty = words[..end].iter().any(|word| word == "ssh" || word == "docker-exec");
-    let is_global = |word: &mut String| {
-        ["--machine-readable", "--no-color", "--color", "--debug", "--timestamp"]
-            .contains(&word.as_str())
-            || !has_own_tty && ["--tty", "--no-tty"].contains(&word.as_str())
-    };
-    let global: Vec<_> = words.extract_if(..end, is_global).collect();
-    ui::MACHINE_READABLE
-        .store(global.iter().any(|word| word == "--machine-readable"), Ordering::Relaxed);
+
+    let global_flags = take_global_flags(&mut words);
+    let is_machine_readable = global_flags.iter().any(|flag| flag == "--machine-readable");
+    ui::MACHINE_READABLE.store(is_machine_readable, Ordering::Relaxed);
+
     if matches!(words.as_slice(), [word] if ["--version", "-v", "version"].contains(&word.as_str()))
     {
         // Tools parse this line to learn which commands they may use.
         ui::print(concat!("Vagrant 2.4.9 (isopod devbox ", env!("CARGO_PKG_VERSION"), ")"));
         return 0;
     }
-    // As in `--nodes=3 up`. Other commands read no Vagrantfile that could take the options.
-    let start = words.iter().position(|word| !word.starts_with('-')).filter(|start| {
-        !["box", "global-status", "help", "init"].contains(&words[*start].as_str())
-            && !words[..*start].iter().any(|word| word == "--help" || word == "-h")
-    });
-    FILE_OPTIONS.get_or_init(|| words.drain(..start.unwrap_or(0)).collect());
 
+    let command_line = COMMAND_LINE.get_or_init(|| CommandLine::split(words));
     let commands = commands::all();
     let program = Program {
         commands: commands.iter().map(|command| command.spec()).collect(),
@@ -83,7 +99,8 @@ pub fn main(arguments: Vec<OsString>) -> i32 {
         usage_code: 1,
         ..Program::new("isopod devbox", "Run development machines from a Vagrantfile")
     };
-    match program.select(WORDS.get_or_init(|| words)) {
+
+    match program.select(&command_line.words) {
         Ok(Request::Command { index, flags }) => {
             (commands[index].run)((), flags).map_or_else(report, |()| 0)
         }
@@ -92,10 +109,26 @@ pub fn main(arguments: Vec<OsString>) -> i32 {
     }
 }
 
+/// Removes and returns the flags that may stand anywhere before `--`.
+///
+/// Most have no effect, because the output has no colours or terminal codes to turn off.
+fn take_global_flags(words: &mut Vec<String>) -> Vec<String> {
+    let end = words.iter().position(|word| word == "--").unwrap_or(words.len());
+    let has_own_tty = words[..end].iter().any(|word| word == "ssh" || word == "docker-exec");
+    let is_global = |word: &mut String| {
+        ["--machine-readable", "--no-color", "--color", "--debug", "--timestamp"]
+            .contains(&word.as_str())
+            || !has_own_tty && ["--tty", "--no-tty"].contains(&word.as_str())
+    };
+    words.extract_if(..end, is_global).collect()
+}
+
+/// Prints an error, and returns the exit code for it.
 fn report(error: anyhow::Error) -> i32 {
     if let Some(isopod_vagrantfile::Error::Exit(code)) = error.downcast_ref() {
         return *code;
     }
+
     let message = isopod_base::chain(error.as_ref()).to_string();
     ui::record("", "error-exit", &["Vagrant::Errors::VagrantError", &ui::without_logins(&message)]);
     ui::warn(&format!("isopod: {message}"));

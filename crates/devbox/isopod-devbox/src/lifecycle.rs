@@ -20,6 +20,7 @@ pub(crate) fn ensure_box(machine: &Machine<'_>) -> Result<()> {
     if machine.is_container() || machine.id().is_some() {
         return Ok(());
     }
+
     let vm = &machine.config.vm;
     let mut addresses = texts(vm.get("box_url"));
     if addresses.is_empty() {
@@ -31,11 +32,13 @@ pub(crate) fn ensure_box(machine: &Machine<'_>) -> Result<()> {
     fs::create_dir_all(host::home()?)?;
     let lock = fs::File::open(host::home()?)?;
     lock.lock()?;
+
     let installed = find_box(&machine.config)?;
-    let is_outdated = |it: &InstalledBox| {
-        addresses.first().and_then(|it| local(it)).is_some_and(|file| is_rebuilt(it, &file))
+    let is_outdated = |installed: &InstalledBox| {
+        let file = addresses.first().and_then(|address| local(address));
+        file.is_some_and(|file| is_rebuilt(installed, &file))
     };
-    if installed.as_ref().is_some_and(|it| !is_outdated(it)) {
+    if installed.as_ref().is_some_and(|installed| !is_outdated(installed)) {
         return Ok(());
     }
 
@@ -64,12 +67,12 @@ pub(crate) fn ensure_box(machine: &Machine<'_>) -> Result<()> {
     add(last)
 }
 
-/// Tells whether `isopod host build` has written a box's file again since it was added.
+/// Returns whether `isopod host build` has written a box's file again since it was added.
 fn is_rebuilt(installed: &InstalledBox, file: &Path) -> bool {
     let metadata = installed.directory.join("metadata.json");
-    let modified = |path: &Path| path.metadata().and_then(|it| it.modified()).ok();
+    let modified = |path: &Path| path.metadata().and_then(|stat| stat.modified()).ok();
     modified(file) > modified(&metadata)
-        && host::read_json(&metadata).is_ok_and(|it| it["ignition"] == true)
+        && host::read_json(&metadata).is_ok_and(|fields| fields["ignition"] == true)
 }
 
 /// Brings a machine from any state to running and configured. An interrupted boot is completed.
@@ -87,15 +90,19 @@ pub(crate) fn boot(machine: &Machine<'_>) -> Result<()> {
         "paused" => pause(machine, false)?,
         _ => {
             machine.say("Booting...");
-            fs::remove_file(&configured).ok();
+            // A marker that stayed would leave the new boot without networks and folders.
+            host::remove_if_exists(&configured)?;
             if machine.is_container() { container::start(machine) } else { qemu::start(machine) }?;
         }
     }
+
+    // The guest is configured over SSH, once for each boot.
     if configured.exists()
         || machine.is_container() && machine.config.provider.get("has_ssh") != true
     {
         return Ok(());
     }
+
     let guest = Guest::connect(machine)?;
     if !ignition::is_used(machine) {
         guest.insert_key()?;
@@ -106,46 +113,54 @@ pub(crate) fn boot(machine: &Machine<'_>) -> Result<()> {
     } else {
         setup::configure(&guest)?;
     }
+
     machine.say("Machine booted and ready!");
     Ok(fs::write(configured, "")?)
 }
 
+/// Pauses a running machine, or resumes a paused one. A machine in any other state is left alone.
 pub(crate) fn pause(machine: &Machine<'_>, pauses: bool) -> Result<()> {
-    match machine.state()? {
-        state if state != if pauses { "running" } else { "paused" } => {}
-        _ if machine.is_container() => drop(container::control(
-            &machine.directory,
-            &[if pauses { "pause" } else { "unpause" }],
-        )?),
-        _ => drop(
-            qemu::monitor(&machine.directory)?
-                .execute(if pauses { "stop" } else { "cont" }, json!({}))?,
-        ),
+    let (required_state, engine_command, qmp_command) =
+        if pauses { ("running", "pause", "stop") } else { ("paused", "unpause", "cont") };
+    if machine.state()? != required_state {
+        return Ok(());
+    }
+
+    if machine.is_container() {
+        container::control(&machine.directory, &[engine_command])?;
+    } else {
+        qemu::monitor(&machine.directory)?.execute(qmp_command, json!({}))?;
     }
     Ok(())
 }
 
+/// Stops a machine. Unless `forces` is set, its guest first gets time to shut down.
 pub(crate) fn halt(machine: &Machine<'_>, forces: bool) -> Result<()> {
     if !matches!(machine.state()?, "running" | "paused") {
         return Ok(());
     }
+
     machine.say("Stopping...");
+    // A paused guest could not shut down.
     pause(machine, false)?;
     if machine.is_container() {
         return container::control(&machine.directory, &[if forces { "kill" } else { "stop" }])
             .map(drop);
     }
+
     if !forces {
         qemu::monitor(&machine.directory)?.execute("system_powerdown", json!({}))?;
         // Not every guest listens to the power button. The connection ends with the guest.
         if let Ok(session) =
             machine.ssh_target().and_then(|target| Ok(isopod_ssh::Session::connect(&target)?))
         {
+            // The guest may drop the connection as it powers off.
             session.output("PATH=$PATH:/sbin; sync; sudo -n poweroff || poweroff").ok();
         }
         let limit = machine.config.vm.get("graceful_halt_timeout").as_u64().unwrap_or(60);
         qemu::wait_for_exit(&machine.directory, Duration::from_secs(limit));
     }
+
     qemu::power_off(&machine.directory)?;
     host_link::release(&machine.directory)
 }
@@ -164,15 +179,18 @@ pub(crate) fn halt_for_reload(machine: &Machine<'_>, forces: bool) -> Result<()>
     container::create(machine, &image)
 }
 
+/// Stops a machine, and deletes its disks and records.
 pub(crate) fn destroy(machine: &Machine<'_>) -> Result<()> {
     halt(machine, true)?;
     if machine.is_container() && machine.state()? != "not_created" {
         container::control(&machine.directory, &["rm", "--force", "--volumes"])?;
     }
+
     machine.say("Deleting the machine...");
     host_link::release(&machine.directory)?;
     storage::remove(&machine.directory)?;
     storage::remove(&machine.local)?;
+    // The machine is gone, and it may never have had an index entry.
     fs::remove_file(machine.index_entry()?).ok();
     Ok(())
 }

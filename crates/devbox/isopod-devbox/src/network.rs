@@ -27,7 +27,9 @@ pub(crate) struct Interface {
 pub(crate) fn interfaces(machine: &Machine<'_>) -> Result<Vec<Interface>> {
     let position = machine.project.names.iter().position(|name| *name == machine.name).unwrap_or(0);
     let mut interfaces = Vec::new();
-    for network in machine.config.networks.iter().filter(|it| it.kind == "private_network") {
+    for network in
+        machine.config.networks.iter().filter(|network| network.kind == "private_network")
+    {
         let options = &network.options;
         let index = interfaces.len();
         let address = text(&options["ip"])
@@ -82,17 +84,16 @@ pub(crate) fn forwards(machine: &Machine<'_>) -> Result<Vec<Forward>> {
         .and_then(|(a, b)| a.parse().ok().zip(b.parse().ok()))
         .unwrap_or((2200, 2250));
     let mut forwards: Vec<Forward> = Vec::new();
-    let ports = machine
-        .config
-        .networks
-        .iter()
-        .filter(|it| it.kind == "forwarded_port" && it.options["disabled"] != true);
+    let ports =
+        machine.config.networks.iter().filter(|network| {
+            network.kind == "forwarded_port" && network.options["disabled"] != true
+        });
     // The engine chooses a container's SSH port.
-    let ports = ports.filter(|it| !machine.is_container() || it.options["id"] != "ssh");
+    let ports = ports.filter(|port| !machine.is_container() || port.options["id"] != "ssh");
     for options in ports.map(|network| &network.options) {
         let port = |name: &str| options[name].as_u64().unwrap_or(0) as u16;
         let address = text(&options["host_ip"])
-            .map_or(Ok(Ipv4Addr::LOCALHOST), |it| it.parse())
+            .map_or(Ok(Ipv4Addr::LOCALHOST), |address| address.parse())
             .context("host_ip is not an IPv4 address")?;
         let protocol = if options["protocol"] == "udp" { Protocol::Udp } else { Protocol::Tcp };
         let is_free = |host: &SocketAddrV4| {
@@ -101,7 +102,10 @@ pub(crate) fn forwards(machine: &Machine<'_>) -> Result<Vec<Forward>> {
             } else {
                 TcpListener::bind(host).is_ok()
             };
-            binds && !forwards.iter().any(|it| it.protocol == protocol && it.host == *host)
+            binds
+                && !forwards
+                    .iter()
+                    .any(|forward| forward.protocol == protocol && forward.host == *host)
         };
         let may_move = options["auto_correct"].as_bool().unwrap_or(options["id"] == "ssh");
         let candidates = [port("host")].into_iter().chain((first..=last).filter(|_| may_move));

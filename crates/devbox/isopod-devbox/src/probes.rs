@@ -50,7 +50,8 @@ impl Probes {
             self.opened_at = Some(elapsed);
             self.open.truncate(MAX_OPEN - 1);
             let stream = TcpStream::connect(("127.0.0.1", self.port));
-            if let Some(stream) = stream.ok().filter(|it| it.set_nonblocking(true).is_ok()) {
+            if let Some(stream) = stream.ok().filter(|stream| stream.set_nonblocking(true).is_ok())
+            {
                 self.open.insert(0, stream);
                 self.interval = MAX_INTERVAL.min(self.interval * 2);
             }

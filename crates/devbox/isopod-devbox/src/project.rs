@@ -48,8 +48,9 @@ impl Project {
             host::vagrant_home().map(|home| home.join("Vagrantfile")).filter(|path| path.is_file());
         let files: Vec<_> = users.into_iter().chain([own]).collect();
 
-        let options = crate::FILE_OPTIONS.get().map_or(&[][..], Vec::as_slice);
-        let argv = [options, crate::WORDS.get().map_or(&[], Vec::as_slice)].concat();
+        let command_line = crate::CommandLine::current();
+        let options = command_line.file_options.as_slice();
+        let argv = [options, command_line.words.as_slice()].concat();
         let file = Vagrantfile::load(&files, &argv, reserves_stdout)?;
         let names = file.machine_names()?;
         if let Some(option) = options.first() {
@@ -111,12 +112,13 @@ impl Project {
             }
         };
         let mut config = self.file.machine(name, providers, None)?;
-        let has_docker_block = config.declared_providers.iter().any(|it| it == "docker");
+        let has_docker_block =
+            config.declared_providers.iter().any(|provider| provider == "docker");
         if has_docker_block && config.vm.text("box").is_none() && !is_created {
             config = self.file.machine(name, &["docker"], None)?;
         }
 
-        let installed = find_box(&config)?.map(|it| it.directory);
+        let installed = find_box(&config)?.map(|installed| installed.directory);
         let own = directory.join("box");
         // In the project, a machine has only the top-level files of its box.
         let is_same_box = |installed: &PathBuf| {
@@ -126,7 +128,8 @@ impl Project {
         let box_directory =
             if is_created { installed.filter(is_same_box).or(Some(own)) } else { installed };
         if config.vm.get("ignore_box_vagrantfile") != true
-            && let Some(file) = box_directory.as_ref().map(|it| it.join("Vagrantfile"))
+            && let Some(file) =
+                box_directory.as_ref().map(|directory| directory.join("Vagrantfile"))
             && file.exists()
         {
             match self.file.machine(name, providers, Some(&file)) {

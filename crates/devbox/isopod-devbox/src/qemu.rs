@@ -30,10 +30,11 @@ fn process(directory: &Path) -> Option<Pid> {
     let file = directory.join("pid");
     let pid = fs::read_to_string(&file).ok()?.trim().parse().ok()?;
     let arguments = fs::read(format!("/proc/{pid}/cmdline")).ok()?;
-    let is_named =
-        arguments.split(|byte| *byte == 0).any(|it| it == file.as_os_str().as_encoded_bytes());
+    let is_named = arguments
+        .split(|byte| *byte == 0)
+        .any(|argument| argument == file.as_os_str().as_encoded_bytes());
 
-    let inode = |path: &Path| path.metadata().ok().map(|it| (it.dev(), it.ino()));
+    let inode = |path: &Path| path.metadata().ok().map(|stat| (stat.dev(), stat.ino()));
     let own = inode(&file)?;
     let is_open = || {
         host::children(format!("/proc/{pid}/fd").as_ref()).iter().any(|fd| inode(fd) == Some(own))
@@ -41,22 +42,22 @@ fn process(directory: &Path) -> Option<Pid> {
     (is_named || is_open()).then(|| Pid::from_raw(pid))?
 }
 
+/// Returns a machine's state, by Vagrant's name for it.
 pub(crate) fn state(directory: &Path) -> &'static str {
+    let is_paused = || {
+        let status = monitor(directory).and_then(|mut qmp| Ok(qmp.status()?));
+        status.is_ok_and(|status| status == "paused")
+    };
+
     match process(directory) {
-        Some(_)
-            if monitor(directory)
-                .and_then(|mut qmp| Ok(qmp.status()?))
-                .is_ok_and(|it| it == "paused") =>
-        {
-            "paused"
-        }
+        Some(_) if is_paused() => "paused",
         Some(_) => "running",
         None if directory.join("id").exists() => "poweroff",
         None => "not_created",
     }
 }
 
-/// Returns what the last start recorded: the monitor's socket and the forwarded ports.
+/// Returns the record of the last start: the monitor's socket and the forwarded ports.
 pub(crate) fn recorded(directory: &Path) -> Result<Value> {
     let state = host::read_json(&directory.join("state.json"))?;
     ensure!(state["format"] == FORMAT, "{} was written by a newer isopod", directory.display());
@@ -81,7 +82,8 @@ pub(crate) fn monitor(directory: &Path) -> Result<Qmp> {
 pub(crate) fn has_link(directory: &Path) -> bool {
     let filters =
         monitor(directory).and_then(|mut qmp| Ok(qmp.execute("query-rx-filter", json!({}))?));
-    filters.is_ok_and(|it| it.as_array().into_iter().flatten().any(|it| it["promiscuous"] == false))
+    let is_up = |filter: &Value| filter["promiscuous"] == false;
+    filters.is_ok_and(|filters| filters.as_array().into_iter().flatten().any(is_up))
 }
 
 /// Clones the machine's box. Its files are linked, so the machine outlives the box's removal.
@@ -106,6 +108,7 @@ pub(crate) fn create(machine: &Machine<'_>) -> Result<()> {
     storage::publish(directory, &machine.local)
 }
 
+/// Starts QEMU, and the services for the machine's shared folders and private networks.
 pub(crate) fn start(machine: &Machine<'_>) -> Result<()> {
     let directory = &machine.directory;
     let runtime = machine.project.runtime()?;
@@ -126,16 +129,20 @@ pub(crate) fn start(machine: &Machine<'_>) -> Result<()> {
         vm.disks.push(seed);
     }
 
+    // The lock is held until QEMU has bound the host ports that are chosen here.
     let _lock = lock_starts(&runtime)?;
     let forwards = network::forwards(machine)?;
-    let ports: Vec<_> = forwards.iter().map(|it| json!([it.guest_port, it.host.port()])).collect();
+    let ports: Vec<_> =
+        forwards.iter().map(|forward| json!([forward.guest_port, forward.host.port()])).collect();
     let state = json!({ "format": FORMAT, "monitor": vm.qmp, "ports": ports });
     host::write(&directory.join("state.json"), &state.to_string())?;
 
+    // The first card is NAT, and each private network adds one.
     let mut nat = Nic::user(forwards);
     nat.mac = fs::read_to_string(directory.join(MAC_FILE)).ok();
     vm.nics.push(nat);
     for interface in network::interfaces(machine)? {
+        // Only an earlier run leaves this socket.
         fs::remove_file(runtime.join(format!("{}.port", interface.port))).ok();
         let mut nic = Nic::new(Switch::port(&runtime, &interface.port));
         nic.mac = Some(interface.mac);
@@ -149,6 +156,7 @@ pub(crate) fn start(machine: &Machine<'_>) -> Result<()> {
         }
     }
 
+    // Each shared folder has its own virtio-fs server, which needs access to the guest's memory.
     for (index, folder) in folders::shared(machine).enumerate() {
         let path = socket(&index.to_string());
         fs::create_dir_all(&folder.host_path)?;
@@ -180,6 +188,7 @@ pub(crate) fn lock_starts(runtime: &Path) -> Result<File> {
     Ok(lock)
 }
 
+/// Derives the virtual hardware from the box and the Vagrantfile.
 fn hardware(machine: &Machine<'_>) -> Result<isopod_vm::Machine> {
     let base = machine.directory.join("box");
     let config = &machine.config;
@@ -188,6 +197,7 @@ fn hardware(machine: &Machine<'_>) -> Result<isopod_vm::Machine> {
         .as_str()
         .and_then(Architecture::parse)
         .unwrap_or(Architecture::HOST);
+
     let mut vm = isopod_vm::Machine::new(architecture, Accelerator::detect(architecture));
     vm.memory_mib = config.resource("memory").unwrap_or(1024);
     vm.cpus = config.resource("cpus").unwrap_or(1).try_into().context("too many processors")?;
@@ -196,14 +206,14 @@ fn hardware(machine: &Machine<'_>) -> Result<isopod_vm::Machine> {
         .into_iter()
         .map(|path| Disk::new(path, DiskFormat::Qcow2))
         .collect();
+
     let first =
         vm.disks.first_mut().context("the machine's disk is missing: destroy the machine")?;
-    let asks_for_uefi = config
-        .provider
-        .calls
-        .iter()
-        .flat_map(|call| &call.1)
-        .any(|it| texts(it).windows(2).any(|pair| pair == ["--firmware", "efi"]));
+    let mut customizations = config.provider.calls.iter().flat_map(|call| &call.1);
+    let asks_for_uefi = customizations
+        .any(|arguments| texts(arguments).windows(2).any(|pair| pair == ["--firmware", "efi"]));
+
+    // A box with a kernel is booted directly, and any other by its firmware.
     if base.join("kernel").exists() {
         // Without an initramfs the root's driver must be built in, and cloud kernels have NVMe.
         let initrd = Some(base.join("initrd")).filter(|path| path.exists());
@@ -216,6 +226,7 @@ fn hardware(machine: &Machine<'_>) -> Result<isopod_vm::Machine> {
             format!("console={console} quiet root=/dev/{root} rootwait rw net.ifnames=0 {timers}");
         vm.kernel = Some(Kernel { image: base.join("kernel"), initrd, cmdline });
     } else {
+        // A VirtualBox guest may lack virtio drivers. The AHCI controller has six ports.
         if metadata["provider"] == "virtualbox" && architecture == Architecture::X86_64 {
             vm.disks.iter_mut().take(6).for_each(|disk| disk.bus = DiskBus::Sata);
         }
@@ -237,6 +248,7 @@ fn hardware(machine: &Machine<'_>) -> Result<isopod_vm::Machine> {
 pub(crate) fn power_off(directory: &Path) -> Result<()> {
     for signal in [Signal::TERM, Signal::KILL] {
         if let Some(pid) = process(directory) {
+            // This fails if the process has just exited.
             kill_process(pid, signal).ok();
             wait_for_exit(directory, Duration::from_secs(30));
         }
@@ -249,6 +261,7 @@ pub(crate) fn is_alive(directory: &Path) -> bool {
     process(directory).is_some()
 }
 
+/// Waits until QEMU has exited, or `limit` has passed.
 pub(crate) fn wait_for_exit(directory: &Path, limit: Duration) {
     let started = Instant::now();
     while is_alive(directory) && started.elapsed() < limit {
@@ -270,11 +283,13 @@ pub(crate) fn diagnose(directory: &Path) -> String {
     let console =
         String::from_utf8_lossy(&fs::read(directory.join("console.log")).unwrap_or_default())
             .into_owned();
+
     let cause = CAUSES.iter().find(|(sign, _)| console.contains(sign));
     let cause = cause.map_or(
         "the guest has no DHCP client or SSH server, or needs a longer config.vm.boot_timeout",
-        |it| it.1,
+        |&(_, cause)| cause,
     );
+
     let lines: Vec<_> = console.lines().collect();
     format!(
         "likely cause: {cause}\nThe serial console, {}, ends with:\n{}",

@@ -77,8 +77,10 @@ fn copy_folder(guest: &Guest<'_>, folder: &Folder<'_>) -> Result<()> {
     guest.succeed(&prepare, true)?;
 
     // rsync splits this command itself, and its quotes have no escapes but doubling.
-    let words =
-        machine.openssh_options()?.into_iter().map(|it| format!(" '{}'", it.replace('\'', "''")));
+    let words = machine
+        .openssh_options()?
+        .into_iter()
+        .map(|word| format!(" '{}'", word.replace('\'', "''")));
     rsync.arg("-e").arg(format!("ssh{}", words.collect::<String>()));
     rsync.arg("--rsync-path").arg(program.unwrap_or_else(|| machine.as_root("rsync")));
     rsync.arg("--exclude=.vagrant/");
@@ -93,8 +95,8 @@ fn copy_folder(guest: &Guest<'_>, folder: &Folder<'_>) -> Result<()> {
 pub(crate) fn copy_on_change(machines: &[Machine<'_>]) -> Result<()> {
     let mut watched = Vec::new();
     for machine in crate::project::running(machines)? {
-        let folders =
-            folders::enabled(machine).filter(|it| it.is_copied() && option(it, "auto") != false);
+        let folders = folders::enabled(machine)
+            .filter(|folder| folder.is_copied() && option(folder, "auto") != false);
         let paths: Vec<_> = folders.map(|folder| folder.host_path).collect();
         if !paths.is_empty() {
             watched.push((machine, paths, None));

@@ -25,6 +25,7 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 const LINGER: Duration = Duration::from_secs(5);
 
 pub(crate) fn run(request: &str) -> Result<()> {
+    // This fails only in a process group leader, which can serve all the same.
     rustix::process::setsid().ok();
     let request: Value = serde_json::from_str(request)?;
     let path = |name: &str| request[name].as_str().map(Path::new).context("a path is missing");
@@ -35,6 +36,7 @@ pub(crate) fn run(request: &str) -> Result<()> {
     rustix::process::umask(rustix::fs::Mode::empty());
     let maximum = getrlimit(Resource::Nofile).maximum;
     setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum }).ok();
+    // Only an earlier run leaves a socket. If it stays, `bind` reports that.
     std::fs::remove_file(path("socket")?).ok();
     let listener = UnixListener::bind(path("socket")?)?;
     rustix::net::sockopt::set_socket_timeout(

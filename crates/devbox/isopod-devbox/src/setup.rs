@@ -38,7 +38,9 @@ pub(crate) fn configure(guest: &Guest<'_>) -> Result<()> {
 
 fn address_script(machine: &Machine<'_>) -> Result<String> {
     let mut script = String::new();
-    for interface in network::interfaces(machine)?.iter().filter(|it| it.is_configured) {
+    for interface in
+        network::interfaces(machine)?.iter().filter(|interface| interface.is_configured)
+    {
         let mac = &interface.mac;
         let address = format!("{}/{}", interface.address, interface.prefix);
         // NetworkManager, if it runs, would drop the address when its DHCP request times out.
@@ -62,7 +64,8 @@ fn name_script(machine: &Machine<'_>) -> Result<String> {
         // cloud-init names a guest after its machine, and sudo complains if that does not resolve.
         let is_renamed = hostname.is_some() || cloud_init::is_used(&other);
         let own = (other.name == machine.name && is_renamed).then(|| [127, 0, 1, 1].into());
-        let Some(address) = network::interfaces(&other)?.first().map(|it| it.address).or(own)
+        let Some(address) =
+            network::interfaces(&other)?.first().map(|interface| interface.address).or(own)
         else {
             continue;
         };
@@ -77,7 +80,7 @@ fn name_script(machine: &Machine<'_>) -> Result<String> {
                 .plugins
                 .get("hostmanager")
                 .into_iter()
-                .flat_map(|it| texts(it.get("aliases"))),
+                .flat_map(|plugin| texts(plugin.get("aliases"))),
         );
         names.dedup();
         hosts.push(quote(&format!("{address} {} # devbox", names.join(" "))));
@@ -99,8 +102,9 @@ fn name_script(machine: &Machine<'_>) -> Result<String> {
 
 /// Returns an address and its names for each `add_host` of the vagrant-hosts plugin's provisioner.
 fn added_hosts(machine: &Machine<'_>) -> impl Iterator<Item = String> {
-    let provisioners = machine.config.provisioners.iter().filter(|it| it.kind == "hosts");
-    let calls = provisioners.flat_map(|it| &it.settings.calls);
+    let provisioners =
+        machine.config.provisioners.iter().filter(|provisioner| provisioner.kind == "hosts");
+    let calls = provisioners.flat_map(|provisioner| &provisioner.settings.calls);
     calls
         .filter(|(name, _)| name == "add_host")
         .map(|(_, arguments)| Vec::from_iter(arguments.iter().flat_map(texts)).join(" "))

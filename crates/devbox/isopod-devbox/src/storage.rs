@@ -119,9 +119,11 @@ pub(crate) fn locate(owner: &Owner) -> Result<PathBuf> {
     }
 
     // `.vagrant` may have been deleted, as `git clean` does.
-    let is_ours = |instance: &PathBuf| Owner::read(instance).is_ok_and(|it| it == *owner);
-    let written =
-        |instance: &PathBuf| instance.join(OWNER_FILE).metadata().and_then(|it| it.modified()).ok();
+    let is_ours =
+        |instance: &PathBuf| Owner::read(instance).is_ok_and(|recorded| recorded == *owner);
+    let written = |instance: &PathBuf| {
+        instance.join(OWNER_FILE).metadata().and_then(|stat| stat.modified()).ok()
+    };
     if let Some(instance) = instances()?.into_iter().filter(is_ours).max_by_key(written) {
         publish(&instance, &owner.local)?;
         return Ok(instance);
@@ -142,6 +144,7 @@ fn vacant(owner: &Owner) -> Result<PathBuf> {
 /// Creates a machine's directory, without what an interrupted attempt has left in it.
 pub(crate) fn prepare(instance: &Path) -> Result<()> {
     ensure!(!instance.join("id").exists(), "another command has just created this machine");
+    // Only an interrupted creation leaves this directory.
     fs::remove_dir_all(instance).ok();
     let created = fs::DirBuilder::new().recursive(true).mode(0o700).create(instance);
     created.with_context(|| format!("cannot create {}", instance.display()))
@@ -190,7 +193,9 @@ pub(crate) fn migrate(machine: &mut Machine<'_>) -> Result<()> {
     let copy = || {
         prepare(&instance)?;
         link_tree(&local, &instance, &["id", "pid"])?;
-        if let Some(source) = machine.box_directory.as_ref().filter(|it| !it.starts_with(&local)) {
+        if let Some(source) =
+            machine.box_directory.as_ref().filter(|source| !source.starts_with(&local))
+        {
             // The first release left out a box's subdirectories.
             for child in host::children(source).iter().filter(|child| child.is_dir()) {
                 link_tree(
@@ -203,6 +208,7 @@ pub(crate) fn migrate(machine: &mut Machine<'_>) -> Result<()> {
         commit(&instance, &owner)
     };
     if let Err(error) = copy() {
+        // The original disks are intact, so a partial copy only takes space.
         fs::remove_dir_all(&instance).ok();
         ui::warn(&format!("==> {}: The disks stay in the project: {error:#}", machine.name));
         return Ok(());
@@ -213,6 +219,7 @@ pub(crate) fn migrate(machine: &mut Machine<'_>) -> Result<()> {
     sync_directory(&local)?;
     fs::remove_dir_all(&local)?;
     publish(&instance, &local)?;
+    // The machine may have had no index entry.
     fs::remove_file(machine.index_entry()?).ok();
     *machine = machine.project.machine(&machine.name)?;
     Ok(())
@@ -244,6 +251,7 @@ pub(crate) fn link_tree(source: &Path, destination: &Path, except: &[&str]) -> R
 
 /// Deletes a machine's directory. The machine ceases to exist with the first step.
 pub(crate) fn remove(directory: &Path) -> Result<()> {
+    // If the file stays, removing the directory below reports why.
     fs::remove_file(directory.join("id")).ok();
     match fs::remove_dir_all(directory) {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),

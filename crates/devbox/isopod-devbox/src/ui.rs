@@ -22,7 +22,9 @@ pub(crate) fn hide(values: impl IntoIterator<Item = String>) {
     let mut secrets = secrets();
     for value in values {
         // Output is printed line by line.
-        secrets.extend(value.lines().map(str::trim).filter(|it| !it.is_empty()).map(str::to_owned));
+        secrets.extend(
+            value.lines().map(str::trim).filter(|line| !line.is_empty()).map(str::to_owned),
+        );
     }
     secrets.sort_by(|a, b| b.len().cmp(&a.len()).then(a.cmp(b)));
     secrets.dedup();
@@ -60,6 +62,7 @@ pub(crate) fn detail(machine: &str, text: &str) {
 }
 
 pub(crate) fn warn(text: &str) {
+    // Write errors are dropped in this module: a closed terminal must not end a command halfway.
     writeln!(std::io::stderr(), "{}", without_logins(text)).ok();
 }
 

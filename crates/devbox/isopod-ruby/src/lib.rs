@@ -61,6 +61,7 @@ impl Ruby {
                 interpreter.steps = 0;
                 let result =
                     interpreter.run(source, None).and_then(|value| interpreter.display(&value));
+                // The caller may have stopped waiting for the result.
                 reply.send(result.map_err(|unwind| interpreter.explain(unwind))).ok();
             }
         };

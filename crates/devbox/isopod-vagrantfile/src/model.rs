@@ -118,11 +118,12 @@ impl Machine {
 
     /// Returns the values that must not appear in any output.
     pub fn secrets(&self) -> Vec<String> {
-        let listed = self.sections.get("vagrant").map(|it| texts(it.get("sensitive")));
+        let listed = self.sections.get("vagrant").map(|section| texts(section.get("sensitive")));
         let mut secrets = listed.unwrap_or_default();
 
-        let provisioners = self.provisioners.iter().map(|it| &it.settings.values);
-        let triggers = self.triggers.iter().flat_map(|it| [&it["run"], &it["run_remote"]]);
+        let provisioners = self.provisioners.iter().map(|provisioner| &provisioner.settings.values);
+        let triggers =
+            self.triggers.iter().flat_map(|trigger| [&trigger["run"], &trigger["run_remote"]]);
         for script in provisioners.chain(triggers.filter_map(Value::as_object)) {
             if script.get("sensitive").and_then(text).is_some() {
                 let variables = script.get("env").and_then(Value::as_object);
@@ -152,8 +153,8 @@ impl Machine {
 
     /// Returns the machine as `isopod devbox config --format json` prints it.
     pub fn summary(&self) -> Value {
-        let folder = |it: &Value| json!({ "hostpath": it["hostpath"], "guestpath": it["guestpath"], "disabled": it["disabled"] });
-        let provisioner = |it: &Provisioner| json!({ "type": it.kind, "name": it.name, "run": it.run, "options": it.settings.values });
+        let folder = |folder: &Value| json!({ "hostpath": folder["hostpath"], "guestpath": folder["guestpath"], "disabled": folder["disabled"] });
+        let provisioner = |provisioner: &Provisioner| json!({ "type": provisioner.kind, "name": provisioner.name, "run": provisioner.run, "options": provisioner.settings.values });
         json!({
             "name": self.name,
             "primary": self.primary,

@@ -8,10 +8,23 @@ use serde_json::Value;
 use crate::vocabulary::{self, Vocabulary, lists};
 use crate::{Machine, Provisioner, text};
 
-const SECTIONS: &str = "ssh vagrant winrm winssh nfs smb package push rdp windows";
+const SECTIONS: &[&str] =
+    &["ssh", "vagrant", "winrm", "winssh", "nfs", "smb", "package", "push", "rdp", "windows"];
 /// All but `rsync` are shared in both directions, so a misspelt `rsync` must not pass.
-const FOLDER_TYPES: &str =
-    "9p docker nfs nfs_guest parallels rsync smb sshfs vboxsf virtiofs virtualbox vmware";
+const FOLDER_TYPES: &[&str] = &[
+    "9p",
+    "docker",
+    "nfs",
+    "nfs_guest",
+    "parallels",
+    "rsync",
+    "smb",
+    "sshfs",
+    "vboxsf",
+    "virtiofs",
+    "virtualbox",
+    "vmware",
+];
 
 /// Resolves a Vagrantfile's path: `~` is the home directory, and others are relative to `root`.
 pub fn host_path(root: &Path, path: &str) -> PathBuf {
@@ -31,7 +44,8 @@ impl Machine {
         for folder in self.synced_folders.iter().filter(|folder| folder["disabled"] != true) {
             let host = host_path(root, &text(&folder["hostpath"]).unwrap_or_default());
             // Vagrant creates these before it validates, and files share them to hand out keys.
-            let is_own = [".vagrant", ".vagrant/machines"].iter().any(|it| host == root.join(it));
+            let is_own =
+                [".vagrant", ".vagrant/machines"].iter().any(|path| host == root.join(path));
             if !host.is_dir() && !is_own && folder["create"] != true {
                 problems.push(format!(
                     "the synced folder {} does not exist: create it, or add `create: true`",
@@ -39,28 +53,31 @@ impl Machine {
                 ));
             }
         }
-        problems.extend(self.provisioners.iter().filter_map(|it| it.missing_file(root)));
+        problems.extend(
+            self.provisioners.iter().filter_map(|provisioner| provisioner.missing_file(root)),
+        );
         problems
     }
 
     /// Returns the unknown settings of the provider's blocks, which [`Self::problems`] leaves out.
     pub fn provider_problems(&self) -> Vec<String> {
         let vocabulary = Vocabulary::of_provider(&self.provider_name);
-        vocabulary.map(|it| it.check(&self.provider)).unwrap_or_default()
+        vocabulary.map(|vocabulary| vocabulary.check(&self.provider)).unwrap_or_default()
     }
 
     /// Returns the problems that do not depend on files, which an earlier machine may yet write.
     pub fn setting_problems(&self) -> Vec<String> {
         let mut problems = vocabulary::VM.check(&self.vm);
         for (name, vocabulary) in [("ssh", vocabulary::SSH), ("vagrant", vocabulary::VAGRANT)] {
-            problems
-                .extend(self.sections.get(name).into_iter().flat_map(|it| vocabulary.check(it)));
+            problems.extend(
+                self.sections.get(name).into_iter().flat_map(|settings| vocabulary.check(settings)),
+            );
         }
         for name in ["verify_host_key", "paranoid"] {
             // Machines are reached over loopback, for which the second value checks nothing either.
-            if text(self.ssh(name))
-                .is_some_and(|it| !lists("never accept_new_or_local_tunnel true", &it))
-            {
+            if text(self.ssh(name)).is_some_and(|value| {
+                !lists(&["never", "accept_new_or_local_tunnel", "true"], &value)
+            }) {
                 problems
                     .push(format!("config.ssh.{name} is not supported: host keys are not checked"));
             }
@@ -76,7 +93,9 @@ impl Machine {
         }
         let is_hostname = |name: &str| {
             !name.starts_with(['-', '.'])
-                && name.chars().all(|it| it.is_ascii_alphanumeric() || "-.".contains(it))
+                && name
+                    .chars()
+                    .all(|character| character.is_ascii_alphanumeric() || "-.".contains(character))
         };
         if let Some(name) = self.vm.text("hostname").filter(|name| !is_hostname(name)) {
             problems.push(format!(
@@ -159,7 +178,7 @@ fn trigger_problems(trigger: &Value) -> Vec<String> {
     ];
     let mut problems = Vec::new();
     for (object, vocabulary) in objects {
-        let names = object.as_object().into_iter().flat_map(|it| it.keys());
+        let names = object.as_object().into_iter().flat_map(|fields| fields.keys());
         problems.extend(names.filter(|name| !vocabulary.knows(name)).map(|name| {
             format!("the setting `{name}` of the trigger on {} is unknown", trigger["command"])
         }));
@@ -184,7 +203,10 @@ impl Provisioner {
             }
             "ignition" if !has("path") && !has("inline") => "needs `path` or `inline`",
             "cluster"
-                if self.settings.text("role").is_some_and(|it| !lists("server agent", &it)) =>
+                if self
+                    .settings
+                    .text("role")
+                    .is_some_and(|role| !lists(&["server", "agent"], &role)) =>
             {
                 "takes the `role` server or agent"
             }

@@ -188,10 +188,19 @@ impl<'a> FileSystem<'a> {
                 transfer(opcode, self.handles.get(&first).ok_or(Errno::BADF)?, body)
             }
             STATFS => {
-                let it = fs::fstatvfs(self.node(ROOT)?)?;
-                let counts = [it.f_blocks, it.f_bfree, it.f_bavail, it.f_files, it.f_ffree];
-                Ok([encode(&counts, &[it.f_bsize as u32, 255, it.f_frsize as u32]), vec![0; 28]]
-                    .concat())
+                let statistics = fs::fstatvfs(self.node(ROOT)?)?;
+                let counts = [
+                    statistics.f_blocks,
+                    statistics.f_bfree,
+                    statistics.f_bavail,
+                    statistics.f_files,
+                    statistics.f_ffree,
+                ];
+                Ok([
+                    encode(&counts, &[statistics.f_bsize as u32, 255, statistics.f_frsize as u32]),
+                    vec![0; 28],
+                ]
+                .concat())
             }
             _ => Err(Errno::NOSYS),
         }
@@ -241,24 +250,25 @@ impl<'a> FileSystem<'a> {
     }
 
     fn attributes(&self, file: &File) -> Result<Vec<u8>> {
-        let it = file.metadata().map_err(errno)?;
+        let stat = file.metadata().map_err(errno)?;
         let uid = self.options.owner.uid.unwrap_or(self.caller[0]);
         let gid = self.options.owner.gid.unwrap_or(self.caller[1]);
-        let mode =
-            self.fixed_mode(&it).map_or(it.mode(), |fixed| it.mode() & !0o7777 | fixed & 0o7777);
+        let mode = self
+            .fixed_mode(&stat)
+            .map_or(stat.mode(), |fixed| stat.mode() & !0o7777 | fixed & 0o7777);
         let long = [
-            it.ino(),
-            it.size(),
-            it.blocks(),
-            it.atime() as u64,
-            it.mtime() as u64,
-            it.ctime() as u64,
+            stat.ino(),
+            stat.size(),
+            stat.blocks(),
+            stat.atime() as u64,
+            stat.mtime() as u64,
+            stat.ctime() as u64,
         ];
         let nanoseconds =
-            [it.atime_nsec(), it.mtime_nsec(), it.ctime_nsec()].map(|count| count as u32);
+            [stat.atime_nsec(), stat.mtime_nsec(), stat.ctime_nsec()].map(|count| count as u32);
         Ok([
             encode(&long, &nanoseconds),
-            encode(&[], &[mode, it.nlink() as u32, uid, gid, 0, 4096, 0]),
+            encode(&[], &[mode, stat.nlink() as u32, uid, gid, 0, 4096, 0]),
         ]
         .concat())
     }

@@ -26,13 +26,14 @@ pub(crate) struct Memory(pub(crate) Vec<Region>);
 impl Memory {
     /// Converts an address in QEMU's process to a guest address.
     pub(crate) fn translate(&self, address: u64) -> u64 {
-        let region = self.0.iter().find(|it| address.wrapping_sub(it.qemu_address) < it.size);
-        region.map_or(0, |it| address - it.qemu_address + it.guest_address)
+        let region =
+            self.0.iter().find(|region| address.wrapping_sub(region.qemu_address) < region.size);
+        region.map_or(0, |region| address - region.qemu_address + region.guest_address)
     }
 
     fn locate(&self, address: u64, length: usize) -> io::Result<(&File, u64)> {
-        let holds = |it: &&Region| {
-            address.wrapping_sub(it.guest_address).saturating_add(length as u64) <= it.size
+        let holds = |region: &&Region| {
+            address.wrapping_sub(region.guest_address).saturating_add(length as u64) <= region.size
         };
         let region = self.0.iter().find(holds).ok_or(io::ErrorKind::InvalidData)?;
         Ok((&region.file, address - region.guest_address + region.offset))

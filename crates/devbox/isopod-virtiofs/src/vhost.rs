@@ -49,7 +49,7 @@ pub fn serve_with(
                 .map(|kick| PollFd::new(kick, PollFlags::IN)),
         );
         rustix::io::retry_on_intr(|| poll(&mut waiting, None))?;
-        let ready: Vec<bool> = waiting.iter().map(|it| !it.revents().is_empty()).collect();
+        let ready: Vec<bool> = waiting.iter().map(|polled| !polled.revents().is_empty()).collect();
         if ready[0] {
             match control(&mut socket, &mut memory, &mut queues)? {
                 true => continue,
@@ -60,7 +60,7 @@ pub fn serve_with(
             .iter_mut()
             .filter(|queue| queue.kick.is_some())
             .zip(&ready[1..])
-            .filter(|it| *it.1)
+            .filter(|pair| *pair.1)
         {
             queue.kick.as_ref().map(|mut kick| kick.read(&mut [0; 8]));
             queue.drain(&memory, &mut |request| files.answer(request))?;

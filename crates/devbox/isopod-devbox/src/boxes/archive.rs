@@ -7,10 +7,11 @@ use std::path::{Component, Path};
 use std::process::Command;
 
 use anyhow::{Context, Result, bail, ensure};
+use isopod_tar::Kind;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use super::{download, ovf};
+use super::{download, ovf, tarball};
 use crate::host;
 
 const QCOW2_MAGIC: &[u8] = b"QFI\xfb";
@@ -21,10 +22,7 @@ const XZ_MEMORY_KIB: u32 = 1 << 20;
 pub(crate) fn unpack(archive: &Path) -> Result<TempDir> {
     let staged = super::staging()?;
     let directory = staged.path();
-    extract(archive, directory).with_context(|| {
-        format!("cannot unpack {} as a tar or zip archive, or a qcow2 image", archive.display())
-    })?;
-    fs::remove_file(directory.join(download::CATALOG_FILE)).ok();
+    extract_box(archive, directory)?;
 
     let file = directory.join("metadata.json");
     let mut metadata =
@@ -32,7 +30,7 @@ pub(crate) fn unpack(archive: &Path) -> Result<TempDir> {
     ensure!(metadata.is_object(), "the box's metadata.json is not an object");
 
     let descriptor = read_descriptor(directory);
-    if descriptor.as_ref().is_some_and(|it| it.uses_uefi) {
+    if descriptor.as_ref().is_some_and(|descriptor| descriptor.uses_uefi) {
         metadata["firmware"] = "uefi".into();
     }
     let disks = find_disks(directory, &metadata, descriptor);
@@ -74,7 +72,8 @@ pub(crate) fn unpack(archive: &Path) -> Result<TempDir> {
 
 /// Returns the names of an installed box's images, the boot disk first.
 pub(crate) fn images(directory: &Path) -> Result<Vec<String>> {
-    let boot_disk = read_descriptor(directory).and_then(|it| it.disks.into_iter().next());
+    let boot_disk =
+        read_descriptor(directory).and_then(|descriptor| descriptor.disks.into_iter().next());
     if let Some(disk) =
         boot_disk.filter(|disk| disk.ends_with(".vmdk") && directory.join(disk).exists())
     {
@@ -104,7 +103,9 @@ fn files_ending(directory: &Path, suffixes: &[&str]) -> Vec<String> {
     let names = files.filter_map(|path| Some(path.file_name()?.to_str()?.to_owned()));
     // macOS adds a hidden file with the same suffix for each file that it archives.
     names
-        .filter(|name| !name.starts_with('.') && suffixes.iter().any(|it| name.ends_with(it)))
+        .filter(|name| {
+            !name.starts_with('.') && suffixes.iter().any(|suffix| name.ends_with(suffix))
+        })
         .collect()
 }
 
@@ -120,19 +121,19 @@ fn find_disks(
 ) -> Vec<String> {
     let mut listed = listed_disks(metadata);
     if directory.join("box.img").exists()
-        && listed.first().is_none_or(|it| !directory.join(it).exists())
+        && listed.first().is_none_or(|first| !directory.join(first).exists())
     {
         // `package` writes `box.img`, beside the descriptions of the box that the machine came from.
         listed.splice(..listed.len().min(1), ["box.img".to_owned()]);
     }
 
-    let described = descriptor.map(|it| it.disks).unwrap_or_default();
+    let described = descriptor.map(|descriptor| descriptor.disks).unwrap_or_default();
     let first_image = files_ending(directory, &[".img", ".qcow2"]).into_iter().take(1).collect();
     let mut vmdks = files_ending(directory, &[".vmdk"]);
     vmdks.sort_by_key(|name| name.contains("configdrive"));
     [listed, described, first_image, vmdks]
         .into_iter()
-        .find(|it| !it.is_empty())
+        .find(|disks| !disks.is_empty())
         .unwrap_or_default()
 }
 
@@ -140,6 +141,16 @@ fn is_inside(path: &str) -> bool {
     Path::new(path)
         .components()
         .all(|part| matches!(part, Component::Normal(_) | Component::CurDir))
+}
+
+/// Extracts a box, without the files that only the store may write.
+fn extract_box(archive: &Path, directory: &Path) -> Result<()> {
+    extract(archive, directory).with_context(|| {
+        format!("cannot unpack {} as a tar or zip archive, or a qcow2 image", archive.display())
+    })?;
+
+    // A box must not choose the catalog from which `box update` fetches its next version.
+    host::remove_if_exists(&directory.join(download::CATALOG_FILE))
 }
 
 /// Writes the archive's regular files. Links could lead out of the box.
@@ -158,14 +169,7 @@ fn extract(archive: &Path, directory: &Path) -> Result<()> {
         return extract_zip(archive, directory);
     }
 
-    for entry in tar::Archive::new(content).entries()? {
-        let mut entry = entry?;
-        let kind = entry.header().entry_type();
-        if kind.is_file() || kind.is_gnu_sparse() {
-            entry.unpack_in(directory)?;
-        }
-    }
-    Ok(())
+    tarball::extract(content, directory, |entry| Ok(entry.kind == Kind::File))
 }
 
 fn extract_zip(archive: &Path, directory: &Path) -> Result<()> {
@@ -209,7 +213,33 @@ fn inspect(disk: &Path, format: &str) -> Result<()> {
     let mut extents = details["extents"].as_array().into_iter().flatten();
     let is_whole = report["backing-filename"].is_null()
         && details["data-file"].is_null()
-        && extents.all(|it| it["filename"] == report["filename"]);
+        && extents.all(|extent| extent["filename"] == report["filename"]);
     ensure!(is_whole, "the box's disk image refers to another file");
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Extracts a box that has one file, and returns the names in its directory.
+    fn extract_one(path: &str) -> Result<Vec<String>> {
+        let mut writer = isopod_tar::Writer::new(Vec::new());
+        writer.file(path, 0, b"https://example.com/catalog")?;
+        let archive = tempfile::NamedTempFile::new()?;
+        fs::write(&archive, writer.finish()?)?;
+
+        let directory = tempfile::tempdir()?;
+        extract_box(archive.path(), directory.path())?;
+        Ok(files_ending(directory.path(), &[""]))
+    }
+
+    #[test]
+    fn a_box_cannot_bring_its_own_catalog_file() {
+        assert_eq!(extract_one("Vagrantfile").unwrap(), ["Vagrantfile"]);
+        assert!(extract_one("metadata_url").unwrap().is_empty());
+
+        let error = extract_one("metadata_url/file").unwrap_err().to_string();
+        assert!(error.starts_with("cannot delete") && error.ends_with("metadata_url"), "{error}");
+    }
 }

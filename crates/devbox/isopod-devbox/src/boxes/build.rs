@@ -2,11 +2,12 @@
 
 use std::fmt::Write;
 use std::fs::{self, File};
-use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
+use isopod_tar::Kind;
+use rustix::fs::FileType;
 use serde_json::json;
 use tempfile::TempDir;
 
@@ -27,6 +28,7 @@ pub(crate) fn build(
                 .with_context(|| format!("cannot read {}", file.display()))?;
         }
     }
+
     let [exported, tree, script, disk] =
         ["root.tar", "tree", "script", "disk"].map(|name| work.path().join(name));
     let archive = if Path::new(source).is_file() {
@@ -34,6 +36,8 @@ pub(crate) fn build(
     } else {
         export(source, &exported).map(|()| exported.as_path())?
     };
+
+    // mke2fs copies the tree with this user as its owner, so debugfs then corrects the image.
     fs::write(&script, extract(archive, &tree)?)?;
     File::create(&disk)?.set_len(size_bytes)?;
     host::output(
@@ -42,23 +46,28 @@ pub(crate) fn build(
             .args([&tree, &disk]),
     )?;
     host::output(e2fsprogs("debugfs").args(["-w", "-f"]).args([&script, &disk]))?;
+
     host::output(
         Command::new("qemu-img")
             .args(["convert", "-f", "raw", "-O", "qcow2"])
             .arg(&disk)
             .arg(staged.path().join("box.img")),
     )?;
-    let metadata = json!({ "provider": "libvirt", "format": "qcow2", "virtual_size": size_bytes.div_ceil(1 << 30) });
+
+    let size_gib = size_bytes.div_ceil(1 << 30);
+    let metadata = json!({ "provider": "libvirt", "format": "qcow2", "virtual_size": size_gib });
     fs::write(staged.path().join("metadata.json"), metadata.to_string())?;
     Ok(staged)
 }
 
+/// Exports an image's root file system through a temporary container. A directory is built first.
 fn export(source: &str, archive: &Path) -> Result<()> {
     let image = if Path::new(source).is_dir() {
         host::output(host::isopod()?.args(["build", "--quiet", source]))?
     } else {
         source.to_owned()
     };
+
     let container = host::output(host::isopod()?.args(["create", &image, "true"]))?;
     let exported =
         host::output(host::isopod()?.args(["export", "--output"]).arg(archive).arg(&container));
@@ -69,41 +78,75 @@ fn export(source: &str, archive: &Path) -> Result<()> {
 fn extract(archive: &Path, tree: &Path) -> Result<String> {
     fs::create_dir(tree)?;
     let mut script = String::new();
-    for entry in tar::Archive::new(super::archive::decompress(archive)?).entries()? {
-        let mut entry = entry?;
-        let header = entry.header().clone();
-        let path = entry.path()?.display().to_string();
-        let kind = header.entry_type();
-        let path = path.trim_matches('/');
+
+    super::tarball::extract(super::archive::decompress(archive)?, tree, |entry| {
         // The kernel supplies device nodes, and an engine's marker makes init systems misbehave.
-        if kind.is_character_special()
-            || kind.is_block_special()
-            || kind.is_fifo()
-            || path == ".dockerenv"
-            || !entry.unpack_in(tree)?
-        {
-            continue;
+        let is_node = matches!(entry.kind, Kind::Char | Kind::Block | Kind::Fifo);
+        if is_node || entry.path == b".dockerenv" {
+            return Ok(false);
         }
+
+        // The script has one command on each line.
+        let path = String::from_utf8_lossy(&entry.path);
         ensure!(!path.contains('\n'), "the file name {path:?} holds a line break");
         let quoted = format!("\"/{}\"", path.replace('"', "\"\""));
-        writeln!(script, "sif {quoted} uid {}\nsif {quoted} gid {}", header.uid()?, header.gid()?)?;
-        if kind.is_dir() || kind.is_file() {
-            fs::set_permissions(tree.join(path), fs::Permissions::from_mode(0o700))?;
-            writeln!(
-                script,
-                "sif {quoted} mode 0{:o}",
-                header.mode()? & 0o7777 | if kind.is_dir() { 0o40000 } else { 0o100000 }
-            )?;
-        }
-    }
+        writeln!(script, "sif {quoted} uid {}\nsif {quoted} gid {}", entry.uid, entry.gid)?;
+
+        let file_type = match entry.kind {
+            Kind::Directory => FileType::Directory,
+            Kind::File => FileType::RegularFile,
+            _ => return Ok(true),
+        };
+        writeln!(script, "sif {quoted} mode 0{:o}", file_type.as_raw_mode() | entry.mode)?;
+
+        // mke2fs runs as this user, and must be able to read every file.
+        entry.mode = 0o700;
+        Ok(true)
+    })?;
     Ok(script)
 }
 
 /// Finds a program in sbin, which is not on an ordinary user's `PATH`.
 fn e2fsprogs(name: &str) -> Command {
-    Command::new(
-        Some(Path::new("/sbin").join(name))
-            .filter(|path| path.exists())
-            .unwrap_or_else(|| name.into()),
-    )
+    let in_sbin = Path::new("/sbin").join(name);
+    Command::new(if in_sbin.exists() { in_sbin } else { name.into() })
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::fs::MetadataExt;
+
+    use isopod_tar::{Entry, Writer};
+
+    use super::*;
+
+    #[test]
+    fn owners_and_modes_go_into_the_script_and_not_onto_the_host() {
+        let mut writer = Writer::new(Vec::new());
+        for entry in [
+            Entry::plain(b"./", Kind::Directory, 0o755),
+            Entry { uid: 7, gid: 8, ..Entry::plain(b"./su", Kind::File, 0o4111) },
+            Entry::plain(b"./.dockerenv", Kind::File, 0o644),
+            Entry::plain(b"./null", Kind::Char, 0o666),
+        ] {
+            writer.header(&entry).unwrap();
+        }
+        let work = tempfile::tempdir().unwrap();
+        let [archive, tree] = ["root.tar", "tree"].map(|name| work.path().join(name));
+        fs::write(&archive, writer.finish().unwrap()).unwrap();
+
+        let script = extract(&archive, &tree).unwrap();
+
+        let expected = [
+            r#"sif "/" uid 0"#,
+            r#"sif "/" gid 0"#,
+            r#"sif "/" mode 040755"#,
+            r#"sif "/su" uid 7"#,
+            r#"sif "/su" gid 8"#,
+            r#"sif "/su" mode 0104111"#,
+        ];
+        assert_eq!(Vec::from_iter(script.lines()), expected);
+        assert_eq!(host::children(&tree), [tree.join("su")]);
+        assert_eq!(fs::metadata(tree.join("su")).unwrap().mode() & 0o7777, 0o700);
+    }
 }

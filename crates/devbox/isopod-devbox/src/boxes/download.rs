@@ -38,7 +38,10 @@ pub(crate) fn add(source: BoxSource, transfer: &Transfer) -> Result<InstalledBox
             format!("{address} lists no matching version for libvirt or VirtualBox")
         })?;
         let field = |name: &str| {
-            entry[name].as_str().filter(|it| !it.is_empty() && *it != "none").map(str::to_owned)
+            entry[name]
+                .as_str()
+                .filter(|text| !text.is_empty() && *text != "none")
+                .map(str::to_owned)
         };
         name = name.or(catalog["name"].as_str().map(str::to_owned));
         version = number.to_owned();
@@ -82,7 +85,7 @@ fn resolve(address: String, transfer: &Transfer) -> Result<(String, (PathBuf, bo
     let current = format!("{server}/api/v2/vagrant/{address}");
     if let Ok(fetched) = transfer.fetch(&current) {
         if read_catalog(&fetched.0, false)
-            .is_ok_and(|it| it.is_some_and(|it| it["versions"].is_array()))
+            .is_ok_and(|answer| answer.is_some_and(|catalog| catalog["versions"].is_array()))
         {
             return Ok((current, fetched));
         }
@@ -128,9 +131,9 @@ fn choose<'a>(
     provider: Option<&str>,
 ) -> Option<(&'a str, &'a Value)> {
     let runs_here = |entry: &Value| {
-        entry["architecture"]
-            .as_str()
-            .is_none_or(|it| it == "unknown" || it == isopod_vm::Architecture::HOST.oci_name())
+        entry["architecture"].as_str().is_none_or(|architecture| {
+            architecture == "unknown" || architecture == isopod_vm::Architecture::HOST.oci_name()
+        })
     };
     let formats = if provider == Some("virtualbox") {
         ["virtualbox", "libvirt"]

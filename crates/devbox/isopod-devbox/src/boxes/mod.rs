@@ -4,14 +4,16 @@ pub(crate) mod archive;
 pub(crate) mod build;
 pub(crate) mod download;
 mod ovf;
+mod tarball;
 pub(crate) mod transfer;
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, ensure};
 use tempfile::TempDir;
 
+pub(crate) use self::tarball::pack;
 use crate::host;
 
 const SLASH: &str = "-VAGRANTSLASH-";
@@ -53,12 +55,14 @@ pub(crate) fn list() -> Result<Vec<InstalledBox>> {
             directory,
         }));
     }
-    boxes.sort_by_key(|it| (it.name.clone(), version_key(&it.version)));
+    boxes.sort_by_key(|installed| (installed.name.clone(), version_key(&installed.version)));
     Ok(boxes)
 }
 
 pub(crate) fn find(name: &str, constraints: &str) -> Result<Option<InstalledBox>> {
-    Ok(list()?.into_iter().rfind(|it| it.name == name && satisfies(&it.version, constraints)))
+    Ok(list()?
+        .into_iter()
+        .rfind(|installed| installed.name == name && satisfies(&installed.version, constraints)))
 }
 
 fn version_key(version: &str) -> [u64; 6] {
@@ -68,7 +72,7 @@ fn version_key(version: &str) -> [u64; 6] {
 
 /// Checks constraints such as `>= 1.2, ~> 1.4`.
 pub(crate) fn satisfies(version: &str, constraints: &str) -> bool {
-    constraints.split(',').map(str::trim).filter(|it| !it.is_empty()).all(|constraint| {
+    constraints.split(',').map(str::trim).filter(|text| !text.is_empty()).all(|constraint| {
         let bound = constraint.trim_start_matches(['<', '>', '=', '!', '~', ' ']);
         let own = version_key(version);
         let other = version_key(bound);
@@ -112,20 +116,12 @@ pub(crate) fn install(
         "the box {name} ({version}) exists: use --force to replace it"
     );
     host::children(staged.path()).iter().try_for_each(|file| File::open(file)?.sync_all())?;
+    // There is usually no old version. If one stays, the rename below fails.
     fs::remove_dir_all(&directory).ok();
     fs::create_dir_all(&named)?;
     host::write(&host::home()?.join("format"), FORMAT)?;
     fs::rename(staged.keep(), &directory)?;
     Ok(InstalledBox { name: name.to_owned(), version: version.to_owned(), directory })
-}
-
-/// Writes a directory's files as a `.box` archive.
-pub(crate) fn pack(directory: &Path, output: &Path) -> Result<()> {
-    let file =
-        File::create_new(output).with_context(|| format!("cannot create {}", output.display()))?;
-    let mut archive = tar::Builder::new(file);
-    archive.append_dir_all(".", directory)?;
-    Ok(archive.into_inner()?.sync_all()?)
 }
 
 #[cfg(test)]

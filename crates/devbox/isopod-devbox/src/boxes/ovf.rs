@@ -17,7 +17,7 @@ pub(super) fn parse(xml: &str) -> Descriptor {
     };
 
     let is_uefi =
-        |firmware: &str| attribute(firmware, "type").is_some_and(|it| it.starts_with("EFI"));
+        |firmware: &str| attribute(firmware, "type").is_some_and(|kind| kind.starts_with("EFI"));
     Descriptor {
         disks: elements(&xml, "Disk").into_iter().filter_map(file_of).collect(),
         uses_uefi: elements(&xml, "Firmware").into_iter().any(is_uefi),

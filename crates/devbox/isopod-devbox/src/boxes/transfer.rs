@@ -58,7 +58,7 @@ impl Transfer {
     pub(crate) fn for_machine(machine: &Machine<'_>) -> Result<Self> {
         let environment = machine.project.file.environment()?;
         let mut transfer =
-            Self::new(&|name| Some(environment.iter().find(|it| it.0 == name)?.1.clone()));
+            Self::new(&|name| Some(environment.iter().find(|pair| pair.0 == name)?.1.clone()));
 
         let vm = &machine.config.vm;
         let path = |name| vm.text(name).map(|path| machine.path(&path));
@@ -99,11 +99,12 @@ impl Transfer {
     /// Trusts the CAs in a file and in a directory, besides the system's.
     pub(crate) fn trust(&mut self, file: Option<PathBuf>, directory: Option<PathBuf>) {
         let is_pem = |path: &PathBuf| {
-            fs::read_to_string(path).is_ok_and(|it| it.contains("BEGIN CERTIFICATE"))
+            fs::read_to_string(path).is_ok_and(|content| content.contains("BEGIN CERTIFICATE"))
         };
         self.authority_files.extend(file);
-        self.authority_files
-            .extend(directory.iter().flat_map(|it| host::children(it)).filter(is_pem));
+        self.authority_files.extend(
+            directory.iter().flat_map(|directory| host::children(directory)).filter(is_pem),
+        );
     }
 
     fn request(&self, address: &str) -> Result<Request> {

@@ -60,7 +60,7 @@ pub(super) const COMMANDS: &[Action] = &[
                     size,
                 )?;
                 boxes::install(staged, &flags.operands[0], "0", flags.on("force"))
-                    .map(|it| ui::say("box", &format!("Built {}", it.name)))
+                    .map(|built| ui::say("box", &format!("Built {}", built.name)))
             },
         )
     },
@@ -69,17 +69,21 @@ pub(super) const COMMANDS: &[Action] = &[
         operands: Operands::None,
         flags: &[&[boolean("box-info", 'i', "Print each box's info.json too")]],
         ..on_machines(&["box list"], "List boxes", |(), flags| {
-            for it in boxes::list()? {
+            for installed in boxes::list()? {
                 for (kind, value) in [
-                    ("box-name", it.name.as_str()),
+                    ("box-name", installed.name.as_str()),
                     ("box-provider", "qemu"),
-                    ("box-version", &it.version),
+                    ("box-version", &installed.version),
                 ] {
                     ui::record("", kind, &[value]);
                 }
-                ui::print(&format!("{} (qemu, {})", ui::without_logins(&it.name), it.version));
+                ui::print(&format!(
+                    "{} (qemu, {})",
+                    ui::without_logins(&installed.name),
+                    installed.version
+                ));
                 if flags.on("box-info") {
-                    print_info(&it.directory.join("info.json"))?;
+                    print_info(&installed.directory.join("info.json"))?;
                 }
             }
             Ok(())
@@ -91,16 +95,16 @@ pub(super) const COMMANDS: &[Action] = &[
         flags: &[VERSION, &[boolean("all", NONE, "Remove all matching versions")]],
         ..on_machines(&["box remove"], "Remove a box; its machines keep working", |(), flags| {
             let mut found = boxes::list()?;
-            found.retain(|it| {
-                it.name == flags.operands[0]
-                    && boxes::satisfies(&it.version, &flags.text("box-version"))
+            found.retain(|installed| {
+                installed.name == flags.operands[0]
+                    && boxes::satisfies(&installed.version, &flags.text("box-version"))
             });
             ensure!(!found.is_empty(), "the box {} is not installed", flags.operands[0]);
             ensure!(
                 found.len() == 1 || flags.on("all"),
                 "several versions are installed: use --box-version or --all"
             );
-            Ok(found.iter().try_for_each(|it| fs::remove_dir_all(&it.directory))?)
+            Ok(found.iter().try_for_each(|installed| fs::remove_dir_all(&installed.directory))?)
         })
     },
     Command {
@@ -153,7 +157,7 @@ fn package(flags: &Parsed) -> Result<()> {
         let line = format!("{} {PUBLISHED_KEY_COMMENT}", keys::read(&file)?.public.trim_end());
         lines += &format!(" {}", isopod_ssh::quote(&line));
     }
-    fs::remove_file(machine.directory.join("key_inserted")).ok();
+    host::remove_if_exists(&machine.directory.join("key_inserted"))?;
     Guest::connect(&machine)?
         .succeed(&format!("printf '%s\\n' {lines} >>~/.ssh/authorized_keys"), false)?;
     lifecycle::halt(&machine, false)?;

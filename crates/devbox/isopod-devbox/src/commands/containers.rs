@@ -62,8 +62,9 @@ fn logs(flags: &Parsed) -> Result<()> {
         return containers.iter().try_for_each(print);
     }
     std::thread::scope(|scope| {
-        let threads: Vec<_> = containers.iter().map(|it| scope.spawn(|| print(it))).collect();
-        threads.into_iter().try_for_each(|it| it.join().ok().context("a reader crashed")?)
+        let threads: Vec<_> =
+            containers.iter().map(|container| scope.spawn(|| print(container))).collect();
+        threads.into_iter().try_for_each(|thread| thread.join().ok().context("a reader crashed")?)
     })
 }
 

@@ -58,8 +58,11 @@ pub(super) const COMMANDS: &[Action] = &[
                 "the only format is json"
             );
             let project = Project::load(flags.get("provider"), true)?;
-            let machines: Vec<_> =
-                project.select(&flags.operands)?.iter().map(|it| it.config.summary()).collect();
+            let machines: Vec<_> = project
+                .select(&flags.operands)?
+                .iter()
+                .map(|machine| machine.config.summary())
+                .collect();
             ui::print(&format!("{:#}", json!({ "machines": machines })));
             Ok(())
         })

@@ -28,14 +28,14 @@ pub(super) const COMMANDS: &[Action] = &[
     Command {
         flags: &[FORCE],
         ..on_machines(&["halt"], "Shut machines down", |(), flags| {
-            each(&flags, "halt", &|it| lifecycle::halt(it, flags.on("force")))
+            each(&flags, "halt", &|machine| lifecycle::halt(machine, flags.on("force")))
         })
     },
     on_machines(&["suspend"], "Pause machines", |(), flags| {
-        each(&flags, "suspend", &|it| lifecycle::pause(it, true))
+        each(&flags, "suspend", &|machine| lifecycle::pause(machine, true))
     }),
     on_machines(&["resume"], "Continue paused machines", |(), flags| {
-        each(&flags, "resume", &|it| lifecycle::pause(it, false))
+        each(&flags, "resume", &|machine| lifecycle::pause(machine, false))
     }),
     Command {
         flags: &[FORCE, DESTROY],
@@ -48,9 +48,9 @@ pub(super) const COMMANDS: &[Action] = &[
             let project = Project::load(None, false)?;
             let machines = project.select(&flags.operands)?;
             selection.check(&machines)?;
-            each_of(&machines, "provision", &|it| {
-                if it.id().is_some() {
-                    it.validate().and_then(|()| provision::run(it, &selection))
+            each_of(&machines, "provision", &|machine| {
+                if machine.id().is_some() {
+                    machine.validate().and_then(|()| provision::run(machine, &selection))
                 } else {
                     Ok(())
                 }
@@ -154,8 +154,8 @@ fn destroy(flags: &Parsed) -> Result<()> {
 fn find_by_id(operands: &[String]) -> Result<Option<PathBuf>> {
     let [id] = operands else { return Ok(None) };
     let mut matches = storage::instances()?;
-    matches.retain(|it| {
-        id.len() >= 7 && it.file_name().unwrap_or_default().to_string_lossy().starts_with(id)
+    matches.retain(|candidate| {
+        id.len() >= 7 && candidate.file_name().unwrap_or_default().to_string_lossy().starts_with(id)
     });
     ensure!(matches.len() <= 1, "several machines have an id that begins with {id}");
     Ok(matches.pop())
@@ -174,7 +174,7 @@ fn confirm(name: &str, flags: &Parsed) -> Result<()> {
 
 /// Returns the operands before `--` and those after it.
 pub(super) fn split_operands(flags: &Parsed) -> (&[String], &[String]) {
-    let words = crate::WORDS.get().into_iter().flatten();
+    let words = crate::CommandLine::current().words.iter();
     let trailing = words.skip_while(|word| *word != "--").skip(1).count();
     flags.operands.split_at(flags.operands.len() - trailing)
 }
@@ -191,7 +191,13 @@ fn ssh(flags: &Parsed) -> Result<()> {
         let id = machine.id().context("the container is not created")?;
         let mut exec = host::isopod()?;
         exec.args(["exec", if has_terminal { "-it" } else { "-i" }, &id, "sh"]);
-        exec.args(flags.get("command").or(plain.as_deref()).into_iter().flat_map(|it| ["-c", it]));
+        exec.args(
+            flags
+                .get("command")
+                .or(plain.as_deref())
+                .into_iter()
+                .flat_map(|command| ["-c", command]),
+        );
         return exit_with(host::status(&mut exec)?);
     }
 
@@ -201,8 +207,9 @@ fn ssh(flags: &Parsed) -> Result<()> {
     });
 
     let config = &machine.config;
-    let mut options =
-        Vec::from_iter(texts(config.ssh("forward_env")).iter().map(|it| format!("-oSendEnv={it}")));
+    let mut options = Vec::from_iter(
+        texts(config.ssh("forward_env")).iter().map(|name| format!("-oSendEnv={name}")),
+    );
     options.extend((config.ssh("forward_x11") == true).then(|| "-Y".to_owned()));
     // These often hold a command that replaces the shell, and would then precede ours.
     if command.is_none() && trailing.is_empty() {

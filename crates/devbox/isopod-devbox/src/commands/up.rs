@@ -42,6 +42,7 @@ pub(super) const COMMANDS: &[Action] = &[
     },
 ];
 
+/// Returns the provisioners that the flags select.
 fn selection(flags: &Parsed) -> Selection {
     let forced =
         if flags.on("no-provision") { Some(false) } else { flags.on("provision").then_some(true) };
@@ -57,8 +58,9 @@ fn up(flags: &Parsed) -> Result<()> {
     selection(flags).check(&machines)?;
 
     // The members of a cluster wait for each other.
-    let is_member =
-        |machine: &Machine<'_>| machine.config.provisioners.iter().any(|it| it.kind == "cluster");
+    let is_member = |machine: &Machine<'_>| {
+        machine.config.provisioners.iter().any(|provisioner| provisioner.kind == "cluster")
+    };
     let boots_first = machines.iter().any(is_member)
         || flags.on("parallel")
         || !flags.on("no-parallel") && machines.iter().all(boots_independently);
@@ -71,9 +73,9 @@ fn boots_independently(machine: &Machine<'_>) -> bool {
     let config = &machine.config;
     !machine.is_container()
         && machine.validate().is_ok()
-        && !config.triggers.iter().any(|it| it["command"] == "up" || it["command"] == "all")
+        && !config.triggers.iter().any(|trigger| trigger["command"] == "up" || trigger["command"] == "all")
         // Its inventory lists the running machines.
-        && !config.provisioners.iter().any(|it| it.kind == "ansible")
+        && !config.provisioners.iter().any(|provisioner| provisioner.kind == "ansible")
         && !folders::enabled(machine).any(|folder| Folder::is_copied(&folder))
 }
 
@@ -108,7 +110,7 @@ fn bring_up(group: &[Machine<'_>], flags: &Parsed) -> Result<()> {
         };
         std::thread::scope(|scope| {
             let boots: Vec<_> =
-                batch.iter().map(|it| scope.spawn(move || boot_and_report(it))).collect();
+                batch.iter().map(|machine| scope.spawn(move || boot_and_report(machine))).collect();
             boots.into_iter().try_for_each(|boot| boot.join().ok().context("a boot crashed")?)
         })?;
     }
@@ -121,6 +123,7 @@ fn bring_up(group: &[Machine<'_>], flags: &Parsed) -> Result<()> {
     Ok(())
 }
 
+/// Boots a machine. Only one that this command has created is destroyed after a failure.
 fn boot(machine: &Machine<'_>, destroys_on_error: bool) -> Result<()> {
     let is_new = machine.id().is_none();
     let booted = lifecycle::boot(machine);
@@ -130,7 +133,7 @@ fn boot(machine: &Machine<'_>, destroys_on_error: bool) -> Result<()> {
     booted
 }
 
-/// Reports what the Vagrantfile asks for and does not get.
+/// Warns about the Vagrantfile's settings that have no effect.
 pub(super) fn note_ignored(machine: &Machine<'_>) {
     let name = &machine.name;
     let ignored = machine.config.ignored_settings();
@@ -142,6 +145,7 @@ pub(super) fn note_ignored(machine: &Machine<'_>) {
     }
 }
 
+/// Restarts the created machines, so that changes to the Vagrantfile take effect.
 fn reload(flags: &Parsed) -> Result<()> {
     let project = Project::load(None, false)?;
     let machines = project.select(&flags.operands)?;

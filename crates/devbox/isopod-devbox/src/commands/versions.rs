@@ -51,26 +51,27 @@ fn selected(
 ) -> Result<Vec<(InstalledBox, String, Transfer)>> {
     let mut found = BTreeMap::new();
     if all || name.is_some() {
-        let installed = boxes::list()?.into_iter();
-        for it in installed.filter(|it| name.is_none_or(|name| name == it.name)) {
-            found.insert((it.name.clone(), String::new()), (it, Transfer::from_environment()));
+        let is_selected = |installed: &InstalledBox| name.is_none_or(|name| name == installed.name);
+        for installed in boxes::list()?.into_iter().filter(is_selected) {
+            let key = (installed.name.clone(), String::new());
+            found.insert(key, (installed, Transfer::from_environment()));
         }
         ensure!(all || !found.is_empty(), "the box {} is not installed", name.unwrap_or_default());
     } else {
         for machine in Project::load(None, false)?.select(&flags.operands)? {
             let constraints = machine.config.vm.text("box_version").unwrap_or_default();
             match find_box(&machine.config)? {
-                Some(it) => drop(found.insert(
-                    (it.name.clone(), constraints),
-                    (it, Transfer::for_machine(&machine)?),
-                )),
+                Some(installed) => {
+                    let key = (installed.name.clone(), constraints);
+                    found.insert(key, (installed, Transfer::for_machine(&machine)?));
+                }
                 None => machine.say("The box is not installed: `up` adds it."),
             }
         }
     }
     Ok(found
         .into_iter()
-        .map(|((_, constraints), (it, transfer))| (it, constraints, transfer))
+        .map(|((_, constraints), (installed, transfer))| (installed, constraints, transfer))
         .collect())
 }
 

@@ -117,7 +117,7 @@ fn script(
     }
 
     let limit = Some(texts(settings.get("limit")).join(","))
-        .filter(|it| !it.is_empty())
+        .filter(|text| !text.is_empty())
         .unwrap_or_else(|| machine.name.clone());
     let inventory = settings.text("inventory_path").unwrap_or_else(|| generated.to_owned());
     flags.extend([format!("--limit={limit}"), format!("--inventory={inventory}")]);
@@ -135,11 +135,11 @@ fn script(
             .filter(|level| !level.is_empty())
             .map(|level| format!("-{}", "v".repeat(level.matches('v').count().max(1)))),
     );
-    flags.extend(settings.text("extra_vars").map(|it| {
+    flags.extend(settings.text("extra_vars").map(|variables| {
         format!(
             "--extra-vars={}{}",
-            if it.starts_with('{') { "" } else { "@" },
-            it.trim_start_matches('@')
+            if variables.starts_with('{') { "" } else { "@" },
+            variables.trim_start_matches('@')
         )
     }));
     let flags: Vec<_> =
@@ -186,7 +186,7 @@ fn inventory(hosts: &[(String, String)], settings: &Settings) -> Result<String> 
         };
         let listed = members.as_str().map_or_else(
             || assignments(members),
-            |it| it.split_whitespace().map(str::to_owned).collect(),
+            |line| line.split_whitespace().map(str::to_owned).collect(),
         );
         let lines: Vec<_> = listed.into_iter().filter(is_known).collect();
         writeln!(inventory, "\n[{group}]\n{}", lines.join("\n"))?;

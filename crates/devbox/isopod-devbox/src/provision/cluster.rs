@@ -86,7 +86,8 @@ fn servers(project: &Project) -> Result<Vec<Machine<'_>>> {
     let mut machines = project.select(&[])?;
     machines.retain(|machine| {
         let mut provisioners = machine.config.provisioners.iter();
-        provisioners.any(|it| it.kind == "cluster" && is_server(&it.settings))
+        provisioners
+            .any(|provisioner| provisioner.kind == "cluster" && is_server(&provisioner.settings))
     });
     Ok(machines)
 }
@@ -121,6 +122,7 @@ fn wait_for(
         }
         std::thread::sleep(POLL_INTERVAL);
     }
+    // This only prints clues. The timeout is the error to report.
     guest.run("isopod-init status; tail -n 20 /var/log/isopod-*.log", true).ok();
     bail!("{problem} after {limit_s} s")
 }
@@ -133,7 +135,9 @@ fn is_ready(kubeconfig: &Path, node: &str, boot_id: &str) -> Result<bool> {
     let mut conditions = node["status"]["conditions"].as_array().into_iter().flatten();
     // After a loss of power, the Node is still Ready from its previous boot.
     let is_current = node["status"]["nodeInfo"]["bootID"] == boot_id;
-    Ok(is_current && conditions.any(|it| it["type"] == "Ready" && it["status"] == "True"))
+    Ok(is_current
+        && conditions
+            .any(|condition| condition["type"] == "Ready" && condition["status"] == "True"))
 }
 
 /// Returns a server's kubeconfig for use on the host, with a context for each server.

@@ -33,14 +33,17 @@ impl Selection {
     /// Refuses a `--provision-with` that is neither a name in the Vagrantfile nor a list of types.
     pub(crate) fn check(&self, machines: &[Machine<'_>]) -> Result<()> {
         let provisioners = || machines.iter().flat_map(|machine| &machine.config.provisioners);
-        if provisioners().filter_map(|it| it.name.as_ref()).any(|name| self.only.contains(name)) {
+        if provisioners()
+            .filter_map(|provisioner| provisioner.name.as_ref())
+            .any(|name| self.only.contains(name))
+        {
             return Ok(());
         }
 
         for word in &self.only {
             ensure!(
                 VAGRANT_TYPES.split(' ').any(|kind| kind == word)
-                    || provisioners().any(|it| it.kind == *word),
+                    || provisioners().any(|provisioner| provisioner.kind == *word),
                 "--provision-with: {word} is neither the name nor the type of a provisioner"
             );
         }

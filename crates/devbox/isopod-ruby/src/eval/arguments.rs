@@ -72,29 +72,37 @@ impl Interpreter {
             let mut keyword =
                 |name: &str| keywords.shift_remove(&Key::Symbol(name.into())).map(|pair| pair.1);
             let (name, value) = match parameter {
-                Node::Optarg(it) if spare == 0 => (Some(&it.name), self.eval(&it.default, scope)?),
-                Node::Optarg(it) => {
-                    spare -= 1;
-                    (Some(&it.name), values.next().unwrap_or_default())
+                Node::Optarg(declared) if spare == 0 => {
+                    (Some(&declared.name), self.eval(&declared.default, scope)?)
                 }
-                Node::Restarg(it) => (it.name.as_ref(), Value::array(values.by_ref().take(spare))),
-                Node::Kwarg(it) => match keyword(&it.name) {
-                    Some(value) => (Some(&it.name), value),
+                Node::Optarg(declared) => {
+                    spare -= 1;
+                    (Some(&declared.name), values.next().unwrap_or_default())
+                }
+                Node::Restarg(declared) => {
+                    (declared.name.as_ref(), Value::array(values.by_ref().take(spare)))
+                }
+                Node::Kwarg(declared) => match keyword(&declared.name) {
+                    Some(value) => (Some(&declared.name), value),
                     None => {
-                        return Err(
-                            self.raise("ArgumentError", format!("missing keyword: :{}", it.name))
-                        );
+                        return Err(self.raise(
+                            "ArgumentError",
+                            format!("missing keyword: :{}", declared.name),
+                        ));
                     }
                 },
-                Node::Kwoptarg(it) => (
-                    Some(&it.name),
-                    keyword(&it.name).map_or_else(|| self.eval(&it.default, scope), Ok)?,
+                Node::Kwoptarg(declared) => (
+                    Some(&declared.name),
+                    keyword(&declared.name)
+                        .map_or_else(|| self.eval(&declared.default, scope), Ok)?,
                 ),
-                Node::Kwrestarg(it) => (it.name.as_ref(), Value::hash(keywords.values().cloned())),
-                Node::Blockarg(it) => {
-                    (it.name.as_ref(), call.block.clone().map_or(Value::Nil, Value::Proc))
+                Node::Kwrestarg(declared) => {
+                    (declared.name.as_ref(), Value::hash(keywords.values().cloned()))
                 }
-                Node::Shadowarg(it) => (Some(&it.name), Value::Nil),
+                Node::Blockarg(declared) => {
+                    (declared.name.as_ref(), call.block.clone().map_or(Value::Nil, Value::Proc))
+                }
+                Node::Shadowarg(declared) => (Some(&declared.name), Value::Nil),
                 _ => (None, self.assign(parameter, values.next().unwrap_or_default(), scope)?),
             };
             if let Some(name) = name {

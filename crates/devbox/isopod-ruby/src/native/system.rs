@@ -45,6 +45,7 @@ pub(super) const PRIMITIVES: &[Primitive] = &[
         } else {
             Box::new(io::stdout())
         };
+        // A closed terminal must not fail the evaluation of a Vagrantfile.
         stream.write_all(text.as_bytes()).and_then(|()| stream.flush()).ok();
         Ok(Value::Nil)
     }),
@@ -63,8 +64,10 @@ pub(super) const PRIMITIVES: &[Primitive] = &[
         } else {
             fs::metadata(path)
         };
-        Ok(status.map_or(Value::Nil, |it| {
-            Value::array([it.mode().into(), it.size() as i64, it.mtime()].map(Value::Int))
+        Ok(status.map_or(Value::Nil, |status| {
+            Value::array(
+                [status.mode().into(), status.size() as i64, status.mtime()].map(Value::Int),
+            )
         }))
     }),
     ("System.read", 1, |ruby, call| on_path(ruby, &call, &read)),

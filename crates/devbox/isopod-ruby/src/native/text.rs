@@ -70,7 +70,7 @@ pub(super) const PRIMITIVES: &[Primitive] = &[
             offset += text[std::mem::replace(&mut byte, start)..start].chars().count();
             let groups = groups
                 .iter()
-                .map(|group| group.map_or(Value::Nil, |it| Value::string(it.as_str())));
+                .map(|group| group.map_or(Value::Nil, |matched| Value::string(matched.as_str())));
             Value::array([Value::count(offset), Value::array(groups)])
         })))
     }),
