@@ -1,4 +1,4 @@
-//! The applet itself, and how one is run.
+//! The [`Applet`] type, and the code that runs one and reports its errors.
 
 use std::ffi::OsString;
 use std::os::fd::AsFd;
@@ -21,12 +21,12 @@ pub fn banner() -> String {
 pub struct Status(usize);
 
 impl Status {
-    /// All went well.
+    /// Exit status 0.
     pub const SUCCESS: Self = Self(0);
-    /// Something did not.
+    /// Exit status 1.
     pub const FAILURE: Self = Self(1);
 
-    /// This one.
+    /// Creates a status from an exit code.
     #[must_use]
     pub const fn new(code: u8) -> Self {
         Self(code as usize)
@@ -38,7 +38,7 @@ impl Status {
         self.0 as u8
     }
 
-    /// Failure if `failed`.
+    /// Returns [`Status::FAILURE`] if `failed`, and otherwise [`Status::SUCCESS`].
     #[must_use]
     pub const fn failed_if(failed: bool) -> Self {
         if failed { Self::FAILURE } else { Self::SUCCESS }
@@ -48,8 +48,8 @@ impl Status {
 /// The way a shell may run an applet.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ShellUse {
-    /// As a call within the shell's process: it is quick, waits for nobody, and leaves the
-    /// process as it was.
+    /// As a function call in the shell's process. The applet must never block, and must leave the
+    /// process unchanged.
     InProcess,
     /// In a process of its own, executed like any other program.
     Fork,
@@ -87,27 +87,29 @@ pub type Run = fn(&mut Context<'_>) -> Result<Status>;
 /// A command of the toolbox.
 #[derive(Debug, Clone, Copy)]
 pub struct Applet {
-    /// Its name, by which it is called.
+    /// The command name.
     pub name: &'static str,
     /// The usage text after the name: the synopsis, an empty line, a sentence, and the options,
     /// each on a line that begins with a tab.
     pub usage: &'static str,
-    /// The function.
+    /// The entry point.
     pub function: Run,
     /// The way a shell may run it.
     pub shell: ShellUse,
     /// The installation directory.
     pub place: Place,
-    /// The exit status of a wrong command line and of errors that end it.
+    /// The exit status after a usage error or a fatal error.
     pub failure: u8,
-    /// Whether it looks at `--help` itself: `echo` does not know it, `test` counts it.
+    /// Whether the applet handles `--help` itself. For `echo` and `test` it is an ordinary
+    /// argument.
     pub own_help: bool,
-    /// Whether it needs what a set-user-id bit of the binary lends; all others give it up.
+    /// Whether the applet keeps the privileges of a set-user-ID binary. All others drop them.
     pub privileged: bool,
 }
 
 impl Applet {
-    /// An applet that the shell forks for, that lies in `/usr/bin`, and that fails with 1.
+    /// Creates an applet that runs in its own process, is installed in `/usr/bin`, and fails with
+    /// status 1.
     #[must_use]
     pub const fn new(name: &'static str, function: Run, usage: &'static str) -> Self {
         Self {
@@ -122,42 +124,42 @@ impl Applet {
         }
     }
 
-    /// A shell may call it in its own process.
+    /// Lets a shell call the applet in its own process: see [`ShellUse::InProcess`].
     #[must_use]
     pub const fn in_process(mut self) -> Self {
         self.shell = ShellUse::InProcess;
         self
     }
 
-    /// Lies in this directory.
+    /// Sets the installation directory.
     #[must_use]
     pub const fn at(mut self, place: Place) -> Self {
         self.place = place;
         self
     }
 
-    /// Wrong command lines and errors that end it have this exit status.
+    /// Sets the exit status for usage errors and fatal errors.
     #[must_use]
     pub const fn fails_with(mut self, status: u8) -> Self {
         self.failure = status;
         self
     }
 
-    /// `--help` is an argument like any other.
+    /// Passes `--help` to the applet like any other argument.
     #[must_use]
     pub const fn with_own_help(mut self) -> Self {
         self.own_help = true;
         self
     }
 
-    /// Keeps what a set-user-id bit of the binary lends.
+    /// Keeps the privileges of a set-user-ID binary.
     #[must_use]
     pub const fn privileged(mut self) -> Self {
         self.privileged = true;
         self
     }
 
-    /// The same applet by another name.
+    /// Returns the same applet under another name.
     #[must_use]
     pub const fn named(mut self, name: &'static str) -> Self {
         self.name = name;
@@ -174,13 +176,16 @@ impl Applet {
     pub fn run(&'static self, cx: &mut Context<'_>) -> u8 {
         cx.applet = self;
         if !self.own_help && cx.args.len() == 1 && cx.args[0] == "--help" {
-            crate::output::write_all(cx.stderr, self.usage_text(cx.registry).as_bytes()).ok();
+            cx.write_stderr(self.usage_text(cx.registry).as_bytes());
             return 0;
         }
+
         let status = match (self.function)(cx) {
             Ok(status) => status.code(),
             Err(error) => self.explain(cx, &error),
         };
+
+        // A failed flush is always reported, but does not replace the status of an earlier failure.
         match cx.stdout.flush() {
             Ok(()) => status,
             Err(error) => {
@@ -190,6 +195,7 @@ impl Applet {
         }
     }
 
+    /// Prints a fatal error, and returns the exit status for it.
     fn explain(&self, cx: &mut Context<'_>, error: &Error) -> u8 {
         match error.reason() {
             Reason::Silent(status) => return *status,
@@ -201,8 +207,8 @@ impl Applet {
                 if !message.is_empty() {
                     cx.warn(error);
                 }
-                cx.stdout.flush().ok();
-                crate::output::write_all(cx.stderr, self.usage_text(cx.registry).as_bytes()).ok();
+                cx.flush_before_handover();
+                cx.write_stderr(self.usage_text(cx.registry).as_bytes());
             }
             _ => cx.warn(error),
         }
@@ -210,19 +216,21 @@ impl Applet {
     }
 }
 
-/// Runs an applet on given input in an empty environment; returns what it wrote to its standard
-/// output, and its exit status. For tests and examples.
+/// Runs an applet on `input` in an empty environment, and returns its standard output and exit
+/// status. It is meant for tests and examples.
 ///
 /// # Panics
 /// Without a file system to keep the streams in.
 #[must_use]
 pub fn capture(applet: &'static Applet, arguments: &[&str], input: &[u8]) -> (Vec<u8>, u8) {
     use rustix::fs::{MemfdFlags, memfd_create, seek};
+
     let file = || memfd_create("stream", MemfdFlags::CLOEXEC).expect("memory for a stream");
     let stdin = file();
     let stdout = file();
     crate::output::write_all(stdin.as_fd(), input).expect("room for the input");
     seek(&stdin, rustix::fs::SeekFrom::Start(0)).expect("a file in memory can be rewound");
+
     let variables = Fixed(Vec::new());
     let mut cx = Context {
         applet,
@@ -236,6 +244,7 @@ pub fn capture(applet: &'static Applet, arguments: &[&str], input: &[u8]) -> (Ve
         failed: false,
     };
     let status = applet.run(&mut cx);
+
     seek(&stdout, rustix::fs::SeekFrom::Start(0)).expect("a file in memory can be rewound");
     let mut output = Vec::new();
     crate::Input::from(stdout).read_to_end(&mut output).expect("a file in memory can be read");

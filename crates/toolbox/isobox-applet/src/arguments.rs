@@ -1,54 +1,13 @@
-//! Command lines, read as `getopt_long` reads them: clusters of short options, long options that
-//! may be abbreviated, operands anywhere unless `POSIXLY_CORRECT` is set.
+//! A command-line parser that behaves like `getopt_long`: short options may be clustered, long
+//! options may be abbreviated, and operands may stand anywhere unless `POSIXLY_CORRECT` is set.
 
 use std::ffi::{OsStr, OsString};
 use std::os::unix::ffi::{OsStrExt, OsStringExt};
 
-use crate::{Error, Result};
+use crate::spec::{LongOption, Takes};
+use crate::{Error, Result, Spec};
 
-/// The options of an applet.
-///
-/// `short` is `getopt`'s string: a letter, followed by `:` if it needs an argument and by `::` if
-/// it may have one in the same word; `+` in front ends the options at the first operand. `long`
-/// has words `NAME:LETTER`: a name, with `=` at its end if it needs an argument and `=?` if it may
-/// have one, and the letter that [`Arguments::next`] returns for it; letters that are not in `short`
-/// make options that are long only. It is text because a table takes six times the room.
-#[derive(Debug, Clone, Copy)]
-pub struct Spec {
-    short: &'static str,
-    long: &'static str,
-}
-
-impl Spec {
-    /// See [`Spec`].
-    #[must_use]
-    pub const fn new(short: &'static str, long: &'static str) -> Self {
-        Self { short, long }
-    }
-
-    fn takes(&self, letter: char) -> Option<Takes> {
-        if matches!(letter, ':' | '+') {
-            return None;
-        }
-        let (_, after) = self.short.split_once(letter)?;
-        Some(if after.starts_with("::") {
-            Takes::Optional
-        } else if after.starts_with(':') {
-            Takes::Required
-        } else {
-            Takes::Nothing
-        })
-    }
-}
-
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Takes {
-    Nothing,
-    Required,
-    Optional,
-}
-
-/// A command line that is being read. Behind a pointer, since every applet hands it on.
+/// A command line that is being parsed. The state is boxed, which keeps each applet's code small.
 #[derive(Debug)]
 pub struct Arguments(Box<State>);
 
@@ -56,19 +15,20 @@ pub struct Arguments(Box<State>);
 struct State {
     spec: &'static Spec,
     words: std::vec::IntoIter<OsString>,
-    /// The rest of a cluster such as `-xvf`.
+    /// The current cluster of short options, such as `-xvf`.
     cluster: Vec<u8>,
+    /// The position of the next letter in `cluster`.
     at: usize,
     value: Option<OsString>,
     operands: Vec<OsString>,
     stop_at_operand: bool,
-    /// Operands that stood before `--`.
+    /// The number of operands before `--`.
     before_dashes: Option<usize>,
     single_dashes: bool,
 }
 
 impl Arguments {
-    /// Reads `words`, the applet's name not among them.
+    /// Starts to parse `words`, which do not include the applet's name.
     #[must_use]
     pub fn new(spec: &'static Spec, words: Vec<OsString>, posixly_correct: bool) -> Self {
         Self(Box::new(State {
@@ -78,26 +38,28 @@ impl Arguments {
             at: 0,
             value: None,
             operands: Vec::new(),
-            stop_at_operand: posixly_correct || spec.short.starts_with('+'),
+            stop_at_operand: posixly_correct || spec.stops_at_operand(),
             before_dashes: None,
             single_dashes: false,
         }))
     }
 
-    /// Long options may begin with one dash, too.
+    /// Also accepts long options that begin with one dash, as `getopt_long_only` does.
     #[must_use]
     pub fn with_single_dashes(mut self) -> Self {
         self.0.single_dashes = true;
         self
     }
 
-    /// The next option; its argument, if it has one, is then in [`Arguments::value`].
+    /// Returns the next option's letter, or its [`Spec::long_only`] code. Its argument, if it has
+    /// one, is then in [`Arguments::value`].
     #[allow(clippy::should_implement_trait, reason = "it fails, and lends what it read")]
     pub fn next(&mut self) -> Result<Option<char>> {
         self.0.value = None;
         if self.0.at < self.0.cluster.len() {
             return self.short_option().map(Some);
         }
+
         while let Some(word) = self.0.words.next() {
             let bytes = word.as_bytes();
             if bytes == b"--" {
@@ -122,16 +84,38 @@ impl Arguments {
         Ok(None)
     }
 
+    /// Reads all options and ignores them. An option that is not in the table is an error.
+    pub fn skip_options(&mut self) -> Result<()> {
+        while self.next()?.is_some() {}
+        Ok(())
+    }
+
+    /// Returns the error for the last arm of a `match` on options, which is reached only if the
+    /// table lists an option that the applet forgot.
+    #[cold]
+    #[must_use]
+    pub fn unhandled(&self, option: char) -> Error {
+        let options = self.0.spec.long_options(b"");
+        let name = match options.iter().find(|long| long.code == option) {
+            Some(long) => format!("--{}", long.name),
+            None => format!("-{option}"),
+        };
+        Error::message(format!("option '{name}' is not implemented"))
+    }
+
+    /// Reads the next letter of the current cluster, and its argument.
     fn short_option(&mut self) -> Result<char> {
         let letter = char::from(self.0.cluster[self.0.at]);
         self.0.at += 1;
-        let takes = if letter.is_ascii() { self.0.spec.takes(letter) } else { None };
-        let Some(takes) = takes else {
+
+        let Some(takes) = self.0.spec.short_option(letter) else {
             return Err(Error::usage(format!("invalid option -- '{letter}'")));
         };
         if takes == Takes::Nothing {
             return Ok(letter);
         }
+
+        // The argument is the rest of the cluster. Only a required one may be the next word.
         let rest = &self.0.cluster[self.0.at..];
         if !rest.is_empty() {
             self.0.value = Some(OsStr::from_bytes(rest).to_owned());
@@ -144,25 +128,26 @@ impl Arguments {
         Ok(letter)
     }
 
+    /// Reads `NAME` or `NAME=VALUE`, given without the dashes.
     fn long_option(&mut self, word: &[u8]) -> Result<char> {
-        let (name, given) = match memchr::memchr(b'=', word) {
+        let (prefix, given) = match memchr::memchr(b'=', word) {
             Some(at) => (&word[..at], Some(&word[at + 1..])),
             None => (word, None),
         };
-        let (found, letter) = self.find_long(name)?;
-        let full = found.trim_end_matches(['=', '?']);
-        match (found.len() - full.len(), given) {
-            (0, Some(_)) => {
-                return Err(Error::usage(format!("option '--{full}' doesn't allow an argument")));
+        let LongOption { name, takes, code } = self.find_long(prefix)?;
+
+        match (takes, given) {
+            (Takes::Nothing, Some(_)) => {
+                return Err(Error::usage(format!("option '--{name}' doesn't allow an argument")));
             }
-            (1, None) => {
+            (Takes::Required, None) => {
                 self.0.value = Some(self.0.words.next().ok_or_else(|| {
-                    Error::usage(format!("option '--{full}' requires an argument"))
+                    Error::usage(format!("option '--{name}' requires an argument"))
                 })?);
             }
             _ => self.0.value = given.map(|value| OsStr::from_bytes(value).to_owned()),
         }
-        Ok(letter)
+        Ok(code)
     }
 
     fn is_long(&self, word: &[u8]) -> bool {
@@ -170,48 +155,38 @@ impl Arguments {
         self.find_long(name).is_ok()
     }
 
-    fn find_long(&self, name: &[u8]) -> Result<(&'static str, char)> {
-        let mut found: Option<(&'static str, char)> = None;
-        let mut others = Vec::new();
-        for word in self.0.spec.long.split(' ') {
-            let Some((candidate, letter)) = word.split_once(':') else { continue };
-            let letter = letter.chars().next().unwrap_or_default();
-            let full = candidate.trim_end_matches(['=', '?']);
-            if full.as_bytes() == name {
-                return Ok((candidate, letter));
-            }
-            if full.as_bytes().starts_with(name) {
-                others.push(full);
-                // Two names of one option are not ambiguous.
-                if found.is_none_or(|(_, same)| same == letter) {
-                    found = Some((candidate, letter));
-                } else {
-                    found = Some((candidate, '\0'));
-                }
-            }
+    /// Finds the long option that `prefix` names or abbreviates.
+    fn find_long(&self, prefix: &[u8]) -> Result<LongOption> {
+        let candidates = self.0.spec.long_options(prefix);
+        if let Some(exact) = candidates.iter().find(|option| option.name.len() == prefix.len()) {
+            return Ok(*exact);
         }
-        let shown = String::from_utf8_lossy(name);
-        match found {
-            None => Err(Error::usage(format!("unrecognized option '--{shown}'"))),
-            Some((_, '\0')) => {
-                let list: String = others.iter().map(|name| format!(" '--{name}'")).collect();
-                Err(Error::usage(format!("option '--{shown}' is ambiguous; possibilities:{list}")))
-            }
-            Some(found) => Ok(found),
+
+        let prefix = String::from_utf8_lossy(prefix);
+        let Some(last) = candidates.last() else {
+            return Err(Error::usage(format!("unrecognized option '--{prefix}'")));
+        };
+
+        // Two names of one option are not ambiguous.
+        if candidates.iter().all(|option| option.code == last.code) {
+            return Ok(*last);
         }
+        let list: String =
+            candidates.iter().map(|option| format!(" '--{}'", option.name)).collect();
+        Err(Error::usage(format!("option '--{prefix}' is ambiguous; possibilities:{list}")))
     }
 
-    /// The argument of the option that [`Arguments::next`] returned last.
+    /// Takes the argument of the option that [`Arguments::next`] returned last.
     pub fn value(&mut self) -> OsString {
         self.0.value.take().unwrap_or_default()
     }
 
-    /// The same for an option whose argument may be left out.
+    /// Like [`Arguments::value`], for an option whose argument may be left out.
     pub fn optional_value(&mut self) -> Option<OsString> {
         self.0.value.take()
     }
 
-    /// The argument as text: a number, a keyword.
+    /// Like [`Arguments::value`], for an argument that must be UTF-8, such as a keyword.
     pub fn text(&mut self) -> Result<String> {
         self.value().into_string().map_err(|value| {
             Error::message(format!("invalid argument '{}': not UTF-8", value.display()))
@@ -237,7 +212,7 @@ impl Arguments {
         self.0.operands
     }
 
-    /// The same where an applet needs at least `least` and takes at most `most` operands.
+    /// Returns the operands, or a usage error unless there are `least` to `most` of them.
     pub fn operands_between(self, least: usize, most: usize) -> Result<Vec<OsString>> {
         if self.0.operands.len() < least || self.0.operands.len() > most {
             return Err(Error::usage(""));

@@ -1,4 +1,4 @@
-//! Services go on in the background, in a session without terminal.
+//! Daemonizing: a service continues in the background, in a session without a terminal.
 
 use std::os::fd::AsRawFd;
 
@@ -8,8 +8,8 @@ use rustix::fs::{Mode, OFlags};
 
 use crate::{Context, Error, Reason, Result, Status};
 
-/// Runs `work` in a session of its own without terminal, input or output, and returns to the caller
-/// at once; or here, if it is to stay in the foreground. What was opened before stays open.
+/// Runs `work` in a forked child that has no terminal, input or output, and returns at once. With
+/// `foreground`, runs it in this process instead. Other descriptors stay open.
 pub fn run(
     cx: &mut Context<'_>,
     foreground: bool,
@@ -18,6 +18,8 @@ pub fn run(
     if foreground {
         return work(cx);
     }
+
+    // The child would otherwise inherit the buffer, and write it a second time.
     cx.stdout.flush()?;
     match fork().map_err(|error| Error::doing("can't create", "a process", error))? {
         Fork::Parent(_) => Ok(Status::SUCCESS),
@@ -29,9 +31,9 @@ pub fn run(
     }
 }
 
-/// The exit status of a copy of this process that has nobody to return to; an error is said.
+/// Reports the outcome of a forked child's work, and returns the status to exit with.
 pub fn ended(cx: &mut Context<'_>, outcome: Result<Status>) -> i32 {
-    cx.stdout.flush().ok();
+    cx.flush_before_handover();
     i32::from(match outcome {
         Ok(status) => status.code(),
         Err(error) => match error.reason() {
@@ -44,14 +46,17 @@ pub fn ended(cx: &mut Context<'_>, outcome: Result<Status>) -> i32 {
     })
 }
 
-/// A session of its own, without terminal, input or output.
+/// Starts a new session, and redirects the standard streams to `/dev/null`.
 pub fn leave_terminal() {
+    // This fails only for a process group leader, which then stays in its session.
     rustix::process::setsid().ok();
     quiet(&[0, 1, 2]);
 }
 
-/// Makes standard streams lead to `/dev/null`.
+/// Redirects the descriptors in `standard` to `/dev/null`.
 pub fn quiet(standard: &[i32]) {
+    // Early in the boot there may be no `/dev/null`. A service then keeps its streams and still
+    // runs.
     if let Ok(null) = rustix::fs::open("/dev/null", OFlags::RDWR, Mode::empty()) {
         let pairs: Vec<(i32, i32)> = standard.iter().map(|&to| (null.as_raw_fd(), to)).collect();
         set_descriptors(&pairs).ok();

@@ -1,4 +1,4 @@
-//! Absolute names without links, `.` and `..`.
+//! Canonical paths: absolute, and without symlinks, `.` and `..`.
 
 use std::collections::VecDeque;
 use std::ffi::{OsStr, OsString};
@@ -8,6 +8,9 @@ use rustix::fs::{AtFlags, FileType};
 use rustix::io::Errno;
 
 use crate::Context;
+
+/// The most symlinks that one lookup follows, as in Linux (`MAXSYMLINKS`).
+pub(crate) const SYMLINKS_MAX: u32 = 40;
 
 /// The part of a path that must exist.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -20,7 +23,10 @@ pub enum Need {
     Nothing,
 }
 
-/// The absolute name of `path`; links are followed if `follow`.
+/// Returns the absolute form of `path`. Symlinks are resolved if `follow` is set.
+///
+/// Unlike `isopod_base::path::clean`, this looks at the disk, so `link/..` is the parent of the
+/// link's target.
 pub fn resolve(
     cx: &Context<'_>,
     path: &OsStr,
@@ -30,11 +36,12 @@ pub fn resolve(
     if path.is_empty() {
         return Err(Errno::NOENT);
     }
+
     let mut todo: VecDeque<Vec<u8>> = parts(path.as_bytes());
     let mut resolved = if path.as_bytes().starts_with(b"/") {
         b"/".to_vec()
     } else {
-        // The context's directory by its own name.
+        // The context has only a descriptor of its directory, so ask the kernel for its path.
         let current = rustix::fs::openat(
             cx.dir,
             ".",
@@ -44,10 +51,12 @@ pub fn resolve(
         let link = format!("/proc/self/fd/{}", std::os::fd::AsRawFd::as_raw_fd(&current));
         match rustix::fs::readlinkat(rustix::fs::CWD, link, Vec::new()) {
             Ok(name) => name.into_bytes(),
-            // Before /proc is mounted only the process's own directory can be told.
+
+            // Before /proc is mounted, only the process's own directory is known.
             Err(_) => rustix::process::getcwd(Vec::new())?.into_bytes(),
         }
     };
+
     let slash_at_end = path.as_bytes().ends_with(b"/");
     let mut links = 0;
     let mut missing = false;
@@ -60,14 +69,17 @@ pub fn resolve(
             resolved.truncate(end.max(1));
             continue;
         }
+
         let parent = resolved.len();
         if !resolved.ends_with(b"/") {
             resolved.push(b'/');
         }
         resolved.extend_from_slice(&part);
+        // Nothing exists below a missing component, so the rest is resolved by its text alone.
         if missing {
             continue;
         }
+
         let status = rustix::fs::statat(
             rustix::fs::CWD,
             OsStr::from_bytes(&resolved),
@@ -89,11 +101,14 @@ pub fn resolve(
                 continue;
             }
         };
+
         if kind.is_symlink() && follow {
             links += 1;
-            if links > 40 {
+            if links > SYMLINKS_MAX {
                 return Err(Errno::LOOP);
             }
+
+            // The link's target takes its place, and is resolved before the remaining components.
             let target =
                 rustix::fs::readlinkat(rustix::fs::CWD, OsStr::from_bytes(&resolved), Vec::new())?
                     .into_bytes();
@@ -115,6 +130,7 @@ pub fn resolve(
     Ok(OsString::from_vec(resolved))
 }
 
+/// Splits a path into its components.
 fn parts(path: &[u8]) -> VecDeque<Vec<u8>> {
     path.split(|&byte| byte == b'/').filter(|part| !part.is_empty()).map(<[u8]>::to_vec).collect()
 }

@@ -5,14 +5,15 @@ use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 
 use rustix::fs::{Mode, OFlags};
 
-use crate::arguments::{Arguments, Spec};
+use crate::arguments::Arguments;
+use crate::spec::Spec;
 use crate::{Applet, Error, Input, Output, Reason, Registry, Result, Status};
 
-/// Environment variables, wherever they are kept.
+/// A set of environment variables: the process's own, or a shell's.
 pub trait Variables {
-    /// The value of one.
+    /// Returns the value of a variable.
     fn get(&self, name: &str) -> Option<OsString>;
-    /// All that a program would be started with.
+    /// Returns all variables that a new program would inherit.
     fn all(&self) -> Vec<(OsString, OsString)>;
 }
 
@@ -30,7 +31,7 @@ impl Variables for ProcessVariables {
     }
 }
 
-/// Variables in a list.
+/// A fixed list of variables.
 pub(crate) struct Fixed(pub(crate) Vec<(OsString, OsString)>);
 
 impl Variables for Fixed {
@@ -62,9 +63,9 @@ pub struct Context<'a> {
     pub variables: &'a dyn Variables,
     /// The directory that relative names start from.
     pub dir: BorrowedFd<'a>,
-    /// The applets of this binary, for those that start others.
+    /// The applets of this binary, for applets that start others.
     pub registry: Registry,
-    /// Whether something was reported and the exit status should say so.
+    /// Whether an error was reported, so that the exit status must be a failure.
     pub failed: bool,
 }
 
@@ -78,31 +79,42 @@ impl std::fmt::Debug for Context<'_> {
 }
 
 impl<'a> Context<'a> {
-    /// Reads the arguments, which are taken out of the context.
+    /// Takes the arguments out of the context, and returns a parser for them.
     pub fn parse(&mut self, spec: &'static Spec) -> Arguments {
         let posixly_correct = self.variables.get("POSIXLY_CORRECT").is_some();
         Arguments::new(spec, std::mem::take(&mut self.args), posixly_correct)
     }
 
-    /// Says `applet: message` on standard error, after what was written to standard output.
-    pub fn warn(&mut self, error: &Error) {
+    /// Writes to standard error. A failure is ignored, as there is nowhere left to report it.
+    pub fn write_stderr(&self, bytes: &[u8]) {
+        crate::output::write_all(self.stderr, bytes).ok();
+    }
+
+    /// Flushes standard output before a message, a prompt or another program writes, so that the
+    /// output stays in order. A failure is ignored: the caller's own work or error comes first.
+    pub fn flush_before_handover(&mut self) {
         self.stdout.flush().ok();
+    }
+
+    /// Prints `applet: message` on standard error, after any pending standard output.
+    pub fn warn(&mut self, error: &Error) {
+        self.flush_before_handover();
+
         let mut line = self.applet.name.as_bytes().to_vec();
         line.extend_from_slice(b": ");
         line.extend_from_slice(&error.text());
         line.push(b'\n');
-        // A message that nobody can read has nowhere else to go.
-        crate::output::write_all(self.stderr, &line).ok();
+        self.write_stderr(&line);
     }
 
-    /// Says it, and the exit status will be that of failure.
+    /// Prints an error like [`Context::warn`], and makes the exit status a failure.
     pub fn report(&mut self, error: &Error) {
         self.warn(error);
         self.failed = true;
     }
 
-    /// Whether it went well; an error is reported. A failure to write standard output ends the
-    /// applet instead.
+    /// Reports a failed `outcome` and returns `None`, so that the applet can go on to its next
+    /// operand. Write errors on standard output, usage errors and silent exits stay fatal.
     pub fn attempt<T>(&mut self, outcome: Result<T>) -> Result<Option<T>> {
         match outcome {
             Ok(value) => Ok(Some(value)),
@@ -110,6 +122,7 @@ impl<'a> Context<'a> {
         }
     }
 
+    /// The non-generic part of [`Context::attempt`].
     fn pass_or_report(&mut self, error: Error) -> Result<()> {
         if matches!(error.reason(), Reason::Output(_) | Reason::Usage(_) | Reason::Silent(_)) {
             return Err(error);
@@ -118,7 +131,7 @@ impl<'a> Context<'a> {
         Ok(())
     }
 
-    /// Success, or failure if something was reported.
+    /// Returns success, unless an error was reported.
     #[must_use]
     pub fn status(&self) -> Status {
         if self.failed { Status::new(self.applet.failure) } else { Status::SUCCESS }
@@ -148,14 +161,14 @@ impl<'a> Context<'a> {
         }
     }
 
-    /// Makes or empties a file for writing.
+    /// Creates or truncates a file for writing.
     pub fn create(&self, path: &OsStr) -> Result<OwnedFd> {
         let flags = OFlags::WRONLY | OFlags::CREATE | OFlags::TRUNC;
         self.open_with(path, flags, Mode::from_raw_mode(0o666))
     }
 
-    /// Calls `each` with every operand, opened, or with standard input if there is none. What
-    /// cannot be opened or read is reported and passed over.
+    /// Opens each operand in turn and calls `each` with it; without operands, with standard input.
+    /// A file that cannot be opened or read is reported and skipped.
     pub fn each_input(
         &mut self,
         operands: &[OsString],
@@ -164,9 +177,11 @@ impl<'a> Context<'a> {
         self.each_opened(operands, &mut each)
     }
 
+    /// The non-generic part of [`Context::each_input`].
     fn each_opened(&mut self, operands: &[OsString], each: &mut EachInput<'_, 'a>) -> Result<()> {
         let stdin = [OsString::from("-")];
         let operands = if operands.is_empty() { &stdin[..] } else { operands };
+
         for operand in operands {
             let outcome = match self.open(operand) {
                 Ok(mut input) => each(self, &mut input, operand),
@@ -177,11 +192,12 @@ impl<'a> Context<'a> {
         Ok(())
     }
 
-    /// Asks on standard error and reads a line of standard input, byte by byte: what follows is for
-    /// others. Only an answer that begins with `y` is a yes.
+    /// Prompts on standard error, and returns whether the answer begins with `y`.
     pub fn ask(&mut self, question: &[u8]) -> bool {
-        self.stdout.flush().ok();
-        crate::output::write_all(self.stderr, question).ok();
+        self.flush_before_handover();
+        self.write_stderr(question);
+
+        // Read byte by byte, because the input after this line belongs to whoever reads next.
         let mut first = None;
         let mut byte = [0];
         while matches!(crate::read(self.stdin, &mut byte), Ok(1)) && byte[0] != b'\n' {
@@ -190,9 +206,10 @@ impl<'a> Context<'a> {
         matches!(first, Some(b'y' | b'Y'))
     }
 
-    /// Whether text is UTF-8, by the locale's name; otherwise characters are bytes.
+    /// Returns whether the locale's name selects UTF-8. Otherwise, characters are bytes.
     #[must_use]
     pub fn utf8(&self) -> bool {
+        // POSIX gives the variables this precedence, and treats an empty one as unset.
         let locale = ["LC_ALL", "LC_CTYPE", "LANG"]
             .iter()
             .filter_map(|name| self.variables.get(name))

@@ -1,4 +1,4 @@
-//! Bytes from one open file to another, within the kernel where that is possible.
+//! Copying between open files, within the kernel where that is possible.
 
 use std::ffi::OsStr;
 use std::io;
@@ -10,6 +10,7 @@ use rustix::pipe::SpliceFlags;
 
 use crate::{Error, Input, Output, Result, read, write_all};
 
+/// The buffer size for copies that pass through user space.
 const BUFFER: usize = 256 * 1024;
 /// The most that one system call is asked to move, so that it can be interrupted.
 const STEP: usize = 16 << 20;
@@ -19,6 +20,7 @@ pub fn to_output(input: &mut Input<'_>, output: &mut Output<'_>, name: &OsStr) -
     output.put(input.unread())?;
     input.consume(usize::MAX);
     output.flush()?;
+
     copy(input.as_fd(), output.fd(), u64::MAX).map(drop).map_err(|failure| match failure {
         Failure::Read(error) => Error::path(name, error),
         Failure::Write(error) => Error::output(error),
@@ -38,6 +40,8 @@ pub enum Failure {
 /// many there were.
 pub fn copy(from: BorrowedFd<'_>, to: BorrowedFd<'_>, limit: u64) -> Result<u64, Failure> {
     let mut copied = 0;
+
+    // Pick the in-kernel call that suits the two file types.
     match (kind(from), kind(to)) {
         // Files of size 0 may be those of /proc, which in-kernel copying takes for empty.
         (Some((FileType::RegularFile, 1..)), Some((FileType::RegularFile, _))) if !appends(to) => {
@@ -54,24 +58,28 @@ pub fn copy(from: BorrowedFd<'_>, to: BorrowedFd<'_>, limit: u64) -> Result<u64,
         }
         _ => {}
     }
-    // Whatever the kernel would not move, and the end of the file, is read.
+
+    // Copy whatever the kernel declined to move. This also confirms the end of the file.
     Ok(copied + through_buffer(from, to, limit - copied)?)
 }
 
+/// Returns a file's type and size.
 fn kind(fd: BorrowedFd<'_>) -> Option<(FileType, i64)> {
     let status = rustix::fs::fstat(fd).ok()?;
     Some((FileType::from_raw_mode(status.st_mode), status.st_size))
 }
 
-/// A file opened for appending can be written, but not spliced to.
+/// Returns whether the file is open for appending, which rules out in-kernel copies to it.
 fn appends(fd: BorrowedFd<'_>) -> bool {
     rustix::fs::fcntl_getfl(fd).is_ok_and(|flags| flags.contains(OFlags::APPEND))
 }
 
+/// Returns the length to ask of the next system call.
 fn step(limit: u64, copied: u64) -> usize {
     usize::try_from(limit - copied).unwrap_or(usize::MAX).min(STEP)
 }
 
+/// Copies between regular files with `copy_file_range`. Returns early if the kernel declines.
 fn range(from: BorrowedFd<'_>, to: BorrowedFd<'_>, limit: u64) -> Result<u64, Failure> {
     let mut copied = 0;
     while copied < limit {
@@ -82,13 +90,15 @@ fn range(from: BorrowedFd<'_>, to: BorrowedFd<'_>, limit: u64) -> Result<u64, Fa
             Err(errno @ (Errno::NOSPC | Errno::DQUOT | Errno::FBIG)) => {
                 return Err(Failure::Write(errno.into()));
             }
-            // Another file system, an old kernel, the same file: the buffer finds out.
+            // Another file system, an old kernel or the same file: the buffered copy takes over,
+            // and reports any real error.
             Err(_) => break,
         }
     }
     Ok(copied)
 }
 
+/// Copies to or from a pipe with `splice`. Returns early if the kernel declines.
 fn splice(from: BorrowedFd<'_>, to: BorrowedFd<'_>, limit: u64) -> Result<u64, Failure> {
     let mut copied = 0;
     while copied < limit {
@@ -106,7 +116,7 @@ fn splice(from: BorrowedFd<'_>, to: BorrowedFd<'_>, limit: u64) -> Result<u64, F
     Ok(copied)
 }
 
-/// To a socket, a terminal, a device.
+/// Copies to a socket, terminal or device with `sendfile`. Returns early if the kernel declines.
 fn send(from: BorrowedFd<'_>, to: BorrowedFd<'_>, limit: u64) -> Result<u64, Failure> {
     let mut copied = 0;
     while copied < limit {
@@ -123,10 +133,12 @@ fn send(from: BorrowedFd<'_>, to: BorrowedFd<'_>, limit: u64) -> Result<u64, Fai
     Ok(copied)
 }
 
+/// Copies with `read` and `write`, which works for every kind of file.
 fn through_buffer(from: BorrowedFd<'_>, to: BorrowedFd<'_>, limit: u64) -> Result<u64, Failure> {
     if limit == 0 {
         return Ok(0);
     }
+
     let mut copied = 0;
     let mut buffer = vec![0; usize::try_from(limit).unwrap_or(BUFFER).min(BUFFER)];
     while copied < limit {

@@ -1,12 +1,12 @@
-//! Dates as command lines write them: those of BusyBox, of ISO 8601 and mail, and the relative
-//! ones of GNU (`yesterday`, `2 days ago`).
+//! Parsing of dates on command lines: BusyBox's formats, ISO 8601, mail dates, and GNU's relative
+//! ones (`yesterday`, `2 days ago`).
 
 use crate::time::{Civil, DAYS, MONTHS};
 
 /// A point in time: seconds since 1970, and nanoseconds.
 pub type Moment = (i64, u32);
 
-/// `[[CC]YY]MMDDhhmm[.ss]`, as `touch -t` takes it, in local time.
+/// Parses `[[CC]YY]MMDDhhmm[.ss]` in local time, as `touch -t` takes it.
 #[must_use]
 pub fn stamp(text: &str) -> Option<i64> {
     let (digits, seconds) = match text.split_once('.') {
@@ -17,6 +17,7 @@ pub fn stamp(text: &str) -> Option<i64> {
     if !digits.bytes().all(|byte| byte.is_ascii_digit()) {
         return None;
     }
+
     let number = |from: usize, to: usize| digits.get(from..to)?.parse::<u32>().ok();
     let (year, rest) = match digits.len() {
         8 => (Civil::local(crate::time::now().0, 0).year, 0),
@@ -24,6 +25,7 @@ pub fn stamp(text: &str) -> Option<i64> {
         12 => (i64::from(number(0, 4)?), 4),
         _ => return None,
     };
+
     let civil = Civil {
         year,
         month: number(rest, rest + 2)?,
@@ -36,7 +38,7 @@ pub fn stamp(text: &str) -> Option<i64> {
     is_valid(&civil).then(|| civil.local_seconds())
 }
 
-/// `MMDDhhmm[[CC]YY][.ss]`, as `date` takes it to set the clock.
+/// Parses `MMDDhhmm[[CC]YY][.ss]`, as `date` takes it to set the clock.
 #[must_use]
 pub fn clock_setting(text: &str, utc: bool) -> Option<i64> {
     let (digits, seconds) = match text.split_once('.') {
@@ -47,6 +49,7 @@ pub fn clock_setting(text: &str, utc: bool) -> Option<i64> {
     if !digits.bytes().all(|byte| byte.is_ascii_digit()) {
         return None;
     }
+
     let number = |from: usize, to: usize| digits.get(from..to)?.parse::<u32>().ok();
     let year = match digits.len() {
         8 => Civil::local(crate::time::now().0, 0).year,
@@ -54,6 +57,7 @@ pub fn clock_setting(text: &str, utc: bool) -> Option<i64> {
         12 => i64::from(number(8, 12)?),
         _ => return None,
     };
+
     let civil = Civil {
         year,
         month: number(0, 2)?,
@@ -66,11 +70,15 @@ pub fn clock_setting(text: &str, utc: bool) -> Option<i64> {
     is_valid(&civil).then(|| if utc { civil.seconds() } else { civil.local_seconds() })
 }
 
+/// Expands a two-digit year. POSIX puts 69 to 99 in the 1900s.
 fn century(year: u32) -> i64 {
     i64::from(year) + if year < 69 { 2000 } else { 1900 }
 }
 
+/// Returns whether the fields name a real date and time.
 fn is_valid(civil: &Civil) -> bool {
+    // A day that does not exist, such as 30 February, changes in a round trip. So may a leap second
+    // at the end of a day, which is therefore checked by its ranges alone.
     let round = Civil::utc(Civil { offset: 0, ..civil.clone() }.seconds(), 0);
     (1..=12).contains(&civil.month)
         && civil.hour < 24
@@ -84,28 +92,33 @@ fn is_valid(civil: &Civil) -> bool {
             && civil.minute < 60
 }
 
-/// Any date that is understood, seen from `now`.
+/// Parses a date in any supported format. Relative dates count from `now`.
 #[must_use]
 pub fn parse(text: &str, now: Moment, utc: bool) -> Option<Moment> {
     let text = text.trim();
+
+    // `@SECONDS[.FRACTION]` counts from the epoch.
     if let Some(seconds) = text.strip_prefix('@') {
         let (whole, fraction) = seconds.split_once('.').unwrap_or((seconds, ""));
         let digits: String = fraction.chars().chain("000000000".chars()).take(9).collect();
         let nanosecond = if fraction.is_empty() { 0 } else { digits.parse().ok()? };
         return Some((whole.parse().ok()?, nanosecond));
     }
-    if let Some(found) = of_busybox(text, now, utc) {
+
+    if let Some(found) = parse_busybox(text, now, utc) {
         return Some((found, 0));
     }
+
     Reader { now, utc, state: State::default() }.read(text)
 }
 
-/// `[YYYY.]MM.DD-hh:mm[:ss]` and `[[[[[YY]YY]MM]DD]hh]mm[.ss]`.
-fn of_busybox(text: &str, now: Moment, utc: bool) -> Option<i64> {
+/// Parses `[YYYY.]MM.DD-hh:mm[:ss]` and `[YY]YYMMDDhhmm[.ss]`.
+fn parse_busybox(text: &str, now: Moment, utc: bool) -> Option<i64> {
     let today = if utc { Civil::utc(now.0, 0) } else { Civil::local(now.0, 0) };
     let finish = |civil: Civil| {
         is_valid(&civil).then(|| if utc { civil.seconds() } else { civil.local_seconds() })
     };
+
     if let Some((date, time)) = text.split_once('-')
         && date.contains('.')
     {
@@ -119,6 +132,7 @@ fn of_busybox(text: &str, now: Moment, utc: bool) -> Option<i64> {
         let (hour, minute, second) = clock(time)?;
         return finish(Civil { year, month, day, hour, minute, second, offset: 0, ..today });
     }
+
     let (digits, second) = match text.split_once('.') {
         Some((digits, second)) if second.len() == 2 => (digits, second.parse().ok()?),
         Some(_) => return None,
@@ -127,6 +141,7 @@ fn of_busybox(text: &str, now: Moment, utc: bool) -> Option<i64> {
     if !digits.bytes().all(|byte| byte.is_ascii_digit()) || !matches!(digits.len(), 10 | 12) {
         return None;
     }
+
     let number = |from: usize| digits.get(from..from + 2)?.parse::<u32>().ok();
     let (year, at) = if digits.len() == 12 {
         (i64::from(digits.get(..4)?.parse::<u32>().ok()?), 4)
@@ -145,6 +160,7 @@ fn of_busybox(text: &str, now: Moment, utc: bool) -> Option<i64> {
     })
 }
 
+/// Parses `hh:mm[:ss]`.
 fn clock(text: &str) -> Option<(u32, u32, u32)> {
     let parts: Vec<u32> = text
         .split(':')
@@ -157,17 +173,23 @@ fn clock(text: &str) -> Option<(u32, u32, u32)> {
     }
 }
 
+/// The parts of a free-form date that have been read so far.
 #[derive(Default)]
 struct State {
+    /// Year, month and day.
     date: Option<(i64, u32, u32)>,
+    /// Hour, minute, second and nanosecond.
     time: Option<(u32, u32, u32, u32)>,
+    /// The zone's offset in seconds east of UTC.
     offset: Option<i32>,
     weekday: Option<usize>,
+    /// The relative parts, kept apart because months and days vary in length.
     months: i64,
     days: i64,
     seconds: i64,
 }
 
+/// A parser of free-form dates, word by word.
 struct Reader {
     now: Moment,
     utc: bool,
@@ -190,6 +212,7 @@ impl Reader {
                 _ => words.push(word.to_owned()),
             }
         }
+
         let mut at = 0;
         while at < words.len() {
             at += self.word(
@@ -198,10 +221,11 @@ impl Reader {
                 words.get(at + 2).map(String::as_str),
             )?;
         }
+
         self.finish()
     }
 
-    /// Understands a word and those after it that belong to it; returns how many they are.
+    /// Reads `word` and the following words that belong to it, and returns how many it used.
     fn word(&mut self, word: &str, next: Option<&str>, after: Option<&str>) -> Option<usize> {
         let lower = word.to_ascii_lowercase();
         match lower.as_str() {
@@ -237,6 +261,8 @@ impl Reader {
             }
             _ => {}
         }
+
+        // `next week`, `last friday`
         if let Some(count) = match lower.as_str() {
             "next" => Some(1),
             "last" => Some(-1),
@@ -246,6 +272,7 @@ impl Reader {
             self.relative(count, next?)?;
             return Some(2);
         }
+
         let month = |name: &str| {
             let lower = name.to_ascii_lowercase();
             let lower = lower.trim_end_matches('.');
@@ -259,6 +286,7 @@ impl Reader {
                 .flatten()
                 .map(|(_, number)| number)
         };
+
         if let Some(month) = month(word) {
             // `Jan 2 [2024]`
             let day: u32 = next?.parse().ok()?;
@@ -266,6 +294,7 @@ impl Reader {
             self.state.date = Some((year.unwrap_or_else(|| self.today().year), month, day));
             return Some(if year.is_some() { 3 } else { 2 });
         }
+
         if let Some(day) = (lower.len() >= 3)
             .then(|| DAYS.iter().position(|day| day.to_ascii_lowercase().starts_with(&lower)))
             .flatten()
@@ -273,10 +302,12 @@ impl Reader {
             self.state.weekday = Some(day);
             return Some(1);
         }
+
         if word.contains(':') {
             self.time(&lower)?;
             return Some(1);
         }
+
         // The short names that the user's time zone has now and half a year from now.
         for ahead in [0, 183 * 86_400] {
             let local = Civil::local(self.now.0.saturating_add(ahead), 0);
@@ -285,11 +316,14 @@ impl Reader {
                 return Some(1);
             }
         }
+
         if let Some(date) = date(word) {
             let (year, month, day) = date;
             self.state.date = Some((year.unwrap_or_else(|| self.today().year), month, day));
             return Some(1);
         }
+
+        // A numeric zone such as `+0100` follows the time.
         if self.state.time.is_some()
             && (word.starts_with('+') || word.starts_with('-'))
             && word.len() == 5
@@ -297,6 +331,8 @@ impl Reader {
             self.state.offset = Some(offset(word)?);
             return Some(1);
         }
+
+        // All other forms begin with a number, which the next word explains.
         let number: i64 = word.parse().ok()?;
         if let Some((year, ..)) = &mut self.state.date
             && self.state.time.is_some()
@@ -307,6 +343,7 @@ impl Reader {
             *year = number;
             return Some(1);
         }
+
         let unit = next?;
         if let Some(month) = month(unit) {
             // `2 Jan 2024`
@@ -318,15 +355,18 @@ impl Reader {
             ));
             return Some(if year.is_some() { 3 } else { 2 });
         }
+
         if matches!(unit.to_ascii_lowercase().as_str(), "am" | "pm") {
             self.state.time = Some((u32::try_from(number).ok()?, 0, 0, 0));
             return Some(1);
         }
+
         let ago = after.is_some_and(|word| word.eq_ignore_ascii_case("ago"));
         self.relative(if ago { -number } else { number }, unit)?;
         Some(if ago { 3 } else { 2 })
     }
 
+    /// Adds `count` units to the date. The unit may be a weekday.
     fn relative(&mut self, count: i64, unit: &str) -> Option<()> {
         let lower = unit.to_ascii_lowercase();
         let unit = lower.strip_suffix('s').unwrap_or(&lower);
@@ -334,6 +374,7 @@ impl Reader {
             *value = value.checked_add(count.checked_mul(factor)?)?;
             Some(())
         };
+
         match unit {
             "sec" | "second" | "" => add(&mut self.state.seconds, 1),
             "min" | "minute" => add(&mut self.state.seconds, 60),
@@ -356,14 +397,17 @@ impl Reader {
         }
     }
 
+    /// Reads `hh:mm[:ss][.fraction]`, with an optional zone and `am` or `pm`.
     fn time(&mut self, word: &str) -> Option<()> {
-        let (word, afternoon) = if let Some(word) = word.strip_suffix("pm") {
-            (word, Some(true))
+        // A twelve-hour clock adds this many hours.
+        let (word, half_day) = if let Some(word) = word.strip_suffix("pm") {
+            (word, Some(12))
         } else if let Some(word) = word.strip_suffix("am") {
-            (word, Some(false))
+            (word, Some(0))
         } else {
             (word, None)
         };
+
         let mut rest = word;
         if let Some(stripped) = rest.strip_suffix('z') {
             self.state.offset = Some(0);
@@ -372,6 +416,7 @@ impl Reader {
             self.state.offset = Some(offset(&rest[at..])?);
             rest = &rest[..at];
         }
+
         let (whole, fraction) = rest.split_once('.').unwrap_or((rest, ""));
         let (hour, minute, second) = clock(whole)?;
         let nano: String = fraction.chars().chain("000000000".chars()).take(9).collect();
@@ -382,9 +427,10 @@ impl Reader {
         {
             return None;
         }
-        let hour = match afternoon {
+
+        let hour = match half_day {
             Some(_) if hour == 0 || hour > 12 => return None,
-            Some(afternoon) => hour % 12 + if afternoon { 12 } else { 0 },
+            Some(half_day) => hour % 12 + half_day,
             None => hour,
         };
         self.state.time = Some((hour, minute, second, nano.parse().ok()?));
@@ -399,6 +445,7 @@ impl Reader {
         }
     }
 
+    /// Combines the parts with today's date.
     fn finish(self) -> Option<Moment> {
         let state = &self.state;
         let mut civil = self.today();
@@ -408,6 +455,8 @@ impl Reader {
                 return None;
             }
         }
+
+        // A date without a time means midnight.
         match state.time {
             Some((hour, minute, second, nano)) => {
                 (civil.hour, civil.minute, civil.second, civil.nanosecond) =
@@ -418,12 +467,15 @@ impl Reader {
             }
             None => {}
         }
+
+        // Add months and days on the calendar, so that the time of day survives a change of offset.
         let mut days = state.days;
         if let Some(weekday) = state.weekday {
             let ahead = (weekday + 7 - civil.weekday()) % 7;
             days = days.checked_add(i64::try_from(ahead).ok()?)?;
         }
         let months = i64::from(civil.month).checked_add(state.months)?;
+        // The bound keeps the arithmetic below from overflowing.
         if months.unsigned_abs() > 1 << 40 || days.unsigned_abs() > 1 << 40 {
             return None;
         }
@@ -431,6 +483,7 @@ impl Reader {
             crate::time::days_from_civil(civil.year, months, i64::from(civil.day)) + days;
         let shifted = Civil::utc(day_number * 86_400, 0);
         (civil.year, civil.month, civil.day) = (shifted.year, shifted.month, shifted.day);
+
         let seconds = match state.offset {
             Some(offset) => Civil { offset, ..civil.clone() }.seconds(),
             None if self.utc => Civil { offset: 0, ..civil.clone() }.seconds(),
@@ -440,7 +493,7 @@ impl Reader {
     }
 }
 
-/// `2024-01-02`, `2024/01/02`, `01/02/2024`, `01/02`, `20240102`.
+/// Parses `2024-01-02`, `2024/01/02`, `01/02/2024`, `01/02` or `20240102` into year, month and day.
 fn date(word: &str) -> Option<(Option<i64>, u32, u32)> {
     let separator = if word.contains('/') { '/' } else { '-' };
     let parts: Vec<&str> = word.split(separator).collect();
@@ -462,13 +515,14 @@ fn date(word: &str) -> Option<(Option<i64>, u32, u32)> {
     }
 }
 
-/// `+01:00`, `+0100`, `+01`
+/// Parses `+01:00`, `+0100` or `+01` into seconds east of UTC.
 fn offset(text: &str) -> Option<i32> {
     let negative = text.starts_with('-');
     let digits: String = text[1..].chars().filter(|c| *c != ':').collect();
     if !digits.bytes().all(|byte| byte.is_ascii_digit()) {
         return None;
     }
+
     let seconds = match digits.len() {
         1 | 2 => digits.parse::<i32>().ok()? * 3600,
         4 => digits[..2].parse::<i32>().ok()? * 3600 + digits[2..].parse::<i32>().ok()? * 60,

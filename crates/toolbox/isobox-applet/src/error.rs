@@ -1,4 +1,4 @@
-//! Why an applet failed, and how that is said: `applet: what: why`.
+//! The errors of applets, which are printed as `applet: subject: cause`.
 
 use std::ffi::{OsStr, OsString};
 use std::fmt;
@@ -8,7 +8,8 @@ use std::os::unix::ffi::OsStrExt;
 /// The result of an applet's functions.
 pub type Result<T, E = Error> = std::result::Result<T, E>;
 
-/// A failure that ends an applet, or that it reports with [`crate::Context::report`] and goes on.
+/// A failure that ends an applet, or that it reports with [`crate::Context::report`] before it
+/// continues.
 ///
 /// It is one pointer wide: the thousands of places that hand an error on would take several times
 /// the code with the reason itself.
@@ -35,16 +36,16 @@ pub enum Reason {
     /// Reading failed; [`Error::on`] adds the name.
     #[error("read error: {}", errno_text(.0))]
     Read(io::Error),
-    /// Anything else, in words.
+    /// Any other failure, as a message.
     #[error("{0}")]
     Message(String),
-    /// Anything else, in words that hold bytes which are not UTF-8.
+    /// Any other failure, as a message that need not be UTF-8.
     #[error("{}", String::from_utf8_lossy(.0))]
     Bytes(Vec<u8>),
     /// A message and the exit status that goes with it.
     #[error("{0}")]
     Status(String, u8),
-    /// Ends with this status, and all has been said.
+    /// An exit status alone; any message has been printed already.
     #[error("exit status {0}")]
     Silent(u8),
 }
@@ -69,12 +70,12 @@ impl From<Reason> for Error {
 }
 
 impl Error {
-    /// A failure of an operation on a file.
+    /// Creates the error of an operation on a file: `x: No such file or directory`.
     pub fn path(path: impl AsRef<OsStr>, source: impl Into<io::Error>) -> Self {
         Self::at(path.as_ref().to_owned(), source.into())
     }
 
-    /// As [`Error::path`] with a phrase in front of the quoted name: `cannot stat 'x'`.
+    /// Like [`Error::path`], with a phrase before the quoted name: `can't stat 'x'`.
     pub fn doing(phrase: &str, path: impl AsRef<OsStr>, source: impl Into<io::Error>) -> Self {
         Self::at(quoted(phrase, path.as_ref()), source.into())
     }
@@ -83,16 +84,16 @@ impl Error {
         Reason::Path { path, source }.into()
     }
 
-    /// A phrase and a quoted name: `omitting directory 'x'`.
+    /// Creates a message from a phrase and a quoted name: `omitting directory 'x'`.
     pub fn about(phrase: &str, path: impl AsRef<OsStr>) -> Self {
         Self::bytes(quoted(phrase, path.as_ref()).into_encoded_bytes())
     }
 
-    /// A failed read with the name of the file; other errors as they are.
+    /// Adds the file's name to a read error. Other errors are returned unchanged.
     #[must_use]
     pub fn on(self, name: &OsStr) -> Self {
         match *self.0 {
-            // What is wrong with the data of standard input needs no name.
+            // Malformed data on standard input needs no name.
             Reason::Read(source) if name == "-" && source.raw_os_error().is_none() => {
                 Self::message(source.to_string())
             }
@@ -101,8 +102,8 @@ impl Error {
         }
     }
 
-    /// A failed write with the name of the file that was written in place of standard output;
-    /// other errors as they are.
+    /// Adds the name of the file that took the place of standard output to a write error. Other
+    /// errors are returned unchanged.
     #[must_use]
     pub fn writing(self, name: &OsStr) -> Self {
         match *self.0 {
@@ -111,39 +112,39 @@ impl Error {
         }
     }
 
-    /// Standard output cannot be written.
+    /// Creates the error of a failed write to standard output.
     pub fn output(source: io::Error) -> Self {
         Reason::Output(source).into()
     }
 
-    /// Reading failed.
+    /// Creates the error of a failed read, which [`Error::on`] can name later.
     pub fn read(source: io::Error) -> Self {
         Reason::Read(source).into()
     }
 
-    /// A message.
+    /// Creates an error from a message.
     pub fn message(text: impl Into<String>) -> Self {
         Reason::Message(text.into()).into()
     }
 
-    /// A message that holds bytes which are not UTF-8.
+    /// Creates an error from a message that need not be UTF-8.
     #[must_use]
     pub fn bytes(text: Vec<u8>) -> Self {
         Reason::Bytes(text).into()
     }
 
-    /// A message and the exit status that goes with it.
+    /// Creates an error from a message and an exit status.
     pub fn status(text: impl Into<String>, status: u8) -> Self {
         Reason::Status(text.into(), status).into()
     }
 
-    /// The exit status alone, where all has been said.
+    /// Creates an error that exits with `status` and prints nothing.
     #[must_use]
     pub fn silent(status: u8) -> Self {
         Reason::Silent(status).into()
     }
 
-    /// A wrong command line.
+    /// Creates a usage error, which prints `text` and then the usage text.
     pub fn usage(text: impl Into<String>) -> Self {
         Reason::Usage(text.into()).into()
     }
@@ -175,7 +176,7 @@ impl Error {
         self.of_file().is_some_and(|source| source.kind() == io::ErrorKind::NotFound)
     }
 
-    /// The message, the bytes of names kept as they are.
+    /// Returns the message. Unlike `Display`, it keeps the bytes of names that are not UTF-8.
     #[must_use]
     pub fn text(&self) -> Vec<u8> {
         match self.reason() {
@@ -199,7 +200,7 @@ fn quoted(phrase: &str, path: &OsStr) -> OsString {
     text
 }
 
-/// The C library's words for an error of the kernel, without Rust's `(os error 2)`.
+/// Returns the C library's text for an error, without Rust's `(os error 2)`.
 #[must_use]
 pub fn errno_text(error: &io::Error) -> String {
     let mut text = error.to_string();

@@ -1,28 +1,28 @@
-//! Floating-point numbers as the conversions `%e`, `%f`, `%g` of `printf` write them.
+//! Formatting of floating-point numbers, as by `printf`'s `%a`, `%e`, `%f` and `%g`.
 
 /// The parts of a conversion such as `%-+08.3f`.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Conversion {
-    /// `-`
+    /// The `-` flag: align to the left.
     pub left: bool,
-    /// `+`
+    /// The `+` flag: always print a sign.
     pub plus: bool,
-    /// a blank
+    /// The space flag: print a space in place of a plus sign.
     pub blank: bool,
-    /// `#`
+    /// The `#` flag: keep the decimal point and trailing zeros.
     pub alternate: bool,
-    /// `0`
+    /// The `0` flag: pad with zeros.
     pub zeros: bool,
-    /// Least width.
+    /// The minimum width.
     pub width: usize,
-    /// After the point.
+    /// The digits after the point; for `%g`, the significant digits.
     pub precision: Option<usize>,
     /// One of `aAeEfFgG`.
     pub letter: char,
 }
 
 impl Conversion {
-    /// A value as this conversion writes it.
+    /// Formats `value`.
     #[must_use]
     pub fn format(&self, value: f64) -> String {
         let upper = self.letter.is_ascii_uppercase();
@@ -44,12 +44,15 @@ impl Conversion {
         if upper {
             body.make_ascii_uppercase();
         }
+
         let sign = match (value.is_sign_negative() && !value.is_nan(), self.plus, self.blank) {
             (true, ..) => "-",
             (false, true, _) => "+",
             (false, false, true) => " ",
             _ => "",
         };
+
+        // Pad to the width. Zeros go after the sign and the `0x`, and never before `inf` or `nan`.
         let missing = self.width.saturating_sub(sign.len() + body.len());
         if self.left {
             format!("{sign}{body}{}", " ".repeat(missing))
@@ -65,6 +68,7 @@ impl Conversion {
     }
 }
 
+/// Formats as `%e`. Unlike Rust, C gives the exponent a sign and at least two digits.
 fn exponent(value: f64, precision: usize, alternate: bool) -> String {
     let text = format!("{value:.precision$e}");
     let (digits, exponent) = text.split_once('e').unwrap_or((&text, "0"));
@@ -74,11 +78,14 @@ fn exponent(value: f64, precision: usize, alternate: bool) -> String {
     format!("{digits}{point}e{sign}{:02}", exponent.unsigned_abs())
 }
 
+/// Formats as `%g`: like `%e` or `%f` depending on the exponent, without trailing zeros.
 fn general(value: f64, precision: usize, alternate: bool) -> String {
+    // The C standard decides by the exponent after rounding.
     let rounded = exponent(value, precision - 1, false);
     let power: i64 =
         rounded.rsplit_once('e').and_then(|(_, power)| power.parse().ok()).unwrap_or(0);
     let wide = i64::try_from(precision).unwrap_or(i64::MAX);
+
     let trim = |digits: &str| {
         match (digits.contains('.'), alternate) {
             (false, true) => return format!("{digits}."),
@@ -87,6 +94,7 @@ fn general(value: f64, precision: usize, alternate: bool) -> String {
         }
         digits.trim_end_matches('0').trim_end_matches('.').to_owned()
     };
+
     if power < -4 || power >= wide {
         let (digits, power) = rounded.split_once('e').unwrap_or((&rounded, "+00"));
         format!("{}e{power}", trim(digits))
@@ -96,16 +104,20 @@ fn general(value: f64, precision: usize, alternate: bool) -> String {
     }
 }
 
+/// Formats as `%a`, from the fields of the IEEE 754 representation.
 fn hexadecimal(value: f64, precision: Option<usize>) -> String {
     let bits = value.to_bits();
     let mut mantissa = bits & ((1 << 52) - 1);
     let mut power = i64::try_from(bits >> 52).unwrap_or(0);
     let mut whole = 1;
+    // An exponent field of zero marks zero and the subnormal numbers.
     if power == 0 {
         (whole, power) = if mantissa == 0 { (0, 0) } else { (0, -1022) };
     } else {
         power -= 1023;
     }
+
+    // The mantissa has 13 hexadecimal digits. For fewer, round half to even.
     if let Some(digits) = precision.filter(|&digits| digits < 13) {
         let shift = (13 - digits) * 4;
         let all = (whole << 52) | mantissa;
@@ -118,6 +130,7 @@ fn hexadecimal(value: f64, precision: Option<usize>) -> String {
         let all = kept << shift;
         (whole, mantissa) = (all >> 52, all & ((1 << 52) - 1));
     }
+
     let mut digits = format!("{mantissa:013x}");
     match precision {
         Some(precision) => {
@@ -128,12 +141,13 @@ fn hexadecimal(value: f64, precision: Option<usize>) -> String {
         }
         None => digits.truncate(digits.trim_end_matches('0').len()),
     }
+
     let point = if digits.is_empty() { "" } else { "." };
     let sign = if power < 0 { '-' } else { '+' };
     format!("0x{whole}{point}{digits}p{sign}{}", power.unsigned_abs())
 }
 
-/// A format with one conversion, and text around it.
+/// Formats `value` by a format that has exactly one conversion, and any text around it.
 pub fn format_one(format: &str, value: f64) -> Result<String, String> {
     let bad = || format!("invalid format '{format}': expected one of %e, %f, %g, %a");
     let mut text = String::new();
@@ -148,6 +162,7 @@ pub fn format_one(format: &str, value: f64) -> Result<String, String> {
             text.push('%');
             continue;
         }
+
         let mut conversion = Conversion::default();
         while let Some(flag) = characters.next_if(|flag| "-+ #0'".contains(*flag)) {
             match flag {
@@ -159,6 +174,7 @@ pub fn format_one(format: &str, value: f64) -> Result<String, String> {
                 _ => {}
             }
         }
+
         let mut number = || {
             let mut digits = String::new();
             while let Some(digit) = characters.next_if(char::is_ascii_digit) {
@@ -171,6 +187,7 @@ pub fn format_one(format: &str, value: f64) -> Result<String, String> {
         if point {
             conversion.precision = Some(number().1);
         }
+
         conversion.letter =
             characters.next().filter(|c| "aAeEfFgG".contains(*c)).ok_or_else(bad)?;
         if std::mem::replace(&mut done, true) {

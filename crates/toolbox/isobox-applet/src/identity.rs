@@ -1,4 +1,4 @@
-//! Becoming another user, and the environment that their programs find.
+//! Switching to another user, and the environment that the user's programs get.
 
 use std::ffi::OsString;
 
@@ -8,9 +8,12 @@ use rustix::thread::{set_thread_groups, set_thread_res_gid, set_thread_res_uid};
 use crate::users::User;
 use crate::{Context, Error, Result};
 
-/// Gives this process other groups and another user, for good. A process of one thread only.
+/// Sets the groups and the user permanently. The process must have only one thread, because these
+/// system calls affect the calling thread alone.
 pub fn switch(uid: Option<u32>, gid: Option<u32>, groups: Option<&[u32]>) -> Result<()> {
     let fail = |errno| Error::doing("can't set", "user and group IDs", errno);
+
+    // The user comes last, since changing it gives up the right to change the groups.
     if let Some(groups) = groups {
         let groups: Vec<Gid> = groups.iter().copied().map(Gid::from_raw).collect();
         set_thread_groups(&groups).map_err(fail)?;
@@ -24,30 +27,36 @@ pub fn switch(uid: Option<u32>, gid: Option<u32>, groups: Option<&[u32]>) -> Res
     Ok(())
 }
 
-/// Becomes a user with all their groups.
+/// Switches to a user, with the login group and all supplementary groups.
 pub fn become_user(user: &User) -> Result<()> {
     let mut groups = vec![user.gid];
     groups.extend(crate::users::supplementary(&user.name));
     switch(Some(user.uid), Some(user.gid), Some(&groups))
 }
 
-/// Gives up what a set-user-id bit lent, for good.
+/// Permanently drops the privileges of a set-user-ID or set-group-ID binary. If the kernel refuses,
+/// as under a seccomp filter or for an ID that the user namespace does not map, the process exits.
 pub fn drop_privileges() {
     let uid = rustix::process::getuid();
     let gid = rustix::process::getgid();
-    if rustix::process::getegid() != gid {
-        set_thread_res_gid(gid, gid, gid).ok();
-    }
-    if rustix::process::geteuid() != uid {
-        set_thread_res_uid(uid, uid, uid).ok();
+
+    let uid = (rustix::process::geteuid() != uid).then_some(uid.as_raw());
+    let gid = (rustix::process::getegid() != gid).then_some(gid.as_raw());
+
+    if let Err(error) = switch(uid, gid, None) {
+        let line = [&b"can't drop privileges: "[..], &error.text(), b"\n"].concat();
+        // A failure on standard error has nowhere to be reported.
+        crate::write_all(rustix::stdio::stderr(), &line).ok();
+        std::process::exit(1);
     }
 }
 
-/// Variables by which a user could make programs of others do what they should not.
+/// Variables through which a caller could subvert a privileged program. A name that ends in `_` is
+/// a prefix.
 const DANGEROUS: [&str; 8] = ["ENV", "BASH_ENV", "HOME", "IFS", "SHELL", "LD_", "PATH", "TMPDIR"];
 
-/// The environment for a program that runs as somebody else than who called this one: nothing in
-/// it may lead that program astray.
+/// Returns the environment for a program that runs as another user than the caller. Unless the
+/// caller is root, dangerous variables are removed and `PATH` is reset.
 #[must_use]
 pub fn environment(cx: &Context<'_>) -> Vec<(OsString, OsString)> {
     let mut variables = cx.variables.all();
@@ -67,7 +76,7 @@ pub fn set(variables: &mut Vec<(OsString, OsString)>, name: &str, value: impl In
     variables.push((name.into(), value.into()));
 }
 
-/// A user's search path for programs.
+/// Returns a user's default `PATH`.
 #[must_use]
 pub const fn path_of(uid: u32) -> &'static str {
     if uid == 0 { "/sbin:/usr/sbin:/bin:/usr/bin" } else { "/bin:/usr/bin" }

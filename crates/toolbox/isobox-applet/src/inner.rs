@@ -17,8 +17,11 @@ pub fn output_of(
 ) -> Result<(Vec<u8>, u8)> {
     let missing = || Error::message(format!("{name} is not in this build"));
     let applet = cx.registry.find(OsStr::new(name)).ok_or_else(missing)?;
+
+    // A file in memory, unlike a pipe, cannot fill up while nobody reads it.
     let failed = |error: std::io::Error| Error::doing("can't capture the output of", name, error);
     let memory = memfd_create(name, MemfdFlags::CLOEXEC).map_err(|errno| failed(errno.into()))?;
+
     let mut inner = Context {
         applet,
         args,
@@ -31,6 +34,7 @@ pub fn output_of(
         failed: false,
     };
     let status = applet.run(&mut inner);
+
     seek(&memory, SeekFrom::Start(0)).map_err(|errno| failed(errno.into()))?;
     let mut output = Vec::new();
     Input::from(memory).read_to_end(&mut output).map_err(failed)?;

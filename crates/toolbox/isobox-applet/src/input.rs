@@ -1,21 +1,24 @@
-//! Files to read: big buffers, lines without copies.
+//! Buffered input that lends out lines without copying them.
 
 use std::io;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 
 use rustix::io::Errno;
 
+/// The initial size of the buffer, which grows to hold the longest line.
 const CAPACITY: usize = 128 * 1024;
 
-/// An open file to read from, standard input or a file of its own, with a buffer.
+/// A buffered reader of standard input or of a file that it owns.
 ///
-/// Errors are those of the kernel; the caller knows the name.
+/// Errors carry no file name; the caller adds it.
 #[derive(Debug)]
 pub struct Input<'a> {
     source: Source<'a>,
     buffer: Vec<u8>,
+    /// `buffer[start..end]` has been read from the file, but not consumed.
     start: usize,
     end: usize,
+    /// Whether a read has reached the end of the file.
     ended: bool,
 }
 
@@ -61,7 +64,7 @@ impl<'a> Input<'a> {
         Ok(&self.buffer[self.start..self.end])
     }
 
-    /// The next `count` bytes, which are not taken; fewer at the end of the file.
+    /// Returns the next `count` bytes without consuming them; fewer at the end of the file.
     pub fn peek(&mut self, count: usize) -> io::Result<&[u8]> {
         while self.end - self.start < count && !self.ended {
             self.make_room();
@@ -71,19 +74,22 @@ impl<'a> Input<'a> {
         Ok(&self.buffer[self.start..end])
     }
 
-    /// Passes over at most `count` bytes without reading them; tells how many there were: what is
-    /// in the buffer, and in a regular file all up to its end.
+    /// Skips up to `count` bytes without reading, and returns how many it skipped. Beyond the
+    /// buffer, only a regular file can be skipped.
     pub fn skip(&mut self, count: u64) -> io::Result<u64> {
         let buffered = (self.end - self.start) as u64;
         if count <= buffered {
             self.start += count as usize;
             return Ok(count);
         }
+
         self.start = self.end;
         let status = rustix::fs::fstat(self.as_fd())?;
         if !rustix::fs::FileType::from_raw_mode(status.st_mode).is_file() {
             return Ok(buffered);
         }
+
+        // A seek past the end would succeed, so limit it to the file's size.
         let size = u64::try_from(status.st_size).unwrap_or(0);
         let at = rustix::fs::tell(self.as_fd())?;
         let forward = (count - buffered).min(size.saturating_sub(at));
@@ -91,15 +97,16 @@ impl<'a> Input<'a> {
         Ok(buffered + forward)
     }
 
-    /// Takes `count` bytes of what [`Input::chunk`] showed.
+    /// Consumes `count` of the bytes that [`Input::chunk`] returned.
     pub fn consume(&mut self, count: usize) {
         self.start = self.start.saturating_add(count).min(self.end);
     }
 
-    /// The next line with its end `delimiter`, which the last line may lack; nothing at the end
-    /// of the file. Lines may be as long as memory allows.
+    /// Returns the next line with its `delimiter`, which the last line may lack, or `None` at the
+    /// end of the file. Lines may be as long as memory allows.
     #[inline]
     pub fn line(&mut self, delimiter: u8) -> io::Result<Option<&[u8]>> {
+        // The bytes already searched are not searched again after a refill.
         let mut searched = 0;
         loop {
             let unread = &self.buffer[self.start..self.end];
@@ -108,6 +115,7 @@ impl<'a> Input<'a> {
                 self.start += searched + at + 1;
                 return Ok(Some(&self.buffer[from..self.start]));
             }
+
             searched = unread.len();
             if self.ended {
                 if searched == 0 {
@@ -117,13 +125,14 @@ impl<'a> Input<'a> {
                 self.start = self.end;
                 return Ok(Some(&self.buffer[from..self.end]));
             }
+
             self.make_room();
             self.fill()?;
         }
     }
 
-    /// As many whole lines as are at hand, at least one; nothing at the end of the file, whose
-    /// last line may lack its end.
+    /// Returns all whole lines in the buffer, at least one, or `None` at the end of the file. The
+    /// last line may lack its delimiter.
     pub fn lines(&mut self, delimiter: u8) -> io::Result<Option<&[u8]>> {
         let mut searched = 0;
         loop {
@@ -138,13 +147,14 @@ impl<'a> Input<'a> {
                 self.start += whole;
                 return Ok((whole > 0).then(|| &self.buffer[from..from + whole]));
             }
+
             searched = unread.len();
             self.make_room();
             self.fill()?;
         }
     }
 
-    /// One byte; nothing at the end of the file.
+    /// Returns the next byte, or `None` at the end of the file.
     #[inline]
     pub fn byte(&mut self) -> io::Result<Option<u8>> {
         let byte = self.chunk()?.first().copied();
@@ -168,16 +178,19 @@ impl<'a> Input<'a> {
         Ok(filled)
     }
 
-    /// The rest of the file.
+    /// Appends the rest of the file to `target`.
     pub fn read_to_end(&mut self, target: &mut Vec<u8>) -> io::Result<()> {
         target.extend_from_slice(&self.buffer[self.start..self.end]);
         self.start = self.end;
         if self.ended {
             return Ok(());
         }
+
         if let Ok(status) = rustix::fs::fstat(self.as_fd()) {
+            // The spare byte lets the read that finds the end happen without growing the vector.
             target.reserve(usize::try_from(status.st_size).unwrap_or(0).min(1 << 30) + 1);
         }
+
         loop {
             if target.len() == target.capacity() {
                 target.reserve(CAPACITY.max(target.len() / 2));
@@ -193,11 +206,12 @@ impl<'a> Input<'a> {
                 Err(errno) => return Err(errno.into()),
             }
         }
+
         self.ended = true;
         Ok(())
     }
 
-    /// Reads more behind what is unread, which stays; false at the end of the file.
+    /// Reads more, and keeps the unconsumed bytes. Returns false at the end of the file.
     pub fn more(&mut self) -> io::Result<bool> {
         if !self.ended {
             self.make_room();
@@ -206,12 +220,13 @@ impl<'a> Input<'a> {
         Ok(!self.ended)
     }
 
-    /// Bytes that were read from the kernel but not taken.
+    /// Returns the bytes that are buffered but not consumed.
     #[must_use]
     pub fn unread(&self) -> &[u8] {
         &self.buffer[self.start..self.end]
     }
 
+    /// Moves the unconsumed bytes to the front, and doubles the buffer if they fill it.
     fn make_room(&mut self) {
         if self.start > 0 {
             self.buffer.copy_within(self.start..self.end, 0);
@@ -223,10 +238,12 @@ impl<'a> Input<'a> {
         }
     }
 
+    /// Reads once into the free part of the buffer.
     fn fill(&mut self) -> io::Result<()> {
         if self.end == self.buffer.len() {
             self.make_room();
         }
+
         let source = match &self.source {
             Source::Borrowed(fd) => *fd,
             Source::Owned(fd) => fd.as_fd(),
@@ -241,11 +258,12 @@ impl<'a> Input<'a> {
 impl io::Read for Input<'_> {
     fn read(&mut self, target: &mut [u8]) -> io::Result<usize> {
         if self.start == self.end && !self.ended && target.len() >= CAPACITY {
-            // No second copy of what is read in large pieces.
+            // Large reads bypass the buffer, which saves a copy.
             let count = read(self.as_fd(), target)?;
             self.ended = count == 0;
             return Ok(count);
         }
+
         let chunk = self.chunk()?;
         let count = chunk.len().min(target.len());
         target[..count].copy_from_slice(&chunk[..count]);
@@ -264,7 +282,7 @@ impl io::BufRead for Input<'_> {
     }
 }
 
-/// Reads once, over interruptions; waits for a stream that somebody made non-blocking.
+/// Reads once. Retries after a signal, and waits if another process made the stream non-blocking.
 pub fn read(fd: BorrowedFd<'_>, target: &mut [u8]) -> io::Result<usize> {
     loop {
         match rustix::io::read(fd, &mut *target) {

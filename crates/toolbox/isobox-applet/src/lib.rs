@@ -17,7 +17,7 @@
 //!     while let Some(option) = arguments.next()? {
 //!         match option {
 //!             'l' => loud = true,
-//!             _ => unreachable!("not in the table of options"),
+//!             _ => return Err(arguments.unhandled(option)),
 //!         }
 //!     }
 //!     for name in arguments.operands() {
@@ -39,6 +39,7 @@ mod error;
 mod input;
 mod output;
 mod registry;
+mod spec;
 
 pub mod background;
 pub mod canonical;
@@ -65,9 +66,10 @@ pub mod utmp;
 pub mod version;
 
 pub use applet::{Applet, Place, Run, ShellUse, Status, VERSION, banner, capture};
-pub use arguments::{Arguments, Spec};
+pub use arguments::Arguments;
 pub use context::{Context, ProcessVariables, Variables};
 pub use error::{Error, Reason, Result, errno_text};
 pub use input::{Input, read};
 pub use output::{Output, write_all};
 pub use registry::{Registry, count, sorted, without_usage};
+pub use spec::Spec;

@@ -4,28 +4,31 @@
 #[derive(Debug, Clone)]
 pub struct ModeChange(Vec<Clause>);
 
+/// One operation of a mode, such as `go-w`.
 #[derive(Debug, Clone)]
 struct Clause {
-    /// Whom it is for, as a mask of all bits of these classes.
+    /// The classes it applies to, as a mask of all their bits.
     who: u32,
-    /// Whether nobody was named, so that the umask holds.
+    /// Whether no class was named, so that the umask applies.
     umasked: bool,
+    /// `+`, `-` or `=`.
     operator: char,
     permissions: u32,
-    /// `X`: execution where it is a directory or somebody may execute.
+    /// `X`: execute permission, if the file is a directory or has an execute bit already.
     conditional: bool,
-    /// `u`, `g` or `o`: what this class has.
+    /// `u`, `g` or `o` after the operator: the shift of the class whose permissions are copied.
     copied: Option<u32>,
-    /// An octal mode, which a directory's set-id bits give way to as well, as in BusyBox.
+    /// Whether the mode is octal. As in BusyBox, it then replaces a directory's set-ID bits too.
     absolute: bool,
 }
 
+// The bits of each class, with its set-ID or sticky bit.
 const USER: u32 = 0o4700;
 const GROUP: u32 = 0o2070;
 const OTHER: u32 = 0o1007;
 
 impl ModeChange {
-    /// Reads a mode; nothing if it is none.
+    /// Parses an octal or symbolic mode. Returns `None` if it is invalid.
     #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
         if text.starts_with(|c: char| c.is_ascii_digit()) {
@@ -41,6 +44,7 @@ impl ModeChange {
             };
             return Some(Self(vec![clause]));
         }
+
         let mut clauses = Vec::new();
         for part in text.split(',') {
             let mut letters = part.chars().peekable();
@@ -55,6 +59,8 @@ impl ModeChange {
             }
             let umasked = who == 0;
             let who = if umasked { 0o7777 } else { who };
+
+            // At least one operation follows the classes, and there may be several, as in `u+r-w`.
             letters.peek()?;
             while let Some(operator) = letters.next() {
                 if !"+-=".contains(operator) {
@@ -93,7 +99,7 @@ impl ModeChange {
         Some(Self(clauses))
     }
 
-    /// The permissions of a file that has `mode` after the change.
+    /// Returns the permissions that result from applying the change to `mode`.
     #[must_use]
     pub fn apply(&self, mode: u32, directory: bool, umask: u32) -> u32 {
         let mut mode = mode & 0o7777;
@@ -105,8 +111,9 @@ impl ModeChange {
             if clause.conditional && (directory || mode & 0o111 != 0) {
                 bits |= 0o111;
             }
+
             let mut who = clause.who;
-            // `t` is for all, whoever is named.
+            // Without a class, `t` sets the sticky bit.
             if clause.permissions & 0o1000 != 0 && clause.umasked {
                 who |= 0o1000;
             }
@@ -114,6 +121,7 @@ impl ModeChange {
             if clause.umasked {
                 value &= !umask | 0o7000;
             }
+
             match clause.operator {
                 '+' => mode |= value,
                 '-' => mode &= !value,
@@ -131,7 +139,7 @@ impl ModeChange {
     }
 }
 
-/// The mask of this process, which can only be read by setting it.
+/// Returns the process's umask. umask(2) can only read it by setting it, so it is set back at once.
 #[must_use]
 pub fn umask() -> u32 {
     let mask = rustix::process::umask(rustix::fs::Mode::from_raw_mode(0o077));
@@ -139,7 +147,7 @@ pub fn umask() -> u32 {
     mask.as_raw_mode()
 }
 
-/// `drwxr-xr-x`
+/// Formats a mode as `ls -l` does: `drwxr-xr-x`.
 #[must_use]
 pub fn text(mode: u32) -> String {
     let kind = match mode & 0o170_000 {
@@ -152,6 +160,7 @@ pub fn text(mode: u32) -> String {
         0o100_000 => '-',
         _ => '?',
     };
+
     let mut text = String::with_capacity(10);
     text.push(kind);
     for (shift, special, letter) in [(6, 0o4000, 's'), (3, 0o2000, 's'), (0, 0o1000, 't')] {

@@ -1,4 +1,4 @@
-//! Numbers and sizes as command lines write them, and sizes as people read them.
+//! Parsing of numbers, sizes and durations, and human-readable sizes.
 
 use std::ffi::OsStr;
 
@@ -29,7 +29,7 @@ pub const SIZE_SUFFIXES: &[(&str, u64)] = &[
     ("E", 1 << 60),
 ];
 
-/// A whole number without sign.
+/// Parses an unsigned decimal integer.
 pub fn unsigned(text: &OsStr) -> Result<u64> {
     text.to_str()
         .map(|text| text.strip_prefix('+').unwrap_or(text))
@@ -38,33 +38,35 @@ pub fn unsigned(text: &OsStr) -> Result<u64> {
         .ok_or_else(|| invalid(text))
 }
 
-/// A whole number.
+/// Parses a signed decimal integer.
 pub fn signed(text: &OsStr) -> Result<i64> {
     text.to_str().and_then(|text| text.parse().ok()).ok_or_else(|| invalid(text))
 }
 
-/// A number with a suffix of [`SIZE_SUFFIXES`].
+/// Parses a number with an optional suffix from [`SIZE_SUFFIXES`].
 pub fn size(text: &OsStr) -> Result<u64> {
     with_suffix(text, SIZE_SUFFIXES)
 }
 
-/// A number with one of the given suffixes, or none.
+/// Parses a number with an optional suffix, and multiplies it by the suffix's factor.
 pub fn with_suffix(text: &OsStr, suffixes: &[(&str, u64)]) -> Result<u64> {
     let parse = |text: &str| {
         let text = text.strip_prefix('+').unwrap_or(text);
         let digits = text.len() - text.trim_start_matches(|c: char| c.is_ascii_digit()).len();
         let (number, suffix) = text.split_at(digits);
         let number: u64 = number.parse().ok()?;
+
         if suffix.is_empty() {
             return Some(number);
         }
         let (_, factor) = suffixes.iter().find(|(known, _)| *known == suffix)?;
         number.checked_mul(*factor)
     };
+
     text.to_str().and_then(parse).ok_or_else(|| invalid(text))
 }
 
-/// A number of seconds, with a fraction and one of the suffixes `s m h d`.
+/// Parses a duration in seconds, which may have a fraction and one of the suffixes `s m h d`.
 pub fn seconds(text: &OsStr) -> Result<std::time::Duration> {
     let parse = |text: &str| {
         let (number, factor) = match text.as_bytes().last()? {
@@ -74,6 +76,7 @@ pub fn seconds(text: &OsStr) -> Result<std::time::Duration> {
             b'd' => (&text[..text.len() - 1], 86_400.0),
             _ => (text, 1.0),
         };
+
         if matches!(number, "inf" | "infinity") {
             return Some(std::time::Duration::MAX);
         }
@@ -83,6 +86,7 @@ pub fn seconds(text: &OsStr) -> Result<std::time::Duration> {
         let seconds: f64 = number.parse::<f64>().ok()? * factor;
         Some(std::time::Duration::try_from_secs_f64(seconds).unwrap_or(std::time::Duration::MAX))
     };
+
     text.to_str().and_then(parse).ok_or_else(|| invalid(text))
 }
 
@@ -92,13 +96,15 @@ pub fn invalid(text: &OsStr) -> Error {
     Error::about("invalid number", text)
 }
 
-/// A size for people, as BusyBox writes it: `97.7K`, `252.0G`, and bytes as they are.
+/// Formats a size as BusyBox does: `97.7K`, `252.0G`, and plain bytes below `base`.
 #[must_use]
 pub fn human(bytes: u64, base: u64) -> String {
     const UNITS: &[u8] = b"KMGTPE";
     if bytes < base {
         return bytes.to_string();
     }
+
+    // Choose the unit after rounding, so that 1023.96K is shown as 1.0M.
     let mut unit = 0;
     let mut divisor = u128::from(base);
     let bytes = u128::from(bytes);
@@ -107,6 +113,7 @@ pub fn human(bytes: u64, base: u64) -> String {
         divisor *= u128::from(base);
         unit += 1;
     }
+
     let letter = match UNITS[unit] {
         b'K' if base == 1000 => 'k',
         letter => char::from(letter),

@@ -1,5 +1,5 @@
-//! Sorting where a list has thousands of entries at most: one copy of the algorithm serves all
-//! types, while `slice::sort` is compiled anew for each, to some 5 KB.
+//! Sorting for lists of up to some thousand entries. One copy of the algorithm serves all types,
+//! whereas `slice::sort` adds about 5 KB to the binary for each.
 
 use std::cmp::Ordering;
 
@@ -16,8 +16,9 @@ pub fn sort_by_key<T, K: Ord>(items: &mut [T], key: impl Fn(&T) -> K) {
 /// Sorts as `slice::sort_by` does.
 pub fn sort_by<T>(items: &mut [T], compare: impl Fn(&T, &T) -> Ordering) {
     let mut order = sorted_places(items.len(), &|a, b| compare(&items[a], &items[b]));
+
+    // Apply the permutation in place, one cycle at a time. A finished position points to itself.
     for start in 0..order.len() {
-        // Entries whose places depend on each other form a ring, which is turned by one step.
         let mut at = start;
         loop {
             let next = std::mem::replace(&mut order[at], at);
@@ -30,7 +31,7 @@ pub fn sort_by<T>(items: &mut [T], compare: impl Fn(&T, &T) -> Ordering) {
     }
 }
 
-/// The places of entries in their new order.
+/// Returns the indices `0..count` in sorted order.
 fn sorted_places(count: usize, compare: &dyn Fn(usize, usize) -> Ordering) -> Vec<usize> {
     let mut places: Vec<usize> = (0..count).collect();
     places.sort_by(|&a, &b| compare(a, b));

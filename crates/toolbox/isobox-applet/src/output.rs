@@ -1,4 +1,4 @@
-//! Standard output: buffered, and honest about a full disk and a closed stream.
+//! Buffered standard output that reports a full disk or a closed stream.
 
 use std::fmt;
 use std::io;
@@ -10,13 +10,13 @@ use crate::{Error, Reason, Result};
 
 const CAPACITY: usize = 64 * 1024;
 
-/// A stream to write to. Errors come back at the write or flush that meets them; what is still in
-/// the buffer when an applet ends is flushed by [`crate::Applet::run`], which reports the rest.
+/// A buffered writer. An error is returned by the write or flush that meets it.
+/// [`crate::Applet::run`] flushes whatever is left when the applet ends.
 #[derive(Debug)]
 pub struct Output<'a> {
     fd: BorrowedFd<'a>,
     buffer: Vec<u8>,
-    /// On a terminal every whole line is shown at once; unknown before the first write.
+    /// Whether output is line-buffered for a terminal; `None` until the first write.
     terminal: Option<bool>,
 }
 
@@ -27,7 +27,7 @@ impl<'a> Output<'a> {
         Self { fd, buffer: Vec::new(), terminal: None }
     }
 
-    /// The descriptor below, for calls that move data within the kernel: flush first.
+    /// Returns the descriptor, for calls that move data within the kernel. Flush before using it.
     #[must_use]
     pub const fn fd(&self) -> BorrowedFd<'a> {
         self.fd
@@ -56,17 +56,21 @@ impl<'a> Output<'a> {
         self.put(&[byte])
     }
 
+    /// Handles the first write, a full buffer and terminals, so that `put` stays small enough to
+    /// inline.
     fn put_slowly(&mut self, bytes: &[u8]) -> Result<()> {
         if self.buffer.capacity() == 0 {
             self.buffer.reserve_exact(CAPACITY);
         }
         let terminal = self.is_terminal();
+
         if self.buffer.len() + bytes.len() > self.buffer.capacity() {
             self.flush()?;
         }
         if bytes.len() >= self.buffer.capacity() {
             return write_all(self.fd, bytes).map_err(Error::output);
         }
+
         self.buffer.extend_from_slice(bytes);
         if terminal && bytes.contains(&b'\n') {
             self.flush()?;
@@ -79,6 +83,7 @@ impl<'a> Output<'a> {
         if let Some(text) = arguments.as_str() {
             return self.put(text.as_bytes());
         }
+
         let mut writer = Formatter { output: self, error: None };
         match fmt::Write::write_fmt(&mut writer, arguments) {
             Ok(()) => Ok(()),
@@ -88,8 +93,8 @@ impl<'a> Output<'a> {
         }
     }
 
-    /// Hands everything to the kernel. What cannot be written is dropped, so that it is not
-    /// reported twice.
+    /// Writes out the buffer. It is emptied even after a failure, so that the error is reported
+    /// only once.
     pub fn flush(&mut self) -> Result<()> {
         if self.buffer.is_empty() {
             return Ok(());
@@ -117,6 +122,7 @@ fn into_io(error: Error) -> io::Error {
     }
 }
 
+/// An adapter for `fmt::Write` that keeps the error, which `fmt::Error` cannot carry.
 struct Formatter<'o, 'a> {
     output: &'o mut Output<'a>,
     error: Option<Error>,
@@ -131,7 +137,7 @@ impl fmt::Write for Formatter<'_, '_> {
     }
 }
 
-/// Writes all of `bytes`, over interruptions and short writes.
+/// Writes all of `bytes`, and retries after signals and short writes.
 pub fn write_all(fd: BorrowedFd<'_>, mut bytes: &[u8]) -> io::Result<()> {
     while !bytes.is_empty() {
         match rustix::io::write(fd, bytes) {
@@ -145,7 +151,7 @@ pub fn write_all(fd: BorrowedFd<'_>, mut bytes: &[u8]) -> io::Result<()> {
     Ok(())
 }
 
-/// A stream that somebody else made non-blocking is waited for.
+/// Waits for a stream that another process made non-blocking.
 fn wait_writable(fd: BorrowedFd<'_>) -> io::Result<()> {
     use rustix::event::{PollFd, PollFlags, poll};
     match poll(&mut [PollFd::from_borrowed_fd(fd, PollFlags::OUT)], None) {

@@ -1,4 +1,4 @@
-//! Other programs, started by applets: found on `PATH`, or applets of this binary.
+//! Starting other programs: those on `PATH`, or applets of this binary.
 
 use std::ffi::{OsStr, OsString};
 use std::os::fd::{AsRawFd, BorrowedFd};
@@ -20,6 +20,7 @@ pub fn own_executable() -> PathBuf {
     if link.exists() {
         return link;
     }
+
     let installed = || {
         let path = std::env::var_os("PATH").unwrap_or_default();
         let directories = std::env::split_paths(&path).chain([PathBuf::from("/bin")]);
@@ -40,14 +41,15 @@ pub fn invocation_path() -> Option<&'static Path> {
     PATH.get_or_init(resolve).as_deref()
 }
 
-/// A command with the context's streams, environment and directory. Its name is looked up on
-/// `PATH`; what is not there but is an applet is run by this binary.
+/// Builds a command with the context's streams, environment and directory. A name that is not on
+/// `PATH` but is an applet is run by this binary.
 pub fn command(
     cx: &mut Context<'_>,
     words: &[OsString],
     environment: Option<Vec<(OsString, OsString)>>,
 ) -> Command {
-    cx.stdout.flush().ok();
+    cx.flush_before_handover();
+
     let variables = environment.unwrap_or_else(|| cx.variables.all());
     let name = words.first().cloned().unwrap_or_default();
     let path = variables.iter().find(|(key, _)| key == "PATH").map(|(_, value)| value.clone());
@@ -58,17 +60,20 @@ pub fn command(
         None if cx.applet.privileged => Command::new(PROC_SELF_EXE),
         None => Command::new(own_executable()),
     };
+
     command.arg0(&name).args(words.iter().skip(1)).env_clear().envs(variables);
     command
         .stdin(stream(cx.stdin, 0))
         .stdout(stream(cx.stdout.fd(), 1))
         .stderr(stream(cx.stderr, 2));
+
     if cx.dir.as_raw_fd() != rustix::fs::CWD.as_raw_fd() {
         command.current_dir(format!("/proc/self/fd/{}", cx.dir.as_raw_fd()));
     }
     command
 }
 
+/// Returns the setting that makes `fd` a child's descriptor number `standard`.
 fn stream(fd: BorrowedFd<'_>, standard: i32) -> Stdio {
     if fd.as_raw_fd() == standard {
         return Stdio::inherit();
@@ -76,12 +81,13 @@ fn stream(fd: BorrowedFd<'_>, standard: i32) -> Stdio {
     fd.try_clone_to_owned().map_or_else(|_| Stdio::null(), Stdio::from)
 }
 
-/// The file that a command's name means: the name itself if it has a slash.
+/// Looks a command up on `path`. A name with a slash is returned as it is.
 #[must_use]
 pub fn find(name: &OsStr, path: Option<&OsStr>, cx: &Context<'_>) -> Option<OsString> {
     if name.as_encoded_bytes().contains(&b'/') {
         return Some(name.to_owned());
     }
+
     let default = OsStr::new("/sbin:/usr/sbin:/bin:/usr/bin");
     std::env::split_paths(path.unwrap_or(default))
         .map(|directory| directory.join(name).into_os_string())
@@ -108,7 +114,7 @@ pub fn execute(
     failed(words.first().map_or(OsStr::new(""), OsString::as_os_str), &failure)
 }
 
-/// The error for a program that did not start.
+/// Returns the error for a program that did not start, with the exit status that POSIX prescribes.
 #[must_use]
 pub fn failed(name: &OsStr, failure: &std::io::Error) -> Error {
     let status = if failure.kind() == std::io::ErrorKind::NotFound { 127 } else { 126 };

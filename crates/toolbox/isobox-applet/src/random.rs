@@ -6,16 +6,16 @@ use crate::{Error, Input, Result};
 pub enum Random<'a> {
     /// The state of a generator.
     Generator([u64; 4]),
-    /// A file whose bytes are taken for random.
+    /// A file that supplies the random bytes (`--random-source`).
     File(Input<'a>),
 }
 
 impl<'a> Random<'a> {
-    /// A generator that the kernel seeds.
+    /// Creates a generator that the kernel seeds.
     #[must_use]
     pub fn from_kernel() -> Self {
         let mut bytes = [0; 32];
-        // Before the pool is filled, at boot, the time and process must do.
+        // Early in the boot the entropy pool is not ready. The time and process ID then have to do.
         if !matches!(
             rustix::rand::getrandom(&mut bytes[..], rustix::rand::GetRandomFlags::NONBLOCK),
             Ok(32)
@@ -27,13 +27,14 @@ impl<'a> Random<'a> {
             bytes[16..20].copy_from_slice(&std::process::id().to_ne_bytes());
             bytes[31] = 1;
         }
+
         let word = |at: usize| {
             u64::from_ne_bytes(bytes[at * 8..at * 8 + 8].try_into().expect("eight bytes"))
         };
         Self::Generator([word(0), word(1), word(2), word(3)])
     }
 
-    /// The bytes of a file, until it ends.
+    /// Creates a source that reads a file, and fails at its end.
     #[must_use]
     pub fn from_file(input: Input<'a>) -> Self {
         Self::File(input)
@@ -62,8 +63,9 @@ impl<'a> Random<'a> {
         }
     }
 
-    /// A number below `bound`, all equally likely.
+    /// Returns a uniformly distributed number below `bound`.
     pub fn below(&mut self, bound: u64) -> Result<u64> {
+        // Reject the incomplete last range, which would favour small results.
         let limit = u64::MAX - u64::MAX % bound.max(1);
         loop {
             let number = self.next()?;

@@ -1,4 +1,4 @@
-//! The table of a binary's applets, made while it is compiled.
+//! The table of a binary's applets, built at compile time.
 
 use std::borrow::Cow;
 use std::ffi::OsStr;
@@ -13,17 +13,17 @@ pub struct Registry {
 }
 
 impl Registry {
-    /// No applet at all.
+    /// A registry without applets.
     pub const EMPTY: Self = Self { applets: &[], usage: &[] };
 
-    /// A table that [`sorted`] and [`without_usage`] made, and its texts as [`usage::Packed`] has
-    /// them.
+    /// Creates a registry from the result of [`sorted`] and [`without_usage`], and from the usage
+    /// texts of [`usage::Packed`].
     #[must_use]
     pub const fn new(applets: &'static [Applet], usage: &'static [u8]) -> Self {
         Self { applets, usage }
     }
 
-    /// The applet of a name.
+    /// Looks an applet up by name.
     #[must_use]
     pub fn find(&self, name: &OsStr) -> Option<&'static Applet> {
         let name = name.as_encoded_bytes();
@@ -31,13 +31,13 @@ impl Registry {
         at.ok().map(|at| &self.applets[at])
     }
 
-    /// All applets by name.
+    /// Returns all applets, sorted by name.
     #[must_use]
     pub const fn all(&self) -> &'static [Applet] {
         self.applets
     }
 
-    /// The usage text of an applet, which has its own if it is in no table.
+    /// Returns an applet's usage text: from the packed texts, unless it carries its own.
     pub(crate) fn usage(&self, applet: &Applet) -> Cow<'static, str> {
         match self.applets.iter().position(|own| own.name == applet.name) {
             Some(index) if applet.usage.is_empty() => usage::unpack(self.usage, index).into(),
@@ -58,9 +58,10 @@ pub const fn count(groups: &[&[Applet]]) -> usize {
     count
 }
 
-/// The applets of all groups by name.
+/// Merges the groups into one table, sorted by name.
 #[must_use]
 pub const fn sorted<const COUNT: usize>(groups: &[&[Applet]]) -> [Applet; COUNT] {
+    // An insertion sort, since `slice::sort` is not available in constants.
     let mut sorted = [groups[0][0]; COUNT];
     let mut end = 0;
     let mut group = 0;
@@ -92,7 +93,7 @@ const fn is_before(a: &str, b: &str) -> bool {
     at < b.len() && (at == a.len() || a[at] < b[at])
 }
 
-/// The same table without texts, which are packed elsewhere.
+/// Removes the usage texts, so that only their packed form is linked.
 #[must_use]
 pub const fn without_usage<const COUNT: usize>(mut applets: [Applet; COUNT]) -> [Applet; COUNT] {
     let mut index = 0;

@@ -1,4 +1,4 @@
-//! Files that are rewritten: the new content appears at once, or not at all.
+//! Atomic replacement of files: the new content appears at once, or not at all.
 
 use std::ffi::{OsStr, OsString};
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
@@ -28,14 +28,16 @@ impl AsFd for Replacement<'_> {
 }
 
 impl<'a> Replacement<'a> {
-    /// Makes a file beside `name` with the permissions and, where that is allowed, the owner of
+    /// Creates a temporary file beside `name`, with the permissions and, if allowed, the owner of
     /// `old`.
     pub fn new(directory: BorrowedFd<'a>, name: &OsStr, old: BorrowedFd<'_>) -> Result<Self> {
         let fail = |errno: Errno| Error::path(name, errno);
         let target = resolve(directory, name)?;
         let status = rustix::fs::fstat(old).map_err(fail)?;
-        let (file, temporary) = beside(directory, &target, Mode::RUSR | Mode::WUSR)?;
+
+        let (file, temporary) = create_beside(directory, &target, Mode::RUSR | Mode::WUSR)?;
         let replacement = Self { directory, target, temporary, file, done: false };
+
         let uid = rustix::fs::Uid::from_raw(status.st_uid);
         let gid = rustix::fs::Gid::from_raw(status.st_gid);
         // Only root may give files away; for others the file becomes theirs, as in an editor.
@@ -57,13 +59,18 @@ impl<'a> Replacement<'a> {
 impl Drop for Replacement<'_> {
     fn drop(&mut self) {
         if !self.done {
+            // A leftover temporary file is harmless, and the error that led here matters more.
             rustix::fs::unlinkat(self.directory, &self.temporary, AtFlags::empty()).ok();
         }
     }
 }
 
-/// A new file of a name that nobody uses, in the directory of `target`.
-fn beside(directory: BorrowedFd<'_>, target: &OsStr, mode: Mode) -> Result<(OwnedFd, OsString)> {
+/// Creates a file with an unused name in the directory of `target`.
+fn create_beside(
+    directory: BorrowedFd<'_>,
+    target: &OsStr,
+    mode: Mode,
+) -> Result<(OwnedFd, OsString)> {
     let flags = OFlags::RDWR | OFlags::CREATE | OFlags::EXCL | OFlags::CLOEXEC | OFlags::NOFOLLOW;
     for attempt in 0..1000_u32 {
         let mut name = target.to_owned();
@@ -77,10 +84,10 @@ fn beside(directory: BorrowedFd<'_>, target: &OsStr, mode: Mode) -> Result<(Owne
     Err(Error::path(target, Errno::EXIST))
 }
 
-/// Follows links of the last part of a path.
+/// Follows symlinks in the last component of a path.
 fn resolve(directory: BorrowedFd<'_>, name: &OsStr) -> Result<OsString> {
     let mut path = name.to_owned();
-    for _ in 0..40 {
+    for _ in 0..crate::canonical::SYMLINKS_MAX {
         match rustix::fs::readlinkat(directory, &path, Vec::new()) {
             Ok(link) => {
                 let link = OsString::from_vec(link.into_bytes());
@@ -95,6 +102,7 @@ fn resolve(directory: BorrowedFd<'_>, name: &OsStr) -> Result<OsString> {
                     _ => link,
                 };
             }
+            // The path is not a symlink.
             Err(Errno::INVAL) => return Ok(path),
             Err(errno) => return Err(Error::path(name, errno)),
         }

@@ -5,16 +5,18 @@ use std::ffi::OsString;
 
 use crate::{Context, Error, Input, Result};
 
-/// All files in turn, as one.
+/// A reader of the concatenation of several files.
 pub struct Source<'a> {
     files: VecDeque<OsString>,
+    /// The open file, and its name for errors.
     input: Option<(Input<'a>, OsString)>,
+    /// The bytes that remain before the limit.
     left: u64,
     opened: bool,
 }
 
 impl<'a> Source<'a> {
-    /// The files; without any, standard input.
+    /// Creates a reader of `operands`, or of standard input if there are none.
     pub fn new(operands: Vec<OsString>) -> Self {
         let mut files = VecDeque::from(operands);
         if files.is_empty() {
@@ -23,7 +25,7 @@ impl<'a> Source<'a> {
         Self { files, input: None, left: u64::MAX, opened: false }
     }
 
-    /// Ends after so many bytes more.
+    /// Ends the input after `bytes` more bytes.
     pub fn limit(&mut self, bytes: u64) {
         self.left = bytes;
     }
@@ -33,7 +35,7 @@ impl<'a> Source<'a> {
         self.opened
     }
 
-    /// Fills `target` as far as there is input; what cannot be read is reported and passed over.
+    /// Fills `target` as far as there is input. A file that cannot be read is reported and skipped.
     pub fn read(&mut self, cx: &mut Context<'a>, target: &mut [u8]) -> Result<usize> {
         let limit = usize::try_from(self.left).unwrap_or(usize::MAX).min(target.len());
         let mut filled = 0;
@@ -47,6 +49,7 @@ impl<'a> Source<'a> {
                 }
                 continue;
             };
+
             match input.read_full(&mut target[filled..limit]) {
                 Ok(0) => self.input = None,
                 Ok(count) => filled += count,
@@ -57,11 +60,12 @@ impl<'a> Source<'a> {
                 }
             }
         }
+
         self.left -= filled as u64;
         Ok(filled)
     }
 
-    /// Passes over bytes; returns how many there were, `count` at the most.
+    /// Skips up to `count` bytes, and returns how many there were.
     pub fn skip(&mut self, cx: &mut Context<'a>, count: u64) -> Result<u64> {
         let mut buffer = vec![0; 32 * 1024];
         let mut skipped = 0;

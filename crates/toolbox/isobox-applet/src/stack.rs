@@ -25,8 +25,10 @@ thread_local! {
 #[inline]
 #[must_use]
 pub fn is_low() -> bool {
+    // The address of a local variable stands in for the stack pointer.
     let marker = 0_u8;
     let here = std::ptr::from_ref(&marker).addr();
+
     if FLOOR.get() == 0 {
         FLOOR.set(floor(here));
     }
@@ -38,14 +40,17 @@ pub fn limit_changed() {
     FLOOR.set(0);
 }
 
+/// Computes the lowest address that recursion may reach on this thread.
 #[cold]
 fn floor(here: usize) -> usize {
     if START.get() == 0 {
         START.set(here);
     }
+    // `RLIMIT_STACK` applies only to the main thread.
     if rustix::thread::gettid() != rustix::process::getpid() {
         return START.get().saturating_sub(THREAD_BYTES);
     }
+
     let limit = getrlimit(Resource::Stack).current.and_then(|limit| usize::try_from(limit).ok());
     let limit = limit.map_or(MAX_BYTES, |limit| limit.min(MAX_BYTES));
     let reserve = (limit / 4).max(MIN_RESERVE_BYTES.min(limit / 2));

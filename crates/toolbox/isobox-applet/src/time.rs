@@ -1,10 +1,10 @@
-//! Points in time as calendars and clocks show them, and `strftime`.
+//! Calendar dates and times of day, and `strftime`.
 
 use std::fmt::Write;
 
 pub use isopod_sys::local_time::days_from_civil;
 
-/// A point in time, taken apart.
+/// A broken-down time, like C's `struct tm`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Civil {
     /// Year.
@@ -47,7 +47,7 @@ pub const MONTHS: [&str; 12] = [
     "December",
 ];
 
-/// Seconds since 1970 of now, and nanoseconds.
+/// Returns the current time, as seconds since 1970 and nanoseconds.
 #[must_use]
 pub fn now() -> (i64, u32) {
     let now = std::time::SystemTime::now();
@@ -58,13 +58,13 @@ pub fn now() -> (i64, u32) {
 }
 
 impl Civil {
-    /// In UTC.
+    /// Breaks a time down in UTC.
     #[must_use]
     pub fn utc(seconds: i64, nanosecond: u32) -> Self {
         Self::at_offset(seconds, nanosecond, 0, "UTC".to_owned())
     }
 
-    /// In the user's time zone.
+    /// Breaks a time down in the user's time zone.
     #[must_use]
     pub fn local(seconds: i64, nanosecond: u32) -> Self {
         let zone = isopod_sys::local_time::zone_at(seconds);
@@ -75,6 +75,9 @@ impl Civil {
         let local = seconds.saturating_add(i64::from(offset));
         let days = local.div_euclid(86_400);
         let rest = local.rem_euclid(86_400);
+
+        // Howard Hinnant's `civil_from_days`. It counts from 1 March of the year 0, so that a leap
+        // day ends its year, in eras of 400 years or 146,097 days.
         let shifted = days + 719_468;
         let era = shifted.div_euclid(146_097);
         let of_era = shifted.rem_euclid(146_097);
@@ -83,6 +86,7 @@ impl Civil {
         let shifted_month = (5 * of_year + 2) / 153;
         let month = if shifted_month < 10 { shifted_month + 3 } else { shifted_month - 9 };
         let year = year_of_era + era * 400 + i64::from(month <= 2);
+
         let small = |value: i64| u32::try_from(value).unwrap_or(0);
         Self {
             year,
@@ -97,13 +101,13 @@ impl Civil {
         }
     }
 
-    /// Days since 1970, by the date alone.
+    /// Returns the date as days since 1970.
     #[must_use]
     pub fn days(&self) -> i64 {
         days_from_civil(self.year, i64::from(self.month), i64::from(self.day))
     }
 
-    /// Seconds since 1970, by the offset.
+    /// Returns the seconds since 1970, taking the offset into account.
     #[must_use]
     pub fn seconds(&self) -> i64 {
         self.wall_seconds() - i64::from(self.offset)
@@ -116,42 +120,44 @@ impl Civil {
             + i64::from(self.second)
     }
 
-    /// Seconds since 1970 of this wall-clock time in the user's time zone, whatever the offset
-    /// says.
+    /// Returns the seconds since 1970 of this wall-clock time in the user's time zone. The `offset`
+    /// field is ignored.
     #[must_use]
     pub fn local_seconds(&self) -> i64 {
         let wall = self.wall_seconds();
         let offset = |at: i64| i64::from(isopod_sys::local_time::zone_at(at).offset_seconds);
+
+        // The offset depends on the result, so start from a guess and correct it once.
         let guess = wall - offset(wall);
         let better = wall - offset(guess);
         // Within the hour that is skipped in spring both are wrong; the later offset decides.
         if better + offset(better) == wall { better } else { guess }
     }
 
-    /// 0 for Sunday.
+    /// Returns the day of the week, with 0 for Sunday.
     #[must_use]
     pub fn weekday(&self) -> usize {
+        // 1 January 1970 was a Thursday.
         usize::try_from((self.days() + 4).rem_euclid(7)).unwrap_or(0)
     }
 
-    /// From 1.
+    /// Returns the day of the year, from 1.
     #[must_use]
     pub fn day_of_year(&self) -> i64 {
         self.days() - days_from_civil(self.year, 1, 1) + 1
     }
 
-    /// Year and week of ISO 8601.
+    /// Returns the ISO 8601 year and week.
     #[must_use]
     pub fn iso_week(&self) -> (i64, i64) {
-        // The year of the week's Thursday.
+        // A week belongs to the year of its Thursday.
         let monday_first = i64::try_from((self.weekday() + 6) % 7).unwrap_or(0);
         let thursday = self.days() - monday_first + 3;
         let year = Self::utc(thursday * 86_400, 0).year;
         (year, (thursday - days_from_civil(year, 1, 1)) / 7 + 1)
     }
 
-    /// The text of a format of `strftime`, with GNU's flags `-`, `_`, `0`, `^`, `#`, widths, and
-    /// `%N`.
+    /// Formats as `strftime` does, with GNU's flags `-`, `_`, `0`, `^` and `#`, widths, and `%N`.
     #[must_use]
     pub fn format(&self, format: &str) -> String {
         let mut text = String::new();
@@ -161,6 +167,7 @@ impl Civil {
                 text.push(letter);
                 continue;
             }
+
             let start = text.len();
             let mut padding = None;
             let mut upper = false;
@@ -171,6 +178,7 @@ impl Civil {
                     other => padding = Some(other),
                 }
             }
+
             while let Some(digit) = letters.next_if(char::is_ascii_digit) {
                 width.push(digit);
             }
@@ -178,13 +186,17 @@ impl Civil {
             while letters.next_if_eq(&':').is_some() {
                 colons += 1;
             }
+            // The modifiers for alternative representations mean nothing in the C locale.
             while letters.next_if(|letter| matches!(letter, 'E' | 'O')).is_some() {}
+
             let Some(conversion) = letters.next() else {
                 text.push('%');
                 break;
             };
+
             let width = width.parse::<usize>().ok().map(|width| width.min(1024));
             self.convert(conversion, padding, width, colons, &mut text);
+
             if upper {
                 text[start..].make_ascii_uppercase();
             }
@@ -197,6 +209,7 @@ impl Civil {
         text
     }
 
+    /// Appends the text of one conversion.
     fn convert(
         &self,
         letter: char,
@@ -216,6 +229,7 @@ impl Civil {
                 _ => write!(text, "{value:0digits$}"),
             };
         };
+
         match letter {
             'Y' => number(self.year, 1, '0'),
             'C' => number(self.year.div_euclid(100), 2, '0'),
@@ -274,7 +288,7 @@ impl Civil {
         MONTHS.get(self.month as usize - 1).copied().unwrap_or("?")
     }
 
-    /// `+0100`, `+01:00` or `+01:00:00`.
+    /// Formats the offset as `+0100`, `+01:00` or `+01:00:00`, by the number of colons.
     #[must_use]
     pub fn offset_text(&self, colons: usize) -> String {
         let sign = if self.offset < 0 { '-' } else { '+' };

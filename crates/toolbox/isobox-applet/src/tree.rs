@@ -1,5 +1,5 @@
-//! Directories, entered by descriptor: nobody who swaps a directory for a link on the way can
-//! lead a walk elsewhere.
+//! Walking directories by descriptor, so that swapping a directory for a symlink cannot lead a walk
+//! elsewhere.
 
 use std::ffi::{OsStr, OsString};
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
@@ -11,11 +11,11 @@ use rustix::io::Errno;
 /// An entry of a directory. The type is unknown on some file systems.
 #[derive(Debug, Clone)]
 pub struct Entry {
-    /// Its name.
+    /// The file name.
     pub name: OsString,
     /// The file type.
     pub kind: FileType,
-    /// Its number.
+    /// The inode number.
     pub inode: u64,
 }
 
@@ -34,24 +34,24 @@ pub fn open(parent: BorrowedFd<'_>, name: &OsStr, follow: bool) -> Result<OwnedF
     openat(parent, name, flags, Mode::empty())
 }
 
-/// The entries of a directory but `.` and `..`, in the order of the file system.
+/// Returns a directory's entries except `.` and `..`, in the file system's order.
 pub fn entries(directory: impl AsFd) -> Result<Vec<Entry>, Errno> {
-    let mut found = Vec::new();
+    let mut listed = Vec::new();
     for entry in Dir::read_from(directory)? {
         let entry = entry?;
         let name = entry.file_name().to_bytes();
         if name != b"." && name != b".." {
-            found.push(Entry {
+            listed.push(Entry {
                 name: OsString::from_vec(name.to_vec()),
                 kind: entry.file_type(),
                 inode: entry.ino(),
             });
         }
     }
-    Ok(found)
+    Ok(listed)
 }
 
-/// A path and a name below it.
+/// Appends `name` to `path`, with a slash unless `path` ends in one.
 #[must_use]
 pub fn join(path: &OsStr, name: &OsStr) -> OsString {
     let mut joined = path.to_owned();
@@ -62,19 +62,17 @@ pub fn join(path: &OsStr, name: &OsStr) -> OsString {
     joined
 }
 
-/// The last part of a path without slashes after it; `/` for the root.
+/// Returns the last component of a path, or the path itself if it has none.
 #[must_use]
 pub fn last_part(path: &OsStr) -> &OsStr {
-    std::path::Path::new(path).file_name().unwrap_or(if path.is_empty() {
-        path
-    } else {
-        OsStr::new(path)
-    })
+    std::path::Path::new(path).file_name().unwrap_or(path)
 }
 
-/// Lets as many directories be open at once as the system allows: deep trees need one a level.
+/// Raises the limit on open files to its maximum, because a walk holds one descriptor for each
+/// level.
 pub fn allow_deep_trees() {
     use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
     let limit = getrlimit(Resource::Nofile);
+    // Without the higher limit, only a very deep tree fails, and that is reported then.
     setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, maximum: limit.maximum }).ok();
 }

@@ -8,10 +8,11 @@
 
 use crate::Applet;
 
-/// More than all texts have together.
+/// An upper bound on the size of all texts together.
 const ROOM: usize = 160 << 10;
 /// The maximum number of positions with the same prefix that are searched for the longest match.
 const PLACES: usize = 32;
+/// The end of a chain of positions.
 const NOWHERE: u32 = u32::MAX;
 
 /// The texts of applets, one after the other, each ended by a zero byte.
@@ -22,14 +23,17 @@ pub struct Packed {
 }
 
 impl Packed {
-    /// Packs them.
+    /// Compresses the usage texts of `applets`.
     #[must_use]
     pub const fn new(applets: &[Applet]) -> Self {
         let (text, end) = join(applets);
         let mut packed = Self { bytes: [0; ROOM], length: 0 };
-        // The last place of every beginning, and for each place the one before it.
+
+        // Hash chains: the last position of each three-byte prefix, and for each position the
+        // previous one with that prefix.
         let mut last = [NOWHERE; 4096];
         let mut before = [NOWHERE; ROOM];
+
         let mut at = 0;
         while at < end {
             let (length, distance) = longest(&text, at, last[hash(&text, at)], &before);
@@ -43,6 +47,8 @@ impl Packed {
                 packed.push((distance >> 8) as u8);
                 packed.push(distance as u8);
             }
+
+            // Enter every position that was covered into its chain.
             let next = at + if length == 0 { 1 } else { length };
             while at < next {
                 before[at] = last[hash(&text, at)];
@@ -71,6 +77,7 @@ impl Packed {
     }
 }
 
+/// Concatenates the texts, each followed by a zero byte. Returns the buffer and its used length.
 const fn join(applets: &[Applet]) -> ([u8; ROOM], usize) {
     let mut text = [0; ROOM];
     let mut end = 0;
@@ -94,8 +101,8 @@ const fn hash(text: &[u8; ROOM], at: usize) -> usize {
     (text[at] as usize ^ (text[at + 1] as usize) << 3 ^ (text[at + 2] as usize) << 6) & 4095
 }
 
-/// The copy that saves most of what begins at `at`: its length, 0 if none does, and how far back
-/// it stands, less one.
+/// Finds the earlier match that saves most bytes at `at`. Returns its length, or 0 if there is
+/// none, and its distance minus one.
 const fn longest(
     text: &[u8; ROOM],
     at: usize,
@@ -108,12 +115,13 @@ const fn longest(
     while place != NOWHERE && places < PLACES {
         let from = place as usize;
         let mut length = 0;
-        // Places further back save more only by a longer copy, which this sees at once.
+        // A match further back is better only if it is longer, which one comparison can rule out.
         if text[at + best.0] == text[from + best.0] {
             while length < 67 && text[at + length] == text[from + length] {
                 length += 1;
             }
         }
+
         let distance = at - from - 1;
         let cost = if length <= 10 && distance < 1 << 11 { 2 } else { 3 };
         if length >= 3 && distance < 1 << 16 && length > cost + saved {
@@ -125,7 +133,7 @@ const fn longest(
     best
 }
 
-/// The text of the applet that was at this place.
+/// Decompresses the texts, and returns the one at `index`.
 pub(crate) fn unpack(packed: &[u8], index: usize) -> String {
     let mut text = Vec::new();
     let mut bytes = packed.iter().map(|&byte| usize::from(byte));
@@ -143,6 +151,7 @@ pub(crate) fn unpack(packed: &[u8], index: usize) -> String {
             text.push(text[text.len() - 1 - distance]);
         }
     }
+
     let text = text.split(|&byte| byte == 0).nth(index).unwrap_or_default();
     String::from_utf8_lossy(text).into_owned()
 }

@@ -8,9 +8,9 @@ use std::collections::HashMap;
 pub struct User {
     /// Login name.
     pub name: String,
-    /// Number.
+    /// User ID.
     pub uid: u32,
-    /// Number of the login group.
+    /// ID of the login group.
     pub gid: u32,
     /// The comment field.
     pub gecos: String,
@@ -25,13 +25,13 @@ pub struct User {
 pub struct Group {
     /// Name.
     pub name: String,
-    /// Number.
+    /// Group ID.
     pub gid: u32,
-    /// Names of those for whom it is a supplementary group.
+    /// The users who have it as a supplementary group.
     pub members: Vec<String>,
 }
 
-/// All users.
+/// Returns all users. Malformed lines are skipped.
 #[must_use]
 pub fn users() -> Vec<User> {
     lines("/etc/passwd")
@@ -52,7 +52,7 @@ pub fn users() -> Vec<User> {
         .collect()
 }
 
-/// All groups.
+/// Returns all groups. Malformed lines are skipped.
 #[must_use]
 pub fn groups() -> Vec<Group> {
     lines("/etc/group")
@@ -70,20 +70,22 @@ pub fn groups() -> Vec<Group> {
         .collect()
 }
 
+/// Returns a file's lines without comments. A file that cannot be read has none, as in an image
+/// without accounts.
 fn lines(path: &str) -> Vec<String> {
     let bytes = std::fs::read(path).unwrap_or_default();
     let text = String::from_utf8_lossy(&bytes);
     text.lines().filter(|line| !line.starts_with('#')).map(str::to_owned).collect()
 }
 
-/// The user of a name, or of a number if no user has that name.
+/// Resolves a user name, or a number if no user has that name.
 #[must_use]
 pub fn uid_of(name: &str) -> Option<u32> {
     let named = users().into_iter().find(|user| user.name == name).map(|user| user.uid);
     named.or_else(|| number(name))
 }
 
-/// The group of a name, or of a number if no group has that name.
+/// Resolves a group name, or a number if no group has that name.
 #[must_use]
 pub fn gid_of(name: &str) -> Option<u32> {
     let named = groups().into_iter().find(|group| group.name == name).map(|group| group.gid);
@@ -97,19 +99,20 @@ fn number(name: &str) -> Option<u32> {
     } else {
         return None;
     };
-    // The largest number means "leave as it is" to the kernel.
+
+    // To chown(2), the largest number means "leave unchanged".
     (number != u32::MAX).then_some(number)
 }
 
-/// The groups of a user beside the login group.
+/// Returns a user's supplementary groups.
 #[must_use]
 pub fn supplementary(name: &str) -> Vec<u32> {
     let member = |group: &Group| group.members.iter().any(|member| member == name);
     groups().into_iter().filter(member).map(|group| group.gid).collect()
 }
 
-/// `USER`, `USER:GROUP`, `USER:` (its login group), `:GROUP`; with a dot where no user has a name
-/// with one. The error says which part is unknown.
+/// Parses `USER`, `USER:GROUP`, `USER:` (for the login group) or `:GROUP` into IDs. A dot may stand
+/// for the colon, unless a user has that whole name. The error names the unknown part.
 pub fn owner(text: &str) -> Result<(Option<u32>, Option<u32>), String> {
     let (user, group) = match text.split_once(':') {
         Some((user, group)) => (user, Some(group)),
@@ -118,10 +121,12 @@ pub fn owner(text: &str) -> Result<(Option<u32>, Option<u32>), String> {
             _ => (text, None),
         },
     };
+
     let uid = match user {
         "" => None,
         user => Some(uid_of(user).ok_or_else(|| format!("unknown user {user}"))?),
     };
+
     let gid = match (group, uid) {
         (Some(""), Some(uid)) => {
             let login = users().into_iter().find(|user| user.uid == uid).map(|user| user.gid);
@@ -133,7 +138,7 @@ pub fn owner(text: &str) -> Result<(Option<u32>, Option<u32>), String> {
     Ok((uid, gid))
 }
 
-/// Names of users and groups by number, read once and only when asked.
+/// A cache of user and group names by ID, filled on first use.
 #[derive(Debug, Default)]
 pub struct Names {
     users: Option<HashMap<u32, String>>,
@@ -154,6 +159,7 @@ impl Names {
     /// The user's name if there is one.
     pub fn known_user(&mut self, uid: u32) -> Option<String> {
         let users = self.users.get_or_insert_with(|| {
+            // In reverse, so that the first of several names for one ID wins.
             users().into_iter().rev().map(|user| (user.uid, user.name)).collect()
         });
         users.get(&uid).cloned()

@@ -15,9 +15,9 @@ use rustix::fs::{FlockOperation, fcntl_lock};
 /// The size of one record.
 pub const RECORD: usize = 384;
 
-/// The machine has started.
+/// The record type of a boot.
 pub const BOOT_TIME: i16 = 2;
-/// The machine stops.
+/// The record type of a change of run level, such as a shutdown.
 pub const RUN_LEVEL: i16 = 1;
 /// A program that `init` started.
 pub const INIT_PROCESS: i16 = 5;
@@ -61,6 +61,7 @@ impl Record {
             let end = memchr::memchr(0, field).unwrap_or(field.len());
             String::from_utf8_lossy(&field[..end]).into_owned()
         };
+
         Self {
             kind: i16::from_le_bytes([bytes[0], bytes[1]]),
             pid: number(4),
@@ -72,37 +73,39 @@ impl Record {
         }
     }
 
-    /// As it stands in the files.
+    /// Encodes the record in the files' layout.
     #[must_use]
     pub fn bytes(&self) -> [u8; RECORD] {
         let mut bytes = [0; RECORD];
         bytes[..2].copy_from_slice(&self.kind.to_le_bytes());
         bytes[4..8].copy_from_slice(&self.pid.to_le_bytes());
+
         let texts =
             [(8, 32, &self.line), (40, 4, &self.id), (44, 32, &self.user), (76, 256, &self.host)];
         for (at, size, text) in texts {
             let length = text.len().min(size);
             bytes[at..at + length].copy_from_slice(&text.as_bytes()[..length]);
         }
+
         let seconds = i32::try_from(self.seconds).unwrap_or(i32::MAX);
         bytes[340..344].copy_from_slice(&seconds.to_le_bytes());
         bytes
     }
 }
 
-/// The records in the content of a file.
+/// Decodes the records of a file.
 #[must_use]
 pub fn parse(bytes: &[u8]) -> Vec<Record> {
     bytes.chunks_exact(RECORD).map(Record::read).collect()
 }
 
-/// All records of now.
+/// Returns the current records.
 #[must_use]
 pub fn now() -> Vec<Record> {
     parse(&FILES.iter().find_map(|file| std::fs::read(file).ok()).unwrap_or_default())
 }
 
-/// The sessions of now.
+/// Returns the current user sessions.
 #[must_use]
 pub fn sessions() -> Vec<Record> {
     let mut records = now();
@@ -110,25 +113,33 @@ pub fn sessions() -> Vec<Record> {
     records
 }
 
-/// Writes down what became of a process: in place of its last record, or of its terminal's. An end
-/// is only noted for those that had a beginning. A system that keeps no such files is left alone.
+/// Records a process's new state, in place of its last record or its terminal's. An exit is
+/// recorded only for a process that has a record.
+///
+/// Errors are ignored throughout: accounting must never prevent a login, and many systems keep no
+/// such files.
 pub fn update(kind: i16, pid: i32, line: &str, user: &str, host: &str) {
     let line = line.strip_prefix("/dev/").unwrap_or(line);
     let Some(file) = FILES.iter().find_map(|path| open(path, kind != DEAD_PROCESS)) else { return };
-    // Nobody may keep others from logging in by holding the lock.
+
+    // Any reader could hold the lock for ever, so try twice and then go on without it.
     if fcntl_lock(&file, FlockOperation::NonBlockingLockExclusive).is_err() {
         std::thread::sleep(std::time::Duration::from_millis(100));
         fcntl_lock(&file, FlockOperation::NonBlockingLockExclusive).ok();
     }
+
     let mut old = Vec::new();
     std::io::Read::read_to_end(&mut &file, &mut old).ok();
     let old = parse(&old);
+
+    // The ID abbreviates the terminal's name: `1` for `tty1`.
     let id = line.strip_prefix("tty").or_else(|| line.get(3..)).unwrap_or(line);
     let id = if line.starts_with("pts/") { format!("/{id}") } else { id.to_owned() };
     let at = old.iter().position(|record| record.pid == pid && record.kind >= INIT_PROCESS);
     let at = at.or_else(|| {
         old.iter().position(|record| record.kind >= INIT_PROCESS && record.line == line)
     });
+
     let mut record = match (at, kind) {
         (None, DEAD_PROCESS) => return,
         (Some(at), DEAD_PROCESS) if old[at].pid != pid => return,
@@ -141,6 +152,7 @@ pub fn update(kind: i16, pid: i32, line: &str, user: &str, host: &str) {
             ..Record::default()
         },
     };
+
     (record.kind, record.pid, record.seconds) = (kind, pid, crate::time::now().0);
     let at = at.unwrap_or(old.len());
     file.write_all_at(&record.bytes(), (at * RECORD) as u64).ok();
@@ -154,7 +166,7 @@ fn open(path: &str, create: bool) -> Option<File> {
     options.open(path).ok()
 }
 
-/// Adds a record to the history, if there is one.
+/// Appends a record to the history, if that file exists. Errors are ignored, as in [`update`].
 pub fn remember(record: &Record) {
     if let Ok(file) = OpenOptions::new().append(true).open(HISTORY) {
         std::io::Write::write_all(&mut &file, &record.bytes()).ok();

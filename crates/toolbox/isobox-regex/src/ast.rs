@@ -3,32 +3,32 @@
 use crate::Options;
 use crate::class::Set;
 
-/// A piece of a regular expression.
+/// A node of the syntax tree.
 #[derive(Debug, Clone)]
 pub(crate) enum Node {
-    /// Matches nothing, everywhere.
+    /// The empty string.
     Empty,
-    /// Exactly this byte, which in UTF-8 mode is no character of its own.
+    /// One byte that, in UTF-8 mode, is not a valid character.
     Byte(u8),
     /// One character of a set.
     Set(Set),
-    /// A place, not a character.
+    /// A zero-width assertion.
     Assert(Assert),
-    /// A group that is remembered, by its number.
+    /// A capturing group, with its number.
     Group(u32, Box<Node>),
-    /// One after the other.
+    /// A sequence.
     Concat(Vec<Node>),
-    /// One of several.
+    /// An alternation.
     Alternate(Vec<Node>),
-    /// As often as this; `None` is without limit.
+    /// A repetition. A `max` of `None` means no limit.
     Repeat { node: Box<Node>, min: u32, max: Option<u32>, greed: Greed },
     /// A back-reference to a group's match.
     Backref { group: u32, fold: bool },
-    /// Whether something matches here, without moving.
+    /// A look-ahead or look-behind.
     Look { node: Box<Node>, negative: bool, behind: bool },
-    /// Once matched, not tried otherwise.
+    /// An atomic group, `(?>…)`, which is never backtracked into.
     Atomic(Box<Node>),
-    /// The match begins here (`\K`).
+    /// `\K`, which resets the start of the match.
     Keep,
 }
 
@@ -40,7 +40,7 @@ pub(crate) enum Greed {
     Possessive,
 }
 
-/// A condition on a place in the text.
+/// A condition on a position in the text.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Assert {
     TextStart,
@@ -70,7 +70,7 @@ pub(crate) struct Ast {
 }
 
 impl Ast {
-    /// Numbers the groups from `first` + 1 on.
+    /// Adds `first` to each group's number, so that several expressions can be combined.
     pub(crate) fn count_from(&mut self, first: u32) {
         self.root.each(&mut |node| match node {
             Node::Group(number, _) => *number += first,
@@ -89,6 +89,7 @@ impl Ast {
                 }
             });
         }
+
         let (before, after) = match (options.line, options.newline) {
             (true, true) => (Assert::LineStart, Assert::LineEnd),
             (true, false) => (Assert::TextStart, Assert::TextEnd),
@@ -101,7 +102,7 @@ impl Ast {
 }
 
 impl Node {
-    /// Whether this depends on where the whole text begins or ends.
+    /// Returns whether this node depends on where the whole text begins or ends.
     pub(crate) fn sees_the_whole_text(&self) -> bool {
         matches!(self, Self::Assert(Assert::TextStart | Assert::TextEnd | Assert::TextEndNewline))
     }
@@ -134,7 +135,7 @@ impl Node {
         }
     }
 
-    /// Calls `change` with every part of the expression.
+    /// Calls `change` with this node and all below it.
     pub(crate) fn each(&mut self, change: &mut impl FnMut(&mut Self)) {
         change(self);
         match self {
@@ -147,7 +148,7 @@ impl Node {
         }
     }
 
-    /// Whether any part of the expression satisfies `wanted`.
+    /// Returns whether this node or any below it satisfies `wanted`.
     pub(crate) fn any(&self, wanted: &impl Fn(&Self) -> bool) -> bool {
         wanted(self)
             || match self {
@@ -160,7 +161,7 @@ impl Node {
             }
     }
 
-    /// Whether only a program that remembers can match it, not an automaton.
+    /// Returns whether the expression has a feature that the automata lack.
     pub(crate) fn needs_backtracking(&self) -> bool {
         self.any(&|node| match node {
             Self::Backref { .. } | Self::Look { .. } | Self::Atomic(_) | Self::Keep => true,
@@ -170,9 +171,10 @@ impl Node {
         })
     }
 
-    /// Whether preferring the first alternative and the highest count gives the longest match:
-    /// so it does without alternatives and with one varying count at most, of one character.
+    /// Returns whether greedy matching is sure to find POSIX's longest match. It is if there is no
+    /// alternation, and at most one variable repetition, of a single character.
     pub(crate) fn greedy_is_longest(&self) -> bool {
+        /// Counts the choices in a node; 2 stands for "too many".
         fn varying(node: &Node) -> usize {
             match node {
                 Node::Alternate(_) => 2,

@@ -24,38 +24,44 @@ use crate::error::Error;
 /// The largest automaton, in bytes of memory.
 const SIZE_MAX: usize = 64 << 20;
 
+/// A compiled expression that is matched without backtracking.
 #[derive(Debug)]
 pub(crate) struct Automaton {
+    /// The matcher that finds where a match begins.
     leftmost: meta::Regex,
+    /// The matcher that finds the longest match's end, where greedy matching may fall short.
     longest: Option<Longest>,
-    /// For what groups matched.
+    /// The matchers that find the groups within the longest match.
     whole: Option<Whole>,
 }
 
-/// The expression, bound to end where the longest match does.
+/// The expression, anchored to end where the longest match does.
 #[derive(Debug)]
 struct Whole {
-    /// Up to the end of the text.
+    /// The variant that ends at the end of the text.
     at_end: meta::Regex,
-    /// Up to the byte before the end, if the expression looks at what comes after a match.
+    /// The variant that ends one byte earlier, for assertions that must see the byte after the
+    /// match.
     before_last: Option<meta::Regex>,
 }
 
+/// A lazy DFA that prefers no alternative, and so runs on to the longest match.
 #[derive(Debug)]
 struct Longest {
     dfa: DFA,
-    /// The states that were built so far. One thread uses an expression at a time; another would
-    /// find the cell in use and fail, so the type is not shared between threads.
+    /// The states that have been built so far.
     cache: RefCell<Cache>,
 }
 
 impl Automaton {
+    /// Compiles an expression, with POSIX's longest-match rule if `longest`.
     pub(crate) fn new(ast: &Ast, utf8: bool, longest: bool) -> Result<Self, Error> {
         let hir = hir(&ast.root, utf8);
         let leftmost = build(&hir)?;
         if !longest || ast.root.greedy_is_longest() {
             return Ok(Self { leftmost, longest: None, whole: None });
         }
+
         let config = thompson::Config::new().utf8(false).nfa_size_limit(Some(SIZE_MAX));
         let nfa = thompson::Compiler::new().configure(config.clone()).build_from_hir(&hir);
         let whole = if ast.groups == 0 { None } else { Some(Whole::new(ast, &hir)?) };
@@ -66,11 +72,13 @@ impl Automaton {
         self.leftmost.is_match(text)
     }
 
+    /// Returns the earliest position at which a match ends.
     pub(crate) fn first_end(&self, text: &[u8], start: usize) -> Option<usize> {
         let input = Input::new(text).range(start..).earliest(true);
         self.leftmost.search_half(&input).map(|half| half.offset())
     }
 
+    /// Finds the first match from `start` on.
     pub(crate) fn find_at(&self, text: &[u8], start: usize) -> Option<Span> {
         let found = self.leftmost.search(&Input::new(text).range(start..))?;
         let end = match &self.longest {
@@ -80,10 +88,13 @@ impl Automaton {
         Some((found.start(), end))
     }
 
+    /// Finds the first match from `start` on, with its groups.
     pub(crate) fn groups_at(&self, text: &[u8], start: usize) -> Option<Vec<Option<Span>>> {
         if self.longest.is_none() {
             return groups(&self.leftmost, &Input::new(text).range(start..));
         }
+
+        // Find the longest match, and then match again on the text cut off at its end.
         let (first, end) = self.find_at(text, start)?;
         let mut groups = match &self.whole {
             None => vec![None],
@@ -137,7 +148,7 @@ impl Longest {
         Ok(Self { dfa, cache })
     }
 
-    /// The end of the longest match from `start`.
+    /// Returns the end of the longest match that begins at `start`.
     fn end(&self, text: &[u8], start: usize) -> Option<usize> {
         let input = Input::new(text).range(start..).anchored(Anchored::Yes);
         let found = self.dfa.try_search_fwd(&mut self.cache.borrow_mut(), &input);
@@ -154,6 +165,7 @@ fn too_big<E>(_: E) -> Error {
     Error::new(0, "Regular expression too big")
 }
 
+/// Translates a tree into `regex-syntax`'s representation.
 fn hir(node: &Node, utf8: bool) -> Hir {
     match node {
         Node::Empty => Hir::empty(),
@@ -179,16 +191,18 @@ fn hir(node: &Node, utf8: bool) -> Hir {
     }
 }
 
+/// Translates a set into a class of characters, or else of bytes.
 fn class(set: &Set, utf8: bool) -> Class {
     if utf8 {
         let ranges = set.ranges().iter().filter_map(|&(first, last)| {
-            // The surrogates are no characters; a range may begin, end or lie among them.
+            // Surrogates are not characters, so move each end of the range out of them.
             let first = char::from_u32(first).unwrap_or('\u{e000}');
             let last = char::from_u32(last).unwrap_or('\u{d7ff}');
             (first <= last).then(|| ClassUnicodeRange::new(first, last))
         });
         return Class::Unicode(ClassUnicode::new(ranges));
     }
+
     let byte = |code: u32| u8::try_from(code).unwrap_or(u8::MAX);
     let ranges = set.ranges().iter().map(|&(a, b)| ClassBytesRange::new(byte(a), byte(b)));
     Class::Bytes(ClassBytes::new(ranges))

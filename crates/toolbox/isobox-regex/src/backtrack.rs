@@ -1,8 +1,8 @@
-//! Matching by a program that tries one way after the other: for what no automaton can do.
+//! A backtracking matcher, for the expressions that no automaton can match.
 //!
-//! A program is a list of instructions; `Branch` remembers where else to go on. The stack holds
-//! such places and the values that assignments since then have overwritten, so that going back
-//! restores them. In POSIX mode all ways are tried and the longest match is kept.
+//! A program is a list of instructions. Each `Branch` pushes its untried alternative on a stack,
+//! and each assignment pushes the value that it overwrote, so that backtracking restores it. In
+//! POSIX mode all alternatives are tried, and the longest match is kept.
 
 use crate::ast::{Assert, Ast, Greed, Node};
 use crate::bracket::decode;
@@ -13,33 +13,37 @@ use crate::{STEP_LIMIT, Span};
 /// The longest program, in instructions.
 const PROGRAM_MAX: usize = 1 << 20;
 
+/// An instruction of a program. Its targets are indices into the program.
 #[derive(Debug)]
 enum Instruction {
     Byte(u8),
     Set(usize),
     Assert(Assert),
-    /// Goes on at the first; if that fails, at the second.
+    /// Continues at the first target and, if that fails, at the second.
     Branch(usize, usize),
     Jump(usize),
+    /// Stores the position in a group's slot.
     Save(usize),
-    /// Notes the place at which a round of a loop begins.
+    /// Stores the position at which an iteration of a loop begins.
     Mark(usize),
-    /// Fails if the round has not moved: another one would not either.
+    /// Fails if the iteration matched nothing, which would loop for ever.
     Moved(usize),
     Backref {
         slot: usize,
         fold: bool,
     },
-    /// The part up to `end`, tried from here or from so many characters back.
+    /// Runs the subprogram before `end`: from here, or for a look-behind from each of `widths`
+    /// characters back.
     Look {
         negative: bool,
         widths: Option<Vec<usize>>,
         end: usize,
     },
+    /// Runs the subprogram before `end`, and keeps only its first match.
     Atomic {
         end: usize,
     },
-    /// The end of a part.
+    /// Ends a subprogram.
     End,
     Keep,
     Match,
@@ -57,6 +61,7 @@ pub(crate) struct Program {
 }
 
 impl Program {
+    /// Compiles an expression, with POSIX's longest-match rule if `longest`.
     pub(crate) fn new(ast: &Ast, utf8: bool, longest: bool) -> Result<Self, Error> {
         let slots = (ast.groups as usize + 1) * 2;
         let mut program =
@@ -66,6 +71,7 @@ impl Program {
         Ok(program)
     }
 
+    /// Appends an instruction, and returns its index.
     fn push(&mut self, instruction: Instruction) -> Result<usize, Error> {
         if self.code.len() >= PROGRAM_MAX {
             return Err(Error::new(0, "Regular expression too big"));
@@ -74,6 +80,7 @@ impl Program {
         Ok(self.code.len() - 1)
     }
 
+    /// Appends the code of a node. Forward targets are filled in once they are known.
     fn emit(&mut self, node: &Node) -> Result<(), Error> {
         match node {
             Node::Empty => {}
@@ -122,7 +129,7 @@ impl Program {
         Ok(())
     }
 
-    /// Ends the part that began at `start`.
+    /// Ends the subprogram that began at `start`.
     fn close(&mut self, start: usize) -> Result<(), Error> {
         let last = self.push(Instruction::End)?;
         match &mut self.code[start] {
@@ -144,11 +151,13 @@ impl Program {
             jumps.push(self.push(Instruction::Jump(0))?);
             self.code[branch] = Instruction::Branch(branch + 1, self.code.len());
         }
+
         let end = self.code.len();
         jumps.into_iter().for_each(|jump| self.code[jump] = Instruction::Jump(end));
         Ok(())
     }
 
+    /// Appends `min` copies of a node, and then a loop, or optional copies up to `max`.
     fn emit_repeat(
         &mut self,
         node: &Node,
@@ -159,10 +168,12 @@ impl Program {
         for _ in 0..min {
             self.emit(node)?;
         }
+
         let choose = |inside, outside| match greedy {
             true => Instruction::Branch(inside, outside),
             false => Instruction::Branch(outside, inside),
         };
+
         let Some(max) = max else {
             let branch = self.push(Instruction::Branch(0, 0))?;
             let mark = self.marks;
@@ -174,6 +185,7 @@ impl Program {
             self.code[branch] = choose(branch + 1, jump + 1);
             return Ok(());
         };
+
         let mut branches = Vec::new();
         for _ in min..max {
             branches.push(self.push(Instruction::Branch(0, 0))?);
@@ -184,7 +196,7 @@ impl Program {
         Ok(())
     }
 
-    /// The groups of the first match from `start` on; the first of them is the whole.
+    /// Finds the first match from `start` on, and returns its groups. Group 0 is the whole match.
     pub(crate) fn search(
         &self,
         text: &[u8],
@@ -196,17 +208,20 @@ impl Program {
             values: vec![None; self.slots + self.marks],
             steps: STEP_LIMIT,
         };
+
         for at in start..=text.len() {
             // A match does not begin within a character.
             if self.utf8 && at < text.len() && (0x80..0xc0).contains(&text[at]) && at > start {
                 continue;
             }
+
             if self.longest {
                 if let Some(found) = run.longest(at)? {
                     return Ok(Some(found));
                 }
                 continue;
             }
+
             run.values.fill(None);
             run.values[0] = Some(at);
             if let Some(end) = run.part(0, at, None)? {
@@ -218,7 +233,7 @@ impl Program {
     }
 }
 
-/// The width in characters of each alternative of a look-behind.
+/// Returns the widths, in characters, of a look-behind's alternatives. Each must be fixed.
 fn widths(node: &Node) -> Result<Vec<usize>, Error> {
     fn width(node: &Node) -> Option<usize> {
         match node {
@@ -237,6 +252,7 @@ fn widths(node: &Node) -> Result<Vec<usize>, Error> {
             Node::Backref { .. } => None,
         }
     }
+
     let alternatives = match node {
         Node::Alternate(nodes) => nodes.as_slice(),
         one => std::slice::from_ref(one),
@@ -253,15 +269,19 @@ fn widths(node: &Node) -> Result<Vec<usize>, Error> {
 
 /// An action to perform when backtracking.
 enum Undo {
+    /// Puts a slot's old value back.
     Restore(usize, Option<usize>),
+    /// Resumes at an instruction and a position in the text.
     Continue(usize, usize),
 }
 
+/// The state of one search.
 struct Run<'a> {
     program: &'a Program,
     text: &'a [u8],
     /// Slots of groups, then marks of loops.
     values: Vec<Option<usize>>,
+    /// The steps that remain before the search gives up.
     steps: u64,
 }
 
@@ -271,10 +291,11 @@ impl Run<'_> {
         pairs.map(|pair| pair[0].zip(pair[1]).filter(|(a, b)| a <= b)).collect()
     }
 
-    /// The longest of all matches from `at`.
+    /// Returns the longest of all matches that begin at `at`.
     fn longest(&mut self, at: usize) -> Result<Option<Vec<Option<Span>>>, TooComplex> {
         self.values.fill(None);
         self.values[0] = Some(at);
+
         let mut stack = vec![Undo::Continue(0, at)];
         let mut best: Option<(usize, Vec<Option<Span>>)> = None;
         while let Some(end) = self.next_end(&mut stack, None)? {
@@ -282,6 +303,8 @@ impl Run<'_> {
                 self.values[1] = Some(end);
                 best = Some((end, self.spans()));
             }
+
+            // No match can be longer than this one.
             if end == self.text.len() {
                 break;
             }
@@ -289,7 +312,7 @@ impl Run<'_> {
         Ok(best.map(|(_, spans)| spans))
     }
 
-    /// Runs from an instruction to the end of its part; the end must be `required` if given.
+    /// Runs a subprogram to its first match, which must end at `required` if that is given.
     fn part(
         &mut self,
         at: usize,
@@ -300,7 +323,7 @@ impl Run<'_> {
         self.next_end(&mut stack, required)
     }
 
-    /// Goes back to the last place that is left, and on from there until the part ends.
+    /// Backtracks and resumes until the subprogram matches, or no alternative is left.
     fn next_end(
         &mut self,
         stack: &mut Vec<Undo>,
@@ -321,12 +344,13 @@ impl Run<'_> {
         Ok(None)
     }
 
+    /// Assigns to a slot, so that backtracking undoes it.
     fn set(&mut self, slot: usize, value: Option<usize>, stack: &mut Vec<Undo>) {
         let old = std::mem::replace(&mut self.values[slot], value);
         stack.push(Undo::Restore(slot, old));
     }
 
-    /// Runs until the part ends, or until something does not match.
+    /// Runs without backtracking, until the subprogram matches or an instruction fails.
     fn forward(
         &mut self,
         mut at: usize,
@@ -336,6 +360,7 @@ impl Run<'_> {
         let program = self.program;
         loop {
             self.steps = self.steps.checked_sub(1).ok_or(TooComplex)?;
+
             let mut next = at + 1;
             let matched = match &program.code[at] {
                 Instruction::Byte(byte) => {
@@ -369,20 +394,22 @@ impl Run<'_> {
                     true
                 }
                 Instruction::Moved(mark) => self.values[program.slots + mark] != Some(position),
-                Instruction::Backref { slot, fold } => match self.again(*slot, *fold, position) {
-                    Some(end) => {
-                        position = end;
-                        true
+                Instruction::Backref { slot, fold } => {
+                    match self.match_backref(*slot, *fold, position) {
+                        Some(end) => {
+                            position = end;
+                            true
+                        }
+                        None => false,
                     }
-                    None => false,
-                },
+                }
                 Instruction::Look { negative, widths, end } => {
                     next = *end;
                     self.look(at + 1, position, widths.as_deref(), *negative, stack)?
                 }
                 Instruction::Atomic { end } => {
                     next = *end;
-                    match self.apart(at + 1, position, None, stack)? {
+                    match self.run_atomically(at + 1, position, None, stack)? {
                         Some(end) => {
                             position = end;
                             true
@@ -396,6 +423,7 @@ impl Run<'_> {
                 }
                 Instruction::End | Instruction::Match => return Ok(Some(position)),
             };
+
             if !matched {
                 return Ok(None);
             }
@@ -403,8 +431,8 @@ impl Run<'_> {
         }
     }
 
-    /// Runs a part to its first end. What it has assigned stays, and is undone with the rest.
-    fn apart(
+    /// Runs a subprogram to its first match. Its assignments stay, and are undone with the rest.
+    fn run_atomically(
         &mut self,
         at: usize,
         position: usize,
@@ -417,6 +445,7 @@ impl Run<'_> {
             self.values = before;
             return Ok(None);
         }
+
         for (slot, old) in before.into_iter().enumerate() {
             if self.values[slot] != old {
                 stack.push(Undo::Restore(slot, old));
@@ -425,6 +454,7 @@ impl Run<'_> {
         Ok(end)
     }
 
+    /// Tests a look-ahead, or with `widths` a look-behind.
     fn look(
         &mut self,
         at: usize,
@@ -436,19 +466,20 @@ impl Run<'_> {
         let before = stack.len();
         let mut found = false;
         match widths {
-            None => found = self.apart(at, position, None, stack)?.is_some(),
+            None => found = self.run_atomically(at, position, None, stack)?.is_some(),
             Some(widths) => {
                 for &width in widths {
-                    let Some(start) = self.back(position, width) else { continue };
-                    found = self.apart(at, start, Some(position), stack)?.is_some();
+                    let Some(start) = self.step_back(position, width) else { continue };
+                    found = self.run_atomically(at, start, Some(position), stack)?.is_some();
                     if found {
                         break;
                     }
                 }
             }
         }
+
         if negative {
-            // What was assigned in there is of no use outside.
+            // Groups within a negative assertion capture nothing.
             while stack.len() > before {
                 if let Some(Undo::Restore(slot, value)) = stack.pop() {
                     self.values[slot] = value;
@@ -458,8 +489,8 @@ impl Run<'_> {
         Ok(found != negative)
     }
 
-    /// So many characters before a position.
-    fn back(&self, position: usize, characters: usize) -> Option<usize> {
+    /// Returns the position that lies `characters` before `position`.
+    fn step_back(&self, position: usize, characters: usize) -> Option<usize> {
         let mut at = position;
         for _ in 0..characters {
             at = at.checked_sub(1)?;
@@ -474,6 +505,7 @@ impl Run<'_> {
         Some(at)
     }
 
+    /// Returns the character at `position`, and its length.
     fn character(&self, position: usize) -> Option<(u32, usize)> {
         if self.program.utf8 {
             return decode(self.text.get(position..)?);
@@ -481,20 +513,22 @@ impl Run<'_> {
         self.text.get(position).map(|&byte| (byte.into(), 1))
     }
 
-    /// The end of a group's text, repeated at `position`.
-    fn again(&self, slot: usize, fold: bool, position: usize) -> Option<usize> {
+    /// Matches a group's text again at `position`, and returns its end.
+    fn match_backref(&self, slot: usize, fold: bool, position: usize) -> Option<usize> {
         let text = &self.text[self.values[slot]?..self.values[slot + 1]?];
         let here = self.text.get(position..position + text.len())?;
         let same = if fold { text.eq_ignore_ascii_case(here) } else { text == here };
         same.then_some(position + text.len())
     }
 
+    /// Tests an assertion at `position`.
     fn holds(&self, assert: Assert, position: usize) -> bool {
         let text = self.text;
         let before = position.checked_sub(1).and_then(|at| text.get(at));
         let after = text.get(position);
         let word_before = before.is_some_and(is_word);
         let word_after = after.is_some_and(is_word);
+
         match assert {
             Assert::TextStart => position == 0,
             Assert::TextEnd => position == text.len(),

@@ -1,4 +1,4 @@
-//! Bracket expressions, which all dialects share but for the backslash.
+//! Bracket expressions, in which the dialects differ only by the meaning of a backslash.
 
 use crate::class::{Set, named};
 use crate::error::Error;
@@ -12,7 +12,7 @@ pub(crate) struct Style {
     pub(crate) newline: bool,
 }
 
-/// Reads characters off an expression.
+/// A position in the text of an expression.
 #[derive(Debug, Clone)]
 pub(crate) struct Cursor<'a> {
     pub(crate) text: &'a [u8],
@@ -33,6 +33,7 @@ impl<'a> Cursor<'a> {
         &self.text[self.at..]
     }
 
+    /// Consumes `expected` if it comes next.
     pub(crate) fn eat(&mut self, expected: &[u8]) -> bool {
         let found = self.rest().starts_with(expected);
         if found {
@@ -41,7 +42,8 @@ impl<'a> Cursor<'a> {
         found
     }
 
-    /// The next character: its code, or in UTF-8 mode a byte that is part of none.
+    /// Consumes a character, and returns its code. In UTF-8 mode, an invalid byte is returned as
+    /// `Err`.
     pub(crate) fn character(&mut self) -> Option<Result<u32, u8>> {
         let first = self.peek()?;
         if first < 0x80 || !self.utf8 {
@@ -60,7 +62,7 @@ impl<'a> Cursor<'a> {
         }
     }
 
-    /// A decimal number, as far as there are digits.
+    /// Consumes a decimal number, which saturates at `u32::MAX`.
     pub(crate) fn number(&mut self) -> Option<u32> {
         let digits = self.rest().iter().take_while(|byte| byte.is_ascii_digit()).count();
         if digits == 0 {
@@ -74,7 +76,7 @@ impl<'a> Cursor<'a> {
     }
 }
 
-/// The first character of UTF-8 text and its length, unless the bytes are no UTF-8.
+/// Decodes the first UTF-8 character, and returns it with its length.
 pub(crate) fn decode(text: &[u8]) -> Option<(u32, usize)> {
     let length = match text.first()? {
         0..=0x7f => return Some((text[0].into(), 1)),
@@ -106,10 +108,13 @@ pub(crate) fn parse(
     let start = cursor.at;
     let unmatched = || Error::new(start, "Unmatched [, [^, [:, [., or [=");
     let negated = cursor.eat(b"^");
+
     let mut set = Set::default();
     let mut first = true;
     loop {
         let member_at = cursor.at;
+
+        // A `]` is literal if it comes first.
         match cursor.peek().ok_or_else(unmatched)? {
             b']' if !first => {
                 cursor.at += 1;
@@ -117,6 +122,7 @@ pub(crate) fn parse(
             }
             _ => first = false,
         }
+
         let low = match member(cursor, style.utf8, escape, &unmatched)? {
             Member::Class(class) => {
                 set.add_all(&class);
@@ -124,12 +130,15 @@ pub(crate) fn parse(
             }
             Member::Character(low) => low,
         };
+
+        // A `-` is literal if it comes last.
         let ranged = cursor.peek() == Some(b'-')
             && !matches!(cursor.text.get(cursor.at + 1), None | Some(b']'));
         if !ranged {
             set.add(low, low);
             continue;
         }
+
         cursor.at += 1;
         match member(cursor, style.utf8, escape, &unmatched)? {
             Member::Character(high) if low <= high => set.add(low, high),
@@ -143,6 +152,8 @@ pub(crate) fn parse(
             Member::Class(_) => return Err(Error::new(member_at, "Invalid range end")),
         }
     }
+
+    // Fold before inverting, so that `[^a]` excludes `A` too.
     set.normalise();
     if style.fold {
         set.fold(style.utf8);
@@ -163,6 +174,7 @@ pub(crate) enum Escaped {
     Class(Set),
 }
 
+/// Reads one member: a class, a collating symbol, an equivalence class, an escape or a character.
 fn member(
     cursor: &mut Cursor<'_>,
     utf8: bool,
@@ -173,6 +185,7 @@ fn member(
         if !cursor.rest().starts_with(open) {
             continue;
         }
+
         let inside = &cursor.rest()[2..];
         let end = inside.windows(2).position(|pair| pair == close);
         let Some(end) = end else {
@@ -182,9 +195,11 @@ fn member(
             }
             return Err(unmatched());
         };
+
         let name = &inside[..end];
         let at = cursor.at;
         cursor.at += end + 4;
+
         if open == b"[:" {
             let (name, negated) = match name.strip_prefix(b"^") {
                 Some(name) if escape.is_some() => (name, true),
@@ -198,12 +213,15 @@ fn member(
                 class
             }));
         }
+
+        // Without a collation table, `[.x.]` and `[=x=]` can only name one character.
         let mut inner = Cursor::new(name, utf8);
         return match (inner.character(), inner.peek()) {
             (Some(Ok(character)), None) => Ok(Member::Character(character)),
             _ => Err(Error::new(at, "Invalid collation character")),
         };
     }
+
     if let Some(escape) = escape
         && cursor.eat(b"\\")
     {
@@ -212,6 +230,7 @@ fn member(
             Escaped::Class(class) => Member::Class(class),
         });
     }
+
     match cursor.character() {
         Some(Ok(character)) => Ok(Member::Character(character)),
         Some(Err(byte)) => Err(Error::new(cursor.at, format!("byte {byte:#04x} is not UTF-8"))),
@@ -219,7 +238,7 @@ fn member(
     }
 }
 
-/// The last character that there is.
+/// Returns the highest character code.
 pub(crate) fn last_character(utf8: bool) -> u32 {
     if utf8 { char::MAX.into() } else { 0xff }
 }

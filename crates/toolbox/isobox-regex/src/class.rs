@@ -7,8 +7,7 @@ pub(crate) struct Set {
     ranges: Vec<(u32, u32)>,
 }
 
-/// The last character beyond which no named class has members, so that building a class need not
-/// look at all of Unicode.
+/// The code from which on no named class has members. It spares building a class most of Unicode.
 const CLASSES_END: u32 = 0x3_23B0;
 
 impl Set {
@@ -29,6 +28,7 @@ impl Set {
         &self.ranges
     }
 
+    /// Adds a range. Call [`Set::normalise`] before the set is used.
     pub(crate) fn add(&mut self, first: u32, last: u32) {
         self.ranges.push((first, last));
     }
@@ -37,8 +37,7 @@ impl Set {
         self.ranges.extend_from_slice(&other.ranges);
     }
 
-    /// Sorts and joins ranges; the surrogates, which are no characters, are left out by those who
-    /// turn ranges into bytes.
+    /// Sorts the ranges, and joins those that touch.
     pub(crate) fn normalise(&mut self) {
         self.ranges.sort_unstable();
         let mut joined: Vec<(u32, u32)> = Vec::with_capacity(self.ranges.len());
@@ -56,7 +55,7 @@ impl Set {
         self.ranges.get(at).is_some_and(|&(first, _)| first <= character)
     }
 
-    /// The set without one character.
+    /// Returns the set without one character.
     pub(crate) fn without(&self, character: u32) -> Self {
         let mut others = self.inverted(u32::MAX - 1);
         others.add(character, character);
@@ -64,7 +63,7 @@ impl Set {
         others.inverted(u32::MAX - 1)
     }
 
-    /// All characters up to `last` that are not in the set.
+    /// Returns the characters up to `last` that are not in the set.
     pub(crate) fn inverted(&self, last: u32) -> Self {
         let mut ranges = Vec::with_capacity(self.ranges.len() + 1);
         let mut next = 0;
@@ -74,6 +73,7 @@ impl Set {
             }
             next = end + 1;
         }
+
         if next <= last {
             ranges.push((next, last));
         }
@@ -105,7 +105,10 @@ fn other_cases(character: u32, utf8: bool, mut found: impl FnMut(u32)) {
         }
         return;
     }
+
     let Some(character) = char::from_u32(character) else { return };
+
+    // A mapping to several characters, such as `ß` to `SS`, has no place in a set.
     let single = |mut cases: Box<dyn Iterator<Item = char>>| match (cases.next(), cases.next()) {
         (Some(case), None) => Some(case),
         _ => None,
@@ -124,7 +127,7 @@ type Ascii = fn(&u8) -> bool;
 /// A class's membership test for other characters.
 type Beyond = fn(char) -> bool;
 
-/// The members of `[:name:]`, if there is such a class.
+/// Returns the members of `[:name:]`, if there is such a class.
 pub(crate) fn named(name: &str, utf8: bool) -> Option<Set> {
     let (ascii, beyond): (Ascii, Beyond) = match name {
         "alpha" => (u8::is_ascii_alphabetic, char::is_alphabetic),
@@ -147,8 +150,11 @@ pub(crate) fn named(name: &str, utf8: bool) -> Option<Set> {
         "word" => (is_word, char::is_alphanumeric),
         _ => return None,
     };
+
     let mut set = Set::default();
     (0..0x80u8).filter(ascii).for_each(|byte| set.add(byte.into(), byte.into()));
+
+    // Beyond ASCII, collect the members as runs.
     if utf8 && !matches!(name, "digit" | "xdigit") {
         let mut start = None;
         for code in 0x80..=CLASSES_END {
@@ -167,7 +173,7 @@ pub(crate) fn named(name: &str, utf8: bool) -> Option<Set> {
     Some(set)
 }
 
-/// Whether a byte is part of a word, as `\w` and `\b` see it.
+/// Returns whether a byte is a word character, as `\b` sees it.
 pub(crate) fn is_word(byte: &u8) -> bool {
     byte.is_ascii_alphanumeric() || *byte == b'_'
 }

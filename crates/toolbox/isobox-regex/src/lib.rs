@@ -43,9 +43,10 @@ pub enum Syntax {
     Extended,
     /// `(?:a)*?`
     Perl,
-    /// No special characters at all.
+    /// A literal string.
     Fixed,
-    /// `*.[ch]`, which is to match all of the text; a slash and a leading dot are nothing special.
+    /// A shell pattern such as `*.[ch]`, which must match the whole text. Slashes and leading dots
+    /// are not special.
     Glob,
 }
 
@@ -54,10 +55,10 @@ pub enum Syntax {
 pub struct Options {
     /// Upper and lower case are the same.
     pub ignore_case: bool,
-    /// `^` and `$` match at each line of the text, and nothing that stands for several
-    /// characters stands for a newline: no match reaches beyond its line.
+    /// Whether matches stay within a line: `^` and `$` match at each line, and no set matches a
+    /// newline.
     pub newline: bool,
-    /// `^` and `$` match at each line of the text too, and that is all (sed's flag `M`).
+    /// Whether `^` and `$` also match at each line, with no other effect (sed's flag `M`).
     pub line_anchors: bool,
     /// Characters are UTF-8 sequences.
     pub utf8: bool,
@@ -90,8 +91,8 @@ impl Regex {
         Self::any_of(&[pattern], syntax, options)
     }
 
-    /// Compiles an expression that matches where any of several does, and nowhere if there is
-    /// none. Groups are counted through all of them.
+    /// Compiles the alternation of several expressions. Without any, it matches nothing. Groups are
+    /// numbered through all of them.
     pub fn any_of(patterns: &[&[u8]], syntax: Syntax, options: Options) -> Result<Self, Error> {
         let mut all = Ast { root: Node::Empty, groups: 0, names: Vec::new() };
         let mut roots = Vec::with_capacity(patterns.len());
@@ -107,26 +108,28 @@ impl Regex {
             all.names.append(&mut ast.names);
             roots.push(ast.root);
         }
+
         all.root = Node::alternate(roots);
         all.confine(options);
+
         let longest = syntax != Syntax::Perl;
         let matcher = if all.root.needs_backtracking() {
             Matcher::Backtrack(backtrack::Program::new(&all, options.utf8, longest)?)
         } else {
             Matcher::Automaton(Box::new(automaton::Automaton::new(&all, options.utf8, longest)?))
         };
+
         let by_line = options.newline && !all.root.any(&Node::sees_the_whole_text);
         Ok(Self { matcher, groups: all.groups as usize, names: all.names, by_line })
     }
 
-    /// Whether a text of many lines can be searched as a whole and gives the matches that its
-    /// lines would give one by one.
+    /// Returns whether searching many lines at once gives the same matches as searching each.
     #[must_use]
     pub fn matches_by_line(&self) -> bool {
         self.by_line
     }
 
-    /// Whether the text has a match.
+    /// Returns whether the text has a match.
     pub fn is_match(&self, text: &[u8]) -> Result<bool, TooComplex> {
         match &self.matcher {
             Matcher::Automaton(automaton) => Ok(automaton.is_match(text)),
@@ -134,8 +137,8 @@ impl Regex {
         }
     }
 
-    /// A place within a match, or at one of its ends; the match is the one that ends first of those
-    /// that start at `start` or later. For those who ask only which line it is in.
+    /// Returns some position within or at an end of an early match from `start` on. This is faster
+    /// than [`Regex::find_at`], and enough to find the matching line.
     pub fn place_of_match(&self, text: &[u8], start: usize) -> Result<Option<usize>, TooComplex> {
         match &self.matcher {
             Matcher::Automaton(automaton) => Ok(automaton.first_end(text, start)),
@@ -146,8 +149,8 @@ impl Regex {
         }
     }
 
-    /// The first match that starts at `start` or later. What is before `start` is still seen by
-    /// `^` and `\b`.
+    /// Finds the first match that starts at `start` or later. `^` and `\b` still see the text
+    /// before `start`.
     pub fn find_at(&self, text: &[u8], start: usize) -> Result<Option<Span>, TooComplex> {
         match &self.matcher {
             Matcher::Automaton(automaton) => Ok(automaton.find_at(text, start)),
@@ -157,7 +160,7 @@ impl Regex {
         }
     }
 
-    /// As [`Regex::find_at`], with what each group matched; the first one is the whole match.
+    /// Like [`Regex::find_at`], and returns each group's span. Group 0 is the whole match.
     pub fn groups_at(
         &self,
         text: &[u8],
@@ -169,13 +172,13 @@ impl Regex {
         }
     }
 
-    /// The number of groups in the expression, not counting the whole match.
+    /// Returns the number of groups, not counting the whole match.
     #[must_use]
     pub fn groups(&self) -> usize {
         self.groups
     }
 
-    /// The names of groups and their numbers, in Perl's dialect.
+    /// Returns the names and numbers of the named groups of a Perl expression.
     #[must_use]
     pub fn names(&self) -> &[(String, u32)] {
         &self.names

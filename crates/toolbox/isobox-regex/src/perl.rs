@@ -1,6 +1,6 @@
-//! Perl's expressions, as `grep -P` takes them: the part of PCRE that people use.
+//! Perl-compatible expressions, for `grep -P`: the commonly used part of PCRE.
 //!
-//! Not here, and refused by name: recursion, conditionals, callouts, `\p{…}`, `\X`, verbs.
+//! Recursion, conditionals, callouts, `\p{…}`, `\X` and verbs are refused.
 
 use crate::Options;
 use crate::ast::{Assert, Ast, Greed, Node};
@@ -9,6 +9,7 @@ use crate::class::{Set, named};
 use crate::error::Error;
 use crate::posix::{DEPTH_MAX, REPEAT_MAX, common_escape, literal};
 
+/// Parses an expression.
 pub(crate) fn parse(pattern: &[u8], options: Options) -> Result<Ast, Error> {
     let flags = Flags {
         fold: options.ignore_case,
@@ -24,22 +25,18 @@ pub(crate) fn parse(pattern: &[u8], options: Options) -> Result<Ast, Error> {
         groups: 0,
         names: Vec::new(),
     };
+
     let root = parser.alternatives()?;
     if parser.cursor.peek().is_some() {
         return Err(Error::new(parser.cursor.at, "unmatched closing parenthesis"));
     }
+
+    // A reference may come before its group, so references are checked last.
     let groups = parser.groups;
-    let mut missing = None;
-    root.any(&|node| {
-        if let Node::Backref { group, .. } = node
-            && *group > groups
-        {
-            return true;
-        }
-        false
-    })
-    .then(|| missing = Some(Error::new(pattern.len(), "reference to non-existent subpattern")));
-    missing.map_or(Ok(Ast { root, groups, names: parser.names }), Err)
+    if root.any(&|node| matches!(node, Node::Backref { group, .. } if *group > groups)) {
+        return Err(Error::new(pattern.len(), "reference to non-existent subpattern"));
+    }
+    Ok(Ast { root, groups, names: parser.names })
 }
 
 /// The flags that `(?imsx)` changes until the group ends.
@@ -51,6 +48,7 @@ struct Flags {
     extended: bool,
 }
 
+/// A recursive-descent parser.
 struct Parser<'a> {
     cursor: Cursor<'a>,
     options: Options,
@@ -61,11 +59,13 @@ struct Parser<'a> {
 }
 
 impl Parser<'_> {
+    /// Parses sequences separated by `|`.
     fn alternatives(&mut self) -> Result<Node, Error> {
         self.depth += 1;
         if self.depth > DEPTH_MAX {
             return Err(Error::new(self.cursor.at, "parentheses are too deeply nested"));
         }
+
         let mut nodes = vec![self.sequence()?];
         while self.cursor.eat(b"|") {
             nodes.push(self.sequence()?);
@@ -74,6 +74,7 @@ impl Parser<'_> {
         Ok(Node::alternate(nodes))
     }
 
+    /// Parses atoms and their quantifiers, up to a `|`, a `)` or the end.
     fn sequence(&mut self) -> Result<Node, Error> {
         let mut nodes = Vec::new();
         loop {
@@ -88,6 +89,7 @@ impl Parser<'_> {
                 }
                 Some(_) => {}
             }
+
             if self.cursor.eat(b"\\Q") {
                 self.quoted(&mut nodes)?;
                 continue;
@@ -95,6 +97,7 @@ impl Parser<'_> {
             if self.cursor.eat(b"\\E") {
                 continue;
             }
+
             if let Some(node) = self.atom()? {
                 let node = self.repeated(node)?;
                 nodes.push(node);
@@ -102,6 +105,7 @@ impl Parser<'_> {
         }
     }
 
+    /// Skips the white space and comments that `(?x)` allows.
     fn skip_space(&mut self) {
         while let Some(byte) = self.cursor.peek() {
             match byte {
@@ -115,7 +119,7 @@ impl Parser<'_> {
         }
     }
 
-    /// `\Q…\E`: all characters as they are; a count that follows is that of the last one.
+    /// Parses the literal text of `\Q…\E`. A quantifier after it applies to its last character.
     fn quoted(&mut self, nodes: &mut Vec<Node>) -> Result<(), Error> {
         let mut last = None;
         while !self.cursor.rest().is_empty() && !self.cursor.eat(b"\\E") {
@@ -130,10 +134,12 @@ impl Parser<'_> {
         Ok(())
     }
 
+    /// Returns the options with the current setting of `(?i)`.
     fn options_now(&self) -> Options {
         Options { ignore_case: self.flags.fold, ..self.options }
     }
 
+    /// Applies the quantifiers that follow `node`.
     fn repeated(&mut self, mut node: Node) -> Result<Node, Error> {
         loop {
             if self.flags.extended {
@@ -157,6 +163,7 @@ impl Parser<'_> {
             } else {
                 Greed::Greedy
             };
+
             node = node.repeat(min, max, greed);
             if node.height() > crate::posix::HEIGHT_MAX {
                 return Err(Error::new(self.cursor.at, "Regular expression too big"));
@@ -164,11 +171,13 @@ impl Parser<'_> {
         }
     }
 
+    /// Parses `{m,n}`. Returns `None` if the brace is literal.
     fn interval(&mut self) -> Result<Option<(u32, Option<u32>)>, Error> {
         let start = self.cursor.at;
         if !self.cursor.eat(b"{") {
             return Ok(None);
         }
+
         let min = self.cursor.number();
         let max = if self.cursor.eat(b",") { self.cursor.number() } else { min };
         let comma = self.cursor.text[start..self.cursor.at].contains(&b',');
@@ -176,6 +185,7 @@ impl Parser<'_> {
             self.cursor.at = start;
             return Ok(None);
         }
+
         let max = if comma { max } else { min };
         let min = min.unwrap_or(0);
         if max.is_some_and(|max| max < min) {
@@ -187,7 +197,7 @@ impl Parser<'_> {
         Ok(Some((min, max)))
     }
 
-    /// Nothing for what only changes flags.
+    /// Parses an atom. Returns `None` for a comment or a change of flags.
     fn atom(&mut self) -> Result<Option<Node>, Error> {
         let start = self.cursor.at;
         let flags = self.flags;
@@ -230,6 +240,7 @@ impl Parser<'_> {
         }))
     }
 
+    /// Parses whatever an opening parenthesis begins.
     fn parenthesis(&mut self, start: usize) -> Result<Option<Node>, Error> {
         if self.cursor.eat(b"?#") {
             let end = self.cursor.rest().iter().position(|&byte| byte == b')');
@@ -237,6 +248,7 @@ impl Parser<'_> {
             self.cursor.at += end + 1;
             return Ok(None);
         }
+
         let flags = self.flags;
         let node = if !self.cursor.eat(b"?") {
             if self.cursor.rest().starts_with(b"*") {
@@ -248,13 +260,13 @@ impl Parser<'_> {
         } else if self.cursor.eat(b">") {
             Node::Atomic(Box::new(self.alternatives()?))
         } else if self.cursor.eat(b"=") {
-            self.look(false, false)?
+            Node::Look { node: Box::new(self.alternatives()?), negative: false, behind: false }
         } else if self.cursor.eat(b"!") {
-            self.look(true, false)?
+            Node::Look { node: Box::new(self.alternatives()?), negative: true, behind: false }
         } else if self.cursor.eat(b"<=") {
-            self.look(false, true)?
+            Node::Look { node: Box::new(self.alternatives()?), negative: false, behind: true }
         } else if self.cursor.eat(b"<!") {
-            self.look(true, true)?
+            Node::Look { node: Box::new(self.alternatives()?), negative: true, behind: true }
         } else if self.cursor.eat(b"P<") || self.cursor.eat(b"<") {
             self.named_capture(start, b'>')?
         } else if self.cursor.eat(b"'") {
@@ -264,11 +276,12 @@ impl Parser<'_> {
             return self.named_reference(start, &name).map(Some);
         } else {
             match self.inline_flags(start)? {
-                // `(?i)`: until the group around it ends.
+                // The flags of `(?i)` hold until the enclosing group ends.
                 true => return Ok(None),
                 false => self.alternatives()?,
             }
         };
+
         self.flags = flags;
         if !self.cursor.eat(b")") {
             return Err(Error::new(start, "missing closing parenthesis"));
@@ -291,10 +304,7 @@ impl Parser<'_> {
         self.capture()
     }
 
-    fn look(&mut self, negative: bool, behind: bool) -> Result<Node, Error> {
-        Ok(Node::Look { node: Box::new(self.alternatives()?), negative, behind })
-    }
-
+    /// Parses a group's name, and consumes the `close` after it.
     fn name(&mut self, start: usize, close: u8) -> Result<String, Error> {
         let rest = self.cursor.rest();
         let length = rest.iter().take_while(|b| b.is_ascii_alphanumeric() || **b == b'_').count();
@@ -312,7 +322,7 @@ impl Parser<'_> {
         Ok(Node::Backref { group, fold: self.flags.fold })
     }
 
-    /// Whether the parenthesis ends after the flags.
+    /// Parses the flags after `(?`. Returns true if `)` ends them, and false if `:` does.
     fn inline_flags(&mut self, start: usize) -> Result<bool, Error> {
         let mut on = true;
         loop {
@@ -331,11 +341,13 @@ impl Parser<'_> {
         }
     }
 
+    /// Parses what follows a backslash outside brackets.
     fn escape(&mut self, start: usize) -> Result<Node, Error> {
         let options = self.options_now();
         let Some(letter) = self.cursor.peek() else {
             return Err(Error::new(start, "\\ at end of pattern"));
         };
+
         if let Some(node) = common_escape(letter, options) {
             self.cursor.at += 1;
             return Ok(node);
@@ -344,6 +356,7 @@ impl Parser<'_> {
             self.cursor.at += 1;
             return Ok(Node::Set(set));
         }
+
         let assert = match letter {
             b'A' => Some(Node::Assert(Assert::TextStart)),
             b'z' => Some(Node::Assert(Assert::TextEnd)),
@@ -356,6 +369,7 @@ impl Parser<'_> {
             self.cursor.at += 1;
             return Ok(node);
         }
+
         if letter == b'k' || letter == b'g' {
             self.cursor.at += 1;
             return self.reference(start, letter);
@@ -363,7 +377,7 @@ impl Parser<'_> {
         if letter.is_ascii_digit() && letter != b'0' {
             let at = self.cursor.at;
             let number = self.cursor.number().expect("a digit");
-            // A number that can be no reference is a character in octal.
+            // From 10 on, a number that names no earlier group is an octal escape.
             if number < 10 || number <= self.groups {
                 return Ok(Node::Backref { group: number, fold: options.ignore_case });
             }
@@ -372,7 +386,8 @@ impl Parser<'_> {
         Ok(literal(Ok(character_escape(&mut self.cursor, start)?), options))
     }
 
-    /// `\k<name> \k{name} \k'name' \g{n} \g{-n} \gn \g{name}`.
+    /// Parses a back-reference: `\k<name>`, `\k{name}`, `\k'name'`, `\g{n}`, `\g{-n}`, `\gn` or
+    /// `\g{name}`.
     fn reference(&mut self, start: usize, letter: u8) -> Result<Node, Error> {
         let fold = self.flags.fold;
         let close = match self.cursor.peek() {
@@ -390,6 +405,7 @@ impl Parser<'_> {
         if close.is_some() {
             self.cursor.at += 1;
         }
+
         let digits_at = self.cursor.at;
         let relative = letter == b'g' && self.cursor.eat(b"-");
         if letter == b'g'
@@ -402,13 +418,14 @@ impl Parser<'_> {
                 None => Err(Error::new(start, "a numbered reference must not be zero")),
             };
         }
+
         self.cursor.at = digits_at;
         let name = self.name(start, close.unwrap_or(b'}'))?;
         self.named_reference(start, &name)
     }
 }
 
-/// `\d \D \h \H \v \V \N`.
+/// Returns the set of `\d`, `\D`, `\h`, `\H`, `\v`, `\V` or `\N`.
 fn class_escape(letter: u8, utf8: bool) -> Option<Set> {
     let set = match letter.to_ascii_lowercase() {
         b'd' => named("digit", utf8).expect("a class of this crate"),
@@ -420,7 +437,7 @@ fn class_escape(letter: u8, utf8: bool) -> Option<Set> {
     Some(if letter.is_ascii_uppercase() { set.inverted(last_character(utf8)) } else { set })
 }
 
-/// `\R`: any newline, and the pair of two is one.
+/// Returns the tree of `\R`, which matches any line ending, and takes CRLF as one.
 fn newline_sequence(options: Options) -> Node {
     let one = |byte: u8| literal(Ok(byte.into()), options);
     Node::Atomic(Box::new(Node::Alternate(vec![
@@ -429,12 +446,13 @@ fn newline_sequence(options: Options) -> Node {
     ])))
 }
 
-/// A character that is written as an escape.
+/// Parses an escape that stands for one character.
 fn character_escape(cursor: &mut Cursor<'_>, start: usize) -> Result<u32, Error> {
     let letter = match cursor.character() {
         Some(Ok(letter)) => letter,
         _ => return Err(Error::new(start, "\\ at end of pattern")),
     };
+
     let simple = match u8::try_from(letter).unwrap_or(0) {
         b'n' => Some(10),
         b't' => Some(9),
@@ -447,6 +465,7 @@ fn character_escape(cursor: &mut Cursor<'_>, start: usize) -> Result<u32, Error>
     if let Some(character) = simple {
         return Ok(character);
     }
+
     match u8::try_from(letter).unwrap_or(0) {
         b'x' => hexadecimal(cursor, start),
         b'0'..=b'7' => {
@@ -471,6 +490,7 @@ fn character_escape(cursor: &mut Cursor<'_>, start: usize) -> Result<u32, Error>
     }
 }
 
+/// Parses the digits of `\xHH` or `\x{H…}`.
 fn hexadecimal(cursor: &mut Cursor<'_>, start: usize) -> Result<u32, Error> {
     let braced = cursor.eat(b"{");
     let most = if braced { 6 } else { 2 };
@@ -484,6 +504,7 @@ fn hexadecimal(cursor: &mut Cursor<'_>, start: usize) -> Result<u32, Error> {
     Ok(value)
 }
 
+/// Parses what follows a backslash in brackets, where `\b` is a backspace.
 fn bracket_escape(cursor: &mut Cursor<'_>, utf8: bool) -> Result<Escaped, Error> {
     let start = cursor.at;
     let letter = cursor.peek().unwrap_or(0);
@@ -499,6 +520,7 @@ fn bracket_escape(cursor: &mut Cursor<'_>, utf8: bool) -> Result<Escaped, Error>
         cursor.at += 1;
         return Ok(Escaped::Class(class));
     }
+
     if cursor.eat(b"b") {
         return Ok(Escaped::Character(8));
     }

@@ -14,6 +14,7 @@ pub(crate) const REPEAT_MAX: u32 = 32_767;
 /// The maximum nesting depth of groups.
 pub(crate) const DEPTH_MAX: u32 = 250;
 
+/// Parses a basic or extended expression.
 pub(crate) fn parse(pattern: &[u8], syntax: Syntax, options: Options) -> Result<Ast, Error> {
     let cursor = Cursor::new(pattern, options.utf8);
     let mut parser = Parser {
@@ -23,6 +24,7 @@ pub(crate) fn parse(pattern: &[u8], syntax: Syntax, options: Options) -> Result<
         open: Vec::new(),
         groups: 0,
     };
+
     let root = parser.alternatives()?;
     if parser.cursor.peek().is_some() {
         return Err(Error::new(parser.cursor.at, "Unmatched ) or \\)"));
@@ -30,7 +32,7 @@ pub(crate) fn parse(pattern: &[u8], syntax: Syntax, options: Options) -> Result<
     Ok(Ast { root, groups: parser.groups, names: Vec::new() })
 }
 
-/// Text that stands for itself.
+/// Parses a literal string.
 pub(crate) fn parse_fixed(pattern: &[u8], options: Options) -> Ast {
     let mut cursor = Cursor::new(pattern, options.utf8);
     let characters = std::iter::from_fn(|| cursor.character());
@@ -38,15 +40,16 @@ pub(crate) fn parse_fixed(pattern: &[u8], options: Options) -> Ast {
     Ast { root: Node::concat(nodes), groups: 0, names: Vec::new() }
 }
 
-/// A pattern of file names (POSIX.1-2024, shell, 2.14), all of which is to match.
+/// Parses a shell pattern (POSIX.1-2024, shell, 2.14), which must match the whole text.
 pub(crate) fn parse_glob(pattern: &[u8], options: Options) -> Ast {
     let mut pattern = pattern.to_vec();
-    // In file names a set is inverted by `!`; the reader of brackets knows `^`.
+    // A shell pattern inverts a set with `!`, where the bracket parser expects `^`.
     for at in 1..pattern.len() {
         if pattern[at - 1] == b'[' && pattern[at] == b'!' {
             pattern[at] = b'^';
         }
     }
+
     let style = Style { utf8: options.utf8, fold: options.ignore_case, newline: false };
     let everything = Options { newline: false, ..options };
     let mut cursor = Cursor::new(&pattern, options.utf8);
@@ -59,7 +62,7 @@ pub(crate) fn parse_glob(pattern: &[u8], options: Options) -> Ast {
             b'?' => Node::Set(any(everything)),
             b'[' => match bracket::parse(&mut cursor, style, Some(bracket_escape)) {
                 Ok(set) => Node::Set(set),
-                // A bracket that opens nothing is itself.
+                // A bracket that opens no valid expression is literal.
                 Err(_) => {
                     cursor.at = start + 1;
                     literal(Ok(b'['.into()), options)
@@ -80,6 +83,7 @@ pub(crate) fn parse_glob(pattern: &[u8], options: Options) -> Ast {
 /// tree is recursive.
 pub(crate) const HEIGHT_MAX: usize = 500;
 
+/// A recursive-descent parser.
 struct Parser<'a> {
     cursor: Cursor<'a>,
     extended: bool,
@@ -90,6 +94,7 @@ struct Parser<'a> {
 }
 
 impl Parser<'_> {
+    /// Parses sequences separated by `|`, or in a basic expression by `\|`.
     fn alternatives(&mut self) -> Result<Node, Error> {
         let mut nodes = vec![self.sequence()?];
         while self.cursor.eat(if self.extended { b"|" } else { b"\\|" }) {
@@ -104,36 +109,43 @@ impl Parser<'_> {
             return true;
         }
         if self.extended {
-            // A parenthesis that closes nothing is itself.
+            // An unmatched closing parenthesis is literal.
             return rest[0] == b'|' || (rest[0] == b')' && !self.open.is_empty());
         }
         rest.starts_with(b"\\|") || rest.starts_with(b"\\)")
     }
 
+    /// Parses atoms and their quantifiers, up to the end of an alternative.
     fn sequence(&mut self) -> Result<Node, Error> {
         let mut nodes = Vec::new();
         // Whether a `*` here would repeat nothing.
-        let mut fresh = true;
+        let mut at_start = true;
         while !self.at_sequence_end() {
-            if self.extended && fresh && matches!(self.cursor.peek(), Some(b'*' | b'+' | b'?')) {
+            // POSIX leaves a leading quantifier in an extended expression undefined. It is skipped.
+            if self.extended && at_start && matches!(self.cursor.peek(), Some(b'*' | b'+' | b'?')) {
                 self.cursor.at += 1;
                 continue;
             }
+
             let start = self.cursor.at;
-            let node = self.atom(fresh)?;
+            let node = self.atom(at_start)?;
+
+            // In a basic expression, a `*` after the leading `^` is still literal.
             let anchor = matches!(node, Node::Assert(Assert::LineStart | Assert::TextStart))
                 && self.cursor.text[start] == b'^';
             if anchor && !self.extended {
                 nodes.push(node);
                 continue;
             }
-            fresh = false;
+
+            at_start = false;
             let node = self.repeated(node)?;
             nodes.push(node);
         }
         Ok(Node::concat(nodes))
     }
 
+    /// Applies the quantifiers that follow `node`.
     fn repeated(&mut self, mut node: Node) -> Result<Node, Error> {
         loop {
             let (min, max) = if self.cursor.eat(b"*") {
@@ -147,6 +159,7 @@ impl Parser<'_> {
             } else {
                 return Ok(node);
             };
+
             // Repeating `a*` changes nothing, except with a count of zero.
             if max != Some(0) && matches!(node, Node::Repeat { min: 0, max: None, .. }) {
                 continue;
@@ -158,12 +171,13 @@ impl Parser<'_> {
         }
     }
 
-    /// `{m,n}`; in an extended expression, what is no interval is literal text.
+    /// Parses `{m,n}`. In an extended expression, a brace that begins no interval is literal.
     fn interval(&mut self) -> Result<Option<(u32, Option<u32>)>, Error> {
         let start = self.cursor.at;
         if !self.cursor.eat(if self.extended { b"{" } else { b"\\{" }) {
             return Ok(None);
         }
+
         let min = self.cursor.number();
         let max = if self.cursor.eat(b",") {
             self.cursor.number().map_or(Some(None), |n| Some(Some(n)))
@@ -171,6 +185,7 @@ impl Parser<'_> {
             min.map(Some)
         };
         let closed = self.cursor.eat(if self.extended { b"}" } else { b"\\}" });
+
         let Some(max) = max.filter(|_| closed) else {
             if self.extended {
                 self.cursor.at = start;
@@ -183,6 +198,7 @@ impl Parser<'_> {
             };
             return Err(Error::new(start, message));
         };
+
         let min = min.unwrap_or(0);
         if max.is_some_and(|max| max < min) {
             return Err(Error::new(start, "Invalid content of \\{\\}"));
@@ -193,7 +209,8 @@ impl Parser<'_> {
         Ok(Some((min, max)))
     }
 
-    fn atom(&mut self, fresh: bool) -> Result<Node, Error> {
+    /// Parses an atom. In a basic expression, `^` is an anchor only `at_start`.
+    fn atom(&mut self, at_start: bool) -> Result<Node, Error> {
         let start = self.cursor.at;
         match self.cursor.peek().expect("a sequence that has not ended") {
             b'\\' => {
@@ -215,7 +232,7 @@ impl Parser<'_> {
                 self.cursor.at += 1;
                 Ok(Node::Set(any(self.options)))
             }
-            b'^' if self.extended || fresh => {
+            b'^' if self.extended || at_start => {
                 self.cursor.at += 1;
                 Ok(Node::Assert(if self.options.newline || self.options.line_anchors {
                     Assert::LineStart
@@ -239,16 +256,19 @@ impl Parser<'_> {
         }
     }
 
-    /// In a basic expression `$` is an anchor only at the end of an alternative.
+    /// Returns whether the `$` at the cursor ends an alternative. In a basic expression, it is an
+    /// anchor only there.
     fn dollar_ends(&self) -> bool {
         let after = &self.cursor.rest()[1..];
         after.is_empty() || after.starts_with(b"\\)") || after.starts_with(b"\\|")
     }
 
+    /// Parses a group after its opening parenthesis.
     fn group(&mut self, start: usize) -> Result<Node, Error> {
         if self.open.len() as u32 >= DEPTH_MAX {
             return Err(Error::new(start, "Regular expression too big"));
         }
+
         self.groups += 1;
         let number = self.groups;
         self.open.push(number);
@@ -264,10 +284,12 @@ impl Parser<'_> {
         literal(self.cursor.character().expect("a sequence that has not ended"), self.options)
     }
 
+    /// Parses what follows a backslash.
     fn escape(&mut self, start: usize) -> Result<Node, Error> {
         let Some(letter) = self.cursor.peek() else {
             return Err(Error::new(start, "Trailing backslash"));
         };
+
         if letter == b'(' && !self.extended {
             self.cursor.at += 1;
             return self.group(start);
@@ -275,14 +297,18 @@ impl Parser<'_> {
         if letter == b'{' && !self.extended {
             return Err(Error::new(start, "Invalid preceding regular expression"));
         }
+
         if letter.is_ascii_digit() && letter != b'0' {
             self.cursor.at += 1;
             let group = u32::from(letter - b'0');
+
+            // A back-reference may name only a group that is closed already.
             if group > self.groups || self.open.contains(&group) {
                 return Err(Error::new(start, "Invalid back reference"));
             }
             return Ok(Node::Backref { group, fold: self.options.ignore_case });
         }
+
         if let Some(node) = common_escape(letter, self.options) {
             self.cursor.at += 1;
             return Ok(node);
@@ -290,6 +316,7 @@ impl Parser<'_> {
         if let Some(node) = self.musl_escape(letter) {
             return Ok(node);
         }
+
         let assert = match letter {
             b'`' => Some(Assert::TextStart),
             b'\'' => Some(Assert::TextEnd),
@@ -341,7 +368,7 @@ impl Parser<'_> {
     }
 }
 
-/// `\w \W \s \S \b \B`.
+/// Returns the node of `\w`, `\W`, `\s`, `\S`, `\b` or `\B`, which Perl's dialect has too.
 pub(crate) fn common_escape(letter: u8, options: Options) -> Option<Node> {
     let class = |name: &str, inverted: bool| {
         let set = named(name, options.utf8).expect("a class of this crate");
@@ -358,7 +385,7 @@ pub(crate) fn common_escape(letter: u8, options: Options) -> Option<Node> {
     })
 }
 
-/// awk's escapes in brackets: a backslash quotes what follows it.
+/// Reads the character that a backslash quotes in brackets, for awk and shell patterns.
 fn bracket_escape(cursor: &mut Cursor<'_>, _utf8: bool) -> Result<bracket::Escaped, Error> {
     match cursor.character() {
         Some(Ok(character)) => Ok(bracket::Escaped::Character(character)),
@@ -372,7 +399,7 @@ fn any(options: Options) -> Set {
     none.inverted(last_character(options.utf8))
 }
 
-/// One character of the expression that stands for itself.
+/// Returns the node of a literal character, or of a byte that is not UTF-8.
 pub(crate) fn literal(character: Result<u32, u8>, options: Options) -> Node {
     match character {
         Err(byte) => Node::Byte(byte),
