@@ -7,7 +7,7 @@ use std::os::unix::ffi::OsStrExt;
 use isobox_applet::{Applet, Context, Error, Place, Result, Spec, Status, tree};
 use rustix::fs::{FileType, IFlags, Mode, OFlags, XattrFlags};
 
-/// See the usage text.
+/// The `setfattr` applet, which sets or removes extended attributes.
 pub(crate) const SETFATTR: Applet = Applet::new(
     "setfattr",
     setfattr,
@@ -19,7 +19,7 @@ pub(crate) const SETFATTR: Applet = Applet::new(
      \t-h\tDo not follow symlinks",
 );
 
-/// See the usage text.
+/// The `getfattr` applet, which prints extended attributes.
 pub(crate) const GETFATTR: Applet = Applet::new(
     "getfattr",
     getfattr,
@@ -33,7 +33,7 @@ pub(crate) const GETFATTR: Applet = Applet::new(
      \t-h\tDo not follow symlinks",
 );
 
-/// See the usage text.
+/// The `lsattr` applet, which lists inode flags.
 pub(crate) const LSATTR: Applet = Applet::new(
     "lsattr",
     lsattr,
@@ -45,7 +45,7 @@ pub(crate) const LSATTR: Applet = Applet::new(
 )
 .at(Place::Bin);
 
-/// See the usage text.
+/// The `chattr` applet, which changes inode flags.
 pub(crate) const CHATTR: Applet = Applet::new(
     "chattr",
     chattr,
@@ -62,11 +62,15 @@ pub(crate) const CHATTR: Applet = Applet::new(
 const SETFATTR_OPTIONS: Spec = Spec::new("hn:v:x:", "name=:n value=:v remove=:x no-dereference:h");
 const GETFATTR_OPTIONS: Spec = Spec::new(
     "hdn:m:e:",
-    "name=:n dump:d match=:m encoding=:e no-dereference:h only-values:\x01 absolute-names:\x02",
+    "name=:n dump:d match=:m encoding=:e no-dereference:h only-values absolute-names",
 );
+const OPT_ONLY_VALUES: char = GETFATTR_OPTIONS.long_only("only-values");
+const OPT_ABSOLUTE_NAMES: char = GETFATTR_OPTIONS.long_only("absolute-names");
+
 const LSATTR_OPTIONS: Spec = Spec::new("Rad", "");
 
-/// A file for calls that take a descriptor: links are not followed where they are meant.
+/// Returns a path that names `name` in the context's directory, for the xattr calls, which have no
+/// `*at` form.
 fn path_of(cx: &Context<'_>, name: &OsStr) -> std::path::PathBuf {
     use std::os::fd::AsRawFd;
     if cx.dir.as_raw_fd() == rustix::fs::CWD.as_raw_fd() || name.as_bytes().starts_with(b"/") {
@@ -85,11 +89,13 @@ fn setfattr(cx: &mut Context<'_>) -> Result<Status> {
         match option {
             'h' => link = true,
             'n' => name = Some(arguments.value()),
-            'v' => value = decoded(arguments.value().as_bytes())?,
-            _ => remove = Some(arguments.value()),
+            'v' => value = decode_value(arguments.value().as_bytes())?,
+            'x' => remove = Some(arguments.value()),
+            _ => return Err(arguments.unhandled(option)),
         }
     }
     let operands = arguments.operands_between(1, usize::MAX)?;
+
     for file in &operands {
         let path = path_of(cx, file);
         let outcome = match (&name, &remove) {
@@ -108,17 +114,20 @@ fn setfattr(cx: &mut Context<'_>) -> Result<Status> {
     Ok(cx.status())
 }
 
-fn decoded(text: &[u8]) -> Result<Vec<u8>> {
+/// Decodes the argument of `-v`: hexadecimal after `0x`, and otherwise text with optional quotes.
+fn decode_value(text: &[u8]) -> Result<Vec<u8>> {
     let bad = || Error::about("invalid value", OsStr::from_bytes(text));
     if let Some(digits) = text.strip_prefix(b"0x").or_else(|| text.strip_prefix(b"0X")) {
         let digits = std::str::from_utf8(digits).map_err(|_| bad())?;
         return isopod_base::hex::decode(digits).ok_or_else(bad);
     }
+
     if text.starts_with(b"0s") || text.starts_with(b"0S") {
         return Err(Error::message(
             "base64 values are not supported: use 0x and hexadecimal digits",
         ));
     }
+
     let text = text.strip_prefix(b"\"").and_then(|text| text.strip_suffix(b"\"")).unwrap_or(text);
     Ok(text.to_vec())
 }
@@ -151,12 +160,15 @@ fn getfattr(cx: &mut Context<'_>) -> Result<Status> {
                     )));
                 }
             },
-            '\x01' => (values, dump) = (true, true),
-            _ => {}
+            OPT_ONLY_VALUES => (values, dump) = (true, true),
+            // Accepted for compatibility; no effect.
+            OPT_ABSOLUTE_NAMES => {}
+            _ => return Err(arguments.unhandled(option)),
         }
     }
     for file in arguments.operands_between(1, usize::MAX)? {
         let path = path_of(cx, &file);
+        // Linux limits both a list of names and a value to 64 KiB.
         let mut buffer = vec![0; 64 * 1024];
         let listed = match &only {
             Some(name) => Ok(vec![name.as_bytes().to_vec()]),
@@ -175,6 +187,7 @@ fn getfattr(cx: &mut Context<'_>) -> Result<Status> {
                 names
             }),
         };
+
         let names = match listed {
             Ok(names) => names,
             Err(errno) => {
@@ -185,6 +198,7 @@ fn getfattr(cx: &mut Context<'_>) -> Result<Status> {
         if names.is_empty() {
             continue;
         }
+
         let mut text = Vec::new();
         for name in &names {
             let mut value = vec![0; 64 * 1024];
@@ -201,6 +215,7 @@ fn getfattr(cx: &mut Context<'_>) -> Result<Status> {
                     continue;
                 }
             }
+
             if values {
                 text.extend(value);
                 continue;
@@ -208,10 +223,11 @@ fn getfattr(cx: &mut Context<'_>) -> Result<Status> {
             text.extend_from_slice(name);
             if dump && !value.is_empty() {
                 text.push(b'=');
-                text.extend(encoded(&value, hex));
+                text.extend(encode_value(&value, hex));
             }
             text.push(b'\n');
         }
+
         if text.is_empty() {
             continue;
         }
@@ -224,10 +240,12 @@ fn getfattr(cx: &mut Context<'_>) -> Result<Status> {
     Ok(cx.status())
 }
 
-fn encoded(value: &[u8], hex: bool) -> Vec<u8> {
+/// Formats a value as quoted text if it is printable, and otherwise in hexadecimal.
+fn encode_value(value: &[u8], hex: bool) -> Vec<u8> {
     if hex || !value.iter().all(|byte| matches!(byte, b' '..=b'~')) {
         return format!("0x{}", isopod_base::hex::encode(value)).into_bytes();
     }
+
     let mut text = b"\"".to_vec();
     for &byte in value {
         if matches!(byte, b'"' | b'\\') {
@@ -239,7 +257,7 @@ fn encoded(value: &[u8], hex: bool) -> Vec<u8> {
     text
 }
 
-/// The kernel's flags in the order in which they are shown.
+/// The inode flags of `linux/fs.h` with their letters, in the order in which they are shown.
 const FLAGS: [(u8, u32); 18] = [
     (b's', 0x1),
     (b'u', 0x2),
@@ -261,6 +279,7 @@ const FLAGS: [(u8, u32); 18] = [
     (b'P', 0x2000_0000),
 ];
 
+/// Opens a file without following a symlink, and reads its inode flags.
 fn flags_of(
     dir: BorrowedFd<'_>,
     name: &OsStr,
@@ -281,13 +300,16 @@ fn lsattr(cx: &mut Context<'_>) -> Result<Status> {
         match option {
             'R' => recursive = true,
             'a' => all = true,
-            _ => directories = true,
+            'd' => directories = true,
+            _ => return Err(arguments.unhandled(option)),
         }
     }
+
     let mut operands = arguments.operands();
     if operands.is_empty() {
         operands.push(".".into());
     }
+
     for name in &operands {
         let dir = cx.dir;
         match rustix::fs::statat(dir, name, rustix::fs::AtFlags::SYMLINK_NOFOLLOW) {
@@ -301,6 +323,7 @@ fn lsattr(cx: &mut Context<'_>) -> Result<Status> {
     Ok(cx.status())
 }
 
+/// Prints the flags of one file.
 fn list_one(cx: &mut Context<'_>, dir: BorrowedFd<'_>, name: &OsStr, path: &OsStr) -> Result<()> {
     match flags_of(dir, name) {
         Ok((_, found)) => {
@@ -320,6 +343,7 @@ fn list_one(cx: &mut Context<'_>, dir: BorrowedFd<'_>, name: &OsStr, path: &OsSt
     }
 }
 
+/// Prints the flags of a directory's entries.
 fn list_below(
     cx: &mut Context<'_>,
     parent: BorrowedFd<'_>,
@@ -336,9 +360,11 @@ fn list_below(
                 return Ok(());
             }
         };
+
     isobox_applet::order::sort_by(&mut entries, |a, b| a.name.cmp(&b.name));
     for entry in entries.iter().filter(|entry| all || !entry.name.as_bytes().starts_with(b".")) {
         let below = tree::join(path, &entry.name);
+        // Opening a device could have side effects, so only files and directories are asked.
         if entry.kind.is_file() || entry.kind.is_dir() {
             list_one(cx, directory.as_fd(), &entry.name, &below)?;
         }
@@ -357,6 +383,8 @@ fn chattr(cx: &mut Context<'_>) -> Result<Status> {
     let mut add = 0;
     let mut remove = 0;
     let mut exact = None;
+
+    // `-i` removes a flag here, so the arguments cannot be parsed as options.
     while let Some(word) = words.first() {
         let bytes = word.as_bytes();
         if bytes == b"-R" {
@@ -382,30 +410,42 @@ fn chattr(cx: &mut Context<'_>) -> Result<Status> {
         }
         words.remove(0);
     }
+
     if words.is_empty() || add | remove == 0 && exact.is_none() {
         return Err(Error::usage("expected flags and files"));
     }
+
     for name in &words {
         let dir = cx.dir;
-        change(cx, dir, name, name, recursive, (add, remove, exact))?;
+        change(cx, dir, name, name, recursive, FlagChange { add, remove, exact })?;
     }
     Ok(cx.status())
 }
 
+/// The flags that `chattr` was given after `+`, `-` and `=`.
+#[derive(Clone, Copy)]
+struct FlagChange {
+    add: u32,
+    remove: u32,
+    exact: Option<u32>,
+}
+
+/// Changes the flags of a file and, if `recursive`, of everything below it.
 fn change(
     cx: &mut Context<'_>,
     dir: BorrowedFd<'_>,
     name: &OsStr,
     path: &OsStr,
     recursive: bool,
-    wanted: (u32, u32, Option<u32>),
+    flags: FlagChange,
 ) -> Result<()> {
-    let (add, remove, exact) = wanted;
+    let FlagChange { add, remove, exact } = flags;
     let outcome = flags_of(dir, name).and_then(|(file, found)| {
         let bits = (exact.unwrap_or(found.bits()) | add) & !remove;
         rustix::fs::ioctl_setflags(&file, IFlags::from_bits_retain(bits))?;
         rustix::fs::fstat(&file).map(|stat| FileType::from_raw_mode(stat.st_mode))
     });
+
     let kind = match outcome {
         Ok(kind) => kind,
         Err(errno) => {
@@ -416,12 +456,13 @@ fn change(
     if !recursive || !kind.is_dir() {
         return Ok(());
     }
+
     match tree::open(dir, name, false).and_then(|inner| Ok((tree::entries(&inner)?, inner))) {
         Ok((entries, inner)) => {
             for entry in entries.iter().filter(|entry| entry.kind.is_file() || entry.kind.is_dir())
             {
                 let below: OsString = tree::join(path, &entry.name);
-                change(cx, inner.as_fd(), &entry.name, &below, recursive, wanted)?;
+                change(cx, inner.as_fd(), &entry.name, &below, recursive, flags)?;
             }
         }
         Err(errno) => cx.report(&Error::path(path, errno)),

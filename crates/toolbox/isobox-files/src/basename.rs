@@ -4,7 +4,7 @@ use std::os::unix::ffi::OsStrExt;
 
 use isobox_applet::{Applet, Context, Error, Result, Spec, Status};
 
-/// See the usage text.
+/// The `basename` applet, which prints a path's last component.
 pub(crate) const BASENAME: Applet = Applet::new(
     "basename",
     basename,
@@ -27,9 +27,11 @@ fn basename(cx: &mut Context<'_>) -> Result<Status> {
         match option {
             'a' => multiple = true,
             's' => (multiple, suffix) = (true, Some(arguments.value())),
-            _ => end = 0,
+            'z' => end = 0,
+            _ => return Err(arguments.unhandled(option)),
         }
     }
+
     let most = if multiple { usize::MAX } else { 2 };
     let mut operands = arguments.operands_between(1, most)?;
     if operands.is_empty() {
@@ -38,8 +40,10 @@ fn basename(cx: &mut Context<'_>) -> Result<Status> {
     if !multiple && operands.len() == 2 {
         suffix = operands.pop();
     }
+
     for operand in &operands {
         let mut name = last_part(operand.as_bytes());
+        // POSIX keeps a suffix that is the whole name.
         if let Some(suffix) = &suffix
             && let Some(stem) = name.strip_suffix(suffix.as_bytes())
             && !stem.is_empty()
@@ -52,7 +56,7 @@ fn basename(cx: &mut Context<'_>) -> Result<Status> {
     Ok(cx.status())
 }
 
-/// The last part; `/` for paths of slashes only.
+/// Returns the last component, or `/` for a path of only slashes.
 fn last_part(path: &[u8]) -> &[u8] {
     let Some(end) = path.iter().rposition(|&byte| byte != b'/') else {
         return &path[..path.len().min(1)];

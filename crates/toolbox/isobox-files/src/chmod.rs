@@ -9,7 +9,7 @@ use isobox_applet::{Applet, Context, Error, Place, Result, Spec, Status, tree, u
 use rustix::fs::{AtFlags, FileType, Gid, Mode, OFlags, Stat, Uid};
 use rustix::io::Errno;
 
-/// See the usage text.
+/// The `chmod` applet, which changes permission bits.
 pub(crate) const CHMOD: Applet = Applet::new(
     "chmod",
     chmod,
@@ -34,36 +34,48 @@ const OWNER_USAGE: &str = "[-RhLHPcvf] {OWNER | --reference FILE} FILE...\n\n\
     \t-f\tSuppress error messages\n\
     \t--from OWNER\tChange only files owned by OWNER";
 
-/// See the usage text.
+/// The `chown` applet, which changes the owner and group of files.
 pub(crate) const CHOWN: Applet = Applet::new("chown", chown, OWNER_USAGE).at(Place::Bin);
 
-/// See the usage text.
+/// The `chgrp` applet, which changes the group of files.
 pub(crate) const CHGRP: Applet = Applet::new("chgrp", chgrp, OWNER_USAGE).at(Place::Bin);
 
 const MODE_OPTIONS: Spec = Spec::new(
     "RcvfrwxXstugoa,+=",
-    "recursive:R changes:c verbose:v quiet:f silent:f reference=:\x01 preserve-root:\x02 \
-     no-preserve-root:\x03",
+    "recursive:R changes:c verbose:v quiet:f silent:f reference= preserve-root no-preserve-root",
 );
+const OPT_REFERENCE: char = MODE_OPTIONS.long_only("reference");
+const OPT_PRESERVE_ROOT: char = MODE_OPTIONS.long_only("preserve-root");
+const OPT_NO_PRESERVE_ROOT: char = MODE_OPTIONS.long_only("no-preserve-root");
+
 const OWNER_OPTIONS: Spec = Spec::new(
     "RhLHPcvf",
-    "recursive:R no-dereference:h dereference:d changes:c verbose:v quiet:f silent:f \
-     reference=:\x01 from=:\x04 preserve-root:\x02 no-preserve-root:\x03",
+    "recursive:R no-dereference:h dereference changes:c verbose:v quiet:f silent:f reference= \
+     from= preserve-root no-preserve-root",
 );
+const OPT_DEREFERENCE: char = OWNER_OPTIONS.long_only("dereference");
+const OPT_FROM: char = OWNER_OPTIONS.long_only("from");
 
+/// The symlinks that a recursive change follows.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Follow {
+    /// `-P`
     None,
+    /// `-H`: those on the command line.
     Named,
+    /// `-L`
     All,
 }
 
+/// The change to make, and the options that govern the walk.
 struct Job {
     change: Change,
     recursive: bool,
     follow: Follow,
-    links: bool,
-    changes: bool,
+    /// `-h`: change symlinks themselves, not their targets.
+    no_dereference: bool,
+    /// `-c`: report the files that changed.
+    report_changes: bool,
     verbose: bool,
     quiet: bool,
     preserve_root: bool,
@@ -72,16 +84,23 @@ struct Job {
 
 enum Change {
     Mode(ModeChange),
-    Owner { uid: Option<u32>, gid: Option<u32>, from: (Option<u32>, Option<u32>) },
+    /// New IDs, for the files whose user and group match `from`. `None` stands for no change, or
+    /// any ID.
+    Owner {
+        uid: Option<u32>,
+        gid: Option<u32>,
+        from: (Option<u32>, Option<u32>),
+    },
 }
 
-fn job() -> Job {
+/// Returns a job with default options that changes nothing.
+fn default_job() -> Job {
     Job {
         change: Change::Owner { uid: None, gid: None, from: (None, None) },
         recursive: false,
         follow: Follow::None,
-        links: false,
-        changes: false,
+        no_dereference: false,
+        report_changes: false,
         verbose: false,
         quiet: false,
         preserve_root: false,
@@ -94,39 +113,42 @@ fn stat_of(cx: &Context<'_>, name: &OsStr) -> Result<Stat> {
 }
 
 fn chmod(cx: &mut Context<'_>) -> Result<Status> {
-    let mut job = job();
-    // `-w` and `-x` in front of the files are a mode, not options.
-    let mut minus = None;
+    let mut job = default_job();
+
+    // A word such as `-w` or `-x` is a mode, so take it out before the options are parsed.
+    let mut dash_mode = None;
     let mut words = Vec::new();
     let mut options_ended = false;
     for word in std::mem::take(&mut cx.args) {
         let bytes = word.as_bytes();
         options_ended |= bytes == b"--";
-        let is_mode = minus.is_none()
+        let is_mode = dash_mode.is_none()
             && !options_ended
             && bytes.len() > 1
             && bytes[0] == b'-'
             && bytes[1] != b'-'
             && b"rwxXstugoa,+=01234567".contains(&bytes[1]);
-        if is_mode { minus = Some(word) } else { words.push(word) }
+        if is_mode { dash_mode = Some(word) } else { words.push(word) }
     }
     cx.args = words;
+
     let mut reference = None;
     let mut arguments = cx.parse(&MODE_OPTIONS);
     while let Some(option) = arguments.next()? {
         match option {
             'R' => job.recursive = true,
-            'c' => job.changes = true,
+            'c' => job.report_changes = true,
             'v' => job.verbose = true,
             'f' => job.quiet = true,
-            '\x01' => reference = Some(arguments.value()),
-            '\x02' => job.preserve_root = true,
-            '\x03' => job.preserve_root = false,
+            OPT_REFERENCE => reference = Some(arguments.value()),
+            OPT_PRESERVE_ROOT => job.preserve_root = true,
+            OPT_NO_PRESERVE_ROOT => job.preserve_root = false,
             letter => return Err(Error::usage(format!("invalid option -- '{letter}'"))),
         }
     }
+
     let mut operands = arguments.operands();
-    let change = match (reference, minus) {
+    let change = match (reference, dash_mode) {
         (Some(reference), _) => {
             ModeChange::parse(&format!("{:o}", stat_of(cx, &reference)?.st_mode & 0o7777))
         }
@@ -142,6 +164,7 @@ fn chmod(cx: &mut Context<'_>) -> Result<Status> {
     };
     job.change = Change::Mode(change.ok_or_else(|| Error::message("invalid mode"))?);
     job.umask = isobox_applet::mode::umask();
+
     run(cx, &job, operands)
 }
 
@@ -153,28 +176,31 @@ fn chgrp(cx: &mut Context<'_>) -> Result<Status> {
     owner(cx, true)
 }
 
+/// Runs `chown`, or `chgrp` if `group_only`.
 fn owner(cx: &mut Context<'_>, group_only: bool) -> Result<Status> {
-    let mut job = job();
+    let mut job = default_job();
     let mut reference = None;
     let mut from = (None, None);
     let mut arguments = cx.parse(&OWNER_OPTIONS);
     while let Some(option) = arguments.next()? {
         match option {
             'R' => job.recursive = true,
-            'h' => job.links = true,
-            'd' => job.links = false,
+            'h' => job.no_dereference = true,
+            OPT_DEREFERENCE => job.no_dereference = false,
             'L' => job.follow = Follow::All,
             'H' => job.follow = Follow::Named,
             'P' => job.follow = Follow::None,
-            'c' => job.changes = true,
+            'c' => job.report_changes = true,
             'v' => job.verbose = true,
             'f' => job.quiet = true,
-            '\x01' => reference = Some(arguments.value()),
-            '\x04' => from = users::owner(&arguments.text()?).map_err(Error::message)?,
-            '\x02' => job.preserve_root = true,
-            _ => job.preserve_root = false,
+            OPT_REFERENCE => reference = Some(arguments.value()),
+            OPT_FROM => from = users::owner(&arguments.text()?).map_err(Error::message)?,
+            OPT_PRESERVE_ROOT => job.preserve_root = true,
+            OPT_NO_PRESERVE_ROOT => job.preserve_root = false,
+            _ => return Err(arguments.unhandled(option)),
         }
     }
+
     let mut operands = arguments.operands();
     let (uid, gid) = match reference {
         Some(reference) => {
@@ -202,13 +228,16 @@ fn owner(cx: &mut Context<'_>, group_only: bool) -> Result<Status> {
         }
     };
     job.change = Change::Owner { uid, gid, from };
+
     run(cx, &job, operands)
 }
 
+/// Applies the job to each operand.
 fn run(cx: &mut Context<'_>, job: &Job, operands: Vec<OsString>) -> Result<Status> {
     if operands.is_empty() {
         return Err(Error::usage("missing operand"));
     }
+
     tree::allow_deep_trees();
     for operand in &operands {
         if job.recursive && job.preserve_root && operand.as_bytes().iter().all(|&byte| byte == b'/')
@@ -224,6 +253,8 @@ fn run(cx: &mut Context<'_>, job: &Job, operands: Vec<OsString>) -> Result<Statu
     Ok(cx.status())
 }
 
+/// Changes `name` in `parent` and, with `-R`, everything below it. `path` is its name in messages,
+/// and `named` is whether it stood on the command line.
 fn visit(
     cx: &mut Context<'_>,
     job: &Job,
@@ -235,16 +266,20 @@ fn visit(
     let fail = |cx: &mut Context<'_>, errno: Errno| {
         if job.quiet { cx.failed = true } else { cx.report(&Error::path(path, errno)) }
     };
+
     let owner = matches!(job.change, Change::Owner { .. });
-    // Whether a link to a directory leads into it.
+
+    // Decide whether the walk enters a symlink to a directory.
     let enters = match (job.recursive, job.follow) {
-        (false, _) => !job.links,
+        (false, _) => !job.no_dereference,
         (true, Follow::All) => true,
         (true, Follow::Named) => named,
         (true, Follow::None) => named && !owner,
     };
-    // Whether a link stands for what it points to.
-    let follow = enters || owner && job.follow == Follow::Named && !job.links;
+    // Decide whether the change applies to a symlink's target. `chown -RH` changes the targets of
+    // symlinks that it does not enter.
+    let follow = enters || owner && job.follow == Follow::Named && !job.no_dereference;
+
     let flags = if follow { AtFlags::empty() } else { AtFlags::SYMLINK_NOFOLLOW };
     let status = match rustix::fs::statat(parent, name, flags) {
         Ok(status) => status,
@@ -253,22 +288,26 @@ fn visit(
             return Ok(());
         }
     };
+
     let kind = FileType::from_raw_mode(status.st_mode);
-    // Links have no permissions of their own.
+    // Symlinks have an owner, but no permissions of their own.
     if !kind.is_symlink() || owner {
         apply(cx, job, parent, name, path, &status, follow)?;
     }
+
     if !job.recursive || !kind.is_dir() {
         return Ok(());
     }
     let directory = match tree::open(parent, name, enters) {
         Ok(directory) => directory,
+        // This is a symlink whose target was changed, but which is not entered.
         Err(Errno::NOTDIR | Errno::LOOP) if follow && !enters => return Ok(()),
         Err(errno) => {
             fail(cx, errno);
             return Ok(());
         }
     };
+
     match tree::entries(&directory) {
         Ok(entries) => {
             for entry in entries {
@@ -281,6 +320,7 @@ fn visit(
     Ok(())
 }
 
+/// Changes one file, and reports it for `-v` and `-c`.
 fn apply(
     cx: &mut Context<'_>,
     job: &Job,
@@ -290,19 +330,17 @@ fn apply(
     status: &Stat,
     follow: bool,
 ) -> Result<()> {
-    let (outcome, changed, text) = match &job.change {
+    let (outcome, changed, message) = match &job.change {
         Change::Mode(change) => {
             let before = status.st_mode & 0o7777;
             let after =
                 change.apply(before, FileType::from_raw_mode(status.st_mode).is_dir(), job.umask);
             let outcome = set_mode(parent, name, after, follow);
-            let letters = |bits: u32| mode::text(bits)[1..].to_owned();
-            let text = |what: &str| {
-                let shown = [b"mode of '", path.as_bytes(), b"' "].concat();
-                (shown, format!("{what} {after:04o} ({})", letters(after)))
-            };
-            let text = text(if before == after { "retained as" } else { "changed to" });
-            (outcome, before != after, text)
+
+            let verb = if before == after { "retained as" } else { "changed to" };
+            let detail = format!("{verb} {after:04o} ({})\n", &mode::text(after)[1..]);
+            let message = [b"mode of '", path.as_bytes(), b"' ", detail.as_bytes()].concat();
+            (outcome, before != after, message)
         }
         Change::Owner { uid, gid, from } => {
             if from.0.is_some_and(|uid| uid != status.st_uid)
@@ -310,6 +348,7 @@ fn apply(
             {
                 return Ok(());
             }
+
             let flags = if follow { AtFlags::empty() } else { AtFlags::SYMLINK_NOFOLLOW };
             let outcome = rustix::fs::chownat(
                 parent,
@@ -318,17 +357,21 @@ fn apply(
                 gid.map(Gid::from_raw),
                 flags,
             );
+
             let changed = uid.is_some_and(|uid| uid != status.st_uid)
                 || gid.is_some_and(|gid| gid != status.st_gid);
-            let after = (uid.unwrap_or(status.st_uid), gid.unwrap_or(status.st_gid));
-            let shown = [b"changed ownership of '", path.as_bytes(), b"' "].concat();
-            (outcome, changed, (shown, format!("to {}:{}", after.0, after.1)))
+            let new_uid = uid.unwrap_or(status.st_uid);
+            let new_gid = gid.unwrap_or(status.st_gid);
+            let detail = format!("' to {new_uid}:{new_gid}\n");
+            let message = [b"changed ownership of '", path.as_bytes(), detail.as_bytes()].concat();
+            (outcome, changed, message)
         }
     };
+
     match outcome {
         Ok(()) => {
-            if job.verbose || job.changes && changed {
-                cx.stdout.put(&[text.0.as_slice(), text.1.as_bytes(), b"\n"].concat())?;
+            if job.verbose || job.report_changes && changed {
+                cx.stdout.put(&message)?;
             }
         }
         Err(_) if job.quiet => cx.failed = true,
@@ -337,13 +380,16 @@ fn apply(
     Ok(())
 }
 
-/// Permissions by descriptor where a link must not be followed: the file may have been swapped
-/// since it was looked at.
+/// Sets a file's permissions. Unless `follow`, it does so through a descriptor, because the file
+/// may have been swapped for a symlink since it was examined.
 fn set_mode(parent: BorrowedFd<'_>, name: &OsStr, mode: u32, follow: bool) -> Result<(), Errno> {
     let mode = Mode::from_raw_mode(mode);
     if follow {
         return rustix::fs::chmodat(parent, name, mode, AtFlags::empty());
     }
+
+    // `fchmodat` always follows symlinks, and `fchmod` refuses an `O_PATH` descriptor. The
+    // descriptor's link in /proc avoids both problems.
     let file = rustix::fs::openat(
         parent,
         name,
@@ -353,6 +399,7 @@ fn set_mode(parent: BorrowedFd<'_>, name: &OsStr, mode: u32, follow: bool) -> Re
     if FileType::from_raw_mode(rustix::fs::fstat(&file)?.st_mode).is_symlink() {
         return Ok(());
     }
+
     let link = format!("/proc/self/fd/{}", file.as_raw_fd());
     match rustix::fs::chmodat(rustix::fs::CWD, link, mode, AtFlags::empty()) {
         // Without /proc there is no other way.

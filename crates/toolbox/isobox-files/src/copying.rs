@@ -1,5 +1,5 @@
-//! Copies of files and trees, for `cp`, `mv` and `install`: by descriptor, so that a directory
-//! which is swapped for a link on the way leads nowhere else.
+//! Copying of files and trees, for `cp`, `mv` and `install`. It works by descriptor, so that
+//! swapping a directory for a symlink cannot lead it elsewhere.
 
 use std::collections::HashMap;
 use std::ffi::{OsStr, OsString};
@@ -17,6 +17,7 @@ use rustix::io::Errno;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Follow {
     None,
+    /// Only those on the command line.
     Named,
     All,
 }
@@ -27,7 +28,9 @@ pub(crate) struct Preserve {
     pub(crate) mode: bool,
     pub(crate) owner: bool,
     pub(crate) times: bool,
+    /// Hard links between the copied files.
     pub(crate) links: bool,
+    /// Extended attributes.
     pub(crate) attributes: bool,
 }
 
@@ -64,14 +67,20 @@ pub(crate) struct Style {
     pub(crate) preserve: Preserve,
     pub(crate) existing: Existing,
     pub(crate) force: bool,
+    /// `--remove-destination`
     pub(crate) remove_first: bool,
+    /// `-u`: skip a target that is at least as new as its source.
     pub(crate) update: bool,
+    /// `-l`: make hard links in place of copies.
     pub(crate) hard_links: bool,
+    /// `-s`: make symlinks in place of copies.
     pub(crate) symbolic_links: bool,
+    /// `-x`: stay on one file system.
     pub(crate) one_system: bool,
     pub(crate) attributes_only: bool,
     pub(crate) verbose: bool,
     pub(crate) sparse: Sparse,
+    /// The suffix under which an existing target is kept.
     pub(crate) backup: Option<String>,
 }
 
@@ -116,10 +125,10 @@ impl Place<'_> {
     }
 }
 
-/// A run of copying.
+/// The state of one copy command.
 pub(crate) struct Copier {
     pub(crate) style: Style,
-    /// The destinations of hard-linked files already copied.
+    /// The first copy of each file that has several hard links, by device and inode.
     seen: HashMap<(u64, u64), OsString>,
     /// Directories that this run made, which must not be copied into themselves.
     made: Vec<(u64, u64)>,
@@ -131,7 +140,7 @@ impl Copier {
         Self { style, seen: HashMap::new(), made: Vec::new(), umask: isobox_applet::mode::umask() }
     }
 
-    /// Copies one file or tree. Failures are reported; returns whether all went well.
+    /// Copies one file or tree, and returns whether it succeeded. Failures are reported.
     pub(crate) fn copy(
         &mut self,
         cx: &mut Context<'_>,
@@ -142,6 +151,8 @@ impl Copier {
         self.entry(cx, from, to, true, None)
     }
 
+    /// Copies one directory entry. `named` is whether it stood on the command line, and `device` is
+    /// that of its parent.
     fn entry(
         &mut self,
         cx: &mut Context<'_>,
@@ -160,6 +171,7 @@ impl Copier {
             Ok(None) => return failed(cx, &Error::doing("can't stat", from.path, Errno::NOENT)),
             Err(errno) => return failed(cx, &Error::doing("can't stat", from.path, errno)),
         };
+
         let kind = FileType::from_raw_mode(source.st_mode);
         if kind.is_dir() && !self.style.recursive {
             return failed(cx, &Error::about("omitting directory", from.path));
@@ -168,8 +180,10 @@ impl Copier {
             Ok(target) => target,
             Err(errno) => return failed(cx, &Error::doing("can't stat", to.path, errno)),
         };
+
         if kind.is_dir() {
-            // Only a directory's device tells of a mount: on an overlay, files have their layer's.
+            // Only a directory's device reveals a mount: on an overlay, files have their layer's
+            // device.
             let is_mount = device.is_some_and(|device| device != source.st_dev);
             let descent = match (self.style.one_system && is_mount, follow) {
                 (true, _) => Descent::None,
@@ -178,19 +192,24 @@ impl Copier {
             };
             return self.directory(cx, from, to, &source, target.as_ref(), descent);
         }
+
         if let Some(target) = &target
             && !self.make_way(cx, from, to, &source, target)?
         {
             return Ok(true);
         }
+        // The target may have been removed or renamed just now.
         let target = if target.is_some() { to.stat(false).ok().flatten() } else { None };
+
+        // A further name of a file that was copied already becomes a hard link to that copy.
         if self.style.preserve.links && source.st_nlink > 1 {
             if let Some(first) = self.seen.get(&(source.st_dev, source.st_ino)) {
                 if target.is_some() {
+                    // If this fails, so does the link below, which is reported.
                     rustix::fs::unlinkat(to.dir, to.name, AtFlags::empty()).ok();
                 }
                 return match rustix::fs::linkat(cx.dir, first, to.dir, to.name, AtFlags::empty()) {
-                    Ok(()) => self.told(cx, from, to),
+                    Ok(()) => self.print_copied(cx, from, to),
                     Err(errno) => {
                         failed(cx, &Error::doing("can't create hard link", to.path, errno))
                     }
@@ -198,6 +217,8 @@ impl Copier {
             }
             self.seen.insert((source.st_dev, source.st_ino), to.path.to_owned());
         }
+
+        // Without `-R`, a device or pipe is read like a regular file.
         let outcome = if self.style.hard_links {
             let flags = if follow { AtFlags::SYMLINK_FOLLOW } else { AtFlags::empty() };
             replace(to, target.is_some() && self.style.force, || {
@@ -210,17 +231,18 @@ impl Copier {
             })
             .map_err(|errno| Error::doing("can't create symlink", to.path, errno))
         } else if kind.is_file() || !kind.is_symlink() && !self.style.recursive {
-            self.regular(cx, from, to, &source, target.as_ref(), follow)
+            self.regular(from, to, &source, target.as_ref(), follow)
         } else {
             self.special(from, to, &source, kind, target.is_some())
         };
+
         match outcome {
-            Ok(()) => self.told(cx, from, to),
+            Ok(()) => self.print_copied(cx, from, to),
             Err(error) => failed(cx, &error),
         }
     }
 
-    /// Decides about a target that exists; false if it stays as it is.
+    /// Prepares to overwrite an existing target. Returns false if it must stay as it is.
     fn make_way(
         &mut self,
         cx: &mut Context<'_>,
@@ -237,6 +259,7 @@ impl Copier {
             || style.hard_links
             || style.symbolic_links
             || style.backup.is_some();
+
         if resolved.as_ref().is_some_and(same)
             && (!replaced || same(target))
             && style.existing != Existing::Keep
@@ -255,6 +278,7 @@ impl Copier {
             failed(cx, &Error::bytes(text))?;
             return Ok(false);
         }
+
         if kind.is_dir() {
             let text =
                 [b"cannot overwrite directory '", to.path.as_bytes(), b"' with non-directory"]
@@ -262,6 +286,7 @@ impl Copier {
             failed(cx, &Error::bytes(text))?;
             return Ok(false);
         }
+
         if style.existing == Existing::Keep {
             return Ok(false);
         }
@@ -278,6 +303,7 @@ impl Copier {
                 return Ok(false);
             }
         }
+
         if let Some(suffix) = &style.backup {
             let mut name = to.name.to_owned();
             name.push(suffix);
@@ -297,6 +323,7 @@ impl Copier {
         Ok(true)
     }
 
+    /// Copies a directory and its contents.
     fn directory(
         &mut self,
         cx: &mut Context<'_>,
@@ -311,9 +338,10 @@ impl Copier {
                 [b"cannot copy a directory, '", from.path.as_bytes(), b"', into itself"].concat();
             return failed(cx, &Error::bytes(text));
         }
+
         let exists = match target {
             None => false,
-            // A link to a directory, that was there before, is as good as one.
+            // An existing symlink to a directory counts as that directory.
             Some(_) => match to.stat(true) {
                 Ok(Some(status)) if FileType::from_raw_mode(status.st_mode).is_dir() => true,
                 _ => {
@@ -327,15 +355,17 @@ impl Copier {
                 }
             },
         };
+
         if !exists {
-            // Nobody else may enter while it is filled.
+            // The final mode is set last, so that nobody else can enter while it is filled.
             if let Err(errno) = rustix::fs::mkdirat(to.dir, to.name, Mode::from_raw_mode(0o700)) {
                 return failed(cx, &Error::doing("can't create directory", to.path, errno));
             }
             if self.style.verbose {
-                self.told(cx, from, to)?;
+                self.print_copied(cx, from, to)?;
             }
         }
+
         let opened = tree::open(from.dir, from.name, descent != Descent::Plain)
             .map_err(|errno| Error::doing("can't open", from.path, errno))
             .and_then(|source| {
@@ -350,12 +380,14 @@ impl Copier {
         if !exists && let Ok(status) = rustix::fs::fstat(&target_dir) {
             self.made.push((status.st_dev, status.st_ino));
         }
+
         let entries =
             if descent == Descent::None { Ok(Vec::new()) } else { tree::entries(&source_dir) };
         let entries = match entries {
             Ok(entries) => entries,
             Err(errno) => return failed(cx, &Error::doing("can't read", from.path, errno)),
         };
+
         let mut well = true;
         for entry in entries {
             let below = tree::join(from.path, &entry.name);
@@ -364,6 +396,7 @@ impl Copier {
             let to = Place { dir: target_dir.as_fd(), name: &entry.name, path: &target };
             well &= self.entry(cx, from, to, false, Some(source.st_dev))?;
         }
+
         let outcome = if exists {
             self.attributes(target_dir.as_fd(), source_dir.as_fd(), source, None)
         } else {
@@ -375,25 +408,27 @@ impl Copier {
         }
     }
 
+    /// Copies the contents and attributes of a file.
     fn regular(
         &self,
-        cx: &Context<'_>,
         from: Place<'_>,
         to: Place<'_>,
         source: &Stat,
         target: Option<&Stat>,
         follow: bool,
     ) -> Result<()> {
-        let _ = cx;
         let mut flags = OFlags::RDONLY | OFlags::CLOEXEC | OFlags::NOCTTY;
         if !follow {
             flags |= OFlags::NOFOLLOW;
         }
         let input = rustix::fs::openat(from.dir, from.name, flags, Mode::empty())
             .map_err(|errno| Error::doing("can't open", from.path, errno))?;
+
+        // Until its owner and mode are set, a preserved copy is accessible to its creator alone.
         let private = self.style.preserve.mode || self.style.preserve.owner;
         let mode = source.st_mode & if private { 0o700 } else { 0o777 };
         let output = self.open_target(to, mode, target)?;
+
         if !self.style.attributes_only {
             data(input.as_fd(), output.as_fd(), source, self.style.sparse).map_err(|failure| {
                 match failure {
@@ -402,10 +437,12 @@ impl Copier {
                 }
             })?;
         }
+
         self.attributes(output.as_fd(), input.as_fd(), source, None)
             .map_err(|errno| Error::doing("can't preserve attributes of", to.path, errno))
     }
 
+    /// Opens the target for writing. `target` is its status, if it exists.
     fn open_target(&self, to: Place<'_>, mode: u32, target: Option<&Stat>) -> Result<OwnedFd> {
         let base = OFlags::WRONLY | OFlags::CLOEXEC | OFlags::NOCTTY;
         let create = || {
@@ -429,7 +466,7 @@ impl Copier {
             return create().map_err(fail);
         }
 
-        // Only what was a link when it was looked at is followed.
+        // Follow only what was a symlink when it was examined.
         let link = FileType::from_raw_mode(target.st_mode).is_symlink();
         let mut flags = base;
         if !self.style.attributes_only {
@@ -448,7 +485,7 @@ impl Copier {
         }
     }
 
-    /// Links, devices, pipes and sockets.
+    /// Recreates a symlink, device, pipe or socket.
     fn special(
         &self,
         from: Place<'_>,
@@ -483,9 +520,12 @@ impl Copier {
             }
             return Ok(());
         }
+
         let mode = Mode::from_raw_mode(source.st_mode & 0o777);
         replace(to, exists, || rustix::fs::mknodat(to.dir, to.name, kind, mode, source.st_rdev))
             .map_err(fail)?;
+
+        // Check that the new node has not been swapped, before its owner is changed.
         let made = rustix::fs::openat(
             to.dir,
             to.name,
@@ -499,6 +539,7 @@ impl Copier {
         if self.style.preserve.owner {
             let uid = Uid::from_raw(source.st_uid);
             let gid = Gid::from_raw(source.st_gid);
+            // Only root may give files away. For others the copy stays theirs.
             rustix::fs::chownat(&made, "", Some(uid), Some(gid), AtFlags::EMPTY_PATH).ok();
         }
         if self.style.preserve.times {
@@ -508,8 +549,8 @@ impl Copier {
         Ok(())
     }
 
-    /// Gives `to` what is to be kept of `from`. The owner first: giving a file away clears its
-    /// set-id bits.
+    /// Gives `to` the attributes of `from` that are to be preserved. The owner comes first, because
+    /// changing it clears the set-ID bits. `fresh` is the umask for a new directory.
     fn attributes(
         &self,
         to: BorrowedFd<'_>,
@@ -523,11 +564,14 @@ impl Copier {
             let uid = Uid::from_raw(source.st_uid);
             let gid = Gid::from_raw(source.st_gid);
             if rustix::fs::fchown(to, Some(uid), Some(gid)).is_err() {
+                // An ordinary user may still be able to keep the group; if not, the copy has
+                // theirs.
                 rustix::fs::fchown(to, None, Some(gid)).ok();
-                // Another owner must not get the rights of this one.
+                // Set-ID bits must not pass to another owner.
                 mode &= !0o6000;
             }
         }
+
         if preserve.attributes {
             copy_attributes(from, to);
         }
@@ -542,7 +586,8 @@ impl Copier {
         Ok(())
     }
 
-    fn told(&self, cx: &mut Context<'_>, from: Place<'_>, to: Place<'_>) -> Result<bool> {
+    /// Prints the line of `-v`, and returns success.
+    fn print_copied(&self, cx: &mut Context<'_>, from: Place<'_>, to: Place<'_>) -> Result<bool> {
         if self.style.verbose {
             cx.stdout.put(
                 &[b"'", from.path.as_bytes(), b"' -> '", to.path.as_bytes(), b"'\n"].concat(),
@@ -552,6 +597,7 @@ impl Copier {
     }
 }
 
+/// Reports an error, and returns that the copy failed.
 fn failed(cx: &mut Context<'_>, error: &Error) -> Result<bool> {
     cx.report(error);
     Ok(false)
@@ -563,12 +609,12 @@ fn is_replaceable(to: Place<'_>) -> bool {
     let link = rustix::fs::readlinkat(to.dir, to.name, Vec::new()).unwrap_or_default();
     let is_stream = [&b"/proc/"[..], b"/dev/std", b"/dev/fd/", b"fd/"]
         .iter()
-        .any(|it| link.as_bytes().starts_with(it));
+        .any(|prefix| link.as_bytes().starts_with(prefix));
     let status = to.stat(true).ok().flatten();
-    !is_stream && status.is_some_and(|it| FileType::from_raw_mode(it.st_mode).is_file())
+    !is_stream && status.is_some_and(|status| FileType::from_raw_mode(status.st_mode).is_file())
 }
 
-/// Makes something in the place of what may be there.
+/// Calls `make`. If the name exists and `remove` is set, removes it and tries again.
 fn replace(to: Place<'_>, remove: bool, make: impl Fn() -> Result<(), Errno>) -> Result<(), Errno> {
     match make() {
         Err(Errno::EXIST) if remove => {
@@ -579,7 +625,7 @@ fn replace(to: Place<'_>, remove: bool, make: impl Fn() -> Result<(), Errno>) ->
     }
 }
 
-/// Times of access and modification.
+/// Returns a file's access and modification times.
 pub(crate) fn times(status: &Stat) -> Timestamps {
     let time = |seconds, nanoseconds: u64| rustix::fs::Timespec {
         tv_sec: seconds,
@@ -591,7 +637,8 @@ pub(crate) fn times(status: &Stat) -> Timestamps {
     }
 }
 
-/// Extended attributes, as far as the target's file system takes them.
+/// Copies extended attributes. Errors are ignored, as by GNU's `cp -a`: the target's file system
+/// may not support them, and some need privileges.
 fn copy_attributes(from: BorrowedFd<'_>, to: BorrowedFd<'_>) {
     let mut names = vec![0; 64 * 1024];
     let Ok(length) = rustix::fs::flistxattr(from, &mut names[..]) else { return };
@@ -603,8 +650,8 @@ fn copy_attributes(from: BorrowedFd<'_>, to: BorrowedFd<'_>) {
     }
 }
 
-/// Copies content: as a shared extent where the file system can, hole by hole where there are
-/// holes, within the kernel otherwise.
+/// Copies a file's contents: by a reflink if the file system supports it, and otherwise by its data
+/// ranges, so that holes stay holes.
 pub(crate) fn data(
     from: BorrowedFd<'_>,
     to: BorrowedFd<'_>,
@@ -618,10 +665,13 @@ pub(crate) fn data(
     if kind.is_file() && source.st_size > 0 && rustix::fs::ioctl_ficlone(to, from).is_ok() {
         return Ok(());
     }
+
+    // A file with fewer blocks than its size needs has holes.
     let holes = kind.is_file() && source.st_blocks * 512 < source.st_size;
     if !holes || sparse == Sparse::Never {
         return copy::copy(from, to, u64::MAX).map(drop);
     }
+
     let write = |errno: Errno| Failure::Write(errno.into());
     let read = |errno: Errno| Failure::Read(errno.into());
     let mut at = 0;
@@ -629,7 +679,9 @@ pub(crate) fn data(
     while at < size {
         let start = match rustix::fs::seek(from, SeekFrom::Data(at)) {
             Ok(start) => start,
+            // Only a hole is left.
             Err(Errno::NXIO) => break,
+            // The file system cannot find holes.
             Err(_) => return copy::copy(from, to, u64::MAX).map(drop),
         };
         let end = rustix::fs::seek(from, SeekFrom::Hole(start)).map_err(read)?;
@@ -638,9 +690,12 @@ pub(crate) fn data(
         copy::copy(from, to, end - start)?;
         at = end;
     }
+
+    // A hole at the end exists only through the size.
     rustix::fs::ftruncate(to, size).map_err(write)
 }
 
+/// Copies a file, and seeks over each block of zeros instead of writing it.
 fn zeros_as_holes(from: BorrowedFd<'_>, to: BorrowedFd<'_>) -> Result<(), Failure> {
     let write = |errno: Errno| Failure::Write(errno.into());
     let mut block = vec![0; 64 * 1024];

@@ -8,7 +8,7 @@ use rustix::fs::FileType;
 
 use crate::copying::{Copier, Existing, Follow, Place, Preserve, Sparse, Style};
 
-/// See the usage text.
+/// The `cp` applet, which copies files and directory trees.
 pub(crate) const CP: Applet = Applet::new(
     "cp",
     cp,
@@ -43,12 +43,19 @@ pub(crate) const CP: Applet = Applet::new(
 
 const OPTIONS: Spec = Spec::new(
     "arRdPLHpfinlsuvxTt:bS:",
-    "archive:a recursive:r no-dereference:P dereference:L preserve=?:\x01 no-preserve=:\x02 \
-     force:f interactive:i no-clobber:n link:l symbolic-link:s update:u verbose:v \
-     one-file-system:x no-target-directory:T target-directory=:t backup=?:b suffix=:S \
-     parents:\x03 remove-destination:\x04 sparse=:\x05 reflink=?:\x06 attributes-only:\x07 \
-     strip-trailing-slashes:\x08",
+    "archive:a recursive:r no-dereference:P dereference:L preserve=? no-preserve= force:f \
+     interactive:i no-clobber:n link:l symbolic-link:s update:u verbose:v one-file-system:x \
+     no-target-directory:T target-directory=:t backup=?:b suffix=:S parents remove-destination \
+     sparse= reflink=? attributes-only strip-trailing-slashes",
 );
+const OPT_PRESERVE: char = OPTIONS.long_only("preserve");
+const OPT_NO_PRESERVE: char = OPTIONS.long_only("no-preserve");
+const OPT_PARENTS: char = OPTIONS.long_only("parents");
+const OPT_REMOVE_DESTINATION: char = OPTIONS.long_only("remove-destination");
+const OPT_SPARSE: char = OPTIONS.long_only("sparse");
+const OPT_REFLINK: char = OPTIONS.long_only("reflink");
+const OPT_ATTRIBUTES_ONLY: char = OPTIONS.long_only("attributes-only");
+const OPT_STRIP_TRAILING_SLASHES: char = OPTIONS.long_only("strip-trailing-slashes");
 
 const ALL: Preserve =
     Preserve { mode: true, owner: true, times: true, links: true, attributes: true };
@@ -75,12 +82,12 @@ fn cp(cx: &mut Context<'_>) -> Result<Status> {
             'P' => follow = Some(Follow::None),
             'L' => follow = Some(Follow::All),
             'H' => follow = Some(Follow::Named),
-            'p' => keep(&mut style.preserve, "mode,ownership,timestamps", true)?,
-            '\x01' => match arguments.optional_value() {
-                Some(list) => keep(&mut style.preserve, &list.to_string_lossy(), true)?,
-                None => keep(&mut style.preserve, "mode,ownership,timestamps", true)?,
+            'p' => set_preserved(&mut style.preserve, "mode,ownership,timestamps", true)?,
+            OPT_PRESERVE => match arguments.optional_value() {
+                Some(list) => set_preserved(&mut style.preserve, &list.to_string_lossy(), true)?,
+                None => set_preserved(&mut style.preserve, "mode,ownership,timestamps", true)?,
             },
-            '\x02' => keep(&mut style.preserve, &arguments.text()?, false)?,
+            OPT_NO_PRESERVE => set_preserved(&mut style.preserve, &arguments.text()?, false)?,
             'f' => style.force = true,
             'i' => style.existing = Existing::Ask,
             'n' => style.existing = Existing::Keep,
@@ -96,9 +103,9 @@ fn cp(cx: &mut Context<'_>) -> Result<Status> {
                 style.backup.get_or_insert_with(|| "~".into());
             }
             'S' => style.backup = Some(arguments.text()?),
-            '\x03' => parents = true,
-            '\x04' => style.remove_first = true,
-            '\x05' => {
+            OPT_PARENTS => parents = true,
+            OPT_REMOVE_DESTINATION => style.remove_first = true,
+            OPT_SPARSE => {
                 style.sparse = match arguments.text()?.as_str() {
                     "auto" => Sparse::Auto,
                     "always" => Sparse::Always,
@@ -110,22 +117,26 @@ fn cp(cx: &mut Context<'_>) -> Result<Status> {
                     }
                 }
             }
-            '\x06' => match arguments.optional_value() {
+            OPT_REFLINK => match arguments.optional_value() {
                 Some(when) if when == "auto" => {}
                 _ => {
                     return Err(Error::message("only --reflink=auto is supported"));
                 }
             },
-            '\x07' => style.attributes_only = true,
-            _ => {}
+            OPT_ATTRIBUTES_ONLY => style.attributes_only = true,
+            // Accepted for compatibility; no effect.
+            OPT_STRIP_TRAILING_SLASHES => {}
+            _ => return Err(arguments.unhandled(option)),
         }
     }
+
     style.follow = follow.unwrap_or(if style.recursive { Follow::None } else { Follow::All });
     let mut operands = arguments.operands();
     let target = target_of(cx, &mut operands, target, no_directory)?;
     if parents && !target.into {
         return Err(Error::usage("with --parents, the destination must be a directory"));
     }
+
     let mut copier = Copier::new(style);
     for source in &operands {
         let path =
@@ -138,7 +149,7 @@ fn cp(cx: &mut Context<'_>) -> Result<Status> {
     Ok(cx.status())
 }
 
-/// Of GNU's ways to name backups there is the simple one.
+/// Checks the argument of `--backup`. Of GNU's methods, only the simple one is supported.
 pub(crate) fn simple_backup(control: Option<OsString>) -> Result<()> {
     match control {
         None => Ok(()),
@@ -147,7 +158,8 @@ pub(crate) fn simple_backup(control: Option<OsString>) -> Result<()> {
     }
 }
 
-fn keep(preserve: &mut Preserve, list: &str, wanted: bool) -> Result<()> {
+/// Turns the attributes in a comma-separated list on or off.
+fn set_preserved(preserve: &mut Preserve, list: &str, wanted: bool) -> Result<()> {
     for part in list.split(',') {
         match part {
             "mode" => preserve.mode = wanted,
@@ -166,14 +178,15 @@ fn keep(preserve: &mut Preserve, list: &str, wanted: bool) -> Result<()> {
     Ok(())
 }
 
-/// The destination of files: this path, or this directory.
+/// The destination operand.
 pub(crate) struct Target {
     pub(crate) path: OsString,
+    /// Whether `path` is a directory to copy into, rather than the new name.
     pub(crate) into: bool,
 }
 
 impl Target {
-    /// The destination path of a source.
+    /// Returns the destination path of `source`.
     pub(crate) fn below(&self, source: &OsStr) -> OsString {
         if !self.into {
             return self.path.clone();
@@ -185,8 +198,7 @@ impl Target {
         let start = memchr::memrchr(b'/', &name[..end.saturating_sub(1)]).map_or(0, |at| at + 1);
         match &name[start..] {
             // `cp -r dir/. target` copies what is in the directory.
-            b"." | b"/" => self.path.clone(),
-            b".." => self.path.clone(),
+            b"." | b".." | b"/" => self.path.clone(),
             last => tree::join(&self.path, OsStr::from_bytes(last)),
         }
     }
@@ -203,6 +215,7 @@ pub(crate) fn target_of(
         rustix::fs::statat(cx.dir, path, rustix::fs::AtFlags::empty())
             .map(|status| FileType::from_raw_mode(status.st_mode).is_dir())
     };
+
     if let Some(path) = given {
         if no_directory {
             return Err(Error::usage("-t and -T are mutually exclusive"));
@@ -216,6 +229,7 @@ pub(crate) fn target_of(
             Err(errno) => Err(Error::path(path, errno)),
         };
     }
+
     if operands.len() < 2 {
         return Err(Error::usage(if operands.is_empty() {
             "missing file operand"
@@ -230,6 +244,7 @@ pub(crate) fn target_of(
             _ => Err(Error::usage("-T takes two operands")),
         };
     }
+
     let into = is_directory(&path);
     if operands.len() > 1 && !matches!(into, Ok(true)) {
         return Err(match into {
@@ -240,12 +255,14 @@ pub(crate) fn target_of(
     Ok(Target { path, into: into.unwrap_or(false) })
 }
 
-/// Makes the directories of a source below the target.
+/// Creates the directories of `source` below `target`, for `--parents`, and returns the copy's
+/// path.
 fn make_parents(cx: &Context<'_>, source: &OsStr, target: &OsStr) -> Result<OsString> {
     let bytes = source.as_bytes();
     let start = bytes.iter().position(|&byte| byte != b'/').unwrap_or(bytes.len());
     let path = tree::join(target, OsStr::from_bytes(&bytes[start..]));
     let from = path.len() - (bytes.len() - start);
+
     for slash in memchr::memchr_iter(b'/', path.as_bytes()).filter(|&at| at > from) {
         let part = OsStr::from_bytes(&path.as_bytes()[..slash]);
         match rustix::fs::mkdirat(cx.dir, part, rustix::fs::Mode::from_raw_mode(0o777)) {

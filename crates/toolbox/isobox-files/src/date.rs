@@ -4,7 +4,7 @@ use isobox_applet::time::{Civil, MONTHS, days_from_civil, now};
 use isobox_applet::{Applet, Context, Error, Place, Result, Spec, Status, dates, number};
 use rustix::fs::AtFlags;
 
-/// See the usage text.
+/// The `date` applet, which prints or sets the system clock.
 pub(crate) const DATE: Applet = Applet::new(
     "date",
     date,
@@ -25,7 +25,7 @@ pub(crate) const DATE: Applet = Applet::new(
 )
 .at(Place::Bin);
 
-/// See the usage text.
+/// The `cal` applet, which prints a month or a year.
 pub(crate) const CAL: Applet = Applet::new(
     "cal",
     cal,
@@ -38,9 +38,11 @@ pub(crate) const CAL: Applet = Applet::new(
 
 const OPTIONS: Spec = Spec::new(
     "uRI::d:r:f:s:D:k",
-    "utc:u universal:u rfc-822:R rfc-2822:R rfc-email:R iso-8601=?:I rfc-3339=:3 date=:d reference=:r \
-     file=:f set=:s",
+    "utc:u universal:u rfc-822:R rfc-2822:R rfc-email:R iso-8601=?:I rfc-3339= date=:d \
+     reference=:r file=:f set=:s",
 );
+const OPT_RFC_3339: char = OPTIONS.long_only("rfc-3339");
+
 const CAL_OPTIONS: Spec = Spec::new("jmy", "");
 
 fn date(cx: &mut Context<'_>) -> Result<Status> {
@@ -61,15 +63,19 @@ fn date(cx: &mut Context<'_>) -> Result<Status> {
                 let spec = arguments.optional_value().unwrap_or_default();
                 format = Some(iso(&spec.to_string_lossy(), "T", "%:z")?);
             }
-            '3' => format = Some(iso(&arguments.text()?, " ", "%:z")?),
+            OPT_RFC_3339 => format = Some(iso(&arguments.text()?, " ", "%:z")?),
             'd' => text = Some(arguments.text()?),
             'r' => reference = Some(arguments.value()),
             'f' => list = Some(arguments.value()),
             's' => set = Some(arguments.text()?),
             'D' => pattern = Some(arguments.text()?),
-            _ => {}
+            // Accepted for compatibility; no effect.
+            'k' => {}
+            _ => return Err(arguments.unhandled(option)),
         }
     }
+
+    // An operand is a format if it begins with a plus sign, and otherwise the time to set.
     let mut setting = false;
     for operand in arguments.operands() {
         let operand = operand.to_string_lossy().into_owned();
@@ -80,14 +86,15 @@ fn date(cx: &mut Context<'_>) -> Result<Status> {
         }
     }
     if setting && (text.is_some() || reference.is_some() || list.is_some()) {
-        // It would set the clock, where only a plus sign was forgotten.
+        // A format without its plus sign must not set the clock.
         return Err(Error::usage("expected a format that begins with +"));
     }
+
     let utc = utc || cx.variables.get("TZ").is_some_and(|zone| zone == "UTC0" || zone == "UTC");
-    let understand = |text: &str, first: bool| -> Result<(i64, u32)> {
+    let parse_date = |text: &str, is_operand: bool| -> Result<(i64, u32)> {
         let found = match &pattern {
             Some(pattern) => by_pattern(text, pattern, utc).map(|seconds| (seconds, 0)),
-            None if first => dates::clock_setting(text, utc)
+            None if is_operand => dates::clock_setting(text, utc)
                 .map(|seconds| (seconds, 0))
                 .or_else(|| dates::parse(text, now(), utc)),
             None => dates::parse(text, now(), utc),
@@ -100,27 +107,30 @@ fn date(cx: &mut Context<'_>) -> Result<Status> {
         cx.stdout.put(text.as_bytes())?;
         cx.stdout.put(b"\n")
     };
+
     if let Some(list) = list {
         let mut input = cx.open(&list)?;
         while let Some(line) = input.line(b'\n').map_err(|error| Error::path(&list, error))? {
             let line = String::from_utf8_lossy(line).trim().to_owned();
-            match understand(&line, false) {
+            match parse_date(&line, false) {
                 Ok(moment) => show(cx, moment)?,
                 Err(error) => cx.report(&error),
             }
         }
         return Ok(cx.status());
     }
+
     if let Some(name) = reference {
         let status = rustix::fs::statat(cx.dir, &name, AtFlags::empty())
             .map_err(|errno| Error::path(&name, errno))?;
         moment = Some((status.st_mtime, u32::try_from(status.st_mtime_nsec).unwrap_or(0)));
     }
     if let Some(text) = text {
-        moment = Some(understand(&text, false)?);
+        moment = Some(parse_date(&text, false)?);
     }
+
     if let Some(text) = set {
-        let new = understand(&text, setting)?;
+        let new = parse_date(&text, setting)?;
         let time = rustix::time::Timespec { tv_sec: new.0, tv_nsec: new.1.into() };
         if let Err(errno) = rustix::time::clock_settime(rustix::time::ClockId::Realtime, time) {
             cx.report(&Error::message(format!(
@@ -130,10 +140,12 @@ fn date(cx: &mut Context<'_>) -> Result<Status> {
         }
         moment = Some(new);
     }
+
     show(cx, moment.unwrap_or_else(now))?;
     Ok(cx.status())
 }
 
+/// Returns the format for `-I` or `--rfc-3339`, whose precision `spec` may be abbreviated.
 fn iso(spec: &str, between: &str, zone: &str) -> Result<String> {
     let precisions = ["date", "hours", "minutes", "seconds", "ns"];
     Ok(match precisions.iter().position(|name| name.starts_with(spec)) {
@@ -159,6 +171,8 @@ fn by_pattern(text: &str, pattern: &str, utc: bool) -> Option<i64> {
     let mut seconds = None;
     let mut rest = text;
     let mut letters = pattern.chars();
+
+    // Expand the conversions that stand for several others.
     let expanded;
     if pattern.contains("%T")
         || pattern.contains("%F")
@@ -172,6 +186,7 @@ fn by_pattern(text: &str, pattern: &str, utc: bool) -> Option<i64> {
             .replace("%R", "%H:%M");
         letters = expanded.chars();
     }
+
     while let Some(letter) = letters.next() {
         if letter.is_whitespace() {
             rest = rest.trim_start();
@@ -181,6 +196,7 @@ fn by_pattern(text: &str, pattern: &str, utc: bool) -> Option<i64> {
             rest = rest.strip_prefix(letter)?;
             continue;
         }
+
         let conversion = letters.next()?;
         let mut digits = |most: usize| -> Option<i64> {
             rest = rest.trim_start();
@@ -218,6 +234,7 @@ fn by_pattern(text: &str, pattern: &str, utc: bool) -> Option<i64> {
             _ => return None,
         }
     }
+
     if !rest.trim().is_empty()
         || !(1..=12).contains(&civil.month)
         || civil.hour > 23
@@ -237,9 +254,11 @@ fn cal(cx: &mut Context<'_>) -> Result<Status> {
         match option {
             'j' => julian = true,
             'm' => monday = true,
-            _ => year_wanted = true,
+            'y' => year_wanted = true,
+            _ => return Err(arguments.unhandled(option)),
         }
     }
+
     let operands = arguments.operands_between(0, 2)?;
     let today = Civil::local(now().0, 0);
     let in_range = |text: &std::ffi::OsStr, most: u64| match number::unsigned(text) {
@@ -256,12 +275,14 @@ fn cal(cx: &mut Context<'_>) -> Result<Status> {
             i64::try_from(in_range(year, 9999)?).unwrap_or(1),
         ),
     };
+
     let month = if year_wanted { None } else { month };
     let width = if julian { 27 } else { 20 };
     let centre = |text: &str, width: usize| {
         let left = (width.saturating_sub(text.len())) / 2;
         format!("{}{text}", " ".repeat(left))
     };
+
     if let Some(month) = month {
         let title = format!("{} {year}", MONTHS[month as usize - 1]);
         writeln!(cx.stdout, "{}", centre(&title, width).trim_end())?;
@@ -273,6 +294,7 @@ fn cal(cx: &mut Context<'_>) -> Result<Status> {
         }
         return Ok(cx.status());
     }
+
     let columns: usize = if julian { 2 } else { 3 };
     let gap = "  ";
     let total = width * columns + gap.len() * (columns - 1);
@@ -295,7 +317,8 @@ fn cal(cx: &mut Context<'_>) -> Result<Status> {
     Ok(cx.status())
 }
 
-/// The head of the week and six weeks. In September 1752 Britain left out eleven days.
+/// Returns the heading and the six week rows of a month. As in the traditional `cal`, the Gregorian
+/// calendar begins in September 1752, which lacks eleven days.
 fn grid(month: u32, year: i64, julian: bool, monday: bool) -> Vec<String> {
     let (cell, names) =
         if julian { (3, " Su  Mo  Tu  We  Th  Fr  Sa") } else { (2, "Su Mo Tu We Th Fr Sa") };
@@ -303,6 +326,7 @@ fn grid(month: u32, year: i64, julian: bool, monday: bool) -> Vec<String> {
     if monday {
         names.rotate_left(1);
     }
+
     let old = (year, month) < (1752, 9);
     let leap =
         if old { year % 4 == 0 } else { year % 4 == 0 && (year % 100 != 0 || year % 400 == 0) };
@@ -311,14 +335,16 @@ fn grid(month: u32, year: i64, julian: bool, monday: bool) -> Vec<String> {
         4 | 6 | 9 | 11 => 30,
         _ => 31,
     };
+
     let month_number = i64::from(month);
     let first_day = if old || (year, month) == (1752, 9) {
-        // The calendar of Julius Caesar, by its distance to the other.
+        // Convert from the Julian calendar by the leap days that the Gregorian one omits.
         let before = if month < 3 { year - 1 } else { year };
         days_from_civil(year, month_number, 1) + before / 100 - before / 400 - 2
     } else {
         days_from_civil(year, month_number, 1)
     };
+
     let first_of_year = (1..month).fold(0, |sum, month| {
         sum + match month {
             2 => 28 + u32::from(leap),
@@ -328,6 +354,7 @@ fn grid(month: u32, year: i64, julian: bool, monday: bool) -> Vec<String> {
     });
     let mut column =
         usize::try_from((first_day + 4 - i64::from(monday)).rem_euclid(7)).unwrap_or(0);
+
     let names: Vec<String> = names.iter().map(|name| format!("{name:>cell$}")).collect();
     let mut lines = vec![names.join(" ")];
     let mut line = " ".repeat(column * (cell + 1));
@@ -348,6 +375,7 @@ fn grid(month: u32, year: i64, julian: bool, monday: bool) -> Vec<String> {
             column = 0;
         }
     }
+
     lines.push(line.trim_end().to_owned());
     lines.resize(7, String::new());
     lines

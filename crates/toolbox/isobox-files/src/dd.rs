@@ -9,7 +9,7 @@ use std::time::Instant;
 use isobox_applet::{Applet, Context, Error, Place, Result, Status, number, read, write_all};
 use rustix::fs::{Mode, OFlags, SeekFrom};
 
-/// See the usage text.
+/// The `dd` applet, which copies and converts blocks of data.
 pub(crate) const DD: Applet = Applet::new(
     "dd",
     dd,
@@ -29,12 +29,14 @@ pub(crate) const DD: Applet = Applet::new(
 )
 .at(Place::Bin);
 
+/// The parsed operands.
 #[derive(Default)]
 struct Plan {
     input: Option<OsString>,
     output: Option<OsString>,
     ibs: usize,
     obs: usize,
+    /// Whether `bs=` was given, so that each block is written as it was read.
     same: bool,
     count: Option<u64>,
     skip: u64,
@@ -46,6 +48,7 @@ struct Plan {
     status: String,
 }
 
+/// The counts of full and partial blocks, for the summary.
 #[derive(Default)]
 struct Tally {
     in_full: u64,
@@ -89,6 +92,7 @@ impl Plan {
     }
 }
 
+/// Parses a size, which may be a product such as `2x512`.
 fn size(text: &str) -> Result<u64> {
     const SUFFIXES: &[(&str, u64)] = &[("c", 1), ("w", 2)];
     let invalid = || number::invalid(text.as_ref());
@@ -102,6 +106,7 @@ fn size(text: &str) -> Result<u64> {
     Ok(product)
 }
 
+/// Parses a comma-separated list of the `known` keywords.
 fn list(name: &str, text: &str, known: &[&str]) -> Result<Vec<String>> {
     text.split(',')
         .map(|item| {
@@ -125,6 +130,7 @@ fn parse(words: Vec<OsString>) -> Result<Plan> {
             }
         }
     };
+
     for word in words.into_iter().filter(|word| word != "--") {
         let Some(at) = memchr::memchr(b'=', word.as_bytes()) else {
             return Err(Error::usage(format!("expected NAME=VALUE, not '{}'", word.display())));
@@ -150,6 +156,7 @@ fn parse(words: Vec<OsString>) -> Result<Plan> {
             _ => return Err(Error::usage(format!("unknown operand '{}'", word.display()))),
         }
     }
+
     let both = |a, b| Plan::has(&plan.conv, a) && Plan::has(&plan.conv, b);
     if both("block", "unblock") || both("lcase", "ucase") || both("excl", "nocreat") {
         return Err(Error::message("conv= has mutually exclusive values"));
@@ -164,12 +171,14 @@ fn dd(cx: &mut Context<'_>) -> Result<Status> {
     let words = std::mem::take(&mut cx.args);
     let plan = parse(words)?;
     let started = Instant::now();
+
     let input_file = open_input(cx, &plan)?;
     let input = input_file.as_ref().map_or(cx.stdin, AsFd::as_fd);
     let input_name = plan.input.clone().unwrap_or_else(|| "standard input".into());
     let output_file = open_output(cx, &plan)?;
     let output = output_file.as_ref().map_or(cx.stdout.fd(), AsFd::as_fd);
     let output_name = plan.output.clone().unwrap_or_else(|| "standard output".into());
+
     let mut tally = Tally::default();
     let outcome = skip(input, &plan, &input_name).and_then(|()| {
         copy(cx, &plan, (input, &input_name), (output, &output_name), &mut tally, started)
@@ -184,6 +193,7 @@ fn dd(cx: &mut Context<'_>) -> Result<Status> {
         };
         done.map_err(|errno| Error::path(&output_name, errno))
     });
+
     if let Err(error) = outcome {
         cx.report(&error);
     }
@@ -207,6 +217,7 @@ fn open_input(cx: &Context<'_>, plan: &Plan) -> Result<Option<OwnedFd>> {
     cx.open_with(name, flags, Mode::empty()).map(Some)
 }
 
+/// Opens the output file, if one was named, and moves to the position of `seek=`.
 fn open_output(cx: &Context<'_>, plan: &Plan) -> Result<Option<OwnedFd>> {
     let offset = if Plan::has(&plan.oflag, "seek_bytes") {
         Some(plan.seek)
@@ -216,6 +227,7 @@ fn open_output(cx: &Context<'_>, plan: &Plan) -> Result<Option<OwnedFd>> {
     let offset = offset
         .filter(|&offset| i64::try_from(offset).is_ok())
         .ok_or_else(|| Error::message("seek= is too large"))?;
+
     let mut opened = None;
     if let Some(name) = &plan.output {
         let mut flags = OFlags::WRONLY | OFlags::NOCTTY;
@@ -240,9 +252,10 @@ fn open_output(cx: &Context<'_>, plan: &Plan) -> Result<Option<OwnedFd>> {
                 _ => OFlags::empty(),
             };
         }
+
         let file = cx.open_with(name, flags, Mode::from_raw_mode(0o666))?;
         if truncate && offset > 0 {
-            // Devices cannot be cut, and need not be.
+            // A device cannot be truncated, and need not be.
             if let Err(errno) = rustix::fs::ftruncate(&file, offset)
                 && rustix::fs::fstat(&file)
                     .is_ok_and(|stat| rustix::fs::FileType::from_raw_mode(stat.st_mode).is_file())
@@ -252,6 +265,7 @@ fn open_output(cx: &Context<'_>, plan: &Plan) -> Result<Option<OwnedFd>> {
         }
         opened = Some(file);
     }
+
     if offset > 0 {
         let fd = opened.as_ref().map_or(cx.stdout.fd(), AsFd::as_fd);
         let name = plan.output.clone().unwrap_or_else(|| "standard output".into());
@@ -261,6 +275,7 @@ fn open_output(cx: &Context<'_>, plan: &Plan) -> Result<Option<OwnedFd>> {
     Ok(opened)
 }
 
+/// Skips the input that `skip=` names.
 fn skip(input: BorrowedFd<'_>, plan: &Plan, name: &OsStr) -> Result<()> {
     let bytes = if Plan::has(&plan.iflag, "skip_bytes") {
         Some(plan.skip)
@@ -268,6 +283,7 @@ fn skip(input: BorrowedFd<'_>, plan: &Plan, name: &OsStr) -> Result<()> {
         plan.skip.checked_mul(plan.ibs as u64)
     };
     let bytes = bytes.ok_or_else(|| Error::message("skip= is too large"))?;
+
     if bytes == 0 {
         return Ok(());
     }
@@ -276,7 +292,8 @@ fn skip(input: BorrowedFd<'_>, plan: &Plan, name: &OsStr) -> Result<()> {
     {
         return Ok(());
     }
-    // What cannot seek is read.
+
+    // An input that cannot seek is read and discarded.
     let mut left = bytes;
     let mut buffer = vec![0; plan.ibs];
     while left > 0 {
@@ -289,8 +306,10 @@ fn skip(input: BorrowedFd<'_>, plan: &Plan, name: &OsStr) -> Result<()> {
     Ok(())
 }
 
+/// A descriptor, and its name for errors.
 type Side<'s> = (BorrowedFd<'s>, &'s OsStr);
 
+/// Copies blocks until the input ends or `count=` is reached.
 fn copy(
     cx: &mut Context<'_>,
     plan: &Plan,
@@ -306,6 +325,7 @@ fn copy(
         .iter()
         .any(|name| Plan::has(&plan.conv, name));
     let direct = plan.same && !converted;
+
     let mut converter = Converter { plan, column: 0, held: None, spaces: 0 };
     let mut buffer = Pages::new(plan.ibs);
     let mut pending: Vec<u8> = Vec::new();
@@ -324,6 +344,7 @@ fn copy(
             Some(count) if blocks >= count => break,
             _ => {}
         }
+
         let mut got = 0;
         let mut failure = None;
         while got < want {
@@ -339,13 +360,14 @@ fn copy(
                 break;
             }
         }
+
         if let Some(error) = failure {
             if !Plan::has(&plan.conv, "noerror") {
                 flush(plan, &mut pending, output, tally)?;
                 return Err(Error::path(input.1, error));
             }
             cx.report(&Error::path(input.1, error));
-            // Past what cannot be read, if that can be passed.
+            // `conv=noerror` continues after the bad block, if the input can seek.
             rustix::fs::seek(input.0, SeekFrom::Current(i64::try_from(want).unwrap_or(0)))
                 .map_err(|errno| Error::path(input.1, errno))?;
             if padded {
@@ -357,13 +379,16 @@ fn copy(
                 continue;
             }
         }
+
         if got == 0 {
             break;
         }
         blocks += 1;
         taken += got as u64;
         *(if got == plan.ibs { &mut tally.in_full } else { &mut tally.in_part }) += 1;
+
         let mut length = got;
+        // `conv=sync` pads a short block.
         if padded && got < plan.ibs {
             let fill = if Plan::has(&plan.conv, "block") || Plan::has(&plan.conv, "unblock") {
                 b' '
@@ -373,6 +398,7 @@ fn copy(
             buffer[got..].fill(fill);
             length = plan.ibs;
         }
+
         if direct {
             put(plan, &buffer[..length], output, tally)?;
         } else {
@@ -383,12 +409,14 @@ fn copy(
             }
             pending.drain(..whole);
         }
+
         if plan.status == "progress" && shown.elapsed().as_secs() >= 1 {
             shown = Instant::now();
             let line = format!("\r{}", transfer(tally.bytes, started));
-            write_all(cx.stderr, line.as_bytes()).ok();
+            cx.write_stderr(line.as_bytes());
         }
     }
+
     converter.finish(&mut pending);
     flush(plan, &mut pending, output, tally)?;
     if Plan::has(&plan.conv, "sparse") {
@@ -405,6 +433,7 @@ fn copy(
     Ok(())
 }
 
+/// Writes the remaining converted bytes, which may end in a partial block.
 fn flush(plan: &Plan, pending: &mut Vec<u8>, output: Side<'_>, tally: &mut Tally) -> Result<()> {
     for block in std::mem::take(pending).chunks(plan.obs) {
         put(plan, block, output, tally)?;
@@ -412,7 +441,7 @@ fn flush(plan: &Plan, pending: &mut Vec<u8>, output: Side<'_>, tally: &mut Tally
     Ok(())
 }
 
-/// Bytes that begin with a page, as files opened with `direct` want them.
+/// A page-aligned buffer, as `O_DIRECT` requires.
 struct Pages {
     bytes: Vec<u8>,
     start: usize,
@@ -448,8 +477,8 @@ impl DerefMut for Pages {
     }
 }
 
-/// Writes to a file opened with `direct`, which takes whole pages from whole pages only: what is
-/// left at the end goes there as to any other file.
+/// Writes to a file opened with `O_DIRECT`, which needs aligned whole blocks. The flag is cleared
+/// for a final partial block.
 fn write_direct(plan: &Plan, block: &[u8], output: BorrowedFd<'_>) -> std::io::Result<()> {
     if block.len() < plan.obs {
         let flags = rustix::fs::fcntl_getfl(output)?;
@@ -463,26 +492,33 @@ fn write_direct(plan: &Plan, block: &[u8], output: BorrowedFd<'_>) -> std::io::R
     write_all(output, &pages)
 }
 
+/// Writes and counts one output block. With `conv=sparse`, a block of zeros becomes a hole.
 fn put(plan: &Plan, block: &[u8], output: Side<'_>, tally: &mut Tally) -> Result<()> {
     let hole = Plan::has(&plan.conv, "sparse")
         && block.iter().all(|&byte| byte == 0)
         && rustix::fs::seek(output.0, SeekFrom::Current(i64::try_from(block.len()).unwrap_or(0)))
             .is_ok();
+
     if !hole {
         let direct = Plan::has(&plan.oflag, "direct");
         let written =
             if direct { write_direct(plan, block, output.0) } else { write_all(output.0, block) };
         written.map_err(|error| Error::doing("error writing", output.1, error))?;
     }
+
     *(if block.len() == plan.obs { &mut tally.out_full } else { &mut tally.out_part }) += 1;
     tally.bytes += block.len() as u64;
     Ok(())
 }
 
+/// The state of the `conv=` conversions between blocks.
 struct Converter<'p> {
     plan: &'p Plan,
+    /// The position in the current record of `cbs` bytes.
     column: usize,
+    /// The odd byte that `swab` carries over to the next block.
     held: Option<u8>,
+    /// Spaces that `unblock` holds back, since they may turn out to be trailing.
     spaces: usize,
 }
 
@@ -494,6 +530,7 @@ impl Converter<'_> {
         } else if Plan::has(conv, "ucase") {
             bytes.make_ascii_uppercase();
         }
+
         let mut swapped;
         let mut bytes: &[u8] = bytes;
         if Plan::has(conv, "swab") {
@@ -505,6 +542,7 @@ impl Converter<'_> {
             swapped.chunks_mut(2).for_each(|pair| pair.swap(0, 1));
             bytes = &swapped;
         }
+
         let cbs = self.plan.cbs;
         if Plan::has(conv, "block") {
             for &byte in bytes {
@@ -549,6 +587,7 @@ impl Converter<'_> {
     }
 }
 
+/// Formats the line about bytes, time and speed.
 fn transfer(bytes: u64, started: Instant) -> String {
     let seconds = started.elapsed().as_secs_f64().max(1e-6);
     let mut text = format!("{bytes} bytes ");
@@ -568,6 +607,7 @@ fn unit(mut value: f64) -> String {
     format!("{value:.1}{}B", ["", "K", "M", "G", "T", "P"][unit])
 }
 
+/// Prints the final statistics that `status=` asks for.
 fn summary(cx: &mut Context<'_>, plan: &Plan, tally: &Tally, started: Instant) {
     if plan.status == "none" {
         return;
@@ -576,6 +616,7 @@ fn summary(cx: &mut Context<'_>, plan: &Plan, tally: &Tally, started: Instant) {
     if plan.status == "progress" {
         text.push('\n');
     }
+
     text.push_str(&format!(
         "{}+{} records in\n{}+{} records out\n",
         tally.in_full, tally.in_part, tally.out_full, tally.out_part
@@ -584,5 +625,5 @@ fn summary(cx: &mut Context<'_>, plan: &Plan, tally: &Tally, started: Instant) {
         text.push_str(&transfer(tally.bytes, started));
         text.push('\n');
     }
-    write_all(cx.stderr, text.as_bytes()).ok();
+    cx.write_stderr(text.as_bytes());
 }

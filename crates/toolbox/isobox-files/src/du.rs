@@ -9,7 +9,7 @@ use isobox_applet::glob;
 use isobox_applet::{Applet, Context, Error, Place, Result, Spec, Status, number, tree};
 use rustix::fs::{AtFlags, FileType, StatVfs};
 
-/// See the usage text.
+/// The `du` applet, which sums the disk usage of directory trees.
 pub(crate) const DU: Applet = Applet::new(
     "du",
     du,
@@ -32,7 +32,7 @@ pub(crate) const DU: Applet = Applet::new(
      \t-0\tEnd lines with NUL",
 );
 
-/// See the usage text.
+/// The `df` applet, which reports the free space of file systems.
 pub(crate) const DF: Applet = Applet::new(
     "df",
     df,
@@ -53,26 +53,35 @@ pub(crate) const DF: Applet = Applet::new(
 const DU_OPTIONS: Spec = Spec::new(
     "aHLPcd:lsxhmkbS0t:B:",
     "all:a total:c max-depth=:d count-links:l summarize:s one-file-system:x human-readable:h \
-     bytes:b apparent-size:\x01 dereference:L dereference-args:H separate-dirs:S null:0 \
-     threshold=:t block-size=:B exclude=:\x02 si:\x03",
+     bytes:b apparent-size dereference:L dereference-args:H separate-dirs:S null:0 threshold=:t \
+     block-size=:B exclude= si",
 );
+const OPT_APPARENT_SIZE: char = DU_OPTIONS.long_only("apparent-size");
+const OPT_EXCLUDE: char = DU_OPTIONS.long_only("exclude");
+const OPT_SI: char = DU_OPTIONS.long_only("si");
+
 const DF_OPTIONS: Spec = Spec::new(
     "PkmhHTailB:t:x:",
     "portability:P human-readable:h si:H print-type:T all:a inodes:i local:l block-size=:B \
-     type=:t exclude-type=:x total:\x01",
+     type=:t exclude-type=:x total",
 );
+const OPT_TOTAL: char = DF_OPTIONS.long_only("total");
 
+/// The options of `du`.
 struct Style {
     all: bool,
     summary: bool,
+    /// The deepest level that is printed.
     levels: usize,
     apparent: bool,
     count_links: bool,
     follow: bool,
     one_system: bool,
+    /// `-S`: leave subdirectories out of a directory's size.
     separate: bool,
     threshold: u64,
     unit: u64,
+    /// The base of human-readable sizes: 1024 or 1000.
     human: Option<u64>,
     end: u8,
     excluded: Vec<Vec<u8>>,
@@ -110,7 +119,7 @@ fn du(cx: &mut Context<'_>) -> Result<Status> {
             's' => style.summary = true,
             'x' => style.one_system = true,
             'h' => style.human = Some(1024),
-            '\x03' => style.human = Some(1000),
+            OPT_SI => style.human = Some(1000),
             'm' => (style.unit, style.human) = (1 << 20, None),
             'k' => (style.unit, style.human) = (1024, None),
             'b' => (style.unit, style.apparent, style.human) = (1, true, None),
@@ -118,10 +127,12 @@ fn du(cx: &mut Context<'_>) -> Result<Status> {
             '0' => style.end = 0,
             't' => style.threshold = number::size(&arguments.value())?,
             'B' => style.unit = number::size(&arguments.value())?.max(1),
-            '\x01' => style.apparent = true,
-            _ => style.excluded.push(arguments.value().as_bytes().to_vec()),
+            OPT_APPARENT_SIZE => style.apparent = true,
+            OPT_EXCLUDE => style.excluded.push(arguments.value().as_bytes().to_vec()),
+            _ => return Err(arguments.unhandled(option)),
         }
     }
+
     if style.summary {
         style.levels = 0;
     }
@@ -129,6 +140,7 @@ fn du(cx: &mut Context<'_>) -> Result<Status> {
     if operands.is_empty() {
         operands.push(".".into());
     }
+
     tree::allow_deep_trees();
     let mut seen = HashSet::new();
     let mut sum = 0;
@@ -139,12 +151,15 @@ fn du(cx: &mut Context<'_>) -> Result<Status> {
             sum += size;
         }
     }
+
     if total {
         show(cx, &style, sum, OsStr::new("total"))?;
     }
     Ok(cx.status())
 }
 
+/// Prints and returns the usage of a file or tree, in bytes. Returns `None` if it cannot be read,
+/// or is an operand that was counted already.
 #[allow(clippy::too_many_arguments, reason = "a recursion over what differs at each level")]
 fn measure(
     cx: &mut Context<'_>,
@@ -165,15 +180,19 @@ fn measure(
             return Ok(None);
         }
     };
+
     if style.one_system && device.is_some_and(|device| device != stat.st_dev) {
         return Ok(Some(0));
     }
+
+    // Count each inode once, however many names lead to it.
     let kind = FileType::from_raw_mode(stat.st_mode);
     let counted = stat.st_nlink > 1 || kind.is_dir();
     if counted && (kind.is_dir() || !style.count_links) && !seen.insert((stat.st_dev, stat.st_ino))
     {
         return Ok(if depth == 0 { None } else { Some(0) });
     }
+
     let own = if style.apparent {
         if kind.is_file() || kind.is_symlink() || kind.is_dir() {
             u64::try_from(stat.st_size).unwrap_or(0)
@@ -183,12 +202,14 @@ fn measure(
     } else {
         u64::try_from(stat.st_blocks).unwrap_or(0) * 512
     };
+
     if !kind.is_dir() {
         if depth == 0 || style.all && depth <= style.levels {
             show(cx, style, own, path)?;
         }
         return Ok(Some(own));
     }
+
     let mut size = own;
     let mut below = 0;
     match tree::open(parent, name, follow)
@@ -222,6 +243,7 @@ fn measure(
             }
         }
     }
+
     let shown = if style.separate { size } else { size + below };
     if depth <= style.levels {
         show(cx, style, shown, path)?;
@@ -257,16 +279,16 @@ fn mounts() -> Vec<Mount> {
         .split(|&byte| byte == b'\n')
         .filter_map(|line| {
             let mut fields = line.split(|&byte| byte == b' ');
-            let source = String::from_utf8_lossy(&plain(fields.next()?)).into_owned();
-            let target = OsStr::from_bytes(&plain(fields.next()?)).to_owned();
+            let source = String::from_utf8_lossy(&unescape(fields.next()?)).into_owned();
+            let target = OsStr::from_bytes(&unescape(fields.next()?)).to_owned();
             let kind = String::from_utf8_lossy(fields.next()?).into_owned();
             Some(Mount { source, target, kind })
         })
         .collect()
 }
 
-/// Blanks in names are written in octal there.
-fn plain(field: &[u8]) -> Vec<u8> {
+/// Decodes the octal escapes, such as `\040`, with which the mount table writes blanks.
+fn unescape(field: &[u8]) -> Vec<u8> {
     let mut text = Vec::new();
     let mut at = 0;
     while at < field.len() {
@@ -279,6 +301,7 @@ fn plain(field: &[u8]) -> Vec<u8> {
     text
 }
 
+/// The options of `df`.
 #[derive(Default)]
 struct Report {
     posix: bool,
@@ -310,9 +333,11 @@ fn df(cx: &mut Context<'_>) -> Result<Status> {
             'B' => report.unit = number::size(&arguments.value())?.max(1),
             't' => report.only.push(arguments.text()?),
             'x' => report.without.push(arguments.text()?),
-            _ => report.total = true,
+            OPT_TOTAL => report.total = true,
+            _ => return Err(arguments.unhandled(option)),
         }
     }
+
     let operands = arguments.operands();
     let known = mounts();
     let chosen = if operands.is_empty() {
@@ -320,6 +345,7 @@ fn df(cx: &mut Context<'_>) -> Result<Status> {
     } else {
         mounts_of(cx, &known, &operands)?
     };
+
     let mut rows = Vec::new();
     let mut sum = [0_u64; 3];
     for mount in chosen {
@@ -331,6 +357,7 @@ fn df(cx: &mut Context<'_>) -> Result<Status> {
                 continue;
             }
         };
+        // Pseudo file systems such as /proc have no blocks.
         if stat.f_blocks == 0 && operands.is_empty() && !report.all {
             continue;
         }
@@ -343,6 +370,7 @@ fn df(cx: &mut Context<'_>) -> Result<Status> {
             mount.target.as_bytes().to_vec(),
         ));
     }
+
     if rows.is_empty() && !operands.is_empty() {
         return Ok(Status::FAILURE);
     }
@@ -353,6 +381,7 @@ fn df(cx: &mut Context<'_>) -> Result<Status> {
     Ok(cx.status())
 }
 
+/// Returns the mounts to list when there are no operands.
 fn every_mount<'m>(report: &Report, known: &'m [Mount]) -> Vec<&'m Mount> {
     const REMOTE: [&str; 6] = ["nfs", "nfs4", "cifs", "smb3", "9p", "ceph"];
     // Later mounts hide earlier ones in the same place.
@@ -360,6 +389,7 @@ fn every_mount<'m>(report: &Report, known: &'m [Mount]) -> Vec<&'m Mount> {
     for (index, mount) in known.iter().enumerate() {
         last.insert(&mount.target, index);
     }
+
     known
         .iter()
         .enumerate()
@@ -374,7 +404,7 @@ fn every_mount<'m>(report: &Report, known: &'m [Mount]) -> Vec<&'m Mount> {
         .collect()
 }
 
-/// The file systems that hold files.
+/// Returns the mount that holds each operand.
 fn mounts_of<'m>(
     cx: &mut Context<'_>,
     known: &'m [Mount],
@@ -408,7 +438,7 @@ fn mounts_of<'m>(
     Ok(chosen)
 }
 
-/// All, used, and left for users.
+/// Returns the total, used and available amounts, in bytes or inodes.
 fn values(report: &Report, stat: &StatVfs) -> [u64; 3] {
     if report.inodes {
         return [stat.f_files, stat.f_files.saturating_sub(stat.f_ffree), stat.f_ffree];
@@ -418,6 +448,7 @@ fn values(report: &Report, stat: &StatVfs) -> [u64; 3] {
     [bytes(stat.f_blocks), bytes(stat.f_blocks.saturating_sub(stat.f_bfree)), bytes(stat.f_bavail)]
 }
 
+/// A line of `df`: source, type, [`values`] and mount point.
 type Row = (String, String, [u64; 3], Vec<u8>);
 
 fn print(cx: &mut Context<'_>, report: &Report, rows: Vec<Row>) -> Result<()> {
@@ -427,6 +458,7 @@ fn print(cx: &mut Context<'_>, report: &Report, rows: Vec<Row>) -> Result<()> {
         None if report.posix || report.unit != 1024 => value.div_ceil(report.unit).to_string(),
         None => value.div_ceil(1024).to_string(),
     };
+
     let size = if report.inodes {
         "Inodes".to_owned()
     } else if report.human.is_some() {
@@ -440,12 +472,14 @@ fn print(cx: &mut Context<'_>, report: &Report, rows: Vec<Row>) -> Result<()> {
             other => format!("{}-blocks", number::human(other, 1024).replace(".0", "")),
         }
     };
+
     let share = if report.posix { "Capacity" } else { "Use%" };
     write!(cx.stdout, "{:<20} ", "Filesystem")?;
     if report.types {
         write!(cx.stdout, "{:<10} ", "Type")?;
     }
     writeln!(cx.stdout, "{:<15}Used Available {share} Mounted on", format!("{size:>9}"))?;
+
     for (source, kind, [all, used, left], target) in rows {
         // Long names get a line of their own, but POSIX wants one line.
         if source.len() > 20 && !report.posix {
@@ -456,6 +490,7 @@ fn print(cx: &mut Context<'_>, report: &Report, rows: Vec<Row>) -> Result<()> {
         if report.types {
             write!(cx.stdout, "{kind:<10} ")?;
         }
+        // POSIX rounds up, and leaves the blocks reserved for root out of the total.
         let share = match used + left {
             0 => "0%".to_owned(),
             sum => format!("{}%", (u128::from(used) * 100).div_ceil(u128::from(sum))),

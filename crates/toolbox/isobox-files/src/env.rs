@@ -1,4 +1,4 @@
-//! `env`, `printenv`, `nohup`, `nice`, `renice`, `ionice`: programs in other circumstances.
+//! `env`, `printenv`, `nohup`, `nice` and `renice`: running programs in a changed environment.
 
 use std::ffi::{OsStr, OsString};
 use std::os::unix::ffi::OsStrExt;
@@ -6,7 +6,7 @@ use std::os::unix::ffi::OsStrExt;
 use isobox_applet::{Applet, Context, Error, Place, Result, Spec, Status, number, program, users};
 use rustix::fs::{Mode, OFlags};
 
-/// See the usage text.
+/// The `env` applet, which prints the environment, or runs a program in a changed one.
 pub(crate) const ENV: Applet = Applet::new(
     "env",
     env,
@@ -20,7 +20,7 @@ pub(crate) const ENV: Applet = Applet::new(
 )
 .fails_with(125);
 
-/// See the usage text.
+/// The `printenv` applet, which prints environment variables.
 pub(crate) const PRINTENV: Applet = Applet::new(
     "printenv",
     printenv,
@@ -31,7 +31,7 @@ pub(crate) const PRINTENV: Applet = Applet::new(
 .at(Place::Bin)
 .in_process();
 
-/// See the usage text.
+/// The `nohup` applet, which runs a program that ignores hangups.
 pub(crate) const NOHUP: Applet = Applet::new(
     "nohup",
     nohup,
@@ -40,7 +40,7 @@ pub(crate) const NOHUP: Applet = Applet::new(
 )
 .fails_with(125);
 
-/// See the usage text.
+/// The `nice` applet, which runs a program with another niceness.
 pub(crate) const NICE: Applet = Applet::new(
     "nice",
     nice,
@@ -51,7 +51,7 @@ pub(crate) const NICE: Applet = Applet::new(
 .at(Place::Bin)
 .fails_with(125);
 
-/// See the usage text.
+/// The `renice` applet, which changes the niceness of running processes.
 pub(crate) const RENICE: Applet = Applet::new(
     "renice",
     renice,
@@ -86,9 +86,13 @@ fn env(cx: &mut Context<'_>) -> Result<Status> {
                 variables.retain(|(key, _)| *key != name);
             }
             'C' => directory = Some(arguments.value()),
-            _ => {}
+            // A leading `-S` was expanded above, and `-v` has no effect.
+            'v' | 'S' => {}
+            _ => return Err(arguments.unhandled(option)),
         }
     }
+
+    // A lone `-` is the historical form of `-i`. Assignments follow it.
     let mut operands = arguments.operands();
     if operands.first().is_some_and(|word| word == "-") {
         operands.remove(0);
@@ -103,6 +107,7 @@ fn env(cx: &mut Context<'_>) -> Result<Status> {
             None => variables.push((name.to_owned(), value.to_owned())),
         }
     }
+
     if operands.is_empty() {
         if directory.is_some() {
             return Err(Error::usage("-C needs a program"));
@@ -112,20 +117,21 @@ fn env(cx: &mut Context<'_>) -> Result<Status> {
         }
         return Ok(cx.status());
     }
+
     if end == 0 {
         return Err(Error::usage("-0 cannot be used with a program"));
     }
     if let Some(directory) = directory {
         let entered = isobox_applet::tree::open(cx.dir, &directory, true)
             .map_err(|errno| Error::doing("cannot change directory to", &directory, errno))?;
-        let inner = cx.dir;
-        let _ = inner;
         rustix::process::fchdir(&entered).map_err(|errno| Error::path(&directory, errno))?;
     }
+
     Err(program::execute(cx, &operands, Some(variables)))
 }
 
-/// `-S STRING`, as in `#!/usr/bin/env -S prog -x`, becomes words of its own.
+/// Splits a leading `-S STRING` into words. The kernel passes the rest of a line such as
+/// `#!/usr/bin/env -S prog -x` as one argument.
 fn split_strings(words: &mut Vec<OsString>) -> Result<()> {
     let Some(first) = words.first() else { return Ok(()) };
     let bytes = first.as_bytes();
@@ -145,15 +151,16 @@ fn split_strings(words: &mut Vec<OsString>) -> Result<()> {
     } else {
         return Ok(());
     };
+
     let mut parts = Vec::new();
     let mut word = Vec::new();
-    let mut any = false;
+    let mut has_any = false;
     let mut quote = None;
     let mut letters = text.into_iter();
     while let Some(letter) = letters.next() {
         match (letter, quote) {
             (b'\\', None | Some(b'"')) => {
-                any = true;
+                has_any = true;
                 match letters.next() {
                     Some(b'n') => word.push(b'\n'),
                     Some(b't') => word.push(b'\t'),
@@ -162,23 +169,24 @@ fn split_strings(words: &mut Vec<OsString>) -> Result<()> {
                     None => return Err(Error::message("-S: the string ends in a backslash")),
                 }
             }
-            (b'"' | b'\'', None) => (any, quote) = (true, Some(letter)),
+            (b'"' | b'\'', None) => (has_any, quote) = (true, Some(letter)),
             (letter, Some(open)) if letter == open => quote = None,
             (b' ' | b'\t' | b'\n', None) => {
-                if std::mem::take(&mut any) {
+                if std::mem::take(&mut has_any) {
                     parts.push(OsStr::from_bytes(&std::mem::take(&mut word)).to_owned());
                 }
             }
             _ => {
-                any = true;
+                has_any = true;
                 word.push(letter);
             }
         }
     }
+
     if quote.is_some() {
         return Err(Error::message("-S: no closing quote"));
     }
-    if any {
+    if has_any {
         parts.push(OsStr::from_bytes(&word).to_owned());
     }
     words.splice(..used, parts);
@@ -191,6 +199,7 @@ fn printenv(cx: &mut Context<'_>) -> Result<Status> {
     while arguments.next()?.is_some() {
         end = 0;
     }
+
     let operands = arguments.operands();
     if operands.is_empty() {
         for (name, value) in cx.variables.all() {
@@ -214,15 +223,19 @@ fn nohup(cx: &mut Context<'_>) -> Result<Status> {
     if words.is_empty() {
         return Err(Error::usage("missing operand"));
     }
+
     let terminal = |fd| rustix::termios::isatty(fd);
     let fail = |errno: rustix::io::Errno| {
         Error::status(format!("can't redirect: {}", isobox_applet::errno_text(&errno.into())), 125)
     };
+
+    // Detach each standard stream from the terminal. Input becomes write-only, so that reads fail.
     if terminal(cx.stdin) {
         let null = cx.open_with(OsStr::new("/dev/null"), OFlags::WRONLY, Mode::empty())?;
         rustix::stdio::dup2_stdin(&null).map_err(fail)?;
     }
     if terminal(cx.stdout.fd()) {
+        // POSIX falls back on the home directory if `nohup.out` cannot be opened here.
         let flags = OFlags::WRONLY | OFlags::CREATE | OFlags::APPEND;
         let mode = Mode::RUSR | Mode::WUSR;
         let (file, name) = match cx.open_with(OsStr::new("nohup.out"), flags, mode) {
@@ -239,6 +252,7 @@ fn nohup(cx: &mut Context<'_>) -> Result<Status> {
     if terminal(cx.stderr) {
         rustix::stdio::dup2_stderr(rustix::stdio::stdout()).map_err(fail)?;
     }
+
     isopod_sys::signals::ignore(isopod_sys::signals::HANG_UP);
     Err(program::execute(cx, &words, None))
 }
@@ -253,11 +267,13 @@ fn nice(cx: &mut Context<'_>) -> Result<Status> {
         adjustment = digits.parse().ok();
         cx.args.remove(0);
     }
+
     let mut arguments = cx.parse(&NICE_OPTIONS);
     while arguments.next()?.is_some() {
         let value = number::signed(&arguments.value())?;
         adjustment = Some(i32::try_from(value.clamp(-40, 40)).unwrap_or(0));
     }
+
     let words = arguments.operands();
     if words.is_empty() {
         if adjustment.is_some() {
@@ -268,6 +284,7 @@ fn nice(cx: &mut Context<'_>) -> Result<Status> {
         writeln!(cx.stdout, "{now}")?;
         return Ok(cx.status());
     }
+
     if let Err(errno) = rustix::process::nice(adjustment.unwrap_or(10)) {
         cx.warn(&Error::message(format!(
             "can't set priority: {}",
@@ -277,16 +294,27 @@ fn nice(cx: &mut Context<'_>) -> Result<Status> {
     Err(program::execute(cx, &words, None))
 }
 
+/// The meaning of the IDs that `renice` is given.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum IdKind {
+    Process,
+    Group,
+    User,
+}
+
 fn renice(cx: &mut Context<'_>) -> Result<Status> {
     use rustix::process::{
         Pid, Uid, getpriority_pgrp, getpriority_process, getpriority_user, setpriority_pgrp,
         setpriority_process, setpriority_user,
     };
+
+    // Options apply to the IDs after them, and a priority may be negative, so the words are read in
+    // order.
     let mut words = std::mem::take(&mut cx.args).into_iter();
     let mut relative = false;
     let mut priority = None;
-    let mut kind = 'p';
-    let mut any = false;
+    let mut kind = IdKind::Process;
+    let mut has_any = false;
     while let Some(word) = words.next() {
         match word.to_str() {
             Some("-n" | "--priority") if priority.is_none() => {
@@ -296,28 +324,31 @@ fn renice(cx: &mut Context<'_>) -> Result<Status> {
                     .ok_or_else(|| Error::usage("option requires an argument -- 'n'"))?;
                 priority = Some(number::signed(&value)?);
             }
-            Some("-p" | "--pid") => kind = 'p',
-            Some("-g" | "--pgrp") => kind = 'g',
-            Some("-u" | "--user") => kind = 'u',
+            Some("-p" | "--pid") => kind = IdKind::Process,
+            Some("-g" | "--pgrp") => kind = IdKind::Group,
+            Some("-u" | "--user") => kind = IdKind::User,
             _ if priority.is_none() => priority = Some(number::signed(&word)?),
             _ => {
-                any = true;
+                has_any = true;
                 let text = word.to_string_lossy();
-                let id = if kind == 'u' { users::uid_of(&text) } else { text.parse().ok() };
                 let id =
-                    id.and_then(|id| i32::try_from(id).ok()).filter(|&id| id > 0 || kind == 'u');
+                    if kind == IdKind::User { users::uid_of(&text) } else { text.parse().ok() };
+                let id = id
+                    .and_then(|id| i32::try_from(id).ok())
+                    .filter(|&id| id > 0 || kind == IdKind::User);
                 let Some(id) = id else {
                     cx.report(&number::invalid(&word));
                     continue;
                 };
+
                 let wanted = i32::try_from(priority.unwrap_or(0).clamp(-40, 40)).unwrap_or(0);
                 let pid = Pid::from_raw(id);
                 let uid = Uid::from_raw(id.cast_unsigned());
                 let now = if relative {
                     match kind {
-                        'p' => getpriority_process(pid),
-                        'g' => getpriority_pgrp(pid),
-                        _ => getpriority_user(uid),
+                        IdKind::Process => getpriority_process(pid),
+                        IdKind::Group => getpriority_pgrp(pid),
+                        IdKind::User => getpriority_user(uid),
                     }
                 } else {
                     Ok(0)
@@ -325,9 +356,9 @@ fn renice(cx: &mut Context<'_>) -> Result<Status> {
                 let outcome = now.and_then(|now| {
                     let new = (now + wanted).clamp(-20, 19);
                     match kind {
-                        'p' => setpriority_process(pid, new),
-                        'g' => setpriority_pgrp(pid, new),
-                        _ => setpriority_user(uid, new),
+                        IdKind::Process => setpriority_process(pid, new),
+                        IdKind::Group => setpriority_pgrp(pid, new),
+                        IdKind::User => setpriority_user(uid, new),
                     }
                 });
                 if let Err(errno) = outcome {
@@ -336,7 +367,8 @@ fn renice(cx: &mut Context<'_>) -> Result<Status> {
             }
         }
     }
-    if priority.is_none() || !any {
+
+    if priority.is_none() || !has_any {
         return Err(Error::usage("expected a priority and IDs"));
     }
     Ok(cx.status())

@@ -15,13 +15,14 @@ pub(crate) struct Field {
 }
 
 impl Field {
-    /// Reads what stands between `%` and the letter.
+    /// Parses the text between `%` and the conversion letter.
     pub(crate) fn parse(format: &mut Peekable<impl Iterator<Item = u8>>) -> Self {
         let mut field = Self { left: false, zeros: false, width: 0, precision: None };
         while let Some(flag) = format.next_if(|flag| b"-0+ #'".contains(flag)) {
             field.left |= flag == b'-';
             field.zeros |= flag == b'0';
         }
+
         field.width = number(format);
         if format.next_if_eq(&b'.').is_some() {
             field.precision = Some(number(format));
@@ -29,7 +30,7 @@ impl Field {
         field
     }
 
-    /// Appends a value.
+    /// Appends a value, cut to the precision and padded to the width.
     pub(crate) fn put(&self, text: &mut Vec<u8>, mut value: Vec<u8>) {
         if let Some(precision) = self.precision {
             value.truncate(precision);

@@ -1,4 +1,4 @@
-//! `find`: walks trees and tests what it meets.
+//! `find`: walks trees, and evaluates an expression for each file.
 
 mod actions;
 mod parse;
@@ -15,7 +15,7 @@ use rustix::io::Errno;
 
 use actions::{Batch, Target};
 
-/// See the usage text.
+/// The `find` applet, which evaluates an expression for each file in a tree.
 pub(crate) const FIND: Applet = Applet::new(
     "find",
     find,
@@ -52,10 +52,13 @@ struct Plan {
     follow: Follow,
     depth_first: bool,
     one_system: bool,
-    least: usize,
-    most: usize,
+    /// `-mindepth`
+    min_depth: usize,
+    /// `-maxdepth`
+    max_depth: usize,
 }
 
+/// The symlinks to follow: `-P`, `-H` or `-L`.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Follow {
     None,
@@ -63,7 +66,8 @@ enum Follow {
     All,
 }
 
-/// A condition or an action, which is one too.
+/// A test, an action or an operator. Each has a truth value. A `target` is an index into
+/// [`Walk::targets`].
 enum Expression {
     And(Vec<Expression>),
     Or(Vec<Expression>),
@@ -87,13 +91,14 @@ enum Expression {
         ask: bool,
         in_directory: bool,
     },
+    /// `-exec ... {} +`, by its index in [`Walk::batches`].
     ExecuteMany(usize),
     Delete,
     Prune,
     Quit,
 }
 
-/// A walk.
+/// The state of a walk.
 struct Walk<'c, 'a> {
     cx: &'c mut Context<'a>,
     plan: Plan,
@@ -104,8 +109,8 @@ struct Walk<'c, 'a> {
     quit: bool,
 }
 
-/// A file that was met.
-struct Found<'f> {
+/// The file that is being visited.
+struct Visit<'f> {
     dir: BorrowedFd<'f>,
     name: &'f OsStr,
     path: &'f OsStr,
@@ -119,7 +124,7 @@ struct Found<'f> {
     prune: bool,
 }
 
-impl Found<'_> {
+impl Visit<'_> {
     /// Returns the file's status, calling the kernel at most once.
     fn stat(&mut self) -> Option<Stat> {
         if self.stat.is_none() {
@@ -128,6 +133,7 @@ impl Found<'_> {
         self.stat
     }
 
+    /// Returns the last component of the path.
     fn base(&self) -> &[u8] {
         let bytes = self.path.as_bytes();
         let end =
@@ -137,7 +143,7 @@ impl Found<'_> {
     }
 }
 
-/// A link that leads nowhere is a link.
+/// Returns a file's status. A dangling symlink is described as itself, even with `follow`.
 fn look(dir: BorrowedFd<'_>, name: &OsStr, follow: bool) -> Result<Stat, Errno> {
     if follow {
         match rustix::fs::statat(dir, name, AtFlags::empty()) {
@@ -151,6 +157,7 @@ fn look(dir: BorrowedFd<'_>, name: &OsStr, follow: bool) -> Result<Stat, Errno> 
 fn find(cx: &mut Context<'_>) -> Result<Status> {
     let words = std::mem::take(&mut cx.args);
     let (paths, plan, targets, batches) = parse::parse(cx, words)?;
+
     tree::allow_deep_trees();
     let mut walk = Walk {
         cx,
@@ -167,18 +174,20 @@ fn find(cx: &mut Context<'_>) -> Result<Status> {
         }
         walk.start(path)?;
     }
+
     walk.finish()?;
     Ok(walk.cx.status())
 }
 
 impl Walk<'_, '_> {
+    /// Walks the tree of one operand.
     fn start(&mut self, path: &OsStr) -> Result<()> {
         let follow = self.plan.follow != Follow::None;
         let dir = self.cx.dir;
         match look(dir, path, follow) {
             Err(errno) => self.cx.report(&Error::path(path, errno)),
             Ok(stat) => {
-                let found = Found {
+                let file = Visit {
                     dir,
                     name: path,
                     path,
@@ -191,79 +200,89 @@ impl Walk<'_, '_> {
                     prune: false,
                 };
                 let mut ancestors = Vec::new();
-                self.visit(found, stat.st_dev, &mut ancestors)?;
+                self.visit(file, stat.st_dev, &mut ancestors)?;
             }
         }
         Ok(())
     }
 
+    /// Evaluates the expression for a file, before its contents or, with `-depth`, after them.
     fn visit(
         &mut self,
-        mut found: Found<'_>,
+        mut file: Visit<'_>,
         device: u64,
         ancestors: &mut Vec<(u64, u64)>,
     ) -> Result<()> {
-        let apply = found.depth >= self.plan.least;
+        let apply = file.depth >= self.plan.min_depth;
         if apply && !self.plan.depth_first {
-            self.evaluate(&mut found)?;
+            self.evaluate(&mut file)?;
         }
-        let descend = found.kind.is_dir()
-            && found.depth < self.plan.most
-            && (!found.prune || self.plan.depth_first)
+
+        // `-prune` has no effect with `-depth`.
+        let descend = file.kind.is_dir()
+            && file.depth < self.plan.max_depth
+            && (!file.prune || self.plan.depth_first)
             && !self.quit;
         if descend {
-            self.descend(&mut found, device, ancestors)?;
+            self.descend(&mut file, device, ancestors)?;
         }
+
         if apply && self.plan.depth_first && !self.quit {
-            self.evaluate(&mut found)?;
+            self.evaluate(&mut file)?;
         }
         Ok(())
     }
 
+    /// Visits a directory's entries. `device` is that of the operand, and `ancestors` are the
+    /// directories above, by device and inode.
     fn descend(
         &mut self,
-        found: &mut Found<'_>,
+        file: &mut Visit<'_>,
         device: u64,
         ancestors: &mut Vec<(u64, u64)>,
     ) -> Result<()> {
+        // Only `-xdev` and the search for symlink loops need the directory's status.
         let mut identity = (0, 0);
         if self.plan.one_system || self.plan.follow == Follow::All {
-            let Some(stat) = found.stat() else { return Ok(()) };
+            let Some(stat) = file.stat() else { return Ok(()) };
             identity = (stat.st_dev, stat.st_ino);
             if self.plan.one_system && stat.st_dev != device {
                 return Ok(());
             }
             if self.plan.follow == Follow::All && ancestors.contains(&identity) {
-                let text = [b"'", found.path.as_bytes(), b"': file system loop"].concat();
+                let text = [b"'", file.path.as_bytes(), b"': file system loop"].concat();
                 self.cx.report(&Error::bytes(text));
                 return Ok(());
             }
         }
-        let opened = tree::open(found.dir, found.name, found.follow)
+
+        let opened = tree::open(file.dir, file.name, file.follow)
             .and_then(|directory| Ok((tree::entries(&directory)?, directory)));
         let (entries, directory) = match opened {
             Ok(opened) => opened,
             Err(errno) => {
-                self.cx.report(&Error::path(found.path, errno));
+                self.cx.report(&Error::path(file.path, errno));
                 return Ok(());
             }
         };
+
         ancestors.push(identity);
         let follow = self.plan.follow == Follow::All;
         for entry in entries {
             if self.quit {
                 break;
             }
-            let path = tree::join(found.path, &entry.name);
+            let path = tree::join(file.path, &entry.name);
             let mut kind = entry.kind;
             let mut stat = None;
+            // The directory entry's type saves a `stat`, where the file system gives one.
             if kind == FileType::Unknown || follow && kind.is_symlink() {
                 match look(directory.as_fd(), &entry.name, follow) {
                     Ok(known) => {
                         kind = FileType::from_raw_mode(known.st_mode);
                         stat = Some(known);
                     }
-                    // It is gone since it was listed.
+                    // The file was removed after it was listed.
                     Err(Errno::NOENT) => continue,
                     Err(errno) => {
                         self.cx.report(&Error::path(&path, errno));
@@ -271,12 +290,13 @@ impl Walk<'_, '_> {
                     }
                 }
             }
-            let next = Found {
+
+            let next = Visit {
                 dir: directory.as_fd(),
                 name: &entry.name,
                 path: &path,
-                start: found.start,
-                depth: found.depth + 1,
+                start: file.start,
+                depth: file.depth + 1,
                 kind,
                 stat,
                 follow,
@@ -285,14 +305,15 @@ impl Walk<'_, '_> {
             };
             self.visit(next, device, ancestors)?;
         }
+
         ancestors.pop();
         Ok(())
     }
 
-    fn evaluate(&mut self, found: &mut Found<'_>) -> Result<bool> {
-        // The plan is taken out while it is walked, since actions change the walk.
+    fn evaluate(&mut self, file: &mut Visit<'_>) -> Result<bool> {
+        // The expression is moved out for the call, because actions borrow the whole walk mutably.
         let expression = std::mem::replace(&mut self.plan.expression, Expression::Quit);
-        let outcome = self.holds(&expression, found);
+        let outcome = self.holds(&expression, file);
         self.plan.expression = expression;
         outcome
     }
@@ -302,37 +323,37 @@ impl Walk<'_, '_> {
         &mut self,
         wanted: bool,
         operands: &[Expression],
-        found: &mut Found<'_>,
+        file: &mut Visit<'_>,
     ) -> Result<bool> {
         for operand in operands {
-            if self.holds(operand, found)? == wanted {
+            if self.holds(operand, file)? == wanted {
                 return Ok(true);
             }
         }
         Ok(false)
     }
 
-    fn holds(&mut self, expression: &Expression, found: &mut Found<'_>) -> Result<bool> {
+    fn holds(&mut self, expression: &Expression, file: &mut Visit<'_>) -> Result<bool> {
         if self.quit {
             return Ok(false);
         }
         Ok(match expression {
-            Expression::And(operands) => !self.any_is(false, operands, found)?,
-            Expression::Or(operands) => self.any_is(true, operands, found)?,
+            Expression::And(operands) => !self.any_is(false, operands, file)?,
+            Expression::Or(operands) => self.any_is(true, operands, file)?,
             Expression::Then(operands) => {
-                operands.iter().try_fold(false, |_, operand| self.holds(operand, found))?
+                operands.iter().try_fold(false, |_, operand| self.holds(operand, file))?
             }
-            Expression::Not(inner) => !self.holds(inner, found)?,
-            Expression::Test(test) => test.holds(found, self.now, self.cx, &mut self.names),
+            Expression::Not(inner) => !self.holds(inner, file)?,
+            Expression::Test(test) => test.holds(file, self.now, &mut self.names),
             Expression::Prune => {
-                found.prune = true;
+                file.prune = true;
                 true
             }
             Expression::Quit => {
                 self.quit = true;
                 true
             }
-            action => self.act(action, found)?,
+            action => self.act(action, file)?,
         })
     }
 }

@@ -12,7 +12,7 @@ use rustix::io::Errno;
 use crate::copying::{self, Sparse};
 use crate::cp::target_of;
 
-/// See the usage text.
+/// The `install` applet, which copies files and sets their mode and owner.
 pub(crate) const INSTALL: Applet = Applet::new(
     "install",
     install,
@@ -37,6 +37,7 @@ const OPTIONS: Spec = Spec::new(
      suffix=:S group=:g owner=:o mode=:m target-directory=:t",
 );
 
+/// The attributes and options for each installed file.
 #[derive(Default)]
 struct Style {
     mode: u32,
@@ -94,9 +95,12 @@ fn install(cx: &mut Context<'_>) -> Result<Status> {
                     "-s is not supported: strip programs before installing them",
                 ));
             }
-            _ => {}
+            // Accepted for compatibility; no effect.
+            'c' => {}
+            _ => return Err(arguments.unhandled(option)),
         }
     }
+
     let mut operands = arguments.operands();
     if directories {
         if operands.is_empty() {
@@ -108,6 +112,7 @@ fn install(cx: &mut Context<'_>) -> Result<Status> {
         }
         return Ok(cx.status());
     }
+
     if parents {
         let path = match &target {
             Some(target) => target.clone(),
@@ -115,6 +120,7 @@ fn install(cx: &mut Context<'_>) -> Result<Status> {
         };
         make_all(cx, &path)?;
     }
+
     let target = target_of(cx, &mut operands, target, no_directory)?;
     for source in &operands {
         let to = target.below(source);
@@ -131,7 +137,7 @@ fn parent_of(path: &OsStr) -> OsString {
     }
 }
 
-/// A directory and its parents.
+/// Creates a directory and its parents.
 fn make_all(cx: &Context<'_>, path: &OsStr) -> Result<()> {
     let bytes = path.as_bytes();
     let ends = memchr::memchr_iter(b'/', bytes).filter(|&at| at > 0).chain([bytes.len()]);
@@ -148,33 +154,38 @@ fn make_all(cx: &Context<'_>, path: &OsStr) -> Result<()> {
     Ok(())
 }
 
+/// Creates one directory of `-d`.
 fn directory(cx: &mut Context<'_>, name: &OsStr, style: &Style) -> Result<()> {
     make_all(cx, name)?;
     let made =
         isobox_applet::tree::open(cx.dir, name, true).map_err(|errno| Error::path(name, errno))?;
-    own(made.as_fd(), style).map_err(|errno| Error::path(name, errno))?;
+    set_owner_and_mode(made.as_fd(), style).map_err(|errno| Error::path(name, errno))?;
     if style.verbose {
         cx.stdout.put(&[b"creating directory '", name.as_bytes(), b"'\n"].concat())?;
     }
     Ok(())
 }
 
-fn own(fd: std::os::fd::BorrowedFd<'_>, style: &Style) -> Result<(), Errno> {
+/// Sets the owner and then the mode, because changing the owner clears the set-ID bits.
+fn set_owner_and_mode(fd: std::os::fd::BorrowedFd<'_>, style: &Style) -> Result<(), Errno> {
     if style.uid.is_some() || style.gid.is_some() {
         rustix::fs::fchown(fd, style.uid.map(Uid::from_raw), style.gid.map(Gid::from_raw))?;
     }
     rustix::fs::fchmod(fd, Mode::from_raw_mode(style.mode))
 }
 
+/// Installs one file.
 fn file(cx: &mut Context<'_>, from: &OsStr, to: &OsStr, style: &Style) -> Result<()> {
     let input = cx.open_with(from, OFlags::RDONLY | OFlags::NOCTTY, Mode::empty())?;
     let status = rustix::fs::fstat(&input).map_err(|errno| Error::path(from, errno))?;
     if FileType::from_raw_mode(status.st_mode).is_dir() {
         return Err(Error::about("omitting directory", from));
     }
-    if style.compare && same(cx, from, to, style)? {
+
+    if style.compare && is_up_to_date(cx, from, to, style)? {
         return Ok(());
     }
+
     if let Ok(there) = rustix::fs::statat(cx.dir, to, AtFlags::SYMLINK_NOFOLLOW) {
         if (there.st_dev, there.st_ino) == (status.st_dev, status.st_ino) {
             return Err(Error::bytes(
@@ -195,6 +206,8 @@ fn file(cx: &mut Context<'_>, from: &OsStr, to: &OsStr, style: &Style) -> Result
         };
         outcome.map_err(|errno| Error::doing("can't remove", to, errno))?;
     }
+
+    // The file stays private until it is complete.
     let flags = OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL;
     let output = cx.open_with(to, flags, Mode::from_raw_mode(0o600))?;
     copying::data(input.as_fd(), output.as_fd(), &status, Sparse::Auto).map_err(|failure| {
@@ -203,11 +216,13 @@ fn file(cx: &mut Context<'_>, from: &OsStr, to: &OsStr, style: &Style) -> Result
             isobox_applet::copy::Failure::Write(error) => Error::path(to, error),
         }
     })?;
-    own(output.as_fd(), style).map_err(|errno| Error::path(to, errno))?;
+
+    set_owner_and_mode(output.as_fd(), style).map_err(|errno| Error::path(to, errno))?;
     if style.times {
         rustix::fs::futimens(&output, &copying::times(&status))
             .map_err(|errno| Error::path(to, errno))?;
     }
+
     if style.verbose {
         cx.stdout.put(&[b"'", from.as_bytes(), b"' -> '", to.as_bytes(), b"'\n"].concat())?;
     }
@@ -215,7 +230,7 @@ fn file(cx: &mut Context<'_>, from: &OsStr, to: &OsStr, style: &Style) -> Result
 }
 
 /// Whether the target has the same content, permissions and owner.
-fn same(cx: &Context<'_>, from: &OsStr, to: &OsStr, style: &Style) -> Result<bool> {
+fn is_up_to_date(cx: &Context<'_>, from: &OsStr, to: &OsStr, style: &Style) -> Result<bool> {
     let Ok(there) = rustix::fs::statat(cx.dir, to, AtFlags::SYMLINK_NOFOLLOW) else {
         return Ok(false);
     };
@@ -226,6 +241,7 @@ fn same(cx: &Context<'_>, from: &OsStr, to: &OsStr, style: &Style) -> Result<boo
     {
         return Ok(false);
     }
+
     let mut a = cx.open_file(from)?;
     let mut b = cx.open_file(to)?;
     loop {

@@ -9,7 +9,7 @@ use rustix::io::Errno;
 
 use crate::cp::Target;
 
-/// See the usage text.
+/// The `ln` applet, which creates hard and symbolic links.
 pub(crate) const LN: Applet = Applet::new(
     "ln",
     ln,
@@ -67,17 +67,20 @@ fn ln(cx: &mut Context<'_>) -> Result<Status> {
             'r' => style.relative = true,
             'L' => style.follow = true,
             'P' => style.follow = false,
-            _ => style.verbose = true,
+            'v' => style.verbose = true,
+            _ => return Err(arguments.unhandled(option)),
         }
     }
+
     let mut operands = arguments.operands();
     if operands.is_empty() {
         return Err(Error::usage("missing operand"));
     }
     if operands.len() == 1 && given.is_none() {
-        // The link has the target's name, here.
+        // With one operand, the link gets the target's name in the current directory.
         operands.push(".".into());
     }
+
     let target = match given {
         Some(path) => Target { path, into: true },
         None => {
@@ -92,6 +95,7 @@ fn ln(cx: &mut Context<'_>) -> Result<Status> {
             Target { path, into }
         }
     };
+
     for source in &operands {
         let link = target.below(source);
         let outcome = make(cx, source, &link, &style);
@@ -100,12 +104,14 @@ fn ln(cx: &mut Context<'_>) -> Result<Status> {
     Ok(cx.status())
 }
 
+/// Creates one link, and replaces an existing file if the options allow it.
 fn make(cx: &mut Context<'_>, source: &OsStr, link: &OsStr, style: &Style) -> Result<()> {
     let text = if style.relative && style.symbolic {
         relative(cx, source, link)?
     } else {
         source.to_owned()
     };
+
     let create = |cx: &Context<'_>, link: &OsStr| {
         if style.symbolic {
             rustix::fs::symlinkat(&text, cx.dir, link)
@@ -116,6 +122,7 @@ fn make(cx: &mut Context<'_>, source: &OsStr, link: &OsStr, style: &Style) -> Re
     };
     let what = if style.symbolic { "can't create symlink" } else { "can't create hard link" };
     let fail = |errno| Error::doing(what, link, errno);
+
     match create(cx, link) {
         Ok(()) => {}
         Err(Errno::EXIST) if style.force || style.ask || style.backup.is_some() => {
@@ -129,23 +136,26 @@ fn make(cx: &mut Context<'_>, source: &OsStr, link: &OsStr, style: &Style) -> Re
                         .concat(),
                 ));
             }
+
             if FileType::from_raw_mode(new.st_mode).is_dir() {
                 return Err(Error::about("cannot overwrite directory", link));
             }
             if style.ask && !cx.ask(&[b"ln: replace '", link.as_bytes(), b"'? "].concat()) {
                 return Ok(());
             }
+
             if let Some(suffix) = &style.backup {
                 let mut name = link.to_owned();
                 name.push(suffix);
                 rustix::fs::renameat(cx.dir, link, cx.dir, &name).map_err(fail)?;
                 create(cx, link).map_err(fail)?;
             } else {
-                // Made beside and renamed over it, so that the name is never missing.
+                // Create the link beside the file and rename it, so that the name is never missing.
                 let mut name = link.to_owned();
                 name.push(format!(".{}", std::process::id()));
                 create(cx, &name).map_err(fail)?;
                 rustix::fs::renameat(cx.dir, &name, cx.dir, link).map_err(|errno| {
+                    // The failed rename is the error to report, not this clean-up.
                     rustix::fs::unlinkat(cx.dir, &name, AtFlags::empty()).ok();
                     fail(errno)
                 })?;
@@ -153,13 +163,14 @@ fn make(cx: &mut Context<'_>, source: &OsStr, link: &OsStr, style: &Style) -> Re
         }
         Err(errno) => return Err(fail(errno)),
     }
+
     if style.verbose {
         cx.stdout.put(&[b"'", link.as_bytes(), b"' -> '", text.as_bytes(), b"'\n"].concat())?;
     }
     Ok(())
 }
 
-/// The target as seen from the directory of the link.
+/// Returns the path of `source` relative to the directory of `link`, for `-r`.
 fn relative(cx: &Context<'_>, source: &OsStr, link: &OsStr) -> Result<OsString> {
     use isobox_applet::canonical::{Need, resolve};
     let parent = match memchr::memrchr(b'/', link.as_bytes()) {
@@ -167,8 +178,9 @@ fn relative(cx: &Context<'_>, source: &OsStr, link: &OsStr) -> Result<OsString> 
         Some(at) => OsStr::from_bytes(&link.as_bytes()[..at]).to_owned(),
         None => ".".into(),
     };
+
     let resolve = |path: &OsStr| {
         resolve(cx, path, Need::Nothing, true).map_err(|errno| Error::path(path, errno))
     };
-    Ok(crate::simple_names::seen_from(&resolve(source)?, &resolve(&parent)?))
+    Ok(crate::simple_names::relative_path(&resolve(source)?, &resolve(&parent)?))
 }

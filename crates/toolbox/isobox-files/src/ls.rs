@@ -13,7 +13,7 @@ use rustix::fs::{AtFlags, FileType, Stat};
 
 use show::{quoted, show};
 
-/// See the usage text.
+/// The `ls` applet, which lists files and directories.
 pub(crate) const LS: Applet = Applet::new(
     "ls",
     ls,
@@ -47,17 +47,30 @@ pub(crate) const LS: Applet = Applet::new(
 const OPTIONS: Spec = Spec::new(
     "1AaBbCcdFfGghikLHlmNnopQqRrSsT:tUuvXxw:",
     "all:a almost-all:A ignore-backups:B escape:b directory:d classify:F no-group:G \
-     human-readable:h si:\x01 inode:i kibibytes:k dereference:L dereference-command-line:H \
-     literal:N numeric-uid-gid:n quote-name:Q hide-control-chars:q show-control-chars:N \
-     recursive:R reverse:r size:s width=:w tabsize=:T full-time:\x02 time-style=:\x03 \
-     group-directories-first:\x04 color=?:\x05 sort=:\x06 time=:\x07 format=:\x08 \
-     indicator-style=:\x0e file-type:\x0f block-size=:\x10 ignore=:\x11 hide=:\x11",
+     human-readable:h si inode:i kibibytes:k dereference:L dereference-command-line:H literal:N \
+     numeric-uid-gid:n quote-name:Q hide-control-chars:q show-control-chars:N recursive:R \
+     reverse:r size:s width=:w tabsize=:T full-time time-style= group-directories-first color=? \
+     sort= time= format= indicator-style= file-type block-size= ignore|hide=",
 );
+const OPT_SI: char = OPTIONS.long_only("si");
+const OPT_FULL_TIME: char = OPTIONS.long_only("full-time");
+const OPT_TIME_STYLE: char = OPTIONS.long_only("time-style");
+const OPT_GROUP_DIRECTORIES_FIRST: char = OPTIONS.long_only("group-directories-first");
+const OPT_COLOR: char = OPTIONS.long_only("color");
+const OPT_SORT: char = OPTIONS.long_only("sort");
+const OPT_TIME: char = OPTIONS.long_only("time");
+const OPT_FORMAT: char = OPTIONS.long_only("format");
+const OPT_INDICATOR_STYLE: char = OPTIONS.long_only("indicator-style");
+const OPT_FILE_TYPE: char = OPTIONS.long_only("file-type");
+const OPT_BLOCK_SIZE: char = OPTIONS.long_only("block-size");
+const OPT_IGNORE: char = OPTIONS.long_only("ignore");
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Layout {
     Single,
+    /// Sorted down the columns (`-C`).
     Columns,
+    /// Sorted across the rows (`-x`).
     Rows,
     Commas,
     Long,
@@ -73,6 +86,7 @@ enum Sort {
     None,
 }
 
+/// The way unusual characters in names are shown.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Quote {
     No,
@@ -81,6 +95,15 @@ enum Quote {
     Quotes,
 }
 
+/// The timestamp that is shown and sorted by.
+#[derive(Clone, Copy)]
+enum Timestamp {
+    Modification,
+    Change,
+    Access,
+}
+
+/// The options of `ls`.
 struct Style {
     layout: Layout,
     sort: Sort,
@@ -98,10 +121,12 @@ struct Style {
     numeric: bool,
     owner: bool,
     group: bool,
+    /// The base of human-readable sizes: 1024 or 1000.
     human: Option<u64>,
     block_size: u64,
+    /// The type marks that may follow a name.
     indicators: &'static str,
-    time: char,
+    time: Timestamp,
     time_style: String,
     directories_first: bool,
     color: bool,
@@ -142,13 +167,14 @@ fn ls(cx: &mut Context<'_>) -> Result<Status> {
         human: None,
         block_size: 1024,
         indicators: "",
-        time: 'm',
+        time: Timestamp::Modification,
         time_style: "locale".into(),
         directories_first: false,
         color: false,
         quote: if terminal { Quote::Questions } else { Quote::No },
         width: 0,
     };
+
     let mut arguments = cx.parse(&OPTIONS);
     let mut sorted = false;
     let mut timed = false;
@@ -167,7 +193,7 @@ fn ls(cx: &mut Context<'_>) -> Result<Status> {
             'a' => style.all = true,
             'A' => style.almost_all = true,
             'B' => style.no_backups = true,
-            '\x11' => style.ignored.push(arguments.text()?),
+            OPT_IGNORE => style.ignored.push(arguments.text()?),
             'd' => style.directory = true,
             'R' => style.recursive = true,
             'L' => style.follow = true,
@@ -175,13 +201,13 @@ fn ls(cx: &mut Context<'_>) -> Result<Status> {
             'i' => style.inode = true,
             's' => style.blocks = true,
             'h' => style.human = Some(1024),
-            '\x01' => style.human = Some(1000),
+            OPT_SI => style.human = Some(1000),
             'k' => style.block_size = 1024,
-            '\x10' => style.block_size = number::size(&arguments.value())?.max(1),
+            OPT_BLOCK_SIZE => style.block_size = number::size(&arguments.value())?.max(1),
             'F' => style.indicators = "*/=@|",
             'p' => style.indicators = "/",
-            '\x0f' => style.indicators = "/=@|",
-            '\x0e' => {
+            OPT_FILE_TYPE => style.indicators = "/=@|",
+            OPT_INDICATOR_STYLE => {
                 style.indicators = match arguments.text()?.as_str() {
                     "none" => "",
                     "slash" => "/",
@@ -195,7 +221,7 @@ fn ls(cx: &mut Context<'_>) -> Result<Status> {
             'X' => (style.sort, sorted) = (Sort::Extension, true),
             'v' => (style.sort, sorted) = (Sort::Version, true),
             'U' => (style.sort, sorted) = (Sort::None, true),
-            '\x06' => {
+            OPT_SORT => {
                 sorted = true;
                 style.sort = match arguments.text()?.as_str() {
                     "none" => Sort::None,
@@ -207,17 +233,18 @@ fn ls(cx: &mut Context<'_>) -> Result<Status> {
                     other => return Err(unknown("--sort", other)),
                 };
             }
-            'c' | 'u' => (style.time, timed) = (option, true),
-            '\x07' => {
+            'c' => (style.time, timed) = (Timestamp::Change, true),
+            'u' => (style.time, timed) = (Timestamp::Access, true),
+            OPT_TIME => {
                 timed = true;
                 style.time = match arguments.text()?.as_str() {
-                    "atime" | "access" | "use" => 'u',
-                    "ctime" | "status" => 'c',
-                    "mtime" | "modification" => 'm',
+                    "atime" | "access" | "use" => Timestamp::Access,
+                    "ctime" | "status" => Timestamp::Change,
+                    "mtime" | "modification" => Timestamp::Modification,
                     other => return Err(unknown("--time", other)),
                 };
             }
-            '\x08' => {
+            OPT_FORMAT => {
                 style.layout = match arguments.text()?.as_str() {
                     "long" | "verbose" => Layout::Long,
                     "commas" => Layout::Commas,
@@ -242,10 +269,10 @@ fn ls(cx: &mut Context<'_>) -> Result<Status> {
                 };
             }
             'T' => drop(number::unsigned(&arguments.value())?),
-            '\x02' => (style.layout, style.time_style) = (Layout::Long, "full-iso".into()),
-            '\x03' => style.time_style = arguments.text()?,
-            '\x04' => style.directories_first = true,
-            _ => {
+            OPT_FULL_TIME => (style.layout, style.time_style) = (Layout::Long, "full-iso".into()),
+            OPT_TIME_STYLE => style.time_style = arguments.text()?,
+            OPT_GROUP_DIRECTORIES_FIRST => style.directories_first = true,
+            OPT_COLOR => {
                 let when = arguments.optional_value().unwrap_or_else(|| "always".into());
                 style.color = match when.to_str() {
                     Some("always" | "yes" | "force") => true,
@@ -254,11 +281,15 @@ fn ls(cx: &mut Context<'_>) -> Result<Status> {
                     _ => return Err(unknown("--color", &when.to_string_lossy())),
                 };
             }
+            _ => return Err(arguments.unhandled(option)),
         }
     }
+
+    // Without `-l` the chosen time is not shown, so `-c` and `-u` sort by it instead.
     if timed && !sorted && style.layout != Layout::Long {
         style.sort = Sort::Time;
     }
+
     if style.width == 0 {
         let columns =
             cx.variables.get("COLUMNS").and_then(|columns| columns.to_str()?.parse().ok());
@@ -270,6 +301,7 @@ fn ls(cx: &mut Context<'_>) -> Result<Status> {
             style.width = 80;
         }
     }
+
     let mut operands = arguments.operands();
     if operands.is_empty() {
         operands.push(".".into());
@@ -281,12 +313,14 @@ fn unknown(option: &str, value: &str) -> Error {
     Error::message(format!("invalid argument '{value}' for {option}"))
 }
 
+/// Lists the operands: files first, and then the contents of each directory.
 fn list(cx: &mut Context<'_>, style: &Style, operands: Vec<OsString>) -> Result<Status> {
     let several = operands.len() > 1;
     let mut files = Vec::new();
     let mut directories = Vec::new();
     for name in operands {
-        // A directory that is named is entered through a link, unless the link itself is asked for.
+        // A symlink to a directory is entered, unless `-d`, `-l` or `-F` asks about the link
+        // itself.
         let enter = !style.directory && style.layout != Layout::Long && style.indicators != "*/=@|";
         let follow = style.follow || style.follow_named || enter;
         let flags = |follow| if follow { AtFlags::empty() } else { AtFlags::SYMLINK_NOFOLLOW };
@@ -304,13 +338,15 @@ fn list(cx: &mut Context<'_>, style: &Style, operands: Vec<OsString>) -> Result<
             }
         }
     }
+
     let mut names = Names::default();
     sort(&mut files, style);
     sort(&mut directories, style);
+
     let headers = several || style.recursive;
     let mut first = files.is_empty();
     if !files.is_empty() {
-        show(cx, style, &files, &mut names, None)?;
+        show(cx, style, &files, &mut names, false)?;
     }
     for directory in directories {
         enter(cx, style, &directory.name, headers, &mut first, &mut names, 0)?;
@@ -343,9 +379,9 @@ impl File {
     fn time(&self, style: &Style) -> (i64, u32) {
         let Some(stat) = &self.stat else { return (0, 0) };
         let (seconds, nano) = match style.time {
-            'c' => (stat.st_ctime, stat.st_ctime_nsec),
-            'u' => (stat.st_atime, stat.st_atime_nsec),
-            _ => (stat.st_mtime, stat.st_mtime_nsec),
+            Timestamp::Change => (stat.st_ctime, stat.st_ctime_nsec),
+            Timestamp::Access => (stat.st_atime, stat.st_atime_nsec),
+            Timestamp::Modification => (stat.st_mtime, stat.st_mtime_nsec),
         };
         (seconds, u32::try_from(nano).unwrap_or(0))
     }
@@ -360,6 +396,8 @@ impl File {
     }
 }
 
+/// Lists one directory and, with `-R`, those below it. `first` is whether nothing has been printed
+/// yet.
 fn enter(
     cx: &mut Context<'_>,
     style: &Style,
@@ -376,6 +414,7 @@ fn enter(
         cx.stdout.put(&quoted(path, style))?;
         cx.stdout.put(b":\n")?;
     }
+
     let opened = tree::open(cx.dir, path, true)
         .and_then(|directory| Ok((tree::entries(&directory)?, directory)));
     let (entries, directory) = match opened {
@@ -385,11 +424,13 @@ fn enter(
             return Ok(());
         }
     };
+
     let mut files = read(cx, style, path, entries, &directory);
     sort(&mut files, style);
     let total = style.layout == Layout::Long || style.blocks;
-    show(cx, style, &files, names, Some(total))?;
+    show(cx, style, &files, names, total)?;
     drop(directory);
+
     if style.recursive && depth < 4096 {
         for file in &files {
             if file.kind.is_dir() && file.name != "." && file.name != ".." {
@@ -400,6 +441,7 @@ fn enter(
     Ok(())
 }
 
+/// Filters a directory's entries, and reads the status of those that need it.
 fn read(
     cx: &mut Context<'_>,
     style: &Style,
@@ -407,13 +449,14 @@ fn read(
     mut entries: Vec<tree::Entry>,
     directory: &std::os::fd::OwnedFd,
 ) -> Vec<File> {
-    // Names alone need no call for each file.
+    // A listing of names alone needs no `stat` for each file.
     let stat = style.layout == Layout::Long
         || style.blocks
         || style.follow
         || matches!(style.sort, Sort::Time | Sort::Size)
         || style.indicators.contains('*')
         || style.color;
+
     if style.all {
         for name in ["..", "."] {
             let inode =
@@ -421,6 +464,7 @@ fn read(
             entries.insert(0, tree::Entry { name: name.into(), kind: FileType::Directory, inode });
         }
     }
+
     let mut files = Vec::with_capacity(entries.len());
     for entry in entries {
         let bytes = entry.name.as_bytes();
@@ -435,6 +479,7 @@ fn read(
         if hidden || style.no_backups && bytes.ends_with(b"~") || ignored {
             continue;
         }
+
         if !stat && entry.kind != FileType::Unknown {
             files.push(File {
                 name: entry.name,
@@ -446,6 +491,7 @@ fn read(
             });
             continue;
         }
+
         let flags = if style.follow { AtFlags::empty() } else { AtFlags::SYMLINK_NOFOLLOW };
         let status = rustix::fs::statat(directory, &entry.name, flags)
             .or_else(|_| rustix::fs::statat(directory, &entry.name, AtFlags::SYMLINK_NOFOLLOW));
@@ -466,6 +512,7 @@ fn sort(files: &mut [File], style: &Style) {
         let name = file.name.as_bytes();
         memchr::memrchr(b'.', name).map_or(Vec::new(), |at| name[at..].to_vec())
     };
+
     if style.sort != Sort::None {
         isobox_applet::order::sort_by(files, |a, b| {
             let order = match style.sort {
@@ -481,6 +528,8 @@ fn sort(files: &mut [File], style: &Style) {
     } else if style.reverse {
         files.reverse();
     }
+
+    // The sort is stable, so each group keeps its order.
     if style.directories_first {
         isobox_applet::order::sort_by_key(files, |file| !file.is_directory());
     }

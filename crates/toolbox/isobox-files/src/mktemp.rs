@@ -1,4 +1,4 @@
-//! `mktemp`: makes files and directories with names that nobody can foresee.
+//! `mktemp`: creates files and directories with unpredictable names.
 
 use std::ffi::{OsStr, OsString};
 use std::os::unix::ffi::OsStrExt;
@@ -7,7 +7,7 @@ use isobox_applet::{Applet, Context, Error, Place, Result, Spec, Status};
 use rustix::fs::{Mode, OFlags};
 use rustix::io::Errno;
 
-/// See the usage text.
+/// The `mktemp` applet, which creates a file or directory with a unique name.
 pub(crate) const MKTEMP: Applet = Applet::new(
     "mktemp",
     mktemp,
@@ -24,7 +24,9 @@ pub(crate) const MKTEMP: Applet = Applet::new(
 .at(Place::Bin)
 .in_process();
 
-const OPTIONS: Spec = Spec::new("dqutp:", "directory:d quiet:q dry-run:u tmpdir=?:P suffix=:s");
+const OPTIONS: Spec = Spec::new("dqutp:", "directory:d quiet:q dry-run:u tmpdir=? suffix=");
+const OPT_TMPDIR: char = OPTIONS.long_only("tmpdir");
+const OPT_SUFFIX: char = OPTIONS.long_only("suffix");
 
 fn mktemp(cx: &mut Context<'_>) -> Result<Status> {
     let mut directory = false;
@@ -40,18 +42,21 @@ fn mktemp(cx: &mut Context<'_>) -> Result<Status> {
             'q' => quiet = true,
             'u' => dry = true,
             't' => in_base = true,
-            'p' | 'P' => {
+            'p' | OPT_TMPDIR => {
                 base = arguments.optional_value();
                 in_base = true;
             }
-            _ => suffix = arguments.value(),
+            OPT_SUFFIX => suffix = arguments.value(),
+            _ => return Err(arguments.unhandled(option)),
         }
     }
+
     let operands = arguments.operands_between(0, 1)?;
     let template = operands.first().cloned().unwrap_or_else(|| {
         in_base = true;
         "tmp.XXXXXXXXXX".into()
     });
+
     let mut path = OsString::new();
     if in_base {
         let default = || cx.variables.get("TMPDIR").filter(|dir| !dir.is_empty());
@@ -60,6 +65,7 @@ fn mktemp(cx: &mut Context<'_>) -> Result<Status> {
         path.push("/");
     }
     path.push(&template);
+
     match make(cx, &path, &suffix, directory, dry) {
         Ok(name) => {
             cx.stdout.put(name.as_bytes())?;
@@ -71,6 +77,8 @@ fn mktemp(cx: &mut Context<'_>) -> Result<Status> {
     }
 }
 
+/// Replaces the template's last run of `X` with random letters until the name is unused, and
+/// creates it unless `dry`.
 fn make(
     cx: &Context<'_>,
     path: &OsStr,
@@ -84,13 +92,15 @@ fn make(
         // The X may be followed by a suffix.
         end = memchr::memrchr(b'X', &bytes).map_or(0, |at| at + 1);
     }
+
     let start = bytes[..end].iter().rposition(|&byte| byte != b'X').map_or(0, |at| at + 1);
     if end - start < 3 || bytes[end..].contains(&b'/') || suffix.as_bytes().contains(&b'/') {
         return Err(Error::about("too few X in template", path));
     }
     bytes.extend_from_slice(suffix.as_bytes());
+
     for _ in 0..1000 {
-        letters(&mut bytes[start..end]);
+        fill_randomly(&mut bytes[start..end]);
         let name = OsStr::from_bytes(&bytes);
         let outcome = if dry {
             match rustix::fs::statat(cx.dir, name, rustix::fs::AtFlags::SYMLINK_NOFOLLOW) {
@@ -114,7 +124,8 @@ fn make(
     Err(Error::path(path, Errno::EXIST))
 }
 
-fn letters(target: &mut [u8]) {
+/// Fills `target` with random letters and digits.
+fn fill_randomly(target: &mut [u8]) {
     const ALPHABET: &[u8; 62] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789";
     for letter in target {
         let mut byte = [255];

@@ -10,7 +10,7 @@ use rustix::io::Errno;
 use crate::copying::{Copier, Existing, Follow, Place, Preserve, Style};
 use crate::cp::target_of;
 
-/// See the usage text.
+/// The `mv` applet, which renames files, or moves them across file systems.
 pub(crate) const MV: Applet = Applet::new(
     "mv",
     mv,
@@ -30,14 +30,25 @@ pub(crate) const MV: Applet = Applet::new(
 const OPTIONS: Spec = Spec::new(
     "finuvTt:bS:",
     "force:f interactive:i no-clobber:n update:u verbose:v no-target-directory:T \
-     target-directory=:t backup=?:b suffix=:S strip-trailing-slashes:\x01",
+     target-directory=:t backup=?:b suffix=:S strip-trailing-slashes",
 );
+const OPT_STRIP_TRAILING_SLASHES: char = OPTIONS.long_only("strip-trailing-slashes");
 
+/// The policy for an existing target. The last of `-f`, `-i` and `-n` wins.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+enum Overwrite {
+    /// Ask only about a write-protected file, and only on a terminal.
+    #[default]
+    UnlessProtected,
+    Always,
+    Ask,
+    Never,
+}
+
+/// The options of `mv`.
 #[derive(Default)]
-struct Moving {
-    ask: bool,
-    force: bool,
-    keep: bool,
+struct MoveOptions {
+    overwrite: Overwrite,
     update: bool,
     verbose: bool,
     backup: Option<String>,
@@ -45,15 +56,15 @@ struct Moving {
 }
 
 fn mv(cx: &mut Context<'_>) -> Result<Status> {
-    let mut style = Moving::default();
+    let mut style = MoveOptions::default();
     let mut target = None;
     let mut no_directory = false;
     let mut arguments = cx.parse(&OPTIONS);
     while let Some(option) = arguments.next()? {
         match option {
-            'f' => (style.force, style.ask, style.keep) = (true, false, false),
-            'i' => (style.force, style.ask, style.keep) = (false, true, false),
-            'n' => (style.force, style.ask, style.keep) = (false, false, true),
+            'f' => style.overwrite = Overwrite::Always,
+            'i' => style.overwrite = Overwrite::Ask,
+            'n' => style.overwrite = Overwrite::Never,
             'u' => style.update = true,
             'v' => style.verbose = true,
             'T' => no_directory = true,
@@ -63,12 +74,16 @@ fn mv(cx: &mut Context<'_>) -> Result<Status> {
                 style.backup.get_or_insert_with(|| "~".into());
             }
             'S' => style.backup = Some(arguments.text()?),
-            _ => {}
+            // Accepted for compatibility; no effect.
+            OPT_STRIP_TRAILING_SLASHES => {}
+            _ => return Err(arguments.unhandled(option)),
         }
     }
+
     let mut operands = arguments.operands();
     let target = target_of(cx, &mut operands, target, no_directory)?;
     style.terminal = cx.stdin_is_terminal();
+
     for source in &operands {
         let to = target.below(source);
         let outcome = move_one(cx, source, &to, &style);
@@ -77,10 +92,13 @@ fn mv(cx: &mut Context<'_>) -> Result<Status> {
     Ok(cx.status())
 }
 
-fn move_one(cx: &mut Context<'_>, from: &OsStr, to: &OsStr, style: &Moving) -> Result<()> {
+/// Moves one file or tree.
+fn move_one(cx: &mut Context<'_>, from: &OsStr, to: &OsStr, style: &MoveOptions) -> Result<()> {
     let source = rustix::fs::statat(cx.dir, from, AtFlags::SYMLINK_NOFOLLOW)
         .map_err(|errno| Error::doing("can't rename", from, errno))?;
     let target = rustix::fs::statat(cx.dir, to, AtFlags::SYMLINK_NOFOLLOW).ok();
+    let no_clobber = style.overwrite == Overwrite::Never;
+
     if let Some(target) = &target {
         if (source.st_dev, source.st_ino) == (target.st_dev, target.st_ino)
             && (from == to || source.st_nlink == 1)
@@ -89,11 +107,13 @@ fn move_one(cx: &mut Context<'_>, from: &OsStr, to: &OsStr, style: &Moving) -> R
                 [b"'", from.as_bytes(), b"' and '", to.as_bytes(), b"' are the same file"].concat(),
             ));
         }
+
         let newer =
             (source.st_mtime, source.st_mtime_nsec) > (target.st_mtime, target.st_mtime_nsec);
-        if style.keep || style.update && !newer {
+        if no_clobber || style.update && !newer {
             return Ok(());
         }
+
         let from_dir = is_dir(source.st_mode);
         let to_dir = is_dir(target.st_mode);
         if to_dir && !from_dir {
@@ -106,16 +126,18 @@ fn move_one(cx: &mut Context<'_>, from: &OsStr, to: &OsStr, style: &Moving) -> R
                 [b"cannot overwrite non-directory '", to.as_bytes(), b"' with directory"].concat(),
             ));
         }
-        let protected = !style.force
+
+        let protected = style.overwrite != Overwrite::Always
             && style.terminal
             && !FileType::from_raw_mode(target.st_mode).is_symlink()
             && rustix::fs::accessat(cx.dir, to, Access::WRITE_OK, AtFlags::EACCESS).is_err();
-        if style.ask || protected {
+        if style.overwrite == Overwrite::Ask || protected {
             let question = [b"mv: overwrite '", to.as_bytes(), b"'? "].concat();
             if !cx.ask(&question) {
                 return Ok(());
             }
         }
+
         if let Some(suffix) = &style.backup {
             let mut name = to.to_owned();
             name.push(suffix);
@@ -123,18 +145,18 @@ fn move_one(cx: &mut Context<'_>, from: &OsStr, to: &OsStr, style: &Moving) -> R
                 .map_err(|errno| Error::doing("can't back up", to, errno))?;
         }
     }
-    // A target that appeared meanwhile is not overwritten where overwriting was not allowed.
-    let flags = if style.keep { RenameFlags::NOREPLACE } else { RenameFlags::empty() };
-    let outcome = if style.keep {
-        rustix::fs::renameat_with(cx.dir, from, cx.dir, to, flags)
+
+    // With `-n`, even a target that appeared since the check above must survive.
+    let outcome = if no_clobber {
+        rustix::fs::renameat_with(cx.dir, from, cx.dir, to, RenameFlags::NOREPLACE)
     } else {
         rustix::fs::renameat(cx.dir, from, cx.dir, to)
     };
     match outcome {
         Ok(()) => {}
-        Err(Errno::EXIST) if style.keep => return Ok(()),
+        Err(Errno::EXIST) if no_clobber => return Ok(()),
         Err(Errno::XDEV) => {
-            if !across(cx, from, to, target.is_some() && style.backup.is_none())? {
+            if !move_across(cx, from, to, target.is_some() && style.backup.is_none())? {
                 return Ok(());
             }
         }
@@ -152,6 +174,7 @@ fn move_one(cx: &mut Context<'_>, from: &OsStr, to: &OsStr, style: &Moving) -> R
         }
         Err(errno) => return Err(Error::doing("can't rename", from, errno)),
     }
+
     if style.verbose {
         cx.stdout.put(&[b"'", from.as_bytes(), b"' -> '", to.as_bytes(), b"'\n"].concat())?;
     }
@@ -162,9 +185,9 @@ fn is_dir(mode: u32) -> bool {
     FileType::from_raw_mode(mode).is_dir()
 }
 
-/// Between file systems: a copy with all attributes, then the original goes. It stays if anything
-/// failed.
-fn across(cx: &mut Context<'_>, from: &OsStr, to: &OsStr, exists: bool) -> Result<bool> {
+/// Moves between file systems: copies with all attributes, and then removes the source. The source
+/// stays if any part of the copy failed.
+fn move_across(cx: &mut Context<'_>, from: &OsStr, to: &OsStr, exists: bool) -> Result<bool> {
     let dir = cx.dir;
     if exists {
         let kind = rustix::fs::statat(dir, to, AtFlags::SYMLINK_NOFOLLOW)
@@ -173,6 +196,7 @@ fn across(cx: &mut Context<'_>, from: &OsStr, to: &OsStr, exists: bool) -> Resul
         rustix::fs::unlinkat(dir, to, flags)
             .map_err(|errno| Error::doing("can't remove", to, errno))?;
     }
+
     let preserve = Preserve { mode: true, owner: true, times: true, links: true, attributes: true };
     let style = Style {
         recursive: true,
@@ -186,6 +210,7 @@ fn across(cx: &mut Context<'_>, from: &OsStr, to: &OsStr, exists: bool) -> Resul
         Place { dir, name: from, path: from },
         Place { dir, name: to, path: to },
     )?;
+
     if !copied {
         return Ok(false);
     }

@@ -1,4 +1,4 @@
-//! `mkfifo`, `mknod`, `truncate`, `fallocate`, `sync`, `fsync`: files as the kernel sees them.
+//! `mkfifo`, `mknod`, `truncate`, `fallocate`, `sync` and `fsync`: thin wrappers of system calls.
 
 use std::ffi::OsStr;
 
@@ -6,7 +6,7 @@ use isobox_applet::mode::ModeChange;
 use isobox_applet::{Applet, Context, Error, Place, Result, Spec, Status, number};
 use rustix::fs::{AtFlags, FallocateFlags, FileType, Mode, OFlags};
 
-/// See the usage text.
+/// The `mkfifo` applet, which creates named pipes.
 pub(crate) const MKFIFO: Applet = Applet::new(
     "mkfifo",
     mkfifo,
@@ -15,7 +15,7 @@ pub(crate) const MKFIFO: Applet = Applet::new(
      \t-m MODE\tPermissions (a=rw)",
 );
 
-/// See the usage text.
+/// The `mknod` applet, which creates a device node or a named pipe.
 pub(crate) const MKNOD: Applet = Applet::new(
     "mknod",
     mknod,
@@ -25,7 +25,7 @@ pub(crate) const MKNOD: Applet = Applet::new(
 )
 .at(Place::Bin);
 
-/// See the usage text.
+/// The `truncate` applet, which sets the size of files.
 pub(crate) const TRUNCATE: Applet = Applet::new(
     "truncate",
     truncate,
@@ -39,7 +39,7 @@ pub(crate) const TRUNCATE: Applet = Applet::new(
      \t-c\tDo not create files",
 );
 
-/// See the usage text.
+/// The `fallocate` applet, which reserves disk space for a file.
 pub(crate) const FALLOCATE: Applet = Applet::new(
     "fallocate",
     fallocate,
@@ -53,7 +53,7 @@ pub(crate) const FALLOCATE: Applet = Applet::new(
      \t-c\tCollapse the range",
 );
 
-/// See the usage text.
+/// The `sync` applet, which flushes cached writes to storage.
 pub(crate) const SYNC: Applet = Applet::new(
     "sync",
     sync,
@@ -64,7 +64,7 @@ pub(crate) const SYNC: Applet = Applet::new(
 )
 .at(Place::Bin);
 
-/// See the usage text.
+/// The `fsync` applet, which flushes the cached writes of single files.
 pub(crate) const FSYNC: Applet = Applet::new(
     "fsync",
     fsync,
@@ -82,6 +82,7 @@ const FALLOCATE_OPTIONS: Spec = Spec::new(
 );
 const SYNC_OPTIONS: Spec = Spec::new("df", "data:d file-system:f");
 
+/// Parses the command line of `mkfifo` or `mknod` into the mode of `-m` and the operands.
 fn mode_option(cx: &mut Context<'_>) -> Result<(Option<Mode>, Vec<std::ffi::OsString>)> {
     let mut mode = None;
     let mut arguments = cx.parse(&MODE_OPTIONS);
@@ -105,7 +106,7 @@ fn make(
     let first = Mode::from_raw_mode(0o666);
     rustix::fs::mknodat(cx.dir, name, kind, mode.unwrap_or(first), device).map_err(fail)?;
     if let Some(mode) = mode {
-        // Exactly these, whatever the mask says.
+        // `mknod(2)` applies the umask, but `-m` must hold exactly.
         rustix::fs::chmodat(cx.dir, name, mode, AtFlags::empty()).map_err(fail)?;
     }
     Ok(())
@@ -134,6 +135,7 @@ fn mknod(cx: &mut Context<'_>) -> Result<Status> {
         }
         None => return Err(Error::usage("missing operand")),
     };
+
     let expected = if kind == FileType::Fifo { 2 } else { 4 };
     if operands.len() != expected {
         return Err(Error::usage("device nodes require major and minor numbers; FIFOs take none"));
@@ -147,6 +149,7 @@ fn mknod(cx: &mut Context<'_>) -> Result<Status> {
         };
         rustix::fs::makedev(number(&operands[2])?, number(&operands[3])?)
     };
+
     make(cx, &operands[0], kind, mode, device)?;
     Ok(cx.status())
 }
@@ -162,9 +165,11 @@ fn truncate(cx: &mut Context<'_>) -> Result<Status> {
             'c' => create = false,
             'o' => blocks = true,
             's' => size = Some(arguments.text()?),
-            _ => reference = Some(arguments.value()),
+            'r' => reference = Some(arguments.value()),
+            _ => return Err(arguments.unhandled(option)),
         }
     }
+
     let operands = arguments.operands();
     if operands.is_empty() || size.is_none() && reference.is_none() {
         return Err(Error::usage("expected -s SIZE or -r FILE, and files"));
@@ -177,6 +182,9 @@ fn truncate(cx: &mut Context<'_>) -> Result<Status> {
         }
         None => None,
     };
+
+    // A leading operator makes the size relative: add, subtract, at most, at least, round down or
+    // round up.
     let (operator, amount) = match &size {
         None => (None, 0),
         Some(text) => {
@@ -189,6 +197,7 @@ fn truncate(cx: &mut Context<'_>) -> Result<Status> {
     if matches!(operator, Some('/' | '%')) && amount == 0 {
         return Err(Error::message("division by zero"));
     }
+
     for name in &operands {
         let mut flags = OFlags::WRONLY | OFlags::NONBLOCK;
         if create {
@@ -235,9 +244,11 @@ fn fallocate(cx: &mut Context<'_>) -> Result<Status> {
             'z' => flags |= FallocateFlags::ZERO_RANGE,
             'c' => flags |= FallocateFlags::COLLAPSE_RANGE,
             'o' => offset = number::size(&arguments.value())?,
-            _ => length = Some(number::size(&arguments.value())?),
+            'l' => length = Some(number::size(&arguments.value())?),
+            _ => return Err(arguments.unhandled(option)),
         }
     }
+
     let length = length.ok_or_else(|| Error::usage("expected -l LENGTH"))?;
     let operands = arguments.operands_between(1, 1)?;
     let open = if flags.is_empty() { OFlags::RDWR | OFlags::CREATE } else { OFlags::RDWR };
@@ -254,6 +265,7 @@ fn sync(cx: &mut Context<'_>) -> Result<Status> {
     while let Some(option) = arguments.next()? {
         if option == 'd' { data = true } else { system = true }
     }
+
     let operands = arguments.operands();
     if operands.is_empty() {
         rustix::fs::sync();

@@ -8,7 +8,7 @@ use isobox_applet::{Applet, Context, Error, Place, Result, Spec, Status, tree};
 use rustix::fs::{Access, AtFlags, FileType};
 use rustix::io::Errno;
 
-/// See the usage text.
+/// The `rm` applet, which removes files and directory trees.
 pub(crate) const RM: Applet = Applet::new(
     "rm",
     rm,
@@ -27,20 +27,28 @@ pub(crate) const RM: Applet = Applet::new(
 
 const OPTIONS: Spec = Spec::new(
     "iIrRfdv",
-    "force:f recursive:r dir:d verbose:v interactive=?:x one-file-system:o preserve-root=?:p \
-     no-preserve-root:n",
+    "force:f recursive:r dir:d verbose:v interactive=? one-file-system preserve-root=? \
+     no-preserve-root",
 );
+const OPT_INTERACTIVE: char = OPTIONS.long_only("interactive");
+const OPT_ONE_FILE_SYSTEM: char = OPTIONS.long_only("one-file-system");
+const OPT_PRESERVE_ROOT: char = OPTIONS.long_only("preserve-root");
+const OPT_NO_PRESERVE_ROOT: char = OPTIONS.long_only("no-preserve-root");
 
+/// The options of `rm`.
 #[derive(Default)]
 struct Style {
     ask: bool,
+    /// `-I`: ask once before a recursive or large removal.
     ask_once: bool,
     force: bool,
     recursive: bool,
+    /// `-d`: also remove empty directories.
     directories: bool,
     verbose: bool,
     one_system: bool,
-    root_too: bool,
+    no_preserve_root: bool,
+    /// Whether a user at a terminal can be asked about write-protected files.
     terminal: bool,
 }
 
@@ -55,7 +63,7 @@ fn rm(cx: &mut Context<'_>) -> Result<Status> {
             'r' | 'R' => style.recursive = true,
             'd' => style.directories = true,
             'v' => style.verbose = true,
-            'x' => match arguments.optional_value() {
+            OPT_INTERACTIVE => match arguments.optional_value() {
                 Some(when) if when == "never" => (style.ask, style.ask_once) = (false, false),
                 Some(when) if when == "once" => (style.ask, style.ask_once) = (false, true),
                 Some(when) if when != "always" => {
@@ -66,11 +74,13 @@ fn rm(cx: &mut Context<'_>) -> Result<Status> {
                 }
                 _ => (style.ask, style.ask_once) = (true, false),
             },
-            'o' => style.one_system = true,
-            'n' => style.root_too = true,
-            _ => {}
+            OPT_ONE_FILE_SYSTEM => style.one_system = true,
+            OPT_NO_PRESERVE_ROOT => style.no_preserve_root = true,
+            OPT_PRESERVE_ROOT => style.no_preserve_root = false,
+            _ => return Err(arguments.unhandled(option)),
         }
     }
+
     let operands = arguments.operands();
     if operands.is_empty() {
         return if style.force {
@@ -85,6 +95,7 @@ fn rm(cx: &mut Context<'_>) -> Result<Status> {
             return Ok(Status::SUCCESS);
         }
     }
+
     style.terminal = !style.force && cx.stdin_is_terminal();
     tree::allow_deep_trees();
     for operand in &operands {
@@ -94,7 +105,7 @@ fn rm(cx: &mut Context<'_>) -> Result<Status> {
             continue;
         }
         let dir = cx.dir;
-        if style.recursive && !style.root_too && is_root(dir, operand) {
+        if style.recursive && !style.no_preserve_root && is_root(dir, operand) {
             cx.report(&Error::message("refusing to remove / (use --no-preserve-root to override)"));
             continue;
         }
@@ -103,6 +114,7 @@ fn rm(cx: &mut Context<'_>) -> Result<Status> {
     Ok(cx.status())
 }
 
+/// Returns whether `name` is the root directory, under any name.
 fn is_root(dir: BorrowedFd<'_>, name: &OsStr) -> bool {
     let id = |dir, name: &OsStr| {
         let status = rustix::fs::statat(dir, name, AtFlags::SYMLINK_NOFOLLOW).ok()?;
@@ -112,8 +124,8 @@ fn is_root(dir: BorrowedFd<'_>, name: &OsStr) -> bool {
     root.is_some() && id(dir, name) == root
 }
 
-/// Removes `name` in `parent`; `path` is what it is called in messages. Returns whether it is
-/// gone.
+/// Removes `name` in `parent`, and returns whether it is gone. `path` is its name in messages, and
+/// `device` is that of its parent.
 fn remove(
     cx: &mut Context<'_>,
     parent: BorrowedFd<'_>,
@@ -122,16 +134,17 @@ fn remove(
     style: &Style,
     device: Option<u64>,
 ) -> Result<bool> {
-    // Most files need one call: unlinking a directory fails without harm.
+    // Try to unlink first: most files need only this call, and for a directory it fails harmlessly.
     if !style.ask && !style.terminal {
         match rustix::fs::unlinkat(parent, name, AtFlags::empty()) {
-            Ok(()) => return told(cx, path, "removed", style),
+            Ok(()) => return print_removed(cx, path, "removed", style),
             Err(Errno::NOENT | Errno::NOTDIR) if style.force => return Ok(true),
-            // On a file system that cannot be written, missing files are called read-only as well.
+            // A read-only file system gives `EROFS` even for a missing file, so look closer.
             Err(Errno::ISDIR | Errno::PERM | Errno::ROFS) => {}
             Err(errno) => return failed(cx, path, errno),
         }
     }
+
     let status = match rustix::fs::statat(parent, name, AtFlags::SYMLINK_NOFOLLOW) {
         Ok(status) => status,
         Err(Errno::NOENT | Errno::NOTDIR) if style.force => return Ok(true),
@@ -143,10 +156,11 @@ fn remove(
             return Ok(false);
         }
         return match rustix::fs::unlinkat(parent, name, AtFlags::empty()) {
-            Ok(()) => told(cx, path, "removed", style),
+            Ok(()) => print_removed(cx, path, "removed", style),
             Err(errno) => failed(cx, path, errno),
         };
     }
+
     if !style.recursive && !style.directories {
         cx.report(&Error::path(with_quotes(path), Errno::ISDIR));
         return Ok(false);
@@ -155,16 +169,17 @@ fn remove(
         cx.report(&Error::about("skipping, since it is on another file system:", path));
         return Ok(false);
     }
+
     let mut emptied = true;
     if style.recursive {
         let entries = tree::open(parent, name, false)
             .and_then(|directory| Ok((tree::entries(&directory)?, directory)));
         let (entries, directory) = match entries {
             Ok(found) => found,
-            // One that cannot be read may still be empty.
+            // A directory that cannot be read may still be empty.
             Err(errno) => {
                 return match rustix::fs::unlinkat(parent, name, AtFlags::REMOVEDIR) {
-                    Ok(()) => told(cx, path, "removed directory:", style),
+                    Ok(()) => print_removed(cx, path, "removed directory:", style),
                     Err(_) => failed(cx, path, errno),
                 };
             }
@@ -178,16 +193,17 @@ fn remove(
                 remove(cx, directory.as_fd(), &entry.name, &below, style, Some(status.st_dev))?;
         }
     }
+
     if !emptied || !permitted(cx, parent, name, path, kind, style) {
         return Ok(false);
     }
     match rustix::fs::unlinkat(parent, name, AtFlags::REMOVEDIR) {
-        Ok(()) => told(cx, path, "removed directory:", style),
+        Ok(()) => print_removed(cx, path, "removed directory:", style),
         Err(errno) => failed(cx, path, errno),
     }
 }
 
-/// Asks if it should, and also before a file that may not be written where somebody can answer.
+/// Asks for confirmation with `-i`, and on a terminal also for a write-protected file.
 fn permitted(
     cx: &mut Context<'_>,
     parent: BorrowedFd<'_>,
@@ -202,6 +218,7 @@ fn permitted(
     if !style.ask && !protected {
         return true;
     }
+
     let what = match (protected, kind.is_dir()) {
         (true, true) => "remove write-protected directory",
         (true, false) => "remove write-protected file",
@@ -215,13 +232,15 @@ fn question(what: &str, path: &OsStr) -> Vec<u8> {
     [b"rm: ", what.as_bytes(), b" '", path.as_bytes(), b"'? "].concat()
 }
 
-fn told(cx: &mut Context<'_>, path: &OsStr, what: &str, style: &Style) -> Result<bool> {
+/// Prints the line of `-v`, and returns that the file is gone.
+fn print_removed(cx: &mut Context<'_>, path: &OsStr, what: &str, style: &Style) -> Result<bool> {
     if style.verbose {
         cx.stdout.put(&[what.as_bytes(), b" '", path.as_bytes(), b"'\n"].concat())?;
     }
     Ok(true)
 }
 
+/// Reports an error, and returns that the file is still there.
 fn failed(cx: &mut Context<'_>, path: &OsStr, errno: Errno) -> Result<bool> {
     cx.report(&Error::doing("can't remove", path, errno));
     Ok(false)

@@ -9,7 +9,7 @@ use isobox_applet::{Applet, Context, Error, Place, Result, Spec, Status, number,
 use isopod_sys::caught;
 use rustix::process::{Pid, Signal};
 
-/// See the usage text.
+/// The `timeout` applet, which runs a program with a time limit.
 pub(crate) const TIMEOUT: Applet = Applet::new(
     "timeout",
     timeout,
@@ -22,7 +22,7 @@ pub(crate) const TIMEOUT: Applet = Applet::new(
 )
 .fails_with(125);
 
-/// See the usage text.
+/// The `time` applet, which measures a program's time and resources.
 pub(crate) const TIME: Applet = Applet::new(
     "time",
     time,
@@ -37,7 +37,7 @@ pub(crate) const TIME: Applet = Applet::new(
 )
 .fails_with(125);
 
-/// See the usage text.
+/// The `watch` applet, which reruns a program and shows its output.
 pub(crate) const WATCH: Applet = Applet::new(
     "watch",
     watch,
@@ -49,7 +49,7 @@ pub(crate) const WATCH: Applet = Applet::new(
 )
 .at(Place::Bin);
 
-/// See the usage text.
+/// The `flock` applet, which takes an advisory lock on a file.
 pub(crate) const FLOCK: Applet = Applet::new(
     "flock",
     flock,
@@ -63,7 +63,7 @@ pub(crate) const FLOCK: Applet = Applet::new(
      \t-E N\tExit status on conflict (default 1)",
 );
 
-/// See the usage text.
+/// The `sleep` applet, which waits for a duration.
 pub(crate) const SLEEP: Applet = Applet::new(
     "sleep",
     sleep,
@@ -71,11 +71,11 @@ pub(crate) const SLEEP: Applet = Applet::new(
 )
 .at(Place::Bin);
 
-/// See the usage text.
+/// The `usleep` applet, which waits for a number of microseconds.
 pub(crate) const USLEEP: Applet =
     Applet::new("usleep", usleep, "N\n\nWait for N microseconds").at(Place::Bin);
 
-/// See the usage text.
+/// The `which` applet, which finds commands in `PATH`.
 pub(crate) const WHICH: Applet = Applet::new(
     "which",
     which,
@@ -86,7 +86,10 @@ pub(crate) const WHICH: Applet = Applet::new(
 );
 
 const TIMEOUT_OPTIONS: Spec =
-    Spec::new("+s:k:v", "signal=:s kill-after=:k preserve-status:p foreground:f verbose:v");
+    Spec::new("+s:k:v", "signal=:s kill-after=:k preserve-status foreground verbose:v");
+const OPT_PRESERVE_STATUS: char = TIMEOUT_OPTIONS.long_only("preserve-status");
+const OPT_FOREGROUND: char = TIMEOUT_OPTIONS.long_only("foreground");
+
 const TIME_OPTIONS: Spec =
     Spec::new("+vpao:f:", "verbose:v portability:p append:a output=:o format=:f");
 const WATCH_OPTIONS: Spec = Spec::new("+n:ted", "interval=:n no-title:t errexit:e");
@@ -98,7 +101,7 @@ const FLOCK_OPTIONS: Spec = Spec::new(
 const NO_OPTIONS: Spec = Spec::new("", "");
 const WHICH_OPTIONS: Spec = Spec::new("as", "all:a");
 
-/// A signal by name, with or without SIG, or number.
+/// Parses a signal's name, with or without `SIG`, or its number.
 pub(crate) fn signal(text: &str) -> Result<Signal> {
     isopod_base::signals::number(text)
         .or_else(|| text.parse().ok())
@@ -117,30 +120,38 @@ fn timeout(cx: &mut Context<'_>) -> Result<Status> {
             's' => which = signal(&arguments.text()?)?,
             'k' => kill_after = Some(number::seconds(&arguments.value())?),
             // As in BusyBox, the status is always preserved.
-            'p' => {}
-            'f' => foreground = true,
-            _ => verbose = true,
+            OPT_PRESERVE_STATUS => {}
+            OPT_FOREGROUND => foreground = true,
+            'v' => verbose = true,
+            _ => return Err(arguments.unhandled(option)),
         }
     }
+
     let mut words = arguments.operands_between(2, usize::MAX)?;
     let limit = number::seconds(&words.remove(0))?;
     let mut command = program::command(cx, &words, None);
     // Outside the terminal's foreground group the program could not read from it.
     let foreground = foreground || cx.stdin_is_terminal();
     if !foreground {
-        // Signals go to the program and its children, which are one group with this process.
+        // Lead a process group, so that signals reach the program's children too. If that fails,
+        // the program itself is still signalled.
         rustix::process::setpgid(None, None).ok();
     }
+
     let mut child = command.spawn().map_err(|error| program::failed(&words[0], &error))?;
     let pid = Pid::from_child(&child);
+    // These signals can always be caught.
     for signal in FORWARDED {
         caught::set_action(signal.as_raw(), caught::Action::Catch).ok();
     }
+
     let started = Instant::now();
     let due = |limit: Duration| if limit.is_zero() { None } else { started.checked_add(limit) };
     if let Some(status) = wait_until(&mut child, due(limit))? {
         return Ok(exit_status(status));
     }
+
+    // The time is up. Errors of `kill` are ignored, because the program may just have exited.
     let send = |cx: &mut Context<'_>, which: Signal| {
         if verbose {
             cx.warn(&Error::message(format!(
@@ -155,8 +166,10 @@ fn timeout(cx: &mut Context<'_>) -> Result<Status> {
             isopod_sys::signals::ignore(which.as_raw());
             rustix::process::kill_current_process_group(which).ok();
         }
+        // A stopped program acts on the signal only once it continues.
         rustix::process::kill_process(pid, Signal::CONT).ok();
     };
+
     send(cx, which);
     let killed = match kill_after.filter(|after| !after.is_zero()) {
         None => None,
@@ -169,11 +182,13 @@ fn timeout(cx: &mut Context<'_>) -> Result<Status> {
                         words[0].display()
                     )));
                 }
+                // As above, the program may just have exited.
                 rustix::process::kill_process(pid, Signal::KILL).ok();
             }
             status
         }
     };
+
     let status = match killed {
         Some(status) => status,
         None => child.wait().map_err(|error| Error::path(&words[0], error))?,
@@ -193,18 +208,22 @@ fn wait_until(
     let fail = |error: std::io::Error| {
         Error::message(format!("can't wait: {}", isobox_applet::errno_text(&error)))
     };
+    // A pidfd wakes `poll` when the child exits. Without one (before Linux 5.3), poll by the clock.
     let descriptor =
         rustix::process::pidfd_open(Pid::from_child(child), rustix::process::PidfdFlags::empty());
     loop {
         if let Some(status) = child.try_wait().map_err(fail)? {
             return Ok(Some(status));
         }
+
         for signal in FORWARDED {
             if caught::pending() & (1 << (signal.as_raw() - 1)) != 0 {
                 caught::take(signal.as_raw());
+                // The child may have exited, which the next round finds.
                 rustix::process::kill_process(Pid::from_child(child), signal).ok();
             }
         }
+
         // A signal that arrives just before `poll` is noticed after a second at most.
         let slice = Duration::from_secs(1);
         let left =
@@ -218,6 +237,7 @@ fn wait_until(
                     tv_sec: i64::try_from(left.as_secs()).unwrap_or(i64::MAX),
                     tv_nsec: left.subsec_nanos().into(),
                 };
+                // After an interruption or an error, the loop checks again.
                 poll(&mut [PollFd::new(descriptor, PollFlags::IN)], Some(&wait)).ok();
             }
             Err(_) => std::thread::sleep(left.min(Duration::from_millis(20))),
@@ -225,7 +245,7 @@ fn wait_until(
     }
 }
 
-/// The exit status of a shell for a program that ended so.
+/// Converts a program's status as a shell does: 128 plus the number of a fatal signal.
 pub(crate) fn exit_status(status: std::process::ExitStatus) -> Status {
     let code = status.code().unwrap_or_else(|| 128 + status.signal().unwrap_or(0));
     Status::new(u8::try_from(code & 255).unwrap_or(1))
@@ -249,15 +269,18 @@ fn time(cx: &mut Context<'_>) -> Result<Status> {
             'p' => format = POSIX.into(),
             'f' => format = arguments.text()?,
             'o' => target = Some(arguments.value()),
-            _ => append = true,
+            'a' => append = true,
+            _ => return Err(arguments.unhandled(option)),
         }
     }
+
     let words = arguments.operands_between(1, usize::MAX)?;
     let started = Instant::now();
     let mut command = program::command(cx, &words, None);
     let status = command.status().map_err(|error| program::failed(&words[0], &error))?;
     let elapsed = started.elapsed();
     let usage = isopod_sys::resources::of_children();
+
     let mut text = String::new();
     if let Some(number) = status.signal() {
         text.push_str(&format!("Command terminated by signal {number}\n"));
@@ -265,6 +288,7 @@ fn time(cx: &mut Context<'_>) -> Result<Status> {
         text.push_str(&format!("Command exited with non-zero status {code}\n"));
     }
     text.push_str(&describe(&format, &words, status, elapsed, &usage));
+
     match target {
         Some(name) => {
             use rustix::fs::{Mode, OFlags};
@@ -275,11 +299,12 @@ fn time(cx: &mut Context<'_>) -> Result<Status> {
             isobox_applet::write_all(std::os::fd::AsFd::as_fd(&file), text.as_bytes())
                 .map_err(|error| Error::path(&name, error))?;
         }
-        None => drop(isobox_applet::write_all(cx.stderr, text.as_bytes())),
+        None => cx.write_stderr(text.as_bytes()),
     }
     Ok(exit_status(status))
 }
 
+/// Expands the format of `time -f`.
 fn describe(
     format: &str,
     words: &[OsString],
@@ -298,6 +323,7 @@ fn describe(
         }
     };
     let seconds = |time: Duration| format!("{:.2}", time.as_secs_f64());
+
     let mut text = String::new();
     let mut letters = format.chars();
     while let Some(letter) = letters.next() {
@@ -358,15 +384,18 @@ fn watch(cx: &mut Context<'_>) -> Result<Status> {
             'n' => interval = number::seconds(&arguments.value())?.max(Duration::from_millis(100)),
             't' => title = false,
             'd' => return Err(Error::message("-d is not supported")),
-            _ => until_failure = true,
+            'e' => until_failure = true,
+            _ => return Err(arguments.unhandled(option)),
         }
     }
+
     let words = arguments.operands_between(1, usize::MAX)?;
     let script = words.join(OsStr::new(" "));
     loop {
+        // Move the cursor home, and clear the screen.
         cx.stdout.put(b"\x1b[H\x1b[J")?;
         if title {
-            let width = isopod_sys_width(cx);
+            let width = terminal_width(cx);
             let now = isobox_applet::time::now();
             let clock = isobox_applet::time::Civil::local(now.0, 0).format("%F %T");
             let left = format!("Every {:.1}s: {}", interval.as_secs_f64(), script.display());
@@ -374,6 +403,7 @@ fn watch(cx: &mut Context<'_>) -> Result<Status> {
             let left: String = left.chars().take(room).collect();
             write!(cx.stdout, "{left:<room$} {clock}\n\n")?;
         }
+
         let shell: Vec<OsString> = ["sh".into(), "-c".into(), script.clone()].into();
         let status = program::command(cx, &shell, None)
             .status()
@@ -386,7 +416,7 @@ fn watch(cx: &mut Context<'_>) -> Result<Status> {
 }
 
 /// The width of the terminal that output goes to.
-fn isopod_sys_width(cx: &Context<'_>) -> usize {
+fn terminal_width(cx: &Context<'_>) -> usize {
     rustix::termios::tcgetwinsize(cx.stdout.fd())
         .map_or(80, |size| usize::from(size.ws_col))
         .max(20)
@@ -394,7 +424,7 @@ fn isopod_sys_width(cx: &Context<'_>) -> usize {
 
 fn flock(cx: &mut Context<'_>) -> Result<Status> {
     use rustix::fs::{FlockOperation, Mode, OFlags};
-    let mut operation = 'x';
+    let mut blocking = FlockOperation::LockExclusive;
     let mut nonblocking = false;
     let mut wait = None;
     let mut conflict = 1;
@@ -402,15 +432,20 @@ fn flock(cx: &mut Context<'_>) -> Result<Status> {
     let mut arguments = cx.parse(&FLOCK_OPTIONS);
     while let Some(option) = arguments.next()? {
         match option {
-            's' | 'u' => operation = option,
-            'x' | 'e' => operation = 'x',
+            's' => blocking = FlockOperation::LockShared,
+            'u' => blocking = FlockOperation::Unlock,
+            'x' | 'e' => blocking = FlockOperation::LockExclusive,
             'n' => nonblocking = true,
             'w' => wait = Some(number::seconds(&arguments.value())?),
             'E' => conflict = u8::try_from(number::unsigned(&arguments.value())?).unwrap_or(1),
             'c' => script = Some(arguments.value()),
-            _ => {}
+            // Accepted for compatibility; no effect.
+            'o' => {}
+            _ => return Err(arguments.unhandled(option)),
         }
     }
+
+    // `-c COMMAND` may also follow the file.
     let mut operands = arguments.operands_between(1, usize::MAX)?;
     let name = operands.remove(0);
     if operands.first().is_some_and(|word| word == "-c") {
@@ -420,6 +455,8 @@ fn flock(cx: &mut Context<'_>) -> Result<Status> {
     if let Some(script) = script {
         operands = vec!["sh".into(), "-c".into(), script];
     }
+
+    // A number without a program is a descriptor that the calling shell holds.
     let descriptor =
         name.to_str().and_then(|text| text.parse::<u32>().ok()).filter(|_| operands.is_empty());
     let file = match descriptor {
@@ -435,11 +472,14 @@ fn flock(cx: &mut Context<'_>) -> Result<Status> {
             )
             .or_else(|_| cx.open_with(&name, OFlags::RDONLY | OFlags::NOCTTY, Mode::empty()))?,
     };
-    let (blocking, trying) = match operation {
-        's' => (FlockOperation::LockShared, FlockOperation::NonBlockingLockShared),
-        'u' => (FlockOperation::Unlock, FlockOperation::NonBlockingUnlock),
-        _ => (FlockOperation::LockExclusive, FlockOperation::NonBlockingLockExclusive),
+
+    let trying = match blocking {
+        FlockOperation::LockShared => FlockOperation::NonBlockingLockShared,
+        FlockOperation::Unlock => FlockOperation::NonBlockingUnlock,
+        _ => FlockOperation::NonBlockingLockExclusive,
     };
+
+    // `flock(2)` has no timeout, so `-w` polls.
     let due = wait.and_then(|wait| Instant::now().checked_add(wait));
     loop {
         let operation = if nonblocking || due.is_some() { trying } else { blocking };
@@ -455,6 +495,7 @@ fn flock(cx: &mut Context<'_>) -> Result<Status> {
             Err(errno) => return Err(Error::path(&name, errno)),
         }
     }
+
     if operands.is_empty() {
         return Ok(cx.status());
     }
@@ -466,7 +507,7 @@ fn flock(cx: &mut Context<'_>) -> Result<Status> {
 
 fn sleep(cx: &mut Context<'_>) -> Result<Status> {
     let mut arguments = cx.parse(&NO_OPTIONS);
-    while arguments.next()?.is_some() {}
+    arguments.skip_options()?;
     let mut total = Duration::ZERO;
     for word in arguments.operands_between(1, usize::MAX)? {
         total = total.saturating_add(number::seconds(&word)?);
@@ -477,7 +518,7 @@ fn sleep(cx: &mut Context<'_>) -> Result<Status> {
 
 fn usleep(cx: &mut Context<'_>) -> Result<Status> {
     let mut arguments = cx.parse(&NO_OPTIONS);
-    while arguments.next()?.is_some() {}
+    arguments.skip_options()?;
     let words = arguments.operands_between(1, 1)?;
     std::thread::sleep(Duration::from_micros(number::unsigned(&words[0])?));
     Ok(cx.status())
@@ -490,6 +531,7 @@ fn which(cx: &mut Context<'_>) -> Result<Status> {
     while let Some(option) = arguments.next()? {
         if option == 'a' { all = true } else { silent = true }
     }
+
     let path = cx.variables.get("PATH").unwrap_or_else(|| "/sbin:/usr/sbin:/bin:/usr/bin".into());
     for name in arguments.operands_between(1, usize::MAX)? {
         let candidates: Vec<OsString> = if name.as_bytes().contains(&b'/') {
@@ -499,6 +541,7 @@ fn which(cx: &mut Context<'_>) -> Result<Status> {
                 .map(|directory| directory.join(&name).into_os_string())
                 .collect()
         };
+
         let most = if all { usize::MAX } else { 1 };
         let found: Vec<&OsString> =
             candidates.iter().filter(|file| program::is_executable(file, cx)).take(most).collect();

@@ -6,7 +6,7 @@ use std::os::fd::{AsFd, OwnedFd};
 use isobox_applet::{Applet, Context, Error, Result, Spec, Status, number, write_all};
 use rustix::fs::{AtFlags, FileType, Mode, OFlags, SeekFrom};
 
-/// See the usage text.
+/// The `shred` applet, which overwrites the contents of files.
 pub(crate) const SHRED: Applet = Applet::new(
     "shred",
     shred,
@@ -53,17 +53,19 @@ fn shred(cx: &mut Context<'_>) -> Result<Status> {
             'v' => style.verbose = true,
             'x' => style.exact = true,
             'n' => style.passes = number::unsigned(&arguments.value())?,
-            _ => style.size = Some(number::size(&arguments.value())?),
+            's' => style.size = Some(number::size(&arguments.value())?),
+            _ => return Err(arguments.unhandled(option)),
         }
     }
+
     for name in arguments.operands_between(1, usize::MAX)? {
-        let outcome = one(cx, &name, &style);
+        let outcome = shred_file(cx, &name, &style);
         cx.attempt(outcome)?;
     }
     Ok(cx.status())
 }
 
-fn one(cx: &mut Context<'_>, name: &OsStr, style: &Style) -> Result<()> {
+fn shred_file(cx: &mut Context<'_>, name: &OsStr, style: &Style) -> Result<()> {
     let flags = OFlags::WRONLY | OFlags::NOCTTY;
     let file = match cx.open_with(name, flags, Mode::empty()) {
         Err(_) if style.force => {
@@ -73,6 +75,7 @@ fn one(cx: &mut Context<'_>, name: &OsStr, style: &Style) -> Result<()> {
         }
         outcome => outcome?,
     };
+
     let fail = |errno: rustix::io::Errno| Error::path(name, errno);
     let stat = rustix::fs::fstat(&file).map_err(fail)?;
     let regular = FileType::from_raw_mode(stat.st_mode).is_file();
@@ -81,12 +84,15 @@ fn one(cx: &mut Context<'_>, name: &OsStr, style: &Style) -> Result<()> {
     } else {
         rustix::fs::seek(&file, SeekFrom::End(0)).map_err(fail)?
     };
+
+    // Unless `-x`, round up to a whole block, to cover the slack after the end of the file.
     let block = u64::try_from(stat.st_blksize).unwrap_or(4096).max(1);
     let size = style.size.unwrap_or(if regular && !style.exact {
         end.next_multiple_of(block)
     } else {
         end
     });
+
     let total = style.passes + u64::from(style.zero);
     for pass in 0..total {
         let random = pass < style.passes;
@@ -99,8 +105,10 @@ fn one(cx: &mut Context<'_>, name: &OsStr, style: &Style) -> Result<()> {
             )));
         }
         overwrite(&file, name, size, random)?;
+        // Without this, the passes would overwrite each other in the page cache.
         rustix::fs::fdatasync(&file).map_err(fail)?;
     }
+
     if style.remove {
         if regular {
             rustix::fs::ftruncate(&file, 0).map_err(fail)?;
@@ -110,6 +118,7 @@ fn one(cx: &mut Context<'_>, name: &OsStr, style: &Style) -> Result<()> {
     Ok(())
 }
 
+/// Writes `size` random bytes or zeros from the start of the file.
 fn overwrite(file: &OwnedFd, name: &OsStr, size: u64, random: bool) -> Result<()> {
     rustix::fs::seek(file, SeekFrom::Start(0)).map_err(|errno| Error::path(name, errno))?;
     let mut block = vec![0; 64 * 1024];

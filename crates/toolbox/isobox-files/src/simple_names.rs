@@ -6,7 +6,7 @@ use std::os::unix::ffi::{OsStrExt, OsStringExt};
 use isobox_applet::{Applet, Context, Error, Place, Result, Spec, Status, canonical};
 use rustix::fs::AtFlags;
 
-/// See the usage text.
+/// The `dirname` applet, which prints a path without its last component.
 pub(crate) const DIRNAME: Applet = Applet::new(
     "dirname",
     dirname,
@@ -16,15 +16,15 @@ pub(crate) const DIRNAME: Applet = Applet::new(
 )
 .in_process();
 
-/// See the usage text.
+/// The `link` applet, which calls `link(2)`.
 pub(crate) const LINK: Applet =
     Applet::new("link", link, "FILE NEW\n\nMake NEW a hard link to FILE").at(Place::Bin);
 
-/// See the usage text.
+/// The `unlink` applet, which calls `unlink(2)`.
 pub(crate) const UNLINK: Applet =
     Applet::new("unlink", unlink, "FILE\n\nRemove FILE with unlink(2)");
 
-/// See the usage text.
+/// The `readlink` applet, which prints a symlink's target.
 pub(crate) const READLINK: Applet = Applet::new(
     "readlink",
     readlink,
@@ -38,7 +38,7 @@ pub(crate) const READLINK: Applet = Applet::new(
      \t-z\tEnd lines with NUL",
 );
 
-/// See the usage text.
+/// The `realpath` applet, which prints canonical paths.
 pub(crate) const REALPATH: Applet = Applet::new(
     "realpath",
     realpath,
@@ -53,7 +53,7 @@ pub(crate) const REALPATH: Applet = Applet::new(
      \t-z\tEnd lines with NUL",
 );
 
-/// See the usage text.
+/// The `pathchk` applet, which checks that paths are valid or portable.
 pub(crate) const PATHCHK: Applet = Applet::new(
     "pathchk",
     pathchk,
@@ -75,9 +75,13 @@ const READLINK_OPTIONS: Spec = Spec::new(
 const REALPATH_OPTIONS: Spec = Spec::new(
     "emsqzLP",
     "canonicalize-existing:e canonicalize-missing:m logical:L physical:P strip:s no-symlinks:s \
-     quiet:q zero:z relative-to=:t relative-base=:b",
+     quiet:q zero:z relative-to= relative-base=",
 );
-const PATHCHK_OPTIONS: Spec = Spec::new("pP", "portability:B");
+const OPT_RELATIVE_TO: char = REALPATH_OPTIONS.long_only("relative-to");
+const OPT_RELATIVE_BASE: char = REALPATH_OPTIONS.long_only("relative-base");
+
+const PATHCHK_OPTIONS: Spec = Spec::new("pP", "portability");
+const OPT_PORTABILITY: char = PATHCHK_OPTIONS.long_only("portability");
 
 fn dirname(cx: &mut Context<'_>) -> Result<Status> {
     let mut end = b'\n';
@@ -85,6 +89,7 @@ fn dirname(cx: &mut Context<'_>) -> Result<Status> {
     while arguments.next()?.is_some() {
         end = 0;
     }
+
     for operand in arguments.operands_between(1, usize::MAX)? {
         cx.stdout.put(parent(operand.as_bytes()))?;
         cx.stdout.put_byte(end)?;
@@ -92,6 +97,7 @@ fn dirname(cx: &mut Context<'_>) -> Result<Status> {
     Ok(cx.status())
 }
 
+/// Returns the directory part of a path, as POSIX defines it for `dirname`.
 fn parent(path: &[u8]) -> &[u8] {
     let trim = |path: &[u8]| path.iter().rposition(|&byte| byte != b'/').map_or(0, |at| at + 1);
     let end = trim(path);
@@ -107,7 +113,7 @@ fn parent(path: &[u8]) -> &[u8] {
 
 fn link(cx: &mut Context<'_>) -> Result<Status> {
     let mut arguments = cx.parse(&NO_OPTIONS);
-    while arguments.next()?.is_some() {}
+    arguments.skip_options()?;
     let names = arguments.operands_between(2, 2)?;
     rustix::fs::linkat(cx.dir, &names[0], cx.dir, &names[1], AtFlags::empty())
         .map_err(|errno| Error::doing("can't create hard link", &names[1], errno))?;
@@ -116,7 +122,7 @@ fn link(cx: &mut Context<'_>) -> Result<Status> {
 
 fn unlink(cx: &mut Context<'_>) -> Result<Status> {
     let mut arguments = cx.parse(&NO_OPTIONS);
-    while arguments.next()?.is_some() {}
+    arguments.skip_options()?;
     let names = arguments.operands_between(1, 1)?;
     rustix::fs::unlinkat(cx.dir, &names[0], AtFlags::empty())
         .map_err(|errno| Error::doing("can't remove", &names[0], errno))?;
@@ -137,10 +143,13 @@ fn readlink(cx: &mut Context<'_>) -> Result<Status> {
             'n' => newline = false,
             'v' => verbose = true,
             'z' => end = 0,
-            _ => verbose = false,
+            'q' | 's' => verbose = false,
+            _ => return Err(arguments.unhandled(option)),
         }
     }
+
     let operands = arguments.operands_between(1, usize::MAX)?;
+    // `-n` would run several results together.
     newline |= operands.len() > 1;
     for operand in &operands {
         let found = match need {
@@ -186,11 +195,14 @@ fn realpath(cx: &mut Context<'_>) -> Result<Status> {
             }
             'q' => quiet = true,
             'z' => end = 0,
-            't' => relative_to = Some(arguments.value()),
-            'b' => base = Some(arguments.value()),
-            _ => {}
+            OPT_RELATIVE_TO => relative_to = Some(arguments.value()),
+            OPT_RELATIVE_BASE => base = Some(arguments.value()),
+            // Accepted for compatibility; no effect.
+            'P' => {}
+            _ => return Err(arguments.unhandled(option)),
         }
     }
+
     let operands = arguments.operands_between(1, usize::MAX)?;
     let absolute = |cx: &Context<'_>, path: &OsStr| {
         canonical::resolve(cx, path, need, follow).map_err(|errno| Error::path(path, errno))
@@ -198,13 +210,14 @@ fn realpath(cx: &mut Context<'_>) -> Result<Status> {
     let base = base.map(|path| absolute(cx, &path)).transpose()?;
     let relative_to =
         relative_to.map(|path| absolute(cx, &path)).transpose()?.or_else(|| base.clone());
+
     for operand in &operands {
         match absolute(cx, operand) {
             Ok(path) => {
                 let below =
                     base.as_ref().is_none_or(|base| std::path::Path::new(&path).starts_with(base));
                 let shown = match &relative_to {
-                    Some(from) if below => seen_from(&path, from),
+                    Some(from) if below => relative_path(&path, from),
                     _ => path,
                 };
                 cx.stdout.put(shown.as_bytes())?;
@@ -217,7 +230,8 @@ fn realpath(cx: &mut Context<'_>) -> Result<Status> {
     Ok(cx.status())
 }
 
-pub(crate) fn seen_from(path: &OsStr, from: &OsStr) -> OsString {
+/// Returns `path` relative to the directory `from`. Both must be canonical.
+pub(crate) fn relative_path(path: &OsStr, from: &OsStr) -> OsString {
     let parts = |path: &OsStr| -> Vec<OsString> {
         std::path::Path::new(path)
             .components()
@@ -225,6 +239,7 @@ pub(crate) fn seen_from(path: &OsStr, from: &OsStr) -> OsString {
             .map(|part| part.as_os_str().to_owned())
             .collect()
     };
+
     let path = parts(path);
     let from = parts(from);
     let shared = path.iter().zip(&from).take_while(|(a, b)| a == b).count();
@@ -238,11 +253,16 @@ fn pathchk(cx: &mut Context<'_>) -> Result<Status> {
     let mut strict = false;
     let mut arguments = cx.parse(&PATHCHK_OPTIONS);
     while let Some(option) = arguments.next()? {
-        portable |= option != 'P';
-        strict |= option != 'p';
+        match option {
+            'p' => portable = true,
+            'P' => strict = true,
+            OPT_PORTABILITY => (portable, strict) = (true, true),
+            _ => return Err(arguments.unhandled(option)),
+        }
     }
+
     for name in arguments.operands_between(1, usize::MAX)? {
-        if let Some(why) = wrong_with(cx, &name, portable, strict) {
+        if let Some(why) = find_problem(cx, &name, portable, strict) {
             let mut text = why.into_bytes();
             text.extend_from_slice(b" '");
             text.extend_from_slice(name.as_bytes());
@@ -253,7 +273,8 @@ fn pathchk(cx: &mut Context<'_>) -> Result<Status> {
     Ok(cx.status())
 }
 
-fn wrong_with(cx: &Context<'_>, name: &OsStr, portable: bool, strict: bool) -> Option<String> {
+/// Returns the first problem that `pathchk` finds with a name.
+fn find_problem(cx: &Context<'_>, name: &OsStr, portable: bool, strict: bool) -> Option<String> {
     let bytes = name.as_bytes();
     let mut parts = bytes.split(|&byte| byte == b'/').filter(|part| !part.is_empty());
     if bytes.is_empty() {
@@ -262,6 +283,8 @@ fn wrong_with(cx: &Context<'_>, name: &OsStr, portable: bool, strict: bool) -> O
     if strict && parts.clone().any(|part| part.starts_with(b"-")) {
         return Some("leading '-' in a component of file name".into());
     }
+
+    // POSIX's minimum limits, or else Linux's.
     let (longest_path, longest_part) = if portable { (255, 14) } else { (4095, 255) };
     if portable
         && let Some(&odd) =
@@ -281,6 +304,7 @@ fn wrong_with(cx: &Context<'_>, name: &OsStr, portable: bool, strict: bool) -> O
             long.len()
         ));
     }
+
     if !portable
         && let Err(errno) = rustix::fs::statat(cx.dir, name, AtFlags::SYMLINK_NOFOLLOW)
         && errno != rustix::io::Errno::NOENT

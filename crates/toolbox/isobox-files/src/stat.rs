@@ -1,4 +1,4 @@
-//! `stat`: what the kernel knows of a file or a file system.
+//! `stat`: prints the status of a file or a file system.
 
 use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt;
@@ -10,7 +10,7 @@ use rustix::fs::{AtFlags, FileType, Stat, StatFs};
 
 use crate::field::Field;
 
-/// See the usage text.
+/// The `stat` applet, which prints the metadata of files or file systems.
 pub(crate) const STAT: Applet = Applet::new(
     "stat",
     stat,
@@ -32,7 +32,15 @@ pub(crate) const STAT: Applet = Applet::new(
 )
 .at(Place::Bin);
 
-const OPTIONS: Spec = Spec::new("Lftc:", "dereference:L file-system:f terse:t format=:c printf=:p");
+const OPTIONS: Spec = Spec::new("Lftc:", "dereference:L file-system:f terse:t format=:c printf=");
+const OPT_PRINTF: char = OPTIONS.long_only("printf");
+
+/// A format from the command line.
+struct Format {
+    text: std::ffi::OsString,
+    /// Whether it came from `--printf`, which expands backslash escapes and adds no newline.
+    escapes: bool,
+}
 
 fn stat(cx: &mut Context<'_>) -> Result<Status> {
     let mut follow = false;
@@ -45,10 +53,12 @@ fn stat(cx: &mut Context<'_>) -> Result<Status> {
             'L' => follow = true,
             'f' => system = true,
             't' => terse = true,
-            'c' => format = Some((arguments.value(), false)),
-            _ => format = Some((arguments.value(), true)),
+            'c' => format = Some(Format { text: arguments.value(), escapes: false }),
+            OPT_PRINTF => format = Some(Format { text: arguments.value(), escapes: true }),
+            _ => return Err(arguments.unhandled(option)),
         }
     }
+
     let operands = arguments.operands_between(1, usize::MAX)?;
     let mut names = Names::default();
     let flags = if follow { AtFlags::empty() } else { AtFlags::SYMLINK_NOFOLLOW };
@@ -69,8 +79,9 @@ fn stat(cx: &mut Context<'_>) -> Result<Status> {
         } else {
             match rustix::fs::statat(cx.dir, name, flags) {
                 Ok(found) => {
-                    let mut shown = Shown { cx, stat: &found, name, names: &mut names, flags };
-                    shown.text(format.as_ref(), terse)
+                    let mut file_status =
+                        FileStatus { cx, stat: &found, name, names: &mut names, flags };
+                    file_status.text(format.as_ref(), terse)
                 }
                 Err(errno) => Err(Error::doing("can't stat", name, errno)),
             }
@@ -82,7 +93,8 @@ fn stat(cx: &mut Context<'_>) -> Result<Status> {
     Ok(cx.status())
 }
 
-struct Shown<'s, 'a> {
+/// A file's status, with what is needed to format it.
+struct FileStatus<'s, 'a> {
     cx: &'s Context<'a>,
     stat: &'s Stat,
     name: &'s OsStr,
@@ -90,22 +102,19 @@ struct Shown<'s, 'a> {
     flags: AtFlags,
 }
 
-impl Shown<'_, '_> {
-    fn text(
-        &mut self,
-        format: Option<&(std::ffi::OsString, bool)>,
-        terse: bool,
-    ) -> Result<Vec<u8>> {
-        if let Some((format, escapes)) = format {
-            return expand(format.as_bytes(), *escapes, &mut |letter| self.one(letter));
+impl FileStatus<'_, '_> {
+    fn text(&mut self, format: Option<&Format>, terse: bool) -> Result<Vec<u8>> {
+        if let Some(Format { text: format, escapes }) = format {
+            return expand(format.as_bytes(), *escapes, &mut |letter| self.conversion(letter));
         }
         if terse {
             return expand(
                 b"%n %s %b %f %u %g %D %i %h %t %T %X %Y %Z %W %o",
                 false,
-                &mut |letter| self.one(letter),
+                &mut |letter| self.conversion(letter),
             );
         }
+
         let device = matches!(
             FileType::from_raw_mode(self.stat.st_mode),
             FileType::BlockDevice | FileType::CharacterDevice
@@ -117,8 +126,10 @@ impl Shown<'_, '_> {
         }
         format.extend_from_slice(b"\nAccess: (%04a/%10.10A)  Uid: (%5u/%8U)   Gid: (%5g/%8G)\n");
         format.extend_from_slice(b"Access: %x\nModify: %y\nChange: %z");
-        let mut text = expand(&format, false, &mut |letter| self.one(letter))?;
-        // The width before the links' number is for devices only.
+        let mut text = expand(&format, false, &mut |letter| self.conversion(letter))?;
+
+        // The link count is padded for the device type that may follow. Remove the padding if none
+        // does.
         while let Some(at) = memchr::memmem::find(&text, b"    \nAccess: (") {
             text.drain(at..at + 1);
         }
@@ -128,13 +139,15 @@ impl Shown<'_, '_> {
         Ok(text)
     }
 
-    fn one(&mut self, letter: u8) -> Option<Vec<u8>> {
+    /// Returns the value of one `%` conversion, or `None` if it is unknown.
+    fn conversion(&mut self, letter: u8) -> Option<Vec<u8>> {
         let stat = self.stat;
         let kind = FileType::from_raw_mode(stat.st_mode);
         let time = |seconds: i64, nano: u64| {
             Civil::local(seconds, u32::try_from(nano).unwrap_or(0))
                 .format("%Y-%m-%d %H:%M:%S.%N %z")
         };
+
         Some(
             match letter {
                 b'n' => return Some(self.name.as_bytes().to_vec()),
@@ -198,6 +211,7 @@ impl Shown<'_, '_> {
         )
     }
 
+    /// Returns the creation time, if the file system records it.
     fn birth(&self) -> Option<(i64, u64)> {
         use rustix::fs::{StatxFlags, statx};
         let found = statx(self.cx.dir, self.name, self.flags, StatxFlags::BTIME).ok()?;
@@ -205,12 +219,13 @@ impl Shown<'_, '_> {
             .then(|| (found.stx_btime.tv_sec, found.stx_btime.tv_nsec.into()))
     }
 
-    /// The directory above which another file system begins.
+    /// Returns the mount point: the highest directory above the file that is on the same device.
     fn mount_point(&self) -> Vec<u8> {
         use isobox_applet::canonical::{Need, resolve};
         let Ok(path) = resolve(self.cx, self.name, Need::All, self.flags.is_empty()) else {
             return b"?".to_vec();
         };
+
         let mut path = path.as_bytes().to_vec();
         if !FileType::from_raw_mode(self.stat.st_mode).is_dir() {
             path.truncate(memchr::memrchr(b'/', &path).unwrap_or(0).max(1));
@@ -231,7 +246,7 @@ impl Shown<'_, '_> {
 fn expand(
     format: &[u8],
     escapes: bool,
-    one: &mut dyn FnMut(u8) -> Option<Vec<u8>>,
+    conversion: &mut dyn FnMut(u8) -> Option<Vec<u8>>,
 ) -> Result<Vec<u8>> {
     let mut text = Vec::new();
     let mut bytes = format.iter().copied().peekable();
@@ -252,14 +267,16 @@ fn expand(
             text.push(byte);
             continue;
         }
+
         let field = Field::parse(&mut bytes);
         match bytes.next() {
             None | Some(b'%') => text.push(b'%'),
             Some(letter) => {
-                field.put(&mut text, one(letter).unwrap_or_else(|| b"?".to_vec()));
+                field.put(&mut text, conversion(letter).unwrap_or_else(|| b"?".to_vec()));
             }
         }
     }
+
     if !escapes {
         text.push(b'\n');
     }
@@ -300,13 +317,15 @@ pub(crate) fn system_type(magic: i64) -> &'static str {
         .map_or("UNKNOWN", |(_, name)| name)
 }
 
+/// Formats the status of a file system, for `-f`.
 fn of_system(
     found: &StatFs,
     name: &OsStr,
-    format: Option<&(std::ffi::OsString, bool)>,
+    format: Option<&Format>,
     terse: bool,
 ) -> Result<Vec<u8>> {
     let magic = found.f_type & 0xffff_ffff;
+    // rustix keeps the two halves of the ID private, so they are taken from its `Debug` output.
     let id = {
         let text = format!("{:?}", found.f_fsid);
         let numbers: Vec<u64> = text
@@ -319,7 +338,8 @@ fn of_system(
             _ => 0,
         }
     };
-    let mut one = |letter: u8| {
+
+    let mut conversion = |letter: u8| {
         Some(
             match letter {
                 b'n' => return Some(name.as_bytes().to_vec()),
@@ -339,13 +359,14 @@ fn of_system(
             .into_bytes(),
         )
     };
+
     match format {
-        Some((format, escapes)) => expand(format.as_bytes(), *escapes, &mut one),
-        None if terse => expand(b"%n %i %l %t %s %S %b %f %a %c %d", false, &mut one),
+        Some(Format { text: format, escapes }) => expand(format.as_bytes(), *escapes, &mut conversion),
+        None if terse => expand(b"%n %i %l %t %s %S %b %f %a %c %d", false, &mut conversion),
         None => expand(
             b"  File: \"%n\"\n    ID: %-8i Namelen: %-7l Type: %T\nBlock size: %-10s\nBlocks: Total: %-10b Free: %-10f Available: %a\nInodes: Total: %-10c Free: %d",
             false,
-            &mut one,
+            &mut conversion,
         ),
     }
 }

@@ -7,7 +7,7 @@ use std::os::unix::ffi::OsStrExt;
 use isobox_applet::{Applet, Context, Error, Result, Spec, Status, read, write_all};
 use rustix::fs::{Mode, OFlags};
 
-/// See the usage text.
+/// The `tee` applet, which copies its input to files and to its output.
 pub(crate) const TEE: Applet = Applet::new(
     "tee",
     tee,
@@ -18,7 +18,7 @@ pub(crate) const TEE: Applet = Applet::new(
      \t-p\tContinue after a write to a broken pipe",
 );
 
-/// See the usage text.
+/// The `yes` applet, which repeats a line until its output fails.
 pub(crate) const YES: Applet =
     Applet::new("yes", yes, "[STRING]...\n\nPrint STRING (default y) repeatedly");
 
@@ -33,15 +33,18 @@ fn tee(cx: &mut Context<'_>) -> Result<Status> {
         match option {
             'a' => append = true,
             'i' => interrupts = true,
-            _ => pipes = true,
+            'p' => pipes = true,
+            _ => return Err(arguments.unhandled(option)),
         }
     }
+
     if interrupts {
         isopod_sys::signals::ignore(isopod_sys::signals::INTERRUPT);
     }
     if pipes {
         isopod_sys::signals::ignore(isopod_sys::signals::BROKEN_PIPE);
     }
+
     let operands = arguments.operands();
     let mut targets: Vec<(OwnedFd, &OsStr)> = Vec::new();
     let flags =
@@ -52,6 +55,7 @@ fn tee(cx: &mut Context<'_>) -> Result<Status> {
             targets.push((file, name));
         }
     }
+
     let mut buffer = vec![0; 64 * 1024];
     let mut output = true;
     loop {
@@ -59,6 +63,8 @@ fn tee(cx: &mut Context<'_>) -> Result<Status> {
         if count == 0 {
             break;
         }
+
+        // An output that fails is reported and dropped, and the others go on.
         let mut failures = Vec::new();
         if output && let Err(error) = write_all(cx.stdout.fd(), &buffer[..count]) {
             output = false;
@@ -84,12 +90,15 @@ fn yes(cx: &mut Context<'_>) -> Result<Status> {
     if words.first().is_some_and(|word| word == "--") {
         words.remove(0);
     }
+
     let mut line = if words.is_empty() {
         b"y".to_vec()
     } else {
         words.join(OsStr::new(" ")).as_bytes().to_vec()
     };
     line.push(b'\n');
+
+    // Many lines in one write save system calls.
     let block = line.repeat((16 * 1024 / line.len()).max(1));
     loop {
         write_all(cx.stdout.fd(), &block).map_err(Error::output)?;

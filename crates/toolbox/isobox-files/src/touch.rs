@@ -1,10 +1,10 @@
-//! `touch`: sets times of files, and makes them.
+//! `touch`: sets the timestamps of files, and creates missing ones.
 
 use isobox_applet::{Applet, Context, Error, Place, Result, Spec, Status, dates};
 use rustix::fs::{AtFlags, Mode, OFlags, Timespec, Timestamps};
 use rustix::io::Errno;
 
-/// See the usage text.
+/// The `touch` applet, which sets timestamps, and creates missing files.
 pub(crate) const TOUCH: Applet = Applet::new(
     "touch",
     touch,
@@ -21,7 +21,8 @@ pub(crate) const TOUCH: Applet = Applet::new(
 .at(Place::Bin);
 
 const OPTIONS: Spec =
-    Spec::new("camhfd:t:r:", "no-create:c date=:d no-dereference:h reference=:r time=:\x01");
+    Spec::new("camhfd:t:r:", "no-create:c date=:d no-dereference:h reference=:r time=");
+const OPT_TIME: char = OPTIONS.long_only("time");
 
 fn touch(cx: &mut Context<'_>) -> Result<Status> {
     let mut create = true;
@@ -46,7 +47,7 @@ fn touch(cx: &mut Context<'_>) -> Result<Status> {
                 times = Some([(time, 0); 2]);
             }
             'r' => reference = Some(arguments.value()),
-            '\x01' => match arguments.text()?.as_str() {
+            OPT_TIME => match arguments.text()?.as_str() {
                 "access" | "atime" | "use" => access = true,
                 "modify" | "mtime" => modification = true,
                 other => {
@@ -55,11 +56,15 @@ fn touch(cx: &mut Context<'_>) -> Result<Status> {
                     )));
                 }
             },
-            _ => {}
+            // Accepted for compatibility; no effect.
+            'f' => {}
+            _ => return Err(arguments.unhandled(option)),
         }
     }
+
     let operands = arguments.operands_between(1, usize::MAX)?;
     let flags = if links { AtFlags::SYMLINK_NOFOLLOW } else { AtFlags::empty() };
+
     let mut base = None;
     if let Some(name) = reference {
         let status =
@@ -71,6 +76,8 @@ fn touch(cx: &mut Context<'_>) -> Result<Status> {
         ]);
         base = times;
     }
+
+    // A relative date counts from the reference file's times, if there is one.
     if let Some(text) = date {
         let invalid = || Error::message(format!("invalid date '{text}'"));
         let now = isobox_applet::time::now();
@@ -78,9 +85,12 @@ fn touch(cx: &mut Context<'_>) -> Result<Status> {
         let [a, m] = base.unwrap_or([now; 2]);
         times = Some([of(a)?, of(m)?]);
     }
+
     if !access && !modification {
         (access, modification) = (true, true);
     }
+
+    // `UTIME_NOW` and `UTIME_OMIT` of utimensat(2).
     const NOW: i64 = (1 << 30) - 1;
     const OMIT: i64 = (1 << 30) - 2;
     let time = |wanted: bool, index: usize| match (wanted, &times) {
@@ -90,6 +100,7 @@ fn touch(cx: &mut Context<'_>) -> Result<Status> {
     };
     let stamps =
         Timestamps { last_access: time(access, 0), last_modification: time(modification, 1) };
+
     for name in &operands {
         if name == "-" {
             if let Err(errno) = rustix::fs::futimens(cx.stdout.fd(), &stamps) {
@@ -97,6 +108,7 @@ fn touch(cx: &mut Context<'_>) -> Result<Status> {
             }
             continue;
         }
+
         let outcome = match rustix::fs::utimensat(cx.dir, name, &stamps, flags) {
             Err(Errno::NOENT) if create && !links => {
                 let open = OFlags::WRONLY | OFlags::CREATE | OFlags::NONBLOCK | OFlags::NOCTTY;

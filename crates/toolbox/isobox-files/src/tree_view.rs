@@ -6,7 +6,7 @@ use std::os::unix::ffi::{OsStrExt, OsStringExt};
 
 use isobox_applet::{Applet, Context, Error, Result, Spec, Status, number, tree};
 
-/// See the usage text.
+/// The `tree` applet, which draws a directory tree.
 pub(crate) const TREE: Applet = Applet::new(
     "tree",
     tree_applet,
@@ -20,7 +20,8 @@ pub(crate) const TREE: Applet = Applet::new(
      \t--noreport\tOmit the file and directory count",
 );
 
-const OPTIONS: Spec = Spec::new("adfiL:", "noreport:r");
+const OPTIONS: Spec = Spec::new("adfiL:", "noreport");
+const OPT_NOREPORT: char = OPTIONS.long_only("noreport");
 
 struct Style {
     all: bool,
@@ -48,13 +49,16 @@ fn tree_applet(cx: &mut Context<'_>) -> Result<Status> {
                     return Err(number::invalid(&value));
                 }
             }
-            _ => report = false,
+            OPT_NOREPORT => report = false,
+            _ => return Err(arguments.unhandled(option)),
         }
     }
+
     let mut operands = arguments.operands();
     if operands.is_empty() {
         operands.push(".".into());
     }
+
     let mut counts = [0_u64; 2];
     for name in &operands {
         cx.stdout.put(name.as_bytes())?;
@@ -70,6 +74,7 @@ fn tree_applet(cx: &mut Context<'_>) -> Result<Status> {
             }
         }
     }
+
     if report {
         // Always the plural, as BusyBox has it: scripts match these words.
         write!(cx.stdout, "\n{} directories", counts[0])?;
@@ -81,6 +86,8 @@ fn tree_applet(cx: &mut Context<'_>) -> Result<Status> {
     Ok(cx.status())
 }
 
+/// Draws a directory's entries. `indent` holds the lines of the levels above, and `counts` the
+/// directories and files seen.
 fn draw(
     cx: &mut Context<'_>,
     style: &Style,
@@ -97,15 +104,18 @@ fn draw(
             return Ok(());
         }
     };
+
     entries.retain(|entry| {
         (style.all || !entry.name.as_bytes().starts_with(b"."))
             && (!style.directories || entry.kind.is_dir())
     });
     isobox_applet::order::sort_by(&mut entries, |a, b| a.name.cmp(&b.name));
+
     let count = entries.len();
     for (index, entry) in entries.into_iter().enumerate() {
         let last = index + 1 == count;
         let next = tree::join(path, &entry.name);
+
         if !style.plain {
             cx.stdout.put(indent.as_bytes())?;
             cx.stdout.put(if last { "└── " } else { "├── " }.as_bytes())?;
@@ -118,6 +128,7 @@ fn draw(
             cx.stdout.put(std::ffi::OsString::from_vec(link.into_bytes()).as_bytes())?;
         }
         cx.stdout.put(b"\n")?;
+
         counts[usize::from(!entry.kind.is_dir())] += 1;
         if entry.kind.is_dir() && level < style.levels {
             match tree::open(directory, &entry.name, false) {

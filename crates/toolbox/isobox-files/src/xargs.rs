@@ -7,7 +7,7 @@ use std::process::{Child, Stdio};
 
 use isobox_applet::{Applet, Context, Error, Input, Result, Spec, Status, number, program};
 
-/// See the usage text.
+/// The `xargs` applet, which builds command lines from its input, and runs them.
 pub(crate) const XARGS: Applet = Applet::new(
     "xargs",
     xargs,
@@ -39,16 +39,20 @@ const OPTIONS: Spec = Spec::new(
 /// The limit of GNU's xargs and POSIX. The kernel accepts more.
 const DEFAULT_BYTES: usize = 128 * 1024;
 
+/// The options of `xargs`.
 #[derive(Default)]
 struct Style {
     delimiter: Option<u8>,
     no_empty: bool,
     verbose: bool,
     ask: bool,
+    /// `-x`: fail if the words of `-n` or `-L` do not fit.
     strict: bool,
     terminal: bool,
+    /// `-E`: the word that ends the input.
     end: Option<OsString>,
     replace: Option<OsString>,
+    /// The limits for one command: input lines, words and bytes.
     lines: Option<usize>,
     words: usize,
     bytes: usize,
@@ -87,9 +91,12 @@ fn xargs(cx: &mut Context<'_>) -> Result<Status> {
                 style.processes =
                     usize::try_from(number::unsigned(&arguments.value())?).unwrap_or(0)
             }
-            _ => style.bytes = count(&arguments.value())?.min(2 << 20),
+            's' => style.bytes = count(&arguments.value())?.min(2 << 20),
+            _ => return Err(arguments.unhandled(option)),
         }
     }
+
+    // `-P 0` asks for as many processes as possible.
     if style.processes == 0 {
         style.processes = 1024;
     }
@@ -97,9 +104,12 @@ fn xargs(cx: &mut Context<'_>) -> Result<Status> {
     if command.is_empty() {
         command.push("echo".into());
     }
+
     let name = file.clone().unwrap_or_else(|| "-".into());
     let mut input = cx.open(&name)?;
     let mut jobs = Jobs { command, running: Vec::new(), status: 0, own_input: file.is_some() };
+
+    // Wait for the running programs even if reading failed.
     let outcome = feed(cx, &mut input, &style, &mut jobs, &name);
     let waited = jobs.wait_all(cx);
     outcome?;
@@ -119,6 +129,7 @@ fn delimiter(text: &OsStr) -> Result<u8> {
     }
 }
 
+/// Reads words, and starts a command whenever a batch is full.
 fn feed(
     cx: &mut Context<'_>,
     input: &mut Input<'_>,
@@ -132,7 +143,9 @@ fn feed(
     let mut lines = 0;
     let mut ran = false;
     let mut reader = Words { style, ended: false };
+
     while let Some(word) = reader.next(input, name)? {
+        // With `-I`, each line is a command of its own.
         if let Some(replace) = &style.replace {
             let words: Vec<OsString> =
                 jobs.command.iter().map(|part| replaced(part, replace, &word.text)).collect();
@@ -142,6 +155,8 @@ fn feed(
             }
             continue;
         }
+
+        // Run the batch first if this word would not fit.
         let size = word.text.len() + 1;
         if length + size > style.bytes && !batch.is_empty() {
             if style.strict && (style.words != usize::MAX || style.lines.is_some()) {
@@ -153,6 +168,7 @@ fn feed(
             }
             (length, lines) = (base, 0);
         }
+
         if base + size > style.bytes {
             return Err(Error::message("argument line too long"));
         }
@@ -167,12 +183,15 @@ fn feed(
             (length, lines) = (base, 0);
         }
     }
+
+    // Without any input the command still runs once, unless `-r` or `-I` is given.
     if !batch.is_empty() || !ran && !style.no_empty && style.replace.is_none() {
         jobs.run_with(cx, &mut batch, style)?;
     }
     Ok(())
 }
 
+/// Replaces every `replace` in `part` with `word`.
 fn replaced(part: &OsStr, replace: &OsStr, word: &OsStr) -> OsString {
     if replace.is_empty() {
         return part.to_owned();
@@ -193,6 +212,7 @@ struct Word {
     ends_line: bool,
 }
 
+/// A reader of the words of the input.
 struct Words<'s> {
     style: &'s Style,
     ended: bool,
@@ -219,7 +239,7 @@ impl Words<'_> {
         Ok(word.filter(|_| !stop))
     }
 
-    /// A word with quotes and backslashes; with `-I` a line.
+    /// Reads a word with quotes and backslashes; with `-I`, a line.
     fn quoted(&self, input: &mut Input<'_>, name: &OsStr) -> Result<Option<Word>> {
         let mut text = Vec::new();
         let mut any = false;
@@ -258,7 +278,7 @@ impl Words<'_> {
                         }));
                     }
                 }
-                // Of a line's blanks, the first ones are left out.
+                // With `-I`, only a line's leading blanks are dropped.
                 (b' ' | b'\t' | 11..=13, None) if self.style.replace.is_some() => {
                     if any {
                         text.push(byte);
@@ -282,10 +302,12 @@ impl Words<'_> {
     }
 }
 
+/// The command, and its running processes.
 struct Jobs {
     command: Vec<OsString>,
     running: Vec<Child>,
     status: u8,
+    /// Whether the words come from `-a FILE`, which leaves standard input to the programs.
     own_input: bool,
 }
 
@@ -301,7 +323,7 @@ impl Jobs {
         self.run(cx, words, style)
     }
 
-    /// Starts a program; false if no more may be.
+    /// Starts a program. Returns false if no more may be started.
     fn run(&mut self, cx: &mut Context<'_>, words: Vec<OsString>, style: &Style) -> Result<bool> {
         if style.verbose {
             let mut line = words.join(OsStr::new(" ")).as_bytes().to_vec();
@@ -310,24 +332,28 @@ impl Jobs {
             } else {
                 line.push(b'\n');
             }
-            isobox_applet::write_all(cx.stderr, &line).ok();
+            cx.write_stderr(&line);
         }
+
         if style.ask && !answer(cx)? {
             return Ok(true);
         }
+
         while self.running.len() >= style.processes {
             if !self.wait_one(cx)? {
                 return Ok(false);
             }
         }
+
         let mut command = program::command(cx, &words, None);
         if style.terminal {
             command
                 .stdin(std::fs::File::open("/dev/tty").map_or_else(|_| Stdio::null(), Stdio::from));
         } else if !self.own_input {
-            // The words that are still to come are not the program's.
+            // The program must not read the words that are still to come.
             command.stdin(Stdio::null());
         }
+
         match command.spawn() {
             Ok(child) => self.running.push(child),
             Err(error) => return Err(program::failed(&words[0], &error)),
@@ -345,7 +371,7 @@ impl Jobs {
         Ok(())
     }
 
-    /// Waits for one program, whichever ends first; false if it says that all should end.
+    /// Waits for whichever program exits first. Returns false if no more may be started.
     fn wait_one(&mut self, cx: &mut Context<'_>) -> Result<bool> {
         let fail = |error: std::io::Error| {
             Error::message(format!("can't wait: {}", isobox_applet::errno_text(&error)))
@@ -357,7 +383,9 @@ impl Jobs {
         };
         let mut child = self.running.swap_remove(index);
         let status = child.wait().map_err(fail)?;
+
         let name = self.command[0].display().to_string();
+        // POSIX stops after status 255 or a signal. The exit statuses are GNU's.
         match (status.code(), status.signal()) {
             (Some(0), _) => Ok(true),
             (Some(255), _) => {
@@ -397,15 +425,18 @@ fn first_ended(children: &mut [Child]) -> std::io::Result<usize> {
                 rustix::process::pidfd_open(pid, rustix::process::PidfdFlags::empty()).ok()
             })
             .collect();
+        // Without pidfds, the caller waits for the first child.
         if descriptors.is_empty() {
             return Ok(0);
         }
         let mut polled: Vec<_> =
             descriptors.iter().map(|fd| PollFd::new(fd, PollFlags::IN)).collect();
+        // After an interruption or an error, the loop checks again.
         poll(&mut polled, None).ok();
     }
 }
 
+/// Reads the answer to `-p` from the terminal.
 fn answer(cx: &mut Context<'_>) -> Result<bool> {
     let terminal = cx.open_file(OsStr::new("/dev/tty"));
     let mut input = terminal?;

@@ -8,11 +8,14 @@ use isobox_applet::time::Civil;
 use isobox_applet::{Error, Output, Result, mode, program, tree};
 use rustix::fs::{AtFlags, FileType};
 
-use super::{Expression, Found, Walk};
+use super::{Expression, Visit, Walk};
 use crate::field::Field;
 
-/// The most bytes of arguments of one program.
-const ARGUMENTS: usize = 128 * 1024;
+/// The most bytes of arguments for one run of a program.
+const ARGUMENT_BYTES_MAX: usize = 128 * 1024;
+
+/// The bytes that an argument takes beyond its text: a NUL and a pointer.
+pub(super) const ARGUMENT_OVERHEAD_BYTES: usize = 9;
 
 /// The destination of an action's output: standard output, or a file of its own.
 pub(super) struct Target {
@@ -21,7 +24,7 @@ pub(super) struct Target {
     pub(super) pending: Vec<u8>,
 }
 
-/// A program that takes many files at once.
+/// The pending arguments of one `-exec ... {} +`.
 pub(super) struct Batch {
     pub(super) words: Vec<OsString>,
     pub(super) in_directory: bool,
@@ -31,7 +34,8 @@ pub(super) struct Batch {
 }
 
 impl Walk<'_, '_> {
-    pub(super) fn act(&mut self, action: &Expression, found: &mut Found<'_>) -> Result<bool> {
+    /// Performs an action, and returns its truth value.
+    pub(super) fn act(&mut self, action: &Expression, found: &mut Visit<'_>) -> Result<bool> {
         match action {
             Expression::Print { target, end } => {
                 if self.targets[*target].file.is_none() {
@@ -61,6 +65,7 @@ impl Walk<'_, '_> {
                 Ok(true)
             }
             Expression::Delete => {
+                // The kernel refuses to remove `.`, and `find . -delete` should still succeed.
                 if found.depth == 0 && found.path == "." {
                     return Ok(true);
                 }
@@ -81,11 +86,12 @@ impl Walk<'_, '_> {
         }
     }
 
-    fn is_link(&self, found: &Found<'_>) -> bool {
+    fn is_link(&self, found: &Visit<'_>) -> bool {
         rustix::fs::statat(found.dir, found.name, AtFlags::SYMLINK_NOFOLLOW)
             .is_ok_and(|stat| FileType::from_raw_mode(stat.st_mode).is_symlink())
     }
 
+    /// Writes to an output, which is buffered if it is a file.
     fn put(&mut self, target: usize, text: &[u8]) -> Result<()> {
         let target = &mut self.targets[target];
         let Some(file) = &target.file else { return self.cx.stdout.put(text) };
@@ -98,7 +104,7 @@ impl Walk<'_, '_> {
         Ok(())
     }
 
-    /// Runs what is collected and writes what is pending.
+    /// Runs the remaining batches, and flushes the output files.
     pub(super) fn finish(&mut self) -> Result<()> {
         for index in 0..self.batches.len() {
             self.run_batch(index)?;
@@ -113,12 +119,14 @@ impl Walk<'_, '_> {
         Ok(())
     }
 
+    /// Runs the program of `-exec ... ;`, `-ok` or their `dir` forms, and returns whether it
+    /// succeeded.
     fn execute(
         &mut self,
         words: &[OsString],
         ask: bool,
         in_directory: bool,
-        found: &Found<'_>,
+        found: &Visit<'_>,
     ) -> Result<bool> {
         let shown = if in_directory { inside(found) } else { found.path.to_owned() };
         let words: Vec<OsString> = words.iter().map(|word| replaced(word, &shown)).collect();
@@ -129,6 +137,7 @@ impl Walk<'_, '_> {
                 return Ok(false);
             }
         }
+
         let directory = if in_directory && found.depth > 0 { Some(found.dir) } else { None };
         self.run(&words, directory.map(|dir| dir.as_raw_fd()))
     }
@@ -142,6 +151,7 @@ impl Walk<'_, '_> {
                     .map_err(|error| Error::path(&self.targets[target].name, error))?;
             }
         }
+
         let mut command = program::command(self.cx, words, None);
         if let Some(directory) = directory {
             command.current_dir(format!("/proc/self/fd/{directory}"));
@@ -155,15 +165,17 @@ impl Walk<'_, '_> {
         }
     }
 
-    fn collect(&mut self, index: usize, found: &Found<'_>) -> Result<()> {
+    /// Adds a file to a batch, after running the batch if it is full.
+    fn collect(&mut self, index: usize, found: &Visit<'_>) -> Result<()> {
         let in_directory = self.batches[index].in_directory;
         let file = if in_directory { inside(found) } else { found.path.to_owned() };
-        let length = file.len() + 9;
-        if self.batches[index].length + length > ARGUMENTS
+        let length = file.len() + ARGUMENT_OVERHEAD_BYTES;
+        if self.batches[index].length + length > ARGUMENT_BYTES_MAX
             || in_directory && !self.batches[index].files.is_empty()
         {
             self.run_batch(index)?;
         }
+
         let batch = &mut self.batches[index];
         if in_directory && found.depth > 0 {
             batch.directory = found.dir.try_clone_to_owned().ok();
@@ -178,18 +190,21 @@ impl Walk<'_, '_> {
         if batch.files.is_empty() {
             return Ok(());
         }
+
         let mut words = batch.words.clone();
         words.append(&mut batch.files);
-        batch.length = batch.words.iter().map(|word| word.len() + 9).sum();
+        batch.length = batch.words.iter().map(|word| word.len() + ARGUMENT_OVERHEAD_BYTES).sum();
         let directory = batch.directory.take();
-        // POSIX: the exit status tells of programs that failed only in this form.
+
+        // POSIX lets a failed program affect the exit status only in the `+` form.
         if !self.run(&words, directory.as_ref().map(|dir| dir.as_raw_fd()))? {
             self.cx.failed = true;
         }
         Ok(())
     }
 
-    fn formatted(&mut self, format: &[u8], found: &mut Found<'_>) -> Vec<u8> {
+    /// Expands the format of `-printf`.
+    fn formatted(&mut self, format: &[u8], found: &mut Visit<'_>) -> Vec<u8> {
         let mut text = Vec::new();
         let mut bytes = format.iter().copied().peekable();
         while let Some(byte) = bytes.next() {
@@ -233,11 +248,13 @@ impl Walk<'_, '_> {
         text
     }
 
+    /// Returns the value of one `%` directive, or `None` if it is unknown. `argument` is the second
+    /// letter of a time directive.
     fn directive(
         &mut self,
         letter: u8,
         argument: Option<u8>,
-        found: &mut Found<'_>,
+        found: &mut Visit<'_>,
     ) -> Option<Vec<u8>> {
         let path = found.path.as_bytes();
         match letter {
@@ -271,6 +288,8 @@ impl Walk<'_, '_> {
             }
             _ => {}
         }
+
+        // The remaining directives need the file's status.
         let stat = found.stat()?;
         let nano = |value: u64| u32::try_from(value).unwrap_or(0);
         let time = |seconds, nanoseconds: u64, argument: Option<u8>| {
@@ -284,6 +303,7 @@ impl Walk<'_, '_> {
                 Some(letter) => civil.format(&format!("%{}", char::from(letter))),
             }
         };
+
         Some(
             match letter {
                 b's' => stat.st_size.to_string(),
@@ -318,13 +338,16 @@ impl Walk<'_, '_> {
         )
     }
 
-    fn listed(&mut self, found: &mut Found<'_>) -> Vec<u8> {
+    /// Returns the line of `-ls`.
+    fn listed(&mut self, found: &mut Visit<'_>) -> Vec<u8> {
         let Some(stat) = found.stat() else { return Vec::new() };
         let size = if matches!(found.kind, FileType::BlockDevice | FileType::CharacterDevice) {
             format!("{}, {}", rustix::fs::major(stat.st_rdev), rustix::fs::minor(stat.st_rdev))
         } else {
             stat.st_size.to_string()
         };
+
+        // As in `ls`, a time more than half a year ago is shown with its year.
         let recent = self.now.0 - stat.st_mtime < 15_778_476 && stat.st_mtime <= self.now.0;
         let time =
             Civil::local(stat.st_mtime, 0).format(if recent { "%b %e %H:%M" } else { "%b %e  %Y" });
@@ -338,6 +361,7 @@ impl Walk<'_, '_> {
             self.names.group(stat.st_gid),
         )
         .into_bytes();
+
         text.extend_from_slice(found.path.as_bytes());
         if found.kind.is_symlink()
             && let Ok(link) = rustix::fs::readlinkat(found.dir, found.name, Vec::new())
@@ -363,15 +387,15 @@ pub(super) fn type_letter(kind: FileType) -> u8 {
     }
 }
 
-/// A file as it is called within its directory.
-fn inside(found: &Found<'_>) -> OsString {
+/// Returns a file's name relative to its directory, for `-execdir`.
+fn inside(found: &Visit<'_>) -> OsString {
     if found.depth == 0 {
         return found.path.to_owned();
     }
     tree::join(OsStr::new("."), OsStr::from_bytes(found.base()))
 }
 
-/// A word with every `{}` replaced.
+/// Replaces every `{}` in `word` with `path`.
 fn replaced(word: &OsStr, path: &OsStr) -> OsString {
     let mut text = Vec::new();
     let mut rest = word.as_bytes();

@@ -1,5 +1,7 @@
-//! The command line of `find`.
+//! The parser of `find`'s command line. From the lowest precedence, its operators are `,`, `-o`,
+//! `-a` and `!`.
 
+use std::cmp::Ordering;
 use std::ffi::{OsStr, OsString};
 use std::os::unix::ffi::OsStrExt;
 
@@ -9,7 +11,7 @@ use isobox_regex::{Options as Matching, Regex, Syntax};
 use rustix::fs::{Access, AtFlags, FileType, Mode, OFlags};
 
 use super::actions::{Batch, Target};
-use super::tests_of_files::{Clock, Count, Test};
+use super::tests_of_files::{Clock, Count, ModeMatch, Test};
 use super::{Expression, Follow, Plan};
 
 /// The maximum nesting depth of parentheses.
@@ -21,7 +23,9 @@ struct Parser<'c, 'a> {
     plan: Options,
     targets: Vec<Target>,
     batches: Vec<Batch>,
+    /// Whether `-regextype` selected extended regular expressions.
     extended: bool,
+    /// Whether the expression has an action, so that no `-print` is implied.
     acts: bool,
     depth: usize,
 }
@@ -30,21 +34,24 @@ struct Options {
     follow: Follow,
     depth_first: bool,
     one_system: bool,
-    least: usize,
-    most: usize,
+    min_depth: usize,
+    max_depth: usize,
 }
 
 type Parsed = (Vec<OsString>, Plan, Vec<Target>, Vec<Batch>);
 
+/// Parses `[-H|-L|-P] [PATH]... [EXPRESSION]`. The files of `-fprint` and its relatives are created
+/// here.
 pub(super) fn parse(cx: &Context<'_>, words: Vec<OsString>) -> Result<Parsed> {
     let mut words = words.into_iter().peekable();
     let mut options = Options {
         follow: Follow::None,
         depth_first: false,
         one_system: false,
-        least: 0,
-        most: usize::MAX,
+        min_depth: 0,
+        max_depth: usize::MAX,
     };
+
     while let Some(word) = words.next_if(|word| word == "-H" || word == "-L" || word == "-P") {
         options.follow = match word.as_bytes() {
             b"-H" => Follow::Named,
@@ -53,6 +60,8 @@ pub(super) fn parse(cx: &Context<'_>, words: Vec<OsString>) -> Result<Parsed> {
         };
     }
     words.next_if(|word| word == "--");
+
+    // The paths end at the first word that can begin an expression.
     let mut paths = Vec::new();
     let is_path = |word: &OsString| {
         let bytes = word.as_bytes();
@@ -64,6 +73,7 @@ pub(super) fn parse(cx: &Context<'_>, words: Vec<OsString>) -> Result<Parsed> {
     if paths.is_empty() {
         paths.push(".".into());
     }
+
     let standard = Target { name: "standard output".into(), file: None, pending: Vec::new() };
     let mut parser = Parser {
         cx,
@@ -75,6 +85,7 @@ pub(super) fn parse(cx: &Context<'_>, words: Vec<OsString>) -> Result<Parsed> {
         acts: false,
         depth: 0,
     };
+
     let print = || Expression::Print { target: 0, end: b'\n' };
     let expression = if parser.words.peek().is_none() {
         print()
@@ -85,35 +96,38 @@ pub(super) fn parse(cx: &Context<'_>, words: Vec<OsString>) -> Result<Parsed> {
         }
         if parser.acts { parsed } else { Expression::And(vec![parsed, print()]) }
     };
-    let Options { follow, depth_first, one_system, least, most } = parser.plan;
-    let plan = Plan { expression, follow, depth_first, one_system, least, most };
+
+    let Options { follow, depth_first, one_system, min_depth, max_depth } = parser.plan;
+    let plan = Plan { expression, follow, depth_first, one_system, min_depth, max_depth };
     Ok((paths, plan, parser.targets, parser.batches))
 }
 
 impl Parser<'_, '_> {
+    /// Consumes the next word if it is one of `names`.
     fn take(&mut self, names: &[&str]) -> bool {
         self.words.next_if(|word| names.iter().any(|name| word == name)).is_some()
     }
 
     fn list(&mut self) -> Result<Expression> {
-        let mut operands = vec![self.either()?];
+        let mut operands = vec![self.disjunction()?];
         while self.take(&[","]) {
-            operands.push(self.either()?);
+            operands.push(self.disjunction()?);
         }
         Ok(join(operands, Expression::Then))
     }
 
-    fn either(&mut self) -> Result<Expression> {
-        let mut operands = vec![self.both()?];
+    fn disjunction(&mut self) -> Result<Expression> {
+        let mut operands = vec![self.conjunction()?];
         while self.take(&["-o", "-or"]) {
-            operands.push(self.both()?);
+            operands.push(self.conjunction()?);
         }
         Ok(join(operands, Expression::Or))
     }
 
-    fn both(&mut self) -> Result<Expression> {
+    fn conjunction(&mut self) -> Result<Expression> {
         let mut operands = vec![self.negation()?];
         loop {
+            // `-a` is implied between two operands.
             let explicit = self.take(&["-a", "-and"]);
             let ends = self
                 .words
@@ -162,6 +176,7 @@ impl Parser<'_, '_> {
             self.depth -= 1;
             return Ok(inner);
         }
+
         if let Some(option) = self.option(&name)? {
             return Ok(option);
         }
@@ -177,7 +192,7 @@ impl Parser<'_, '_> {
         }
     }
 
-    /// Options hold for the whole walk, and are always true.
+    /// Parses a global option. It applies to the whole walk, and is always true in the expression.
     fn option(&mut self, name: &str) -> Result<Option<Expression>> {
         let levels = |parser: &mut Self| -> Result<usize> {
             let value = parser.value(name)?;
@@ -185,8 +200,8 @@ impl Parser<'_, '_> {
                 .map(|value| usize::try_from(value).unwrap_or(usize::MAX))
         };
         match name {
-            "-maxdepth" => self.plan.most = levels(self)?,
-            "-mindepth" => self.plan.least = levels(self)?,
+            "-maxdepth" => self.plan.max_depth = levels(self)?,
+            "-mindepth" => self.plan.min_depth = levels(self)?,
             "-depth" | "-d" => self.plan.depth_first = true,
             "-xdev" | "-mount" => self.plan.one_system = true,
             "-follow" => self.plan.follow = Follow::All,
@@ -220,6 +235,7 @@ impl Parser<'_, '_> {
         Ok(self.value(name)?.as_bytes().to_vec())
     }
 
+    /// Parses the test `name`, or returns `None` if it is not one.
     fn test(&mut self, name: &str) -> Result<Option<Test>> {
         const DAY: i64 = 86_400;
         let age = |parser: &mut Self, clock, unit| -> Result<Test> {
@@ -228,12 +244,12 @@ impl Parser<'_, '_> {
         Ok(Some(match name {
             "-true" => Test::True,
             "-false" => Test::False,
-            "-name" => Test::Name(self.pattern(name)?, false),
-            "-iname" => Test::Name(self.pattern(name)?, true),
-            "-path" | "-wholename" => Test::Path(self.pattern(name)?, false),
-            "-ipath" | "-iwholename" => Test::Path(self.pattern(name)?, true),
-            "-lname" => Test::Link(self.pattern(name)?, false),
-            "-ilname" => Test::Link(self.pattern(name)?, true),
+            "-name" => Test::Name { pattern: self.pattern(name)?, fold: false },
+            "-iname" => Test::Name { pattern: self.pattern(name)?, fold: true },
+            "-path" | "-wholename" => Test::Path { pattern: self.pattern(name)?, fold: false },
+            "-ipath" | "-iwholename" => Test::Path { pattern: self.pattern(name)?, fold: true },
+            "-lname" => Test::Link { pattern: self.pattern(name)?, fold: false },
+            "-ilname" => Test::Link { pattern: self.pattern(name)?, fold: true },
             "-regex" | "-iregex" => {
                 let pattern = self.pattern(name)?;
                 let fold = name == "-iregex";
@@ -246,10 +262,8 @@ impl Parser<'_, '_> {
                 };
                 Test::Regex(regex.map_err(|error| Error::message(error.to_string()))?)
             }
-            "-type" | "-xtype" => {
-                let value = self.value(name)?;
-                Test::Type(types(&value)?, name == "-xtype")
-            }
+            "-type" => Test::Type(types(&self.value(name)?)?),
+            "-xtype" => Test::OtherType(types(&self.value(name)?)?),
             "-perm" => self.permissions()?,
             "-readable" => Test::Accessible(Access::READ_OK),
             "-writable" => Test::Accessible(Access::WRITE_OK),
@@ -269,13 +283,13 @@ impl Parser<'_, '_> {
                 let value = self.value(name)?.to_string_lossy().into_owned();
                 let uid = users::uid_of(&value)
                     .ok_or_else(|| Error::message(format!("unknown user {value}")))?;
-                Test::Uid(Count { sign: None, value: uid.into() })
+                Test::Uid(Count { ordering: Ordering::Equal, value: uid.into() })
             }
             "-group" => {
                 let value = self.value(name)?.to_string_lossy().into_owned();
                 let gid = users::gid_of(&value)
                     .ok_or_else(|| Error::message(format!("unknown group {value}")))?;
-                Test::Gid(Count { sign: None, value: gid.into() })
+                Test::Gid(Count { ordering: Ordering::Equal, value: gid.into() })
             }
             "-uid" => Test::Uid(self.number(name)?),
             "-gid" => Test::Gid(self.number(name)?),
@@ -293,6 +307,7 @@ impl Parser<'_, '_> {
                 let kind = self.value(name)?;
                 Test::FileSystem(devices(&kind.to_string_lossy()))
             }
+            // `-newerXY` compares the file's time X with the reference's time Y.
             _ => match name
                 .strip_prefix("-newer")
                 .map(|rest| rest.chars().collect::<Vec<_>>())
@@ -322,6 +337,7 @@ impl Parser<'_, '_> {
         rustix::fs::statat(self.cx.dir, &file, flags).map_err(|errno| Error::path(&file, errno))
     }
 
+    /// Reads a reference time: a file's `a`, `c` or `m` time, or for `t` a date.
     fn time_of(&mut self, name: &str, which: char) -> Result<(i64, u64)> {
         if which == 't' {
             let text = self.value(name)?.to_string_lossy().into_owned();
@@ -329,6 +345,7 @@ impl Parser<'_, '_> {
                 .ok_or_else(|| Error::message(format!("{name}: invalid date '{text}'")))?;
             return Ok((seconds, nano.into()));
         }
+
         let stat = self.stat_of(name)?;
         Ok(match which {
             'a' => (stat.st_atime, stat.st_atime_nsec),
@@ -341,16 +358,17 @@ impl Parser<'_, '_> {
     fn permissions(&mut self) -> Result<Test> {
         let value = self.value("-perm")?.to_string_lossy().into_owned();
         let invalid = || Error::message(format!("-perm: invalid mode '{value}'"));
-        let (how, text) = match value.as_bytes().first() {
-            Some(&sign @ (b'-' | b'/')) => (Some(sign), &value[1..]),
+        let (matching, text) = match value.as_bytes().first() {
+            Some(b'-') => (ModeMatch::All, &value[1..]),
+            Some(b'/') => (ModeMatch::Any, &value[1..]),
             // `+x` is a mode, `+111` an old way to write `/111`.
             Some(b'+') if value[1..].starts_with(|c: char| c.is_ascii_digit()) => {
-                (Some(b'/'), &value[1..])
+                (ModeMatch::Any, &value[1..])
             }
-            _ => (None, value.as_str()),
+            _ => (ModeMatch::Exact, value.as_str()),
         };
         let change = ModeChange::parse(text).ok_or_else(invalid)?;
-        Ok(Test::Permissions { mode: change.apply(0, false, 0), how })
+        Ok(Test::Permissions { mode: change.apply(0, false, 0), matching })
     }
 
     fn size(&mut self) -> Result<Test> {
@@ -368,6 +386,8 @@ impl Parser<'_, '_> {
         Ok(Test::Size { count: count(digits).ok_or_else(invalid)?, unit })
     }
 
+    /// Reads the name of an output file, and returns its index. Actions that name the same file
+    /// share it.
     fn target(&mut self, name: &str) -> Result<usize> {
         let file = self.value(name)?;
         if let Some(index) =
@@ -375,6 +395,7 @@ impl Parser<'_, '_> {
         {
             return Ok(index);
         }
+
         let flags = OFlags::WRONLY | OFlags::CREATE | OFlags::TRUNC;
         let opened = self.cx.open_with(&file, flags, Mode::from_raw_mode(0o666))?;
         self.targets.push(Target { name: file, file: Some(opened), pending: Vec::new() });
@@ -408,6 +429,7 @@ impl Parser<'_, '_> {
         }))
     }
 
+    /// Parses a command up to `;` or `{} +`.
     fn execution(&mut self, name: &str, ask: bool, in_directory: bool) -> Result<Expression> {
         let mut words: Vec<OsString> = Vec::new();
         loop {
@@ -420,7 +442,10 @@ impl Parser<'_, '_> {
                 if words.is_empty() {
                     break;
                 }
-                let length = words.iter().map(|word| word.len() + 9).sum();
+                let length = words
+                    .iter()
+                    .map(|word| word.len() + super::actions::ARGUMENT_OVERHEAD_BYTES)
+                    .sum();
                 self.batches.push(Batch {
                     words,
                     in_directory,
@@ -432,6 +457,7 @@ impl Parser<'_, '_> {
             }
             words.push(word);
         }
+
         if words.is_empty() {
             return Err(Error::message(format!("{name} requires a program")));
         }
@@ -444,18 +470,21 @@ fn join(mut operands: Vec<Expression>, operator: fn(Vec<Expression>) -> Expressi
     if operands.len() == 1 { operands.remove(0) } else { operator(operands) }
 }
 
+/// Parses `N`, `+N` or `-N`.
 fn count(text: &str) -> Option<Count> {
-    let (sign, digits) = match text.as_bytes().first()? {
-        sign @ (b'+' | b'-') => (Some(*sign), &text[1..]),
-        _ => (None, text),
+    let (ordering, digits) = match text.as_bytes().first()? {
+        b'+' => (Ordering::Greater, &text[1..]),
+        b'-' => (Ordering::Less, &text[1..]),
+        _ => (Ordering::Equal, text),
     };
     if !digits.starts_with(|c: char| c.is_ascii_digit()) {
         return None;
     }
-    Some(Count { sign, value: digits.parse().ok()? })
+    Some(Count { ordering, value: digits.parse().ok()? })
 }
 
-/// In the default type of expressions `+` and `?` repeat, as in Emacs.
+/// Translates `find`'s default Emacs syntax, where a bare `+` or `?` repeats, into a basic regular
+/// expression.
 fn emacs(pattern: &[u8]) -> Vec<u8> {
     let mut basic = Vec::new();
     let mut bytes = pattern.iter().copied().peekable();

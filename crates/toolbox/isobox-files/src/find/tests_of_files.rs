@@ -1,28 +1,39 @@
 //! The tests of `find`.
 
-use isobox_applet::Context;
+use std::cmp::Ordering;
+
 use isobox_applet::glob::{self, Flags};
 use isobox_applet::users::Names;
 use isobox_regex::Regex;
 use rustix::fs::{Access, AtFlags, FileType};
 
-use super::Found;
+use super::Visit;
 
-/// `N`, `+N` or `-N`.
+/// A numeric argument: `N` for exactly, `+N` for more, and `-N` for less.
 #[derive(Clone, Copy)]
 pub(super) struct Count {
-    pub(super) sign: Option<u8>,
+    pub(super) ordering: Ordering,
     pub(super) value: u64,
 }
 
 impl Count {
-    pub(super) const fn holds(self, value: u64) -> bool {
-        match self.sign {
-            Some(b'+') => value > self.value,
-            Some(_) => value < self.value,
-            None => value == self.value,
+    pub(super) fn holds(self, value: u64) -> bool {
+        match self.ordering {
+            Ordering::Greater => value > self.value,
+            Ordering::Less => value < self.value,
+            Ordering::Equal => value == self.value,
         }
     }
+}
+
+/// The way `-perm` compares permission bits.
+pub(super) enum ModeMatch {
+    /// `MODE`
+    Exact,
+    /// `-MODE`
+    All,
+    /// `/MODE`
+    Any,
 }
 
 /// One of a file's timestamps.
@@ -33,23 +44,48 @@ pub(super) enum Clock {
     Change,
 }
 
+/// A condition on a file.
 pub(super) enum Test {
     True,
     False,
-    Name(Vec<u8>, bool),
-    Path(Vec<u8>, bool),
-    Link(Vec<u8>, bool),
+    Name {
+        pattern: Vec<u8>,
+        fold: bool,
+    },
+    Path {
+        pattern: Vec<u8>,
+        fold: bool,
+    },
+    Link {
+        pattern: Vec<u8>,
+        fold: bool,
+    },
     Regex(Regex),
-    Type(Vec<FileType>, bool),
-    Permissions { mode: u32, how: Option<u8> },
+    Type(Vec<FileType>),
+    /// `-xtype`: the type at the other end of a symlink than the one that the walk sees.
+    OtherType(Vec<FileType>),
+    Permissions {
+        mode: u32,
+        matching: ModeMatch,
+    },
     Accessible(Access),
-    Age { clock: Clock, unit: i64, count: Count },
-    Newer { clock: Clock, than: (i64, u64) },
+    Age {
+        clock: Clock,
+        unit: i64,
+        count: Count,
+    },
+    Newer {
+        clock: Clock,
+        than: (i64, u64),
+    },
     Uid(Count),
     Gid(Count),
     NoUser,
     NoGroup,
-    Size { count: Count, unit: u64 },
+    Size {
+        count: Count,
+        unit: u64,
+    },
     Empty,
     Links(Count),
     Inode(Count),
@@ -58,74 +94,61 @@ pub(super) enum Test {
 }
 
 impl Test {
-    pub(super) fn holds(
-        &self,
-        found: &mut Found<'_>,
-        now: (i64, u32),
-        cx: &Context<'_>,
-        names: &mut Names,
-    ) -> bool {
+    /// Evaluates the test, without a `stat` where the name or the directory entry is enough.
+    pub(super) fn holds(&self, file: &mut Visit<'_>, now: (i64, u32), names: &mut Names) -> bool {
         let flags = |ignore_case| Flags { ignore_case, ..Flags::default() };
         match self {
             Self::True => true,
             Self::False => false,
-            Self::Name(pattern, fold) => glob::matches(pattern, found.base(), flags(*fold)),
-            Self::Path(pattern, fold) => {
-                glob::matches(pattern, found.path.as_encoded_bytes(), flags(*fold))
+            Self::Name { pattern, fold } => glob::matches(pattern, file.base(), flags(*fold)),
+            Self::Path { pattern, fold } => {
+                glob::matches(pattern, file.path.as_encoded_bytes(), flags(*fold))
             }
-            Self::Link(pattern, fold) => {
-                found.kind.is_symlink()
-                    && rustix::fs::readlinkat(found.dir, found.name, Vec::new())
+            Self::Link { pattern, fold } => {
+                file.kind.is_symlink()
+                    && rustix::fs::readlinkat(file.dir, file.name, Vec::new())
                         .is_ok_and(|link| glob::matches(pattern, link.to_bytes(), flags(*fold)))
             }
             Self::Regex(regex) => {
-                let path = found.path.as_encoded_bytes();
+                let path = file.path.as_encoded_bytes();
                 matches!(regex.find_at(path, 0), Ok(Some((0, end))) if end == path.len())
             }
-            Self::Type(kinds, false) => kinds.contains(&found.kind),
-            // The other side of a link than that which is walked.
-            Self::Type(kinds, true) => super::look(found.dir, found.name, !found.follow)
+            Self::Type(kinds) => kinds.contains(&file.kind),
+            Self::OtherType(kinds) => super::look(file.dir, file.name, !file.follow)
                 .is_ok_and(|stat| kinds.contains(&FileType::from_raw_mode(stat.st_mode))),
             Self::Accessible(access) => {
-                rustix::fs::accessat(found.dir, found.name, *access, AtFlags::EACCESS).is_ok()
+                rustix::fs::accessat(file.dir, file.name, *access, AtFlags::EACCESS).is_ok()
             }
-            Self::Inode(count) if found.stat.is_none() => count.holds(found.inode),
-            _ => self.holds_of_stat(found, now, cx, names),
+            Self::Inode(count) if file.stat.is_none() => count.holds(file.inode),
+            _ => self.holds_of_stat(file, now, names),
         }
     }
 
-    fn holds_of_stat(
-        &self,
-        found: &mut Found<'_>,
-        now: (i64, u32),
-        cx: &Context<'_>,
-        names: &mut Names,
-    ) -> bool {
-        let _ = cx;
-        let Some(stat) = found.stat() else { return false };
+    fn holds_of_stat(&self, file: &mut Visit<'_>, now: (i64, u32), names: &mut Names) -> bool {
+        let Some(stat) = file.stat() else { return false };
         let time = |clock| match clock {
             Clock::Access => (stat.st_atime, stat.st_atime_nsec),
             Clock::Modification => (stat.st_mtime, stat.st_mtime_nsec),
             Clock::Change => (stat.st_ctime, stat.st_ctime_nsec),
         };
+
         match self {
-            Self::Permissions { mode, how } => {
+            Self::Permissions { mode, matching } => {
                 let own = stat.st_mode & 0o7777;
-                match how {
-                    Some(b'-') => own & mode == *mode,
-                    Some(_) => *mode == 0 || own & mode != 0,
-                    None => own == *mode,
+                match matching {
+                    ModeMatch::All => own & mode == *mode,
+                    ModeMatch::Any => *mode == 0 || own & mode != 0,
+                    ModeMatch::Exact => own == *mode,
                 }
             }
             Self::Age { clock, unit, count } => {
                 let age = now.0 - time(*clock).0;
-                let Ok(age) = u64::try_from(age) else { return count.sign == Some(b'-') };
+                let Ok(age) = u64::try_from(age) else { return count.ordering.is_lt() };
                 let unit = unit.unsigned_abs();
-                match count.sign {
-                    // Minutes are compared by the second, whole days by the day.
-                    Some(b'-') => age < count.value.saturating_mul(unit),
-                    Some(_) => age / unit > count.value,
-                    None => age / unit == count.value,
+                match count.ordering {
+                    Ordering::Less => age < count.value.saturating_mul(unit),
+                    Ordering::Greater => age / unit > count.value,
+                    Ordering::Equal => age / unit == count.value,
                 }
             }
             Self::Newer { clock, than } => time(*clock) > *than,
@@ -137,9 +160,9 @@ impl Test {
                 count.holds(u64::try_from(stat.st_size).unwrap_or(0).div_ceil(*unit))
             }
             Self::Empty => {
-                found.kind.is_file() && stat.st_size == 0
-                    || found.kind.is_dir()
-                        && isobox_applet::tree::open(found.dir, found.name, found.follow)
+                file.kind.is_file() && stat.st_size == 0
+                    || file.kind.is_dir()
+                        && isobox_applet::tree::open(file.dir, file.name, file.follow)
                             .and_then(isobox_applet::tree::entries)
                             .is_ok_and(|entries| entries.is_empty())
             }

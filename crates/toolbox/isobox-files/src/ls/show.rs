@@ -1,4 +1,4 @@
-//! How `ls` prints what it found: names with quotes, colours and marks, in lines or columns.
+//! The output of `ls`: names with quotes, colours and marks, in lines or columns.
 
 use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt;
@@ -10,7 +10,7 @@ use rustix::fs::FileType;
 
 use super::{File, Layout, Quote, Style, unknown};
 
-/// A name as the style of quoting shows it.
+/// Quotes a name in the chosen style.
 pub(super) fn quoted(name: &OsStr, style: &Style) -> Vec<u8> {
     let bytes = name.as_bytes();
     let mut shown = Vec::with_capacity(bytes.len() + 2);
@@ -32,6 +32,7 @@ pub(super) fn quoted(name: &OsStr, style: &Style) -> Vec<u8> {
         Quote::Quotes => shown.push(b'"'),
         Quote::Escapes => {}
     }
+
     for &byte in bytes {
         match byte {
             b'\\' => shown.extend_from_slice(b"\\\\"),
@@ -50,6 +51,7 @@ pub(super) fn quoted(name: &OsStr, style: &Style) -> Vec<u8> {
     shown
 }
 
+/// Returns the mark that follows a name of this type, if the options ask for it.
 fn indicator(kind: FileType, mode: u32, style: &Style) -> Option<u8> {
     let mark = match kind {
         FileType::Directory => '/',
@@ -62,6 +64,7 @@ fn indicator(kind: FileType, mode: u32, style: &Style) -> Option<u8> {
     style.indicators.contains(mark).then_some(mark as u8)
 }
 
+/// Returns the SGR parameters that colour a file's name.
 fn color(file: &File) -> &'static str {
     let mode = file.stat.as_ref().map_or(0, |stat| stat.st_mode);
     match file.kind {
@@ -78,7 +81,7 @@ fn color(file: &File) -> &'static str {
     }
 }
 
-/// The name with its colour and mark, and how many columns it takes.
+/// Returns a name with its colour and mark, and its width on the screen.
 fn name_cell(file: &File, style: &Style) -> (Vec<u8>, usize) {
     let text = quoted(&file.name, style);
     let mut width = std::str::from_utf8(&text).map_or(text.len(), |text| text.chars().count());
@@ -91,6 +94,7 @@ fn name_cell(file: &File, style: &Style) -> (Vec<u8>, usize) {
         cell.extend(text);
         cell.extend_from_slice(b"\x1b[m");
     }
+
     let mode = file.stat.as_ref().map_or(0, |stat| stat.st_mode);
     let long_link = style.layout == Layout::Long && file.kind.is_symlink();
     if let Some(mark) = indicator(file.kind, mode, style).filter(|_| !long_link) {
@@ -109,14 +113,15 @@ fn blocks(file: &File, style: &Style) -> String {
     }
 }
 
+/// Prints files in the chosen layout, after a line of their total size if `with_total`.
 pub(super) fn show(
     cx: &mut Context<'_>,
     style: &Style,
     files: &[File],
     names: &mut Names,
-    total: Option<bool>,
+    with_total: bool,
 ) -> Result<()> {
-    if total == Some(true) {
+    if with_total {
         let bytes: u64 = files
             .iter()
             .map(|file| {
@@ -130,9 +135,11 @@ pub(super) fn show(
         };
         writeln!(cx.stdout, "total {shown}")?;
     }
+
     if style.layout == Layout::Long {
         return long(cx, style, files, names);
     }
+
     let inodes: Vec<String> = files
         .iter()
         .map(|file| if style.inode { file.inode.to_string() } else { String::new() })
@@ -144,6 +151,7 @@ pub(super) fn show(
     let widest = |cells: &[String]| cells.iter().map(String::len).max().unwrap_or(0);
     let inode_width = widest(&inodes);
     let size_width = widest(&sizes);
+
     let cells: Vec<(Vec<u8>, usize)> = files
         .iter()
         .enumerate()
@@ -161,6 +169,7 @@ pub(super) fn show(
             (cell, ahead + width)
         })
         .collect();
+
     match style.layout {
         Layout::Single | Layout::Long => cells.iter().try_for_each(|(cell, _)| {
             cx.stdout.put(cell)?;
@@ -189,7 +198,7 @@ fn commas(cx: &mut Context<'_>, cells: &[(Vec<u8>, usize)], width: usize) -> Res
     if cells.is_empty() { Ok(()) } else { cx.stdout.put(b"\n") }
 }
 
-/// As many columns of equal width as fit, as BusyBox does.
+/// Prints as many columns of equal width as fit, as BusyBox does.
 fn columns(cx: &mut Context<'_>, cells: &[(Vec<u8>, usize)], style: &Style) -> Result<()> {
     if cells.is_empty() {
         return Ok(());
@@ -197,7 +206,9 @@ fn columns(cx: &mut Context<'_>, cells: &[(Vec<u8>, usize)], style: &Style) -> R
     let wide = cells.iter().map(|(_, width)| *width).max().unwrap_or(0) + 2;
     let count = (style.width.max(1) / wide).clamp(1, cells.len());
     let rows = cells.len().div_ceil(count);
+
     for row in 0..rows {
+        // Padding is written before the next cell, so that no line ends in spaces.
         let mut pending = 0;
         for column in 0..count {
             let index = if style.layout == Layout::Columns {
@@ -215,9 +226,22 @@ fn columns(cx: &mut Context<'_>, cells: &[(Vec<u8>, usize)], style: &Style) -> R
     Ok(())
 }
 
+/// The columns of `ls -l` that precede the name.
+struct LongRow {
+    inode: String,
+    blocks: String,
+    mode: String,
+    links: String,
+    owner: String,
+    group: String,
+    size: String,
+    time: String,
+}
+
+/// Prints the long format. All rows are formatted first, to find the columns' widths.
 fn long(cx: &mut Context<'_>, style: &Style, files: &[File], names: &mut Names) -> Result<()> {
     let now = now().0;
-    let mut rows: Vec<[String; 8]> = Vec::with_capacity(files.len());
+    let mut rows = Vec::with_capacity(files.len());
     for file in files {
         let Some(stat) = &file.stat else { continue };
         let device = matches!(file.kind, FileType::BlockDevice | FileType::CharacterDevice);
@@ -234,37 +258,43 @@ fn long(cx: &mut Context<'_>, style: &Style, files: &[File], names: &mut Names) 
         } else {
             (names.user(stat.st_uid), names.group(stat.st_gid))
         };
-        rows.push([
-            file.inode.to_string(),
-            blocks(file, style),
-            mode::text(stat.st_mode),
-            stat.st_nlink.to_string(),
+        rows.push(LongRow {
+            inode: file.inode.to_string(),
+            blocks: blocks(file, style),
+            mode: mode::text(stat.st_mode),
+            links: stat.st_nlink.to_string(),
             owner,
             group,
             size,
-            time_text(file.time(style), now, &style.time_style)?,
-        ]);
+            time: time_text(file.time(style), now, &style.time_style)?,
+        });
     }
-    let width = |index: usize| rows.iter().map(|row| row[index].len()).max().unwrap_or(0);
-    // BusyBox's widths, unless something is wider.
-    let size = if style.human.is_some() { 7 } else { 9 };
-    let [w_inode, w_blocks, w_links] = [width(0), width(1), width(3).max(4)];
-    let [w_owner, w_group, w_size] = [width(4).max(8), width(5).max(8), width(6).max(size)];
+
+    // BusyBox's widths, unless a value is wider.
+    let width = |cell: fn(&LongRow) -> usize| rows.iter().map(cell).max().unwrap_or(0);
+    let w_inode = width(|row| row.inode.len());
+    let w_blocks = width(|row| row.blocks.len());
+    let w_links = width(|row| row.links.len()).max(4);
+    let w_owner = width(|row| row.owner.len()).max(8);
+    let w_group = width(|row| row.group.len()).max(8);
+    let w_size = width(|row| row.size.len()).max(if style.human.is_some() { 7 } else { 9 });
+
     for (row, file) in rows.iter().zip(files.iter().filter(|file| file.stat.is_some())) {
         if style.inode {
-            write!(cx.stdout, "{:>w_inode$} ", row[0])?;
+            write!(cx.stdout, "{:>w_inode$} ", row.inode)?;
         }
         if style.blocks {
-            write!(cx.stdout, "{:>w_blocks$} ", row[1])?;
+            write!(cx.stdout, "{:>w_blocks$} ", row.blocks)?;
         }
-        write!(cx.stdout, "{} {:>w_links$} ", row[2], row[3])?;
+        write!(cx.stdout, "{} {:>w_links$} ", row.mode, row.links)?;
         if style.owner {
-            write!(cx.stdout, "{:<w_owner$} ", row[4])?;
+            write!(cx.stdout, "{:<w_owner$} ", row.owner)?;
         }
         if style.group {
-            write!(cx.stdout, "{:<w_group$} ", row[5])?;
+            write!(cx.stdout, "{:<w_group$} ", row.group)?;
         }
-        write!(cx.stdout, "{:>w_size$} {} ", row[6], row[7])?;
+        write!(cx.stdout, "{:>w_size$} {} ", row.size, row.time)?;
+
         let (cell, _) = name_cell(file, style);
         cx.stdout.put(&cell)?;
         if let Some(link) = &file.link {
@@ -282,9 +312,10 @@ fn long(cx: &mut Context<'_>, style: &Style, files: &[File], names: &mut Names) 
     Ok(())
 }
 
+/// Formats a time by `--time-style`.
 fn time_text((seconds, nano): (i64, u32), now: i64, style: &str) -> Result<String> {
     let civil = Civil::local(seconds, nano);
-    // Half of a mean year: what is older, or not yet, is shown with its year.
+    // A time in the future, or more than half a mean year ago, is shown with its year.
     let recent = now - seconds < 15_778_476 && seconds <= now;
     Ok(match style.strip_prefix("posix-").unwrap_or(style) {
         "locale" => civil.format(if recent { "%b %e %H:%M" } else { "%b %e  %Y" }),
@@ -293,6 +324,7 @@ fn time_text((seconds, nano): (i64, u32), now: i64, style: &str) -> Result<Strin
         "iso" => civil.format(if recent { "%m-%d %H:%M" } else { "%Y-%m-%d " }),
         other => match other.strip_prefix('+') {
             Some(format) => {
+                // GNU allows two formats, on two lines: for old files and for recent ones.
                 let mut parts = format.splitn(2, '\n');
                 let old = parts.next().unwrap_or_default();
                 civil.format(if recent { parts.next().unwrap_or(old) } else { old })
