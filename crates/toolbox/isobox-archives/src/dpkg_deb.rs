@@ -14,7 +14,7 @@ use crate::codec::{Codec, MAGIC_BYTES, corrupt};
 use crate::stream::copy_out;
 use crate::tar;
 
-/// `dpkg-deb`
+/// The `dpkg-deb` applet, which inspects and builds Debian packages.
 pub(crate) const DPKG_DEB: Applet = Applet::new(
     "dpkg-deb",
     dpkg_deb,
@@ -36,9 +36,12 @@ pub(crate) const DPKG_DEB: Applet = Applet::new(
 
 const SPEC: Spec = Spec::new(
     "cxXefIWbZ:z:",
-    "contents:c extract:x vextract:X control:e field:f info:I show:W build:b fsys-tarfile:F \
-     ctrl-tarfile:C root-owner-group:r",
+    "contents:c extract:x vextract:X control:e field:f info:I show:W build:b fsys-tarfile \
+     ctrl-tarfile root-owner-group",
 );
+const OPT_FSYS_TARFILE: char = SPEC.long_only("fsys-tarfile");
+const OPT_CTRL_TARFILE: char = SPEC.long_only("ctrl-tarfile");
+const OPT_ROOT_OWNER_GROUP: char = SPEC.long_only("root-owner-group");
 
 /// The largest control file that is read.
 const CONTROL_BYTES: u64 = 4 << 20;
@@ -72,7 +75,7 @@ pub(crate) fn dpkg_deb(cx: &mut Context<'_>) -> Result<Status> {
                 let level = isobox_applet::number::unsigned(&arguments.value())?;
                 building.level = Some(i32::try_from(level).unwrap_or(i32::MAX));
             }
-            'r' => building.root_owner = true,
+            OPT_ROOT_OWNER_GROUP => building.root_owner = true,
             other if action.is_some_and(|action| action != other) => {
                 return Err(Error::usage("only one action may be given"));
             }
@@ -120,8 +123,8 @@ pub(crate) fn dpkg_deb(cx: &mut Context<'_>) -> Result<Status> {
                 cx.stdout.put(&text)?;
             }
         }
-        'F' | 'C' => {
-            let prefix = if action == 'F' { "data.tar" } else { "control.tar" };
+        OPT_FSYS_TARFILE | OPT_CTRL_TARFILE => {
+            let prefix = if action == OPT_FSYS_TARFILE { "data.tar" } else { "control.tar" };
             let mut found = Part::open(cx, package, prefix)?;
             let mut archive = found.archive().map_err(|error| Error::path(package, error))?;
             copy_out(cx, &mut archive, package)?;
@@ -348,6 +351,7 @@ fn build(
     let file = cx.create(&target)?;
     let made = write_package(cx, directory, &file, &target, building);
     if made.is_err() || cx.failed {
+        // The failed build is the error to report, not this clean-up.
         rustix::fs::unlinkat(cx.dir, &target, AtFlags::empty()).ok();
         return made;
     }

@@ -2,7 +2,7 @@
 
 use isobox_applet::{Applet, Context, Result, Status};
 
-/// See the usage text.
+/// The `ascii` applet, which prints the table of ASCII characters.
 pub(crate) const ASCII: Applet =
     Applet::new("ascii", ascii, "\n\nPrint the table of ASCII characters").in_process();
 

@@ -1,4 +1,4 @@
-//! `md5sum`, `sha1sum`, `sha256sum` and their kin: print checksums and verify lists of them.
+//! `md5sum`, `sha1sum`, `sha256sum` and their relatives: print checksums, and verify lists of them.
 
 use std::ffi::{OsStr, OsString};
 use std::os::unix::ffi::OsStrExt;
@@ -9,7 +9,7 @@ use sha2::digest::DynDigest;
 macro_rules! checksums {
     ($($constant:ident, $function:ident, $name:literal, $algorithm:literal, $new:expr;)*) => {
         $(
-            /// See the usage text.
+            /// An applet that prints or verifies the checksums of one algorithm.
             pub(crate) const $constant: Applet = Applet::new(
                 $name,
                 $function,
@@ -43,7 +43,7 @@ checksums! {
     SHA512SUM, sha512sum, "sha512sum", "SHA512", Box::new(sha2::Sha512::default());
 }
 
-/// See the usage text.
+/// The `sha3sum` applet, which prints or verifies SHA-3 checksums.
 pub(crate) const SHA3SUM: Applet = Applet::new(
     "sha3sum",
     sha3sum,
@@ -57,14 +57,16 @@ pub(crate) const SHA3SUM: Applet = Applet::new(
 
 const OPTIONS: Spec = Spec::new(
     "cswqbtz",
-    "check:c status:s warn:w quiet:q binary:b text:t zero:z strict:\x01 ignore-missing:\x02 \
-     tag:\x03",
+    "check:c status:s warn:w quiet:q binary:b text:t zero:z strict ignore-missing tag",
 );
+const OPT_STRICT: char = OPTIONS.long_only("strict");
+const OPT_IGNORE_MISSING: char = OPTIONS.long_only("ignore-missing");
+const OPT_TAG: char = OPTIONS.long_only("tag");
 
 const SHA3_OPTIONS: Spec = Spec::new(
     "cswqbtza:",
-    "algorithm=:a check:c status:s warn:w quiet:q binary:b text:t zero:z strict:\x01 \
-     ignore-missing:\x02 tag:\x03",
+    "algorithm=:a check:c status:s warn:w quiet:q binary:b text:t zero:z strict ignore-missing \
+     tag",
 );
 
 fn sha3sum(cx: &mut Context<'_>) -> Result<Status> {
@@ -72,6 +74,7 @@ fn sha3sum(cx: &mut Context<'_>) -> Result<Status> {
     run(cx, &algorithm, &SHA3_OPTIONS)
 }
 
+/// Returns the algorithm that `-a` selects.
 fn sha3(bits: &str) -> Result<Algorithm> {
     Ok(match bits {
         "224" => Algorithm { name: "SHA3-224", new: || Box::new(sha3::Sha3_224::default()) },
@@ -82,12 +85,14 @@ fn sha3(bits: &str) -> Result<Algorithm> {
     })
 }
 
+/// A hash function and its name in messages.
 #[derive(Clone, Copy)]
 struct Algorithm {
     name: &'static str,
     new: fn() -> Box<dyn DynDigest>,
 }
 
+/// The options of the checksum applets.
 #[derive(Default)]
 struct Style {
     check: bool,
@@ -115,16 +120,19 @@ fn run(cx: &mut Context<'_>, algorithm: &Algorithm, options: &'static Spec) -> R
             'b' => style.binary = true,
             't' => style.binary = false,
             'z' => style.zero = true,
-            '\x01' => style.strict = true,
-            '\x02' => style.ignore_missing = true,
-            _ => style.tag = true,
+            OPT_STRICT => style.strict = true,
+            OPT_IGNORE_MISSING => style.ignore_missing = true,
+            OPT_TAG => style.tag = true,
+            _ => return Err(arguments.unhandled(option)),
         }
     }
+
     if !style.check
         && (style.status || style.warn || style.quiet || style.strict || style.ignore_missing)
     {
         return Err(Error::usage("-s, -w, -q, --strict and --ignore-missing need -c"));
     }
+
     let operands = arguments.operands();
     cx.each_input(&operands, |cx, input, name| {
         if style.check {
@@ -136,6 +144,7 @@ fn run(cx: &mut Context<'_>, algorithm: &Algorithm, options: &'static Spec) -> R
     Ok(cx.status())
 }
 
+/// Returns the input's digest in hexadecimal.
 fn sum(input: &mut Input<'_>, algorithm: Algorithm) -> Result<String> {
     let mut digest = (algorithm.new)();
     loop {
@@ -150,6 +159,7 @@ fn sum(input: &mut Input<'_>, algorithm: Algorithm) -> Result<String> {
     Ok(isopod_base::hex::encode(digest.finalize()))
 }
 
+/// Prints one line of a checksum list.
 fn print(
     cx: &mut Context<'_>,
     sum: &str,
@@ -158,28 +168,30 @@ fn print(
     style: &Style,
 ) -> Result<()> {
     let name = name.as_bytes();
-    // A name that would break the line is written with escapes, and a backslash says so.
+    // As in GNU's format, a name that would break the line is escaped, and a leading backslash
+    // marks that.
     let escaped = !style.zero && name.iter().any(|byte| b"\n\r\\".contains(byte));
-    let mut shown = Vec::new();
+    let mut printed_name = Vec::new();
     for &byte in name {
         match byte {
-            b'\n' if escaped => shown.extend_from_slice(b"\\n"),
-            b'\r' if escaped => shown.extend_from_slice(b"\\r"),
-            b'\\' if escaped => shown.extend_from_slice(b"\\\\"),
-            _ => shown.push(byte),
+            b'\n' if escaped => printed_name.extend_from_slice(b"\\n"),
+            b'\r' if escaped => printed_name.extend_from_slice(b"\\r"),
+            b'\\' if escaped => printed_name.extend_from_slice(b"\\\\"),
+            _ => printed_name.push(byte),
         }
     }
+
     if escaped {
         cx.stdout.put(b"\\")?;
     }
     if style.tag {
         write!(cx.stdout, "{} (", algorithm.name)?;
-        cx.stdout.put(&shown)?;
+        cx.stdout.put(&printed_name)?;
         write!(cx.stdout, ") = {sum}")?;
     } else {
         cx.stdout.put(sum.as_bytes())?;
         cx.stdout.put(if style.binary { b" *" } else { b"  " })?;
-        cx.stdout.put(&shown)?;
+        cx.stdout.put(&printed_name)?;
     }
     cx.stdout.put_byte(if style.zero { 0 } else { b'\n' })
 }
@@ -194,6 +206,7 @@ struct Tally {
     verified: u64,
 }
 
+/// Verifies each file in a checksum list.
 fn check(
     cx: &mut Context<'_>,
     list: &mut Input<'_>,
@@ -211,6 +224,7 @@ fn check(
         if line.is_empty() || line.starts_with(b"#") {
             continue;
         }
+
         let Some((expected, file)) = parse(line, length, algorithm.name) else {
             tally.malformed += 1;
             if style.warn {
@@ -226,10 +240,12 @@ fn check(
         tally.lines += 1;
         verify(cx, &expected, &file, algorithm, style, &mut tally)?;
     }
+
     summarise(cx, &tally, name, algorithm, style);
     Ok(())
 }
 
+/// Checks one file against its expected digest, and prints the verdict.
 fn verify(
     cx: &mut Context<'_>,
     expected: &str,
@@ -260,6 +276,7 @@ fn verify(
             b": FAILED open or read\n"
         }
     };
+
     if !style.status {
         cx.stdout.put(file.as_bytes())?;
         cx.stdout.put(verdict)?;
@@ -267,6 +284,7 @@ fn verify(
     Ok(())
 }
 
+/// Prints the warnings at the end of a list, and sets the exit status.
 fn summarise(
     cx: &mut Context<'_>,
     tally: &Tally,
@@ -285,6 +303,7 @@ fn summarise(
     if style.ignore_missing && tally.verified == 0 && tally.mismatched == 0 {
         return about(": no file was verified");
     }
+
     let mut warn = |text: String| {
         if !style.status {
             cx.warn(&Error::message(text));
@@ -309,16 +328,18 @@ fn summarise(
             tally.mismatched, tally.lines
         ));
     }
+
     cx.failed |= tally.unreadable + tally.mismatched > 0 || style.strict && tally.malformed > 0;
 }
 
-/// `SUM  FILE`, `SUM *FILE` or `NAME (FILE) = SUM`; a backslash in front means that the name has
-/// escapes.
+/// Parses `SUM  FILE`, `SUM *FILE` or `NAME (FILE) = SUM` into the digest and the file's name. A
+/// leading backslash means that the name is escaped.
 fn parse(line: &[u8], length: usize, algorithm: &str) -> Option<(String, OsString)> {
     let (line, escaped) = match line.strip_prefix(b"\\") {
         Some(rest) => (rest, true),
         None => (line, false),
     };
+
     let line = line.trim_ascii_start();
     let (sum, file) =
         match line.strip_prefix(algorithm.as_bytes()).and_then(|rest| rest.strip_prefix(b" (")) {
@@ -335,10 +356,12 @@ fn parse(line: &[u8], length: usize, algorithm: &str) -> Option<(String, OsStrin
     if sum.len() != length || !sum.iter().all(u8::is_ascii_hexdigit) || file.is_empty() {
         return None;
     }
+
     let sum = String::from_utf8_lossy(sum).into_owned();
     if !escaped {
         return Some((sum, OsStr::from_bytes(file).to_owned()));
     }
+
     let mut name = Vec::new();
     let mut bytes = file.iter();
     while let Some(&byte) = bytes.next() {

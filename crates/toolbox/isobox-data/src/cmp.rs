@@ -4,7 +4,7 @@ use std::ffi::{OsStr, OsString};
 
 use isobox_applet::{Applet, Context, Error, Input, Place, Result, Spec, Status, number};
 
-/// See the usage text.
+/// The `cmp` applet, which finds the bytes in which two files differ.
 pub(crate) const CMP: Applet = Applet::new(
     "cmp",
     cmp,
@@ -35,18 +35,21 @@ fn cmp(cx: &mut Context<'_>) -> Result<Status> {
             's' => silent = true,
             'b' => show = true,
             'n' => most = number::size(&arguments.value())?,
-            _ => {
+            'i' => {
                 let text = arguments.text()?;
                 let (one, two) = text.split_once(':').unwrap_or((&text, &text));
                 skips = [number::size(one.as_ref())?, number::size(two.as_ref())?];
             }
+            _ => return Err(arguments.unhandled(option)),
         }
     }
+
     let operands = arguments.operands_between(1, 4)?;
     let names = [operands[0].clone(), operands.get(1).cloned().unwrap_or_else(|| "-".into())];
     for (index, skip) in operands.iter().skip(2).enumerate() {
         skips[index] = number::size(skip)?;
     }
+
     let quiet = |error| if silent { Error::silent(2) } else { error };
     let mut inputs = [cx.open(&names[0]).map_err(quiet)?, cx.open(&names[1]).map_err(quiet)?];
     for (input, skip) in inputs.iter_mut().zip(skips) {
@@ -55,6 +58,7 @@ fn cmp(cx: &mut Context<'_>) -> Result<Status> {
     compare(cx, &names, &mut inputs, &Style { all, silent, show, most })
 }
 
+/// The options of `cmp`.
 struct Style {
     all: bool,
     silent: bool,
@@ -62,6 +66,7 @@ struct Style {
     most: u64,
 }
 
+/// Compares two inputs a chunk at a time. The status is 0 if they are equal, and 1 if not.
 fn compare(
     cx: &mut Context<'_>,
     names: &[OsString; 2],
@@ -73,6 +78,7 @@ fn compare(
     let mut differs = false;
     // Whether the last byte that was compared ended a line.
     let mut at_start = false;
+
     let [first, second] = inputs;
     loop {
         let a = first.chunk().map_err(|error| Error::path(&names[0], error))?;
@@ -81,6 +87,7 @@ fn compare(
         if left == 0 || a.is_empty() && b.is_empty() {
             return Ok(Status::failed_if(differs));
         }
+
         let length = a.len().min(b.len()).min(left);
         if length == 0 {
             let shorter = &names[usize::from(!a.is_empty())];
@@ -94,6 +101,7 @@ fn compare(
             }
             return Ok(Status::new(1));
         }
+
         let a = &a[..length];
         let b = &b[..length];
         if a != b {
@@ -106,6 +114,7 @@ fn compare(
                 if style.silent {
                     return Ok(Status::new(1));
                 }
+
                 if !style.all {
                     line += memchr::memchr_iter(b'\n', &a[..index]).count() as u64;
                     cx.stdout.put(
@@ -133,6 +142,7 @@ fn compare(
         if !style.all {
             line += memchr::memchr_iter(b'\n', a).count() as u64;
         }
+
         offset += length as u64;
         at_start = a.ends_with(b"\n");
         first.consume(length);
@@ -140,6 +150,7 @@ fn compare(
     }
 }
 
+/// Reports that one file is a prefix of the other.
 fn end_of_file(cx: &mut Context<'_>, name: &OsStr, offset: u64, place: &str) {
     let mut text = b"EOF on ".to_vec();
     text.extend_from_slice(name.as_encoded_bytes());
@@ -151,6 +162,7 @@ fn end_of_file(cx: &mut Context<'_>, name: &OsStr, offset: u64, place: &str) {
     cx.warn(&Error::bytes(text));
 }
 
+/// Formats a byte as `cat -v` does.
 fn visible(byte: u8) -> String {
     let high = if byte >= 0x80 { "M-" } else { "" };
     match byte & 0x7f {

@@ -6,7 +6,7 @@ use std::os::unix::ffi::OsStringExt;
 use isobox_applet::{Applet, Context, Error, Result, Status};
 use isobox_regex::{Options, Regex, Syntax};
 
-/// See the usage text.
+/// The `expr` applet, which evaluates its arguments as an expression.
 pub(crate) const EXPR: Applet = Applet::new(
     "expr",
     expr,
@@ -32,6 +32,7 @@ pub(crate) const EXPR: Applet = Applet::new(
 /// The deepest nesting of parentheses and keywords.
 const DEPTH: usize = 500;
 
+/// A string, which counts as a number if it looks like one.
 #[derive(Clone, Debug)]
 struct Value(Vec<u8>);
 
@@ -48,6 +49,7 @@ impl Value {
         text.parse().ok()
     }
 
+    /// Returns whether the value is neither empty nor zero.
     fn is_true(&self) -> bool {
         let digits = self.0.strip_prefix(b"-").unwrap_or(&self.0);
         !(self.0.is_empty() || !digits.is_empty() && digits.iter().all(|&byte| byte == b'0'))
@@ -63,11 +65,13 @@ fn expr(cx: &mut Context<'_>) -> Result<Status> {
     if words.is_empty() {
         return Err(Error::usage("expected an expression"));
     }
+
     let mut parser = Parser { words, at: 0, depth: 0 };
-    let value = parser.either(true)?;
+    let value = parser.disjunction(true)?;
     if parser.at < parser.words.len() {
         return Err(syntax("unexpected", &parser.words[parser.at]));
     }
+
     cx.stdout.put(&value.0)?;
     cx.stdout.put(b"\n")?;
     Ok(Status::failed_if(!value.is_true()))
@@ -77,6 +81,8 @@ fn syntax(what: &str, word: &[u8]) -> Error {
     Error::message(format!("syntax error: {what} argument '{}'", String::from_utf8_lossy(word)))
 }
 
+/// A recursive-descent parser that evaluates as it goes, with a method for each level of
+/// precedence.
 struct Parser {
     words: Vec<Vec<u8>>,
     at: usize,
@@ -84,6 +90,7 @@ struct Parser {
 }
 
 impl Parser {
+    /// Consumes the next word if it is one of `operators`.
     fn take(&mut self, operators: &[&str]) -> Option<String> {
         let word = self.words.get(self.at)?;
         let found = operators.iter().find(|operator| operator.as_bytes() == word)?;
@@ -98,13 +105,13 @@ impl Parser {
         word.ok_or_else(|| syntax("missing argument after", &last))
     }
 
-    /// Parses an alternative. Unless it is `live`, it is not evaluated: it is the side that `|` or
-    /// `&` does not need.
-    fn either(&mut self, live: bool) -> Result<Value> {
-        let mut left = self.both(live)?;
+    /// Parses `A | B`. Unless `live`, errors of evaluation are avoided, because `|` or `&` does not
+    /// need this side.
+    fn disjunction(&mut self, live: bool) -> Result<Value> {
+        let mut left = self.conjunction(live)?;
         while self.take(&["|"]).is_some() {
             let decided = left.is_true();
-            let right = self.both(live && !decided)?;
+            let right = self.conjunction(live && !decided)?;
             if !decided {
                 left = if right.is_true() { right } else { Value::number(0) };
             }
@@ -112,7 +119,7 @@ impl Parser {
         Ok(left)
     }
 
-    fn both(&mut self, live: bool) -> Result<Value> {
+    fn conjunction(&mut self, live: bool) -> Result<Value> {
         let mut left = self.comparison(live)?;
         while self.take(&["&"]).is_some() {
             let right = self.comparison(live && left.is_true())?;
@@ -171,6 +178,7 @@ impl Parser {
         Ok(left)
     }
 
+    /// Parses an operand, within the limit on nesting.
     fn primary(&mut self, live: bool) -> Result<Value> {
         if self.depth > DEPTH || isobox_applet::stack::is_low() {
             return Err(Error::message("expression nested too deeply"));
@@ -181,13 +189,16 @@ impl Parser {
         value
     }
 
+    /// Parses a parenthesis, a keyword with its arguments, or a plain word.
     fn operand(&mut self, live: bool) -> Result<Value> {
         let alone = self.at + 1 >= self.words.len();
         let word = self.word()?;
+
+        // A keyword without arguments after it is a plain string.
         let keyword = if alone && word != b"(" { &b""[..] } else { &word[..] };
         match keyword {
             b"(" => {
-                let value = self.either(live)?;
+                let value = self.disjunction(live)?;
                 if self.take(&[")"]).is_none() {
                     return Err(Error::message("syntax error: expecting ')'"));
                 }
@@ -196,7 +207,7 @@ impl Parser {
             b"quote" | b"+" => Ok(Value(self.word()?)),
             b"length" => {
                 let text = self.primary(live)?;
-                Ok(Value::number(characters(&text.0) as i128))
+                Ok(Value::number(text.0.len() as i128))
             }
             b"match" => {
                 let text = self.primary(live)?;
@@ -222,23 +233,24 @@ impl Parser {
     }
 }
 
-fn characters(text: &[u8]) -> usize {
-    text.len()
-}
-
+/// Evaluates `substr`, which counts from 1. An invalid position or length gives an empty string.
 fn substring(text: &[u8], start: Option<i128>, length: Option<i128>) -> Vec<u8> {
     let (Some(start @ 1..), Some(length @ 1..)) = (start, length) else { return Vec::new() };
     let skip = usize::try_from(start - 1).unwrap_or(usize::MAX);
     text.iter().copied().skip(skip).take(usize::try_from(length).unwrap_or(usize::MAX)).collect()
 }
 
+/// Evaluates `:`. The result is the first group if the pattern has one, and otherwise the match's
+/// length.
 fn matched(text: &[u8], pattern: &[u8]) -> Result<Value> {
     let failed = |error: &dyn std::fmt::Display| Error::message(error.to_string());
     let regex =
         Regex::new(pattern, Syntax::Basic, Options::default()).map_err(|error| failed(&error))?;
-    // The leftmost match begins at the start if any does.
+
+    // The pattern is anchored. If any match begins at the start, the leftmost one does.
     let groups = regex.groups_at(text, 0).map_err(|error| failed(&error))?;
     let groups = groups.filter(|groups| matches!(groups[0], Some((0, _))));
+
     if regex.groups() > 0 {
         let group = groups.and_then(|groups| groups[1]);
         return Ok(Value(group.map_or(Vec::new(), |(start, end)| text[start..end].to_vec())));
@@ -257,6 +269,7 @@ fn arithmetic(left: &Value, operator: &str, right: &Value, live: bool) -> Result
     if b == 0 && matches!(operator, "/" | "%") {
         return Err(Error::message("division by zero"));
     }
+
     let result = match operator {
         "+" => a.checked_add(b),
         "-" => a.checked_sub(b),

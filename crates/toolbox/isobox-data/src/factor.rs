@@ -2,7 +2,7 @@
 
 use isobox_applet::{Applet, Context, Error, Result, Status, number};
 
-/// See the usage text.
+/// The `factor` applet, which prints prime factors.
 pub(crate) const FACTOR: Applet = Applet::new(
     "factor",
     factor,

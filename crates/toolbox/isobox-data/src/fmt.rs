@@ -4,7 +4,7 @@ use std::os::unix::ffi::OsStrExt;
 
 use isobox_applet::{Applet, Context, Error, Result, Spec, Status, number};
 
-/// See the usage text.
+/// The `fmt` applet, which refills paragraphs to a width.
 pub(crate) const FMT: Applet = Applet::new(
     "fmt",
     fmt,
@@ -18,7 +18,7 @@ pub(crate) const FMT: Applet = Applet::new(
      \t-p STR\tReformat only lines that begin with STR",
 );
 
-/// See the usage text.
+/// The `column` applet, which arranges its input in columns.
 pub(crate) const COLUMN: Applet = Applet::new(
     "column",
     column,
@@ -178,11 +178,10 @@ impl Paragraph {
     /// Chooses the breaks that come nearest to the goal over the whole paragraph.
     fn flush(&mut self, cx: &mut Context<'_>, style: &Filling) -> Result<()> {
         let words = std::mem::take(&mut self.words);
-        let lines = std::mem::take(&mut self.lines);
+        self.lines = 0;
         if words.is_empty() {
             return Ok(());
         }
-        let _ = lines;
         let count = words.len();
         let base = style.prefix.len();
         let width_of =
@@ -277,7 +276,8 @@ fn column(cx: &mut Context<'_>) -> Result<Status> {
                 width = Some(usize::try_from(number::unsigned(&arguments.value())?).unwrap_or(80))
             }
             's' => separators = Some(arguments.value().as_bytes().to_vec()),
-            _ => between = arguments.value().as_bytes().to_vec(),
+            'o' => between = arguments.value().as_bytes().to_vec(),
+            _ => return Err(arguments.unhandled(option)),
         }
     }
     let operands = arguments.operands();

@@ -7,7 +7,7 @@ use std::os::unix::ffi::OsStrExt;
 
 use isobox_applet::{Applet, Context, Error, Input, Output, Result, Spec, Status, number};
 
-/// See the usage text.
+/// The `head` applet, which prints the beginning of files.
 pub(crate) const HEAD: Applet = Applet::new(
     "head",
     head,
@@ -23,36 +23,40 @@ pub(crate) const HEAD: Applet = Applet::new(
 const OPTIONS: Spec =
     Spec::new("n:c:qvz", "lines=:n bytes=:c quiet:q silent:q verbose:v zero-terminated:z");
 
-struct Wanted {
+/// The part of each file to print.
+struct HeadOptions {
     bytes: bool,
     count: u64,
+    /// Whether `count` is negative: print all but the last `count` lines or bytes.
     but_last: bool,
     delimiter: u8,
 }
 
 fn head(cx: &mut Context<'_>) -> Result<Status> {
-    let mut wanted = Wanted { bytes: false, count: 10, but_last: false, delimiter: b'\n' };
+    let mut options = HeadOptions { bytes: false, count: 10, but_last: false, delimiter: b'\n' };
     let mut headers = None;
     if let Some(first) = cx.args.first_mut() {
-        modern(first);
+        modernize(first);
     }
     let mut arguments = cx.parse(&OPTIONS);
     while let Some(option) = arguments.next()? {
         match option {
             'n' | 'c' => {
-                wanted.bytes = option == 'c';
+                options.bytes = option == 'c';
                 let value = arguments.value();
                 let bytes = value.as_bytes();
                 let digits = bytes.strip_prefix(b"-");
-                wanted.but_last = digits.is_some();
-                wanted.count = number::size(OsStr::from_bytes(digits.unwrap_or(bytes)))
+                options.but_last = digits.is_some();
+                options.count = number::size(OsStr::from_bytes(digits.unwrap_or(bytes)))
                     .map_err(|_| number::invalid(&value))?;
             }
             'q' => headers = Some(false),
             'v' => headers = Some(true),
-            _ => wanted.delimiter = 0,
+            'z' => options.delimiter = 0,
+            _ => return Err(arguments.unhandled(option)),
         }
     }
+
     let operands = arguments.operands();
     let headers = headers.unwrap_or(operands.len() > 1);
     let mut first = true;
@@ -60,21 +64,22 @@ fn head(cx: &mut Context<'_>) -> Result<Status> {
         if headers {
             super::tail::header(&mut cx.stdout, name, &mut first)?;
         }
-        print(&mut cx.stdout, input, &wanted).map_err(|error| error.on(name))?;
+        print(&mut cx.stdout, input, &options).map_err(|error| error.on(name))?;
         give_back(input);
         Ok(())
     })?;
     Ok(cx.status())
 }
 
-/// The old form `-5`, `-5c`, `-5q` as the options of today.
-fn modern(word: &mut OsString) {
+/// Rewrites an obsolete option such as `-5`, `-5c` or `-5q` as `-n5`, `-c5` or `-qn5`.
+fn modernize(word: &mut OsString) {
     let bytes = word.as_bytes();
     let Some(rest) = bytes.strip_prefix(b"-") else { return };
     let digits = rest.iter().take_while(|byte| byte.is_ascii_digit()).count();
     if digits == 0 {
         return;
     }
+
     let (count, letters) = rest.split_at(digits);
     let mut unit = b'n';
     let mut suffix = Vec::new();
@@ -87,75 +92,91 @@ fn modern(word: &mut OsString) {
             other => others.push(other),
         }
     }
-    let mut modern = b"-".to_vec();
-    modern.extend(others);
-    modern.push(unit);
-    modern.extend(count);
-    modern.extend(suffix);
-    *word = OsStr::from_bytes(&modern).to_owned();
+
+    let rewritten = [b"-", &others[..], &[unit], count, &suffix].concat();
+    *word = OsStr::from_bytes(&rewritten).to_owned();
 }
 
-/// The position of a file shared with the shell is left after what was printed.
+/// Seeks back over unused input, so that the next command can read on from what was printed.
 fn give_back(input: &mut Input<'_>) {
     let unread = i64::try_from(input.unread().len()).unwrap_or(0);
     if unread > 0 {
-        // Pipes cannot be turned back; nothing is lost that was not lost before.
+        // A pipe cannot seek, and the excess is then lost.
         rustix::fs::seek(input.as_fd(), rustix::fs::SeekFrom::Current(-unread)).ok();
     }
 }
 
-fn print(output: &mut Output<'_>, input: &mut Input<'_>, wanted: &Wanted) -> Result<()> {
-    match (wanted.bytes, wanted.but_last) {
-        (true, false) => {
-            let mut left = wanted.count;
-            while left > 0 {
-                let chunk = input.chunk().map_err(Error::read)?;
-                if chunk.is_empty() {
-                    break;
-                }
-                let count = usize::try_from(left).unwrap_or(usize::MAX).min(chunk.len());
-                output.put(&chunk[..count])?;
-                input.consume(count);
-                left -= count as u64;
-            }
-            Ok(())
-        }
-        (false, false) => {
-            let mut left = wanted.count;
-            while left > 0 {
-                let chunk = input.chunk().map_err(Error::read)?;
-                if chunk.is_empty() {
-                    break;
-                }
-                let mut end = chunk.len();
-                for at in memchr::memchr_iter(wanted.delimiter, chunk) {
-                    left -= 1;
-                    if left == 0 {
-                        end = at + 1;
-                        break;
-                    }
-                }
-                output.put(&chunk[..end])?;
-                input.consume(end);
-            }
-            Ok(())
-        }
-        (true, true) => all_but_bytes(output, input, wanted.count),
-        (false, true) => {
-            let mut held: VecDeque<Vec<u8>> = VecDeque::new();
-            while let Some(line) = input.line(wanted.delimiter).map_err(Error::read)? {
-                held.push_back(line.to_vec());
-                if held.len() as u64 > wanted.count
-                    && let Some(line) = held.pop_front()
-                {
-                    output.put(&line)?;
-                }
-            }
-            Ok(())
-        }
+fn print(output: &mut Output<'_>, input: &mut Input<'_>, options: &HeadOptions) -> Result<()> {
+    match (options.bytes, options.but_last) {
+        (true, false) => first_bytes(output, input, options.count),
+        (false, false) => first_lines(output, input, options),
+        (true, true) => all_but_bytes(output, input, options.count),
+        (false, true) => all_but_lines(output, input, options),
     }
 }
 
+fn first_bytes(output: &mut Output<'_>, input: &mut Input<'_>, mut left: u64) -> Result<()> {
+    while left > 0 {
+        let chunk = input.chunk().map_err(Error::read)?;
+        if chunk.is_empty() {
+            break;
+        }
+
+        let count = usize::try_from(left).unwrap_or(usize::MAX).min(chunk.len());
+        output.put(&chunk[..count])?;
+        input.consume(count);
+        left -= count as u64;
+    }
+    Ok(())
+}
+
+/// Prints the first lines a chunk at a time, so that a long line needs no large buffer.
+fn first_lines(
+    output: &mut Output<'_>,
+    input: &mut Input<'_>,
+    options: &HeadOptions,
+) -> Result<()> {
+    let mut left = options.count;
+    while left > 0 {
+        let chunk = input.chunk().map_err(Error::read)?;
+        if chunk.is_empty() {
+            break;
+        }
+
+        let mut end = chunk.len();
+        for at in memchr::memchr_iter(options.delimiter, chunk) {
+            left -= 1;
+            if left == 0 {
+                end = at + 1;
+                break;
+            }
+        }
+
+        output.put(&chunk[..end])?;
+        input.consume(end);
+    }
+    Ok(())
+}
+
+/// Prints each line once `count` more have been read after it.
+fn all_but_lines(
+    output: &mut Output<'_>,
+    input: &mut Input<'_>,
+    options: &HeadOptions,
+) -> Result<()> {
+    let mut held: VecDeque<Vec<u8>> = VecDeque::new();
+    while let Some(line) = input.line(options.delimiter).map_err(Error::read)? {
+        held.push_back(line.to_vec());
+        if held.len() as u64 > options.count
+            && let Some(line) = held.pop_front()
+        {
+            output.put(&line)?;
+        }
+    }
+    Ok(())
+}
+
+/// Prints each byte once `count` more have been read after it.
 fn all_but_bytes(output: &mut Output<'_>, input: &mut Input<'_>, count: u64) -> Result<()> {
     let keep = usize::try_from(count).unwrap_or(usize::MAX);
     let mut held = Vec::new();

@@ -3,7 +3,7 @@
 use isobox_applet::source::Source;
 use isobox_applet::{Applet, Context, Error, Result, Spec, Status, number};
 
-/// See the usage text.
+/// The `hexdump` applet, which dumps files by format strings.
 pub(crate) const HEXDUMP: Applet = Applet::new(
     "hexdump",
     hexdump,
@@ -101,7 +101,8 @@ fn hexdump(cx: &mut Context<'_>) -> Result<Status> {
                     None => number::size(text.as_ref())?,
                 };
             }
-            _ => all = true,
+            'v' => all = true,
+            _ => return Err(arguments.unhandled(option)),
         }
     }
     if formats.is_empty() {

@@ -2,7 +2,7 @@
 
 use isobox_applet::{Applet, Context, Error, Result, Spec, Status};
 
-/// See the usage text.
+/// The `iconv` applet, which converts between character encodings.
 pub(crate) const ICONV: Applet = Applet::new(
     "iconv",
     iconv,
@@ -130,7 +130,9 @@ fn iconv(cx: &mut Context<'_>) -> Result<Status> {
                 }
                 return Ok(Status::SUCCESS);
             }
-            _ => {}
+            // Accepted for compatibility; no effect.
+            's' => {}
+            _ => return Err(arguments.unhandled(option)),
         }
     }
     let operands = arguments.operands();

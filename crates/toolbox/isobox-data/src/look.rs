@@ -5,7 +5,7 @@ use std::os::unix::ffi::OsStrExt;
 
 use isobox_applet::{Applet, Context, Error, Result, Spec, Status};
 
-/// See the usage text.
+/// The `look` applet, which prints the lines that begin with a string.
 pub(crate) const LOOK: Applet = Applet::new(
     "look",
     look,
@@ -33,7 +33,9 @@ fn look(cx: &mut Context<'_>) -> Result<Status> {
             'f' => fold = true,
             'a' => alternative = true,
             't' => terminator = arguments.value().as_bytes().first().copied(),
-            _ => {}
+            // Accepted for compatibility; no effect.
+            'b' => {}
+            _ => return Err(arguments.unhandled(option)),
         }
     }
     let operands = arguments.operands_between(1, 2)?;

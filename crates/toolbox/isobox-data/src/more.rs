@@ -3,7 +3,7 @@
 use isobox_applet::{Applet, Context, Error, Place, Result, Spec, Status, copy};
 use rustix::termios::{LocalModes, OptionalActions};
 
-/// See the usage text.
+/// The `more` applet, which pages forward through files.
 pub(crate) const MORE: Applet = Applet::new(
     "more",
     more,
@@ -19,7 +19,7 @@ const OPTIONS: Spec = Spec::new("", "");
 
 fn more(cx: &mut Context<'_>) -> Result<Status> {
     let mut arguments = cx.parse(&OPTIONS);
-    while arguments.next()?.is_some() {}
+    arguments.skip_options()?;
     let operands = arguments.operands();
     let keyboard =
         if cx.stdout.is_terminal() { cx.open_file("/dev/tty".as_ref()).ok() } else { None };
@@ -105,6 +105,7 @@ impl Raw {
 impl Drop for Raw {
     fn drop(&mut self) {
         use std::os::fd::AsFd;
+        // Restoring the terminal is best effort; it may be gone.
         rustix::termios::tcsetattr(self.keyboard.as_fd(), OptionalActions::Now, &self.before).ok();
     }
 }

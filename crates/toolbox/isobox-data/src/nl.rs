@@ -5,7 +5,7 @@ use std::os::unix::ffi::OsStrExt;
 use isobox_applet::{Applet, Context, Error, Result, Spec, Status, number};
 use isobox_regex::{Options, Regex, Syntax};
 
-/// See the usage text.
+/// The `nl` applet, which numbers lines.
 pub(crate) const NL: Applet = Applet::new(
     "nl",
     nl,
@@ -91,11 +91,12 @@ fn nl(cx: &mut Context<'_>) -> Result<Status> {
             'p' => renumber = false,
             's' => separator = arguments.value().as_bytes().to_vec(),
             'v' => start = number::signed(&arguments.value())?,
-            _ => {
+            'w' => {
                 width = usize::try_from(number::unsigned(&arguments.value())?)
                     .unwrap_or(0)
                     .clamp(1, 1 << 16)
             }
+            _ => return Err(arguments.unhandled(option)),
         }
     }
     let operands = arguments.operands();

@@ -6,7 +6,7 @@ use isobox_applet::float::Conversion;
 use isobox_applet::source::Source;
 use isobox_applet::{Applet, Context, Error, Result, Spec, Status, number};
 
-/// See the usage text.
+/// The `od` applet, which dumps files as numbers or characters.
 pub(crate) const OD: Applet = Applet::new(
     "od",
     od,
@@ -28,8 +28,10 @@ pub(crate) const OD: Applet = Applet::new(
 const OPTIONS: Spec = Spec::new(
     "A:j:N:S:t:vw::abBcdDeFfhHiIlLoOsxX",
     "address-radix=:A skip-bytes=:j read-bytes=:N strings=?:S format=:t output-duplicates:v \
-     width=?:w endian=:\x01 traditional:\x02",
+     width=?:w endian= traditional",
 );
+const OPT_ENDIAN: char = OPTIONS.long_only("endian");
+const OPT_TRADITIONAL: char = OPTIONS.long_only("traditional");
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Kind {
@@ -113,7 +115,7 @@ fn od(cx: &mut Context<'_>) -> Result<Status> {
                     return Err(Error::message("the width must be 1 to 65536"));
                 }
             }
-            '\x01' => {
+            OPT_ENDIAN => {
                 style.big = match arguments.text()?.as_str() {
                     "big" => true,
                     "little" => false,
@@ -136,9 +138,10 @@ fn od(cx: &mut Context<'_>) -> Result<Status> {
             'i' => style.formats.push(simple(Kind::Signed, 4)),
             'I' | 'l' | 'L' => style.formats.push(simple(Kind::Signed, 8)),
             'B' | 'o' => style.formats.push(simple(Kind::Octal, 2)),
-            '\x02' => traditional = true,
+            OPT_TRADITIONAL => traditional = true,
             'O' => style.formats.push(simple(Kind::Octal, 4)),
-            _ => style.formats.push(simple(Kind::Signed, 2)),
+            's' => style.formats.push(simple(Kind::Signed, 2)),
+            _ => return Err(arguments.unhandled(option)),
         }
     }
     if style.formats.is_empty() {

@@ -7,7 +7,7 @@ use isobox_applet::{Applet, Context, Error, Output, Result, Spec, Status, number
 
 use isobox_applet::random::Random;
 
-/// See the usage text.
+/// The `shuf` applet, which permutes lines at random.
 pub(crate) const SHUF: Applet = Applet::new(
     "shuf",
     shuf,
@@ -24,8 +24,9 @@ pub(crate) const SHUF: Applet = Applet::new(
 
 const OPTIONS: Spec = Spec::new(
     "ei:n:o:rz",
-    "echo:e input-range=:i head-count=:n output=:o repeat:r random-source=:R zero-terminated:z",
+    "echo:e input-range=:i head-count=:n output=:o repeat:r random-source= zero-terminated:z",
 );
+const OPT_RANDOM_SOURCE: char = OPTIONS.long_only("random-source");
 
 fn shuf(cx: &mut Context<'_>) -> Result<Status> {
     let mut echo = false;
@@ -48,8 +49,9 @@ fn shuf(cx: &mut Context<'_>) -> Result<Status> {
             'n' => most = most.min(number::unsigned(&arguments.value())?),
             'o' => target = Some(arguments.value()),
             'r' => repeat = true,
-            'R' => source = Some(arguments.value()),
-            _ => end = 0,
+            OPT_RANDOM_SOURCE => source = Some(arguments.value()),
+            'z' => end = 0,
+            _ => return Err(arguments.unhandled(option)),
         }
     }
     let mut random = match source {

@@ -8,7 +8,7 @@ use isobox_applet::{Applet, Context, Error, Input, Result, Spec, Status, number,
 use isobox_regex::{Options, Regex, Syntax};
 use rustix::fs::AtFlags;
 
-/// See the usage text.
+/// The `split` applet, which splits a file by size or by line count.
 pub(crate) const SPLIT: Applet = Applet::new(
     "split",
     split,
@@ -27,7 +27,7 @@ pub(crate) const SPLIT: Applet = Applet::new(
      \t--verbose\tPrint the name of each file",
 );
 
-/// See the usage text.
+/// The `csplit` applet, which splits a file at matching lines.
 pub(crate) const CSPLIT: Applet = Applet::new(
     "csplit",
     csplit,
@@ -48,14 +48,20 @@ pub(crate) const CSPLIT: Applet = Applet::new(
 
 const SPLIT_OPTIONS: Spec = Spec::new(
     "l:b:C:n:a:dxet:",
-    "lines=:l bytes=:b line-bytes=:C number=:n suffix-length=:a numeric-suffixes=?:\x01 \
-     hex-suffixes=?:\x02 additional-suffix=:\x03 elide-empty-files:e separator=:t verbose:\x04",
+    "lines=:l bytes=:b line-bytes=:C number=:n suffix-length=:a numeric-suffixes=? hex-suffixes=? \
+     additional-suffix= elide-empty-files:e separator=:t verbose",
 );
+const OPT_NUMERIC_SUFFIXES: char = SPLIT_OPTIONS.long_only("numeric-suffixes");
+const OPT_HEX_SUFFIXES: char = SPLIT_OPTIONS.long_only("hex-suffixes");
+const OPT_ADDITIONAL_SUFFIX: char = SPLIT_OPTIONS.long_only("additional-suffix");
+const OPT_VERBOSE: char = SPLIT_OPTIONS.long_only("verbose");
+
 const CSPLIT_OPTIONS: Spec = Spec::new(
     "ksqzf:n:b:",
     "keep-files:k quiet:s silent:s elide-empty-files:z prefix=:f digits=:n suffix-format=:b \
-     suppress-matched:\x01",
+     suppress-matched",
 );
+const OPT_SUPPRESS_MATCHED: char = CSPLIT_OPTIONS.long_only("suppress-matched");
 
 /// The pieces' names in turn.
 struct Names {
@@ -187,14 +193,18 @@ fn split(cx: &mut Context<'_>) -> Result<Status> {
             }
             'd' => names.alphabet = b"0123456789",
             'x' => names.alphabet = b"0123456789abcdef",
-            '\x01' | '\x02' => {
-                names.alphabet = if option == '\x01' { b"0123456789" } else { b"0123456789abcdef" };
+            OPT_NUMERIC_SUFFIXES | OPT_HEX_SUFFIXES => {
+                names.alphabet = if option == OPT_NUMERIC_SUFFIXES {
+                    b"0123456789"
+                } else {
+                    b"0123456789abcdef"
+                };
                 if let Some(from) = arguments.optional_value() {
                     names.next = number::unsigned(&from)?;
                     names.length.get_or_insert(2.max(from.len()));
                 }
             }
-            '\x03' => names.extra = arguments.value(),
+            OPT_ADDITIONAL_SUFFIX => names.extra = arguments.value(),
             'e' => elide = true,
             't' => {
                 end = match arguments.value().as_bytes() {
@@ -203,7 +213,8 @@ fn split(cx: &mut Context<'_>) -> Result<Status> {
                     _ => return Err(Error::message("the separator must be a single character")),
                 }
             }
-            _ => names.verbose = true,
+            OPT_VERBOSE => names.verbose = true,
+            _ => return Err(arguments.unhandled(option)),
         }
     }
     let operands = arguments.operands_between(0, 2)?;
@@ -429,7 +440,8 @@ fn csplit(cx: &mut Context<'_>) -> Result<Status> {
             'f' => prefix = arguments.value(),
             'n' => digits = number::unsigned(&arguments.value())?.min(64),
             'b' => format = Some(arguments.text()?),
-            _ => suppress = true,
+            OPT_SUPPRESS_MATCHED => suppress = true,
+            _ => return Err(arguments.unhandled(option)),
         }
     }
     let operands = arguments.operands_between(2, usize::MAX)?;
@@ -458,6 +470,7 @@ fn csplit(cx: &mut Context<'_>) -> Result<Status> {
     let outcome = cutter.run(cx, &operands[1..]);
     if outcome.is_err() && !keep {
         for name in &cutter.made {
+            // The failed split is the error to report, not this clean-up.
             rustix::fs::unlinkat(cx.dir, name, AtFlags::empty()).ok();
         }
     }

@@ -11,7 +11,7 @@ use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::fs::inotify::{self, CreateFlags, WatchFlags};
 use rustix::fs::{FileType, SeekFrom, fstat, seek};
 
-/// See the usage text.
+/// The `tail` applet, which prints the end of files, and can follow them.
 pub(crate) const TAIL: Applet = Applet::new(
     "tail",
     tail,
@@ -30,10 +30,14 @@ pub(crate) const TAIL: Applet = Applet::new(
 
 const OPTIONS: Spec = Spec::new(
     "n:c:fFqvzs:",
-    "lines=:n bytes=:c follow=?:o retry:r sleep-interval=:s pid=:p quiet:q silent:q verbose:v \
+    "lines=:n bytes=:c follow=? retry sleep-interval=:s pid= quiet:q silent:q verbose:v \
      zero-terminated:z",
 );
+const OPT_FOLLOW: char = OPTIONS.long_only("follow");
+const OPT_RETRY: char = OPTIONS.long_only("retry");
+const OPT_PID: char = OPTIONS.long_only("pid");
 
+/// The way files are followed: not at all, with `-f`, or with `-F`.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Follow {
     No,
@@ -41,36 +45,39 @@ enum Follow {
     Name,
 }
 
-struct Wanted {
+/// The part of each file to print.
+struct TailOptions {
     bytes: bool,
     count: u64,
+    /// Whether `count` is `+N`, the first line or byte to print.
     from_start: bool,
     delimiter: u8,
 }
 
 fn tail(cx: &mut Context<'_>) -> Result<Status> {
-    let mut wanted = Wanted { bytes: false, count: 10, from_start: false, delimiter: b'\n' };
+    let mut options = TailOptions { bytes: false, count: 10, from_start: false, delimiter: b'\n' };
     let mut follow = Follow::No;
     let mut headers = None;
     let mut interval = Duration::from_secs(1);
     let mut pid = None;
     if let Some(first) = cx.args.first_mut() {
-        modern(first);
+        modernize(first);
     }
+
     let mut arguments = cx.parse(&OPTIONS);
     while let Some(option) = arguments.next()? {
         match option {
             'n' | 'c' => {
-                wanted.bytes = option == 'c';
+                options.bytes = option == 'c';
                 let value = arguments.value();
                 let bytes = value.as_bytes();
-                wanted.from_start = bytes.starts_with(b"+");
+                options.from_start = bytes.starts_with(b"+");
                 let digits = bytes.strip_prefix(b"-").unwrap_or(bytes);
-                wanted.count =
+                options.count =
                     number::size(OsStr::from_bytes(digits)).map_err(|_| number::invalid(&value))?;
             }
             'f' => follow = Follow::Descriptor,
-            'o' => match arguments.optional_value() {
+            OPT_FOLLOW => match arguments.optional_value() {
                 Some(how) if how == "name" => follow = Follow::Name,
                 Some(how) if how != "descriptor" => {
                     return Err(Error::about("expected --follow=name or descriptor, not", how));
@@ -78,19 +85,23 @@ fn tail(cx: &mut Context<'_>) -> Result<Status> {
                 _ => follow = Follow::Descriptor,
             },
             'F' => follow = Follow::Name,
-            'r' => {}
+            // `-F` always retries.
+            OPT_RETRY => {}
             's' => interval = number::seconds(&arguments.value())?,
-            'p' => pid = Some(number::unsigned(&arguments.value())?),
+            OPT_PID => pid = Some(number::unsigned(&arguments.value())?),
             'q' => headers = Some(false),
             'v' => headers = Some(true),
-            _ => wanted.delimiter = 0,
+            'z' => options.delimiter = 0,
+            _ => return Err(arguments.unhandled(option)),
         }
     }
+
     let mut operands = arguments.operands();
     if operands.is_empty() {
         operands.push("-".into());
     }
     let headers = headers.unwrap_or(operands.len() > 1);
+
     let mut first = true;
     let mut files = Vec::new();
     for name in &operands {
@@ -100,7 +111,7 @@ fn tail(cx: &mut Context<'_>) -> Result<Status> {
                 if headers {
                     header(&mut cx.stdout, name, &mut first)?;
                 }
-                let outcome = print(&mut cx.stdout, &mut input, &wanted);
+                let outcome = print(&mut cx.stdout, &mut input, &options);
                 files.push(Followed { name: name.clone(), input: Some(input) });
                 outcome.map_err(|error| error.on(name))
             }
@@ -113,8 +124,9 @@ fn tail(cx: &mut Context<'_>) -> Result<Status> {
         };
         cx.attempt(outcome)?;
     }
+
     if follow != Follow::No {
-        // What is not a file or has ended for good is not looked at again.
+        // POSIX ignores `-f` when standard input is a pipe.
         files.retain(|file| file.name != "-" || is_regular(cx.stdin));
         if !files.is_empty() {
             return follow_files(cx, &mut files, follow, headers, interval, pid);
@@ -123,8 +135,8 @@ fn tail(cx: &mut Context<'_>) -> Result<Status> {
     Ok(cx.status())
 }
 
-/// The old forms `-5`, `-5f`, `+5` as the options of today.
-fn modern(word: &mut OsString) {
+/// Rewrites an obsolete option such as `-5`, `-5f` or `+5` as `-n5`, `-fn5` or `-n+5`.
+fn modernize(word: &mut OsString) {
     let bytes = word.as_bytes();
     if bytes.len() < 2 || !matches!(bytes[0], b'-' | b'+') {
         return;
@@ -137,21 +149,22 @@ fn modern(word: &mut OsString) {
     if !letters.iter().all(|letter| b"fclbF".contains(letter)) {
         return;
     }
+
     let unit = if letters.iter().any(|letter| b"cb".contains(letter)) { b'c' } else { b'n' };
-    let mut modern = b"-".to_vec();
-    modern.extend(letters.iter().filter(|letter| b"fF".contains(letter)));
-    modern.push(unit);
+    let mut rewritten = b"-".to_vec();
+    rewritten.extend(letters.iter().filter(|letter| b"fF".contains(letter)));
+    rewritten.push(unit);
     if bytes[0] == b'+' {
-        modern.push(b'+');
+        rewritten.push(b'+');
     }
-    modern.extend(&bytes[1..=digits]);
+    rewritten.extend(&bytes[1..=digits]);
     if letters.contains(&b'b') {
-        modern.push(b'b');
+        rewritten.push(b'b');
     }
-    *word = OsStr::from_bytes(&modern).to_owned();
+    *word = OsStr::from_bytes(&rewritten).to_owned();
 }
 
-/// The line that names a file, after an empty one unless it is the `first`.
+/// Prints the line that names a file, after an empty one unless it is the `first`.
 pub(crate) fn header(output: &mut Output<'_>, name: &OsStr, first: &mut bool) -> Result<()> {
     output.put(if std::mem::take(first) { b"==> " } else { b"\n==> " })?;
     output.put(if name == "-" { b"standard input" } else { name.as_bytes() })?;
@@ -162,29 +175,33 @@ fn is_regular(fd: BorrowedFd<'_>) -> bool {
     fstat(fd).is_ok_and(|status| FileType::from_raw_mode(status.st_mode).is_file())
 }
 
-fn print(output: &mut Output<'_>, input: &mut Input<'_>, wanted: &Wanted) -> Result<()> {
-    if wanted.from_start {
-        let skip = wanted.count.saturating_sub(1);
-        if wanted.bytes {
+/// Prints the selected part of one file.
+fn print(output: &mut Output<'_>, input: &mut Input<'_>, options: &TailOptions) -> Result<()> {
+    if options.from_start {
+        let skip = options.count.saturating_sub(1);
+        if options.bytes {
             skip_bytes(input, skip)?
         } else {
-            skip_lines(input, skip, wanted.delimiter)?
+            skip_lines(input, skip, options.delimiter)?
         }
         return copy::to_output(input, output, OsStr::new("input"));
     }
+
+    // A regular file is searched from its end. Anything else must be read through.
     if is_regular(input.as_fd())
-        && let Some(start) = start_of_tail(input, wanted)?
+        && let Some(start) = start_of_tail(input, options)?
     {
         seek(input.as_fd(), SeekFrom::Start(start)).map_err(|errno| Error::read(errno.into()))?;
         return copy::to_output(input, output, OsStr::new("input"));
     }
-    if wanted.bytes {
-        last_bytes(output, input, wanted.count)
+    if options.bytes {
+        last_bytes(output, input, options.count)
     } else {
-        last_lines(output, input, wanted)
+        last_lines(output, input, options)
     }
 }
 
+/// Reads and discards up to `left` bytes.
 pub(crate) fn skip_bytes(input: &mut Input<'_>, mut left: u64) -> Result<()> {
     while left > 0 {
         let available = input.chunk().map_err(Error::read)?.len();
@@ -207,24 +224,27 @@ fn skip_lines(input: &mut Input<'_>, lines: u64, delimiter: u8) -> Result<()> {
     Ok(())
 }
 
-/// The offset of a file's tail, found from its end; `None` if the file has no size (`/proc`) or its
-/// position is unknown.
-fn start_of_tail(input: &mut Input<'_>, wanted: &Wanted) -> Result<Option<u64>> {
+/// Returns the offset at which a file's tail begins. Returns `None` if its size is of no use, as in
+/// /proc.
+fn start_of_tail(input: &mut Input<'_>, options: &TailOptions) -> Result<Option<u64>> {
     let Ok(status) = fstat(input.as_fd()) else { return Ok(None) };
     let Ok(position) = seek(input.as_fd(), SeekFrom::Current(0)) else { return Ok(None) };
     let size = u64::try_from(status.st_size).unwrap_or(0);
     if size <= position {
         return Ok(None);
     }
-    if wanted.bytes {
-        return Ok(Some(size.saturating_sub(wanted.count).max(position)));
+
+    if options.bytes {
+        return Ok(Some(size.saturating_sub(options.count).max(position)));
     }
-    if wanted.count == 0 {
+    if options.count == 0 {
         return Ok(Some(size));
     }
+
+    // Count the delimiters backwards, a block at a time.
     let mut block = vec![0; 64 * 1024];
     let mut end = size;
-    let mut left = wanted.count;
+    let mut left = options.count;
     let mut last = true;
     while end > position {
         let length = (block.len() as u64).min(end - position);
@@ -240,12 +260,13 @@ fn start_of_tail(input: &mut Input<'_>, wanted: &Wanted) -> Result<Option<u64>> 
                 Err(errno) => return Err(Error::read(errno.into())),
             }
         }
+
         let mut searched = part.len();
-        // The end of the last line does not begin another.
-        if std::mem::take(&mut last) && part.last() == Some(&wanted.delimiter) {
+        // The final delimiter does not begin another line.
+        if std::mem::take(&mut last) && part.last() == Some(&options.delimiter) {
             searched -= 1;
         }
-        for at in memchr::memrchr_iter(wanted.delimiter, &part[..searched]) {
+        for at in memchr::memrchr_iter(options.delimiter, &part[..searched]) {
             left -= 1;
             if left == 0 {
                 return Ok(Some(start + at as u64 + 1));
@@ -256,6 +277,7 @@ fn start_of_tail(input: &mut Input<'_>, wanted: &Wanted) -> Result<Option<u64>> 
     Ok(Some(position))
 }
 
+/// Reads to the end, and prints the last `count` bytes.
 fn last_bytes(output: &mut Output<'_>, input: &mut Input<'_>, count: u64) -> Result<()> {
     let keep = usize::try_from(count).unwrap_or(usize::MAX);
     let mut held: Vec<u8> = Vec::new();
@@ -267,6 +289,8 @@ fn last_bytes(output: &mut Output<'_>, input: &mut Input<'_>, count: u64) -> Res
         held.extend_from_slice(chunk);
         let taken = chunk.len();
         input.consume(taken);
+
+        // Dropping the surplus in large steps keeps the copying linear.
         if held.len() > keep.saturating_mul(2).max(1 << 20) {
             let surplus = held.len() - keep;
             held.drain(..surplus);
@@ -275,15 +299,17 @@ fn last_bytes(output: &mut Output<'_>, input: &mut Input<'_>, count: u64) -> Res
     output.put(&held[held.len().saturating_sub(keep)..])
 }
 
-fn last_lines(output: &mut Output<'_>, input: &mut Input<'_>, wanted: &Wanted) -> Result<()> {
+/// Reads to the end, and prints the last lines.
+fn last_lines(output: &mut Output<'_>, input: &mut Input<'_>, options: &TailOptions) -> Result<()> {
     let mut held: VecDeque<Vec<u8>> = VecDeque::new();
-    while let Some(line) = input.line(wanted.delimiter).map_err(Error::read)? {
-        let mut kept = if held.len() as u64 >= wanted.count {
+    while let Some(line) = input.line(options.delimiter).map_err(Error::read)? {
+        // Reuse the buffer of the line that drops out.
+        let mut kept = if held.len() as u64 >= options.count {
             held.pop_front().unwrap_or_default()
         } else {
             Vec::new()
         };
-        if wanted.count > 0 {
+        if options.count > 0 {
             kept.clear();
             kept.extend_from_slice(line);
             held.push_back(kept);
@@ -292,11 +318,13 @@ fn last_lines(output: &mut Output<'_>, input: &mut Input<'_>, wanted: &Wanted) -
     held.iter().try_for_each(|line| output.put(line))
 }
 
+/// A file that is being followed. It has no input while its name does not exist.
 struct Followed<'a> {
     name: OsString,
     input: Option<Input<'a>>,
 }
 
+/// Prints what is appended to the files, for ever or until process `pid` has exited.
 fn follow_files<'a>(
     cx: &mut Context<'a>,
     files: &mut [Followed<'a>],
@@ -305,23 +333,27 @@ fn follow_files<'a>(
     interval: Duration,
     pid: Option<u64>,
 ) -> Result<Status> {
-    let mut shown = files.len() - 1;
+    let mut last_printed = files.len() - 1;
     let changes = inotify::init(CreateFlags::NONBLOCK | CreateFlags::CLOEXEC).ok();
     loop {
         cx.stdout.flush()?;
         if let Some(changes) = &changes {
             watch(changes, files);
         }
+
+        // Check before reading, so that the process's last output is still printed.
         let ended = pid.is_some_and(|pid| {
             rustix::fs::access(format!("/proc/{pid}"), rustix::fs::Access::EXISTS).is_err()
         });
+
         for (index, file) in files.iter_mut().enumerate() {
             if follow == Follow::Name {
                 reopen(cx, file)?;
             }
             let name = file.name.clone();
             let Some(input) = &mut file.input else { continue };
-            shortened(cx, input, &name);
+            rewind_if_truncated(cx, input, &name)?;
+
             let mut buffer = [0; 8192];
             loop {
                 let count = isobox_applet::read(input.as_fd(), &mut buffer)
@@ -329,12 +361,13 @@ fn follow_files<'a>(
                 if count == 0 {
                     break;
                 }
-                if headers && std::mem::replace(&mut shown, index) != index {
+                if headers && std::mem::replace(&mut last_printed, index) != index {
                     header(&mut cx.stdout, &name, &mut false)?;
                 }
                 cx.stdout.put(&buffer[..count])?;
             }
         }
+
         cx.stdout.flush()?;
         if ended {
             return Ok(cx.status());
@@ -343,43 +376,49 @@ fn follow_files<'a>(
     }
 }
 
-/// Asks to be told of writes to what is open; asking twice does no harm.
+/// Watches the open files for writes; watching twice does no harm.
 fn watch(changes: &OwnedFd, files: &[Followed<'_>]) {
     for input in files.iter().filter_map(|file| file.input.as_ref()) {
         let open = format!("/proc/self/fd/{}", input.as_fd().as_raw_fd());
-        let _refused = inotify::add_watch(changes, open, WatchFlags::MODIFY);
+        // Without a watch, the file is still polled.
+        inotify::add_watch(changes, open, WatchFlags::MODIFY).ok();
     }
 }
 
-/// Waits for a change, or for `interval`: not every file system tells, and what comes under a name
-/// is only found by looking.
+/// Waits for a change, at most for `interval`. Not every file system sends events, and a new file
+/// under a followed name sends none.
 fn wait(changes: Option<&OwnedFd>, interval: Duration) {
     let Some(changes) = changes else { return std::thread::sleep(interval) };
     let limit = Timespec::try_from(interval).ok();
-    let _interrupted = poll(&mut [PollFd::new(changes, PollFlags::IN)], limit.as_ref());
+    // After an interruption or an error, the caller only checks the files early.
+    poll(&mut [PollFd::new(changes, PollFlags::IN)], limit.as_ref()).ok();
     while rustix::io::read(changes, &mut [0; 4096]).is_ok_and(|count| count > 0) {}
 }
 
-/// A file that was cut short is read from its start.
-fn shortened(cx: &mut Context<'_>, input: &Input<'_>, name: &OsStr) {
+/// Starts again from the beginning of a file that has become shorter.
+fn rewind_if_truncated(cx: &mut Context<'_>, input: &Input<'_>, name: &OsStr) -> Result<()> {
     let (Ok(status), Ok(position)) =
         (fstat(input.as_fd()), seek(input.as_fd(), SeekFrom::Current(0)))
     else {
-        return;
+        // A pipe has no position.
+        return Ok(());
     };
+
     if u64::try_from(status.st_size).unwrap_or(0) < position && is_regular(input.as_fd()) {
         let mut text = name.as_bytes().to_vec();
         text.extend_from_slice(b": file truncated");
         cx.warn(&Error::bytes(text));
-        seek(input.as_fd(), SeekFrom::Start(0)).ok();
+        seek(input.as_fd(), SeekFrom::Start(0)).map_err(|errno| Error::path(name, errno))?;
     }
+    Ok(())
 }
 
-/// Opens what the name now means, if that is another file than before.
+/// Reopens a file if its name now leads to another one.
 fn reopen<'a>(cx: &mut Context<'a>, file: &mut Followed<'a>) -> Result<()> {
     if file.name == "-" {
         return Ok(());
     }
+
     let now = rustix::fs::statat(cx.dir, &file.name, rustix::fs::AtFlags::empty());
     let before = file.input.as_ref().and_then(|input| fstat(input.as_fd()).ok());
     match (now, before) {
@@ -399,9 +438,10 @@ fn reopen<'a>(cx: &mut Context<'a>, file: &mut Followed<'a>) -> Result<()> {
         }
         (Err(errno), Some(_)) => {
             cx.warn(&Error::path(&file.name, errno));
-            // What was written before it went away is still to be shown by the next look.
-            if let Some(input) = file.input.take() {
-                copy::copy(input.as_fd(), cx.stdout.fd(), u64::MAX).ok();
+            // Print what was written before the name went away.
+            if let Some(mut input) = file.input.take() {
+                let copied = copy::to_output(&mut input, &mut cx.stdout, &file.name);
+                cx.attempt(copied)?;
             }
         }
         (Err(_), None) => {}

@@ -3,7 +3,7 @@
 use isobox_applet::time::{self, Civil};
 use isobox_applet::{Applet, Context, Error, Input, Result, Spec, Status};
 
-/// See the usage text.
+/// The `ts` applet, which prefixes lines with timestamps.
 pub(crate) const TS: Applet = Applet::new(
     "ts",
     ts,

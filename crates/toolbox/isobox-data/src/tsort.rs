@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 
 use isobox_applet::{Applet, Context, Error, Result, Spec, Status};
 
-/// See the usage text.
+/// The `tsort` applet, which sorts a graph topologically.
 pub(crate) const TSORT: Applet = Applet::new(
     "tsort",
     tsort,
@@ -25,7 +25,7 @@ struct Node {
 
 fn tsort(cx: &mut Context<'_>) -> Result<Status> {
     let mut arguments = cx.parse(&OPTIONS);
-    while arguments.next()?.is_some() {}
+    arguments.skip_options()?;
     let operands = arguments.operands_between(0, 1)?;
     let stdin = std::ffi::OsString::from("-");
     let name = operands.first().unwrap_or(&stdin);

@@ -7,7 +7,7 @@ use std::os::unix::ffi::OsStrExt;
 use isobox_applet::{Applet, Context, Error, Input, Output, Result, Spec, Status};
 use rustix::fs::{Mode, OFlags};
 
-/// See the usage text.
+/// The `uuencode` applet, which encodes a file as text, with its name and mode.
 pub(crate) const UUENCODE: Applet = Applet::new(
     "uuencode",
     uuencode,
@@ -16,7 +16,7 @@ pub(crate) const UUENCODE: Applet = Applet::new(
      \t-m\tUse base64",
 );
 
-/// See the usage text.
+/// The `uudecode` applet, which restores a file that `uuencode` encoded.
 pub(crate) const UUDECODE: Applet = Applet::new(
     "uudecode",
     uudecode,

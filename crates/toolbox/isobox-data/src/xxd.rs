@@ -5,7 +5,7 @@ use std::os::unix::ffi::OsStrExt;
 
 use isobox_applet::{Applet, Context, Error, Input, Output, Result, Spec, Status, number};
 
-/// See the usage text.
+/// The `xxd` applet, which makes or reverses a hex dump.
 pub(crate) const XXD: Applet = Applet::new(
     "xxd",
     xxd,
@@ -81,7 +81,8 @@ fn xxd(cx: &mut Context<'_>) -> Result<Status> {
                 style.length = Some(u64::try_from(integer(&arguments.text()?)?).unwrap_or(u64::MAX))
             }
             's' => style.skip = integer(&arguments.text()?)?,
-            _ => style.add = u64::try_from(integer(&arguments.text()?)?).unwrap_or(0),
+            'o' => style.add = u64::try_from(integer(&arguments.text()?)?).unwrap_or(0),
+            _ => return Err(arguments.unhandled(option)),
         }
     }
     let operands = arguments.operands_between(0, 2)?;

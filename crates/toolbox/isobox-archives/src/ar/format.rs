@@ -1,5 +1,5 @@
-//! The format: headers of 60 characters; long names in GNU's table or, as BSD has it, before the
-//! data.
+//! The `ar` format. Each member has a header of 60 bytes. A long name is in GNU's name table or, in
+//! BSD's variant, before the data.
 
 use std::io::{self, BufRead};
 
@@ -7,14 +7,15 @@ use crate::codec::corrupt;
 use crate::stream::{DataReader, Stream};
 use isopod_archive::Source;
 
-/// The longest name, and the largest table of names, that is read.
+/// The longest name that is read.
 const NAME_BYTES: usize = 64 << 10;
+/// The largest name table that is read.
 const TABLE_BYTES: usize = 16 << 20;
 
 /// An archive's magic number.
 pub(crate) const MAGIC: &[u8; 8] = b"!<arch>\n";
 
-/// A member.
+/// A member's header.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Member {
     pub(crate) name: Vec<u8>,
@@ -25,7 +26,7 @@ pub(crate) struct Member {
     pub(crate) size: u64,
 }
 
-/// Reads members one after the other; as a [`Source`] the present one's data.
+/// A sequential reader of members. As a [`Source`], it yields the current member's data.
 pub(crate) struct Reader<R> {
     stream: Stream<R>,
     started: bool,
@@ -38,7 +39,7 @@ impl<R: BufRead> Reader<R> {
         Self { stream: Stream::new(input), started: false, table: Vec::new() }
     }
 
-    /// The next member that is a file. Data that were not read are passed over.
+    /// Returns the next member that is a file. Unread data is skipped.
     pub(crate) fn next(&mut self) -> io::Result<Option<Member>> {
         if !self.started {
             let magic: [u8; 8] =
@@ -48,12 +49,15 @@ impl<R: BufRead> Reader<R> {
             }
             self.started = true;
         }
+
         loop {
+            // Members begin at even offsets.
             self.stream.end_data()?;
             self.stream.align(2)?;
             if self.stream.is_at_end()? {
                 return Ok(None);
             }
+
             let at = self.stream.offset;
             let header: [u8; 60] = self.stream.exact()?;
             if &header[58..] != b"`\n" {
@@ -68,6 +72,9 @@ impl<R: BufRead> Reader<R> {
                 mode: number(40, 48, 8)? as u32,
                 size: number(48, 58, 10)?,
             };
+
+            // `//` is GNU's name table, and `/N` the name at its offset N. BSD's `#1/N` means that
+            // the first N bytes of the data are the name.
             if member.name == b"//" {
                 self.table = self.stream.bytes(member.size, TABLE_BYTES, "a table of names")?;
                 continue;
@@ -88,11 +95,14 @@ impl<R: BufRead> Reader<R> {
                 let place = number_of(place, 10, at)?;
                 member.name = self.long_name(place, at)?;
             }
+
             self.stream.begin_data(member.size);
-            // The index of symbols is not a file.
+            // The symbol index is not a file.
             if matches!(&member.name[..], b"/" | b"/SYM64/" | b"__.SYMDEF" | b"__.SYMDEF SORTED") {
                 continue;
             }
+
+            // GNU ends each name with a slash.
             if member.name.len() > 1 && member.name.ends_with(b"/") {
                 member.name.pop();
             }
@@ -100,11 +110,12 @@ impl<R: BufRead> Reader<R> {
         }
     }
 
-    /// The present member's data.
+    /// Returns a reader of the current member's data.
     pub(crate) fn data(&mut self) -> DataReader<'_, R> {
         DataReader(&mut self.stream)
     }
 
+    /// Returns the name at an offset in GNU's name table.
     fn long_name(&self, place: u64, at: u64) -> io::Result<Vec<u8>> {
         let rest = usize::try_from(place).ok().and_then(|place| self.table.get(place..));
         let rest = rest.filter(|rest| !rest.is_empty());
@@ -126,9 +137,10 @@ fn trimmed(field: &[u8]) -> &[u8] {
     &field[..end]
 }
 
+/// Parses a numeric field of the header at byte `at`.
 fn number(field: &[u8], radix: u64, at: u64) -> io::Result<u64> {
     let field = trimmed(field);
-    // Empty fields are those of members that are no files.
+    // Members that are not files leave fields empty.
     if field.is_empty() { Ok(0) } else { number_of(field, radix, at) }
 }
 
@@ -146,10 +158,11 @@ fn number_of(text: &[u8], radix: u64, at: u64) -> io::Result<u64> {
     })
 }
 
-/// A header with the name field as given.
+/// Encodes a header whose name field is `field`.
 pub(crate) fn header(field: &[u8], member: &Member) -> Result<[u8; 60], String> {
     let mut bytes = [b' '; 60];
     bytes[..field.len().min(16)].copy_from_slice(&field[..field.len().min(16)]);
+
     for (from, width, text) in [
         (16, 12, member.mtime.max(0).to_string()),
         (28, 6, member.uid.to_string()),
@@ -162,6 +175,7 @@ pub(crate) fn header(field: &[u8], member: &Member) -> Result<[u8; 60], String> 
         }
         bytes[from..from + text.len()].copy_from_slice(text.as_bytes());
     }
+
     bytes[58..].copy_from_slice(b"`\n");
     Ok(bytes)
 }

@@ -16,7 +16,7 @@ pub(crate) use format::{MAGIC, Member, Reader, header};
 
 use crate::extract;
 
-/// `ar`
+/// The `ar` applet, which creates, lists and extracts `ar` archives.
 pub(crate) const AR: Applet = Applet::new(
     "ar",
     ar,
@@ -38,6 +38,7 @@ pub(crate) const AR: Applet = Applet::new(
 
 const SPEC: Spec = Spec::new("ptxrqdovcuDUS", "");
 
+/// The operation that the first word selects.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Action {
     Print,
@@ -48,13 +49,16 @@ enum Action {
     Delete,
 }
 
+/// The options of `ar`.
 #[derive(Debug, Default)]
 struct Options {
     action: Option<Action>,
     times: bool,
     verbose: bool,
     quiet_create: bool,
+    /// `u`: replace only members that are older than their files.
     newer: bool,
+    /// `U`: store real timestamps and owners rather than zeros.
     owners: bool,
     names: Vec<OsString>,
 }
@@ -68,6 +72,7 @@ fn ar(cx: &mut Context<'_>) -> Result<Status> {
         dashed.push(&*first);
         *first = dashed;
     }
+
     let mut options = Options::default();
     let mut arguments = cx.parse(&SPEC);
     while let Some(option) = arguments.next()? {
@@ -86,8 +91,9 @@ fn ar(cx: &mut Context<'_>) -> Result<Status> {
                     'u' => options.newer = true,
                     'U' => options.owners = true,
                     'D' => options.owners = false,
-                    // No index of symbols: none is made anyway.
-                    _ => {}
+                    // No symbol index is ever written.
+                    'S' => {}
+                    _ => return Err(arguments.unhandled(other)),
                 }
                 continue;
             }
@@ -96,9 +102,11 @@ fn ar(cx: &mut Context<'_>) -> Result<Status> {
             return Err(Error::usage("only one of p, t, x, r, q, d may be given"));
         }
     }
+
     let mut operands = arguments.operands_between(1, usize::MAX)?;
     options.names = operands.split_off(1);
     let archive = operands.remove(0);
+
     match options.action {
         None => return Err(Error::usage("one of p, t, x, r, q, d is needed")),
         Some(Action::Print | Action::List | Action::Unpack) => read(cx, &options, &archive)?,
@@ -107,13 +115,14 @@ fn ar(cx: &mut Context<'_>) -> Result<Status> {
     Ok(cx.status())
 }
 
-/// Prints, lists or unpacks.
+/// Prints, lists or extracts the selected members.
 fn read(cx: &mut Context<'_>, options: &Options, archive: &OsString) -> Result<()> {
     let mut reader = Reader::new(cx.open_file(archive)?);
     let mut found = vec![false; options.names.len()];
     let mut extractor = None;
+
     while let Some(member) = reader.next().map_err(|error| Error::path(archive, error))? {
-        if !wanted(&options.names, &member.name, &mut found) {
+        if !is_selected(&options.names, &member.name, &mut found) {
             continue;
         }
         match options.action {
@@ -137,6 +146,7 @@ fn read(cx: &mut Context<'_>, options: &Options, archive: &OsString) -> Result<(
             }
         }
     }
+
     if let Some(extractor) = extractor {
         extract::finish(cx, extractor);
     }
@@ -148,8 +158,8 @@ fn read(cx: &mut Context<'_>, options: &Options, archive: &OsString) -> Result<(
     Ok(())
 }
 
-/// Whether a member is named, or all are meant.
-fn wanted(names: &[OsString], member: &[u8], found: &mut [bool]) -> bool {
+/// Returns whether a member is selected, and marks its name as found.
+fn is_selected(names: &[OsString], member: &[u8], found: &mut [bool]) -> bool {
     let position = names.iter().position(|name| file_name(name.as_bytes()) == member);
     if let Some(position) = position {
         found[position] = true;
@@ -157,11 +167,12 @@ fn wanted(names: &[OsString], member: &[u8], found: &mut [bool]) -> bool {
     names.is_empty() || position.is_some()
 }
 
-/// The last part of a path: members have no directories.
+/// Returns a path's last component, since members have no directories.
 fn file_name(path: &[u8]) -> &[u8] {
     path.rsplit(|&byte| byte == b'/').next().unwrap_or(path)
 }
 
+/// Prints a member's line for `t`.
 fn list(cx: &mut Context<'_>, options: &Options, member: &Member) -> Result<()> {
     if options.verbose {
         let permissions = mode::text(member.mode & 0o7777 | 0o100_000);
@@ -174,6 +185,7 @@ fn list(cx: &mut Context<'_>, options: &Options, member: &Member) -> Result<()> 
     cx.stdout.put(&[&member.name[..], b"\n"].concat())
 }
 
+/// Copies the current member to standard output.
 fn print(cx: &mut Context<'_>, reader: &mut Reader<Input<'_>>) -> Result<()> {
     loop {
         let chunk = reader.chunk(u64::MAX).map_err(Error::read)?;
@@ -192,6 +204,7 @@ fn new_extractor(cx: &Context<'_>, options: &Options) -> Result<Extractor> {
     Ok(Extractor::new(Root::new(root, Resolve::InRoot), policy))
 }
 
+/// Extracts one member into the current directory.
 fn unpack(
     cx: &mut Context<'_>,
     extractor: &mut Extractor,
@@ -202,6 +215,7 @@ fn unpack(
         let phrase = [b"unsafe file name: ", &member.name[..]].concat();
         return Err(Error::bytes(phrase));
     }
+
     let entry = Entry {
         size: member.size,
         stored: member.size,

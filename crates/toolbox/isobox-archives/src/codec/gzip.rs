@@ -7,17 +7,19 @@ use flate2::{Compress, Compression, FlushCompress, Status};
 use super::inflate::Inflate;
 use super::{Finish, Packed, byte, corrupt, ended};
 
+/// The size of the compressor's output buffer.
 const OUTPUT: usize = 128 << 10;
 
-/// The longest name that is kept of a header.
+/// The longest file name that is kept from a header.
 const NAME_BYTES: usize = 4096;
 
+// The bits of the header's `FLG` byte (RFC 1952, 2.3.1).
 const HAS_CHECKSUM: u8 = 2;
 const HAS_EXTRA: u8 = 4;
 const HAS_NAME: u8 = 8;
 const HAS_COMMENT: u8 = 16;
 
-/// Reads all members.
+/// A reader that decompresses all members in turn.
 pub(crate) struct GzipReader<'a> {
     input: Packed<'a>,
     inflate: Inflate,
@@ -29,6 +31,7 @@ pub(crate) struct GzipReader<'a> {
     garbage: bool,
 }
 
+/// The part of the stream that comes next.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum State {
     First,
@@ -52,7 +55,7 @@ impl<'a> GzipReader<'a> {
         }
     }
 
-    /// Reads the first header, for what it says.
+    /// Reads the first header, and returns its file name and modification time.
     pub(crate) fn header(&mut self) -> io::Result<(Option<&[u8]>, u32)> {
         if self.state == State::First {
             let first = *self.input.fill_buf()?.first().ok_or_else(ended)?;
@@ -62,12 +65,12 @@ impl<'a> GzipReader<'a> {
         Ok((self.name.as_deref(), self.mtime))
     }
 
-    /// Whether something follows the last member that is none, which is ignored.
+    /// Returns whether ignored data followed the last member.
     pub(crate) fn has_garbage(&self) -> bool {
         self.garbage
     }
 
-    /// The header of a member, after its first byte.
+    /// Reads a member's header, whose first byte was `first`.
     fn member(&mut self, first: u8) -> io::Result<()> {
         let input = &mut *self.input;
         if first != 0x1f || byte(input)? != 0x8b {
@@ -81,6 +84,7 @@ impl<'a> GzipReader<'a> {
         if flags & 0xe0 != 0 {
             return Err(corrupt(format!("unknown flags {flags:#04x} in the header")));
         }
+
         let mut mtime = [0; 4];
         for place in &mut mtime {
             *place = byte(input)?;
@@ -89,9 +93,11 @@ impl<'a> GzipReader<'a> {
         if is_first {
             self.mtime = u32::from_le_bytes(mtime);
         }
-        // Level and system.
+
+        // `XFL` and `OS` are only informative.
         byte(input)?;
         byte(input)?;
+
         if flags & HAS_EXTRA != 0 {
             let length = u16::from_le_bytes([byte(input)?, byte(input)?]);
             for _ in 0..length {
@@ -111,6 +117,7 @@ impl<'a> GzipReader<'a> {
             byte(input)?;
             byte(input)?;
         }
+
         self.inflate.restart();
         self.crc = flate2::Crc::new();
         self.length = 0;
@@ -118,6 +125,7 @@ impl<'a> GzipReader<'a> {
         Ok(())
     }
 
+    /// Verifies a member's CRC-32, and its length modulo 2^32.
     fn trailer(&mut self) -> io::Result<()> {
         let mut words = [0_u32; 2];
         for word in &mut words {
@@ -127,6 +135,7 @@ impl<'a> GzipReader<'a> {
             }
             *word = u32::from_le_bytes(bytes);
         }
+
         let crc = std::mem::take(&mut self.crc).sum();
         if words[0] != crc {
             return Err(corrupt("crc error: corrupt data"));
@@ -134,11 +143,12 @@ impl<'a> GzipReader<'a> {
         if words[1] != self.length {
             return Err(corrupt("length error: corrupt data"));
         }
+
         self.state = State::Next;
         Ok(())
     }
 
-    /// Another member, zeros up to the end, or something else.
+    /// Reads what follows a member: another one, padding with zeros, or garbage.
     fn next_member(&mut self) -> io::Result<()> {
         loop {
             let bytes = self.input.fill_buf()?;
@@ -147,6 +157,7 @@ impl<'a> GzipReader<'a> {
                 self.state = State::End;
                 return Ok(());
             }
+
             let other = bytes.get(zeros).copied();
             self.input.consume(zeros);
             match other {
@@ -165,6 +176,7 @@ impl<'a> GzipReader<'a> {
     }
 }
 
+/// Reads a NUL-terminated field, and keeps at most [`NAME_BYTES`] of it.
 fn text(input: &mut dyn BufRead) -> io::Result<Vec<u8>> {
     let mut text = Vec::new();
     loop {
@@ -202,7 +214,7 @@ impl Read for GzipReader<'_> {
     }
 }
 
-/// Writes one member.
+/// A writer of one member.
 pub(crate) struct GzipWriter<W> {
     output: W,
     deflate: Compress,
@@ -212,7 +224,7 @@ pub(crate) struct GzipWriter<W> {
 }
 
 impl<W: Write> GzipWriter<W> {
-    /// Begins a member that remembers a file's name and time.
+    /// Writes a header with a file's name and modification time.
     pub(crate) fn new(
         mut output: W,
         level: u32,
@@ -221,6 +233,8 @@ impl<W: Write> GzipWriter<W> {
     ) -> io::Result<Self> {
         let mut header = vec![0x1f, 0x8b, 8, if name.is_some() { HAS_NAME } else { 0 }];
         header.extend_from_slice(&mtime.to_le_bytes());
+
+        // `XFL` is 4 for the fastest level and 2 for the best. `OS` is 3 for Unix.
         let effort = match level {
             0..=1 => 4,
             9.. => 2,
@@ -232,6 +246,7 @@ impl<W: Write> GzipWriter<W> {
             header.push(0);
         }
         output.write_all(&header)?;
+
         Ok(Self {
             output,
             deflate: Compress::new(Compression::new(level.min(9)), false),
@@ -241,6 +256,7 @@ impl<W: Write> GzipWriter<W> {
         })
     }
 
+    /// Runs the compressor once, writes its output, and returns how much input it took.
     fn compress(&mut self, bytes: &[u8], flush: FlushCompress) -> io::Result<(usize, Status)> {
         let before_in = self.deflate.total_in();
         let before_out = self.deflate.total_out();
@@ -273,6 +289,7 @@ impl<W: Write> Write for GzipWriter<W> {
 impl<W: Write> Finish for GzipWriter<W> {
     fn finish(mut self: Box<Self>) -> io::Result<()> {
         while self.compress(&[], FlushCompress::Finish)?.1 != Status::StreamEnd {}
+
         let crc = std::mem::take(&mut self.crc).sum();
         self.output.write_all(&crc.to_le_bytes())?;
         self.output.write_all(&self.length.to_le_bytes())?;

@@ -1,7 +1,7 @@
-//! The compressions, each as a reader that decompresses and a writer that compresses.
+//! The compression formats, each as a decompressing reader and a compressing writer.
 //!
-//! What is wrong with compressed data is an error of the kind `InvalidData` or `UnexpectedEof`
-//! with words for people; other errors are those of the stream below.
+//! Damaged data gives an error of the kind `InvalidData` or `UnexpectedEof`, with a message for the
+//! user. Other errors come from the underlying stream.
 
 mod bzip2;
 mod gzip;
@@ -18,7 +18,7 @@ pub(crate) use self::inflate::InflateReader;
 pub(crate) use self::xz::{LzmaWriter, XzWriter};
 pub(crate) use self::zstd::ZstdWriter;
 
-/// A compression.
+/// A compression format.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Codec {
     Gzip,
@@ -26,11 +26,11 @@ pub(crate) enum Codec {
     Xz,
     Lzma,
     Zstd,
-    /// Of `compress`; only read.
+    /// The format of `compress`, which can only be read.
     Lzw,
 }
 
-/// Names of compressed archives, and what they are compressed by.
+/// The suffixes of compressed archives, with their formats.
 const ENDINGS: &[(&str, Codec)] = &[
     (".gz", Codec::Gzip),
     (".tgz", Codec::Gzip),
@@ -49,11 +49,11 @@ const ENDINGS: &[(&str, Codec)] = &[
     (".taZ", Codec::Lzw),
 ];
 
-/// Bytes that [`Codec::detect`] has to see.
+/// The number of bytes that [`Codec::detect`] needs.
 pub(crate) const MAGIC_BYTES: usize = 6;
 
 impl Codec {
-    /// By the program that somebody would have do it, such as `pigz` or `zstd -T0 -19`, with the level.
+    /// Returns the format and level of a command line such as `pigz` or `zstd -T0 -19`.
     pub(crate) fn of_program(command: &str) -> Option<(Self, Option<i32>)> {
         let mut words = command.split_ascii_whitespace();
         let codec = match words.next()?.rsplit('/').next()? {
@@ -67,28 +67,28 @@ impl Codec {
         Some((codec, words.find_map(|word| word.strip_prefix('-')?.parse().ok())))
     }
 
-    /// By the first bytes.
+    /// Recognizes a format by its first bytes.
     pub(crate) fn detect(bytes: &[u8]) -> Option<Self> {
         match bytes {
             [0x1f, 0x8b, ..] => Some(Self::Gzip),
             [0x1f, 0x9d, ..] => Some(Self::Lzw),
             [b'B', b'Z', b'h', b'1'..=b'9', ..] => Some(Self::Bzip2),
             [0xfd, b'7', b'z', b'X', b'Z', 0, ..] => Some(Self::Xz),
-            // No magic number: the usual properties, and a size of the dictionary that is a
-            // multiple of 64 KiB.
+            // LZMA has no magic number. These are its usual properties, and the low bytes of a
+            // dictionary size that is a multiple of 64 KiB.
             [0x5d, 0, 0, ..] => Some(Self::Lzma),
             [0x28, 0xb5, 0x2f, 0xfd, ..] | [0x50..=0x5f, 0x2a, 0x4d, 0x18, ..] => Some(Self::Zstd),
             _ => None,
         }
     }
 
-    /// By the end of a file's name.
+    /// Recognizes a format by a file name's suffix.
     pub(crate) fn of_name(name: &[u8]) -> Option<Self> {
         let ends = |ending: &str| name.ends_with(ending.as_bytes());
         ENDINGS.iter().find(|(ending, _)| ends(ending)).map(|(_, codec)| *codec)
     }
 
-    /// A reader of what `input` holds compressed: all members or frames, one after the other.
+    /// Returns a reader that decompresses all members or frames of `input`.
     pub(crate) fn reader<'a>(self, input: impl BufRead + 'a) -> io::Result<Box<dyn Read + 'a>> {
         self.reader_of(Box::new(input))
     }
@@ -104,7 +104,8 @@ impl Codec {
         })
     }
 
-    /// A writer that compresses to `output`, by its usual level unless one is given.
+    /// Returns a writer that compresses to `output`, at the format's default level unless one is
+    /// given.
     pub(crate) fn writer<'a>(
         self,
         output: Box<dyn Write + 'a>,
@@ -124,16 +125,16 @@ impl Codec {
     }
 }
 
-/// Compressed data. One type for all that they come from keeps each decompressor in the binary once.
+/// A source of compressed data. It is boxed so that each decompressor is compiled only once.
 type Packed<'a> = Box<dyn BufRead + 'a>;
 
-/// A writer that has something to write at the end.
+/// A writer that must write a trailer.
 pub(crate) trait Finish: Write {
     /// Ends the compressed data and flushes what is below.
     fn finish(self: Box<Self>) -> io::Result<()>;
 }
 
-/// No compression.
+/// A writer that does not compress.
 pub(crate) struct Plain<W>(pub(crate) W);
 
 impl<W: Write> Write for Plain<W> {
@@ -152,15 +153,17 @@ impl<W: Write> Finish for Plain<W> {
     }
 }
 
+/// Returns the error for damaged data.
 pub(crate) fn corrupt(what: impl Into<String>) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, what.into())
 }
 
+/// Returns the error for truncated data.
 pub(crate) fn ended() -> io::Error {
     io::Error::new(io::ErrorKind::UnexpectedEof, "unexpected end of file")
 }
 
-/// The next byte, which has to be there.
+/// Reads one byte, which must exist.
 fn byte(input: &mut dyn BufRead) -> io::Result<u8> {
     let byte = *input.fill_buf()?.first().ok_or_else(ended)?;
     input.consume(1);

@@ -1,11 +1,11 @@
-//! `gzip`, `gunzip`, `zcat`, `uncompress`.
+//! `gzip`, `gunzip`, `zcat` and `uncompress`: their options, and the listing of `-l`.
 
 use std::ffi::OsString;
 
 use isobox_applet::{Applet, Context, Input, Place, Result, Spec, Status};
 
 use super::options::{self, Job, Task, Tool};
-use super::{Measured, pump, saved};
+use super::{CountingReader, pump, saved};
 use crate::codec::{Codec, GzipReader};
 
 const USAGE: &str = "[-cdfklnNqrtv1-9] [-S SUFFIX] [FILE]...\n\n\
@@ -24,13 +24,13 @@ const USAGE: &str = "[-cdfklnNqrtv1-9] [-S SUFFIX] [FILE]...\n\n\
     \t-1..-9\tCompression level (default 6)\n\
     \t-v\tVerbose\n\
     \t-q\tSuppress warnings";
-/// `gzip`
+/// The `gzip` applet, which compresses with gzip.
 pub(crate) const GZIP: Applet = Applet::new("gzip", gzip, USAGE).at(Place::Bin);
-/// `gunzip`
+/// The `gunzip` applet, which decompresses gzip files.
 pub(crate) const GUNZIP: Applet = Applet::new("gunzip", gzip, USAGE).at(Place::Bin);
-/// `zcat`
+/// The `zcat` applet, which decompresses to standard output.
 pub(crate) const ZCAT: Applet = Applet::new("zcat", gzip, USAGE).at(Place::Bin);
-/// `uncompress`
+/// The `uncompress` applet, which decompresses `.Z` files.
 pub(crate) const UNCOMPRESS: Applet = Applet::new("uncompress", gzip, USAGE);
 
 const TOOL: Tool = Tool {
@@ -60,13 +60,16 @@ fn gzip(cx: &mut Context<'_>) -> Result<Status> {
     options::run(cx, &TOOL, Job { task, stdout: cat, any_format: cat, ..Job::default() })
 }
 
-/// `-l`: sizes, counted and not believed, and names.
+/// Prints the table of `-l`. Sizes are found by decompressing, since the trailer has only 32 bits
+/// of one member's.
 pub(super) fn list(cx: &mut Context<'_>, tool: &Tool, operands: &[OsString]) -> Result<()> {
     writeln!(cx.stdout, "         compressed        uncompressed  ratio uncompressed_name")?;
+
     let mut totals = (0, 0);
     cx.each_input(operands, |cx, input, name| {
         let (packed, plain) = sizes(input).map_err(|error| error.on(name))?;
         totals = (totals.0 + packed, totals.1 + plain);
+
         let shown = super::decompressed_name(name, tool, tool.suffix);
         let shown =
             shown.unwrap_or_else(|| if name == "-" { "stdout".into() } else { name.into() });
@@ -74,6 +77,7 @@ pub(super) fn list(cx: &mut Context<'_>, tool: &Tool, operands: &[OsString]) -> 
         cx.stdout.put(shown.as_encoded_bytes())?;
         cx.stdout.put(b"\n")
     })?;
+
     if operands.len() > 1 {
         let (packed, plain) = totals;
         let ratio = saved(plain, packed);
@@ -82,8 +86,9 @@ pub(super) fn list(cx: &mut Context<'_>, tool: &Tool, operands: &[OsString]) -> 
     Ok(())
 }
 
+/// Returns a stream's compressed and uncompressed size.
 fn sizes(input: &mut Input<'_>) -> Result<(u64, u64)> {
-    let mut source = Measured { input, count: 0 };
+    let mut source = CountingReader { input, count: 0 };
     let counting = Job { task: Task::Test, ..Job::default() };
     let mut reader = GzipReader::new(Box::new(&mut source));
     let plain = pump(&mut reader, &mut std::io::sink(), &counting)?;

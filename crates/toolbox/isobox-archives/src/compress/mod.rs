@@ -18,7 +18,7 @@ use options::{Job, Task, Tool};
 pub(crate) use gzip::{GUNZIP, GZIP, UNCOMPRESS, ZCAT};
 pub(crate) use zstd::{UNZSTD, ZSTD, ZSTDCAT};
 
-/// Bytes moved at once.
+/// The size of the copy buffer.
 const BUFFER: usize = 256 << 10;
 
 const BZIP2_USAGE: &str = "[-cdfkqstvz1-9] [FILE]...\n\n\
@@ -33,11 +33,11 @@ const BZIP2_USAGE: &str = "[-cdfkqstvz1-9] [FILE]...\n\n\
     \t-1..-9\tBlock size in units of 100 kB (default 9)\n\
     \t-v\tVerbose\n\
     \t-q\tSuppress warnings";
-/// `bzip2`
+/// The `bzip2` applet, which compresses with bzip2.
 pub(crate) const BZIP2: Applet = Applet::new("bzip2", bzip2, BZIP2_USAGE);
-/// `bunzip2`
+/// The `bunzip2` applet, which decompresses bzip2 files.
 pub(crate) const BUNZIP2: Applet = Applet::new("bunzip2", bzip2, BZIP2_USAGE);
-/// `bzcat`
+/// The `bzcat` applet, which decompresses to standard output.
 pub(crate) const BZCAT: Applet = Applet::new("bzcat", bzip2, BZIP2_USAGE);
 
 const BZIP2_TOOL: Tool = Tool {
@@ -74,17 +74,17 @@ const XZ_USAGE: &str = "[-cdefkqtvz0-9] [-F xz|lzma|auto] [FILE]...\n\n\
     \t-T N\tThread count (ignored)\n\
     \t-v\tVerbose\n\
     \t-q\tSuppress warnings";
-/// `xz`
+/// The `xz` applet, which compresses with xz.
 pub(crate) const XZ: Applet = Applet::new("xz", xz, XZ_USAGE);
-/// `unxz`
+/// The `unxz` applet, which decompresses xz files.
 pub(crate) const UNXZ: Applet = Applet::new("unxz", xz, XZ_USAGE);
-/// `xzcat`
+/// The `xzcat` applet, which decompresses to standard output.
 pub(crate) const XZCAT: Applet = Applet::new("xzcat", xz, XZ_USAGE);
-/// `lzma`
+/// The `lzma` applet, which compresses with LZMA.
 pub(crate) const LZMA: Applet = Applet::new("lzma", xz, XZ_USAGE);
-/// `unlzma`
+/// The `unlzma` applet, which decompresses LZMA files.
 pub(crate) const UNLZMA: Applet = Applet::new("unlzma", xz, XZ_USAGE);
-/// `lzcat`
+/// The `lzcat` applet, which decompresses to standard output.
 pub(crate) const LZCAT: Applet = Applet::new("lzcat", xz, XZ_USAGE);
 
 const XZ_SPEC: Spec = Spec::new(
@@ -108,24 +108,24 @@ fn xz(cx: &mut Context<'_>) -> Result<Status> {
 }
 
 /// The result of processing one stream.
-struct Moved {
+struct Transfer {
     read: u64,
     written: u64,
-    /// Something was not right, but the data are whole.
+    /// A problem that left the data intact.
     warning: Option<&'static str>,
-    /// The name and time that the compressed data remember.
-    remembered: (Option<Vec<u8>>, u32),
+    /// The original name and modification time, from a gzip header.
+    origin: (Option<Vec<u8>>, u32),
 }
 
-/// Compresses `input` to `output`; `origin` is the name and time to remember.
+/// Compresses `input` to `output`. `origin` is the name and time to store in a gzip header.
 fn compress(
     job: &Job,
     tool: &Tool,
     input: &mut Input<'_>,
     output: &mut dyn Write,
     origin: (Option<&[u8]>, u32),
-) -> Result<Moved> {
-    let mut counting = Counting { output, count: 0 };
+) -> Result<Transfer> {
+    let mut counting = CountingWriter { output, count: 0 };
     let target: Box<dyn Write + '_> = Box::new(&mut counting);
     let mut writer: Box<dyn Finish + '_> = match tool.codec {
         Codec::Gzip => {
@@ -134,6 +134,7 @@ fn compress(
         }
         codec => codec.writer(target, job.level).map_err(Error::output)?,
     };
+
     let mut read = 0;
     loop {
         let chunk = input.chunk().map_err(Error::read)?;
@@ -145,35 +146,37 @@ fn compress(
         read += count as u64;
         input.consume(count);
     }
+
     writer.finish().map_err(Error::output)?;
-    Ok(Moved { read, written: counting.count, warning: None, remembered: (None, 0) })
+    Ok(Transfer { read, written: counting.count, warning: None, origin: (None, 0) })
 }
 
-/// Decompresses `input` to `output`, or nowhere if it is only tested. By force, what is not
-/// compressed at all is copied.
+/// Decompresses `input` to `output`, or only verifies it for `-t`. With `-dcf`, input that is not
+/// compressed is copied.
 fn decompress(
     job: &Job,
     tool: &Tool,
     input: &mut Input<'_>,
     output: &mut dyn Write,
-) -> Result<Moved> {
+) -> Result<Transfer> {
     let codec = match Codec::detect(input.peek(MAGIC_BYTES).map_err(Error::read)?) {
         Some(codec) if tool.reads(codec) || job.any_format => codec,
         _ if job.force && job.stdout && job.task == Task::Decompress => {
             let read = pump(input, output, job)?;
-            return Ok(Moved { read, written: read, warning: None, remembered: (None, 0) });
+            return Ok(Transfer { read, written: read, warning: None, origin: (None, 0) });
         }
         _ => tool.codec,
     };
-    let mut source = Measured { input, count: 0 };
+
+    let mut source = CountingReader { input, count: 0 };
     let mut warning = None;
-    let mut remembered = (None, 0);
+    let mut origin = (None, 0);
     let garbage = Some("decompression OK, trailing garbage ignored");
     let written = match codec {
         Codec::Gzip => {
             let mut reader = GzipReader::new(Box::new(&mut source));
             let (name, mtime) = reader.header().map_err(Error::read)?;
-            remembered = (name.map(<[u8]>::to_vec), mtime);
+            origin = (name.map(<[u8]>::to_vec), mtime);
             let written = pump(&mut reader, output, job)?;
             warning = garbage.filter(|_| reader.has_garbage());
             written
@@ -186,9 +189,11 @@ fn decompress(
         }
         codec => pump(&mut codec.reader(&mut source).map_err(Error::read)?, output, job)?,
     };
-    Ok(Moved { read: source.count, written, warning, remembered })
+
+    Ok(Transfer { read: source.count, written, warning, origin })
 }
 
+/// Reads to the end, writes to `output` unless the job only tests or lists, and returns the length.
 fn pump(reader: &mut dyn Read, output: &mut dyn Write, job: &Job) -> Result<u64> {
     let mut buffer = vec![0; BUFFER];
     let mut total = 0;
@@ -204,12 +209,13 @@ fn pump(reader: &mut dyn Read, output: &mut dyn Write, job: &Job) -> Result<u64>
     }
 }
 
-struct Counting<'a> {
+/// A writer that counts the bytes that pass through it.
+struct CountingWriter<'a> {
     output: &'a mut dyn Write,
     count: u64,
 }
 
-impl Write for Counting<'_> {
+impl Write for CountingWriter<'_> {
     fn write(&mut self, bytes: &[u8]) -> std::io::Result<usize> {
         self.output.write_all(bytes)?;
         self.count += bytes.len() as u64;
@@ -221,12 +227,13 @@ impl Write for Counting<'_> {
     }
 }
 
-struct Measured<R> {
+/// A reader that counts the bytes that were consumed.
+struct CountingReader<R> {
     input: R,
     count: u64,
 }
 
-impl<R: BufRead> Read for Measured<R> {
+impl<R: BufRead> Read for CountingReader<R> {
     fn read(&mut self, target: &mut [u8]) -> std::io::Result<usize> {
         let count = self.input.read(target)?;
         self.count += count as u64;
@@ -234,7 +241,7 @@ impl<R: BufRead> Read for Measured<R> {
     }
 }
 
-impl<R: BufRead> BufRead for Measured<R> {
+impl<R: BufRead> BufRead for CountingReader<R> {
     fn fill_buf(&mut self) -> std::io::Result<&[u8]> {
         self.input.fill_buf()
     }
@@ -245,7 +252,7 @@ impl<R: BufRead> BufRead for Measured<R> {
     }
 }
 
-/// The name without a known suffix and what stands for that, or nothing.
+/// Replaces a known suffix, as in `a.tgz` to `a.tar`. Returns `None` if the name has none.
 fn decompressed_name(name: &OsStr, tool: &Tool, suffix: &str) -> Option<OsString> {
     let bytes = name.as_bytes();
     let base = bytes.rsplit(|&byte| byte == b'/').next().unwrap_or(bytes);
@@ -257,7 +264,7 @@ fn decompressed_name(name: &OsStr, tool: &Tool, suffix: &str) -> Option<OsString
     Some(name)
 }
 
-/// The part of the input that compression saved, in percent.
+/// Formats the share of the input that compression saved, in percent.
 fn saved(plain: u64, packed: u64) -> String {
     if plain == 0 {
         return "0.0%".to_owned();
@@ -267,7 +274,7 @@ fn saved(plain: u64, packed: u64) -> String {
 }
 
 impl Tool {
-    /// Whether decompressing takes this format, too.
+    /// Returns whether the tool can decompress this format.
     fn reads(&self, codec: Codec) -> bool {
         codec == self.codec
             || matches!(

@@ -1,4 +1,4 @@
-//! The command lines of the four, and the walk over their operands.
+//! The command line that all compressors share, and the loop over their operands.
 
 use std::ffi::{OsStr, OsString};
 
@@ -7,12 +7,12 @@ use isobox_applet::{Context, Error, Input, Result, Spec, Status};
 use super::{file, gzip};
 use crate::codec::Codec;
 
-/// One of the four.
+/// The properties of one compressor.
 pub(super) struct Tool {
     pub(super) codec: Codec,
     /// The suffix of compressed files.
     pub(super) suffix: &'static str,
-    /// Ends of names that are known when decompressing, and what stands for them.
+    /// The suffixes that decompression recognizes, each with its replacement.
     pub(super) known: &'static [(&'static str, &'static str)],
     pub(super) spec: &'static Spec,
 }
@@ -27,7 +27,7 @@ pub(super) enum Task {
     List,
 }
 
-/// One invocation.
+/// The options of one invocation.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Job {
     pub(super) task: Task,
@@ -39,7 +39,8 @@ pub(super) struct Job {
     pub(super) recursive: bool,
     pub(super) level: Option<i32>,
     pub(super) suffix: Option<String>,
-    /// Whether names and times are remembered (compressing) or restored (decompressing).
+    /// `-N` or `-n`: whether the name and time are stored when compressing, and restored when
+    /// decompressing.
     pub(super) name: Option<bool>,
     /// Decompress whatever the magic number says.
     pub(super) any_format: bool,
@@ -49,7 +50,7 @@ pub(super) struct Job {
 }
 
 impl Job {
-    /// A warning: said unless `-q`, and the exit status is that of the applet's failure.
+    /// Prints a warning unless `-q` is given, and records it for the exit status.
     pub(super) fn warning(&mut self, cx: &mut Context<'_>, error: &Error) {
         if !self.quiet {
             cx.warn(error);

@@ -22,22 +22,27 @@ const USAGE: &str = "[-cdfkqtv1-19] [--ultra -22] [--fast[=N]] [--rm] [-o FILE] 
     \t-T N\tThread count (ignored)\n\
     \t-v\tVerbose\n\
     \t-q\tSuppress warnings";
-/// `zstd`
+/// The `zstd` applet, which compresses with Zstandard.
 pub(crate) const ZSTD: Applet = Applet::new("zstd", zstd, USAGE);
-/// `unzstd`
+/// The `unzstd` applet, which decompresses Zstandard files.
 pub(crate) const UNZSTD: Applet = Applet::new("unzstd", zstd, USAGE);
-/// `zstdcat`
+/// The `zstdcat` applet, which decompresses to standard output.
 pub(crate) const ZSTDCAT: Applet = Applet::new("zstdcat", zstd, USAGE);
+
+const SPEC: Spec = Spec::new(
+    "cdfkqtvzo:T:",
+    "stdout:c decompress:d uncompress:d force:f keep:k quiet:q test:t verbose:v compress:z rm \
+     ultra fast=? threads=:T",
+);
+const OPT_RM: char = SPEC.long_only("rm");
+const OPT_ULTRA: char = SPEC.long_only("ultra");
+const OPT_FAST: char = SPEC.long_only("fast");
 
 const TOOL: Tool = Tool {
     codec: Codec::Zstd,
     suffix: ".zst",
     known: &[(".zst", ""), (".tzst", ".tar")],
-    spec: &Spec::new(
-        "cdfkqtvzo:T:",
-        "stdout:c decompress:d uncompress:d force:f keep:k quiet:q test:t verbose:v compress:z \
-         rm:R ultra:U fast=?:L threads=:T",
-    ),
+    spec: &SPEC,
 };
 
 fn zstd(cx: &mut Context<'_>) -> Result<Status> {
@@ -57,19 +62,20 @@ fn zstd(cx: &mut Context<'_>) -> Result<Status> {
             't' => job.task = Task::Test,
             'f' => job.force = true,
             'k' => job.keep = true,
-            'R' => job.keep = false,
+            OPT_RM => job.keep = false,
             'q' => job.quiet = true,
             'v' => job.verbose = true,
             'o' => job.output = Some(arguments.value()),
-            'U' => ultra = true,
+            OPT_ULTRA => ultra = true,
             'T' => {
                 isobox_applet::number::unsigned(&arguments.value())?;
             }
-            _ => {
+            OPT_FAST => {
                 let less = arguments.optional_value();
                 let less = less.map_or(Ok(1), |less| isobox_applet::number::unsigned(&less))?;
                 job.level = Some(-i32::try_from(less).unwrap_or(i32::MAX));
             }
+            _ => return Err(arguments.unhandled(option)),
         }
     }
     let most = if ultra { 22 } else { 19 };

@@ -1,4 +1,5 @@
-//! `cpio`: archives of the files whose names it reads.
+//! `cpio`: creates, lists and extracts archives, or copies files. The names to archive come from
+//! standard input.
 
 mod format;
 mod pack;
@@ -13,7 +14,7 @@ use isobox_applet::{Applet, Arguments, Context, Error, Input, Result, Spec, Stat
 use format::Format;
 pub(crate) use format::{finish, next};
 
-/// `cpio`
+/// The `cpio` applet, which creates, lists and extracts cpio archives.
 pub(crate) const CPIO: Applet = Applet::new(
     "cpio",
     cpio,
@@ -47,13 +48,22 @@ const SPEC: Spec = Spec::new(
     "iotpdmuvf0lLH:F:I:O:D:R:E:BC:c",
     "extract:i create:o list:t pass-through:p make-directories:d preserve-modification-time:m \
      unconditional:u verbose:v nonmatching:f null:0 link:l dereference:L format=:H file=:F \
-     directory=:D owner=:R pattern-file=:E quiet:q absolute-filenames:A no-absolute-filenames:N \
-     no-preserve-owner:n to-stdout:T renumber-inodes:r ignore-devno:g reproducible:S device-independent:S",
+     directory=:D owner=:R pattern-file=:E quiet absolute-filenames no-absolute-filenames \
+     no-preserve-owner to-stdout renumber-inodes ignore-devno reproducible|device-independent",
 );
+const OPT_QUIET: char = SPEC.long_only("quiet");
+const OPT_ABSOLUTE_FILENAMES: char = SPEC.long_only("absolute-filenames");
+const OPT_NO_ABSOLUTE_FILENAMES: char = SPEC.long_only("no-absolute-filenames");
+const OPT_NO_PRESERVE_OWNER: char = SPEC.long_only("no-preserve-owner");
+const OPT_TO_STDOUT: char = SPEC.long_only("to-stdout");
+const OPT_RENUMBER_INODES: char = SPEC.long_only("renumber-inodes");
+const OPT_IGNORE_DEVNO: char = SPEC.long_only("ignore-devno");
+const OPT_REPRODUCIBLE: char = SPEC.long_only("reproducible");
 
-/// User and group, where they are known.
+/// A user ID and a group ID, each of which may be unset.
 type Owner = (Option<u32>, Option<u32>);
 
+/// The options of `cpio`.
 #[derive(Debug, Default)]
 struct Options {
     extract: bool,
@@ -70,6 +80,7 @@ struct Options {
     dereference: bool,
     quiet: bool,
     absolute: bool,
+    /// `--no-preserve-owner`: extracted files belong to the caller.
     own_files: bool,
     to_stdout: bool,
     renumber_inodes: bool,
@@ -94,7 +105,7 @@ fn cpio(cx: &mut Context<'_>) -> Result<Status> {
     Ok(cx.status())
 }
 
-/// Unpacks the archive of a package to the root, with these owners of files.
+/// Extracts a package's archive into the root directory. Files not in `owners` belong to root.
 pub(crate) fn unpack(
     cx: &mut Context<'_>,
     name: &OsStr,
@@ -133,31 +144,36 @@ fn parse(cx: &mut Context<'_>) -> Result<Options> {
             '0' => options.null = true,
             'l' => options.link = true,
             'L' => options.dereference = true,
-            'q' => options.quiet = true,
-            'A' => options.absolute = true,
-            'N' => options.absolute = false,
-            'n' => options.own_files = true,
-            'r' => options.renumber_inodes = true,
-            'g' => options.ignore_device = true,
-            'S' => (options.renumber_inodes, options.ignore_device) = (true, true),
-            'T' => options.to_stdout = true,
+            OPT_QUIET => options.quiet = true,
+            OPT_ABSOLUTE_FILENAMES => options.absolute = true,
+            OPT_NO_ABSOLUTE_FILENAMES => options.absolute = false,
+            OPT_NO_PRESERVE_OWNER => options.own_files = true,
+            OPT_RENUMBER_INODES => options.renumber_inodes = true,
+            OPT_IGNORE_DEVNO => options.ignore_device = true,
+            OPT_REPRODUCIBLE => (options.renumber_inodes, options.ignore_device) = (true, true),
+            OPT_TO_STDOUT => options.to_stdout = true,
             'c' => options.format = Format::Odc,
             'H' => options.format = format(&mut arguments)?,
             'F' | 'I' | 'O' => options.archive = Some(arguments.value()),
             'D' => options.directory = Some(arguments.value()),
             'R' => options.owner = users::owner(&arguments.text()?).map_err(Error::message)?,
             'E' => pattern_files.push(arguments.value()),
-            // The size of blocks, which nothing depends on but tape drives.
-            _ => {}
+            // The block size matters only to tape drives.
+            'B' | 'C' => {}
+            _ => return Err(arguments.unhandled(option)),
         }
     }
+
     options.patterns = arguments.operands();
     for file in pattern_files {
-        options.patterns.extend(lines(&mut cx.open(&file)?, b'\n').map_err(|e| e.on(&file))?);
+        options
+            .patterns
+            .extend(lines(&mut cx.open(&file)?, b'\n').map_err(|error| error.on(&file))?);
     }
     Ok(options)
 }
 
+/// Parses the argument of `-H`.
 fn format(arguments: &mut Arguments) -> Result<Format> {
     match arguments.text()?.as_str() {
         "newc" => Ok(Format::Newc),
@@ -169,7 +185,7 @@ fn format(arguments: &mut Arguments) -> Result<Format> {
     }
 }
 
-/// The names in a file; empty ones say nothing.
+/// Reads a list of names, and skips empty ones.
 fn lines(input: &mut Input<'_>, delimiter: u8) -> Result<Vec<OsString>> {
     let mut names = Vec::new();
     while let Some(line) = input.line(delimiter).map_err(Error::read)? {
@@ -181,13 +197,12 @@ fn lines(input: &mut Input<'_>, delimiter: u8) -> Result<Vec<OsString>> {
     Ok(names)
 }
 
-/// Says how long the archive was, in blocks of 512 bytes.
-fn tell_blocks(cx: &mut Context<'_>, options: &Options, bytes: u64) -> Result<()> {
+/// Prints the archive's length in blocks of 512 bytes, unless `--quiet` is given.
+fn print_blocks(cx: &mut Context<'_>, options: &Options, bytes: u64) -> Result<()> {
     cx.stdout.flush()?;
     if !options.quiet {
         let line = format!("{} blocks\n", bytes.div_ceil(512));
-        // A message that nobody can read has nowhere else to go.
-        isobox_applet::write_all(cx.stderr, line.as_bytes()).ok();
+        cx.write_stderr(line.as_bytes());
     }
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! Making archives, and copying files, of the names that are read.
+//! Creating an archive (`-o`), and copying files (`-p`).
 
 use std::collections::{HashMap, HashSet};
 use std::ffi::{OsStr, OsString};
@@ -13,26 +13,28 @@ use isopod_tar::{Entry, Kind};
 use rustix::fs::{AtFlags, FileType, Mode, OFlags};
 
 use super::format::{self, Format, Member, TRAILER, padded};
-use super::{Options, lines, tell_blocks};
+use super::{Options, lines, print_blocks};
 use crate::extract;
 
 const BUFFER: usize = 256 << 10;
 
-/// Adds bytes to the sum that the `crc` format has.
+/// Adds bytes to the checksum of the `crc` format, which despite its name is a plain sum.
 pub(super) fn sum(sum: u32, bytes: &[u8]) -> u32 {
     bytes.iter().fold(sum, |sum, &byte| sum.wrapping_add(byte.into()))
 }
 
-/// Makes an archive.
+/// Archives the files whose names are on standard input.
 pub(super) fn create(cx: &mut Context<'_>, options: &Options) -> Result<()> {
     let file = options.archive.as_ref().map(|name| cx.create(name)).transpose()?;
     cx.stdout.flush()?;
     let target = file.as_ref().map_or(cx.stdout.fd(), |file| file.as_fd());
     let names = names(cx, options)?;
+
     let flags = OFlags::PATH | OFlags::DIRECTORY;
     let start = options.directory.as_ref();
     let start = start.map(|name| cx.open_with(name, flags, Mode::empty())).transpose()?;
     let at = start.as_ref().map_or(cx.dir, |start| start.as_fd());
+
     let mut output = Archive { target, buffer: Vec::with_capacity(BUFFER), written: 0 };
     let mut seen = HashSet::new();
     let mut numbers = HashMap::new();
@@ -41,9 +43,10 @@ pub(super) fn create(cx: &mut Context<'_>, options: &Options) -> Result<()> {
             let line = [name.as_bytes(), b"\n"].concat();
             write_all(cx.stderr, &line).map_err(Error::output)?;
         }
+
         let outcome = describe(at, &name, options).and_then(|(mut member, file)| {
-            // The first name has the data.
-            let again = member.links > 1 && !seen.insert(member.inode);
+            // Of several hard links, only the first stores the data.
+            let is_repeated = member.links > 1 && !seen.insert(member.inode);
             if options.renumber_inodes {
                 let next = numbers.len() as u64;
                 member.inode.1 = *numbers.entry(member.inode).or_insert(next);
@@ -51,7 +54,8 @@ pub(super) fn create(cx: &mut Context<'_>, options: &Options) -> Result<()> {
             if options.ignore_device {
                 member.inode.0 = 0;
             }
-            if again && member.entry.kind == Kind::File {
+
+            if is_repeated && member.entry.kind == Kind::File {
                 member.entry.stored = 0;
                 return output.member(&name, &member, None, options.format);
             }
@@ -62,12 +66,14 @@ pub(super) fn create(cx: &mut Context<'_>, options: &Options) -> Result<()> {
         });
         cx.attempt(outcome)?;
     }
+
+    // The archive ends with a special member, and is padded to a whole block.
     let trailer = Member::new(Entry::plain(TRAILER, Kind::File, 0), (0, 0), 1);
     output.member(OsStr::new("TRAILER!!!"), &trailer, None, options.format)?;
     let left = output.written.next_multiple_of(512) - output.written;
     output.put(&vec![0; left as usize])?;
     output.flush()?;
-    tell_blocks(cx, options, output.written)
+    print_blocks(cx, options, output.written)
 }
 
 /// Copies files into a directory.
@@ -82,7 +88,8 @@ pub(super) fn pass(cx: &mut Context<'_>, options: &Options) -> Result<()> {
             Err(errno) => return Err(Error::path(target, errno)),
         }
     }
-    let mut copying = Copying {
+
+    let mut copier = Copier {
         extractor: super::read::extractor(cx, options, target)?,
         first: HashMap::new(),
         target: cx.open_with(target, OFlags::PATH | OFlags::DIRECTORY, Mode::empty())?,
@@ -92,32 +99,36 @@ pub(super) fn pass(cx: &mut Context<'_>, options: &Options) -> Result<()> {
             let line = [target.as_bytes(), b"/", name.as_bytes(), b"\n"].concat();
             write_all(cx.stderr, &line).map_err(Error::output)?;
         }
-        let outcome = copying.one(cx, options, &name).map_err(|error| error.on(&name));
+        let outcome = copier.copy(cx, options, &name).map_err(|error| error.on(&name));
         cx.attempt(outcome)?;
     }
-    extract::finish(cx, copying.extractor);
-    tell_blocks(cx, options, 0)
+
+    extract::finish(cx, copier.extractor);
+    print_blocks(cx, options, 0)
 }
 
-/// Files that are copied by `-p`.
-struct Copying {
+/// The state of `-p`.
+struct Copier {
     extractor: Extractor,
-    /// First names of files that have several.
+    /// The first name of each file that has several, by device and inode.
     first: HashMap<(u64, u64), Vec<u8>>,
     target: OwnedFd,
 }
 
-impl Copying {
-    fn one(&mut self, cx: &mut Context<'_>, options: &Options, name: &OsStr) -> Result<()> {
+impl Copier {
+    /// Copies or links one file, as if it were extracted from an archive.
+    fn copy(&mut self, cx: &mut Context<'_>, options: &Options, name: &OsStr) -> Result<()> {
         let (mut member, file) = describe(cx.dir, name, options)?;
         let entry = &mut member.entry;
         let refused = || Error::bytes([b"name with '..' skipped: ", name.as_bytes()].concat());
         entry.path = clean(&entry.path).ok_or_else(refused)?;
+
         if options.link && entry.kind == Kind::File {
             let path = OsStr::from_bytes(&entry.path);
             return rustix::fs::linkat(cx.dir, name, &self.target, path, AtFlags::empty())
                 .map_err(|errno| Error::doing("can't link to", name, errno));
         }
+
         if member.links > 1 && entry.kind != Kind::Directory {
             if let Some(first) = self.first.get(&member.inode) {
                 entry.kind = Kind::HardLink;
@@ -126,6 +137,7 @@ impl Copying {
                 self.first.insert(member.inode, entry.path.clone());
             }
         }
+
         let mut source: Box<dyn Read> = match file {
             Some(file) => Box::new(Input::from(file)),
             None => Box::new(std::io::empty()),
@@ -134,6 +146,7 @@ impl Copying {
     }
 }
 
+/// Reads the list of files from standard input.
 fn names(cx: &Context<'_>, options: &Options) -> Result<Vec<OsString>> {
     let mut input = Input::from(cx.stdin);
     lines(&mut input, if options.null { 0 } else { b'\n' })
@@ -158,6 +171,7 @@ fn describe(
         FileType::Fifo => Kind::Fifo,
         _ => return Err(Error::about("socket ignored:", name)),
     };
+
     let size = if kind == Kind::File { u64::try_from(status.st_size).unwrap_or(0) } else { 0 };
     let mut entry = Entry {
         uid: options.owner.0.unwrap_or(status.st_uid),
@@ -167,6 +181,7 @@ fn describe(
         stored: size,
         ..Entry::plain(name.as_bytes(), kind, status.st_mode & 0o7777)
     };
+
     let mut file = None;
     match kind {
         Kind::File => {
@@ -184,11 +199,12 @@ fn describe(
         }
         _ => {}
     }
+
     let links = if kind == Kind::Directory { 2 } else { status.st_nlink as u32 };
     Ok((Member::new(entry, (status.st_dev, status.st_ino), links), file))
 }
 
-/// The sum of a file's bytes; the file stands at its beginning again.
+/// Sums a file's bytes, and rewinds it.
 fn checksum(file: &OwnedFd, name: &OsStr) -> Result<u32> {
     let mut buffer = vec![0; BUFFER];
     let mut total = 0;
@@ -199,12 +215,13 @@ fn checksum(file: &OwnedFd, name: &OsStr) -> Result<u32> {
         }
         total = sum(total, &buffer[..count]);
     }
+
     rustix::fs::seek(file, rustix::fs::SeekFrom::Start(0))
         .map_err(|errno| Error::path(name, errno))?;
     Ok(total)
 }
 
-/// The archive that is made.
+/// A buffered writer of an archive, which counts its bytes.
 struct Archive<'a> {
     target: BorrowedFd<'a>,
     buffer: Vec<u8>,
@@ -227,6 +244,7 @@ impl Archive<'_> {
         Ok(())
     }
 
+    /// Writes a member's header, data and padding. A symlink's data is its target.
     fn member(
         &mut self,
         name: &OsStr,
@@ -237,6 +255,7 @@ impl Archive<'_> {
         let header = format::header(member, format)
             .map_err(|reason| Error::bytes([name.as_bytes(), b": ", reason.as_bytes()].concat()))?;
         self.put(&header)?;
+
         let size = if member.entry.kind == Kind::Symlink {
             self.put(&member.entry.link)?;
             member.entry.link.len() as u64
@@ -249,6 +268,7 @@ impl Archive<'_> {
         };
         let padding = padded(size, format) - size;
         self.put(&[0; 4][..padding as usize])?;
+
         if missing > 0 {
             let text = format!(": file shrank by {missing} bytes, padded with zeros");
             return Err(Error::bytes([name.as_bytes(), text.as_bytes()].concat()));
@@ -256,7 +276,8 @@ impl Archive<'_> {
         Ok(())
     }
 
-    /// Stores so many bytes of a file; those that are missing are zeros.
+    /// Stores exactly `size` bytes, since the header has promised them. Returns how many had to be
+    /// padded with zeros.
     fn data(&mut self, name: &OsStr, file: &OwnedFd, size: u64) -> Result<u64> {
         let mut left = size;
         let mut chunk = vec![0; BUFFER.min(usize::try_from(size).unwrap_or(BUFFER))];
@@ -270,6 +291,7 @@ impl Archive<'_> {
             self.put(&chunk[..count])?;
             left -= count as u64;
         }
+
         let missing = left;
         chunk.fill(0);
         while left > 0 {

@@ -1,4 +1,4 @@
-//! Unpacking and listing.
+//! Extracting (`-i`) and listing (`-t`).
 
 use std::collections::HashMap;
 use std::ffi::OsStr;
@@ -13,15 +13,15 @@ use isopod_tar::{Entry, Kind};
 use rustix::fs::{Mode, OFlags};
 
 use super::format::{self, Member};
-use super::{Options, tell_blocks};
+use super::{Options, print_blocks};
 use crate::extract;
 use crate::listing;
 use crate::stream::Stream;
 
-/// Names of one file that came without its data.
+/// Hard links that came without their data, by device and inode.
 type Waiting = Vec<((u64, u64), Entry)>;
 
-/// Lists or unpacks what matches.
+/// Lists or extracts the selected members.
 pub(super) fn read(cx: &mut Context<'_>, options: &Options) -> Result<()> {
     let input = match &options.archive {
         Some(name) => cx.open_file(name)?,
@@ -30,7 +30,7 @@ pub(super) fn read(cx: &mut Context<'_>, options: &Options) -> Result<()> {
     read_stream(cx, options, Box::new(input))
 }
 
-/// The same for an archive that is open already.
+/// Like [`read`], for an archive that is open already.
 pub(super) fn read_stream(
     cx: &mut Context<'_>,
     options: &Options,
@@ -42,7 +42,9 @@ pub(super) fn read_stream(
     } else {
         Some(extractor(cx, options, options.directory.as_deref().unwrap_or(OsStr::new(".")))?)
     };
-    // Where the data of a file with several names are, and names that wait for them.
+
+    // An archive may store a file's data with any of its names. `linked` has the name that got the
+    // data, and `waiting` the others.
     let mut linked: HashMap<(u64, u64), Vec<u8>> = HashMap::new();
     let mut waiting: Waiting = Vec::new();
     let outcome = loop {
@@ -51,25 +53,37 @@ pub(super) fn read_stream(
             Ok(None) => break Ok(()),
             Err(error) => break Err(Error::read(error)),
         };
-        if wanted(options, &member.entry.path) {
+
+        if is_selected(options, &member.entry.path) {
             member.entry.uid = options.owner.0.unwrap_or(member.entry.uid);
             member.entry.gid = options.owner.1.unwrap_or(member.entry.gid);
             let done = match &mut extractor {
                 None if options.list => list(cx, options, &member.entry),
                 None => print(cx, &mut stream),
-                Some(extractor) => {
-                    one(cx, options, extractor, &mut stream, &mut member, &mut linked, &mut waiting)
-                }
+                Some(extractor) => extract_member(
+                    cx,
+                    options,
+                    extractor,
+                    &mut stream,
+                    &mut member,
+                    &mut linked,
+                    &mut waiting,
+                ),
             };
+
+            // A damaged archive is fatal; a member that cannot be written is only reported.
             match done {
                 Err(error) if matches!(error.reason(), Reason::Read(_)) => break Err(error),
                 other => cx.attempt(other)?,
             };
         }
+
         if let Err(error) = format::finish(&mut stream, &member) {
             break Err(Error::read(error));
         }
     };
+
+    // Create the waiting links. If none of a file's names had data, the file is empty.
     if let Some(mut extractor) = extractor {
         for (inode, mut entry) in waiting {
             if let Some(first) = linked.get(&inode) {
@@ -83,9 +97,10 @@ pub(super) fn read_stream(
         }
         extract::finish(cx, extractor);
     }
+
     let name = options.archive.as_deref().unwrap_or(OsStr::new("standard input"));
     outcome.map_err(|error: Error| error.on(name))?;
-    tell_blocks(cx, options, stream.offset)
+    print_blocks(cx, options, stream.offset)
 }
 
 /// Copies the data of the current member to standard output.
@@ -98,7 +113,7 @@ fn print(cx: &mut Context<'_>, data: &mut dyn Source) -> Result<()> {
     }
 }
 
-/// Makes files in a directory.
+/// Creates an extractor into the directory `name`.
 pub(super) fn extractor(cx: &Context<'_>, options: &Options, name: &OsStr) -> Result<Extractor> {
     let root = cx.open_with(name, OFlags::RDONLY | OFlags::DIRECTORY, Mode::empty())?;
     let given = options.owner != (None, None);
@@ -114,7 +129,7 @@ pub(super) fn extractor(cx: &Context<'_>, options: &Options, name: &OsStr) -> Re
     Ok(Extractor::new(Root::new(root, extract::resolve(options.absolute)), policy))
 }
 
-fn wanted(options: &Options, path: &[u8]) -> bool {
+fn is_selected(options: &Options, path: &[u8]) -> bool {
     let matches =
         |pattern: &std::ffi::OsString| glob::matches(pattern.as_bytes(), path, Flags::default());
     options.patterns.is_empty() || options.patterns.iter().any(matches) != options.nonmatching
@@ -129,7 +144,8 @@ fn list(cx: &mut Context<'_>, options: &Options, entry: &Entry) -> Result<()> {
     cx.stdout.put(&line)
 }
 
-fn one(
+/// Extracts one member, and verifies its checksum.
+fn extract_member(
     cx: &mut Context<'_>,
     options: &Options,
     extractor: &mut Extractor,
@@ -141,6 +157,7 @@ fn one(
     if options.verbose {
         cx.stdout.put(&[&member.entry.path[..], b"\n"].concat())?;
     }
+
     let entry = &mut member.entry;
     if !options.absolute {
         let refused = || Error::bytes([b"name with '..' skipped: ", &entry.path[..]].concat());
@@ -149,12 +166,13 @@ fn one(
     if let Some((_, owner)) = options.owners.iter().find(|(path, _)| *path == entry.path) {
         (entry.uid, entry.gid) = (owner.0.unwrap_or(0), owner.1.unwrap_or(0));
     }
-    let has_others = member.links > 1 && entry.kind == Kind::File;
-    if has_others && entry.size == 0 {
+
+    let is_hard_linked = member.links > 1 && entry.kind == Kind::File;
+    if is_hard_linked && entry.size == 0 {
         waiting.push((member.inode, entry.clone()));
         return Ok(());
     }
-    if has_others {
+    if is_hard_linked {
         // Some writers store the data with every name.
         if let Some(first) = linked.get(&member.inode) {
             entry.kind = Kind::HardLink;
@@ -163,6 +181,7 @@ fn one(
             linked.insert(member.inode, entry.path.clone());
         }
     }
+
     let mut data = Summed { stream, sum: 0 };
     extract::entry(cx, extractor, entry, &mut data)?;
     if let Some(expected) = member.checksum.filter(|_| entry.kind == Kind::File)
@@ -174,7 +193,7 @@ fn one(
     Ok(())
 }
 
-/// Adds up the bytes that go by.
+/// A source that sums the bytes that pass through it.
 struct Summed<'a, 'i> {
     stream: &'a mut Stream<Box<dyn BufRead + 'i>>,
     sum: u32,

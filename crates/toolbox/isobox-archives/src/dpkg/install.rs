@@ -67,6 +67,7 @@ fn unpack_one(
     std::fs::create_dir_all(INFORMATION).map_err(|error| Error::path(INFORMATION, error))?;
     for file in files.iter().filter(|file| file.name != b"control") {
         let path = information_path(&name, &String::from_utf8_lossy(&file.name));
+        // Usually there is no such file. If one stays, creating it below fails.
         std::fs::remove_file(&path).ok();
         let mut options = std::fs::OpenOptions::new();
         let made = options.write(true).create_new(true).mode(file.mode & 0o755).open(&path);
@@ -77,13 +78,15 @@ fn unpack_one(
         Some(old) => run(cx, &name, "preinst", &[b"upgrade", old])?,
         None => run(cx, &name, "preinst", &[b"install"])?,
     }
-    let kept = keep(&information(&name, "conffiles"));
+    let kept = keep(&information(&name, "conffiles"))?;
     let options = tar::Options { keep_directories: true, ..tar::Options::extract() };
     let done = unpack(cx, package, "data.tar", &OsString::from("/"), options);
+    // Every configuration file is put back, whatever has failed before.
+    let mut settled = Ok(());
     for (file, old) in kept {
-        settle(&file, &old, force.new_configuration);
+        settled = settled.and(settle(&file, &old, force.new_configuration));
     }
-    done?;
+    done.and(settled)?;
     let list = names(cx, package)?;
     let path = information_path(&name, "list");
     std::fs::write(&path, &list).map_err(|error| Error::path(&path, error))?;
@@ -94,28 +97,36 @@ fn unpack_one(
 }
 
 /// Gives configuration files that are there a second name, which unpacking leaves alone.
-fn keep(list: &[u8]) -> Vec<(PathBuf, PathBuf)> {
+fn keep(list: &[u8]) -> Result<Vec<(PathBuf, PathBuf)>> {
     let mut kept = Vec::new();
     for file in list.split(|&byte| byte == b'\n').filter(|file| file.starts_with(b"/")) {
         let old = PathBuf::from(OsStr::from_bytes(&[file, b".dpkg-old"].concat()));
         let file = PathBuf::from(OsStr::from_bytes(file));
+        // Usually there is no such file.
         std::fs::remove_file(&old).ok();
-        if std::fs::hard_link(&file, &old).is_ok() {
-            kept.push((file, old));
+        match std::fs::hard_link(&file, &old) {
+            Ok(()) => kept.push((file, old)),
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound => {}
+            Err(error) => return Err(Error::doing("can't back up", &file, error)),
         }
     }
-    kept
+    Ok(kept)
 }
 
 /// Decides between a configuration file and that of the package; the other one stays beside it.
-fn settle(file: &Path, old: &Path, takes_new: bool) {
+fn settle(file: &Path, old: &Path, takes_new: bool) -> Result<()> {
     let same = std::fs::read(file).ok() == std::fs::read(old).ok();
     if same {
+        // A leftover copy is harmless.
         std::fs::remove_file(old).ok();
     } else if !takes_new {
-        std::fs::rename(file, file.with_added_extension("dpkg-dist")).ok();
-        std::fs::rename(old, file).ok();
+        // The user's file returns even if the package's cannot be set aside.
+        let packaged = file.with_added_extension("dpkg-dist");
+        let set_aside = std::fs::rename(file, &packaged);
+        std::fs::rename(old, file).map_err(|error| Error::doing("can't restore", file, error))?;
+        set_aside.map_err(|error| Error::doing("can't create", &packaged, error))?;
     }
+    Ok(())
 }
 
 /// Configures a package that was unpacked.
@@ -175,11 +186,13 @@ pub(super) fn remove(
     run(cx, name, "postrm", &[b"purge"])?;
     for file in configuration.split(|&byte| byte == b'\n').filter(|file| !file.is_empty()) {
         for other in [&b".dpkg-old"[..], b".dpkg-dist"] {
+            // Most of these files do not exist.
             std::fs::remove_file(OsStr::from_bytes(&[file, other].concat())).ok();
         }
     }
     for entry in std::fs::read_dir(INFORMATION).into_iter().flatten().flatten() {
         if Path::new(&entry.file_name()).file_stem().is_some_and(|stem| stem.as_bytes() == name) {
+            // A leftover file of a removed package is harmless.
             std::fs::remove_file(entry.path()).ok();
         }
     }
@@ -193,6 +206,7 @@ fn delete(list: &[u8], stays: &dyn Fn(&[u8]) -> bool) {
     for file in files.into_iter().rev().filter(|file| file.len() > 2 && !stays(file)) {
         let path = OsStr::from_bytes(file);
         if std::fs::remove_file(path).is_err() {
+            // A directory that still holds other files stays.
             std::fs::remove_dir(path).ok();
         }
     }

@@ -12,7 +12,7 @@ use isobox_applet::{Applet, Context, Error, Place, Result, Spec, Status, order};
 use crate::dpkg_deb::{dpkg_deb, field};
 use database::Database;
 
-/// `dpkg`
+/// The `dpkg` applet, which installs and removes Debian packages.
 pub(crate) const DPKG: Applet = Applet::new(
     "dpkg",
     dpkg,
@@ -37,9 +37,12 @@ pub(crate) const DPKG: Applet = Applet::new(
 
 const SPEC: Spec = Spec::new(
     "iluCrPsLF:",
-    "install:i list:l unpack:u configure:C remove:r purge:P status:s listfiles:L force-depends:d \
-     force-confnew:n force-confold:o",
+    "install:i list:l unpack:u configure:C remove:r purge:P status:s listfiles:L force-depends \
+     force-confnew force-confold",
 );
+const OPT_FORCE_DEPENDS: char = SPEC.long_only("force-depends");
+const OPT_FORCE_CONFNEW: char = SPEC.long_only("force-confnew");
+const OPT_FORCE_CONFOLD: char = SPEC.long_only("force-confold");
 
 /// The checks that `--force-…` turns off.
 #[derive(Default, Clone, Copy)]
@@ -64,9 +67,9 @@ fn dpkg(cx: &mut Context<'_>) -> Result<Status> {
                 "confnew" => force.new_configuration = true,
                 _ => {}
             },
-            'd' => force.depends = true,
-            'n' => force.new_configuration = true,
-            'o' => {}
+            OPT_FORCE_DEPENDS => force.depends = true,
+            OPT_FORCE_CONFNEW => force.new_configuration = true,
+            OPT_FORCE_CONFOLD => {}
             other => action = Some(other),
         }
     }
@@ -78,8 +81,8 @@ fn dpkg(cx: &mut Context<'_>) -> Result<Status> {
         'l' => list(cx, &database, &operands)?,
         's' | 'L' => {
             for name in &operands {
-                let told = tell(cx, &database, name, action == 'L');
-                cx.attempt(told)?;
+                let outcome = tell(cx, &database, name, action == 'L');
+                cx.attempt(outcome)?;
             }
         }
         'i' | 'u' => install::install(cx, &mut database, &operands, force, action == 'i')?,

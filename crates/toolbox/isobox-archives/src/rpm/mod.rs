@@ -14,7 +14,7 @@ use crate::cpio;
 
 pub(crate) use rpm2cpio::RPM2CPIO;
 
-/// `rpm`
+/// The `rpm` applet, which queries and installs RPM packages.
 pub(crate) const RPM: Applet = Applet::new(
     "rpm",
     rpm,

@@ -8,7 +8,7 @@ use isobox_applet::{Applet, Context, Error, Result, Spec, Status};
 use super::package;
 use crate::stream::copy_out;
 
-/// `rpm2cpio`
+/// The `rpm2cpio` applet, which prints the archive within an RPM package.
 pub(crate) const RPM2CPIO: Applet = Applet::new(
     "rpm2cpio",
     rpm2cpio,
@@ -19,7 +19,7 @@ const SPEC: Spec = Spec::new("", "");
 
 fn rpm2cpio(cx: &mut Context<'_>) -> Result<Status> {
     let mut arguments = cx.parse(&SPEC);
-    while arguments.next()?.is_some() {}
+    arguments.skip_options()?;
     let operands = arguments.operands_between(0, 1)?;
     let name = operands.into_iter().next().unwrap_or_else(|| OsString::from("-"));
     let fail = |error: io::Error| Error::path(&name, error);

@@ -1,4 +1,4 @@
-//! Making and extending archives.
+//! Creating and extending archives.
 
 use std::collections::{HashMap, HashSet};
 use std::ffi::OsStr;
@@ -22,7 +22,7 @@ use crate::listing;
 
 const BUFFER: usize = 256 << 10;
 
-/// Directories within each other that are entered.
+/// The deepest nesting of directories that is entered.
 const DEPTH: usize = 2048;
 
 /// Makes an archive.
@@ -47,6 +47,7 @@ pub(super) fn append(cx: &mut Context<'_>, options: &Options) -> Result<()> {
     let Some(name) = &options.archive else {
         return Err(Error::usage("appending requires -f ARCHIVE"));
     };
+
     let flags = OFlags::RDWR | OFlags::CREATE;
     let file = cx.open_with(name, flags, Mode::from_raw_mode(0o666))?;
     let fail = |error: io::Error| Error::path(name, error);
@@ -55,6 +56,7 @@ pub(super) fn append(cx: &mut Context<'_>, options: &Options) -> Result<()> {
     if is_packed {
         return Err(Error::message("cannot append to a compressed archive"));
     }
+
     let mut reader = Reader::new(archive, &Limits::default()).with_global_headers();
     let mut times = HashMap::new();
     while let Some(entry) = reader.next_entry().map_err(|e| archive_error(options, e))? {
@@ -62,6 +64,7 @@ pub(super) fn append(cx: &mut Context<'_>, options: &Options) -> Result<()> {
             times.insert(entry.path, entry.mtime.0);
         }
     }
+
     let end = reader.end_of_entries();
     rustix::fs::seek(&file, rustix::fs::SeekFrom::Start(end)).map_err(|e| fail(e.into()))?;
     Packer::new(options, file.as_fd(), end, times)?.pack(cx)
@@ -69,6 +72,7 @@ pub(super) fn append(cx: &mut Context<'_>, options: &Options) -> Result<()> {
 
 type Target<'a> = BufWriter<Box<dyn Finish + 'a>>;
 
+/// The state of writing an archive.
 struct Packer<'a> {
     options: &'a Options,
     writer: Writer<Target<'a>>,
@@ -86,7 +90,7 @@ struct Packer<'a> {
     /// The descriptor to which the archive is written directly, without compression.
     plain: Option<BorrowedFd<'a>>,
     /// Prefixes that were removed from names, once each.
-    told: HashSet<Vec<u8>>,
+    reported_prefixes: HashSet<Vec<u8>>,
     /// Directories that are being walked.
     above: Vec<(u64, u64)>,
     buffer: Vec<u8>,
@@ -106,9 +110,11 @@ impl<'a> Packer<'a> {
             None => Box::new(Plain(file)),
             Some(codec) => codec.writer(Box::new(file), options.level).map_err(Error::output)?,
         };
+
         let usual = if options.xattrs { Format::Pax } else { Format::Gnu };
         let format = options.format.unwrap_or(usual);
         let output = BufWriter::with_capacity(BUFFER, packed);
+
         Ok(Self {
             options,
             writer: Writer::with_format(output, format).continuing(continuing),
@@ -120,7 +126,7 @@ impl<'a> Packer<'a> {
             archive: (status.st_dev, status.st_ino),
             to_stdout: options.archive.is_none(),
             plain: options.codec.is_none().then_some(target),
-            told: HashSet::new(),
+            reported_prefixes: HashSet::new(),
             above: Vec::new(),
             buffer: vec![0; BUFFER],
         })
@@ -137,18 +143,21 @@ impl<'a> Packer<'a> {
                 present = (operand.directories, Some(opened));
             }
             let Some(at) = &present.1 else { continue };
+
             let name = operand.name.as_bytes();
             let end = name.iter().rposition(|&byte| byte != b'/').map_or(1, |last| last + 1);
             let name = &name[..end.min(name.len())];
             let outcome = self.member(cx, at.as_fd(), OsStr::from_bytes(name), name, None);
             cx.attempt(outcome)?;
         }
+
         let output = self.writer.finish_record(options.record_blocks).map_err(Error::output)?;
         let packed = output.into_inner().map_err(|error| Error::output(error.into_error()))?;
         packed.finish().map_err(Error::output)
     }
 
-    /// One file, and all below it. `path` is its name for people.
+    /// Adds a file and everything below it. `path` is its name in messages, and `device` that of
+    /// the operand.
     fn member(
         &mut self,
         cx: &mut Context<'_>,
@@ -160,6 +169,7 @@ impl<'a> Packer<'a> {
         if self.options.excluded.has(path) {
             return Ok(());
         }
+
         let fail = |errno: Errno| Error::path(OsStr::from_bytes(path), errno);
         let follow =
             if self.options.dereference { AtFlags::empty() } else { AtFlags::SYMLINK_NOFOLLOW };
@@ -172,6 +182,7 @@ impl<'a> Packer<'a> {
             cx.warn(&Error::bytes([path, b": socket ignored"].concat()));
             return Ok(());
         };
+
         let Some(stored) = self.stored_name(cx, path, Scope::NAMES)? else {
             // Nothing is left of this name, but may be of those below.
             return match kind {
@@ -179,26 +190,32 @@ impl<'a> Packer<'a> {
                 _ => Ok(()),
             };
         };
+
         let mut entry = self.describe(&stored, kind, &status);
         if kind == Kind::Directory && !entry.path.ends_with(b"/") {
             entry.path.push(b'/');
         }
+
+        // `-u` skips a file that is not newer than its member.
         if self.times.get(&entry.path).is_some_and(|&time| time >= status.st_mtime) {
             return match kind {
                 Kind::Directory => self.below(cx, at, name, path, &status, device),
                 _ => Ok(()),
             };
         }
+
+        // A further name of a stored file becomes a hard link to the first.
         if kind != Kind::Directory && status.st_nlink > 1 && !self.options.hard_dereference {
             if let Some(first) = self.links.get(&(status.st_dev, status.st_ino)).cloned() {
                 entry.kind = Kind::HardLink;
                 entry.link = self.stored_name(cx, &first, Scope::HARD_LINKS)?.unwrap_or(first);
                 entry.size = 0;
-                self.tell(cx, &entry)?;
+                self.print_member(cx, &entry)?;
                 return self.header(&entry, path);
             }
             self.links.insert((status.st_dev, status.st_ino), path.to_vec());
         }
+
         if self.options.xattrs {
             entry.xattrs = attributes(at, name).map_err(fail)?;
         }
@@ -216,7 +233,8 @@ impl<'a> Packer<'a> {
             }
             _ => {}
         }
-        self.tell(cx, &entry)?;
+
+        self.print_member(cx, &entry)?;
         self.header(&entry, path)?;
         if kind == Kind::Directory {
             self.below(cx, at, name, path, &status, device)?;
@@ -238,16 +256,19 @@ impl<'a> Packer<'a> {
         if !self.options.recursive || self.options.one_file_system && other_file_system {
             return Ok(());
         }
+
         let fail = |errno: Errno| Error::path(OsStr::from_bytes(path), errno);
         let id = (status.st_dev, status.st_ino);
         if self.above.contains(&id) || self.above.len() >= DEPTH {
             return Err(fail(Errno::LOOP));
         }
+
         let opened = tree::open(at, name, self.options.dereference).map_err(fail)?;
         let mut entries = tree::entries(&opened).map_err(fail)?;
         if self.options.sorted {
             isobox_applet::order::sort_by(&mut entries, |a, b| a.name.cmp(&b.name));
         }
+
         self.above.push(id);
         for entry in entries {
             let child = tree::join(OsStr::from_bytes(path), &entry.name);
@@ -264,6 +285,7 @@ impl<'a> Packer<'a> {
         Ok(())
     }
 
+    /// Adds a regular file with its contents.
     fn file(
         &mut self,
         cx: &mut Context<'_>,
@@ -278,9 +300,11 @@ impl<'a> Packer<'a> {
             flags |= OFlags::NOFOLLOW;
         }
         let file = rustix::fs::openat(at, name, flags, Mode::empty()).map_err(fail)?;
+
         let sparse = if self.options.sparse { sparse::pieces(&file, entry.size) } else { None };
         entry.stored = entry.size;
-        self.tell(cx, &entry)?;
+        self.print_member(cx, &entry)?;
+
         let missing = match sparse {
             Some(pieces) => {
                 entry.sparse = Some(pieces.clone());
@@ -299,6 +323,7 @@ impl<'a> Packer<'a> {
                 self.data(cx, &file, path, entry.size)?
             }
         };
+
         self.writer.end_data().map_err(Error::output)?;
         if missing > 0 {
             let text = format!(": file shrank by {missing} bytes, padded with zeros");
@@ -307,7 +332,8 @@ impl<'a> Packer<'a> {
         Ok(())
     }
 
-    /// Stores so many bytes of a file, whatever happens to it: those that are missing are zeros.
+    /// Stores exactly `left` bytes, since the header has promised them. Returns how many had to be
+    /// padded with zeros.
     fn data(
         &mut self,
         cx: &mut Context<'_>,
@@ -316,8 +342,9 @@ impl<'a> Packer<'a> {
         mut left: u64,
     ) -> Result<u64> {
         if let Some(target) = self.plain.filter(|_| left >= BUFFER as u64) {
-            left -= self.moved(file, target, left).map_err(Error::output)?;
+            left -= self.copy_in_kernel(file, target, left).map_err(Error::output)?;
         }
+
         while left > 0 {
             let wanted = usize::try_from(left).unwrap_or(BUFFER).min(BUFFER);
             let count = match read(file.as_fd(), &mut self.buffer[..wanted]) {
@@ -337,15 +364,21 @@ impl<'a> Packer<'a> {
                 }
                 return Ok(missing);
             }
+
             self.writer.data(&self.buffer[..count]).map_err(Error::output)?;
             left -= count as u64;
         }
         Ok(0)
     }
 
-    /// Lets the kernel copy what it can of so many bytes. What cannot be read is left for others to
-    /// find, from where the file stands then.
-    fn moved(&mut self, file: &OwnedFd, target: BorrowedFd<'_>, wanted: u64) -> io::Result<u64> {
+    /// Lets the kernel copy up to `wanted` bytes. After a read error, the caller's own read finds
+    /// and reports it.
+    fn copy_in_kernel(
+        &mut self,
+        file: &OwnedFd,
+        target: BorrowedFd<'_>,
+        wanted: u64,
+    ) -> io::Result<u64> {
         let start = rustix::fs::tell(file)?;
         self.writer.data_by(|output| {
             output.flush()?;
@@ -364,7 +397,7 @@ impl<'a> Packer<'a> {
         })
     }
 
-    /// The name that the archive has for a path; nothing if nothing is left of it.
+    /// Returns a path's name in the archive, or `None` if `--strip-components` leaves nothing.
     fn stored_name(
         &mut self,
         cx: &mut Context<'_>,
@@ -374,7 +407,7 @@ impl<'a> Packer<'a> {
         let mut stored = path.to_vec();
         if !self.options.absolute {
             let (prefix, rest) = path.split_at(unsafe_prefix(path));
-            if !prefix.is_empty() && self.told.insert(prefix.to_vec()) {
+            if !prefix.is_empty() && self.reported_prefixes.insert(prefix.to_vec()) {
                 let words = [b"removing leading '", prefix, b"' from member names"].concat();
                 cx.warn(&Error::bytes(words));
             }
@@ -383,16 +416,19 @@ impl<'a> Packer<'a> {
                 stored = b"./".to_vec();
             }
         }
+
         for transform in &self.options.transforms {
             stored = transform.apply(&stored, scope)?;
         }
         Ok(strip(&stored, self.options.strip).map(<[u8]>::to_vec))
     }
 
+    /// Builds a member's header from its status and the overriding options.
     fn describe(&mut self, path: &[u8], kind: Kind, status: &Stat) -> Entry {
         let options = self.options;
         let is_directory = kind == Kind::Directory;
         let mode = status.st_mode & 0o7777;
+
         let nanoseconds = if self.format == Format::Pax { status.st_mtime_nsec as u32 } else { 0 };
         let mut mtime = (status.st_mtime, nanoseconds);
         if let Some(given) = options.mtime
@@ -400,6 +436,7 @@ impl<'a> Packer<'a> {
         {
             mtime = given;
         }
+
         let (uname, uid) = match &options.owner {
             Some((name, id)) => (name.clone().into_bytes(), *id),
             None => (self.name(true, status.st_uid), status.st_uid),
@@ -410,6 +447,7 @@ impl<'a> Packer<'a> {
         };
         let (uname, gname) =
             if options.numeric_owner { (Vec::new(), Vec::new()) } else { (uname, gname) };
+
         Entry {
             uid,
             gid,
@@ -440,7 +478,8 @@ impl<'a> Packer<'a> {
         known.clone()
     }
 
-    fn tell(&mut self, cx: &mut Context<'_>, entry: &Entry) -> Result<()> {
+    /// Prints a member for `-v`: on standard error if the archive goes to standard output.
+    fn print_member(&mut self, cx: &mut Context<'_>, entry: &Entry) -> Result<()> {
         if self.options.verbose == 0 {
             return Ok(());
         }
@@ -482,12 +521,14 @@ fn attributes(at: BorrowedFd<'_>, name: &OsStr) -> Result<Attributes, Errno> {
     } else {
         [format!("/proc/self/fd/{}/", at.as_raw_fd()).as_bytes(), name.as_bytes()].concat()
     };
+
     let mut names = vec![0; ATTRIBUTE_BYTES];
     let length = match rustix::fs::llistxattr(&path[..], &mut names[..]) {
         Ok(length) => length,
         Err(Errno::NOTSUP) => 0,
         Err(errno) => return Err(errno),
     };
+
     let mut found = Vec::new();
     let mut value = vec![0; ATTRIBUTE_BYTES];
     for key in names[..length].split(|&byte| byte == 0).filter(|key| !key.is_empty()) {

@@ -19,7 +19,7 @@ pub(crate) use read::{Archive, read_stream};
 
 use options::Action;
 
-/// `tar`
+/// The `tar` applet, which creates, lists and extracts archives.
 pub(crate) const TAR: Applet = Applet::new(
     "tar",
     tar,
@@ -70,7 +70,7 @@ fn tar(cx: &mut Context<'_>) -> Result<Status> {
     Ok(cx.status())
 }
 
-/// The words of an error of an archive's reader.
+/// Converts an error of the archive's reader, and adds the archive's name.
 fn archive_error(options: &Options, error: isopod_tar::Error) -> Error {
     let text = match error {
         isopod_tar::Error::Io(source) if source.kind() == io::ErrorKind::UnexpectedEof => {

@@ -1,4 +1,4 @@
-//! Which members are meant, and which are left out.
+//! The selection of members, by operands and exclusion patterns.
 
 use isobox_applet::glob::{self, Flags};
 
@@ -40,13 +40,13 @@ fn matches_leading(pattern: &[u8], path: &[u8]) -> bool {
 }
 
 /// The members that operands name, and which of those were found.
-pub(super) struct Wanted {
+pub(super) struct Selection {
     names: Vec<(Vec<u8>, bool)>,
     wildcards: bool,
     recursive: bool,
 }
 
-impl Wanted {
+impl Selection {
     pub(super) fn new(
         names: impl Iterator<Item = Vec<u8>>,
         wildcards: bool,
@@ -66,6 +66,7 @@ impl Wanted {
         if self.names.is_empty() {
             return true;
         }
+
         let path = path.strip_suffix(b"/").unwrap_or(path);
         let wildcards = self.wildcards;
         let recursive = self.recursive;
@@ -93,7 +94,7 @@ impl Wanted {
     }
 }
 
-/// The path without its first `count` parts; nothing if that is all of it.
+/// Removes the first `count` components. Returns `None` if nothing is left.
 pub(super) fn strip(path: &[u8], count: usize) -> Option<&[u8]> {
     let mut rest = path;
     for _ in 0..count {
@@ -117,6 +118,7 @@ pub(super) fn unsafe_prefix(path: &[u8]) -> usize {
         }
         at = after + 1;
     }
+
     while path.get(start) == Some(&b'/') {
         start += 1;
     }

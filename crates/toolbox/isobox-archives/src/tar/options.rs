@@ -74,17 +74,48 @@ pub(crate) struct Options {
 const SPEC: Spec = Spec::new(
     "cxtruf:C:zjJavpPOkmT:X:hoSb:BiUH:I:",
     "create:c extract:x get:x list:t append:r update:u file=:f directory=:C gzip:z gunzip:z \
-     ungzip:z bzip2:j xz:J lzma:L zstd:Z auto-compress:a verbose:v same-permissions:p \
-     preserve-permissions:p no-same-permissions:Q absolute-names:P to-stdout:O keep-old-files:k \
-     skip-old-files:s keep-newer-files:n overwrite:w unlink-first:U touch:m same-owner:A \
-     no-same-owner:o numeric-owner:N files-from=:T null:0 exclude=:e exclude-from=:X \
-     exclude-vcs:V anchored:^ no-anchored:~ wildcards:* no-wildcards:' strip-components=:d \
-     transform=:/ xform=:/ recursion:R no-recursion:D dereference:h hard-dereference:l \
-     one-file-system:1 sparse:S xattrs:E no-xattrs:F ignore-zeros:i read-full-records:B no-unquote:B \
-     blocking-factor=:b format=:H owner=:2 group=:3 mode=:4 mtime=:5 clamp-mtime:6 sort=:7 \
-     keep-directory-symlink:8 no-overwrite-dir:9 no-overwrite-dir:9 use-compress-program=:I \
-     full-time:B show-transformed-names:q show-stored-names:q",
+     ungzip:z bzip2:j xz:J lzma zstd auto-compress:a verbose:v same-permissions:p \
+     preserve-permissions:p no-same-permissions absolute-names:P to-stdout:O keep-old-files:k \
+     skip-old-files keep-newer-files overwrite unlink-first:U touch:m same-owner no-same-owner:o \
+     numeric-owner files-from=:T null exclude= exclude-from=:X exclude-vcs anchored no-anchored \
+     wildcards no-wildcards strip-components= transform|xform= recursion no-recursion \
+     dereference:h hard-dereference one-file-system sparse:S xattrs no-xattrs ignore-zeros:i \
+     read-full-records:B no-unquote:B blocking-factor=:b format=:H owner= group= mode= mtime= \
+     clamp-mtime sort= keep-directory-symlink no-overwrite-dir use-compress-program=:I \
+     full-time:B show-transformed-names|show-stored-names",
 );
+const OPT_LZMA: char = SPEC.long_only("lzma");
+const OPT_ZSTD: char = SPEC.long_only("zstd");
+const OPT_NO_SAME_PERMISSIONS: char = SPEC.long_only("no-same-permissions");
+const OPT_SKIP_OLD_FILES: char = SPEC.long_only("skip-old-files");
+const OPT_KEEP_NEWER_FILES: char = SPEC.long_only("keep-newer-files");
+const OPT_OVERWRITE: char = SPEC.long_only("overwrite");
+const OPT_SAME_OWNER: char = SPEC.long_only("same-owner");
+const OPT_NUMERIC_OWNER: char = SPEC.long_only("numeric-owner");
+const OPT_NULL: char = SPEC.long_only("null");
+const OPT_EXCLUDE: char = SPEC.long_only("exclude");
+const OPT_EXCLUDE_VCS: char = SPEC.long_only("exclude-vcs");
+const OPT_ANCHORED: char = SPEC.long_only("anchored");
+const OPT_NO_ANCHORED: char = SPEC.long_only("no-anchored");
+const OPT_WILDCARDS: char = SPEC.long_only("wildcards");
+const OPT_NO_WILDCARDS: char = SPEC.long_only("no-wildcards");
+const OPT_STRIP_COMPONENTS: char = SPEC.long_only("strip-components");
+const OPT_TRANSFORM: char = SPEC.long_only("transform");
+const OPT_RECURSION: char = SPEC.long_only("recursion");
+const OPT_NO_RECURSION: char = SPEC.long_only("no-recursion");
+const OPT_HARD_DEREFERENCE: char = SPEC.long_only("hard-dereference");
+const OPT_ONE_FILE_SYSTEM: char = SPEC.long_only("one-file-system");
+const OPT_XATTRS: char = SPEC.long_only("xattrs");
+const OPT_NO_XATTRS: char = SPEC.long_only("no-xattrs");
+const OPT_OWNER: char = SPEC.long_only("owner");
+const OPT_GROUP: char = SPEC.long_only("group");
+const OPT_MODE: char = SPEC.long_only("mode");
+const OPT_MTIME: char = SPEC.long_only("mtime");
+const OPT_CLAMP_MTIME: char = SPEC.long_only("clamp-mtime");
+const OPT_SORT: char = SPEC.long_only("sort");
+const OPT_KEEP_DIRECTORY_SYMLINK: char = SPEC.long_only("keep-directory-symlink");
+const OPT_NO_OVERWRITE_DIR: char = SPEC.long_only("no-overwrite-dir");
+const OPT_SHOW_TRANSFORMED_NAMES: char = SPEC.long_only("show-transformed-names");
 
 /// Directories and files of version control, for `--exclude-vcs`.
 const VERSION_CONTROL: &[&str] = &[
@@ -218,8 +249,8 @@ impl Reading {
             'z' => options.codec = Some(Codec::Gzip),
             'j' => options.codec = Some(Codec::Bzip2),
             'J' => options.codec = Some(Codec::Xz),
-            'L' => options.codec = Some(Codec::Lzma),
-            'Z' => options.codec = Some(Codec::Zstd),
+            OPT_LZMA => options.codec = Some(Codec::Lzma),
+            OPT_ZSTD => options.codec = Some(Codec::Zstd),
             'I' => {
                 let text = arguments.text()?;
                 let (codec, level) = Codec::of_program(&text).ok_or_else(|| {
@@ -232,69 +263,73 @@ impl Reading {
             'a' => self.auto = true,
             'v' => options.verbose = options.verbose.saturating_add(1),
             'p' => options.same_permissions = Some(true),
-            'Q' => options.same_permissions = Some(false),
+            OPT_NO_SAME_PERMISSIONS => options.same_permissions = Some(false),
             'P' => options.absolute = true,
             'O' => options.to_stdout = true,
             'k' => options.existing = Existing::Refuse,
-            's' => options.existing = Existing::Skip,
-            'n' => options.existing = Existing::KeepNewer,
-            'w' => options.existing = Existing::Overwrite,
+            OPT_SKIP_OLD_FILES => options.existing = Existing::Skip,
+            OPT_KEEP_NEWER_FILES => options.existing = Existing::KeepNewer,
+            OPT_OVERWRITE => options.existing = Existing::Overwrite,
             'm' => options.touch = true,
-            '9' => options.keep_directories = true,
-            'A' => options.same_owner = Some(true),
+            OPT_NO_OVERWRITE_DIR => options.keep_directories = true,
+            OPT_SAME_OWNER => options.same_owner = Some(true),
             'o' => options.same_owner = Some(false),
-            'N' => options.numeric_owner = true,
+            OPT_NUMERIC_OWNER => options.numeric_owner = true,
             'T' => {
                 let operands = arguments.operands_so_far();
                 let places = self.places.len();
                 self.lists.push((arguments.value(), operands, places));
             }
-            '0' => self.null = true,
-            'e' => options.excluded.add(arguments.value().as_bytes()),
+            OPT_NULL => self.null = true,
+            OPT_EXCLUDE => options.excluded.add(arguments.value().as_bytes()),
             'X' => {
                 let name = arguments.value();
                 for pattern in lines(cx, &name, b'\n')? {
                     options.excluded.add(pattern.as_bytes());
                 }
             }
-            'V' => VERSION_CONTROL.iter().for_each(|name| options.excluded.add(name.as_bytes())),
-            '^' => options.excluded.anchored = true,
-            '~' => options.excluded.anchored = false,
-            '*' => options.wildcards = true,
-            '\'' => options.wildcards = false,
-            'd' => {
+            OPT_EXCLUDE_VCS => {
+                VERSION_CONTROL.iter().for_each(|name| options.excluded.add(name.as_bytes()))
+            }
+            OPT_ANCHORED => options.excluded.anchored = true,
+            OPT_NO_ANCHORED => options.excluded.anchored = false,
+            OPT_WILDCARDS => options.wildcards = true,
+            OPT_NO_WILDCARDS => options.wildcards = false,
+            OPT_STRIP_COMPONENTS => {
                 let count = number::unsigned(&arguments.value())?;
                 options.strip = usize::try_from(count).unwrap_or(usize::MAX);
             }
-            '/' => options.transforms.extend(Transform::parse(arguments.value().as_bytes())?),
-            'q' => options.show_transformed = true,
-            'R' => options.recursive = true,
-            'D' => options.recursive = false,
+            OPT_TRANSFORM => {
+                options.transforms.extend(Transform::parse(arguments.value().as_bytes())?)
+            }
+            OPT_SHOW_TRANSFORMED_NAMES => options.show_transformed = true,
+            OPT_RECURSION => options.recursive = true,
+            OPT_NO_RECURSION => options.recursive = false,
             'h' => options.dereference = true,
-            'l' => options.hard_dereference = true,
-            '1' => options.one_file_system = true,
+            OPT_HARD_DEREFERENCE => options.hard_dereference = true,
+            OPT_ONE_FILE_SYSTEM => options.one_file_system = true,
             'S' => options.sparse = true,
-            'E' => options.xattrs = true,
-            'F' => options.xattrs = false,
+            OPT_XATTRS => options.xattrs = true,
+            OPT_NO_XATTRS => options.xattrs = false,
             'i' => options.ignore_zeros = true,
             'b' => options.record_blocks = number::unsigned(&arguments.value())?.clamp(1, 1 << 20),
             'H' => options.format = Some(format(&arguments.text()?)?),
-            '2' => options.owner = Some(owner(&arguments.text()?, users::uid_of, "user")?),
-            '3' => options.group = Some(owner(&arguments.text()?, users::gid_of, "group")?),
-            '4' => {
+            OPT_OWNER => options.owner = Some(owner(&arguments.text()?, users::uid_of, "user")?),
+            OPT_GROUP => options.group = Some(owner(&arguments.text()?, users::gid_of, "group")?),
+            OPT_MODE => {
                 let text = arguments.text()?;
                 let change = ModeChange::parse(&text);
                 let bad = || Error::message(format!("invalid mode '{text}'"));
                 options.mode = Some(change.ok_or_else(bad)?);
             }
-            '5' => {
+            OPT_MTIME => {
                 let text = arguments.text()?;
                 let moment = dates::parse(&text, time::now(), false);
                 let bad = || Error::message(format!("invalid date '{text}'"));
                 options.mtime = Some(moment.ok_or_else(bad)?);
             }
-            '6' => options.clamp_mtime = true,
-            '7' => {
+            OPT_CLAMP_MTIME => options.clamp_mtime = true,
+            OPT_SORT => {
                 options.sorted = match arguments.text()?.as_str() {
                     "name" => true,
                     "none" => false,
@@ -307,7 +342,8 @@ impl Reading {
             }
             // Files are removed before they are made anyway, links to directories stay, and
             // records are always read whole.
-            _ => {}
+            'B' | 'U' | OPT_KEEP_DIRECTORY_SYMLINK => {}
+            _ => return Err(arguments.unhandled(option)),
         }
         Ok(())
     }

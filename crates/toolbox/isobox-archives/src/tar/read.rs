@@ -12,7 +12,7 @@ use isopod_archive::{Extractor, Policy, Root, Source};
 use isopod_tar::{Entry, Kind, Limits, Reader};
 use rustix::fs::{FileType, Mode, OFlags};
 
-use super::names::{Wanted, strip};
+use super::names::{Selection, strip};
 use super::options::{Action, Options};
 use super::transform::Scope;
 use super::{archive_error, directory};
@@ -20,7 +20,7 @@ use crate::codec::{Codec, ended};
 use crate::extract;
 use crate::listing;
 
-/// Lists or unpacks what is wanted of an archive.
+/// Lists or extracts the selected members of an archive.
 pub(super) fn read(cx: &mut Context<'_>, options: &Options) -> Result<()> {
     let mut input = match &options.archive {
         Some(name) => cx.open_file(name)?,
@@ -29,12 +29,13 @@ pub(super) fn read(cx: &mut Context<'_>, options: &Options) -> Result<()> {
     if input.peek(1).is_ok_and(<[u8]>::is_empty) {
         return Err(archive_error(options, isopod_tar::Error::Io(ended())));
     }
+
     let (archive, must_drain) = open(input, options.codec)
         .map_err(|error| archive_error(options, isopod_tar::Error::Io(error)))?;
     read_stream(cx, options, archive, must_drain)
 }
 
-/// The same for an archive that is open already.
+/// Like [`read`], for an archive that is open already.
 pub(crate) fn read_stream(
     cx: &mut Context<'_>,
     options: &Options,
@@ -46,23 +47,27 @@ pub(crate) fn read_stream(
     if options.ignore_zeros {
         reader = reader.ignoring_zeros();
     }
+
     let names = options.operands.iter().map(|operand| operand.name.as_bytes().to_vec());
-    let mut wanted = Wanted::new(names, options.wildcards, options.recursive);
+    let mut selection = Selection::new(names, options.wildcards, options.recursive);
     let mut unpacking = match options.action {
         Action::Extract if !options.to_stdout => Some(Unpacking::new(cx, options)?),
         _ => None,
     };
-    let walked = walk(cx, options, &mut reader, &mut wanted, unpacking.as_mut());
-    // Whatever happened: directories get their attributes.
+
+    let walked = walk(cx, options, &mut reader, &mut selection, unpacking.as_mut());
+    // Directories get their attributes even after an error.
     if let Some(unpacking) = unpacking {
         extract::finish(cx, unpacking.extractor);
     }
     walked?;
-    // Whoever writes to a pipe need not die of it, and checksums stand at the end.
+
+    // Reading to the end spares a pipe's writer `SIGPIPE`, and verifies a compressor's checksum.
     if must_drain {
         reader.drain().map_err(|error| archive_error(options, error))?;
     }
-    for name in wanted.missing() {
+
+    for name in selection.missing() {
         cx.report(&Error::bytes([name, b": not found in archive"].concat()));
     }
     Ok(())
@@ -72,7 +77,7 @@ fn walk(
     cx: &mut Context<'_>,
     options: &Options,
     reader: &mut Reader<Archive<'_>>,
-    wanted: &mut Wanted,
+    selection: &mut Selection,
     mut unpacking: Option<&mut Unpacking>,
 ) -> Result<()> {
     while let Some(mut entry) = reader.next_entry().map_err(|e| archive_error(options, e))? {
@@ -80,26 +85,31 @@ fn walk(
             // A directory with a list of its content, for incremental archives.
             entry.kind = Kind::Directory;
         }
-        if !wanted.has(&entry.path) || options.excluded.has(&entry.path) {
+        if !selection.has(&entry.path) || options.excluded.has(&entry.path) {
             continue;
         }
+
         if options.action == Action::List {
             if options.show_transformed && !rename(options, &mut entry)? {
                 continue;
             }
-            tell(cx, options, &entry, 1)?;
+            print_member(cx, options, &entry, 1)?;
             continue;
         }
+
         if !rename(options, &mut entry)? {
             continue;
         }
         if options.verbose > 0 {
-            tell(cx, options, &entry, 2)?;
+            print_member(cx, options, &entry, 2)?;
         }
+
         let outcome = match &mut unpacking {
             Some(unpacking) => unpacking.entry(cx, options, entry, &mut Data(reader)),
             None => to_stdout(cx, &entry, &mut Data(reader)),
         };
+
+        // A damaged archive is fatal; a member that cannot be written is only reported.
         match outcome {
             Err(error) => match error.into_reason() {
                 Reason::Read(error) => {
@@ -113,8 +123,8 @@ fn walk(
     Ok(())
 }
 
-/// Prints a member: all about it from `long` times `-v` on.
-fn tell(cx: &mut Context<'_>, options: &Options, entry: &Entry, long: u8) -> Result<()> {
+/// Prints a member, in the long format if `-v` was given at least `long` times.
+fn print_member(cx: &mut Context<'_>, options: &Options, entry: &Entry, long: u8) -> Result<()> {
     let line = if options.verbose >= long {
         listing::line(entry, options.numeric_owner)
     } else {
@@ -137,6 +147,7 @@ fn rename(options: &Options, entry: &mut Entry) -> Result<bool> {
             _ => {}
         }
     }
+
     let Some(path) = strip(&entry.path, options.strip) else { return Ok(false) };
     entry.path = path.to_vec();
     if entry.kind == Kind::HardLink {
@@ -146,10 +157,12 @@ fn rename(options: &Options, entry: &mut Entry) -> Result<bool> {
     Ok(true)
 }
 
+/// Writes a file's contents for `-O`, with zeros for its holes.
 fn to_stdout(cx: &mut Context<'_>, entry: &Entry, data: &mut dyn Source) -> Result<()> {
     if entry.kind != Kind::File {
         return Ok(());
     }
+
     let whole = [isopod_tar::Piece { offset: 0, length: entry.size }];
     let mut at = 0;
     for piece in entry.sparse.as_deref().unwrap_or(&whole) {
@@ -184,7 +197,7 @@ struct Unpacking {
     owners: bool,
     uids: HashMap<Vec<u8>, Option<u32>>,
     gids: HashMap<Vec<u8>, Option<u32>>,
-    told_of_slash: bool,
+    reported_slash: bool,
 }
 
 impl Unpacking {
@@ -193,6 +206,7 @@ impl Unpacking {
         let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::CLOEXEC;
         let root = rustix::fs::openat(root.as_fd(), ".", flags, Mode::empty())
             .map_err(|errno| Error::path(".", errno))?;
+
         let privileged = rustix::process::geteuid().is_root();
         let owners = options.same_owner.unwrap_or(privileged);
         let policy = Policy {
@@ -205,12 +219,13 @@ impl Unpacking {
             keep_directories: options.keep_directories,
             ..extract::base_policy()
         };
+
         Ok(Self {
             extractor: Extractor::new(Root::new(root, extract::resolve(options.absolute)), policy),
             owners,
             uids: HashMap::new(),
             gids: HashMap::new(),
-            told_of_slash: false,
+            reported_slash: false,
         })
     }
 
@@ -225,8 +240,8 @@ impl Unpacking {
             let end = entry.path.iter().rposition(|&byte| byte != b'/').map_or(0, |last| last + 1);
             entry.path.truncate(end);
         } else {
-            if entry.path.starts_with(b"/") && !self.told_of_slash {
-                self.told_of_slash = true;
+            if entry.path.starts_with(b"/") && !self.reported_slash {
+                self.reported_slash = true;
                 cx.warn(&Error::message("removing leading '/' from member names"));
             }
             let inside = |path: &[u8]| {
@@ -239,6 +254,7 @@ impl Unpacking {
                 entry.link = inside(&entry.link)?;
             }
         }
+
         if let Kind::Other(flag) = entry.kind {
             let phrase = format!(
                 "unknown file type '{}', extracted as a regular file: ",
@@ -247,10 +263,13 @@ impl Unpacking {
             cx.warn(&Error::bytes([phrase.as_bytes(), &entry.path].concat()));
             entry.kind = Kind::File;
         }
+
+        // Names take precedence over the archive's numbers, which may differ between machines.
         if self.owners && !options.numeric_owner {
             entry.uid = named(&mut self.uids, &entry.uname, users::uid_of).unwrap_or(entry.uid);
             entry.gid = named(&mut self.gids, &entry.gname, users::gid_of).unwrap_or(entry.gid);
         }
+
         extract::entry(cx, &mut self.extractor, &entry, data)
     }
 }
@@ -305,15 +324,16 @@ impl Archive<'_> {
     }
 }
 
-/// Opens an archive, decompressed; tells whether it has to be read to its end.
+/// Opens an archive, decompressed. Also returns whether it must be read to its end.
 pub(super) fn open(mut input: Input<'_>, codec: Option<Codec>) -> io::Result<(Archive<'_>, bool)> {
     let head = input.peek(512)?;
-    // Some compression's magic number is also a name.
+    // A member's name may begin like a compressor's magic number.
     let is_tar = head.get(257..262) == Some(b"ustar");
     let detected = if is_tar { None } else { Codec::detect(head) };
     if let Some(codec) = codec.or(detected) {
         return Ok((Archive::Packed(codec.reader(input)?), true));
     }
+
     let regular = rustix::fs::fstat(&input)
         .is_ok_and(|status| FileType::from_raw_mode(status.st_mode) == FileType::RegularFile);
     Ok((Archive::Plain(input), !regular))

@@ -74,6 +74,7 @@ impl Transform {
         let (Some(b's'), Some(&delimiter)) = (text.first(), text.get(1)) else {
             return Err(bad("expected s/EXPRESSION/REPLACEMENT/"));
         };
+
         let mut rest = &text[2..];
         let mut part = || {
             let mut taken = Vec::new();
@@ -97,6 +98,7 @@ impl Transform {
         let (Some(pattern), Some(replacement)) = (part(), part()) else {
             return Err(bad("missing delimiter"));
         };
+
         let mut global = false;
         let mut ignore_case = false;
         let mut syntax = Syntax::Basic;
@@ -110,9 +112,11 @@ impl Transform {
                 _ => return Err(bad("flags are g, i, x, r, s and h")),
             }
         }
+
         let options = Options { ignore_case, ..Options::default() };
         let regex =
             Regex::new(&pattern, syntax, options).map_err(|error| bad(&error.to_string()))?;
+
         let replacement = parts(&replacement);
         let most = replacement.iter().map(|part| match part {
             Part::Group(group) => *group,
@@ -124,11 +128,12 @@ impl Transform {
         Ok((Self { regex, replacement, global, scope }, &rest[end..]))
     }
 
-    /// The path after the rule, if that is for such ones.
+    /// Applies the rule to a path, if it covers `scope`.
     pub(super) fn apply(&self, path: &[u8], scope: Scope) -> Result<Vec<u8>> {
         if self.scope.0 & scope.0 == 0 {
             return Ok(path.to_vec());
         }
+
         let mut result = Vec::with_capacity(path.len());
         let mut copied = 0;
         let mut at = 0;
@@ -137,6 +142,7 @@ impl Transform {
             let found = found.map_err(|error| Error::message(error.to_string()))?;
             let Some(groups) = found else { break };
             let Some((start, end)) = groups.first().copied().flatten() else { break };
+
             result.extend_from_slice(&path[copied..start]);
             for part in &self.replacement {
                 match part {
@@ -148,6 +154,7 @@ impl Transform {
                     }
                 }
             }
+
             copied = end;
             // After an empty match, the next one is further on.
             at = if end == start { end + 1 } else { end };
@@ -155,6 +162,7 @@ impl Transform {
                 break;
             }
         }
+
         result.extend_from_slice(&path[copied.min(path.len())..]);
         Ok(result)
     }
@@ -164,6 +172,7 @@ fn bad(rule: &[u8], why: &str) -> Error {
     Error::message(format!("bad transformation '{}': {why}", String::from_utf8_lossy(rule)))
 }
 
+/// Parses a replacement into text and references to groups.
 fn parts(text: &[u8]) -> Vec<Part> {
     let mut parts = Vec::new();
     let mut literal = Vec::new();
@@ -184,6 +193,7 @@ fn parts(text: &[u8]) -> Vec<Part> {
                 continue;
             }
         };
+
         if !literal.is_empty() {
             parts.push(Part::Text(std::mem::take(&mut literal)));
         }

@@ -1,4 +1,4 @@
-//! The applet.
+//! `unzip`: lists, tests and extracts ZIP archives.
 
 use std::ffi::{OsStr, OsString};
 use std::io::{self, Read};
@@ -17,7 +17,7 @@ use super::format::{File, Member};
 use crate::codec::{Codec, InflateReader, corrupt};
 use crate::extract;
 
-/// `unzip`
+/// The `unzip` applet, which lists and extracts ZIP archives.
 pub(crate) const UNZIP: Applet = Applet::new(
     "unzip",
     unzip,
@@ -41,6 +41,7 @@ const SPEC: Spec = Spec::new("lvtpnojqKd:x", "");
 /// The longest target of a link.
 const LINK_BYTES: u64 = 4096;
 
+/// The operation on the selected members.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 enum Task {
     #[default]
@@ -51,11 +52,20 @@ enum Task {
     Print,
 }
 
+/// The policy for existing files.
+#[derive(Debug, Clone, Copy, Default)]
+enum Overwrite {
+    #[default]
+    Ask,
+    Always,
+    Never,
+}
+
+/// The options of `unzip`.
 #[derive(Debug, Default)]
 struct Options {
     task: Task,
-    /// Whether files are replaced, where that is decided for all.
-    replace: Option<bool>,
+    overwrite: Overwrite,
     junk_paths: bool,
     quiet: u8,
     keep_bits: bool,
@@ -74,24 +84,29 @@ fn unzip(cx: &mut Context<'_>) -> Result<Status> {
             'v' => options.task = Task::Details,
             't' => options.task = Task::Test,
             'p' => options.task = Task::Print,
-            'n' => options.replace = Some(false),
-            'o' => options.replace = Some(true),
+            'n' => options.overwrite = Overwrite::Never,
+            'o' => options.overwrite = Overwrite::Always,
             'j' => options.junk_paths = true,
             'q' => options.quiet += 1,
             'K' => options.keep_bits = true,
             'd' => options.directory = Some(arguments.value()),
-            _ => exclusions = exclusions.min(arguments.operands_so_far()),
+            'x' => exclusions = exclusions.min(arguments.operands_so_far()),
+            _ => return Err(arguments.unhandled(option)),
         }
     }
+
+    // The operands are the archive, the patterns to select, and after `-x` those to exclude.
     let mut operands = arguments.operands_between(1, usize::MAX)?;
     options.excluded = operands.split_off(exclusions.min(operands.len()).max(1));
     options.wanted = operands.split_off(1);
+
     let (name, input) = open(cx, &operands[0])?;
     let fail = |error: io::Error| Error::path(&name, error);
     let input = positioned(cx, input).map_err(fail)?;
     let file = File::new(input.as_fd()).map_err(fail)?;
     let members = file.directory().map_err(fail)?;
     check_overlaps(&members).map_err(fail)?;
+
     if options.task != Task::Print && options.quiet == 0 {
         cx.stdout.put(&[b"Archive:  ", name.as_bytes(), b"\n"].concat())?;
     }
@@ -99,16 +114,18 @@ fn unzip(cx: &mut Context<'_>) -> Result<Status> {
         members.iter().filter(|member| options.wants(&member.name)).collect();
     match options.task {
         Task::List | Task::Details => list(cx, &members, &options)?,
-        _ => Unzipping::new(cx, options)?.all(cx, file, &members)?,
+        _ => Unzipper::new(cx, options)?.all(cx, file, &members)?,
     }
     Ok(cx.status())
 }
 
-/// The archive by its name, or by that with `.zip`; `-` is standard input.
+/// Opens the archive, and tries the suffixes `.zip` and `.ZIP` if that fails. `-` is standard
+/// input.
 fn open<'a>(cx: &Context<'a>, name: &OsStr) -> Result<(OsString, Input<'a>)> {
     if name == "-" {
         return Ok((name.to_owned(), Input::from(cx.stdin)));
     }
+
     let first = match cx.open_file(name) {
         Ok(input) => return Ok((name.to_owned(), input)),
         Err(error) => error,
@@ -123,12 +140,13 @@ fn open<'a>(cx: &Context<'a>, name: &OsStr) -> Result<(OsString, Input<'a>)> {
     Err(first)
 }
 
-/// An archive that can be read by position: what comes through a pipe is kept in a file without a
-/// name, since the directory stands at the end.
+/// Makes the input seekable, since the central directory is at the end. A pipe is copied to an
+/// anonymous file.
 fn positioned<'a>(cx: &Context<'_>, input: Input<'a>) -> io::Result<Input<'a>> {
     if rustix::fs::tell(input.as_fd()).is_ok() {
         return Ok(input);
     }
+
     let place = cx.variables.get("TMPDIR").unwrap_or_else(|| "/tmp".into());
     let flags = OFlags::TMPFILE | OFlags::RDWR | OFlags::CLOEXEC;
     let kept = rustix::fs::open(&place, flags, Mode::from_raw_mode(0o600))
@@ -139,7 +157,7 @@ fn positioned<'a>(cx: &Context<'_>, input: Input<'a>) -> io::Result<Input<'a>> {
     }
 }
 
-/// Members that share their data are made to fill a disk.
+/// Refuses members that share their data, which is how ZIP bombs multiply it.
 fn check_overlaps(members: &[Member]) -> io::Result<()> {
     let mut places: Vec<(u64, u64)> =
         members.iter().map(|member| (member.offset, member.packed)).collect();
@@ -161,6 +179,7 @@ impl Options {
     }
 }
 
+/// Prints the table of `-l` or `-v`.
 fn list(cx: &mut Context<'_>, members: &[&Member], options: &Options) -> Result<()> {
     let details = options.task == Task::Details;
     if options.quiet == 0 {
@@ -172,6 +191,7 @@ fn list(cx: &mut Context<'_>, members: &[&Member], options: &Options) -> Result<
             ---------  ---------- -----   ----\n"
         })?;
     }
+
     let mut count = 0_u64;
     let mut size = 0_u64;
     let mut packed = 0_u64;
@@ -179,6 +199,7 @@ fn list(cx: &mut Context<'_>, members: &[&Member], options: &Options) -> Result<
         count += 1;
         size = size.saturating_add(member.size);
         packed = packed.saturating_add(member.packed);
+
         let date = Civil::local(member.mtime, 0).format("%m-%d-%Y %H:%M");
         if details {
             let method = method_name(member.method);
@@ -193,6 +214,7 @@ fn list(cx: &mut Context<'_>, members: &[&Member], options: &Options) -> Result<
         }
         cx.stdout.put(&[&member.name[..], b"\n"].concat())?;
     }
+
     if options.quiet > 0 {
         return Ok(());
     }
@@ -211,6 +233,7 @@ fn list(cx: &mut Context<'_>, members: &[&Member], options: &Options) -> Result<
     }
 }
 
+/// Returns the share that compression saved, in percent.
 fn ratio(size: u64, packed: u64) -> i64 {
     if size == 0 {
         return 0;
@@ -230,23 +253,25 @@ fn method_name(method: u16) -> String {
     }
 }
 
-/// Unpacking, testing or printing.
-struct Unzipping {
+/// The state of extracting, testing or printing. Only extraction has an extractor and a root.
+struct Unzipper {
     options: Options,
     extractor: Option<Extractor>,
     root: Option<std::os::fd::OwnedFd>,
 }
 
-impl Unzipping {
+impl Unzipper {
     fn new(cx: &Context<'_>, options: Options) -> Result<Self> {
         if options.task != Task::Unpack {
             return Ok(Self { options, extractor: None, root: None });
         }
+
         let name = options.directory.as_deref().unwrap_or(OsStr::new("."));
         match rustix::fs::mkdirat(cx.dir, name, Mode::from_raw_mode(0o777)) {
             Ok(()) | Err(rustix::io::Errno::EXIST) => {}
             Err(errno) => return Err(Error::doing("can't create directory", name, errno)),
         }
+
         let open = || cx.open_with(name, OFlags::RDONLY | OFlags::DIRECTORY, Mode::empty());
         let policy = Policy {
             existing: Existing::Replace,
@@ -259,30 +284,34 @@ impl Unzipping {
         Ok(Self { options, extractor: Some(extractor), root: Some(root) })
     }
 
+    /// Processes each member. One that fails is reported, and the rest go on.
     fn all(mut self, cx: &mut Context<'_>, file: File<'_>, members: &[&Member]) -> Result<()> {
-        let mut faults = 0_u64;
+        let mut failures = 0_u64;
         for member in members {
             let name = OsStr::from_bytes(&member.name);
-            let outcome = self.one(cx, file, member).map_err(|error| error.on(name));
-            faults += u64::from(cx.attempt(outcome)?.is_none());
+            let outcome = self.process(cx, file, member).map_err(|error| error.on(name));
+            failures += u64::from(cx.attempt(outcome)?.is_none());
         }
+
         if let Some(extractor) = self.extractor {
             extract::finish(cx, extractor);
         }
         if self.options.task == Task::Test && self.options.quiet < 2 {
-            match faults {
+            match failures {
                 0 => cx.stdout.put(b"No errors detected.\n")?,
-                faults => writeln!(cx.stdout, "{faults} members are damaged.")?,
+                failures => writeln!(cx.stdout, "{failures} members are damaged.")?,
             }
         }
         Ok(())
     }
 
-    fn one(&mut self, cx: &mut Context<'_>, file: File<'_>, member: &Member) -> Result<()> {
+    /// Tests, prints or extracts one member.
+    fn process(&mut self, cx: &mut Context<'_>, file: File<'_>, member: &Member) -> Result<()> {
         if member.encrypted {
             let phrase = [&member.name[..], b": encrypted, which is not supported"].concat();
             return Err(Error::bytes(phrase));
         }
+
         let mut checked = Checked::new(contents(file, member)?, member);
         let is_directory = member.name.ends_with(b"/");
         if self.options.task != Task::Unpack {
@@ -299,6 +328,7 @@ impl Unzipping {
                 }
             }
         }
+
         if self.options.junk_paths && is_directory {
             return Ok(());
         }
@@ -308,7 +338,10 @@ impl Unzipping {
         };
         let refused = || Error::bytes([b"name with '..' skipped: ", &member.name[..]].concat());
         let path = clean(name).ok_or_else(refused)?;
+
         let mut entry = describe(member, path, is_directory);
+
+        // A symlink's data is its target.
         if entry.kind == Kind::Symlink {
             if member.size > LINK_BYTES {
                 return Err(Error::read(corrupt("the target of a link is too long")));
@@ -318,6 +351,7 @@ impl Unzipping {
         self.unpack(cx, member, entry, &mut checked)
     }
 
+    /// Writes one member, after asking about an existing file.
     fn unpack(
         &mut self,
         cx: &mut Context<'_>,
@@ -328,6 +362,7 @@ impl Unzipping {
         let (Some(extractor), Some(root)) = (&mut self.extractor, &self.root) else {
             return Ok(());
         };
+
         if entry.kind != Kind::Directory && exists(root, &entry.path) {
             match answer(cx, &mut self.options, &entry.path) {
                 Answer::Skip => return Ok(()),
@@ -339,6 +374,7 @@ impl Unzipping {
                 }
             }
         }
+
         let is_there = entry.kind == Kind::Directory && exists(root, &entry.path);
         if self.options.quiet == 0 && !is_there {
             let verb: &[u8] = match entry.kind {
@@ -354,10 +390,12 @@ impl Unzipping {
             line.push(b'\n');
             cx.stdout.put(&line)?;
         }
+
         extract::entry(cx, extractor, &entry, &mut FromReader::new(data))
     }
 }
 
+/// Returns whether `path` exists below `root`, without following symlinks out of it.
 fn exists(root: &std::os::fd::OwnedFd, path: &[u8]) -> bool {
     let slash = memchr::memrchr(b'/', path);
     let (directory, name) = match slash {
@@ -370,27 +408,29 @@ fn exists(root: &std::os::fd::OwnedFd, path: &[u8]) -> bool {
         .is_ok()
 }
 
+/// The user's choice for an existing file.
 enum Answer {
     Replace,
     Skip,
     Rename(Vec<u8>),
 }
 
-/// Asks what to do with a file that is there.
+/// Decides about an existing file, by the policy or else by asking.
 fn answer(cx: &mut Context<'_>, options: &mut Options, path: &[u8]) -> Answer {
     loop {
-        match options.replace {
-            Some(true) => return Answer::Replace,
-            Some(false) => return Answer::Skip,
-            None => {}
+        match options.overwrite {
+            Overwrite::Always => return Answer::Replace,
+            Overwrite::Never => return Answer::Skip,
+            Overwrite::Ask => {}
         }
+
         let question = [b"replace ", path, b"? [y]es, [n]o, [A]ll, [N]one, [r]ename: "].concat();
         let Some(line) = ask(cx, &question) else { return Answer::Skip };
         match line.first() {
             Some(b'y') => return Answer::Replace,
             Some(b'n') => return Answer::Skip,
-            Some(b'A') => options.replace = Some(true),
-            Some(b'N') => options.replace = Some(false),
+            Some(b'A') => options.overwrite = Overwrite::Always,
+            Some(b'N') => options.overwrite = Overwrite::Never,
             Some(b'r') => match ask(cx, b"new name: ") {
                 Some(name) if !name.is_empty() => return Answer::Rename(name),
                 _ => return Answer::Skip,
@@ -400,10 +440,11 @@ fn answer(cx: &mut Context<'_>, options: &mut Options, path: &[u8]) -> Answer {
     }
 }
 
-/// A line of standard input; nothing at its end.
+/// Prompts, and reads a line. Returns `None` at the end of the input.
 fn ask(cx: &mut Context<'_>, question: &[u8]) -> Option<Vec<u8>> {
-    cx.stdout.flush().ok();
-    isobox_applet::write_all(cx.stderr, question).ok();
+    cx.flush_before_handover();
+    cx.write_stderr(question);
+
     let mut line = Vec::new();
     let mut byte = [0];
     loop {
@@ -416,6 +457,7 @@ fn ask(cx: &mut Context<'_>, question: &[u8]) -> Option<Vec<u8>> {
     }
 }
 
+/// Builds an entry from a member's Unix mode, or from defaults if it has none.
 fn describe(member: &Member, path: Vec<u8>, is_directory: bool) -> Entry {
     let kind = match member.mode.unwrap_or(0) & 0o170_000 {
         _ if is_directory => Kind::Directory,
@@ -432,7 +474,7 @@ fn describe(member: &Member, path: Vec<u8>, is_directory: bool) -> Entry {
     }
 }
 
-/// A member's data, decompressed.
+/// Returns a reader of a member's decompressed data.
 pub(crate) fn contents<'a>(file: File<'a>, member: &Member) -> Result<Box<dyn Read + 'a>> {
     let packed = file.data(member).map_err(Error::read)?;
     Ok(match member.method {
@@ -448,7 +490,8 @@ pub(crate) fn contents<'a>(file: File<'a>, member: &Member) -> Result<Box<dyn Re
     })
 }
 
-/// Data whose length and checksum the directory states. More than stated is never handed out.
+/// A reader that verifies the length and CRC in the central directory. It never yields more than
+/// that length.
 struct Checked<'a> {
     input: Box<dyn Read + 'a>,
     crc: flate2::Crc,
@@ -469,12 +512,14 @@ impl Read for Checked<'_> {
         if self.ended || target.is_empty() {
             return Ok(0);
         }
+
         let count = self.input.read(target)?;
         if count as u64 > self.left {
             return Err(corrupt("data is longer than its recorded size"));
         }
         self.left -= count as u64;
         self.crc.update(&target[..count]);
+
         if count == 0 {
             self.ended = true;
             if self.left > 0 {

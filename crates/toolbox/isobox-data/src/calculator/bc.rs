@@ -13,7 +13,7 @@ use lexer::Lexer;
 use machine::{Machine, Next};
 use program::{Callable, Native};
 
-/// See the usage text.
+/// The `bc` applet, which calculates with arbitrary precision, in infix notation.
 pub(crate) const BC: Applet = Applet::new(
     "bc",
     bc,

@@ -8,7 +8,7 @@ use isobox_applet::{Applet, Context, Error, Reason, Result, Spec, Status};
 
 use machine::Machine;
 
-/// See the usage text.
+/// The `dc` applet, which calculates with arbitrary precision, in reverse Polish notation.
 pub(crate) const DC: Applet = Applet::new(
     "dc",
     dc,
@@ -38,7 +38,8 @@ fn dc(cx: &mut Context<'_>) -> Result<Status> {
         match option {
             'x' => long_names = true,
             'e' => sources.push(Source::Text(arguments.value())),
-            _ => sources.push(Source::File(arguments.value())),
+            'f' => sources.push(Source::File(arguments.value())),
+            _ => return Err(arguments.unhandled(option)),
         }
     }
     sources.extend(arguments.operands().into_iter().map(Source::File));
