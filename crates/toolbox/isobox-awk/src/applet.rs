@@ -1,4 +1,4 @@
-//! The applet: its options and how its parts are put together.
+//! The `awk` applet: its options, and the steps from source to execution.
 
 use std::os::unix::ffi::OsStrExt;
 
@@ -8,7 +8,7 @@ use crate::machine::Machine;
 use crate::parse::Parser;
 use crate::source::Source;
 
-/// See the usage text.
+/// The `awk` applet, which runs a program in the pattern scanning language of POSIX.
 pub(crate) const AWK: Applet = Applet::new(
     "awk",
     awk,
@@ -28,6 +28,7 @@ fn awk(cx: &mut Context<'_>) -> Result<Status> {
     let mut arguments = cx.parse(&OPTIONS);
     while let Some(option) = arguments.next()? {
         match option {
+            // `-F SEP` is the same as `-v FS=SEP`.
             'F' => {
                 let mut assignment = b"FS=".to_vec();
                 assignment.extend_from_slice(arguments.value().as_bytes());
@@ -46,9 +47,10 @@ fn awk(cx: &mut Context<'_>) -> Result<Status> {
                 source.add(None, arguments.value().as_bytes());
                 has_program = true;
             }
-            _ => unreachable!("not in the table of options"),
+            _ => return Err(arguments.unhandled(option)),
         }
     }
+
     let mut operands = arguments.operands();
     if !has_program {
         if operands.is_empty() {
@@ -56,8 +58,10 @@ fn awk(cx: &mut Context<'_>) -> Result<Status> {
         }
         source.add(None, operands.remove(0).as_bytes());
     }
+
     let program = Parser::new(&source, cx.utf8()).program();
     let program = program.map_err(|error| Error::message(error.to_string()))?;
+
     let mut machine = Machine::new(&program, &source, cx);
     machine.set_environment(&operands);
     for assignment in &assignments {

@@ -1,4 +1,4 @@
-//! Tokens. The parser says when a slash begins a regular expression.
+//! The lexer. Only the parser knows whether a slash begins a regular expression.
 
 use crate::ast::Builtin;
 use crate::error::SyntaxError;
@@ -11,6 +11,7 @@ pub(crate) enum Token {
     Name(String),
     /// A name with a parenthesis right after it: a call.
     CalledName(String),
+    /// A built-in function, with its least and greatest number of arguments.
     Builtin(Builtin, usize, usize),
     /// A keyword, operator or bracket.
     Fixed(&'static str),
@@ -18,7 +19,7 @@ pub(crate) enum Token {
     End,
 }
 
-/// Longer ones before those that they begin with.
+/// The operators. Each comes before any that is a prefix of it.
 const OPERATORS: [&str; 43] = [
     "**=", "**", "++", "--", "+=", "-=", "*=", "/=", "%=", "^=", "==", "<=", ">=", "!=", "!~",
     "&&", "||", ">>", "{", "}", "(", ")", "[", "]", ";", ",", "+", "-", "*", "/", "%", "^", "!",
@@ -54,6 +55,7 @@ impl<'s> Lexer<'s> {
         self.text.get(self.at).copied()
     }
 
+    /// Skips blanks, line continuations and a comment.
     fn skip_blanks(&mut self) {
         while let Some(byte) = self.peek() {
             match byte {
@@ -79,6 +81,7 @@ impl<'s> Lexer<'s> {
         if std::mem::take(&mut self.after_newline) {
             self.line += 1;
         }
+
         self.skip_blanks();
         let Some(byte) = self.peek() else { return Ok(Token::End) };
         match byte {
@@ -114,6 +117,7 @@ impl<'s> Lexer<'s> {
         }
     }
 
+    /// Reads a keyword or a name.
     fn word(&mut self) -> Token {
         let rest = &self.text[self.at..];
         let length = rest
@@ -122,6 +126,7 @@ impl<'s> Lexer<'s> {
             .unwrap_or(rest.len());
         let word = std::str::from_utf8(&rest[..length]).expect("ASCII");
         self.at += length;
+
         if let Some(keyword) = KEYWORDS.iter().find(|keyword| **keyword == word) {
             return Token::Fixed(if *keyword == "func" { "function" } else { keyword });
         }
@@ -130,6 +135,7 @@ impl<'s> Lexer<'s> {
         {
             return Token::Builtin(*builtin, *least, *most);
         }
+
         if self.peek() == Some(b'(') {
             Token::CalledName(word.to_owned())
         } else {
@@ -137,7 +143,7 @@ impl<'s> Lexer<'s> {
         }
     }
 
-    /// A number of the program: decimal, or as in C hexadecimal and octal.
+    /// Reads a number: decimal, or hexadecimal or octal as in C.
     fn number(&mut self) -> f64 {
         let rest = &self.text[self.at..];
         if rest.len() > 2 && matches!(rest[1], b'x' | b'X') && rest[2].is_ascii_hexdigit() {
@@ -145,6 +151,7 @@ impl<'s> Lexer<'s> {
             self.at += 2 + digits;
             return whole_number(&rest[2..2 + digits], 16);
         }
+
         let digits = rest.iter().take_while(|byte| byte.is_ascii_digit()).count();
         let octal = rest[0] == b'0' && rest[..digits].iter().all(|byte| *byte < b'8');
         let (number, length) = crate::number::prefix(rest);
@@ -152,7 +159,7 @@ impl<'s> Lexer<'s> {
         if octal && length == digits { whole_number(&rest[..digits], 8) } else { number }
     }
 
-    /// The rest of a string, up to its quote.
+    /// Reads the rest of a string, and consumes its closing quote.
     fn string(&mut self) -> Result<Vec<u8>, Box<SyntaxError>> {
         let mut text = Vec::new();
         loop {
@@ -177,7 +184,7 @@ impl<'s> Lexer<'s> {
         }
     }
 
-    /// A regular expression whose first slash was read as the token `/`, or `/=`.
+    /// Reads a regular expression whose opening slash was read as the token `/` or `/=`.
     pub(crate) fn regex(&mut self, token: &str) -> Result<Vec<u8>, Box<SyntaxError>> {
         let mut text = token.as_bytes()[1..].to_vec();
         loop {
@@ -247,6 +254,7 @@ pub(crate) fn escape(text: &[u8], out: &mut Vec<u8>) -> usize {
         out.push(b'\\');
         return 0;
     };
+
     if let Some((byte, length)) = control(text) {
         out.push(byte);
         return length;
@@ -258,7 +266,7 @@ pub(crate) fn escape(text: &[u8], out: &mut Vec<u8>) -> usize {
     1
 }
 
-/// The byte that `n`, `033` or `x1b` after a backslash stand for.
+/// Decodes an escape such as `n`, `033` or `x1b` into its byte and its length.
 pub(crate) fn control(text: &[u8]) -> Option<(u8, usize)> {
     let number = |digits: &[u8], base: u32| {
         digits

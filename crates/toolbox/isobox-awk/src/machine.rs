@@ -27,7 +27,7 @@ use crate::value::{NumberFormat, Value};
 use execute::Flow;
 use input::MainInput;
 
-/// A run of a program.
+/// The state of a running program.
 pub(crate) struct Machine<'p, 'c, 'a> {
     program: &'p Program,
     source: &'p Source,
@@ -41,11 +41,17 @@ pub(crate) struct Machine<'p, 'c, 'a> {
     /// The value of the last `return`.
     returned: Value,
     record: Record,
+    /// `NR`, the number of records read.
     records: f64,
+    /// `FNR`, the number of records read from the current file.
     file_records: f64,
+    /// `FS`, parsed.
     separator: Rc<Separator>,
+    /// `RS`, parsed.
     record_end: RecordEnd,
+    /// `CONVFMT`, parsed.
     convert: NumberFormat,
+    /// `OFMT`, parsed.
     output: NumberFormat,
     output_separator: Vec<u8>,
     output_end: Vec<u8>,
@@ -53,9 +59,9 @@ pub(crate) struct Machine<'p, 'c, 'a> {
     cache: Cache,
     streams: Streams<'a>,
     input: MainInput<'a>,
-    /// The active range patterns.
+    /// Whether each range pattern is active.
     ranges: Vec<bool>,
-    /// Of the statement that runs.
+    /// The source line of the running statement.
     line: u32,
     status: u8,
     random: builtin::Random,
@@ -64,12 +70,14 @@ pub(crate) struct Machine<'p, 'c, 'a> {
 }
 
 impl<'p, 'c, 'a> Machine<'p, 'c, 'a> {
+    /// Creates a machine whose special variables have POSIX's defaults.
     pub(crate) fn new(program: &'p Program, source: &'p Source, cx: &'c mut Context<'a>) -> Self {
         let utf8 = cx.utf8();
         let globals = program.globals.iter().map(|global| match global.is_array {
             true => Value::new_array(),
             false => Value::Unset,
         });
+
         let mut machine = Self {
             program,
             source,
@@ -98,6 +106,7 @@ impl<'p, 'c, 'a> Machine<'p, 'c, 'a> {
             random: builtin::Random::default(),
             buffers: Vec::new(),
         };
+
         for (special, text) in [
             (Special::Fs, " "),
             (Special::Ofs, " "),
@@ -117,6 +126,7 @@ impl<'p, 'c, 'a> Machine<'p, 'c, 'a> {
     /// Sets ARGC, ARGV and ENVIRON.
     pub(crate) fn set_environment(&mut self, operands: &[std::ffi::OsString]) {
         use std::os::unix::ffi::OsStrExt;
+
         let name = self.cx.applet.name.as_bytes();
         let words = std::iter::once(name).chain(operands.iter().map(|word| word.as_bytes()));
         if let Value::Array(array) = &self.globals[Special::Argv.slot()] {
@@ -126,6 +136,7 @@ impl<'p, 'c, 'a> Machine<'p, 'c, 'a> {
         }
         let count = (operands.len() + 1) as f64;
         self.globals[Special::Argc.slot()] = Value::Number(count);
+
         if let Value::Array(array) = &self.globals[Special::Environ.slot()] {
             for (name, value) in self.cx.variables.all() {
                 let mut array = array.borrow_mut();
@@ -134,23 +145,26 @@ impl<'p, 'c, 'a> Machine<'p, 'c, 'a> {
         }
     }
 
-    /// Runs the program; returns its exit status.
+    /// Runs the program, and returns its exit status.
     pub(crate) fn run(mut self) -> Result<Status> {
         let outcome = self.all();
         let closed = self.streams.close_all(self.cx);
+
         if let Err(stop) = outcome
             && let Reason::Failed(error) = *stop.0
         {
             return Err(self.located(error));
         }
         closed?;
+
+        // An input file that could not be read gives status 2, unless `exit` chose a failure.
         if self.cx.failed && self.status == 0 {
             self.status = 2;
         }
         Ok(Status::new(self.status))
     }
 
-    /// A failure with the place in the program.
+    /// Adds the current source position to an error.
     fn located(&self, error: Error) -> Error {
         match error.reason() {
             isobox_applet::Reason::Output(_) | isobox_applet::Reason::Silent(_) => error,
@@ -163,25 +177,29 @@ impl<'p, 'c, 'a> Machine<'p, 'c, 'a> {
         }
     }
 
+    /// Runs the `BEGIN` blocks, the rules and the `END` blocks.
     fn all(&mut self) -> Run<()> {
         let program = self.program;
         let goes_on = self.blocks(&program.begin)?;
+
+        // A program with only `BEGIN` blocks reads no input.
         if goes_on && !(program.rules.is_empty() && program.end.is_empty()) {
             self.records()?;
         }
-        // `exit` comes here from everywhere but END itself.
+
+        // The `END` blocks also run after an `exit` outside them.
         self.unwind();
         self.blocks(&program.end)?;
         Ok(())
     }
 
-    /// Forgets the calls that something broke off.
+    /// Drops the frames of calls that were interrupted.
     fn unwind(&mut self) {
         self.locals.clear();
         self.base = 0;
     }
 
-    /// Runs BEGIN or END; false if `exit` ended it.
+    /// Runs the `BEGIN` or `END` blocks. Returns false after `exit`.
     fn blocks(&mut self, blocks: &'p [Vec<Statement>]) -> Run<bool> {
         for block in blocks {
             match self.rule_body(block)? {
@@ -199,6 +217,7 @@ impl<'p, 'c, 'a> Machine<'p, 'c, 'a> {
         }
     }
 
+    /// Turns a `next`, `nextfile` or `exit` from within a function back into control flow.
     fn flow_of(&mut self, stop: Stop) -> Run<Flow> {
         self.unwind();
         match *stop.0 {
@@ -232,11 +251,13 @@ impl<'p, 'c, 'a> Machine<'p, 'c, 'a> {
         Ok(())
     }
 
+    /// Applies one rule to the current record.
     fn rule(&mut self, rule: &'p Rule) -> Run<Flow> {
         self.line = rule.line;
         let applies = match &rule.pattern {
             Pattern::Always => true,
             Pattern::When(condition) => self.truth(condition)?,
+            // A range may begin and end on the same record.
             Pattern::Range(first, last, number) => {
                 if self.ranges[*number] || self.truth(first)? {
                     self.ranges[*number] = !self.truth(last)?;
@@ -249,6 +270,7 @@ impl<'p, 'c, 'a> Machine<'p, 'c, 'a> {
         if !applies {
             return Ok(Flow::Go);
         }
+
         match &rule.body {
             Some(body) => self.block(body),
             None => {
@@ -258,12 +280,12 @@ impl<'p, 'c, 'a> Machine<'p, 'c, 'a> {
         }
     }
 
-    /// A buffer that is empty.
+    /// Takes an empty buffer from the pool.
     fn buffer(&mut self) -> Vec<u8> {
         self.buffers.pop().unwrap_or_default()
     }
 
-    /// Takes back a buffer.
+    /// Returns a buffer to the pool.
     fn release(&mut self, mut buffer: Vec<u8>) {
         buffer.clear();
         self.buffers.push(buffer);

@@ -55,6 +55,7 @@ impl<'s> Parser<'s> {
             in_print: false,
             in_rule: false,
         };
+
         for (name, special) in Special::ALL {
             let slot = parser.global(name);
             debug_assert_eq!(slot, special.slot());
@@ -65,6 +66,7 @@ impl<'s> Parser<'s> {
         parser
     }
 
+    /// Parses the whole program, and then infers which variables are arrays.
     pub(crate) fn program(mut self) -> Parsed<Program> {
         self.advance()?;
         loop {
@@ -74,6 +76,7 @@ impl<'s> Parser<'s> {
             }
             self.item()?;
         }
+
         self.facts.solve(&mut self.program).map_err(|(line, message)| {
             self.lexer.line = line;
             self.lexer.error(message)
@@ -81,10 +84,12 @@ impl<'s> Parser<'s> {
         Ok(self.program)
     }
 
+    /// Parses a function, a `BEGIN` or `END` block, or a rule.
     fn item(&mut self) -> Parsed<()> {
         if self.eat("function")? {
             return self.function();
         }
+
         for begin in [true, false] {
             if self.eat(if begin { "BEGIN" } else { "END" })? {
                 self.newlines()?;
@@ -94,6 +99,7 @@ impl<'s> Parser<'s> {
                 return Ok(());
             }
         }
+
         self.in_rule = true;
         let line = self.lexer.line;
         let pattern = self.pattern()?;
@@ -102,6 +108,7 @@ impl<'s> Parser<'s> {
             (Token::Newline | Token::End | Token::Fixed(";"), _) => None,
             _ => return Err(self.unexpected()),
         };
+
         self.in_rule = false;
         self.program.rules.push(Rule { line, pattern, body });
         Ok(())
@@ -129,6 +136,7 @@ impl<'s> Parser<'s> {
         if self.program.functions[id].body.is_some() {
             return Err(self.lexer.error(format!("function {name} is defined twice")));
         }
+
         self.expect("(")?;
         let mut parameters: Vec<String> = Vec::new();
         while !self.is(")") {
@@ -145,16 +153,19 @@ impl<'s> Parser<'s> {
         }
         self.expect(")")?;
         self.newlines()?;
+
         self.program.functions[id].parameters = vec![false; parameters.len()];
         self.function = Some((id, parameters));
         self.in_rule = true;
         let body = self.block()?;
         self.in_rule = false;
         self.function = None;
+
         self.program.functions[id].body = Some(body);
         Ok(())
     }
 
+    /// Returns a function's index. A call may come before the definition.
     fn function_named(&mut self, name: &str) -> usize {
         if let Some(&id) = self.functions.get(name) {
             return id;
@@ -165,6 +176,7 @@ impl<'s> Parser<'s> {
         id
     }
 
+    /// Returns the slot of a global variable, and creates it on first use.
     fn global(&mut self, name: &str) -> usize {
         if let Some(&slot) = self.globals.get(name) {
             return slot;
@@ -175,12 +187,14 @@ impl<'s> Parser<'s> {
         slot
     }
 
+    /// Resolves a name to a parameter, a special variable or a global.
     fn variable(&mut self, name: &str) -> Variable {
         if let Some((_, parameters)) = &self.function
             && let Some(at) = parameters.iter().position(|parameter| parameter == name)
         {
             return Variable::Local(at);
         }
+
         let slot = self.global(name);
         match Special::ALL.get(slot) {
             Some((_, special)) if special.is_watched() => Variable::Special(*special),

@@ -214,7 +214,7 @@ impl<'a> Streams<'a> {
     }
 }
 
-/// A shell command; it reads and writes what this program does unless it is told otherwise.
+/// A shell command; it reads and writes what this program does unless it is redirected.
 fn start(
     cx: &mut Context<'_>,
     text: &[u8],

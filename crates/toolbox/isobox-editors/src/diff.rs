@@ -15,7 +15,7 @@ use rustix::fs::{AtFlags, FileType};
 use lines::{Ignore, Text};
 use show::Style;
 
-/// See the usage text.
+/// The `diff` applet, which compares files or directories line by line.
 pub(crate) const DIFF: Applet = Applet::new(
     "diff",
     diff,
@@ -49,9 +49,11 @@ const OPTIONS: Spec = Spec::new(
     "abBdiNpqrTstwucU:C:L:S:x:",
     "text:a ignore-space-change:b ignore-blank-lines:B minimal:d ignore-case:i new-file:N \
      show-c-function:p brief:q recursive:r initial-tab:T report-identical-files:s expand-tabs:t \
-     ignore-all-space:w unified=?:U context=?:C normal:n label=:L starting-file=:S exclude=:x \
-     strip-trailing-cr:R",
+     ignore-all-space:w unified=?:U context=?:C normal label=:L starting-file=:S exclude=:x \
+     strip-trailing-cr",
 );
+const OPT_NORMAL: char = OPTIONS.long_only("normal");
+const OPT_STRIP_TRAILING_CR: char = OPTIONS.long_only("strip-trailing-cr");
 
 /// The settings from the command line.
 #[derive(Debug, Clone)]
@@ -118,14 +120,14 @@ fn diff(cx: &mut Context<'_>) -> Result<Status> {
             's' => settings.report_same = true,
             't' => settings.expand_tabs = true,
             'w' => settings.ignore.all_space = true,
-            'R' => settings.ignore.trailing_cr = true,
+            OPT_STRIP_TRAILING_CR => settings.ignore.trailing_cr = true,
             'u' | 'U' => settings.style = Style::Unified(lines()?),
             'c' | 'C' => settings.style = Style::Context(lines()?),
-            'n' => settings.style = Style::Normal,
+            OPT_NORMAL => settings.style = Style::Normal,
             'L' => settings.labels.push(arguments.value()),
             'S' => settings.start = Some(arguments.value()),
             'x' => settings.exclude.push(arguments.value()),
-            _ => unreachable!("not in the table of options"),
+            _ => return Err(arguments.unhandled(option)),
         }
     }
     let operands = arguments.operands_between(2, 2)?;

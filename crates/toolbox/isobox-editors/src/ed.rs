@@ -13,7 +13,7 @@ pub(crate) use address::Cursor;
 use buffer::Buffer;
 use substitute::Replacement;
 
-/// See the usage text.
+/// The `ed` applet, which edits a file by line commands.
 pub(crate) const ED: Applet = Applet::new(
     "ed",
     ed,
@@ -89,7 +89,7 @@ fn ed(cx: &mut Context<'_>) -> Result<Status> {
         match option {
             's' => quiet = true,
             'p' => prompt = Some(arguments.value().into_encoded_bytes()),
-            _ => unreachable!("not in the table of options"),
+            _ => return Err(arguments.unhandled(option)),
         }
     }
     let mut operands = arguments.operands();

@@ -8,7 +8,7 @@ use isobox_applet::{Applet, Context, Place, Result, Status};
 
 use options::Grep;
 
-/// See the usage text.
+/// The `grep` applet, which prints the lines that match patterns.
 pub(crate) const GREP: Applet = Applet::new(
     "grep",
     grep,
@@ -60,6 +60,8 @@ pub(crate) const FGREP: Applet = GREP.named("fgrep");
 fn grep(cx: &mut Context<'_>) -> Result<Status> {
     let mut grep = Grep::from_arguments(cx)?;
     files::search_all(cx, &mut grep)?;
+
+    // POSIX: with `-q`, a match means success even after an error. Otherwise an error gives 2.
     let found = grep.found;
     Ok(match (found && grep.quiet, cx.failed, found) {
         (true, ..) | (false, false, true) => Status::SUCCESS,

@@ -68,6 +68,7 @@ impl<'a> Keyboard<'a> {
         now.special_codes[SpecialCodeIndex::VTIME] = 0;
         rustix::termios::tcsetattr(self.as_fd(), OptionalActions::Drain, &now)
             .map_err(|errno| Error::path("terminal", errno))?;
+        // This fails only for a signal that cannot be caught.
         caught::set_action(Signal::WINCH.as_raw(), Action::Catch).ok();
         self.before = Some(before);
         Ok(())
@@ -76,6 +77,7 @@ impl<'a> Keyboard<'a> {
     /// Gives the terminal back for as long as another program runs.
     pub(crate) fn leave(&mut self) {
         if let Some(before) = self.before.take() {
+            // Restoring is best effort; the terminal may be gone.
             rustix::termios::tcsetattr(self.as_fd(), OptionalActions::Drain, &before).ok();
             caught::set_action(Signal::WINCH.as_raw(), Action::Default).ok();
         }

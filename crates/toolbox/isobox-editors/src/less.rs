@@ -10,7 +10,7 @@ use isobox_applet::{Applet, Context, Result, Spec, Status, copy};
 
 use pager::{Options, Pager};
 
-/// See the usage text.
+/// The `less` applet, which pages through files in both directions.
 pub(crate) const LESS: Applet = Applet::new(
     "less",
     less,

@@ -14,7 +14,7 @@ use apply::Applied;
 use parse::{FilePatch, Parser};
 use target::Target;
 
-/// See the usage text.
+/// The `patch` applet, which applies a diff to files.
 pub(crate) const PATCH: Applet = Applet::new(
     "patch",
     patch,
@@ -41,8 +41,11 @@ const OPTIONS: Spec = Spec::new(
     "p:i:d:RNEF:lbo:r:sucnfg:",
     "strip=:p input=:i directory=:d reverse:R forward:N remove-empty-files:E fuzz=:F \
      ignore-whitespace:l backup:b output=:o reject-file=:r quiet:s silent:s unified:u context:c \
-     normal:n force:f dry-run:D backup-if-mismatch:m no-backup-if-mismatch:M get=:g",
+     normal:n force:f dry-run backup-if-mismatch no-backup-if-mismatch get=:g",
 );
+const OPT_DRY_RUN: char = OPTIONS.long_only("dry-run");
+const OPT_BACKUP_IF_MISMATCH: char = OPTIONS.long_only("backup-if-mismatch");
+const OPT_NO_BACKUP_IF_MISMATCH: char = OPTIONS.long_only("no-backup-if-mismatch");
 
 /// The settings from the command line.
 #[derive(Debug, Clone)]
@@ -95,16 +98,17 @@ fn patch(cx: &mut Context<'_>) -> Result<Status> {
             'E' => settings.remove_empty = true,
             'l' => settings.ignore_blanks = true,
             'b' => settings.backup = true,
-            'm' | 'M' => settings.backup_if_mismatch = option == 'm',
+            OPT_BACKUP_IF_MISMATCH => settings.backup_if_mismatch = true,
+            OPT_NO_BACKUP_IF_MISMATCH => settings.backup_if_mismatch = false,
             // Checking files out of RCS or SCCS is not supported; `-g0` turns it off.
             'g' => drop(arguments.value()),
             'o' => settings.output = Some(arguments.value()),
             'r' => settings.reject = Some(arguments.value()),
             's' => settings.quiet = true,
-            'D' => settings.dry_run = true,
+            OPT_DRY_RUN => settings.dry_run = true,
             // The format shows itself, and questions are never asked.
             'u' | 'c' | 'n' | 'f' => {}
-            _ => unreachable!("not in the table of options"),
+            _ => return Err(arguments.unhandled(option)),
         }
     }
     let mut operands = arguments.operands_between(0, 2)?.into_iter();

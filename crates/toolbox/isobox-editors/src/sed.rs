@@ -21,7 +21,7 @@ use execute::Machine;
 use parse::{Dialect, Parser};
 use source::Sources;
 
-/// See the usage text.
+/// The `sed` applet, which edits a stream by a script.
 pub(crate) const SED: Applet = Applet::new(
     "sed",
     sed,
@@ -31,6 +31,7 @@ pub(crate) const SED: Applet = Applet::new(
      \t-f FILE\tAdd the contents of FILE to the script\n\
      \t-i[SFX]\tEdit files in place\n\
      \t\tWith SFX, keep a backup with that suffix\n\
+     \t--follow-symlinks\tWith -i, edit a symlink's target\n\
      \t-n\tPrint only what the script prints explicitly\n\
      \t-r,-E\tUse extended regex syntax\n\
      \t-s\tTreat files separately, not as one stream\n\
@@ -45,9 +46,13 @@ pub(crate) const SED: Applet = Applet::new(
 const OPTIONS: Spec = Spec::new(
     "e:f:i::nrEsuzl:",
     "expression=:e file=:f in-place=?:i quiet:n silent:n regexp-extended:E separate:s \
-     unbuffered:u null-data:z zero-terminated:z line-length=:l posix:P follow-symlinks:F \
-     sandbox:S version:V",
+     unbuffered:u null-data:z zero-terminated:z line-length=:l posix follow-symlinks sandbox \
+     version",
 );
+const OPT_POSIX: char = OPTIONS.long_only("posix");
+const OPT_FOLLOW_SYMLINKS: char = OPTIONS.long_only("follow-symlinks");
+const OPT_SANDBOX: char = OPTIONS.long_only("sandbox");
+const OPT_VERSION: char = OPTIONS.long_only("version");
 
 /// Reads `s/expression/replacement/flags`, for other editors.
 pub(crate) fn substitute_command(text: &[u8], utf8: bool) -> Result<Substitute> {
@@ -66,6 +71,8 @@ pub(crate) struct Settings {
     pub(crate) separate: bool,
     pub(crate) unbuffered: bool,
     pub(crate) in_place: Option<OsString>,
+    /// Whether `-i` replaces a symlink's target rather than the link.
+    pub(crate) follow_symlinks: bool,
     pub(crate) line_end: u8,
     pub(crate) line_length: usize,
     pub(crate) sandbox: bool,
@@ -77,6 +84,7 @@ fn sed(cx: &mut Context<'_>) -> Result<Status> {
         separate: false,
         unbuffered: false,
         in_place: None,
+        follow_symlinks: false,
         line_end: b'\n',
         line_length: 70,
         sandbox: false,
@@ -108,15 +116,19 @@ fn sed(cx: &mut Context<'_>) -> Result<Status> {
                 let invalid = || Error::message(format!("invalid line length '{text}'"));
                 settings.line_length = text.parse().map_err(|_| invalid())?;
             }
-            'S' => settings.sandbox = true,
-            'V' => {
+            OPT_SANDBOX => settings.sandbox = true,
+            OPT_VERSION => {
                 // Configure scripts look for these words before they use GNU's options.
                 cx.stdout.put(b"This is isobox, which runs scripts for GNU sed version 4\n")?;
                 return Ok(Status::SUCCESS);
             }
-            _ => {}
+            OPT_FOLLOW_SYMLINKS => settings.follow_symlinks = true,
+            // Accepted for compatibility; no effect.
+            OPT_POSIX => {}
+            _ => return Err(arguments.unhandled(option)),
         }
     }
+
     let mut files = arguments.operands();
     if script.is_none() {
         if files.is_empty() {
@@ -124,22 +136,26 @@ fn sed(cx: &mut Context<'_>) -> Result<Status> {
         }
         add(&mut script, files.remove(0).as_bytes());
     }
+
     if files.is_empty() {
         if settings.in_place.is_some() {
             return Err(Error::message("no input files"));
         }
         files.push("-".into());
     }
+
     let script = script.unwrap_or_default();
     // `#n` on a line of its own in front is the option -n.
     if script == b"#n" || script.starts_with(b"#n\n") {
         settings.quiet = true;
     }
+
     let script = Parser::new(&script, dialect, settings.sandbox).script()?;
     let sources = Sources::new(files, &settings);
     Machine::new(cx, &script, &settings, sources)?.run()
 }
 
+/// Appends a piece of the script as a line of its own.
 fn add(script: &mut Option<Vec<u8>>, text: &[u8]) {
     match script {
         Some(script) => {

@@ -29,7 +29,7 @@ use crate::keyboard::{Key, Keyboard};
 use editor::{Editor, Outside, Stop};
 use view::View;
 
-/// See the usage text.
+/// The `vi` applet, which edits files on the full screen.
 pub(crate) const VI: Applet = Applet::new(
     "vi",
     vi,
@@ -58,7 +58,9 @@ fn vi(cx: &mut Context<'_>) -> Result<Status> {
         match option {
             'R' => readonly = true,
             'c' => commands.push(arguments.value().into_encoded_bytes()),
-            _ => {}
+            // Accepted for compatibility; no effect.
+            'H' => {}
+            _ => return Err(arguments.unhandled(option)),
         }
     }
     let files: Vec<Vec<u8>> =

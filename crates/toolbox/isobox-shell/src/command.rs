@@ -1,4 +1,4 @@
-//! Simple commands: expansion, redirection, assignment, and what then runs.
+//! Simple commands: expansion, redirection, assignment and execution.
 
 use std::rc::Rc;
 
@@ -23,22 +23,26 @@ pub(crate) enum Meaning {
 type Saved = Vec<(Name, Variable)>;
 
 impl Shell {
-    /// Executes a simple command.
+    /// Executes a simple command. With `tail`, a program may replace the shell.
     pub(crate) fn simple(&mut self, command: &Simple, tail: bool) -> Run {
         if self.options.noexec() && !self.interactive {
             return Ok(0);
         }
+
         self.vars.line = command.line;
         self.substitution_status = None;
         if command.words.is_empty() {
             return self.without_name(command);
         }
+
+        // Field buffers are reused, which spares most commands an allocation.
         let mut fields = self.spare_fields.pop().unwrap_or_default();
         let outcome = match self.expand_words(command, &mut fields) {
             Ok(()) if fields.is_empty() => self.without_name(command),
             Ok(()) => self.named_command(command, &fields, tail),
             Err(escape) => Err(escape),
         };
+
         self.finish_process_substitutions();
         fields.clear();
         if self.spare_fields.len() < SPARE_FIELDS {
@@ -59,7 +63,7 @@ impl Shell {
         Ok(())
     }
 
-    /// Only assignments and redirections.
+    /// Executes a command that has only assignments and redirections.
     fn without_name(&mut self, command: &Simple) -> Run {
         let mut traced = Vec::new();
         if !command.redirections.is_empty() {
@@ -70,6 +74,7 @@ impl Shell {
                 return self.check_exit(1);
             }
         }
+
         for assignment in &command.assignments {
             let value = self.expand_text(&assignment.value)?;
             if self.options.xtrace() {
@@ -84,19 +89,23 @@ impl Shell {
                 self.assign(assignment.name, &value)?;
             }
         }
+
         if !traced.is_empty() {
             self.trace(&traced)?;
         }
+
+        // POSIX gives it the status of its last command substitution.
         let status = self.substitution_status.unwrap_or(0);
         self.check_exit(status)
     }
 
-    /// Resolves a command's name, functions included.
+    /// Resolves a command's name. POSIX's order is special builtins, functions, and then the rest.
     pub(crate) fn meaning(&self, command: Option<&Simple>, text: &[u8]) -> Meaning {
         let (name, builtin) = match command {
             Some(Simple { name: Some(name), builtin, .. }) => (Some(*name), *builtin),
             _ => (self.names.find(text), builtins::find(text)),
         };
+
         if let Some(builtin) = builtin.filter(|builtin| builtin.special) {
             return Meaning::Builtin(builtin);
         }
@@ -111,8 +120,10 @@ impl Shell {
     fn named_command(&mut self, command: &Simple, fields: &Fields, tail: bool) -> Run {
         let meaning = self.meaning(Some(command), fields.get(0));
         let special = matches!(&meaning, Meaning::Builtin(builtin) if builtin.special);
+        // The redirections of `exec` stay in effect.
         let keeps = matches!(&meaning, Meaning::Builtin(builtin) if builtin.name == "exec")
             || fields.len() == 2 && fields.get(0) == b"command" && fields.get(1) == b"exec";
+
         let mark = self.files.mark();
         if !command.redirections.is_empty() {
             match self.redirect(&command.redirections) {
@@ -120,6 +131,7 @@ impl Shell {
                 outcome => {
                     self.files.restore(mark);
                     outcome?;
+                    // A failed redirection of a special builtin ends a script.
                     if special {
                         self.status = 1;
                         return Err(Escape::Abort(1));
@@ -131,7 +143,8 @@ impl Shell {
                 self.files.keep(mark);
             }
         }
-        // What `set -x` shows is not for the files of the command.
+
+        // The trace of `set -x` goes to standard error as it was before the redirections.
         let stderr = self.options.xtrace().then(|| self.files.saved_since(mark, 2)).flatten();
         let mut traced = Vec::new();
         let mut saved = Saved::new();
@@ -147,17 +160,19 @@ impl Shell {
             }
             Err(escape) => Err(escape),
         };
+
         while let Some((name, state)) = saved.pop() {
             self.vars.restore(name, state);
             self.assigned(name);
         }
         self.files.restore(mark);
+
         let status = outcome?;
         self.check_exit(status)
     }
 
-    /// Assigns what is written before a command: for good before a special builtin, else for the
-    /// command only.
+    /// Makes the assignments before a command: permanently for a special builtin, and otherwise for
+    /// this command only.
     fn assign_before(
         &mut self,
         command: &Simple,
@@ -205,6 +220,7 @@ impl Shell {
                     crate::quote::for_trace(field, &mut text);
                 }
             }
+
             let redirected = stderr.map(|stderr| self.files.put(2, stderr));
             let outcome = self.trace(&text);
             if let Some(redirected) = redirected {
@@ -246,6 +262,8 @@ impl Shell {
     /// Shows a command before it runs (`set -x`).
     fn trace(&mut self, text: &[u8]) -> Run<()> {
         let prompt = self.variable(names::PS4).unwrap_or_else(|| b"+ ".to_vec());
+
+        // Tracing is off while `PS4` is expanded, or a substitution in it would trace itself.
         let trace = self.options;
         self.options.set_letter(b'x', false);
         let status = self.substitution_status;
@@ -256,14 +274,27 @@ impl Shell {
         Ok(())
     }
 
-    /// Runs a builtin and hands on what it wrote.
+    /// Runs a builtin, and flushes its output.
     pub(crate) fn builtin(&mut self, builtin: &'static Builtin, args: Args<'_>, tail: bool) -> Run {
         if builtin.name == "command" {
             return self.command_builtin(builtin, args, tail);
         }
+
+        match self.run_and_flush(builtin, args) {
+            // Only an error in a special builtin aborts the script.
+            Err(Escape::Abort(status)) if !builtin.special => Ok(status),
+            other => other,
+        }
+    }
+
+    /// Calls a builtin's function. If its output cannot be written, its status becomes 1.
+    #[inline]
+    fn run_and_flush(&mut self, builtin: &'static Builtin, args: Args<'_>) -> Run {
         let outer = self.builtin_name.replace(builtin.name);
         let outcome = (builtin.run)(self, args);
+
         let flushed = if self.out.is_empty() { Ok(()) } else { self.flush() };
+        let flushed = self.output_error.take().map_or(flushed, Err);
         let status = match flushed {
             Ok(()) => outcome,
             Err(error) => {
@@ -273,16 +304,14 @@ impl Shell {
             }
         };
         self.builtin_name = outer;
-        match status {
-            // `command` takes from special builtins what makes them special.
-            Err(Escape::Abort(status)) if !builtin.special => Ok(status),
-            other => other,
-        }
+
+        status
     }
 
-    /// `command name args…`: functions do not count.
+    /// Runs `command NAME ARGS…`, which bypasses functions.
     fn command_builtin(&mut self, builtin: &'static Builtin, args: Args<'_>, tail: bool) -> Run {
         self.check_stack()?;
+
         let mut first = 1;
         let mut default_path = false;
         while first < args.len() {
@@ -292,17 +321,12 @@ impl Shell {
                     first += 1;
                     break;
                 }
-                [b'-', _, ..] => {
-                    let outer = self.builtin_name.replace(builtin.name);
-                    let outcome = (builtin.run)(self, args);
-                    self.flush().ok();
-                    self.builtin_name = outer;
-                    return outcome;
-                }
+                [b'-', _, ..] => return self.run_and_flush(builtin, args),
                 _ => break,
             }
             first += 1;
         }
+
         if first >= args.len() {
             return Ok(0);
         }
@@ -326,10 +350,14 @@ impl Shell {
         let outer = self.vars.function.replace(name);
         let traced_name = self.variable(names::FUNCNAME);
         let text = self.names.text(name).to_vec();
+        // A read-only `FUNCNAME` keeps its value, here and below.
         self.vars.set(names::FUNCNAME, &text).ok();
         self.functions_running += 1;
         self.vars.enter();
+
         let outcome = self.exec(&function.body, false);
+
+        // Restore the caller's state, whatever the outcome.
         if let Some(options) = std::mem::replace(&mut self.local_options, outer_options) {
             self.options = options;
             self.options_changed();
@@ -345,6 +373,7 @@ impl Shell {
         self.getopts_offset = offset;
         self.loops = loops;
         self.positional = positional;
+
         match outcome {
             Err(Escape::Return(status)) => Ok(status),
             Err(Escape::Break(_) | Escape::Continue(_)) => Ok(0),

@@ -1,4 +1,4 @@
-//! `echo`
+//! `echo`, as a builtin and as an applet.
 
 use crate::escape::{Style, one};
 

@@ -10,8 +10,8 @@ use crate::pattern;
 use crate::shell::{Escape, Run, Shell};
 
 impl Shell {
-    /// Executes a command; its exit status is the shell's too. With `tail` the shell ends after
-    /// it, so that a program may take the shell's place.
+    /// Executes a command, and sets `$?`. `tail` means that the shell exits afterwards, so that a
+    /// program may replace it.
     pub(crate) fn exec(&mut self, node: &Node, tail: bool) -> Run {
         self.check_stack()?;
         let status = match node {
@@ -69,11 +69,12 @@ impl Shell {
             Node::Time(inner, posix) => self.timed(*posix, |shell| shell.exec(inner, false))?,
             Node::Empty => 0,
         };
+
         self.status = status;
         Ok(status)
     }
 
-    /// Executes a command whose failure `set -e` forgives.
+    /// Executes a command whose status is tested, so that `set -e` ignores its failure.
     fn exec_tested(&mut self, node: &Node) -> Run {
         self.tested += 1;
         let outcome = self.exec(node, false);
@@ -92,7 +93,7 @@ impl Shell {
         Ok(status)
     }
 
-    /// Ends the shell after a failure if `set -e` says so.
+    /// Finishes a command: applies `set -e`, runs pending traps, and reports changed jobs.
     #[inline]
     pub(crate) fn check_exit(&mut self, status: i32) -> Run {
         if status != 0 && self.tested == 0 {
@@ -141,20 +142,23 @@ impl Shell {
     fn while_turns(&mut self, command: &While) -> Run {
         let mut status = 0;
         loop {
-            match turn(self.exec_tested(&command.condition))? {
-                Turn::Done(condition) if (condition == 0) == command.until => return Ok(status),
-                Turn::Done(_) => {}
-                Turn::Break => return Ok(status),
-                Turn::Continue => {
+            match iteration(self.exec_tested(&command.condition))? {
+                Iteration::Done(condition) if (condition == 0) == command.until => {
+                    return Ok(status);
+                }
+                Iteration::Done(_) => {}
+                Iteration::Break => return Ok(status),
+                Iteration::Continue => {
                     self.status = 0;
                     self.due_traps()?;
                     continue;
                 }
             }
-            match turn(self.exec(&command.body, false))? {
-                Turn::Done(done) => status = done,
-                Turn::Break => return Ok(0),
-                Turn::Continue => {
+
+            match iteration(self.exec(&command.body, false))? {
+                Iteration::Done(done) => status = done,
+                Iteration::Break => return Ok(0),
+                Iteration::Continue => {
                     status = 0;
                     self.status = 0;
                 }
@@ -178,6 +182,7 @@ impl Shell {
                 }
             }
         }
+
         self.finish_process_substitutions();
         self.loops += 1;
         let outcome = self.for_turns(command, &fields);
@@ -189,10 +194,10 @@ impl Shell {
         let mut status = 0;
         for value in fields.from(0) {
             self.assign(command.variable, value)?;
-            match turn(self.exec(&command.body, false))? {
-                Turn::Done(done) => status = done,
-                Turn::Break => return Ok(0),
-                Turn::Continue => {
+            match iteration(self.exec(&command.body, false))? {
+                Iteration::Done(done) => status = done,
+                Iteration::Break => return Ok(0),
+                Iteration::Continue => {
                     status = 0;
                     self.status = 0;
                 }
@@ -205,6 +210,7 @@ impl Shell {
     fn exec_case(&mut self, command: &Case, tail: bool) -> Run {
         self.vars.line = command.line;
         let text = self.expand_text(&command.word)?;
+
         let mut status = 0;
         let mut falls = false;
         for arm in &command.arms {
@@ -236,6 +242,7 @@ impl Shell {
         let status = run(self)?;
         let after = isopod_sys::descriptor::processor_times();
         let real = start.elapsed();
+
         let spent =
             |first: usize| after[first] + after[first + 2] - before[first] - before[first + 2];
         let mut text = String::new();
@@ -308,18 +315,19 @@ impl Shell {
 }
 
 /// The control flow after one iteration of a loop.
-enum Turn {
+enum Iteration {
     Done(i32),
     Break,
     Continue,
 }
 
-fn turn(outcome: Run) -> Run<Turn> {
+/// Consumes one level of a `break` or `continue`, and passes any further levels on.
+fn iteration(outcome: Run) -> Run<Iteration> {
     match outcome {
-        Ok(status) => Ok(Turn::Done(status)),
-        Err(Escape::Break(1)) => Ok(Turn::Break),
+        Ok(status) => Ok(Iteration::Done(status)),
+        Err(Escape::Break(1)) => Ok(Iteration::Break),
         Err(Escape::Break(levels)) => Err(Escape::Break(levels - 1)),
-        Err(Escape::Continue(1)) => Ok(Turn::Continue),
+        Err(Escape::Continue(1)) => Ok(Iteration::Continue),
         Err(Escape::Continue(levels)) => Err(Escape::Continue(levels - 1)),
         Err(other) => Err(other),
     }

@@ -289,6 +289,7 @@ impl Files {
     pub(crate) fn collect(&mut self, outputs: Vec<(usize, Rc<OwnedFd>)>) {
         for (index, file) in outputs {
             let buffer = &mut self.captures[index];
+            // Seeking in a memory file cannot fail.
             rustix::fs::seek(&*file, rustix::fs::SeekFrom::Start(0)).ok();
             loop {
                 buffer.reserve(READ_BYTES);

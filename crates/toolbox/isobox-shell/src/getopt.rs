@@ -3,9 +3,9 @@
 use std::ffi::OsString;
 use std::os::unix::ffi::OsStrExt;
 
-use isobox_applet::{Applet, Arguments, Context, Error, Place, Result, Spec, Status, write_all};
+use isobox_applet::{Applet, Arguments, Context, Error, Place, Result, Spec, Status};
 
-/// See the usage text.
+/// The `getopt` applet, which parses options on behalf of a shell script.
 pub(crate) const GETOPT: Applet = Applet::new(
     "getopt",
     getopt,
@@ -77,7 +77,8 @@ fn getopt(cx: &mut Context<'_>) -> Result<Status> {
                     }
                 }
                 'T' => return Ok(Status::new(4)),
-                _ => style.unquoted = true,
+                'u' => style.unquoted = true,
+                _ => return Err(arguments.unhandled(option)),
             }
         }
         words = arguments.operands();
@@ -134,7 +135,7 @@ fn print(cx: &mut Context<'_>, style: &Style, words: Vec<OsString>) -> Result<St
                 if !style.quiet {
                     let name = style.name.as_ref().map_or(&b"getopt"[..], |name| name.as_bytes());
                     let text = [name, b": ", &error.text(), b"\n"].concat();
-                    write_all(cx.stderr, &text).ok();
+                    cx.write_stderr(&text);
                 }
                 continue;
             }

@@ -1,4 +1,4 @@
-//! Where commands were found, so that `PATH` is not searched each time.
+//! The cache of command locations, which saves searching `PATH` each time.
 
 use std::ffi::{CString, OsStr};
 use std::os::unix::ffi::OsStrExt;
@@ -11,7 +11,7 @@ use crate::names::Map;
 
 /// The result of looking up a command's name.
 #[derive(Debug, Clone)]
-pub(crate) enum Found {
+pub(crate) enum Lookup {
     /// A program.
     Program(Rc<CString>),
     /// An applet of this binary, and the link to it if `PATH` has one.
@@ -22,7 +22,7 @@ pub(crate) enum Found {
     Missing,
 }
 
-impl Found {
+impl Lookup {
     /// Returns the file to execute.
     pub(crate) fn executable(&self) -> Option<Rc<CString>> {
         match self {
@@ -42,7 +42,7 @@ pub(crate) fn own_executable() -> Rc<CString> {
 /// The commands that were found.
 #[derive(Debug, Default)]
 pub(crate) struct Hash {
-    known: Map<Vec<u8>, (Found, u32)>,
+    known: Map<Vec<u8>, (Lookup, u32)>,
     /// Device and inode of this binary, once somebody asked.
     own: Option<Option<(u64, u64)>>,
 }
@@ -59,13 +59,15 @@ impl Hash {
     }
 
     /// Finds a command and remembers it.
-    pub(crate) fn find(&mut self, name: &[u8], path: &[u8], registry: Registry) -> Found {
+    pub(crate) fn find(&mut self, name: &[u8], path: &[u8], registry: Registry) -> Lookup {
         if let Some((found, uses)) = self.known.get_mut(name) {
             *uses += 1;
             return found.clone();
         }
+
         let found = self.search(name, path, registry);
-        if matches!(found, Found::Program(_) | Found::Applet(_, Some(_))) && !name.contains(&b'/') {
+        if matches!(found, Lookup::Program(_) | Lookup::Applet(_, Some(_))) && !name.contains(&b'/')
+        {
             self.known.insert(name.to_vec(), (found.clone(), 1));
         }
         found
@@ -73,15 +75,16 @@ impl Hash {
 
     /// Finds a command without the cache. A link to this binary is the applet of the link's name.
     /// An applet that is not on `PATH` is found last.
-    pub(crate) fn search(&mut self, name: &[u8], path: &[u8], registry: Registry) -> Found {
+    pub(crate) fn search(&mut self, name: &[u8], path: &[u8], registry: Registry) -> Lookup {
         let mut denied = false;
         if name.contains(&b'/') {
             return self.file(name, registry, &mut denied).unwrap_or(if denied {
-                Found::Denied
+                Lookup::Denied
             } else {
-                Found::Missing
+                Lookup::Missing
             });
         }
+
         for directory in path.split(|&byte| byte == b':') {
             let mut full = directory.to_vec();
             if !full.is_empty() && full.last() != Some(&b'/') {
@@ -92,14 +95,16 @@ impl Hash {
                 return found;
             }
         }
+
         match registry.find(OsStr::from_bytes(name)) {
-            Some(applet) => Found::Applet(applet, None),
-            None if denied => Found::Denied,
-            None => Found::Missing,
+            Some(applet) => Lookup::Applet(applet, None),
+            None if denied => Lookup::Denied,
+            None => Lookup::Missing,
         }
     }
 
-    fn file(&mut self, path: &[u8], registry: Registry, denied: &mut bool) -> Option<Found> {
+    /// Classifies the file at `path`. Sets `denied` if it exists but cannot be executed.
+    fn file(&mut self, path: &[u8], registry: Registry, denied: &mut bool) -> Option<Lookup> {
         let status = match stat(OsStr::from_bytes(path)) {
             Ok(status) => status,
             Err(error) => {
@@ -107,20 +112,22 @@ impl Hash {
                 return None;
             }
         };
+
         if FileType::from_raw_mode(status.st_mode) != FileType::RegularFile
             || accessat(CWD, OsStr::from_bytes(path), Access::EXEC_OK, AtFlags::EACCESS).is_err()
         {
             *denied = true;
             return None;
         }
+
         let file = Rc::new(CString::new(path).ok()?);
         if !registry.all().is_empty() && self.own() == Some((status.st_dev, status.st_ino)) {
             let name = path.rsplit(|&byte| byte == b'/').next().unwrap_or_default();
             if let Some(applet) = registry.find(OsStr::from_bytes(name)) {
-                return Some(Found::Applet(applet, Some(file)));
+                return Some(Lookup::Applet(applet, Some(file)));
             }
         }
-        Some(Found::Program(file))
+        Some(Lookup::Program(file))
     }
 
     fn own(&mut self) -> Option<(u64, u64)> {
@@ -131,7 +138,7 @@ impl Hash {
 
     /// All that is known, sorted.
     #[must_use]
-    pub(crate) fn all(&self) -> Vec<(Vec<u8>, Found, u32)> {
+    pub(crate) fn all(&self) -> Vec<(Vec<u8>, Lookup, u32)> {
         let mut all: Vec<_> = self
             .known
             .iter()

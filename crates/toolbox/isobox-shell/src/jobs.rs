@@ -126,6 +126,7 @@ impl Jobs {
         // The process may have done so itself, or be over already.
         rustix::process::setpgid(Pid::from_raw(pid), group).ok();
         if foreground && let Some(terminal) = &self.terminal {
+            // The terminal may be gone, and the job then runs without it.
             rustix::termios::tcsetpgrp(terminal, rustix::process::getpgrp()).ok();
         }
     }
@@ -298,6 +299,7 @@ impl Jobs {
 
     pub(crate) fn give_terminal(&self, group: i32) {
         if let (Some(terminal), Some(group)) = (&self.terminal, Pid::from_raw(group)) {
+            // The job or the terminal may be gone already.
             rustix::termios::tcsetpgrp(terminal, group).ok();
         }
     }
@@ -337,6 +339,7 @@ impl Shell {
             let own = rustix::process::getpgrp();
             match rustix::termios::tcgetpgrp(terminal) {
                 Ok(group) if group != own => {
+                    // A process may always signal its own group.
                     caught::kill(0, signal::TTIN).ok();
                 }
                 _ => return,
@@ -377,7 +380,7 @@ impl Shell {
             })
             .collect();
         if let Some(State::Killed(which)) = all.last() {
-            self.tell_killed(*which)?;
+            self.report_killed(*which)?;
         }
         let mut status = all.last().map_or(0, |state| state.status());
         if self.options.pipefail()
@@ -407,7 +410,7 @@ impl Shell {
     }
 
     /// Says that a signal ended a command; an interrupt ends what a person has typed.
-    pub(crate) fn tell_killed(&mut self, which: i32) -> Run<()> {
+    pub(crate) fn report_killed(&mut self, which: i32) -> Run<()> {
         if which == signal::INT {
             if self.interactive {
                 self.write_error(b"\n");
@@ -465,7 +468,7 @@ impl Shell {
         }
         let state = job.state();
         if let State::Killed(which) = state {
-            self.tell_killed(which)?;
+            self.report_killed(which)?;
         }
         Ok(state.status())
     }

@@ -32,10 +32,12 @@ impl Shell {
         };
         let kept = self.close_in_copy.len();
         self.close_in_copy.extend(pump.readers());
+
         let mut processes = Vec::with_capacity(elements.len());
         let mut statuses = Vec::with_capacity(elements.len());
         let mut input: Option<OwnedFd> = None;
         let mut failure = None;
+
         for (index, element) in elements.iter().enumerate() {
             let last = index + 1 == elements.len();
             let (next, output) = if last {
@@ -50,13 +52,16 @@ impl Shell {
                     }
                 }
             };
+
             let group = processes.first().copied().unwrap_or(0);
-            // The next element's end: a copy that keeps it open would never notice that it ends.
+            // A child must close the next element's end, or it would never notice that its reader
+            // exited.
             self.close_in_copy.extend(next.as_ref().map(AsRawFd::as_raw_fd));
             let started = self.element(element, input.take(), output, group);
             if next.is_some() {
                 self.close_in_copy.pop();
             }
+
             match started {
                 Ok(Started::Process(pid)) => {
                     processes.push(pid);
@@ -70,6 +75,7 @@ impl Shell {
             }
             input = next;
         }
+
         drop(input);
         self.close_in_copy.truncate(kept);
         self.files.pump(pump);
@@ -93,12 +99,14 @@ impl Shell {
         {
             return Ok(Started::Over(status));
         }
+
         let mark = self.files.mark();
         for (number, end) in [(0, input), (1, output)] {
             if let Some(end) = end {
                 self.files.push(number, Slot::Owned(Rc::new(end)));
             }
         }
+
         let outcome = match node {
             Node::Simple(command) => self.simple_element(node, command, group),
             node => self.forked_element(node, group),
@@ -107,8 +115,8 @@ impl Shell {
         outcome
     }
 
-    /// `echo` and `printf` at the beginning of a pipeline fill the pipe without a process, if
-    /// what they print fits into it.
+    /// Lets a leading `echo` or `printf` fill the pipe without a process, if its output fits.
+    /// Returns `None` if it needs one after all.
     fn print_into_pipe(&mut self, node: &Node, output: &OwnedFd) -> Option<i32> {
         let Node::Simple(command) = node else { return None };
         let prints = command.builtin.is_some_and(|builtin| builtin.prints);
@@ -122,12 +130,14 @@ impl Shell {
         {
             return None;
         }
+
         let mut fields = Fields::default();
         self.expand_words(command, &mut fields).ok()?;
         let length: usize = fields.from(0).map(<[u8]>::len).sum();
         if length > LONGEST_PRINT {
             return None;
         }
+
         let index = self.files.captures.len();
         self.files.captures.push(Vec::new());
         let mark = self.files.mark();
@@ -135,15 +145,17 @@ impl Shell {
         let outcome = self.builtin(command.builtin?, Args::new(&fields, 0), false);
         self.files.restore(mark);
         let text = self.files.captures.pop().unwrap_or_default();
+
         if text.len() > SMALLEST_PIPE
             && rustix::pipe::fcntl_getpipe_size(output).is_ok_and(|size| size < text.len())
         {
-            // It would wait for a reader that has not started: the rest is for a copy. Printing
-            // has no other effect, so it may be done again.
+            // Writing would block, as the reader has not started. Printing has no other effect, so
+            // a child can do it again.
             return None;
         }
         use std::os::fd::AsFd;
         crate::files::write_all(output.as_fd(), &text).ok()?;
+
         Some(match outcome {
             Ok(status)
             | Err(Escape::Abort(status) | Escape::Exit(status) | Escape::Return(status)) => status,
@@ -151,7 +163,8 @@ impl Shell {
         })
     }
 
-    /// A program is started without a copy of the shell; what its words do to variables is undone.
+    /// Starts a simple command of a pipeline. A program whose words have no side effects is started
+    /// without forking the shell.
     fn simple_element(&mut self, node: &Node, command: &Simple, group: i32) -> Run<Started> {
         let program =
             command.assignments.is_empty()
@@ -164,6 +177,7 @@ impl Shell {
         if !program {
             return self.forked_element(node, group);
         }
+
         let mut fields = Fields::default();
         let mark = self.files.mark();
         self.vars.line = command.line;
@@ -176,6 +190,7 @@ impl Shell {
             Err(escape) => Err(escape),
         };
         self.files.restore(mark);
+
         match outcome {
             // An error in an element is one in a copy of the shell.
             Err(Escape::Abort(status)) => Ok(Started::Over(status)),
@@ -227,12 +242,15 @@ impl Shell {
         }
     }
 
-    /// `command &`
+    /// Starts `command &`.
     pub(crate) fn background(&mut self, node: &Rc<Node>, text: &Rc<[u8]>) -> Run {
         self.jobs.reap();
         let monitor = self.options.monitor() && !self.subshell;
+
         match self.fork(Some(0), false) {
             Ok(Fork::Child(_guard)) => {
+                // Without job control, POSIX makes a background job ignore interrupts and read
+                // /dev/null.
                 if !monitor {
                     self.traps.ignore_in_background();
                     if let Ok(null) = std::fs::File::open("/dev/null") {
@@ -264,12 +282,13 @@ impl Shell {
         }
     }
 
-    /// `<(…)` and `>(…)`: a name for a pipe whose other end the commands have.
+    /// Starts `<(…)` or `>(…)`, and returns the path of the shell's end of its pipe.
     pub(crate) fn process_substitution(&mut self, node: &Rc<Node>, reads: bool) -> Run<Vec<u8>> {
         let (reader, writer) = match pipe() {
             Ok(ends) => ends,
             Err(error) => return self.fail(format!("can't create a pipe: {}", errno_text(error))),
         };
+
         let (own, theirs, their_number) =
             if reads { (reader, writer, 1) } else { (writer, reader, 0) };
         match self.fork(None, false) {
@@ -299,6 +318,7 @@ impl Shell {
     }
 }
 
+/// The first descriptor number for process substitutions.
 const FIRST_PROCESS_NUMBER: usize = 63;
 /// Every pipe takes this much without a reader.
 const SMALLEST_PIPE: usize = 4096;

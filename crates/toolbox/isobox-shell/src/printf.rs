@@ -1,4 +1,4 @@
-//! `printf`
+//! `printf`, as a builtin and as an applet.
 
 use crate::escape::{Style, one};
 

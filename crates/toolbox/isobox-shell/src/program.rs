@@ -10,12 +10,12 @@ use isobox_applet::{Applet, Context, Output, ShellUse};
 use isopod_sys::spawn::{self, Setup, Strings};
 
 use crate::builtins::Args;
-use crate::hash::{Found, own_executable};
+use crate::hash::{Lookup, own_executable};
 use crate::names::{self, Name};
 use crate::shell::{Run, Shell};
 
 impl Shell {
-    /// Runs a program or an applet, in the shell's place if that ends with it.
+    /// Runs a program or an applet. With `tail`, it may replace the shell.
     pub(crate) fn program(&mut self, args: Args<'_>, tail: bool, path: Option<&[u8]>) -> Run {
         let name = args.get(0);
         let found = match path {
@@ -25,20 +25,21 @@ impl Shell {
                 self.hash.find(name, &path, self.registry)
             }
         };
+
         match found {
-            Found::Program(path) => self.start_program(&path, args, tail),
-            Found::Applet(applet, _) if applet.shell == ShellUse::InProcess => {
+            Lookup::Program(path) => self.start_program(&path, args, tail),
+            Lookup::Applet(applet, _) if applet.shell == ShellUse::InProcess => {
                 self.applet_here(applet, args)
             }
-            Found::Applet(_, path) => {
+            Lookup::Applet(_, path) => {
                 self.start_program(&path.unwrap_or_else(own_executable), args, tail)
             }
-            Found::Denied => {
+            Lookup::Denied => {
                 self.warn_program(name, b"Permission denied");
                 // An empty name leads to a directory, and is yet no name.
                 Ok(if name.is_empty() { 127 } else { 126 })
             }
-            Found::Missing => {
+            Lookup::Missing => {
                 self.warn_program(name, b"not found");
                 Ok(127)
             }
@@ -49,7 +50,7 @@ impl Shell {
         self.warn(&[name, b": ", why].concat());
     }
 
-    /// Whether the shell may give its place to a program: nothing remains to be done after it.
+    /// Returns whether a program may replace the shell, which then has nothing left to do.
     pub(crate) fn may_give_way(&self) -> bool {
         self.contained == 0
             && !self.interactive
@@ -63,6 +64,7 @@ impl Shell {
             let error = self.become_program(path, &strings);
             return self.program_failed(args, path, &error);
         }
+
         let pump = match self.files.pipes_for_captures() {
             Ok(pump) => pump,
             Err(error) => {
@@ -104,7 +106,7 @@ impl Shell {
         spawn::spawn(path, args, environment, setup)
     }
 
-    /// Becomes the program; returns why not.
+    /// Replaces the shell with a program. Returns only the error of a failure.
     pub(crate) fn become_program(&mut self, path: &CString, args: &Strings) -> std::io::Error {
         let actions = self.files.actions();
         let setup =
@@ -113,7 +115,7 @@ impl Shell {
         spawn::exec(path, args, environment, setup)
     }
 
-    /// A program that was found could not be executed.
+    /// Handles a program that was found but could not be executed, and returns its status.
     pub(crate) fn program_failed(
         &mut self,
         args: Args<'_>,
@@ -140,7 +142,7 @@ impl Shell {
         }
     }
 
-    /// A file that the kernel knows no interpreter for is a script of this shell.
+    /// Runs a file that failed with `ENOEXEC` as a shell script, as POSIX requires.
     fn script_without_interpreter(&mut self, args: Args<'_>, path: &CString) -> Run {
         let mut strings = Strings::new();
         strings.push(&[b"sh"]);
@@ -149,6 +151,7 @@ impl Shell {
             strings.push(&[args.get(index)]);
         }
         strings.seal();
+
         let own = own_executable();
         let pump = match self.files.pipes_for_captures() {
             Ok(pump) => pump,
@@ -182,6 +185,7 @@ impl Shell {
             .collect()
     }
 
+    /// Runs an in-process applet, with the shell's variables and descriptor table.
     fn applet_here(&mut self, applet: &'static Applet, args: Args<'_>) -> Run {
         let mark = self.files.mark();
         let outputs = match self.files.files_for_captures() {
@@ -192,6 +196,7 @@ impl Shell {
                 return self.fail(format!("can't create a temporary file: {why}"));
             }
         };
+
         let environment = Environment(self.environment_pairs());
         let status = {
             let closed = || isopod_sys::descriptor::numbered(CLOSED);
@@ -213,6 +218,7 @@ impl Shell {
             };
             applet.run(&mut cx)
         };
+
         self.files.restore(mark);
         self.files.collect(outputs);
         Ok(i32::from(status))

@@ -20,6 +20,7 @@ impl Shell {
             if number > MAX_NUMBER {
                 return self.fail(format!("{number}: bad file descriptor number"));
             }
+
             let Some(slot) = self.opened(&redirection.kind, number)? else { return Ok(false) };
             if matches!(redirection.kind, RedirectionKind::Both(..)) {
                 self.files.push(2, slot.clone());
@@ -29,6 +30,7 @@ impl Shell {
         Ok(true)
     }
 
+    /// Opens the target of a redirection. Returns `None` after reporting a failure.
     fn opened(&mut self, kind: &RedirectionKind, target: usize) -> Run<Option<Slot>> {
         let write = OFlags::WRONLY | OFlags::CREATE;
         match kind {
@@ -84,6 +86,7 @@ impl Shell {
                 return Ok(Some(slot));
             }
         }
+
         match self.open_path(&name, flags) {
             Ok(file) => Ok(Some(owned(file))),
             Err(error) => {
@@ -97,8 +100,8 @@ impl Shell {
         loop {
             match openat(CWD, path(name), flags | OFlags::CLOEXEC, Mode::from_raw_mode(0o666)) {
                 Err(Errno::INTR) => {
-                    // A signal with a trap ends the wait for a FIFO's other end only to begin it
-                    // anew: its commands run when the redirection is made.
+                    // A trapped signal only restarts the wait for a FIFO's other end. The trap runs
+                    // once the redirection is made.
                 }
                 outcome => return outcome,
             }
@@ -120,7 +123,7 @@ impl Shell {
         self.warn(&[verb, name, b": ", why.as_bytes()].concat());
     }
 
-    /// `>` under `set -C`: a regular file must not exist.
+    /// Opens the target of `>` under `set -C`, which refuses an existing regular file.
     fn open_new(&mut self, word: &Word) -> Run<Option<Slot>> {
         let name = self.expand_text(word)?;
         let flags = OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL;
@@ -154,6 +157,7 @@ impl Shell {
         if text == b"-" {
             return Ok(Some(Slot::Closed));
         }
+
         let number = std::str::from_utf8(&text)
             .ok()
             .filter(|text| text.bytes().all(|byte| byte.is_ascii_digit()))
@@ -161,6 +165,7 @@ impl Shell {
         let Some(number) = number else {
             return self.fail("syntax error: bad fd number");
         };
+
         match self.files.copy(number) {
             Some(slot) => Ok(Some(slot)),
             // `3>&3` changes nothing, even if 3 is closed.

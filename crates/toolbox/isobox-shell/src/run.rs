@@ -45,7 +45,7 @@ impl Script {
 }
 
 impl Shell {
-    /// Executes text that is all there. The last command may take the shell's place (`tail`).
+    /// Executes a complete text. With `tail`, its last command may replace the shell.
     pub(crate) fn run_text(&mut self, mut text: Vec<u8>, line: u32, tail: bool) -> Run {
         let mut position = 0;
         let mut line = line;
@@ -55,6 +55,7 @@ impl Shell {
                 Parser::new(&mut text, position, &mut self.names, &self.aliases).at_line(line);
             let parsed = parser.command();
             (position, line) = (parser.position, parser.line);
+
             match parsed {
                 Ok(None) => return Ok(status),
                 Ok(Some(Node::Empty)) => {}
@@ -84,7 +85,7 @@ impl Shell {
         self.fail([b"syntax error: ", &error.message[..]].concat())
     }
 
-    /// The next command of a script.
+    /// Parses a script's next command, and reads more of the script as needed.
     fn next_command(&mut self, script: &mut Script) -> Run<Option<Node>> {
         loop {
             // An alias changes the text, which must be as it was if the command is incomplete.
@@ -120,6 +121,7 @@ impl Shell {
         }
     }
 
+    /// Moves past a parsed command, and echoes it for `set -v`.
     fn taken(&mut self, script: &mut Script, position: usize, line: u32) {
         if self.options.verbose() {
             let text = script.text[script.position..position].to_vec();
@@ -140,19 +142,23 @@ impl Shell {
             Origin::File(file) => Some(file.as_fd()),
             Origin::Stdin => self.files.descriptor(0),
         };
+
         let start = script.partial.len();
         if let Some(fd) = fd
             && let Err(error) = read(fd, script.step, &mut script.partial)
         {
             return self.fail(format!("read error: {}", crate::shell::errno_text(error)));
         }
+
         if script.partial.len() - start == script.step {
+            // A long command is parsed again after each read, so the reads grow.
             script.step = (script.step * 2).min(16 << 20);
         }
         script.ended = script.partial.len() == start;
         if script.line == 1 && script.text.is_empty() && is_binary(&script.partial) {
             return self.fail("cannot execute binary file");
         }
+
         let whole = match memchr::memrchr(b'\n', &script.partial[start..]) {
             Some(newline) => start + newline + 1,
             None if script.ended => start,
@@ -174,7 +180,7 @@ impl Shell {
         Ok(status)
     }
 
-    /// Executes what a person types, until they leave.
+    /// Reads and executes commands interactively, until the user leaves.
     pub(crate) fn run_typed(&mut self) -> Run {
         let mut ends = 0;
         loop {
@@ -215,7 +221,7 @@ impl Shell {
         }
     }
 
-    /// After an error the shell of a person goes on, in no loop, function or condition.
+    /// Resets the state after an error, so that an interactive shell can go on.
     fn recover(&mut self) {
         self.loops = 0;
         self.tested = 0;
@@ -226,7 +232,7 @@ impl Shell {
         self.finish_process_substitutions();
     }
 
-    /// A command from as many lines as it takes; nothing at the end of input.
+    /// Reads as many lines as a command needs. Returns `None` at the end of input.
     fn typed_command(&mut self) -> Run<Option<Node>> {
         let mut text = Vec::new();
         loop {
@@ -247,9 +253,11 @@ impl Shell {
                         .map(|_| None);
                 }
             };
+
             self.run_traps()?;
             text.extend_from_slice(&line);
             text.push(b'\n');
+
             let mut copy = text.clone();
             let mut nodes = Vec::new();
             let mut position = 0;
@@ -263,6 +271,7 @@ impl Shell {
                 }
                 position = parser.position;
             };
+
             match outcome {
                 Ok(()) => {
                     self.text = Rc::from(text.trim_ascii());
@@ -318,7 +327,7 @@ fn read(fd: std::os::fd::BorrowedFd<'_>, most: usize, text: &mut Vec<u8>) -> Res
     }
 }
 
-/// Whether a file's beginning is no text: a zero byte before the first line's end, as POSIX says.
+/// Returns whether the first line holds a NUL, which marks a file as binary.
 fn is_binary(text: &[u8]) -> bool {
     let line = memchr::memchr(b'\n', text).unwrap_or(text.len());
     memchr::memchr(0, &text[..line]).is_some()

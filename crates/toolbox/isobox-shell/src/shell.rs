@@ -67,6 +67,8 @@ pub(crate) struct Shell {
     pub(crate) hash: Hash,
     /// The builtin's output so far.
     pub(crate) out: Vec<u8>,
+    /// A failure to write part of `out`, which is reported when the builtin ends.
+    pub(crate) output_error: Option<rustix::io::Errno>,
     pub(crate) loops: u32,
     pub(crate) functions_running: u32,
     pub(crate) sources_running: u32,
@@ -133,6 +135,7 @@ impl Shell {
             registry,
             hash: Hash::default(),
             out: Vec::new(),
+            output_error: None,
             loops: 0,
             functions_running: 0,
             sources_running: 0,
@@ -156,7 +159,7 @@ impl Shell {
 
     /// Says `name: message` on standard error, as ash does.
     pub(crate) fn warn(&mut self, message: &[u8]) {
-        self.flush_quietly();
+        self.flush_early();
         let mut line = self.arg0.clone();
         line.extend_from_slice(b": ");
         let command = self.builtin_name.map(str::as_bytes).or(self.script_name.as_deref());
@@ -176,7 +179,7 @@ impl Shell {
 
     /// Says it in the way of an applet: without a line.
     pub(crate) fn warn_plain(&mut self, message: &[u8]) {
-        self.flush_quietly();
+        self.flush_early();
         let line = [&self.applet[..], b": ", message, b"\n"].concat();
         self.write_error(&line);
     }
@@ -187,6 +190,7 @@ impl Shell {
             // A message that nobody can read has nowhere else to go.
             Target::Descriptor(_) => {
                 if let Some(fd) = self.files.descriptor(2) {
+                    // A failure on standard error has nowhere to be reported.
                     crate::files::write_all(fd, bytes).ok();
                 }
             }
@@ -238,12 +242,15 @@ impl Shell {
     pub(crate) fn put(&mut self, bytes: &[u8]) {
         self.out.extend_from_slice(bytes);
         if self.out.len() > OUT_BYTES {
-            self.flush_quietly();
+            self.flush_early();
         }
     }
 
-    fn flush_quietly(&mut self) {
-        self.flush().ok();
+    /// Flushes while the builtin still runs, and keeps a failure for its exit status.
+    fn flush_early(&mut self) {
+        if let Err(errno) = self.flush() {
+            self.output_error = Some(errno);
+        }
     }
 
     /// Hands on what the builtin has written.

@@ -12,7 +12,7 @@ use crate::shell::{Escape, Run, Shell};
 
 /// The settings from the command line.
 #[derive(Default)]
-struct Wanted {
+struct Invocation {
     command: bool,
     stdin: bool,
     interactive: Option<bool>,
@@ -54,7 +54,8 @@ pub(crate) fn applet(cx: &mut Context<'_>) -> isobox_applet::Result<isobox_apple
 }
 
 impl Shell {
-    /// Variables from the environment, and those that a shell always has.
+    /// Imports the environment, and sets the variables that a shell always has. No variable is
+    /// read-only yet, so the assignments cannot fail.
     fn import_environment(&mut self, environment: Vec<(OsString, OsString)>) {
         for (name, value) in environment {
             // `IFS` from outside would change what scripts mean.
@@ -65,6 +66,7 @@ impl Shell {
                 self.vars.mark(name, Some(true), false);
             }
         }
+
         let parent = rustix::process::getppid().map_or(0, |pid| pid.as_raw_nonzero().get());
         let defaults: [(names::Name, &[u8]); 5] = [
             (names::IFS, b" \t\n"),
@@ -80,6 +82,7 @@ impl Shell {
                 self.vars.mark(name, Some(false), false);
             }
         }
+
         if self.vars.value(names::PATH).is_none() {
             self.vars.set(names::PATH, b"/sbin:/usr/sbin:/bin:/usr/bin").ok();
             self.vars.mark(names::PATH, Some(true), false);
@@ -91,6 +94,7 @@ impl Shell {
         if self.vars.value(hostname).is_none() {
             self.vars.set(hostname, rustix::system::uname().nodename().to_bytes()).ok();
         }
+
         let level = self
             .vars
             .value(names::SHLVL)
@@ -102,11 +106,12 @@ impl Shell {
     }
 
     fn start(&mut self, arguments: &[OsString], login: bool) -> Run {
-        let mut wanted = Wanted { login, ..Wanted::default() };
+        let mut invocation = Invocation { login, ..Invocation::default() };
         let mut words = arguments.iter().map(|word| word.as_bytes()).peekable();
-        self.read_options(&mut words, &mut wanted)?;
+        self.read_options(&mut words, &mut invocation)?;
+
         let mut command = None;
-        if wanted.command {
+        if invocation.command {
             let Some(text) = words.next() else {
                 return self.fail("-c requires an argument");
             };
@@ -116,32 +121,38 @@ impl Shell {
                 self.script_name = Some(name.to_vec());
             }
         }
+
         let mut file = None;
         if command.is_none()
-            && !wanted.stdin
+            && !invocation.stdin
             && let Some(name) = words.next()
         {
             file = Some(name.to_vec());
         }
         self.positional = Rc::new(words.map(<[u8]>::to_vec).collect());
+
         let from_stdin = command.is_none() && file.is_none();
         let terminals =
             || crate::jobs::is_terminal(0, &self.files) && crate::jobs::is_terminal(2, &self.files);
-        self.interactive = wanted.interactive.unwrap_or_else(|| from_stdin && terminals());
-        for (letter, on) in [(b's', from_stdin), (b'c', wanted.command), (b'i', self.interactive)] {
+        self.interactive = invocation.interactive.unwrap_or_else(|| from_stdin && terminals());
+        for (letter, on) in
+            [(b's', from_stdin), (b'c', invocation.command), (b'i', self.interactive)]
+        {
             if on {
                 self.options.started_with(letter);
             }
         }
+
         if self.interactive {
             self.traps.shield();
-            if wanted.interactive.is_none() || crate::jobs::is_terminal(2, &self.files) {
+            if invocation.interactive.is_none() || crate::jobs::is_terminal(2, &self.files) {
                 self.options.set_letter(b'm', true);
             }
             self.set_job_control(self.options.monitor());
         }
         self.vars.export_all = self.options.allexport();
-        self.profiles(wanted.login)?;
+        self.profiles(invocation.login)?;
+
         match (command, file) {
             (Some(text), _) => self.run_text(text, 0, !self.interactive),
             (None, Some(name)) => self.run_file(&name),
@@ -159,7 +170,7 @@ impl Shell {
     fn read_options<'a>(
         &mut self,
         words: &mut std::iter::Peekable<impl Iterator<Item = &'a [u8]>>,
-        wanted: &mut Wanted,
+        invocation: &mut Invocation,
     ) -> Run<()> {
         while let Some(word) = words.peek().copied() {
             let on = match word {
@@ -169,7 +180,7 @@ impl Shell {
                 }
                 b"--login" => {
                     words.next();
-                    wanted.login = true;
+                    invocation.login = true;
                     continue;
                 }
                 [b'-', b'-', ..] => {
@@ -183,10 +194,10 @@ impl Shell {
             words.next();
             for &letter in &word[1..] {
                 match letter {
-                    b'c' if on => wanted.command = true,
-                    b's' => wanted.stdin = on,
-                    b'i' => wanted.interactive = Some(on),
-                    b'l' => wanted.login = on,
+                    b'c' if on => invocation.command = true,
+                    b's' => invocation.stdin = on,
+                    b'i' => invocation.interactive = Some(on),
+                    b'l' => invocation.login = on,
                     b'o' => {
                         let Some(name) = words.next() else {
                             return self.fail("-o requires an argument");
@@ -230,7 +241,7 @@ impl Shell {
         }
     }
 
-    /// A login shell reads the profiles, one that a person types at what `ENV` names.
+    /// Reads the profiles in a login shell, and the file that `ENV` names in an interactive one.
     fn profiles(&mut self, login: bool) -> Run<()> {
         let mut files = Vec::new();
         if login {
@@ -239,6 +250,7 @@ impl Shell {
                 files.push([&home[..], b"/.profile"].concat());
             }
         }
+
         for file in files {
             self.profile(&file)?;
         }
@@ -253,6 +265,7 @@ impl Shell {
 
     fn profile(&mut self, name: &[u8]) -> Run<()> {
         let Ok(text) = self.read_path(name) else { return Ok(()) };
+
         self.sources_running += 1;
         let outcome = self.run_text(text, 1, false);
         self.sources_running -= 1;

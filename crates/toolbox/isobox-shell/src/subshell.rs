@@ -19,7 +19,7 @@ use crate::shell::{Escape, Run, Shell};
 use crate::vars::Positional;
 
 /// The state that a contained part may change, and that is restored afterwards.
-struct Before {
+struct SavedState {
     options: Options,
     local_options: Option<Options>,
     positional: Positional,
@@ -34,7 +34,7 @@ struct Before {
 }
 
 impl Shell {
-    /// `$(…)`: what the commands print, without the newlines at the end.
+    /// Runs `$(…)`, and returns its output without trailing newlines and NULs.
     pub(crate) fn substitute(&mut self, node: &Node) -> Run<Vec<u8>> {
         // As in ash and bash, `set -e` is not inherited.
         let errexit = self.options.errexit();
@@ -61,6 +61,7 @@ impl Shell {
         self.files.push(1, Slot::Capture(index));
         let status = self.contain(node, 0);
         self.files.restore(mark);
+
         self.substitution_status = Some(status);
         self.status = status;
         self.files.captures.pop().unwrap_or_default()
@@ -77,6 +78,7 @@ impl Shell {
         });
         self.files.restore(mark);
         let text = self.files.captures.pop().unwrap_or_default();
+
         let status = outcome?;
         self.substitution_status = Some(status);
         self.status = status;
@@ -97,9 +99,9 @@ impl Shell {
         self.in_copy(|shell| shell.finish_copy(node))
     }
 
-    /// Runs commands here and undoes what they did.
+    /// Runs commands in this process, and then undoes their effects on the shell.
     fn contain(&mut self, node: &Node, tested: u32) -> i32 {
-        let before = Before {
+        let before = SavedState {
             options: self.options,
             local_options: self.local_options,
             positional: Rc::clone(&self.positional),
@@ -112,11 +114,14 @@ impl Shell {
             line: self.vars.line,
             export_all: self.vars.export_all,
         };
+
         self.vars.begin_journal();
         self.contained += 1;
         let outcome = self.exec(node, false);
+        // Builtins have reported their own write errors already.
         self.flush().ok();
         self.contained -= 1;
+
         let path_changed = self.vars.end_journal();
         if path_changed {
             self.hash.clear();
@@ -135,6 +140,7 @@ impl Shell {
         self.pwd = before.pwd;
         self.vars.line = before.line;
         self.vars.export_all = before.export_all;
+
         match outcome {
             Ok(status)
             | Err(Escape::Exit(status) | Escape::Return(status) | Escape::Abort(status)) => status,
@@ -162,10 +168,12 @@ impl Shell {
                     .fail(format!("can't create a pipe: {}", crate::shell::errno_text(error)));
             }
         };
+
         let kept = self.close_in_copy.len();
         self.close_in_copy.extend(pump.readers());
         let forked = self.fork(Some(0), true);
         self.close_in_copy.truncate(kept);
+
         match forked {
             Ok(Fork::Child(_guard)) => {
                 child(self);
@@ -182,8 +190,9 @@ impl Shell {
         }
     }
 
-    /// Copies the shell. In job control the copy begins or joins a process group.
+    /// Forks the shell. Under job control, the child starts or joins a process group.
     pub(crate) fn fork(&mut self, group: Option<i32>, foreground: bool) -> std::io::Result<Fork> {
+        // The child must not inherit pending output. A failure has no command to belong to.
         self.flush().ok();
         let monitor = self.options.monitor() && !self.subshell;
         let forked = isopod_sys::spawn::fork()?;
@@ -203,15 +212,17 @@ impl Shell {
         Ok(forked)
     }
 
-    /// This process is a copy from now on: what belongs to the original is forgotten.
+    /// Turns this process into a subshell, which forgets its parent's jobs, traps and descriptors.
     pub(crate) fn enter_copy(&mut self) {
         self.subshell = true;
         self.interactive = false;
         let closed: Vec<(i32, i32)> = self.close_in_copy.drain(..).map(|end| (-1, end)).collect();
+        // A descriptor that cannot be closed is not open.
         isopod_sys::spawn::set_descriptors(&closed).ok();
         // A copy never undoes its parent's redirections. What they replaced may be a pipe whose
         // reader waits for the last writer to close it.
         self.files.keep(0);
+
         self.contained = 0;
         self.directory = None;
         self.options.set_letter(b'm', false);

@@ -117,6 +117,7 @@ impl Traps {
             }
             if on {
                 self.ignored |= bit(which);
+                // `set_action` fails only for signals that cannot be caught, which these are not.
                 caught::set_action(which, Action::Ignore).ok();
             } else if self.ignored & bit(which) != 0 {
                 self.ignored &= !bit(which);
@@ -129,6 +130,7 @@ impl Traps {
     pub(crate) fn watch_children(&mut self) {
         if self.caught & bit(signal::CHLD) == 0 {
             self.caught |= bit(signal::CHLD);
+            // `SIGCHLD` can always be caught.
             caught::set_action(signal::CHLD, Action::Catch).ok();
         }
     }
@@ -156,6 +158,7 @@ impl Traps {
     pub(crate) fn default_for_program(&mut self) {
         for which in 1..=signal::LAST {
             if (self.caught | self.ignored) & bit(which) != 0 {
+                // This fails only for a signal whose action cannot have been changed.
                 caught::set_action(which, Action::Default).ok();
             }
         }
@@ -167,6 +170,7 @@ impl Traps {
     pub(crate) fn ignore_in_background(&mut self) {
         for which in [signal::INT, signal::QUIT] {
             if self.actions.get(which as usize).is_none_or(Option::is_none) {
+                // These signals can always be ignored.
                 caught::set_action(which, Action::Ignore).ok();
                 self.ignored_at_start |= bit(which);
                 self.asked_at_start |= bit(which);
@@ -301,6 +305,7 @@ impl Shell {
             }
             self.trap_status = outer;
         }
+        // Builtins have reported their own write errors already.
         self.flush().ok();
         status
     }

@@ -325,7 +325,7 @@ impl Vars {
         self.ifs.as_deref().unwrap_or_default()
     }
 
-    /// The environment for programs, made anew only after a change.
+    /// The environment for programs, rebuilt only after a change.
     pub(crate) fn environment(&mut self, names: &Names) -> &Strings {
         if self.environment.is_none() {
             let mut strings = Strings::new();

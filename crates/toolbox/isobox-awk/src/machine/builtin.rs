@@ -1,4 +1,4 @@
-//! The functions of the language.
+//! The built-in functions.
 
 use std::rc::Rc;
 
@@ -48,7 +48,7 @@ fn count(length: usize) -> f64 {
 }
 
 impl<'p> Machine<'p, '_, '_> {
-    /// A function that gives a number.
+    /// Calls a function that returns a number.
     pub(super) fn numeric_builtin(
         &mut self,
         builtin: Builtin,
@@ -58,6 +58,7 @@ impl<'p> Machine<'p, '_, '_> {
             Some(argument) => self.number(argument),
             None => Ok(0.0),
         };
+
         Ok(match builtin {
             Builtin::Sin => number(0)?.sin(),
             Builtin::Cos => number(0)?.cos(),
@@ -152,7 +153,7 @@ impl<'p> Machine<'p, '_, '_> {
         })
     }
 
-    /// A function that gives a string, which is appended to `out`.
+    /// Calls a function that returns a string, and appends the result to `out`.
     pub(super) fn textual_builtin(
         &mut self,
         builtin: Builtin,
@@ -166,6 +167,7 @@ impl<'p> Machine<'p, '_, '_> {
             Builtin::Strftime => return self.strftime(arguments, out),
             _ => {}
         }
+
         let start = out.len();
         self.append(&arguments[0], out)?;
         let text = &mut out[start..];
@@ -177,6 +179,7 @@ impl<'p> Machine<'p, '_, '_> {
             }
             return Ok(());
         }
+
         let text = out.split_off(start);
         for chunk in text.utf8_chunks() {
             let changed = match builtin {
@@ -200,11 +203,13 @@ impl<'p> Machine<'p, '_, '_> {
             let text = self.record.text(&self.output_separator, &self.convert);
             return Ok(count(characters::count(text, utf8)));
         };
+
         if let Expression::Place(Place::Variable(variable)) = argument
             && let Value::Array(array) = self.slot(*variable)
         {
             return Ok(count(array.borrow().len()));
         }
+
         let mut text = self.buffer();
         self.append(argument, &mut text)?;
         let length = characters::count(&text, utf8);
@@ -221,6 +226,7 @@ impl<'p> Machine<'p, '_, '_> {
             Some(length) => self.number(length)?,
             None => f64::INFINITY,
         };
+
         let skipped = first as usize - 1;
         let wanted = length as usize;
         let rest = &text[characters::offset(&text, skipped, self.utf8)..];
@@ -235,6 +241,7 @@ impl<'p> Machine<'p, '_, '_> {
         for argument in &arguments[1..] {
             values.push(self.value(argument)?);
         }
+
         let format = self.text(&arguments[0])?;
         match crate::printf::append(&format, &values, &self.convert, self.utf8, out) {
             Ok(()) => Ok(()),
@@ -251,6 +258,7 @@ impl<'p> Machine<'p, '_, '_> {
         } else {
             regex.find_at(&text, 0).map_err(too_complex)?.map(|span| vec![Some(span)])
         };
+
         let utf8 = self.utf8;
         let place = |(start, end): (usize, usize)| {
             let before = characters::count(&text[..start], utf8);
@@ -262,6 +270,7 @@ impl<'p> Machine<'p, '_, '_> {
         };
         self.globals[Special::Rstart.slot()] = Value::Number(start);
         self.globals[Special::Rlength.slot()] = Value::Number(length);
+
         if let Some(Expression::Place(Place::Variable(array))) = arguments.get(2) {
             let array = self.array(*array)?;
             let mut array = array.borrow_mut();
@@ -281,6 +290,7 @@ impl<'p> Machine<'p, '_, '_> {
         Ok(start)
     }
 
+    /// Runs `split`, and returns the number of fields.
     fn split(&mut self, arguments: &'p [Expression]) -> Run<f64> {
         let text = self.text(&arguments[0])?;
         let separator = match arguments.get(2) {
@@ -292,11 +302,13 @@ impl<'p> Machine<'p, '_, '_> {
                 separator.or_else(|error| self.bad_regex(&text, &error))?
             }
         };
+
         let mut fields = Vec::new();
         separator.split(&text, false, &mut Progress::At(0), usize::MAX, &mut fields);
         let Expression::Place(Place::Variable(array)) = &arguments[1] else {
             unreachable!("the parser asked for an array")
         };
+
         let array = self.array(*array)?;
         let mut array = array.borrow_mut();
         array.clear();
@@ -319,6 +331,7 @@ impl<'p> Machine<'p, '_, '_> {
             Some(utc) => self.truth(utc)?,
             None => false,
         };
+
         out.extend_from_slice(super::time::format(&format, time, utc).as_bytes());
         Ok(())
     }
@@ -328,7 +341,7 @@ fn from_bits(bits: u64) -> f64 {
     bits as f64
 }
 
-/// A number in C's notation: `0x1f`, `017`, or decimal.
+/// Parses a number in C's notation: `0x1f`, `017`, or decimal.
 fn strtonum(text: &[u8]) -> f64 {
     let trimmed = text.trim_ascii_start();
     let (negative, digits) = match trimmed {
@@ -336,11 +349,13 @@ fn strtonum(text: &[u8]) -> f64 {
         [b'+', rest @ ..] => (false, rest),
         rest => (false, rest),
     };
+
     let (base, digits) = match digits {
         [b'0', b'x' | b'X', rest @ ..] => (16, rest),
         [b'0', rest @ ..] if rest.first().is_some_and(u8::is_ascii_digit) => (8, rest),
         _ => return number::prefix(trimmed).0,
     };
+
     let values = digits.iter().map_while(|digit| char::from(*digit).to_digit(base));
     let sum = values.fold(0.0, |sum, digit| sum * f64::from(base) + f64::from(digit));
     if negative { -sum } else { sum }

@@ -1,6 +1,6 @@
-//! Expressions. Each is evaluated as what is wanted of it: a number, a truth, text at the end of
-//! a buffer, or a value; so that no string is made of a number that is only added, and none is
-//! allocated for a field that is only printed.
+//! The evaluation of expressions. Each is evaluated in the form that its user needs: as a number, a
+//! truth value, text appended to a buffer, or a [`Value`]. So a number that is only added never
+//! becomes a string, and a field that is only printed is never allocated.
 
 use std::cmp::Ordering;
 use std::rc::Rc;
@@ -18,7 +18,7 @@ use crate::record::Origin;
 use crate::value::{self, Side, Text, Value};
 
 impl<'p> Machine<'p, '_, '_> {
-    /// Evaluates for what it does.
+    /// Evaluates an expression for its side effects, without copying its value.
     #[inline]
     pub(super) fn effect(&mut self, expression: &'p Expression) -> Run<()> {
         match expression {
@@ -45,6 +45,7 @@ impl<'p> Machine<'p, '_, '_> {
         }
     }
 
+    /// Evaluates an expression as a number.
     pub(super) fn number(&mut self, expression: &'p Expression) -> Run<f64> {
         Ok(match expression {
             Expression::Number(number) => *number,
@@ -55,7 +56,10 @@ impl<'p> Machine<'p, '_, '_> {
                 return self.compute(*operation, left, right);
             }
             Expression::Chain(first, rest) => return self.chain(first, rest),
-            Expression::Step(place, delta, old) => return self.step(place, *delta, *old),
+            Expression::Step(place, delta, returns_old) => {
+                return self.step(place, *delta, *returns_old);
+            }
+            // A plain variable needs no `locate`.
             Expression::Update(
                 Place::Variable(variable @ (Variable::Global(_) | Variable::Local(_))),
                 operation,
@@ -105,6 +109,7 @@ impl<'p> Machine<'p, '_, '_> {
         })
     }
 
+    /// Reads a variable, field or element as a number.
     fn place_number(&mut self, place: &'p Place) -> Run<f64> {
         match place {
             Place::Variable(Variable::Special(
@@ -127,6 +132,7 @@ impl<'p> Machine<'p, '_, '_> {
         }
     }
 
+    /// Reads a variable as a number. For an array, `scalar` gives the error.
     #[inline]
     fn variable_number(&mut self, variable: Variable) -> Run<f64> {
         match self.slot(variable) {
@@ -136,7 +142,8 @@ impl<'p> Machine<'p, '_, '_> {
         }
     }
 
-    /// Whether the value is a number, by what the variables hold now.
+    /// Returns whether an expression's value is certain to be a number, given the variables'
+    /// current values.
     #[inline]
     fn holds_number(&mut self, expression: &Expression) -> bool {
         match expression {
@@ -147,27 +154,31 @@ impl<'p> Machine<'p, '_, '_> {
         }
     }
 
+    /// Returns a subscript's buffer to the pool.
     fn release_located(&mut self, located: Located) {
         if let Located::Text(_, text) = located {
             self.release(text);
         }
     }
 
-    fn step(&mut self, place: &'p Place, delta: f64, old: bool) -> Run<f64> {
-        // The commonest of all: a counter.
+    /// Evaluates `++` or `--`.
+    fn step(&mut self, place: &'p Place, delta: f64, returns_old: bool) -> Run<f64> {
+        // The most common case is a counter, which is changed in place.
         if let Place::Variable(variable @ (Variable::Global(_) | Variable::Local(_))) = place
             && let Value::Number(number) = self.slot(*variable)
         {
             let before = *number;
             *number += delta;
-            return Ok(if old { before } else { before + delta });
+            return Ok(if returns_old { before } else { before + delta });
         }
+
         let located = self.locate(place)?;
         let before = self.with(&located, Value::number)?;
         self.store(located, Value::Number(before + delta))?;
-        Ok(if old { before } else { before + delta })
+        Ok(if returns_old { before } else { before + delta })
     }
 
+    /// Applies an arithmetic operator.
     #[inline]
     fn compute(&self, operation: Arithmetic, left: f64, right: f64) -> Run<f64> {
         Ok(match operation {
@@ -182,12 +193,15 @@ impl<'p> Machine<'p, '_, '_> {
         })
     }
 
+    /// Evaluates an expression as a condition.
     pub(super) fn truth(&mut self, expression: &'p Expression) -> Run<bool> {
         self.check_stack()?;
         Ok(match expression {
             Expression::Compare(comparison, sides) => {
                 return self.compare(*comparison, &sides[0], &sides[1]);
             }
+
+            // A bare regular expression means `$0 ~ /re/`.
             Expression::Regex(regex) => {
                 let text = self.record.text(&self.output_separator, &self.convert);
                 regex.is_match(text).map_err(too_complex)?
@@ -215,6 +229,8 @@ impl<'p> Machine<'p, '_, '_> {
                 } else {
                     self.record.field(index)
                 };
+
+                // Input that looks like a number is tested as one, so the field `0` is false.
                 match bytes {
                     Ok(bytes) => match number::whole(bytes) {
                         Some(number) if !made => number != 0.0,
@@ -229,6 +245,7 @@ impl<'p> Machine<'p, '_, '_> {
         })
     }
 
+    /// Evaluates a flat chain such as `a + b - c`, from left to right.
     fn chain(&mut self, first: &'p Expression, rest: &'p [(Arithmetic, Expression)]) -> Run<f64> {
         self.check_stack()?;
         let mut value = self.number(first)?;
@@ -249,11 +266,13 @@ impl<'p> Machine<'p, '_, '_> {
         Ok(false)
     }
 
+    /// Fails before deep recursion would overflow the stack.
     #[inline]
     fn check_stack(&self) -> Run<()> {
         if isobox_applet::stack::is_low() { self.fail("Nested too deeply") } else { Ok(()) }
     }
 
+    /// Evaluates a comparison. With NaN, only `!=` is true.
     fn compare(
         &mut self,
         comparison: Comparison,
@@ -271,8 +290,11 @@ impl<'p> Machine<'p, '_, '_> {
         })
     }
 
+    /// Orders two operands, as numbers or as strings depending on their types.
     fn order(&mut self, left: &'p Expression, right: &'p Expression) -> Run<Option<Ordering>> {
         let (mut left_text, mut right_text);
+
+        // Two numbers are compared directly, without any buffer.
         let left = if self.holds_number(left) {
             let left = self.number(left)?;
             if self.holds_number(right) {
@@ -284,8 +306,10 @@ impl<'p> Machine<'p, '_, '_> {
             left_text = self.buffer();
             self.side(left, &mut left_text)?
         };
+
         right_text = self.buffer();
         let right = self.side(right, &mut right_text)?;
+
         let sides = ((left, &mut left_text), (right, &mut right_text));
         let order = value::compare(sides.0, sides.1, &self.convert);
         self.release(left_text);
@@ -293,12 +317,13 @@ impl<'p> Machine<'p, '_, '_> {
         Ok(order)
     }
 
-    /// A side of a comparison.
+    /// Evaluates an operand of a comparison. Returns its type, and appends any text to `text`.
     fn side(&mut self, expression: &'p Expression, text: &mut Vec<u8>) -> Run<Side> {
         if expression.is_numeric() {
             return self.number(expression).map(Side::Number);
         }
-        let mut look = |value: &Value| match value {
+
+        let mut classify = |value: &Value| match value {
             Value::Unset | Value::Array(_) => Side::Unset,
             Value::Number(number) => Side::Number(*number),
             Value::Text(bytes) => {
@@ -310,6 +335,7 @@ impl<'p> Machine<'p, '_, '_> {
                 Side::Input
             }
         };
+
         match expression {
             Expression::Text(bytes) => {
                 text.extend_from_slice(bytes);
@@ -330,12 +356,12 @@ impl<'p> Machine<'p, '_, '_> {
                         text.extend_from_slice(bytes);
                         Ok(Side::Input)
                     }
-                    Err(value) => Ok(look(value)),
+                    Err(value) => Ok(classify(value)),
                 }
             }
             Expression::Place(place) => {
                 let located = self.locate(place)?;
-                let side = self.with(&located, look)?;
+                let side = self.with(&located, classify)?;
                 self.release_located(located);
                 Ok(side)
             }
@@ -346,12 +372,14 @@ impl<'p> Machine<'p, '_, '_> {
             Expression::Group(group) if group.len() == 1 => self.side(&group[0], text),
             _ => {
                 let value = self.value(expression)?;
-                Ok(look(&value))
+                Ok(classify(&value))
             }
         }
     }
 
+    /// Evaluates `text ~ pattern`.
     fn matches(&mut self, text: &'p Expression, pattern: &'p Expression) -> Run<bool> {
+        // A field is matched against a constant expression without being copied.
         if let (Expression::Regex(regex), Expression::Place(Place::Field(index))) = (pattern, text)
         {
             let index = self.field_number(index)?;
@@ -364,6 +392,7 @@ impl<'p> Machine<'p, '_, '_> {
                 return Ok(regex.is_match(bytes).map_err(too_complex)?);
             }
         }
+
         let mut buffer = self.buffer();
         self.append(text, &mut buffer)?;
         let regex = self.regex(pattern)?;
@@ -372,7 +401,7 @@ impl<'p> Machine<'p, '_, '_> {
         Ok(found)
     }
 
-    /// The regular expression that an argument is, or whose text it is.
+    /// Evaluates an operand as a regular expression, which may be given as a string.
     pub(super) fn regex(&mut self, pattern: &'p Expression) -> Run<Rc<Regex>> {
         match pattern {
             Expression::Regex(regex) => Ok(Rc::clone(regex)),
@@ -387,12 +416,14 @@ impl<'p> Machine<'p, '_, '_> {
         }
     }
 
+    /// Compiles a dynamic regular expression, or takes it from the cache.
     fn regex_of(&mut self, text: &[u8]) -> Run<Rc<Regex>> {
         let regex = self.cache.regex(text);
         regex.or_else(|error| self.bad_regex(text, &error))
     }
 
-    /// Appends the value as a string.
+    /// Evaluates an expression as a string, and appends it to `out`. Numbers are formatted by
+    /// `CONVFMT`.
     pub(super) fn append(&mut self, expression: &'p Expression, out: &mut Vec<u8>) -> Run<()> {
         self.check_stack()?;
         match expression {
@@ -442,7 +473,7 @@ impl<'p> Machine<'p, '_, '_> {
         Ok(())
     }
 
-    /// As [`Machine::append`] for `print`, which writes numbers as OFMT says.
+    /// Like [`Machine::append`], for `print`, which formats numbers by `OFMT`.
     pub(super) fn append_printed(
         &mut self,
         expression: &'p Expression,
@@ -453,6 +484,7 @@ impl<'p> Machine<'p, '_, '_> {
             self.output.append(number, out);
             return Ok(());
         }
+
         match expression {
             Expression::Text(_) | Expression::Concat(_) => self.append(expression, out),
             Expression::Place(Place::Field(index)) => {
@@ -476,10 +508,12 @@ impl<'p> Machine<'p, '_, '_> {
         }
     }
 
+    /// Evaluates an expression as a value that can be stored.
     pub(super) fn value(&mut self, expression: &'p Expression) -> Run<Value> {
         if expression.is_numeric() {
             return self.number(expression).map(Value::Number);
         }
+
         Ok(match expression {
             Expression::Text(text) => Value::Text(Rc::clone(text)),
             Expression::Place(Place::Variable(variable)) => return self.scalar(*variable),
@@ -519,16 +553,21 @@ impl<'p> Machine<'p, '_, '_> {
         })
     }
 
+    /// Evaluates an expression as a shared string.
     pub(super) fn text(&mut self, expression: &'p Expression) -> Run<Text> {
         let value = self.value(expression)?;
         Ok(value.to_text(&self.convert))
     }
 
+    /// Evaluates `x = x a b…` without copying `x`, so that building a long string takes linear
+    /// time.
     fn append_in_place(&mut self, variable: Variable, parts: &'p [Expression]) -> Run<()> {
         let mut more = self.buffer();
         for part in parts {
             self.append(part, &mut more)?;
         }
+
+        // Taking the value out leaves its text unshared, unless another variable holds it too.
         match std::mem::take(self.slot(variable)) {
             Value::Text(mut text) => {
                 Rc::make_mut(&mut text).extend_from_slice(&more);
@@ -550,6 +589,7 @@ impl<'p> Machine<'p, '_, '_> {
     }
 }
 
+/// Converts the error of a match that exceeded the step limit.
 pub(super) fn too_complex(error: isobox_regex::TooComplex) -> Error {
     Error::message(error.to_string())
 }

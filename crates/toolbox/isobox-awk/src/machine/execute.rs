@@ -1,4 +1,4 @@
-//! Statements.
+//! The execution of statements and function calls.
 
 use super::Machine;
 use crate::array::Subscript;
@@ -113,6 +113,7 @@ impl<'p> Machine<'p, '_, '_> {
     }
 
     fn for_in(&mut self, place: &'p Place, array: Variable, body: &'p Statement) -> Run<Flow> {
+        // The body may change the array, so iterate over a copy of the keys.
         let keys = self.array(array)?.borrow().keys();
         for key in keys {
             self.assign(place, key.to_value())?;
@@ -149,6 +150,7 @@ impl<'p> Machine<'p, '_, '_> {
         if arguments.is_empty() {
             return self.print_record(redirection);
         }
+
         let mut out = self.buffer();
         for (index, argument) in arguments.iter().enumerate() {
             if index > 0 {
@@ -172,6 +174,7 @@ impl<'p> Machine<'p, '_, '_> {
             self.cx.stdout.put(&self.output_end)?;
             return Ok(());
         }
+
         let mut out = self.buffer();
         out.extend_from_slice(self.record.text(&self.output_separator, &self.convert));
         out.extend_from_slice(&self.output_end);
@@ -192,6 +195,7 @@ impl<'p> Machine<'p, '_, '_> {
         Ok(())
     }
 
+    /// Writes to standard output, or to the target of a redirection.
     fn emit(
         &mut self,
         redirection: Option<&'p (Redirection, Expression)>,
@@ -200,6 +204,7 @@ impl<'p> Machine<'p, '_, '_> {
         let Some((redirection, target)) = redirection else {
             return Ok(self.cx.stdout.put(bytes)?);
         };
+
         let mut name = self.buffer();
         self.append(target, &mut name)?;
         if name.is_empty() {
@@ -217,6 +222,8 @@ impl<'p> Machine<'p, '_, '_> {
         if isobox_applet::stack::is_low() {
             return self.fail(format!("calls of {} nest too deeply", function.name));
         }
+
+        // Arrays are passed by reference, and scalars by value.
         let start = self.locals.len();
         for (index, argument) in arguments.iter().enumerate() {
             let value = match (argument, function.parameters.get(index)) {
@@ -239,15 +246,19 @@ impl<'p> Machine<'p, '_, '_> {
             };
             self.locals.push(value);
         }
+
+        // Parameters without an argument are the function's local variables.
         for is_array in function.parameters.iter().skip(arguments.len()) {
             self.locals.push(if *is_array { Value::new_array() } else { Value::Unset });
         }
+
         let base = std::mem::replace(&mut self.base, start);
         let line = self.line;
         let flow = self.block(body)?;
         self.base = base;
         self.line = line;
         self.locals.truncate(start);
+
         match flow {
             Flow::Return => Ok(std::mem::take(&mut self.returned)),
             Flow::Next => Err(Reason::Next.into()),

@@ -47,6 +47,7 @@ impl<'p> Machine<'p, '_, '_> {
             if self.input.file.is_none() && !self.open_next()? {
                 return Ok(false);
             }
+
             let file = self.input.file.as_mut().expect("just opened");
             match self.record_end.read(file, line) {
                 Ok(true) => {
@@ -64,11 +65,12 @@ impl<'p> Machine<'p, '_, '_> {
         }
     }
 
-    /// Opens the next file that ARGV names; what is an assignment there is done on the way.
+    /// Opens the next file in `ARGV`, and performs the assignments that come before it.
     fn open_next(&mut self) -> Run<bool> {
         if self.input.ended {
             return Ok(false);
         }
+
         loop {
             self.input.next += 1;
             let ended = self.input.next as f64 >= self.globals[Special::Argc.slot()].number();
@@ -79,12 +81,14 @@ impl<'p> Machine<'p, '_, '_> {
                 }
                 return self.open(b"-");
             }
+
             let Value::Array(arguments) = &self.globals[Special::Argv.slot()] else { continue };
             let argument = arguments.borrow().get(Subscript::Integer(self.input.next)).cloned();
             let argument = argument.unwrap_or_default().to_text(&self.convert);
             if argument.is_empty() || self.assign_operand(&argument)? {
                 continue;
             }
+
             self.input.named = true;
             if self.open(&argument)? {
                 return Ok(true);
@@ -92,17 +96,19 @@ impl<'p> Machine<'p, '_, '_> {
         }
     }
 
-    /// A file that cannot be opened is reported and passed over.
+    /// Opens an input file. Returns false after reporting a failure.
     fn open(&mut self, name: &[u8]) -> Run<bool> {
         let opened = match name {
             b"-" | b"/dev/stdin" => Ok(Input::from(self.cx.stdin)),
             _ => self.cx.open_file(OsStr::from_bytes(name)),
         };
+
         self.globals[Special::Filename.slot()] = match name {
             b"-" if !self.input.named => Value::text(""),
             name => Value::input(name),
         };
         self.file_records = 0.0;
+
         match opened {
             Ok(file) => {
                 self.input.file = Some(file);
@@ -115,7 +121,7 @@ impl<'p> Machine<'p, '_, '_> {
         }
     }
 
-    /// Does what `name=value` says; false if the word is no assignment.
+    /// Performs `name=value`. Returns false if the word is not an assignment.
     fn assign_operand(&mut self, word: &[u8]) -> Run<bool> {
         let Some(at) = memchr::memchr(b'=', word) else { return Ok(false) };
         let name = &word[..at];
@@ -125,9 +131,11 @@ impl<'p> Machine<'p, '_, '_> {
         if !is_name {
             return Ok(false);
         }
+
         let found = self.program.globals.iter().position(|global| global.name.as_bytes() == name);
-        // Nobody asks for a variable that the program does not name.
+        // A variable that the program never names cannot be read.
         let Some(slot) = found else { return Ok(true) };
+
         let value = Value::input(crate::lexer::unescape(value));
         let variable = match Special::ALL.get(slot) {
             Some((_, special)) if special.is_watched() => Variable::Special(*special),
@@ -137,7 +145,7 @@ impl<'p> Machine<'p, '_, '_> {
         Ok(true)
     }
 
-    /// Does what `-v` says, before the program begins.
+    /// Performs an assignment of `-v`, before the program begins.
     pub(crate) fn assign_first(&mut self, word: &[u8]) -> Result<()> {
         let shown = || String::from_utf8_lossy(word);
         match self.assign_operand(word) {
@@ -150,7 +158,7 @@ impl<'p> Machine<'p, '_, '_> {
         }
     }
 
-    /// `getline`: 1, 0 at the end, -1 after an error.
+    /// Runs `getline`, and returns 1, 0 at the end of the input, or -1 after an error.
     pub(super) fn getline(
         &mut self,
         source: &'p LineSource,
@@ -158,6 +166,7 @@ impl<'p> Machine<'p, '_, '_> {
     ) -> Run<f64> {
         // Subscripts count before the line is there, and even if none comes.
         let target = target.map(|target| self.locate(target)).transpose()?;
+
         let mut line = self.buffer();
         let mut name = self.buffer();
         let found = match source {
@@ -186,6 +195,7 @@ impl<'p> Machine<'p, '_, '_> {
             }
         }?;
         self.release(name);
+
         let result = match found {
             Some(true) => {
                 match target {

@@ -20,6 +20,7 @@ pub(super) enum Located {
 }
 
 impl<'p> Machine<'p, '_, '_> {
+    /// Returns a variable's storage. Special variables need `scalar` and `store` instead.
     #[inline]
     pub(super) fn slot(&mut self, variable: Variable) -> &mut Value {
         match variable {
@@ -29,7 +30,7 @@ impl<'p> Machine<'p, '_, '_> {
         }
     }
 
-    /// The array that a variable is; a parameter that was not given becomes one.
+    /// Returns the array in a variable. An unset variable becomes an empty array.
     pub(super) fn array(&mut self, variable: Variable) -> Run<ArrayRef> {
         let slot = self.slot(variable);
         if matches!(slot, Value::Unset) {
@@ -44,6 +45,7 @@ impl<'p> Machine<'p, '_, '_> {
         }
     }
 
+    /// Returns a variable's name, for errors.
     fn name(&self, variable: Variable) -> String {
         match variable {
             Variable::Global(slot) => self.program.globals[slot].name.clone(),
@@ -52,7 +54,7 @@ impl<'p> Machine<'p, '_, '_> {
         }
     }
 
-    /// The value of a variable that is no array.
+    /// Returns a variable's value, or fails if it is an array.
     pub(super) fn scalar(&mut self, variable: Variable) -> Run<Value> {
         if let Variable::Special(special) = variable {
             return Ok(self.read_special(special));
@@ -66,7 +68,7 @@ impl<'p> Machine<'p, '_, '_> {
         }
     }
 
-    /// The number of a field.
+    /// Evaluates the operand of `$`, and checks its range.
     pub(super) fn field_number(&mut self, number: &'p Expression) -> Run<usize> {
         let number = self.number(number)?;
         if number < 0.0 {
@@ -79,7 +81,7 @@ impl<'p> Machine<'p, '_, '_> {
         Ok(index)
     }
 
-    /// A subscript: the whole number that it is, otherwise text in `text`.
+    /// Evaluates a subscript. Returns it if it is an integer, and otherwise appends it to `text`.
     #[inline]
     pub(super) fn subscript(
         &mut self,
@@ -97,9 +99,10 @@ impl<'p> Machine<'p, '_, '_> {
                 subscript if subscript.is_numeric() => Some(self.number(subscript)?),
                 _ => None,
             };
+
             match number {
                 Some(number) => match number::as_integer(number) {
-                    // As text it would be the same.
+                    // Below 2^53 an integer is exact, so it names the same element as its text.
                     Some(integer) if integer.unsigned_abs() < 1 << 53 => return Ok(Some(integer)),
                     _ => self.convert.append(number, text),
                 },
@@ -107,6 +110,8 @@ impl<'p> Machine<'p, '_, '_> {
             }
             return Ok(None);
         }
+
+        // `a[i, j]` joins its subscripts with `SUBSEP`.
         for (index, subscript) in subscripts.iter().enumerate() {
             if index > 0 {
                 text.extend_from_slice(&self.subscript_separator);
@@ -116,6 +121,8 @@ impl<'p> Machine<'p, '_, '_> {
         Ok(None)
     }
 
+    /// Evaluates a place's subscripts, so that reading and then writing it evaluates them only
+    /// once.
     pub(super) fn locate(&mut self, place: &'p Place) -> Run<Located> {
         match place {
             Place::Variable(variable) => Ok(Located::Variable(*variable)),
@@ -135,28 +142,29 @@ impl<'p> Machine<'p, '_, '_> {
         }
     }
 
-    /// Calls `look` with the value of a place.
+    /// Calls `read` with a place's value. As POSIX requires, reading an element creates it.
     #[inline]
-    pub(super) fn with<T>(&mut self, located: &Located, look: impl FnOnce(&Value) -> T) -> Run<T> {
+    pub(super) fn with<T>(&mut self, located: &Located, read: impl FnOnce(&Value) -> T) -> Run<T> {
         match located {
             Located::Variable(variable @ (Variable::Global(_) | Variable::Local(_))) => {
                 match self.slot(*variable) {
-                    Value::Array(_) => self.scalar(*variable).map(|value| look(&value)),
-                    value => Ok(look(value)),
+                    Value::Array(_) => self.scalar(*variable).map(|value| read(&value)),
+                    value => Ok(read(value)),
                 }
             }
-            Located::Variable(variable) => self.scalar(*variable).map(|value| look(&value)),
+            Located::Variable(variable) => self.scalar(*variable).map(|value| read(&value)),
             Located::Field(index) => {
                 let value = self.field(*index);
-                Ok(look(&value))
+                Ok(read(&value))
             }
             Located::Integer(array, integer) => {
-                Ok(look(array.borrow_mut().entry(Subscript::Integer(*integer))))
+                Ok(read(array.borrow_mut().entry(Subscript::Integer(*integer))))
             }
-            Located::Text(array, text) => Ok(look(array.borrow_mut().entry(Subscript::of(text)))),
+            Located::Text(array, text) => Ok(read(array.borrow_mut().entry(Subscript::of(text)))),
         }
     }
 
+    /// Writes a value to a located place.
     pub(super) fn store(&mut self, located: Located, value: Value) -> Run<()> {
         match located {
             Located::Variable(Variable::Special(special)) => self.write_special(special, value)?,
@@ -178,12 +186,13 @@ impl<'p> Machine<'p, '_, '_> {
         Ok(())
     }
 
+    /// Locates a place, and writes a value to it.
     pub(super) fn assign(&mut self, place: &'p Place, value: Value) -> Run<()> {
         let located = self.locate(place)?;
         self.store(located, value)
     }
 
-    /// A field as a value.
+    /// Returns a field's value; for index 0, the record's.
     pub(super) fn field(&mut self, index: usize) -> Value {
         if index == 0 {
             let origin = self.record.origin();
@@ -200,11 +209,13 @@ impl<'p> Machine<'p, '_, '_> {
         }
     }
 
+    /// Assigns to a field. Assigning to `$0` replaces the record, which is then split again.
     pub(super) fn set_field(&mut self, index: usize, value: Value) -> Run<()> {
         if index > 0 {
             self.record.set_field(index, value);
             return Ok(());
         }
+
         let mut text = self.buffer();
         value.append_to(&mut text, &self.convert);
         self.set_record(&mut text);
@@ -217,7 +228,7 @@ impl<'p> Machine<'p, '_, '_> {
         Ok(())
     }
 
-    /// Makes `text` the record, in exchange for the old one's memory.
+    /// Makes `text` the record, and leaves the old record's buffer in its place.
     pub(super) fn set_record(&mut self, text: &mut Vec<u8>) {
         let lines = matches!(self.record_end, crate::reader::RecordEnd::Paragraph);
         self.record.replace(text, &self.separator, lines);

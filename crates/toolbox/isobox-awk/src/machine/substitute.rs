@@ -36,6 +36,7 @@ fn parts(replacement: &[u8], groups: bool) -> Vec<Part> {
         }
         parts.push(Part::Group(number));
     };
+
     while let Some(&byte) = replacement.get(at) {
         at += 1;
         match byte {
@@ -67,6 +68,7 @@ fn parts(replacement: &[u8], groups: bool) -> Vec<Part> {
             _ => text.push(byte),
         }
     }
+
     if !text.is_empty() {
         parts.push(Part::Text(text));
     }
@@ -92,6 +94,7 @@ fn replace(
     let mut found = 0;
     let mut replaced = 0;
     let mut previous_end = None;
+
     while at <= text.len() {
         let groups: Vec<Option<Span>>;
         let (start, end) = match regex.find_at(text, at).map_err(too_complex)? {
@@ -102,11 +105,12 @@ fn replace(
             Some(_) if utf8 => characters::length_at(text, at),
             _ => 1,
         };
-        // An empty match right behind another one is none.
+        // An empty match directly after another match does not count.
         if start == end && previous_end == Some(start) {
             at = start + step(start);
             continue;
         }
+
         found += 1;
         previous_end = Some(end);
         if which == Which::All || which == Which::One(found) {
@@ -133,6 +137,7 @@ fn replace(
                 break;
             }
         }
+
         at = if start == end { end + step(end) } else { end };
     }
     out.extend_from_slice(&text[copied..]);
@@ -140,13 +145,14 @@ fn replace(
 }
 
 impl<'p> Machine<'p, '_, '_> {
-    /// `sub` and `gsub`: how many matches were replaced.
+    /// Runs `sub`, or with `all`, `gsub`. Returns the number of replacements.
     pub(super) fn substitute(&mut self, arguments: &'p [Expression], all: bool) -> Run<f64> {
         let regex = self.regex(&arguments[0])?;
         let mut text = self.buffer();
         self.append(&arguments[1], &mut text)?;
         let parts = parts(&text, false);
         text.clear();
+
         let target = match arguments.get(2) {
             None => {
                 text.extend_from_slice(self.record.text(&self.output_separator, &self.convert));
@@ -164,6 +170,7 @@ impl<'p> Machine<'p, '_, '_> {
                 None
             }
         };
+
         let mut result = self.buffer();
         let which = if all { Which::All } else { Which::One(1) };
         let count = replace(&text, &regex, &parts, which, self.utf8, &mut result)?;
@@ -177,6 +184,7 @@ impl<'p> Machine<'p, '_, '_> {
                 None => {}
             }
         }
+
         self.release(text);
         self.release(result);
         Ok(count as f64)
@@ -191,6 +199,7 @@ impl<'p> Machine<'p, '_, '_> {
             Some(text) => self.text(text)?,
             None => self.field(0).to_text(&self.convert),
         };
+
         let which = match which.to_text(&self.convert).first() {
             Some(b'g' | b'G') => Which::All,
             _ => Which::One((which.number() as u64).max(1)),

@@ -30,12 +30,14 @@ impl Parser<'_> {
         self.one(expression)
     }
 
+    /// Parses an expression, including `?:`.
     pub(super) fn expression(&mut self) -> Parsed<Expression> {
         self.nested(|parser| {
             let condition = parser.binary(level::OR)?;
             if !parser.eat("?")? {
                 return Ok(condition);
             }
+
             parser.newlines()?;
             let then = parser.expression()?;
             parser.newlines()?;
@@ -51,6 +53,7 @@ impl Parser<'_> {
         self.nested(|parser| parser.binary(level::CONCAT))
     }
 
+    /// Parses the operators of level `least` and tighter, by precedence climbing.
     fn binary(&mut self, least: u8) -> Parsed<Expression> {
         let mut left = self.unary()?;
         let mut nested = 0;
@@ -64,7 +67,7 @@ impl Parser<'_> {
         Ok(left)
     }
 
-    /// The level of the operator that comes next; concatenation has none to show.
+    /// Returns the level of the next operator. A token that begins an operand means concatenation.
     fn operator(&mut self) -> Parsed<Option<u8>> {
         Ok(Some(match self.token {
             Token::Number(_)
@@ -89,10 +92,12 @@ impl Parser<'_> {
         }))
     }
 
+    /// Parses the operator of `level` and its right side.
     fn operation(&mut self, left: Expression, level: u8) -> Parsed<Expression> {
         if left.is_list() && level != level::IN {
             return Err(self.unexpected());
         }
+
         if level == level::CONCAT {
             let right = self.binary(level::ADD)?;
             let mut parts = match left {
@@ -102,10 +107,12 @@ impl Parser<'_> {
             parts.push(right);
             return Ok(Expression::Concat(parts));
         }
+
         let Token::Fixed(operator) = self.take()? else { return Err(self.unexpected()) };
         if matches!(level, level::OR | level::AND) {
             self.newlines()?;
         }
+
         if level == level::IN {
             let array = self.array_argument()?;
             let subscripts = match left {
@@ -114,11 +121,13 @@ impl Parser<'_> {
             };
             return Ok(Expression::In(subscripts.into_boxed_slice(), array));
         }
+
         if level == level::PIPE {
             self.expect("getline")?;
             let target = self.optional_place()?;
             return Ok(Expression::Getline(Box::new(LineSource::Command(left)), target));
         }
+
         let right = self.nested(|parser| parser.binary(level + 1))?;
         Ok(combine(operator, left, self.one(right)?))
     }
@@ -143,12 +152,13 @@ impl Parser<'_> {
         Ok(Expression::Arithmetic(Arithmetic::Power, Box::new([base, exponent])))
     }
 
-    /// A place may be assigned to or stepped.
+    /// Parses a primary expression, with any assignment, `++` or `--` after it.
     fn postfix(&mut self) -> Parsed<Expression> {
         let place = match self.primary()? {
             Expression::Place(place) => place,
             other => return Ok(other),
         };
+
         let Token::Fixed(operator) = self.token else { return Ok(Expression::Place(place)) };
         let update = match operator {
             "++" | "--" => {
@@ -170,6 +180,7 @@ impl Parser<'_> {
             "^=" => Arithmetic::Power,
             _ => return Ok(Expression::Place(place)),
         };
+
         self.advance()?;
         self.newlines()?;
         let value = self.assigned()?;
@@ -181,7 +192,7 @@ impl Parser<'_> {
         self.one(value)
     }
 
-    /// A list in parentheses is not one value.
+    /// Refuses a parenthesised list where one value is needed.
     fn one(&self, value: Expression) -> Parsed<Expression> {
         if value.is_list() { Err(self.unexpected()) } else { Ok(value) }
     }
@@ -260,6 +271,7 @@ impl Parser<'_> {
         if self.is(")") {
             return Err(self.lexer.error("Empty sequence"));
         }
+
         let outer = std::mem::replace(&mut self.in_print, false);
         let mut group = vec![self.expression()?];
         self.newlines()?;
@@ -270,6 +282,7 @@ impl Parser<'_> {
         }
         self.in_print = outer;
         self.expect(")")?;
+
         if group.iter().any(Expression::is_list) {
             return Err(self.unexpected());
         }
@@ -321,6 +334,7 @@ impl Parser<'_> {
     fn call(&mut self, name: &str) -> Parsed<Expression> {
         let function = self.function_named(name);
         self.expect("(")?;
+
         let outer = std::mem::replace(&mut self.in_print, false);
         let mut arguments = Vec::new();
         while !self.is(")") {
@@ -331,6 +345,7 @@ impl Parser<'_> {
             let mark = self.facts.mark();
             let line = self.lexer.line;
             let argument = self.assigned()?;
+            // A bare variable may be an array or a scalar; the parameter's use decides.
             if let Expression::Place(Place::Variable(variable)) = &argument {
                 self.facts.forget(mark);
                 let slot = self.slot(*variable);
@@ -339,6 +354,7 @@ impl Parser<'_> {
             arguments.push(argument);
             self.newlines()?;
         }
+
         self.in_print = outer;
         self.expect(")")?;
         Ok(Expression::Call(function, arguments.into_boxed_slice()))
@@ -351,6 +367,7 @@ impl Parser<'_> {
             }
             return Err(self.unexpected());
         }
+
         self.advance()?;
         let outer = std::mem::replace(&mut self.in_print, false);
         let mut arguments = Vec::new();
@@ -363,6 +380,7 @@ impl Parser<'_> {
             self.newlines()?;
         }
         self.in_print = outer;
+
         if arguments.len() < least {
             return Err(self.lexer.error("Too few arguments"));
         }
@@ -370,6 +388,7 @@ impl Parser<'_> {
             return Err(self.lexer.error("Too many arguments"));
         }
         self.expect(")")?;
+
         let target = matches!(builtin, Builtin::Sub | Builtin::Gsub) && arguments.len() == 3;
         if target && !matches!(arguments[2], Expression::Place(_)) {
             // gawk and others change a copy, which nobody sees.
@@ -384,8 +403,10 @@ impl Parser<'_> {
             let array = self.array_argument()?;
             return Ok(Expression::Place(Place::Variable(array)));
         }
+
         let mark = self.facts.mark();
         let argument = self.assigned()?;
+        // `length` takes an array as well as a scalar.
         if builtin == Builtin::Length && matches!(argument, Expression::Place(Place::Variable(_))) {
             self.facts.forget(mark);
         }
@@ -417,6 +438,7 @@ fn combine(operator: &str, left: Expression, right: Expression) -> Expression {
     }
 }
 
+/// Builds an arithmetic operation. A chain is kept flat, so that evaluating it does not recurse.
 fn arithmetic(operation: Arithmetic, left: Expression, right: Expression) -> Expression {
     match left {
         Expression::Chain(first, rest) => {

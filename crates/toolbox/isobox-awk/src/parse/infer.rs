@@ -1,4 +1,4 @@
-//! Which variables are arrays: told by their uses, and by the functions that they are passed to.
+//! Infers which variables are arrays, from their uses and the functions that they are passed to.
 
 use crate::ast::Program;
 

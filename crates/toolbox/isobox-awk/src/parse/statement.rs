@@ -1,4 +1,4 @@
-//! Statements.
+//! The parser of statements.
 
 use super::infer::Use;
 use super::{Parsed, Parser};
@@ -59,7 +59,8 @@ impl Parser<'_> {
         }
     }
 
-    /// `else if` goes on in the same statement, so that long chains do not nest.
+    /// Parses `if` with all its `else if` branches as one statement, so that long chains do not
+    /// nest.
     fn if_chain(&mut self) -> Parsed<Kind> {
         let mut branches = Vec::new();
         loop {
@@ -146,6 +147,7 @@ impl Parser<'_> {
         };
         let name = name.clone();
         self.advance()?;
+
         let variable = self.variable(&name);
         self.note(variable, Use::Array);
         let subscripts = if self.is("[") { Some(self.subscripts()?) } else { None };
@@ -184,6 +186,7 @@ impl Parser<'_> {
             self.note(array, Use::Array);
             return Ok(Kind::ForIn(Place::Variable(variable), array, Box::new(self.loop_body()?)));
         }
+
         let first = self.for_part(";")?;
         // `for (a[i] in b)`: the variable may be any place.
         if self.is(")")
@@ -199,6 +202,7 @@ impl Parser<'_> {
             };
             return Ok(Kind::ForIn(place, array, Box::new(self.loop_body()?)));
         }
+
         self.expect(";")?;
         self.newlines()?;
         let condition = if self.is(";") { None } else { Some(self.single()?) };
@@ -218,7 +222,7 @@ impl Parser<'_> {
         Ok(Some(Statement { line, kind: self.simple_unended()? }))
     }
 
-    /// `x in a)`, if that is what follows.
+    /// Consumes `NAME in ARRAY)` if that comes next, and returns the two names.
     fn for_in_names(&mut self) -> Parsed<Option<(String, String)>> {
         let Token::Name(name) = &self.token else { return Ok(None) };
         let mut ahead = self.lexer.clone();
@@ -235,6 +239,7 @@ impl Parser<'_> {
         Ok(Some(names))
     }
 
+    /// Parses the arguments and the redirection of `print` or `printf`.
     fn print(&mut self, formatted: bool) -> Parsed<Kind> {
         let outer = std::mem::replace(&mut self.in_print, true);
         let mut arguments = Vec::new();
@@ -248,6 +253,7 @@ impl Parser<'_> {
             }
             arguments.push(self.expression()?);
         }
+
         let redirection = match self.token {
             Token::Fixed(">") => Some(Redirection::Truncate),
             Token::Fixed(">>") => Some(Redirection::Append),
@@ -268,12 +274,14 @@ impl Parser<'_> {
         {
             arguments = group;
         }
+
         if arguments.iter().any(Expression::is_list) {
             return Err(self.unexpected());
         }
         if formatted && arguments.is_empty() {
             return Err(self.lexer.error("Too few arguments"));
         }
+
         let arguments = arguments.into_boxed_slice();
         Ok(if formatted {
             Kind::Printf(arguments, redirection)

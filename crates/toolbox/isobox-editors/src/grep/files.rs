@@ -1,4 +1,4 @@
-//! Which files `grep` searches.
+//! The files that `grep` searches: operands, and the trees below them.
 
 use std::ffi::{OsStr, OsString};
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
@@ -24,12 +24,14 @@ pub(crate) fn search_all(cx: &mut Context<'_>, grep: &mut Grep) -> Result<()> {
     if files.is_empty() {
         files.push(if here { "." } else { "-" }.into());
     }
+
     let directory = |name: &OsStr| {
         rustix::fs::statat(cx.dir, name, AtFlags::empty())
             .is_ok_and(|status| FileType::from_raw_mode(status.st_mode).is_dir())
     };
     let named = grep.names.unwrap_or_else(|| files.len() > 1 || recursive && directory(&files[0]));
     let filters = Filters::new(grep)?;
+
     for file in &files {
         let outcome = if file == "-" {
             let label = std::mem::take(&mut grep.label);
@@ -41,6 +43,7 @@ pub(crate) fn search_all(cx: &mut Context<'_>, grep: &mut Grep) -> Result<()> {
         } else {
             operand(cx, grep, &filters, file, named, here)
         };
+
         tolerate(cx, grep, outcome)?;
         if grep.quiet && grep.found {
             break;
@@ -49,7 +52,7 @@ pub(crate) fn search_all(cx: &mut Context<'_>, grep: &mut Grep) -> Result<()> {
     Ok(())
 }
 
-/// Reports an error about one file, unless nobody wants to know.
+/// Reports an error about one file, unless `-s` suppresses it.
 fn tolerate(cx: &mut Context<'_>, grep: &Grep, outcome: Result<()>) -> Result<()> {
     match outcome {
         Err(error) if grep.silent && error.of_file().is_some() => {
@@ -60,6 +63,7 @@ fn tolerate(cx: &mut Context<'_>, grep: &Grep, outcome: Result<()>) -> Result<()
     }
 }
 
+/// Searches one operand, or with `-r` the tree below it.
 fn operand(
     cx: &mut Context<'_>,
     grep: &mut Grep,
@@ -71,8 +75,13 @@ fn operand(
     let fd = cx.open_with(file, OFlags::RDONLY | OFlags::NOCTTY, Mode::empty())?;
     let status = rustix::fs::fstat(&fd).map_err(|errno| Error::path(file, errno))?;
     if FileType::from_raw_mode(status.st_mode) != FileType::Directory {
-        return if filters.wants_file(file) { one(cx, grep, fd, file, named) } else { Ok(()) };
+        return if filters.wants_file(file) {
+            search_file(cx, grep, fd, file, named)
+        } else {
+            Ok(())
+        };
     }
+
     if grep.recurse.is_none() {
         return Ok(());
     }
@@ -81,7 +90,7 @@ fn operand(
     walk.directory(cx, grep, fd, &prefix)
 }
 
-fn one(
+fn search_file(
     cx: &mut Context<'_>,
     grep: &mut Grep,
     fd: OwnedFd,
@@ -127,11 +136,11 @@ fn any(globs: &[Regex], name: &[u8]) -> bool {
     globs.iter().any(|glob| glob.is_match(name).unwrap_or(false))
 }
 
-/// The way down one directory of the command line.
+/// The walk of one operand's tree.
 struct Walk<'f> {
     filters: &'f Filters,
     named: bool,
-    /// The directories above, by which a link that leads back is known.
+    /// The directories above, by device and inode, to detect symlink loops.
     above: Vec<(u64, u64)>,
 }
 
@@ -151,11 +160,13 @@ impl Walk<'_> {
             if matches!(name, b"." | b"..") {
                 continue;
             }
+
             let mut below = path.to_owned();
             if !path.is_empty() && !path.as_bytes().ends_with(b"/") {
                 below.push("/");
             }
             below.push(OsStr::from_bytes(name));
+
             let outcome = self.entry(cx, grep, fd.as_fd(), OsStr::from_bytes(name), &below);
             tolerate(cx, grep, outcome)?;
             if grep.quiet && grep.found {
@@ -177,11 +188,13 @@ impl Walk<'_> {
         let failed = |errno: Errno| Error::path(path, errno);
         let flags = if follow { AtFlags::empty() } else { AtFlags::SYMLINK_NOFOLLOW };
         let status = rustix::fs::statat(directory, name, flags).map_err(failed)?;
+
         let no_follow = if follow { OFlags::empty() } else { OFlags::NOFOLLOW };
         let open = |flags: OFlags| {
             let flags = OFlags::RDONLY | OFlags::CLOEXEC | OFlags::NONBLOCK | no_follow | flags;
             rustix::fs::openat(directory, name, flags, Mode::empty()).map_err(failed)
         };
+
         match FileType::from_raw_mode(status.st_mode) {
             FileType::Directory => {
                 let identity = (status.st_dev, status.st_ino);
@@ -193,6 +206,7 @@ impl Walk<'_> {
                 if self.above.len() >= DEPTH_MAX {
                     return Err(failed(Errno::LOOP));
                 }
+
                 let fd = open(OFlags::DIRECTORY)?;
                 self.above.push(identity);
                 let outcome = self.directory(cx, grep, fd, path);
@@ -200,7 +214,7 @@ impl Walk<'_> {
                 outcome
             }
             FileType::RegularFile if self.filters.wants_file(name) => {
-                one(cx, grep, open(OFlags::empty())?, path, self.named)
+                search_file(cx, grep, open(OFlags::empty())?, path, self.named)
             }
             _ => Ok(()),
         }

@@ -9,13 +9,21 @@ use isobox_regex::{Options, Regex, Syntax};
 const OPTIONS: Spec = Spec::new(
     "EFGPe:f:iyvwxcLlm:oqsbHhnZA:B:C:aIrRzUT0123456789",
     "extended-regexp:E fixed-strings:F basic-regexp:G perl-regexp:P regexp=:e file=:f \
-     ignore-case:i no-ignore-case:Y invert-match:v word-regexp:w line-regexp:x count:c \
+     ignore-case:i no-ignore-case invert-match:v word-regexp:w line-regexp:x count:c \
      files-without-match:L files-with-matches:l max-count=:m only-matching:o quiet:q silent:q \
      no-messages:s byte-offset:b with-filename:H no-filename:h line-number:n null:Z \
-     after-context=:A before-context=:B context=:C text:a binary-files=:1 include=:2 exclude=:3 \
-     exclude-dir=:4 label=:5 color=?:6 colour=?:6 line-buffered:7 recursive:r \
-     dereference-recursive:R null-data:z binary:U",
+     after-context=:A before-context=:B context=:C text:a binary-files= include= exclude= \
+     exclude-dir= label= color|colour=? line-buffered recursive:r dereference-recursive:R \
+     null-data:z binary:U",
 );
+const OPT_NO_IGNORE_CASE: char = OPTIONS.long_only("no-ignore-case");
+const OPT_BINARY_FILES: char = OPTIONS.long_only("binary-files");
+const OPT_INCLUDE: char = OPTIONS.long_only("include");
+const OPT_EXCLUDE: char = OPTIONS.long_only("exclude");
+const OPT_EXCLUDE_DIR: char = OPTIONS.long_only("exclude-dir");
+const OPT_LABEL: char = OPTIONS.long_only("label");
+const OPT_COLOR: char = OPTIONS.long_only("color");
+const OPT_LINE_BUFFERED: char = OPTIONS.long_only("line-buffered");
 
 /// The output mode for each file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -34,9 +42,11 @@ pub(crate) struct Grep {
     pub(crate) quiet: bool,
     pub(crate) silent: bool,
     pub(crate) skip_binary: bool,
+    /// `-m`: the most lines to select in each file.
     pub(crate) most: u64,
     pub(crate) before: usize,
     pub(crate) after: usize,
+    /// `-H` or `-h`. Without either, names are printed if there are several files.
     pub(crate) names: Option<bool>,
     pub(crate) numbers: bool,
     pub(crate) offsets: bool,
@@ -76,6 +86,7 @@ impl Grep {
         let mut color = None;
         let mut recurse = Recurse::default();
         let mut context = None::<usize>;
+
         let mut arguments = cx.parse(&OPTIONS);
         while let Some(option) = arguments.next()? {
             match option {
@@ -90,13 +101,14 @@ impl Grep {
                     let mut file = cx.open(&name)?;
                     file.read_to_end(&mut text).map_err(|error| Error::path(&name, error))?;
                     let text = text.strip_suffix(b"\n").unwrap_or(&text);
+                    // An empty file holds no pattern, so nothing matches.
                     match text.is_empty() {
                         true => drop(patterns.get_or_insert_default()),
                         false => add(&mut patterns, text),
                     }
                 }
                 'i' | 'y' => options.ignore_case = true,
-                'Y' => options.ignore_case = false,
+                OPT_NO_IGNORE_CASE => options.ignore_case = false,
                 'v' => grep.invert = true,
                 'w' => options.word = true,
                 'x' => options.line = true,
@@ -116,25 +128,32 @@ impl Grep {
                 'B' => grep.before = number(&mut arguments)?,
                 'C' => context = Some(number(&mut arguments)?),
                 'I' => grep.skip_binary = true,
-                '1' if arguments.optional_value().is_some_and(|value| value == "without-match") => {
+                OPT_BINARY_FILES
+                    if arguments.optional_value().is_some_and(|value| value == "without-match") =>
+                {
                     grep.skip_binary = true;
                 }
-                '2' => recurse.include.push(arguments.value()),
-                '3' => recurse.exclude.push(arguments.value()),
-                '4' => recurse.exclude_directories.push(arguments.value()),
-                '5' => grep.label = arguments.value(),
-                '6' => color = Some(arguments.optional_value().unwrap_or_else(|| "auto".into())),
-                '7' => grep.flush_lines = true,
+                OPT_INCLUDE => recurse.include.push(arguments.value()),
+                OPT_EXCLUDE => recurse.exclude.push(arguments.value()),
+                OPT_EXCLUDE_DIR => recurse.exclude_directories.push(arguments.value()),
+                OPT_LABEL => grep.label = arguments.value(),
+                OPT_COLOR => {
+                    color = Some(arguments.optional_value().unwrap_or_else(|| "auto".into()))
+                }
+                OPT_LINE_BUFFERED => grep.flush_lines = true,
                 'r' => recursive = true,
                 'R' => (recursive, recurse.follow) = (true, true),
                 'z' => grep.line_end = 0,
-                digit if digit.is_ascii_digit() => {
+                digit @ '0'..='9' => {
                     let digit = digit.to_digit(10).expect("a digit") as usize;
                     context = Some(context.unwrap_or(0).saturating_mul(10).saturating_add(digit));
                 }
-                _ => {}
+                // `-o` yields to `-c`, `-l` and `-L`. The others are accepted for compatibility.
+                'o' | 'a' | 'U' | 'T' | OPT_BINARY_FILES => {}
+                _ => return Err(arguments.unhandled(option)),
             }
         }
+
         let mut files = arguments.operands();
         if patterns.is_none() {
             if files.is_empty() {
@@ -142,15 +161,18 @@ impl Grep {
             }
             add(&mut patterns, files.remove(0).as_bytes());
         }
+
         if let Some(lines) = context {
             grep.before = grep.before.max(lines);
             grep.after = grep.after.max(lines);
         }
+
         grep.color = match color.as_deref().map(OsStr::as_bytes) {
             Some(b"always" | b"yes" | b"force") => true,
             Some(b"auto" | b"tty" | b"if-tty") => cx.stdout.is_terminal(),
             _ => false,
         };
+
         // With NUL as the end of a line, a newline is a character like any other.
         options.newline = grep.line_end == b'\n';
         grep.regex = compile(&patterns.unwrap_or_default(), syntax, options)?;
@@ -187,7 +209,7 @@ impl Grep {
     }
 }
 
-/// A newline in a pattern separates two.
+/// Adds a pattern for each line of `text`.
 fn add(patterns: &mut Option<Vec<Vec<u8>>>, text: &[u8]) {
     let new = text.split(|&byte| byte == b'\n').map(<[u8]>::to_vec);
     patterns.get_or_insert_default().extend(new);

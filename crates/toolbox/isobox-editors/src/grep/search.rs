@@ -44,7 +44,8 @@ struct Search<'g, 'n> {
     done: bool,
 }
 
-/// Searches a file; `name` is what its lines are marked with, `shown` what it is called.
+/// Searches a file. `name` prefixes its lines, if any does, and `shown` is its name for `-l` and
+/// `-L`.
 pub(crate) fn search(
     cx: &mut Context<'_>,
     grep: &mut Grep,
@@ -55,6 +56,7 @@ pub(crate) fn search(
     if grep.skip_binary && input.chunk().map_err(Error::read)?.contains(&0) {
         return Ok(());
     }
+
     let line_end = grep.line_end;
     let done = grep.most == 0;
     let mut search = Search {
@@ -68,6 +70,7 @@ pub(crate) fn search(
         printed: None,
         done,
     };
+
     while !(search.done && search.after == 0) {
         let Some(lines) = input.lines(line_end).map_err(Error::read)? else { break };
         search.lines(cx, lines)?;
@@ -76,12 +79,14 @@ pub(crate) fn search(
 }
 
 impl Search<'_, '_> {
+    /// Searches a block of whole lines.
     fn lines(&mut self, cx: &mut Context<'_>, text: &[u8]) -> Result<()> {
         let mut at = 0;
         while at < text.len() {
             if self.done {
                 return self.between(cx, &text[at..]);
             }
+
             let (start, end) = self.next_match(text, at)?.unwrap_or((text.len(), text.len()));
             if self.grep.invert {
                 self.select_all(cx, &text[at..start])?;
@@ -95,12 +100,13 @@ impl Search<'_, '_> {
         Ok(())
     }
 
-    /// The next line from `at` on that matches.
+    /// Returns the range of the next matching line from `at` on.
     fn next_match(&self, text: &[u8], mut at: usize) -> Result<Option<(usize, usize)>> {
         let line_end = self.grep.line_end;
         let end_of = |from: usize| {
             memchr::memchr(line_end, &text[from..]).map_or(text.len(), |end| from + end + 1)
         };
+
         if self.grep.regex.matches_by_line() {
             // The newline at the end begins no further line that could match.
             let within = text.strip_suffix(&[line_end]).unwrap_or(text);
@@ -109,6 +115,7 @@ impl Search<'_, '_> {
             let start = memchr::memrchr(line_end, &text[at..place]).map_or(at, |end| at + end + 1);
             return Ok(Some((start, end_of(place))));
         }
+
         while at < text.len() {
             let end = end_of(at);
             let line = text[at..end].strip_suffix(&[line_end]).unwrap_or(&text[at..end]);
@@ -124,7 +131,7 @@ impl Search<'_, '_> {
         self.grep.numbers || self.grep.before > 0 || self.grep.after > 0
     }
 
-    /// Passes over lines that are not selected.
+    /// Passes over lines that are not selected, and prints or keeps those that are context.
     fn between(&mut self, cx: &mut Context<'_>, mut text: &[u8]) -> Result<()> {
         let line_end = self.grep.line_end;
         while self.after > 0 && !text.is_empty() {
@@ -135,6 +142,7 @@ impl Search<'_, '_> {
             self.offset += end as u64;
             text = &text[end..];
         }
+
         if self.grep.before > 0 {
             while !text.is_empty() {
                 let end = memchr::memchr(line_end, text).map_or(text.len(), |end| end + 1);
@@ -150,11 +158,12 @@ impl Search<'_, '_> {
         } else if self.counts_lines() {
             self.number += memchr::memchr_iter(line_end, text).count() as u64;
         }
+
         self.offset += text.len() as u64;
         Ok(())
     }
 
-    /// Selects lines, as far as there are to be more.
+    /// Selects each line of `text`, until the limit is reached.
     fn select_all(&mut self, cx: &mut Context<'_>, mut text: &[u8]) -> Result<()> {
         let line_end = self.grep.line_end;
         while !text.is_empty() {
@@ -176,6 +185,7 @@ impl Search<'_, '_> {
             self.done = true;
             return Ok(());
         }
+
         match self.grep.show {
             Show::Count => {}
             Show::Names { .. } => self.done = true,
@@ -207,8 +217,10 @@ impl Search<'_, '_> {
             self.colored(cx, color::SEPARATOR, b"--")?;
             cx.stdout.put_byte(b'\n')?;
         }
+
         self.printed = Some(number);
         self.grep.printed = true;
+
         self.prefix(cx, number, offset, mark)?;
         let line = line.strip_suffix(&[self.grep.line_end]).unwrap_or(line);
         if self.grep.color && !self.grep.invert && mark == b':' {
@@ -224,6 +236,7 @@ impl Search<'_, '_> {
         if self.grep.flush_lines { cx.stdout.flush() } else { Ok(()) }
     }
 
+    /// Prints the name, line number and offset before a line, as the options ask.
     fn prefix(&self, cx: &mut Context<'_>, number: u64, offset: u64, mark: u8) -> Result<()> {
         if let Some(name) = self.name {
             self.colored(cx, color::NAME, name.as_bytes())?;
@@ -281,6 +294,7 @@ impl Search<'_, '_> {
         if self.grep.invert {
             return Ok(());
         }
+
         let line = line.strip_suffix(&[self.grep.line_end]).unwrap_or(line);
         for (start, end) in self.matches(line)? {
             self.prefix(cx, self.number, self.offset + start as u64, b':')?;
@@ -294,6 +308,7 @@ impl Search<'_, '_> {
     fn finish(self, cx: &mut Context<'_>, shown: &OsStr) -> Result<()> {
         let matched = self.selected > 0;
         let mut said = matched;
+
         match self.grep.show {
             _ if self.grep.quiet => {}
             Show::Count => {
@@ -315,6 +330,7 @@ impl Search<'_, '_> {
             }
             Show::Lines | Show::Matches => {}
         }
+
         self.grep.found |= said;
         Ok(())
     }

@@ -11,6 +11,7 @@ pub(crate) fn character(text: &[u8]) -> Option<(u8, usize)> {
         let value = u32::from_str_radix(digits, radix).ok()?;
         Some((u8::try_from(value & 0xff).expect("masked"), 1 + count))
     };
+
     match text.first()? {
         b'a' => Some((7, 1)),
         b'f' => Some((12, 1)),
@@ -26,8 +27,7 @@ pub(crate) fn character(text: &[u8]) -> Option<(u8, usize)> {
     }
 }
 
-/// An expression as the reader of expressions wants it: escapes of characters replaced, those
-/// that an expression knows kept.
+/// Replaces sed's character escapes in a regular expression, and keeps those of the regex syntax.
 pub(crate) fn in_expression(text: &[u8], extended: bool) -> Vec<u8> {
     let mut result = Vec::with_capacity(text.len());
     let mut at = 0;
@@ -38,11 +38,13 @@ pub(crate) fn in_expression(text: &[u8], extended: bool) -> Vec<u8> {
             at = end;
             continue;
         }
+
         if text[at] != b'\\' {
             result.push(text[at]);
             at += 1;
             continue;
         }
+
         match character(&text[at + 1..]) {
             Some((byte, length)) => {
                 // A character that is written as a number is not special.
@@ -89,6 +91,7 @@ pub(crate) fn bracket_end(text: &[u8], start: usize) -> Option<usize> {
     if text.get(at) == Some(&b']') {
         at += 1;
     }
+
     loop {
         match *text.get(at)? {
             b']' => return Some(at + 1),

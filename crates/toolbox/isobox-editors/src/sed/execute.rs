@@ -49,11 +49,11 @@ fn after(start: &Address) -> Range {
 enum Flow {
     Next,
     Jump(usize),
-    /// The cycle ends; the pattern space is printed unless told otherwise.
+    /// The cycle ends, and prints the pattern space if `print`.
     End {
         print: bool,
     },
-    /// Begins anew with what is left in the pattern space.
+    /// The cycle restarts without reading input, as after `D`.
     Restart,
     Quit {
         print: bool,
@@ -68,12 +68,17 @@ pub(crate) struct Machine<'m, 'a> {
     settings: &'m Settings,
     sources: Sources<'a>,
     outputs: Outputs,
+    /// The pattern space.
     pattern: Line,
+    /// The hold space.
     hold: Vec<u8>,
     number: u64,
+    /// Whether `s` succeeded since the line was read or `t` last branched.
     substituted: bool,
     queue: Vec<Queued>,
+    /// The state of each command's range, by the command's index.
     ranges: Vec<Range>,
+    /// The regular expression used last, which an empty one stands for.
     last: Option<&'m Regex>,
     /// Files of `R`, read line by line.
     readers: HashMap<Vec<u8>, Option<Input<'a>>>,
@@ -106,8 +111,10 @@ impl<'m, 'a> Machine<'m, 'a> {
         })
     }
 
+    /// Runs a cycle for each line of input, and returns the exit status.
     pub(crate) fn run(mut self) -> Result<Status> {
         let mut fresh = true;
+
         let status = loop {
             if fresh && !self.read_line()? {
                 break None;
@@ -126,10 +133,12 @@ impl<'m, 'a> Machine<'m, 'a> {
                 Flow::Next | Flow::Jump(_) => self.end_cycle(true)?,
             }
         };
+
         if status.is_some() {
             self.copy_rest()?;
         }
         self.outputs.finish(self.cx)?;
+
         Ok(match (status, self.cx.failed) {
             (Some(status @ 1..), _) => Status::new(status),
             // As GNU's sed: some input file could not be read.
@@ -162,8 +171,9 @@ impl<'m, 'a> Machine<'m, 'a> {
                         self.number = 0;
                         self.ranges = self.script.commands.iter().map(before).collect();
                     }
+                    let follow = self.settings.follow_symlinks;
                     if let Some(suffix) = &self.settings.in_place
-                        && let Err(error) = self.outputs.edit(self.cx, &name, suffix)
+                        && let Err(error) = self.outputs.edit(self.cx, &name, suffix, follow)
                     {
                         self.cx.report(&error);
                     }
@@ -207,6 +217,7 @@ impl<'m, 'a> Machine<'m, 'a> {
             b"/dev/stdin" => self.cx.open(OsStr::new("-")),
             name => self.cx.open_file(OsStr::from_bytes(name)),
         };
+
         let Ok(mut input) = opened else { return Ok(()) };
         loop {
             let Ok(chunk) = input.chunk() else { return Ok(()) };
@@ -219,10 +230,12 @@ impl<'m, 'a> Machine<'m, 'a> {
         }
     }
 
+    /// Runs the script once over the pattern space.
     fn cycle(&mut self) -> Result<Flow> {
         let script = self.script;
         self.substituted = false;
         let mut at = 0;
+
         while let Some(command) = script.commands.get(at) {
             if !self.selects(at, command)? {
                 at = match command.action {
@@ -231,6 +244,7 @@ impl<'m, 'a> Machine<'m, 'a> {
                 };
                 continue;
             }
+
             match self.act(at, command)? {
                 Flow::Next => at += 1,
                 Flow::Jump(place) => at = place,
@@ -269,12 +283,14 @@ impl<'m, 'a> Machine<'m, 'a> {
             && (self.settings.separate || self.sources.at_last_file()))
     }
 
-    /// The expression, or the one that was used last; notes it as such.
+    /// Returns `regex`, or else the one used last, and remembers it.
     fn expression(&mut self, regex: Option<&'m Regex>) -> Result<&'m Regex> {
         self.last = regex.or(self.last);
         self.last.ok_or_else(|| Error::message("no previous regular expression"))
     }
 
+    /// Returns whether the current line is in the range of command `at`, and updates the range's
+    /// state.
     fn in_range(&mut self, at: usize, start: &'m Address, end: &'m End) -> Result<bool> {
         match self.ranges[at] {
             Range::Over => Ok(false),
@@ -310,6 +326,7 @@ impl<'m, 'a> Machine<'m, 'a> {
                 if !begins {
                     return Ok(false);
                 }
+
                 let last = match end {
                     End::Address(Address::Line(line)) => Some(*line),
                     End::Later(count) => Some(self.number.saturating_add(*count)),
@@ -333,6 +350,7 @@ impl<'m, 'a> Machine<'m, 'a> {
             Action::Append(text) => self.queue.push(Queued::Text(text.clone())),
             Action::Insert(text) => self.outputs.text(self.cx, text)?,
             Action::Change(text) => {
+                // For a range, `c` prints its text only at the last line.
                 let ranged = matches!(command.addresses, Addresses::Range(..)) && !command.inverted;
                 let within = matches!(self.ranges[at], Range::Within | Range::Until(_));
                 if !(ranged && within) {
@@ -404,12 +422,13 @@ impl<'m, 'a> Machine<'m, 'a> {
         Ok(Flow::Next)
     }
 
-    /// `n` and `N`.
+    /// Runs `n`, or with `append`, `N`.
     fn next(&mut self, append: bool) -> Result<Flow> {
         // Without a next line GNU's and BusyBox's sed print what there is; POSIX's `N` does not.
         if self.is_last()? {
             return Ok(Flow::Quit { print: true, status: 0 });
         }
+
         if !append && !self.settings.quiet {
             self.outputs.line(self.cx, &self.pattern.text, self.pattern.ended)?;
         }
@@ -417,6 +436,7 @@ impl<'m, 'a> Machine<'m, 'a> {
         let Some(line) = self.next_line()? else {
             return Ok(Flow::Quit { print: append, status: 0 });
         };
+
         if append {
             self.pattern.text.push(self.settings.line_end);
             self.pattern.text.extend_from_slice(&line.text);
@@ -435,6 +455,7 @@ impl<'m, 'a> Machine<'m, 'a> {
             };
             self.readers.insert(name.to_vec(), opened.ok());
         }
+
         let Some(Some(input)) = self.readers.get_mut(name) else { return Ok(()) };
         if let Ok(Some(line)) = input.line(self.settings.line_end) {
             let text = line.strip_suffix(&[self.settings.line_end]).unwrap_or(line).to_vec();
@@ -449,6 +470,7 @@ impl<'m, 'a> Machine<'m, 'a> {
         let Some(result) = result else { return Ok(()) };
         self.pattern.text = result;
         self.substituted = true;
+
         if command.execute {
             let command = std::mem::take(&mut self.pattern.text);
             self.pattern.text = self.output_of(&command)?;
@@ -456,6 +478,7 @@ impl<'m, 'a> Machine<'m, 'a> {
                 self.pattern.text.pop();
             }
         }
+
         if command.print {
             self.outputs.line(self.cx, &self.pattern.text, self.pattern.ended)?;
         }
@@ -490,10 +513,11 @@ impl<'m, 'a> Machine<'m, 'a> {
         Ok(output.stdout)
     }
 
-    /// `l`: the pattern space, readable whatever is in it.
+    /// Runs `l`, which prints the pattern space unambiguously, folded at `length`.
     fn list(&mut self, length: usize) -> Result<()> {
         let mut shown = Vec::new();
         let mut column = 0;
+
         for &byte in &self.pattern.text {
             let piece = match byte {
                 b'\\' => b"\\\\".to_vec(),
@@ -507,6 +531,7 @@ impl<'m, 'a> Machine<'m, 'a> {
                 0x20..=0x7e => vec![byte],
                 _ => format!("\\{byte:03o}").into_bytes(),
             };
+
             if length > 1 && column + piece.len() > length - 1 {
                 shown.extend_from_slice(b"\\\n");
                 column = 0;
@@ -514,12 +539,13 @@ impl<'m, 'a> Machine<'m, 'a> {
             column += piece.len();
             shown.extend_from_slice(&piece);
         }
+
         shown.push(b'$');
         self.outputs.line(self.cx, &shown, true)
     }
 }
 
-/// Copies `source`, or adds it behind this byte.
+/// Replaces `target` with `source`, or appends it after the byte `between`.
 fn get(target: &mut Vec<u8>, source: &[u8], between: Option<u8>) {
     match between {
         Some(byte) => target.push(byte),

@@ -1,10 +1,11 @@
-//! Where lines go: standard output, the file that is edited in place, the files of `w`.
+//! The outputs of `sed`: standard output, the file that is edited in place, and the files of `w`.
 
 use std::ffi::{OsStr, OsString};
 use std::io::{BufWriter, Write};
 use std::os::fd::OwnedFd;
 use std::os::unix::ffi::OsStrExt;
 
+use isobox_applet::canonical::{self, Need};
 use isobox_applet::{Context, Error, Result};
 use rustix::fs::{AtFlags, FileType, Mode, OFlags};
 
@@ -59,6 +60,7 @@ impl Outputs {
             };
             files.push(Target { to, unended: false });
         }
+
         let main = Target { to: To::Stdout, unended: false };
         Ok(Self { main, files, in_place: None, line_end, unbuffered })
     }
@@ -106,19 +108,26 @@ impl Outputs {
         }
     }
 
-    /// From now on the main output replaces this file; with a suffix the old one is kept.
+    /// Redirects the main output to a replacement of `name`. With a suffix, the old file is kept.
     pub(crate) fn edit(
         &mut self,
         cx: &mut Context<'_>,
         name: &OsStr,
         suffix: &OsStr,
+        follow_symlinks: bool,
     ) -> Result<()> {
         self.finish(cx)?;
+
+        let target = follow_symlinks.then(|| canonical::resolve(cx, name, Need::All, true));
+        let target = target.transpose().map_err(|errno| Error::path(name, errno))?;
+        let name = target.as_deref().unwrap_or(name);
+
         let status = rustix::fs::statat(cx.dir, name, AtFlags::empty())
             .map_err(|errno| Error::path(name, errno))?;
         if FileType::from_raw_mode(status.st_mode) != FileType::RegularFile {
             return Err(Error::about("couldn't edit, not a regular file:", name));
         }
+
         let (temporary, fd) = create_beside(cx, name)?;
         let failed = |errno: rustix::io::Errno| Error::path(&temporary, errno);
         let owner = status.st_uid;
@@ -130,6 +139,7 @@ impl Outputs {
             Some(rustix::fs::Gid::from_raw(group)),
         );
         rustix::fs::fchmod(&fd, Mode::from_raw_mode(status.st_mode & 0o7777)).map_err(failed)?;
+
         let file = BufWriter::with_capacity(1 << 16, fd.into());
         self.main = Target { to: To::File { name: temporary.clone(), file }, unended: false };
         let backup = backup_name(name, suffix);
@@ -142,6 +152,7 @@ impl Outputs {
         let Some(edited) = self.in_place.take() else { return Ok(()) };
         let main = std::mem::replace(&mut self.main, Target { to: To::Stdout, unended: false });
         let To::File { mut file, .. } = main.to else { unreachable!("a file is edited in place") };
+
         let failed = |what: &OsStr, error: std::io::Error| Error::path(what, error);
         let outcome =
             file.flush().map_err(|error| failed(&edited.temporary, error)).and_then(|()| {
@@ -152,7 +163,9 @@ impl Outputs {
                 rustix::fs::renameat(cx.dir, &edited.temporary, cx.dir, &edited.name)
                     .map_err(|errno| failed(&edited.name, errno.into()))
             });
+
         if outcome.is_err() {
+            // The failure above is the error to report, not this clean-up.
             let _gone = rustix::fs::unlinkat(cx.dir, &edited.temporary, AtFlags::empty());
         }
         outcome
@@ -163,6 +176,7 @@ impl Drop for Outputs {
     /// An edit that an error broke off leaves the file as it was.
     fn drop(&mut self) {
         if let Some(edited) = &self.in_place {
+            // The error that broke it off is the one to report.
             let _gone = std::fs::remove_file(&edited.temporary);
         }
     }
@@ -175,6 +189,7 @@ fn backup_name(name: &OsStr, suffix: &OsStr) -> OsString {
     if suffix.is_empty() {
         return OsString::new();
     }
+
     let at = memchr::memrchr(b'/', name).map_or(0, |slash| slash + 1);
     let (directory, base) = name.split_at(at);
     let new = match suffix.contains(&b'*') {
@@ -191,6 +206,7 @@ fn create_beside(cx: &Context<'_>, name: &OsStr) -> Result<(OsString, OwnedFd)> 
     let directory = &name.as_bytes()[..at];
     let flags = OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL | OFlags::NOFOLLOW;
     let process = rustix::process::getpid().as_raw_nonzero();
+
     for attempt in 0..1000 {
         let base = format!("sed{process}-{attempt}.tmp");
         let path = OsStr::from_bytes(&[directory, base.as_bytes()].concat()).to_owned();

@@ -1,4 +1,4 @@
-//! Reads a script.
+//! The parser of scripts.
 
 use std::collections::HashMap;
 
@@ -29,6 +29,7 @@ pub(crate) struct Parser<'a> {
     dialect: Dialect,
     sandbox: bool,
     commands: Vec<Command>,
+    /// The indices of the `{` commands that are still open.
     blocks: Vec<usize>,
     labels: HashMap<Vec<u8>, usize>,
     jumps: Vec<Jump>,
@@ -59,6 +60,7 @@ impl<'a> Parser<'a> {
         Error::message(format!("script line {}, char {column}: {message}", line + 1))
     }
 
+    /// Parses the whole script, and resolves its labels.
     pub(crate) fn script(mut self) -> Result<Script> {
         loop {
             self.skip(|byte| byte.is_ascii_whitespace() || byte == b';');
@@ -67,9 +69,11 @@ impl<'a> Parser<'a> {
             }
             self.command()?;
         }
+
         if self.blocks.pop().is_some() {
             return Err(self.error("unmatched {"));
         }
+
         for jump in std::mem::take(&mut self.jumps) {
             let target = match jump.label.is_empty() {
                 true => Some(self.commands.len()),
@@ -86,6 +90,7 @@ impl<'a> Parser<'a> {
                 _ => unreachable!("only these jump"),
             }
         }
+
         Ok(Script { commands: self.commands, files: self.files })
     }
 
@@ -116,18 +121,22 @@ impl<'a> Parser<'a> {
         (!digits.is_empty()).then(|| digits.parse().unwrap_or(u64::MAX))
     }
 
+    /// Parses one command with its addresses.
     fn command(&mut self) -> Result<()> {
         let addresses = self.addresses()?;
         self.skip_blanks();
+
         let mut inverted = false;
         while self.peek() == Some(b'!') {
             inverted = true;
             self.at += 1;
             self.skip_blanks();
         }
+
         let Some(letter) = self.next() else {
             return Err(self.error("missing command"));
         };
+
         let place = self.commands.len();
         let none = matches!(addresses, Addresses::All) && !inverted;
         if matches!(letter, b'}' | b':' | b'#') && !none {
@@ -136,6 +145,7 @@ impl<'a> Parser<'a> {
         if matches!(letter, b'q' | b'Q') && matches!(addresses, Addresses::Range(..)) {
             return Err(self.error("command only uses one address"));
         }
+
         let action = match letter {
             b'{' => {
                 self.blocks.push(place);
@@ -162,12 +172,13 @@ impl<'a> Parser<'a> {
             }
             _ => self.action(letter, place)?,
         };
+
         let block = matches!(action, Action::Block(_));
         self.commands.push(Command { addresses, inverted, action });
         if block { Ok(()) } else { self.end() }
     }
 
-    /// Nothing more may follow a command on its line but `;`, `}` and a comment.
+    /// Checks that only `;`, `}`, a comment or the line's end follows a command.
     fn end(&mut self) -> Result<()> {
         self.skip_blanks();
         match self.peek() {
@@ -239,7 +250,7 @@ impl<'a> Parser<'a> {
         action
     }
 
-    /// A label ends with the line; where it is jumped to also at a semicolon or a brace.
+    /// Reads a label, up to a newline or semicolon. In a jump, a closing brace ends it too.
     fn label(&mut self, definition: bool) -> Vec<u8> {
         self.skip_blanks();
         let start = self.at;
@@ -291,6 +302,7 @@ impl<'a> Parser<'a> {
         } else if self.peek().is_none_or(|byte| byte == b'\n') {
             return Err(self.error("expected \\ after `a', `c' or `i'"));
         }
+
         let mut text = Vec::new();
         while let Some(byte) = self.next() {
             match byte {
@@ -311,6 +323,7 @@ impl<'a> Parser<'a> {
                 _ => text.push(byte),
             }
         }
+
         text.push(b'\n');
         Ok(text)
     }
@@ -324,6 +337,7 @@ impl<'a> Parser<'a> {
             }
             return Ok(Addresses::One(first));
         }
+
         self.at += 1;
         self.skip_blanks();
         let end = match self.peek() {
@@ -337,6 +351,8 @@ impl<'a> Parser<'a> {
                 None => return Err(self.error("unexpected `,'")),
             },
         };
+
+        // Only `0,/re/` may begin at line 0, so that its end can match the first line.
         let by_match = matches!(end, End::Address(Address::Match(_)));
         if matches!(first, Address::Line(0)) && !by_match {
             return Err(self.error("invalid usage of line address 0"));
@@ -352,6 +368,7 @@ impl<'a> Parser<'a> {
             self.at += 1;
             return Ok(Some(Address::Step(first, self.number().unwrap_or(0))));
         }
+
         let delimiter = match self.peek() {
             Some(b'$') => {
                 self.at += 1;
@@ -364,8 +381,10 @@ impl<'a> Parser<'a> {
             }
             _ => return Ok(None),
         };
+
         self.at += 1;
         let pattern = self.expression(delimiter, "unterminated address regex")?;
+
         let mut fold = false;
         let mut lines = false;
         loop {
@@ -379,7 +398,8 @@ impl<'a> Parser<'a> {
         Ok(Some(Address::Match(self.compile(&pattern, fold, lines)?)))
     }
 
-    /// An expression up to its delimiter, which in brackets and after a backslash is a character.
+    /// Reads a regular expression up to its delimiter, which is literal in brackets and after a
+    /// backslash.
     fn expression(&mut self, delimiter: u8, unterminated: &str) -> Result<Vec<u8>> {
         let mut pattern = Vec::new();
         loop {
@@ -406,11 +426,12 @@ impl<'a> Parser<'a> {
         }
     }
 
-    /// `None` for the empty expression, which is the one that was used last.
+    /// Compiles a regular expression. An empty one gives `None`, and stands for the one used last.
     fn compile(&self, pattern: &[u8], fold: bool, lines: bool) -> Result<Option<Regex>> {
         if pattern.is_empty() {
             return Ok(None);
         }
+
         let syntax = if self.dialect.extended { Syntax::Extended } else { Syntax::Basic };
         let options = Options {
             ignore_case: fold,
@@ -422,11 +443,13 @@ impl<'a> Parser<'a> {
         Regex::new(&pattern, syntax, options).map(Some).map_err(|error| self.error(error))
     }
 
+    /// Parses the rest of an `s` command.
     fn substitute(&mut self) -> Result<Substitute> {
         const UNTERMINATED: &str = "unterminated `s' command";
         let delimiter = self.delimiter(UNTERMINATED)?;
         let pattern = self.expression(delimiter, UNTERMINATED)?;
         let replacement = self.replacement(delimiter, UNTERMINATED)?;
+
         let mut substitute = Substitute {
             regex: None,
             replacement,
@@ -436,6 +459,7 @@ impl<'a> Parser<'a> {
             execute: false,
             file: None,
         };
+
         let mut fold = false;
         let mut lines = false;
         loop {
@@ -465,6 +489,7 @@ impl<'a> Parser<'a> {
             }
             self.at += 1;
         }
+
         substitute.regex = self.compile(&pattern, fold, lines)?;
         let highest = substitute.replacement.iter().filter_map(|part| match part {
             Part::Group(group) => Some(*group),
@@ -522,6 +547,7 @@ impl<'a> Parser<'a> {
                     continue;
                 }
             };
+
             if !text.is_empty() {
                 parts.push(Part::Text(std::mem::take(&mut text)));
             }
@@ -533,12 +559,14 @@ impl<'a> Parser<'a> {
         Ok(parts)
     }
 
+    /// Parses the rest of a `y` command.
     fn translate(&mut self) -> Result<Translate> {
         const UNTERMINATED: &str = "unterminated `y' command";
         let delimiter = self.delimiter(UNTERMINATED)?;
         let from = self.translate_part(delimiter, UNTERMINATED)?;
         let to = self.translate_part(delimiter, UNTERMINATED)?;
         let unequal = || self.error("strings for `y' command are different lengths");
+
         if self.dialect.utf8
             && let (Ok(from), Ok(to)) = (std::str::from_utf8(&from), std::str::from_utf8(&to))
             && !(from.is_ascii() && to.is_ascii())
@@ -548,6 +576,7 @@ impl<'a> Parser<'a> {
             }
             return Ok(Translate::Characters(from.chars().zip(to.chars()).collect()));
         }
+
         if from.len() != to.len() {
             return Err(unequal());
         }

@@ -31,7 +31,7 @@ pub(crate) enum Addresses {
 pub(crate) enum Address {
     Line(u64),
     Last,
-    /// Every `step`th line from the first on.
+    /// `first~step`
     Step(u64, u64),
     /// `None` is the expression that was used last.
     Match(Option<Regex>),
@@ -41,7 +41,7 @@ pub(crate) enum Address {
 #[derive(Debug)]
 pub(crate) enum End {
     Address(Address),
-    /// So many lines later.
+    /// `+N`: this many lines after the start.
     Later(u64),
     /// At the next line whose number is a multiple.
     Multiple(u64),

@@ -58,6 +58,7 @@ impl<'a> Sources<'a> {
         if let Some(line) = self.ahead.take() {
             return Ok(Next::Line(line));
         }
+
         loop {
             if let Some(line) = self.read(cx)? {
                 return Ok(Next::Line(line));
@@ -108,6 +109,7 @@ impl<'a> Sources<'a> {
                 None
             }
         };
+
         Ok(line.map(|line| match line.strip_suffix(&[self.line_end]) {
             Some(text) => Line { text: text.to_vec(), ended: true },
             None => Line { text: line.to_vec(), ended: false },

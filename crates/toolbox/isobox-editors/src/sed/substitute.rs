@@ -17,15 +17,17 @@ pub(crate) fn apply(
         [Part::Text(text)] => Some(text.as_slice()),
         _ => None,
     };
-    // Only what the replacement names has to be found, and `&` is the match itself.
+    // Capturing groups is slower, so do it only if the replacement uses one.
     let needs_groups =
         substitute.replacement.iter().any(|part| matches!(part, Part::Group(group) if *group > 0));
+
     let mut result = Vec::new();
     let mut copied = 0;
     let mut at = 0;
     let mut count = 0;
     let mut replaced = false;
     let mut previous_end = None;
+
     while at <= text.len() {
         let found = match needs_groups {
             true => regex.groups_at(text, at).map(|groups| groups.and_then(whole)),
@@ -33,11 +35,12 @@ pub(crate) fn apply(
         };
         let found = found.map_err(|error| Error::message(error.to_string()))?;
         let Some((span @ (start, end), groups)) = found else { break };
-        // An empty match right after another one is none.
+        // An empty match directly after another match does not count.
         if start == end && previous_end == Some(start) {
             at = start + character_length(text, start, utf8);
             continue;
         }
+
         count += 1;
         previous_end = Some(end);
         if count >= substitute.first {
@@ -52,8 +55,10 @@ pub(crate) fn apply(
                 break;
             }
         }
+
         at = if start == end { end + character_length(text, end, utf8) } else { end };
     }
+
     if !replaced {
         return Ok(None);
     }
@@ -99,6 +104,7 @@ fn replace(parts: &[Part], text: &[u8], span: Span, groups: &[Option<Span>], res
                 continue;
             }
         };
+
         if case.is_none() && next.is_none() {
             result.extend_from_slice(piece);
         } else {

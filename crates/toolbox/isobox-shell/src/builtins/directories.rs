@@ -1,4 +1,4 @@
-//! Builtins about the process: `cd`, `pwd`, `umask`, `ulimit`.
+//! The builtins that change the process's state: `cd`, `pwd`, `umask` and `ulimit`.
 
 use rustix::fs::{CWD, FileType, Mode, stat, statat};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit, umask};
@@ -8,18 +8,19 @@ use crate::expand::path;
 use crate::names;
 use crate::shell::{Run, Shell, errno_text};
 
-/// `cd [-LP] [directory]`
+/// Runs `cd [-LP] [DIRECTORY]`.
 pub(super) fn change(shell: &mut Shell, args: Args<'_>) -> Run {
     let mut letters = Letters::new(args, "LP");
     let mut physical = false;
     while let Some((letter, _)) = letters.option(shell)? {
         physical = letter == b'P';
     }
+
     let mut print = false;
     let target = match args.at(letters.next) {
         None => match shell.variable(names::HOME) {
             Some(home) => home,
-            // There is nowhere to go.
+            // POSIX leaves `cd` without `HOME` to the implementation.
             None => return Ok(0),
         },
         Some(b"-") => {
@@ -31,27 +32,28 @@ pub(super) fn change(shell: &mut Shell, args: Args<'_>) -> Run {
         }
         Some(word) => word.to_vec(),
     };
+
+    // POSIX prints the new directory if it came from `-` or from an entry of `CDPATH`.
     let (target, through_path) = shell.through_cdpath(target);
     print |= through_path;
-    let logical = if physical { None } else { shell.logical(&target) };
+    let mut logical = if physical { None } else { shell.logical(&target) };
+
     if !shell.remember_directory() {
         return shell.fail("can't remember the directory to come back to");
     }
+
     let mut outcome = rustix::process::chdir(path(logical.as_deref().unwrap_or(&target)));
-    let mut kept = logical;
-    if outcome.is_err() && kept.is_some() {
-        // The name that was kept may be too long, or a directory above unreadable.
+    if outcome.is_err() && logical.is_some() {
+        // The logical path may be too long, or lead through a directory that cannot be searched.
         outcome = rustix::process::chdir(path(&target));
-        kept = None;
+        logical = None;
     }
     if let Err(error) = outcome {
         return shell
             .fail([b"can't cd to ", &target[..], b": ", errno_text(error).as_bytes()].concat());
     }
-    let new = match kept {
-        Some(new) => new,
-        None => physical_directory().unwrap_or(target),
-    };
+
+    let new = logical.or_else(physical_directory).unwrap_or(target);
     shell.set_directory(new);
     if print {
         let line = [&shell.pwd[..], b"\n"].concat();
@@ -60,11 +62,13 @@ pub(super) fn change(shell: &mut Shell, args: Args<'_>) -> Run {
     Ok(0)
 }
 
+/// Returns the current directory's path without symlinks.
 fn physical_directory() -> Option<Vec<u8>> {
     rustix::process::getcwd(Vec::new()).ok().map(|path| path.into_bytes())
 }
 
 impl Shell {
+    /// Looks `target` up in `CDPATH`. Also returns whether a non-empty entry matched.
     fn through_cdpath(&mut self, target: Vec<u8>) -> (Vec<u8>, bool) {
         let local = target.starts_with(b"/")
             || target == b"."
@@ -74,6 +78,7 @@ impl Shell {
         if local {
             return (target, false);
         }
+
         let Some(list) = self.variable(names::CDPATH) else { return (target, false) };
         for directory in list.split(|&byte| byte == b':') {
             if directory.is_empty() {
@@ -90,7 +95,9 @@ impl Shell {
         (target, false)
     }
 
-    /// The directory by the names that led to it: `..` takes a name away.
+    /// Returns the logical path of `target`, in which `..` removes the preceding name. Unlike
+    /// `isopod_base::path::clean_bytes`, this gives `None` if that name is not a directory, as
+    /// POSIX requires.
     fn logical(&mut self, target: &[u8]) -> Option<Vec<u8>> {
         let mut whole = if target.starts_with(b"/") {
             Vec::new()
@@ -103,6 +110,7 @@ impl Shell {
             base
         };
         whole.extend_from_slice(target);
+
         let mut kept: Vec<&[u8]> = Vec::new();
         for part in whole.split(|&byte| byte == b'/') {
             match part {
@@ -120,11 +128,12 @@ impl Shell {
         Some(join(&kept))
     }
 
-    /// Notes the directory that the shell is in.
+    /// Records the new current directory in `PWD`, and the old one in `OLDPWD`.
     pub(crate) fn set_directory(&mut self, new: Vec<u8>) {
         let old = std::mem::replace(&mut self.pwd, new);
         let new = self.pwd.clone();
-        // That they are read only is no reason not to change the directory.
+
+        // A read-only variable keeps its value, and does not prevent the change.
         self.vars.set(names::OLDPWD, &old).ok();
         self.vars.set(names::PWD, &new).ok();
         for name in [names::OLDPWD, names::PWD] {
@@ -132,25 +141,28 @@ impl Shell {
         }
     }
 
-    /// Finds out where the shell was started: `PWD` is believed if it is true.
+    /// Sets `PWD` at startup. An inherited value is kept if it names the current directory.
     pub(crate) fn find_directory(&mut self) {
-        let told = self.variable(names::PWD).filter(|told| told.starts_with(b"/"));
-        let same = told.as_ref().is_some_and(|told| {
-            match (stat(path(told)), statat(CWD, ".", rustix::fs::AtFlags::empty())) {
+        let inherited = self.variable(names::PWD).filter(|inherited| inherited.starts_with(b"/"));
+        let same = inherited.as_ref().is_some_and(|inherited| {
+            match (stat(path(inherited)), statat(CWD, ".", rustix::fs::AtFlags::empty())) {
                 (Ok(left), Ok(right)) => (left.st_dev, left.st_ino) == (right.st_dev, right.st_ino),
                 _ => false,
             }
         });
-        self.pwd = match told {
-            Some(told) if same => told,
+        self.pwd = match inherited {
+            Some(inherited) if same => inherited,
             _ => physical_directory().unwrap_or_default(),
         };
+
         let pwd = self.pwd.clone();
+        // A read-only `PWD` keeps its value.
         self.vars.set(names::PWD, &pwd).ok();
         self.vars.mark(names::PWD, Some(true), false);
     }
 }
 
+/// Joins components into an absolute path.
 fn join(parts: &[&[u8]]) -> Vec<u8> {
     let mut whole = Vec::new();
     for part in parts {
@@ -168,12 +180,14 @@ fn is_directory(name: &[u8]) -> bool {
         .is_ok_and(|status| FileType::from_raw_mode(status.st_mode) == FileType::Directory)
 }
 
+/// Runs `pwd [-LP]`.
 pub(super) fn print(shell: &mut Shell, args: Args<'_>) -> Run {
     let mut letters = Letters::new(args, "LP");
     let mut physical = false;
     while let Some((letter, _)) = letters.option(shell)? {
         physical = letter == b'P';
     }
+
     let mut line =
         if physical { physical_directory().unwrap_or_default() } else { shell.pwd.clone() };
     line.push(b'\n');
@@ -181,17 +195,19 @@ pub(super) fn print(shell: &mut Shell, args: Args<'_>) -> Run {
     Ok(0)
 }
 
-/// `umask [-S] [mode]`
+/// Runs `umask [-S] [MODE]`.
 pub(super) fn mask(shell: &mut Shell, args: Args<'_>) -> Run {
     let mut letters = Letters::new(args, "Sp");
     let mut symbolic = false;
     while let Some((letter, _)) = letters.option(shell)? {
         symbolic |= letter == b'S';
     }
-    // There is no call that only asks.
+
+    // umask(2) can only read the mask by setting it.
     let old = umask(Mode::empty());
     umask(old);
     let bits = old.as_raw_mode();
+
     let Some(text) = args.at(letters.next) else {
         let line = if symbolic {
             let part = |shift: u32| {
@@ -209,6 +225,8 @@ pub(super) fn mask(shell: &mut Shell, args: Args<'_>) -> Run {
         shell.put(line.as_bytes());
         return Ok(0);
     };
+
+    // A symbolic mode names the permissions to allow, which are the mask's complement.
     let new = if text.first().is_some_and(u8::is_ascii_digit) {
         std::str::from_utf8(text)
             .ok()
@@ -226,7 +244,7 @@ pub(super) fn mask(shell: &mut Shell, args: Args<'_>) -> Run {
     }
 }
 
-/// The permissions that a symbolic mode makes of others.
+/// Applies a symbolic mode such as `u=rwx,go-w` to `mode`. Returns `None` if it is invalid.
 fn symbolic_mode(text: &[u8], mut mode: u32) -> Option<u32> {
     for clause in text.split(|&byte| byte == b',') {
         let who_length = clause.iter().take_while(|byte| b"ugoa".contains(byte)).count();
@@ -242,6 +260,8 @@ fn symbolic_mode(text: &[u8], mut mode: u32) -> Option<u32> {
         if who == 0 {
             who = 0o777;
         }
+
+        // One or more operations follow the classes, as in `u+r-w`.
         let mut rest = &clause[who_length..];
         if rest.is_empty() {
             return None;
@@ -250,6 +270,7 @@ fn symbolic_mode(text: &[u8], mut mode: u32) -> Option<u32> {
             if !b"=+-".contains(&op) {
                 return None;
             }
+
             let length = rest[1..].iter().take_while(|byte| b"rwxXstugo".contains(byte)).count();
             let mut bits = 0;
             for byte in &rest[1..=length] {
@@ -263,6 +284,7 @@ fn symbolic_mode(text: &[u8], mut mode: u32) -> Option<u32> {
                     _ => 0,
                 };
             }
+
             mode = match op {
                 b'=' => mode & !who | bits & who,
                 b'+' => mode | bits & who,
@@ -274,10 +296,12 @@ fn symbolic_mode(text: &[u8], mut mode: u32) -> Option<u32> {
     Some(mode)
 }
 
+/// A resource limit that `ulimit` knows.
 struct Limit {
     letter: u8,
     name: &'static str,
     resource: Resource,
+    /// The factor between the number that the user sees and the kernel's.
     unit: u64,
 }
 
@@ -304,7 +328,7 @@ const LIMITS: &[Limit] = &[
     Limit { letter: b'x', name: "file locks", resource: Resource::Locks, unit: 1 },
 ];
 
-/// `ulimit [-HS] [-a | -LETTER] [limit]`
+/// Runs `ulimit [-HS] [-a | -LETTER] [LIMIT]`.
 pub(super) fn limits(shell: &mut Shell, args: Args<'_>) -> Run {
     let mut letters = Letters::new(args, "HSacdefilmnpqrstuvx");
     let mut hard = false;
@@ -320,28 +344,31 @@ pub(super) fn limits(shell: &mut Shell, args: Args<'_>) -> Run {
         }
     }
     let value = args.at(letters.next);
+
     if all {
         for limit in LIMITS {
             let line = format!(
                 "{:<32}(-{}) {}\n",
                 limit.name,
                 char::from(limit.letter),
-                shown(limit, hard && !soft)
+                format_limit(limit, hard && !soft)
             );
             shell.put(line.as_bytes());
         }
         return Ok(0);
     }
+
     if which.is_empty() {
         which.push(b'f');
     }
     for letter in which {
         let Some(limit) = LIMITS.iter().find(|limit| limit.letter == letter) else { continue };
         let Some(value) = value else {
-            let line = format!("{}\n", shown(limit, hard && !soft));
+            let line = format!("{}\n", format_limit(limit, hard && !soft));
             shell.put(line.as_bytes());
             continue;
         };
+
         let old = getrlimit(limit.resource);
         let new = match value {
             b"unlimited" => None,
@@ -352,6 +379,8 @@ pub(super) fn limits(shell: &mut Shell, args: Args<'_>) -> Run {
                 Some(units.cast_unsigned().saturating_mul(limit.unit))
             }
         };
+
+        // Without `-H` or `-S`, both limits are set.
         let both = hard == soft;
         let new = Rlimit {
             current: if both || soft { new } else { old.current },
@@ -365,7 +394,8 @@ pub(super) fn limits(shell: &mut Shell, args: Args<'_>) -> Run {
     Ok(0)
 }
 
-fn shown(limit: &Limit, hard: bool) -> String {
+/// Formats the current soft or hard limit.
+fn format_limit(limit: &Limit, hard: bool) -> String {
     let values = getrlimit(limit.resource);
     match if hard { values.maximum } else { values.current } {
         Some(value) => (value / limit.unit).to_string(),

@@ -1,4 +1,4 @@
-//! Builtins about processes: `jobs`, `fg`, `bg`, `wait`, `kill`.
+//! The builtins for jobs and processes: `jobs`, `fg`, `bg`, `wait` and `kill`.
 
 use isopod_sys::caught;
 
@@ -7,44 +7,49 @@ use crate::jobs::State;
 use crate::shell::{Run, Shell};
 use crate::signal;
 
-/// `jobs [-lp] [job]…`
+/// Runs `jobs [-lp] [JOB]…`.
 pub(super) fn list(shell: &mut Shell, args: Args<'_>) -> Run {
     let mut letters = Letters::new(args, "lp");
     let mut pids = false;
-    let mut only = false;
+    let mut pids_only = false;
     while let Some((letter, _)) = letters.option(shell)? {
         pids |= letter == b'l';
-        only |= letter == b'p';
+        pids_only |= letter == b'p';
     }
+
     shell.jobs.reap();
     let mut wanted = Vec::new();
     for text in args.from(letters.next) {
         wanted.push(shell.job(text)?);
     }
-    let mut over = Vec::new();
+
+    let mut finished = Vec::new();
     let mut lines = Vec::new();
     for job in &shell.jobs.list {
         if !wanted.is_empty() && !wanted.contains(&job.number) {
             continue;
         }
-        lines.push(if only {
+        lines.push(if pids_only {
             format!("{}\n", job.group()).into_bytes()
         } else {
             shell.jobs.line(job, pids)
         });
-        if job.state().is_over() && !only {
-            over.push(job.number);
+        if job.state().is_over() && !pids_only {
+            finished.push(job.number);
         }
     }
+
     for line in lines {
         shell.put(&line);
     }
-    over.into_iter().for_each(|number| shell.jobs.remove(number));
+
+    // A finished job is reported only once.
+    finished.into_iter().for_each(|number| shell.jobs.remove(number));
     Ok(0)
 }
 
 impl Shell {
-    /// The job that a text means; there being none is an error.
+    /// Resolves a job ID such as `%1` to its number, or fails.
     fn job(&mut self, text: &[u8]) -> Run<usize> {
         match self.jobs.find(text) {
             Ok(number) => Ok(number),
@@ -52,6 +57,8 @@ impl Shell {
         }
     }
 
+    /// Resolves the operand of `fg` or `bg`, which defaults to the current job. The job must have
+    /// its own process group.
     fn controlled_job(&mut self, text: Option<&[u8]>) -> Run<usize> {
         let number = self.job(text.unwrap_or(b"%%"))?;
         if self.jobs.get(number).is_some_and(|job| job.grouped) {
@@ -61,14 +68,17 @@ impl Shell {
     }
 }
 
+/// Runs `fg [JOB]`.
 pub(super) fn foreground(shell: &mut Shell, args: Args<'_>) -> Run {
     let number = shell.controlled_job(args.at(1))?;
     let text = shell.jobs.get(number).map(|job| job.text.to_vec()).unwrap_or_default();
     shell.put(&[&text[..], b"\n"].concat());
+    // The job must resume even if its name cannot be printed.
     shell.flush().ok();
     shell.resume(number, true)
 }
 
+/// Runs `bg [JOB]…`.
 pub(super) fn background(shell: &mut Shell, args: Args<'_>) -> Run {
     let words: Vec<Option<&[u8]>> =
         if args.len() > 1 { args.from(1).map(Some).collect() } else { vec![None] };
@@ -82,13 +92,14 @@ pub(super) fn background(shell: &mut Shell, args: Args<'_>) -> Run {
     Ok(0)
 }
 
-/// `wait [-n] [job or process]…`
+/// Runs `wait [-n] [JOB | PID]…`.
 pub(super) fn wait(shell: &mut Shell, args: Args<'_>) -> Run {
     let mut letters = Letters::new(args, "n");
     let mut any = false;
     while let Some((letter, _)) = letters.option(shell)? {
         any |= letter == b'n';
     }
+
     let mut wanted = Vec::new();
     let mut status = 0;
     for text in args.from(letters.next) {
@@ -97,7 +108,7 @@ pub(super) fn wait(shell: &mut Shell, args: Args<'_>) -> Run {
         }
         let number = match shell.jobs.find(text) {
             Ok(number) => number,
-            // A process that is not a child of this shell.
+            // POSIX gives 127 for a process that the shell does not know.
             Err(_) if text.first() != Some(&b'%') => {
                 status = shell.jobs.status_of_removed(text).unwrap_or(127);
                 continue;
@@ -108,21 +119,26 @@ pub(super) fn wait(shell: &mut Shell, args: Args<'_>) -> Run {
             wanted.push(number);
             continue;
         }
+
         status = wait_for_job(shell, number);
         if status > 128 && !shell.traps.is_due() && !shell.interactive {
-            shell.tell_killed(status - 128)?;
+            shell.report_killed(status - 128)?;
         }
+
+        // A trapped signal ends the wait at once.
         if status > 128 && shell.traps.is_due() {
             return Ok(status);
         }
     }
+
     if any {
         return Ok(wait_for_any(shell, &wanted));
     }
     if args.len() > letters.next {
         return Ok(status);
     }
-    // All of them; what they ended with is not asked for.
+
+    // Without operands, `wait` waits for all jobs, and ignores their statuses.
     Ok(shell.wait_until(|jobs| {
         if jobs.list.iter().any(|job| job.state() == State::Running) {
             return None;
@@ -134,6 +150,7 @@ pub(super) fn wait(shell: &mut Shell, args: Args<'_>) -> Run {
     }))
 }
 
+/// Waits until a job stops or ends, and returns its status.
 fn wait_for_job(shell: &mut Shell, number: usize) -> i32 {
     shell.wait_until(|jobs| {
         let Some(state) = jobs.get(number).map(|job| job.state()) else { return Some(127) };
@@ -148,6 +165,8 @@ fn wait_for_job(shell: &mut Shell, number: usize) -> i32 {
     })
 }
 
+/// Waits until one of the `wanted` jobs ends, or any job if none is named. Returns 127 if none
+/// runs.
 fn wait_for_any(shell: &mut Shell, wanted: &[usize]) -> i32 {
     shell.wait_until(|jobs| {
         let mut running = false;
@@ -162,6 +181,7 @@ fn wait_for_any(shell: &mut Shell, wanted: &[usize]) -> i32 {
             }
             running |= job.state() == State::Running;
         }
+
         match ended {
             Some((number, status)) => {
                 jobs.remove(number);
@@ -173,7 +193,7 @@ fn wait_for_any(shell: &mut Shell, wanted: &[usize]) -> i32 {
     })
 }
 
-/// `kill [-s signal | -signal | -l] target…`
+/// Runs `kill [-s SIGNAL | -SIGNAL | -l] TARGET…`.
 pub(super) fn kill(shell: &mut Shell, args: Args<'_>) -> Run {
     let mut which = signal::TERM;
     let mut index = 1;
@@ -197,13 +217,15 @@ pub(super) fn kill(shell: &mut Shell, args: Args<'_>) -> Run {
         }
         _ => {}
     }
+
     if args.at(index) == Some(b"--") {
         index += 1;
     }
     if index >= args.len() {
         return usage(shell);
     }
-    // Children that are over are not there any more.
+
+    // Reap first, since signalling a zombie would succeed.
     shell.jobs.reap();
     let mut failed = false;
     for text in args.from(index) {
@@ -218,12 +240,14 @@ pub(super) fn kill(shell: &mut Shell, args: Args<'_>) -> Run {
             failed = true;
             continue;
         };
+
         if let Err(error) = caught::kill(target, which) {
             let why = isobox_applet::errno_text(&error);
             shell.warn_plain(&[b"can't kill pid ", text, b": ", why.as_bytes()].concat());
             failed = true;
         } else if which != 0 && text.first() == Some(&b'%') {
-            // A stopped job must go on to notice.
+            // A stopped job acts on `TERM` or `HUP` only once it continues. It may have exited
+            // already.
             if which == signal::TERM || which == 1 {
                 caught::kill(target, signal::CONT).ok();
             }
@@ -242,6 +266,7 @@ fn bad_signal(shell: &mut Shell, name: &[u8]) -> Run {
     Ok(1)
 }
 
+/// Runs `kill -l`, which lists all signals, or converts between names and numbers.
 fn list_signals(shell: &mut Shell, args: Args<'_>) -> i32 {
     if args.len() == 2 {
         for (number, name) in signal::listed() {
@@ -249,11 +274,12 @@ fn list_signals(shell: &mut Shell, args: Args<'_>) -> i32 {
         }
         return 0;
     }
+
     let mut status = 0;
     for text in args.from(2) {
         let number = std::str::from_utf8(text).ok().and_then(|text| text.parse::<i32>().ok());
         match number {
-            // An exit status stands for the signal within it.
+            // An exit status above 128 stands for the signal that caused it.
             Some(number) => {
                 let name = signal::name(number & 0x7f);
                 shell.put(format!("{name}\n").as_bytes());

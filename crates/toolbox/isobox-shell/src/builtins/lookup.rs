@@ -1,12 +1,14 @@
-//! Builtins about what names mean: `type`, `command`, `hash`, `alias`, `help`, `history`.
+//! The builtins that look up or define command names: `type`, `command`, `hash` and `alias`, and
+//! also `help` and `history`.
 
 use super::{Args, Letters};
-use crate::hash::Found;
+use crate::hash::Lookup;
 use crate::names;
 use crate::parse::is_reserved;
 use crate::program::DEFAULT_PATH;
 use crate::shell::{Run, Shell};
 
+/// The output format of a lookup.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Style {
     /// `command -v`
@@ -15,11 +17,12 @@ enum Style {
     Long,
 }
 
-/// `type name…`
+/// Runs `type NAME…`.
 pub(super) fn describe(shell: &mut Shell, args: Args<'_>) -> Run {
     // As in ash, any one option (`type -p`) selects the output of `command -v`.
     let short = args.at(1).is_some_and(|word| word.starts_with(b"-"));
     let (first, style) = if short { (2, Style::Short) } else { (1, Style::Long) };
+
     let mut status = 0;
     for name in args.from(first) {
         if !shell.describe(name, style, None) {
@@ -29,7 +32,7 @@ pub(super) fn describe(shell: &mut Shell, args: Args<'_>) -> Run {
     Ok(status)
 }
 
-/// `command -v name`, `command -V name`; without these it does not get here.
+/// Runs `command -v NAME…` and `command -V NAME…`. The executor handles the other forms.
 pub(super) fn command(shell: &mut Shell, args: Args<'_>) -> Run {
     let mut letters = Letters::new(args, "vVp");
     let mut style = None;
@@ -42,6 +45,7 @@ pub(super) fn command(shell: &mut Shell, args: Args<'_>) -> Run {
         }
     }
     let Some(style) = style else { return Ok(0) };
+
     let mut status = if letters.next < args.len() { 0 } else { 127 };
     for name in args.from(letters.next) {
         if !shell.describe(name, style, path) {
@@ -52,7 +56,8 @@ pub(super) fn command(shell: &mut Shell, args: Args<'_>) -> Run {
 }
 
 impl Shell {
-    /// Says what a name means; false if nothing.
+    /// Prints what a name resolves to, in the shell's order of lookup. Returns false if it is not
+    /// found.
     fn describe(&mut self, name: &[u8], style: Style, path: Option<&[u8]>) -> bool {
         let long = style == Style::Long;
         let text: Vec<u8> = if is_reserved(name) {
@@ -75,7 +80,7 @@ impl Shell {
             let path =
                 path.map_or_else(|| self.variable(names::PATH).unwrap_or_default(), <[u8]>::to_vec);
             match self.hash.search(name, &path, self.registry) {
-                Found::Program(program) | Found::Applet(_, Some(program)) => {
+                Lookup::Program(program) | Lookup::Applet(_, Some(program)) => {
                     if long {
                         [name, b" is ", program.as_bytes()].concat()
                     } else {
@@ -83,7 +88,7 @@ impl Shell {
                     }
                 }
                 // Scripts probe for `dpkg` or `rpm` this way, so an applet counts only with a link.
-                Found::Applet(_, None) | Found::Denied | Found::Missing => {
+                Lookup::Applet(_, None) | Lookup::Denied | Lookup::Missing => {
                     if long {
                         self.warn_missing(name);
                     }
@@ -91,6 +96,7 @@ impl Shell {
                 }
             }
         };
+
         self.put(&[&text[..], b"\n"].concat());
         true
     }
@@ -100,7 +106,7 @@ impl Shell {
     }
 }
 
-/// `hash [-r] [name]…`
+/// Runs `hash [-r] [NAME]…`.
 pub(super) fn hash(shell: &mut Shell, args: Args<'_>) -> Run {
     let mut letters = Letters::new(args, "rv");
     while let Some((letter, _)) = letters.option(shell)? {
@@ -111,10 +117,11 @@ pub(super) fn hash(shell: &mut Shell, args: Args<'_>) -> Run {
             }
         }
     }
+
     if letters.next >= args.len() {
         for (name, found, _) in shell.hash.all() {
             let line = match found {
-                Found::Program(path) | Found::Applet(_, Some(path)) => {
+                Lookup::Program(path) | Lookup::Applet(_, Some(path)) => {
                     [path.as_bytes(), b"\n"].concat()
                 }
                 _ => [&name[..], b"\n"].concat(),
@@ -123,17 +130,20 @@ pub(super) fn hash(shell: &mut Shell, args: Args<'_>) -> Run {
         }
         return Ok(0);
     }
+
     let path = shell.variable(names::PATH).unwrap_or_default();
     let mut status = 0;
     for name in args.from(letters.next) {
+        // Builtins and functions have no location to remember.
         if super::find(name).is_some()
             || shell.names.find(name).is_some_and(|name| shell.function(name).is_some())
         {
             continue;
         }
+
         shell.hash.forget(name);
         let found = shell.hash.find(name, &path, shell.registry);
-        if matches!(found, Found::Missing | Found::Denied | Found::Applet(_, None)) {
+        if matches!(found, Lookup::Missing | Lookup::Denied | Lookup::Applet(_, None)) {
             shell.warn(&[name, b": not found"].concat());
             status = 1;
         }
@@ -141,7 +151,7 @@ pub(super) fn hash(shell: &mut Shell, args: Args<'_>) -> Run {
     Ok(status)
 }
 
-/// `alias [name[=value]]…`
+/// Runs `alias [NAME[=VALUE]]…`.
 pub(super) fn alias(shell: &mut Shell, args: Args<'_>) -> Run {
     if args.len() == 1 {
         let mut all: Vec<(Vec<u8>, Vec<u8>)> =
@@ -152,6 +162,7 @@ pub(super) fn alias(shell: &mut Shell, args: Args<'_>) -> Run {
         }
         return Ok(0);
     }
+
     let mut status = 0;
     for word in args.from(1) {
         match memchr::memchr(b'=', word).filter(|&at| at > 0) {
@@ -171,6 +182,7 @@ pub(super) fn alias(shell: &mut Shell, args: Args<'_>) -> Run {
 }
 
 impl Shell {
+    /// Prints a definition, quoted so that the shell can read it back.
     fn print_alias(&mut self, name: &[u8], value: &[u8]) {
         let mut line = [name, b"="].concat();
         crate::quote::single(value, &mut line);
@@ -179,12 +191,13 @@ impl Shell {
     }
 }
 
-/// `unalias [-a] [name]…`
+/// Runs `unalias [-a] [NAME]…`.
 pub(super) fn unalias(shell: &mut Shell, args: Args<'_>) -> Run {
     let mut letters = Letters::new(args, "a");
     while letters.option(shell)?.is_some() {
         shell.aliases.clear();
     }
+
     let mut status = 0;
     for name in args.from(letters.next) {
         if shell.aliases.remove(name).is_none() {
@@ -195,10 +208,11 @@ pub(super) fn unalias(shell: &mut Shell, args: Args<'_>) -> Run {
     Ok(status)
 }
 
-/// `help`
+/// Runs `help`, which lists the builtins and applets.
 pub(super) fn help(shell: &mut Shell, _: Args<'_>) -> Run {
     let mut names: Vec<&str> = super::TABLE.iter().map(|builtin| builtin.name).collect();
     names.extend(shell.registry.all().iter().map(|applet| applet.name));
+
     let mut text = String::from("Built-in commands:\n------------------\n");
     let mut column = 0;
     for name in names {
@@ -216,11 +230,12 @@ pub(super) fn help(shell: &mut Shell, _: Args<'_>) -> Run {
         column += name.len();
     }
     text.push_str("\n\n");
+
     shell.put(text.as_bytes());
     Ok(0)
 }
 
-/// `history`
+/// Runs `history`.
 pub(super) fn history(shell: &mut Shell, _: Args<'_>) -> Run {
     let lines: Vec<Vec<u8>> = shell.history.lines().to_vec();
     for (number, line) in lines.iter().enumerate() {

@@ -1,4 +1,4 @@
-//! The commands that are part of the shell.
+//! The table of builtins, and the argument parsing that they share.
 
 mod control;
 mod directories;
@@ -11,18 +11,19 @@ mod variables;
 use crate::expand::Fields;
 use crate::shell::{Run, Shell};
 
-/// A builtin.
+/// A command that runs within the shell.
 #[derive(Debug)]
 pub(crate) struct Builtin {
     pub name: &'static str,
     pub(crate) run: fn(&mut Shell, Args<'_>) -> Run,
-    /// POSIX's special ones: found before functions, and their errors end a script.
+    /// Whether it is one of POSIX's special builtins, which are found before functions, and whose
+    /// errors end a script.
     pub special: bool,
-    /// Arguments of the form `name=value` are expanded as assignments are.
+    /// Whether arguments of the form `name=value` are expanded like assignments.
     pub declares: bool,
-    /// Its effects on the shell are undone after a contained subshell.
+    /// Whether its effects can be undone, so that a subshell can run it without forking.
     pub contained: bool,
-    /// All it does is print its arguments.
+    /// Whether it does nothing but print its arguments.
     pub prints: bool,
 }
 
@@ -30,7 +31,7 @@ const fn plain(name: &'static str, run: fn(&mut Shell, Args<'_>) -> Run) -> Buil
     Builtin { name, run, special: false, declares: false, contained: true, prints: false }
 }
 
-const fn escaping(name: &'static str, run: fn(&mut Shell, Args<'_>) -> Run) -> Builtin {
+const fn uncontained(name: &'static str, run: fn(&mut Shell, Args<'_>) -> Run) -> Builtin {
     Builtin { contained: false, ..plain(name, run) }
 }
 
@@ -51,8 +52,8 @@ pub(crate) static TABLE: &[Builtin] = &[
     Builtin { contained: false, ..special(".", control::source) },
     special(":", control::success),
     plain("[", print::test),
-    escaping("alias", lookup::alias),
-    escaping("bg", jobs::background),
+    uncontained("alias", lookup::alias),
+    uncontained("bg", jobs::background),
     special("break", control::leave_loop),
     plain("cd", directories::change),
     plain("chdir", directories::change),
@@ -64,9 +65,9 @@ pub(crate) static TABLE: &[Builtin] = &[
     special("exit", control::exit),
     declaring("export", variables::export),
     plain("false", control::failure),
-    escaping("fg", jobs::foreground),
+    uncontained("fg", jobs::foreground),
     plain("getopts", variables::getopts),
-    escaping("hash", lookup::hash),
+    uncontained("hash", lookup::hash),
     plain("help", lookup::help),
     plain("history", lookup::history),
     plain("jobs", jobs::list),
@@ -86,14 +87,14 @@ pub(crate) static TABLE: &[Builtin] = &[
     Builtin { contained: false, ..special("trap", control::trap) },
     plain("true", control::success),
     plain("type", lookup::describe),
-    escaping("ulimit", directories::limits),
-    escaping("umask", directories::mask),
-    escaping("unalias", lookup::unalias),
+    uncontained("ulimit", directories::limits),
+    uncontained("umask", directories::mask),
+    uncontained("unalias", lookup::unalias),
     special("unset", variables::unset),
-    escaping("wait", jobs::wait),
+    uncontained("wait", jobs::wait),
 ];
 
-/// The builtin of a name.
+/// Looks a builtin up by name.
 #[must_use]
 pub(crate) fn find(name: &[u8]) -> Option<&'static Builtin> {
     TABLE
@@ -110,64 +111,65 @@ pub(crate) struct Args<'a> {
 }
 
 impl<'a> Args<'a> {
-    /// The fields from one on.
+    /// Takes the fields from `first` on.
     #[must_use]
     pub(crate) fn new(fields: &'a Fields, first: usize) -> Self {
         Self { fields, first }
     }
 
-    /// Without the first `count`.
+    /// Drops the first `count` arguments.
     #[must_use]
     pub(crate) fn skip(self, count: usize) -> Self {
         Self { fields: self.fields, first: self.first + count }
     }
 
-    /// The number of arguments, including the name.
+    /// Returns the number of arguments, including the name.
     #[must_use]
     pub(crate) fn len(self) -> usize {
         self.fields.len() - self.first
     }
 
-    /// Whether not even the name is there.
+    /// Returns whether even the name is missing.
     #[must_use]
     pub(crate) fn is_empty(self) -> bool {
         self.len() == 0
     }
 
-    /// One of them; 0 is the name.
+    /// Returns an argument that must exist. Index 0 is the name.
     #[must_use]
     pub(crate) fn get(self, index: usize) -> &'a [u8] {
         self.fields.get(self.first + index)
     }
 
-    /// One that may be missing.
+    /// Returns an argument, if it exists.
     #[must_use]
     pub(crate) fn at(self, index: usize) -> Option<&'a [u8]> {
         (index < self.len()).then(|| self.get(index))
     }
 
-    /// Those from one on.
+    /// Iterates over the arguments from `index` on.
     pub(crate) fn from(self, index: usize) -> impl Iterator<Item = &'a [u8]> {
         self.fields.from(self.first + index)
     }
 }
 
-/// Reads single-letter options, as `getopt` does.
+/// A parser of single-letter options, like `getopt`.
 pub(crate) struct Letters<'a> {
     args: Args<'a>,
     spec: &'static [u8],
-    /// The next argument.
+    /// The index of the next argument; after the options, that of the first operand.
     pub(crate) next: usize,
+    /// The position within a cluster such as `-rp`, or 0 between arguments.
     offset: usize,
 }
 
 impl<'a> Letters<'a> {
-    /// `spec`: the letters; a colon after one that takes a value.
+    /// Creates a parser for the letters in `spec`. A colon follows each one that takes a value.
     pub(crate) fn new(args: Args<'a>, spec: &'static str) -> Self {
         Self { args, spec: spec.as_bytes(), next: 1, offset: 0 }
     }
 
-    /// The next option with its value. An unknown one is an error.
+    /// Returns the next option and its value. An unknown option is an error.
     pub(crate) fn option(&mut self, shell: &mut Shell) -> Run<Option<(u8, &'a [u8])>> {
         if self.offset == 0 {
             match self.args.at(self.next) {
@@ -179,14 +181,17 @@ impl<'a> Letters<'a> {
                 _ => return Ok(None),
             }
         }
+
         let word = self.args.get(self.next);
         let letter = word[self.offset];
         self.offset += 1;
         let ended = self.offset == word.len();
+
         let place = self.spec.iter().position(|&known| known == letter && letter != b':');
         let Some(place) = place else {
             return shell.fail([b"illegal option -", &[letter][..]].concat());
         };
+
         if self.spec.get(place + 1) != Some(&b':') {
             if ended {
                 self.next += 1;
@@ -194,6 +199,8 @@ impl<'a> Letters<'a> {
             }
             return Ok(Some((letter, b"")));
         }
+
+        // The value is the rest of the cluster, or else the next argument.
         let value = if ended {
             self.next += 1;
             match self.args.at(self.next) {
@@ -209,11 +216,12 @@ impl<'a> Letters<'a> {
     }
 }
 
-/// A number that is not negative and not too large for most uses.
+/// Parses a number from 0 to `i32::MAX`.
 pub(crate) fn count(shell: &mut Shell, text: &[u8]) -> Run<i64> {
     count_up_to(shell, text, i64::from(i32::MAX))
 }
 
+/// Parses a number from 0 to `most`, without a sign.
 pub(crate) fn count_up_to(shell: &mut Shell, text: &[u8], most: i64) -> Run<i64> {
     let value = std::str::from_utf8(text)
         .ok()

@@ -1,4 +1,4 @@
-//! `read`
+//! The `read` builtin.
 
 use std::os::fd::BorrowedFd;
 use std::time::{Duration, Instant};
@@ -13,13 +13,15 @@ use crate::expand::Separators;
 use crate::names::{self, Name, is_name};
 use crate::shell::{Escape, Run, Shell};
 
+/// The options of `read`.
 #[derive(Default)]
-struct Wanted {
+struct ReadOptions {
     raw: bool,
     silent: bool,
     characters: Option<usize>,
     delimiter: u8,
     deadline: Option<Instant>,
+    /// The descriptor to read from.
     number: usize,
     asks: bool,
 }
@@ -27,27 +29,30 @@ struct Wanted {
 /// `read [-rs] [-p prompt] [-n count] [-t seconds] [-d delimiter] [-u descriptor] [name]…`
 pub(super) fn read(shell: &mut Shell, args: Args<'_>) -> Run {
     let mut letters = Letters::new(args, "rsp:n:t:d:u:");
-    let mut wanted = Wanted { delimiter: b'\n', ..Wanted::default() };
+    let mut options = ReadOptions { delimiter: b'\n', ..ReadOptions::default() };
     let mut prompt: &[u8] = b"";
     while let Some((letter, value)) = letters.option(shell)? {
         match letter {
-            b'r' => wanted.raw = true,
-            b's' => wanted.silent = true,
+            b'r' => options.raw = true,
+            b's' => options.silent = true,
             b'p' => prompt = value,
             b'n' => {
                 let count = super::count(shell, value)?;
-                wanted.characters = usize::try_from(count).ok().filter(|&count| count > 0);
+                options.characters = usize::try_from(count).ok().filter(|&count| count > 0);
             }
             b't' => match seconds(value) {
                 // Only asks whether there is something to read.
-                Some(Duration::ZERO) => wanted.asks = true,
-                Some(duration) => wanted.deadline = Instant::now().checked_add(duration),
+                Some(Duration::ZERO) => options.asks = true,
+                Some(duration) => options.deadline = Instant::now().checked_add(duration),
                 None => return shell.fail([b"invalid timeout '", value, b"'"].concat()),
             },
-            b'd' => wanted.delimiter = value.first().copied().unwrap_or(0),
-            _ => wanted.number = usize::try_from(super::count(shell, value)?).unwrap_or(usize::MAX),
+            b'd' => options.delimiter = value.first().copied().unwrap_or(0),
+            _ => {
+                options.number = usize::try_from(super::count(shell, value)?).unwrap_or(usize::MAX)
+            }
         }
     }
+
     let mut variables = Vec::new();
     for word in args.from(letters.next) {
         if !is_name(word) {
@@ -55,19 +60,23 @@ pub(super) fn read(shell: &mut Shell, args: Args<'_>) -> Run {
         }
         variables.push(shell.names.intern(word));
     }
-    if !prompt.is_empty() && crate::jobs::is_terminal(wanted.number, &shell.files) {
+
+    if !prompt.is_empty() && crate::jobs::is_terminal(options.number, &shell.files) {
         shell.write_error(prompt);
     }
+    // Earlier output should appear before the wait; a failure is not `read`'s.
     shell.flush().ok();
-    if wanted.asks {
+
+    if options.asks {
         let ready =
-            shell.files.descriptor(wanted.number).is_some_and(|fd| wait(fd, Instant::now()));
+            shell.files.descriptor(options.number).is_some_and(|fd| wait(fd, Instant::now()));
         for &variable in &variables {
             shell.assign(variable, b"")?;
         }
         return Ok(i32::from(!ready));
     }
-    let line = match shell.read_line(&wanted)? {
+
+    let line = match shell.read_line(&options)? {
         Ok(line) => line,
         Err(status) => return Ok(status),
     };
@@ -94,29 +103,32 @@ struct Line {
 }
 
 impl Shell {
-    fn read_line(&mut self, wanted: &Wanted) -> Run<Result<Line, i32>> {
-        let Some(fd) = self.files.descriptor(wanted.number) else {
+    fn read_line(&mut self, options: &ReadOptions) -> Run<Result<Line, i32>> {
+        let Some(fd) = self.files.descriptor(options.number) else {
             return self.fail(format!(
                 "{}: {}",
-                wanted.number,
+                options.number,
                 crate::shell::errno_text(Errno::BADF)
             ));
         };
         let terminal =
-            if wanted.silent || wanted.characters.is_some() { quiet(fd, wanted) } else { None };
-        // What is read too far is given back, if the file can be rewound.
+            if options.silent || options.characters.is_some() { quiet(fd, options) } else { None };
+        // Input after the line belongs to the next command. So read byte by byte, unless the excess
+        // can be given back by seeking.
         let step = if seek(fd, SeekFrom::Current(0)).is_ok() { STEP_BYTES } else { 1 };
+
         let mut line = Line::default();
         let mut escaped = false;
         let mut buffer = [0; STEP_BYTES];
+
         let outcome = 'lines: loop {
-            if let Some(deadline) = wanted.deadline
+            if let Some(deadline) = options.deadline
                 && !wait(fd, deadline)
             {
                 line = Line { status: 1, ..Line::default() };
                 break Ok(());
             }
-            let want = if wanted.characters.is_some() { 1 } else { step };
+            let want = if options.characters.is_some() { 1 } else { step };
             let count = match rustix::io::read(fd, &mut buffer[..want]) {
                 Ok(count) => count,
                 Err(Errno::INTR) => {
@@ -133,6 +145,7 @@ impl Shell {
                 line.status = 1;
                 break Ok(());
             }
+
             for (index, &byte) in buffer[..count].iter().enumerate() {
                 let ends = if escaped {
                     escaped = false;
@@ -141,10 +154,10 @@ impl Shell {
                         line.text.push(byte);
                     }
                     false
-                } else if byte == b'\\' && !wanted.raw {
+                } else if byte == b'\\' && !options.raw {
                     escaped = true;
                     false
-                } else if byte == wanted.delimiter {
+                } else if byte == options.delimiter {
                     true
                 } else {
                     if byte != 0 {
@@ -152,18 +165,22 @@ impl Shell {
                     }
                     false
                 };
-                if ends || wanted.characters.is_some_and(|count| line.text.len() >= count) {
+                if ends || options.characters.is_some_and(|count| line.text.len() >= count) {
                     let back = (count - index - 1) as i64;
                     if back > 0 {
+                        // Seeking was found to work above.
                         seek(fd, SeekFrom::Current(-back)).ok();
                     }
                     break 'lines Ok(());
                 }
             }
         };
+
         if let Some(terminal) = terminal {
+            // Restoring is best effort; the terminal may be gone.
             tcsetattr(fd, OptionalActions::Now, &terminal).ok();
         }
+
         match outcome {
             Ok(()) => Ok(Ok(line)),
             Err(None) => {
@@ -240,6 +257,7 @@ impl Splitter<'_> {
         while end > start && self.is_white(end - 1) {
             end -= 1;
         }
+
         let first = {
             let saved = self.at;
             self.field();
@@ -275,14 +293,14 @@ fn wait(fd: BorrowedFd<'_>, deadline: Instant) -> bool {
     }
 }
 
-/// Makes a terminal silent, or give single characters; returns how it was.
-fn quiet(fd: BorrowedFd<'_>, wanted: &Wanted) -> Option<rustix::termios::Termios> {
+/// Turns off a terminal's echo or line buffering, and returns its old settings.
+fn quiet(fd: BorrowedFd<'_>, options: &ReadOptions) -> Option<rustix::termios::Termios> {
     let old = tcgetattr(fd).ok()?;
     let mut new = old.clone();
-    if wanted.silent {
+    if options.silent {
         new.local_modes.remove(LocalModes::ECHO | LocalModes::ECHOK | LocalModes::ECHONL);
     }
-    if wanted.characters.is_some() {
+    if options.characters.is_some() {
         new.local_modes.remove(LocalModes::ICANON);
         new.special_codes[rustix::termios::SpecialCodeIndex::VMIN] = 1;
         new.special_codes[rustix::termios::SpecialCodeIndex::VTIME] = 0;

@@ -1,10 +1,10 @@
-//! Builtins about variables: `export`, `readonly`, `local`, `unset`, `let`, `getopts`.
+//! The builtins for variables: `export`, `readonly`, `local`, `unset`, `let` and `getopts`.
 
 use super::{Args, Letters};
 use crate::names::{self, Name, is_name};
 use crate::shell::{Run, Shell};
 
-/// `export` and `readonly`.
+/// Runs `export` and `readonly`.
 pub(super) fn export(shell: &mut Shell, args: Args<'_>) -> Run {
     let exports = args.get(0) == b"export";
     let mut letters = Letters::new(args, if exports { "np" } else { "p" });
@@ -14,10 +14,12 @@ pub(super) fn export(shell: &mut Shell, args: Args<'_>) -> Run {
         off |= letter == b'n';
         print |= letter == b'p';
     }
+
     if letters.next >= args.len() || print {
         shell.print_marked(exports);
         return Ok(0);
     }
+
     for word in args.from(letters.next) {
         let (name, value) = shell.named_value(word)?;
         if let Some(value) = value {
@@ -33,7 +35,7 @@ pub(super) fn export(shell: &mut Shell, args: Args<'_>) -> Run {
 }
 
 impl Shell {
-    /// Splits `name=value`; a name that is none ends the script.
+    /// Splits `name[=value]`. An invalid name is an error.
     fn named_value<'a>(&mut self, word: &'a [u8]) -> Run<(Name, Option<&'a [u8]>)> {
         let (name, value) = match memchr::memchr(b'=', word) {
             Some(at) => (&word[..at], Some(&word[at + 1..])),
@@ -45,6 +47,7 @@ impl Shell {
         Ok((self.names.intern(name), value))
     }
 
+    /// Returns the variables' names in order, without inherited ones that are not valid names.
     fn sorted_names(&self) -> Vec<Name> {
         let mut names: Vec<Name> =
             self.vars.names().filter(|name| is_name(self.names.text(*name))).collect();
@@ -54,10 +57,12 @@ impl Shell {
         names
     }
 
+    /// Prints the exported or the read-only variables, as commands that restore them.
     fn print_marked(&mut self, exported: bool) {
         for name in self.sorted_names() {
             let Some(variable) = self.vars.get(name) else { continue };
-            if if exported { variable.exported } else { variable.readonly } {
+            let is_marked = if exported { variable.exported } else { variable.readonly };
+            if is_marked {
                 let mut line = if exported { b"export ".to_vec() } else { b"readonly ".to_vec() };
                 line.extend_from_slice(self.names.text(name));
                 if let Some(value) = &variable.value {
@@ -70,7 +75,7 @@ impl Shell {
         }
     }
 
-    /// All variables, for `set`.
+    /// Prints all variables, for `set`.
     pub(super) fn print_variables(&mut self) {
         for name in self.sorted_names() {
             let Some(value) = self.vars.get(name).and_then(|variable| variable.value.as_ref())
@@ -86,19 +91,24 @@ impl Shell {
     }
 }
 
+/// Runs `local [NAME[=VALUE] | -]…`.
 pub(super) fn local(shell: &mut Shell, args: Args<'_>) -> Run {
     if !shell.vars.in_function() {
         return shell.fail("not in a function");
     }
+
     for word in args.from(1) {
+        // `local -` restores the shell's options when the function returns.
         if word == b"-" {
             shell.local_options.get_or_insert(shell.options);
             continue;
         }
+
         let (name, value) = shell.named_value(word)?;
         let new = shell.vars.make_local(name);
         match value {
             Some(value) => shell.assign(name, value)?,
+            // Declaring a local variable again keeps its value.
             None if !new => {}
             None => {
                 if let Err(error) = shell.vars.unset_value(name) {
@@ -110,12 +120,14 @@ pub(super) fn local(shell: &mut Shell, args: Args<'_>) -> Run {
     Ok(0)
 }
 
+/// Runs `unset [-fv] NAME…`.
 pub(super) fn unset(shell: &mut Shell, args: Args<'_>) -> Run {
     let mut letters = Letters::new(args, "vf");
     let mut functions = false;
     while let Some((letter, _)) = letters.option(shell)? {
         functions = letter == b'f';
     }
+
     for word in args.from(letters.next) {
         if functions {
             if let Some(name) = shell.names.find(word)
@@ -125,6 +137,7 @@ pub(super) fn unset(shell: &mut Shell, args: Args<'_>) -> Run {
             }
             continue;
         }
+
         if !is_name(word) {
             return shell.fail([word, b": bad variable name"].concat());
         }
@@ -137,10 +150,12 @@ pub(super) fn unset(shell: &mut Shell, args: Args<'_>) -> Run {
     Ok(0)
 }
 
+/// Runs `let EXPRESSION…`, which succeeds if the last value is not zero.
 pub(super) fn evaluate(shell: &mut Shell, args: Args<'_>) -> Run {
     if args.len() < 2 {
         return shell.fail("expression expected");
     }
+
     let mut value = 0;
     for text in args.from(1) {
         value = shell.arithmetic_text(text)?;
@@ -148,6 +163,7 @@ pub(super) fn evaluate(shell: &mut Shell, args: Args<'_>) -> Run {
     Ok(i32::from(value == 0))
 }
 
+/// Runs `getopts OPTSTRING NAME [ARGUMENT]…`.
 pub(super) fn getopts(shell: &mut Shell, args: Args<'_>) -> Run {
     if args.len() < 3 {
         return shell.fail("usage: getopts optstring var [arg]");
@@ -157,33 +173,37 @@ pub(super) fn getopts(shell: &mut Shell, args: Args<'_>) -> Run {
         return shell.fail([args.get(2), b": bad variable name"].concat());
     }
     let variable = shell.names.intern(args.get(2));
+
     let words: Vec<Vec<u8>> = if args.len() > 3 {
         args.from(3).map(<[u8]>::to_vec).collect()
     } else {
         shell.positional.to_vec()
     };
+
     let index = shell
         .vars
         .value(names::OPTIND)
         .and_then(|text| std::str::from_utf8(text).ok()?.parse::<usize>().ok());
-    let mut step = Step {
+    let mut scanner = OptionScanner {
         spec,
         words: &words,
         // There may be fewer words than the last time.
         index: index.unwrap_or(1).clamp(1, words.len() + 1),
         offset: shell.getopts_offset,
     };
-    let outcome = step.next();
-    let index = step.index;
-    let offset = step.offset;
+    let outcome = scanner.next();
+    let index = scanner.index;
+    let offset = scanner.offset;
+
+    // With a leading colon, the script reports errors itself, and gets the letter in `OPTARG`.
     let quiet = spec.first() == Some(&b':');
     let (letter, value, status) = match outcome {
         Outcome::End => (b'?', None, 1),
         Outcome::Option(letter, value) => (letter, value, 0),
         Outcome::Unknown(letter) if quiet => (b'?', Some(vec![letter]), 0),
         Outcome::Unknown(letter) => {
-            let told = shell.names.find(b"OPTERR").and_then(|name| shell.variable(name));
-            if told.as_deref() != Some(b"0") {
+            let opterr = shell.names.find(b"OPTERR").and_then(|name| shell.variable(name));
+            if opterr.as_deref() != Some(b"0") {
                 shell.write_error(&[b"Illegal option -", &[letter][..], b"\n"].concat());
             }
             (b'?', None, 0)
@@ -194,6 +214,7 @@ pub(super) fn getopts(shell: &mut Shell, args: Args<'_>) -> Run {
             (b'?', None, 0)
         }
     };
+
     match value {
         Some(value) => shell.assign(names::OPTARG, &value)?,
         None => {
@@ -208,6 +229,7 @@ pub(super) fn getopts(shell: &mut Shell, args: Args<'_>) -> Run {
     Ok(status)
 }
 
+/// The result of one step of `getopts`.
 enum Outcome {
     End,
     Option(u8, Option<Vec<u8>>),
@@ -215,7 +237,8 @@ enum Outcome {
     NoValue(u8),
 }
 
-struct Step<'a> {
+/// The position of `getopts` in its arguments.
+struct OptionScanner<'a> {
     spec: &'a [u8],
     words: &'a [Vec<u8>],
     /// `OPTIND`: the next word, from 1.
@@ -224,8 +247,10 @@ struct Step<'a> {
     offset: usize,
 }
 
-impl Step<'_> {
+impl OptionScanner<'_> {
+    /// Reads one option, and moves past it and its value.
     fn next(&mut self) -> Outcome {
+        // `OPTIND` points past a cluster such as `-ab` as soon as its first letter has been read.
         let within = self.offset > 0 && self.index >= 2;
         let word = match self.words.get(if within { self.index - 2 } else { self.index - 1 }) {
             Some(word) if within && self.offset < word.len() => word,
@@ -247,17 +272,21 @@ impl Step<'_> {
                 word
             }
         };
+
         let letter = word[self.offset];
         self.offset += 1;
         let rest = &word[self.offset..];
         if rest.is_empty() {
             self.offset = 0;
         }
+
         let place = self.spec.iter().position(|&known| known == letter).filter(|_| letter != b':');
         let Some(place) = place else { return Outcome::Unknown(letter) };
         if self.spec.get(place + 1) != Some(&b':') {
             return Outcome::Option(letter, None);
         }
+
+        // The value is the rest of the cluster, or else the next word.
         self.offset = 0;
         if !rest.is_empty() {
             return Outcome::Option(letter, Some(rest.to_vec()));

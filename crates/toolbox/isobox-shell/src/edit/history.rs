@@ -75,6 +75,7 @@ impl History {
         if let Ok(mut file) =
             OpenOptions::new().append(true).create(true).mode(0o600).open(path(name))
         {
+            // Losing the history must not change the shell's exit status.
             file.write_all(&text).ok();
         }
         self.saved = self.lines.len();

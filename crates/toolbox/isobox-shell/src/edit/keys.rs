@@ -68,6 +68,7 @@ impl Shell {
             kept: Vec::new(),
         };
         let typed = editor.run(self);
+        // Restoring is best effort; the terminal may be gone.
         tcsetattr(fd, OptionalActions::Drain, &old).ok();
         self.write_error(b"\r\n");
         if let Typed::Line(line) = &typed {

@@ -1,4 +1,4 @@
-//! Fields as they are made: text, what of it may be a pattern, where it is split.
+//! Field splitting and pathname expansion, applied to a word's text as it is built.
 
 use crate::{glob, pattern};
 
@@ -50,7 +50,7 @@ impl Fields {
     }
 }
 
-/// The separators, by byte.
+/// The characters of `IFS`, as a table by byte.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Separators {
     kinds: [Kind; 256],
@@ -119,13 +119,13 @@ impl<'f> Builder<'f> {
         }
     }
 
-    /// Text within quotes.
+    /// Appends quoted text, which is neither split nor a pattern.
     pub(crate) fn quoted(&mut self, text: &[u8]) {
         self.quoted = true;
         self.fields.bytes.extend_from_slice(text);
     }
 
-    /// Text that is not quoted but is not split either.
+    /// Appends unquoted text that may be a pattern, but is not split.
     pub(crate) fn plain(&mut self, text: &[u8]) {
         let base = self.fields.bytes.len() - self.start;
         for (index, &byte) in text.iter().enumerate() {
@@ -138,7 +138,7 @@ impl<'f> Builder<'f> {
         self.fields.bytes.extend_from_slice(text);
     }
 
-    /// Text that an expansion outside quotes gave.
+    /// Appends the result of an unquoted expansion, and splits it at `IFS`.
     pub(crate) fn unquoted(&mut self, text: &[u8]) {
         if !self.splits {
             self.plain(text);
@@ -148,6 +148,7 @@ impl<'f> Builder<'f> {
             self.plain(text);
             return;
         };
+
         let mut rest = text;
         while !rest.is_empty() {
             let length = rest.iter().take_while(|&&byte| !separators.separates(byte)).count();
@@ -155,13 +156,14 @@ impl<'f> Builder<'f> {
             rest = &rest[length..];
             let Some(&byte) = rest.first() else { break };
             rest = &rest[1..];
+
             let mut white = separators.is_white(byte);
             if white && self.is_blank() {
                 continue;
             }
             self.quoted = true;
             self.finish();
-            // What follows belongs to the same separation: white space, and one other separator.
+            // One delimiter is any white space with at most one other separator.
             while let Some(&next) = rest.first() {
                 match separators.kind(next) {
                     Kind::None => break,
@@ -182,7 +184,8 @@ impl<'f> Builder<'f> {
         self.fields.bytes.len() == self.start && !self.quoted
     }
 
-    /// Ends the present field; one that is empty and not quoted is none.
+    /// Ends the current field, and expands it if it is a pattern. An empty unquoted field is
+    /// dropped.
     pub(crate) fn finish(&mut self) {
         if self.is_blank() {
             return;
@@ -196,6 +199,7 @@ impl<'f> Builder<'f> {
         if pattern {
             let pattern = self.pattern();
             let found = glob::expand(&pattern);
+            // A pattern without matches stays as it is.
             if !found.is_empty() {
                 self.fields.bytes.truncate(self.start);
                 for name in found {
@@ -205,6 +209,7 @@ impl<'f> Builder<'f> {
                 return;
             }
         }
+
         self.fields.ends.push(self.fields.bytes.len());
         self.begin();
     }

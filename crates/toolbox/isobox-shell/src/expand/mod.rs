@@ -1,4 +1,4 @@
-//! From words to fields: parameters, substitutions, splitting, names of files.
+//! Word expansion: parameters, substitutions, field splitting and pathnames.
 
 mod fields;
 mod number;
@@ -20,12 +20,13 @@ impl Shell {
         Box::new(Separators::new(self.vars.ifs()))
     }
 
-    /// Adds the fields that a word becomes.
+    /// Expands a word, and appends the resulting fields.
     pub(crate) fn expand(&mut self, word: &Word, fields: &mut Fields) -> Run<()> {
         if let Some(text) = &word.constant {
             fields.push(text);
             return Ok(());
         }
+
         let globs = !self.options.noglob();
         let mut builder = Builder::new(fields, true, globs);
         self.parts(&word.parts, &mut builder, false)?;
@@ -33,7 +34,7 @@ impl Shell {
         Ok(())
     }
 
-    /// The text that a word becomes where it is not split.
+    /// Expands a word into one string, without splitting or pathname expansion.
     pub(crate) fn expand_text(&mut self, word: &Word) -> Run<Vec<u8>> {
         if let Some(text) = &word.constant {
             return Ok(text.to_vec());
@@ -44,7 +45,7 @@ impl Shell {
         Ok(builder.take_text())
     }
 
-    /// The pattern that a word becomes.
+    /// Expands a word into a pattern, in which quoted text is literal.
     pub(crate) fn expand_pattern(&mut self, word: &Word) -> Run<Vec<u8>> {
         let mut fields = Fields::default();
         let mut builder = Builder::new(&mut fields, false, false);
@@ -52,7 +53,7 @@ impl Shell {
         Ok(builder.pattern())
     }
 
-    /// The regular expression that a word becomes.
+    /// Expands a word into a regular expression, in which quoted text is literal.
     pub(crate) fn expand_regex(&mut self, word: &Word) -> Run<Vec<u8>> {
         let mut fields = Fields::default();
         let mut builder = Builder::new(&mut fields, false, false);
@@ -61,7 +62,8 @@ impl Shell {
         Ok(builder.regex())
     }
 
-    /// Adds what parts of a word become. `operand`: within `${x:-…}`, where literal text is split.
+    /// Expands the parts of a word. `operand` is set within `${x:-…}`, where literal text is split
+    /// too.
     pub(crate) fn parts(
         &mut self,
         parts: &[Part],
@@ -116,6 +118,7 @@ impl Shell {
         }
     }
 
+    /// Returns a user's home directory, or `$HOME` for an empty name.
     fn home(&mut self, user: &[u8]) -> Option<Vec<u8>> {
         if user.is_empty() {
             return self.variable(names::HOME);

@@ -1,4 +1,4 @@
-//! `$x` and all that braces can do with it.
+//! Parameter expansion: `$x`, and the operators of `${x…}`.
 
 use std::borrow::Cow;
 
@@ -21,6 +21,7 @@ impl Shell {
         if matches!(param.operation, Operation::Value) {
             return self.value(param.parameter, quoted, builder);
         }
+
         let value = self.parameter_value(param.parameter);
         match &param.operation {
             Operation::Value => {}
@@ -84,6 +85,7 @@ impl Shell {
         if !quoted && builder.splits && builder.separators.is_none() {
             builder.separators = Some(self.separators());
         }
+
         let value = match parameter {
             Parameter::Variable(name) => self.vars.value(name).map(Cow::Borrowed),
             Parameter::Positional(index) => {
@@ -91,6 +93,7 @@ impl Shell {
             }
             Parameter::Special(which) => self.special(which),
         };
+
         match value {
             Some(value) if quoted => builder.quoted(&value),
             Some(value) => builder.unquoted(&value),
@@ -144,7 +147,7 @@ impl Shell {
         self.parts(&word.parts, builder, true)
     }
 
-    /// `$@` and `$*`
+    /// Expands `$@` or `$*`, with any operator.
     fn all_positional(
         &mut self,
         which: u8,
@@ -211,6 +214,7 @@ impl Shell {
             Some(length) => self.arithmetic(length)?,
             None => count,
         };
+
         if start < 0 || length <= 0 {
             return Ok(Vec::new());
         }
@@ -218,6 +222,8 @@ impl Shell {
         Ok(all.skip(start as usize).take(length as usize).cloned().collect())
     }
 
+    /// Appends positional parameters: joined for `"$*"` and where nothing is split, and otherwise a
+    /// field each.
     fn give_all(&mut self, which: u8, values: &[Vec<u8>], quoted: bool, builder: &mut Builder<'_>) {
         let joined = (quoted && which == b'*') || !builder.splits;
         if joined {
@@ -232,6 +238,7 @@ impl Shell {
             self.give(&text, quoted, builder);
             return;
         }
+
         for (index, value) in values.iter().enumerate() {
             if index > 0 {
                 builder.finish();
@@ -240,6 +247,7 @@ impl Shell {
         }
     }
 
+    /// Applies an operator that edits the value: `#`, `%`, `/` or a substring.
     fn transform(&mut self, value: &[u8], operation: &Operation) -> Run<Vec<u8>> {
         match operation {
             Operation::RemovePrefix { longest, pattern } => {
@@ -270,6 +278,7 @@ impl Shell {
     }
 }
 
+/// Returns the value if it counts as set. With a colon, an empty one does not.
 fn given(value: Option<Vec<u8>>, colon: bool) -> Option<Vec<u8>> {
     value.filter(|value| !colon || !value.is_empty())
 }
@@ -282,6 +291,7 @@ fn replace(value: &[u8], pattern: &[u8], replacement: &[u8], all: bool) -> Vec<u
     if value.is_empty() && !pattern.is_empty() && pattern::matches(pattern, b"") {
         return replacement.to_vec();
     }
+
     let mut changed = Vec::with_capacity(value.len());
     let mut from = 0;
     while let Some((start, end)) = pattern::find(pattern, value, from) {
@@ -304,6 +314,7 @@ fn substring(value: &[u8], offset: i64, length: Option<i64>) -> Vec<u8> {
     if start < 0 || start > count {
         return Vec::new();
     }
+
     let end = match length {
         None => count,
         Some(length) if length < 0 => count.saturating_add(length),

@@ -1,4 +1,5 @@
-//! The grammar of commands.
+//! The grammar of commands, by recursive descent. To look ahead, the parser saves its position and
+//! line, reads a token, and restores them.
 
 use std::rc::Rc;
 
@@ -21,18 +22,19 @@ impl Parser<'_> {
         token
     }
 
-    /// The next token if it is this operator.
+    /// Consumes the next token if it is the operator `wanted`.
     fn op(&mut self, wanted: &str) -> Result<bool> {
         let position = self.position;
         let line = self.line;
         if matches!(self.shallow_token()?, Token::Op(op) if op == wanted) {
             return Ok(true);
         }
+
         (self.position, self.line) = (position, line);
         Ok(false)
     }
 
-    /// The next word if it is reserved, aliases expanded before.
+    /// Returns the next word if it is reserved, without consuming it. Aliases are expanded first.
     fn reserved_ahead(&mut self) -> Result<Option<&'static str>> {
         loop {
             let position = self.position;
@@ -44,6 +46,7 @@ impl Parser<'_> {
                 (self.position, self.line) = (position, line);
                 return Ok(None);
             };
+
             let found = literal(&word)
                 .and_then(|text| super::RESERVED.iter().find(|word| word.as_bytes() == text));
             if found.is_none() && self.expand_alias(&word, start) {
@@ -62,7 +65,7 @@ impl Parser<'_> {
         }
     }
 
-    /// Newlines, with the here-documents that begin there.
+    /// Skips newlines, and reads the here-documents that begin after them.
     fn newlines(&mut self) -> Result<()> {
         loop {
             let position = self.position;
@@ -78,7 +81,7 @@ impl Parser<'_> {
         }
     }
 
-    /// Commands up to the end of the line.
+    /// Parses the commands up to the end of the line.
     pub(super) fn complete_line(&mut self) -> Result<Node> {
         let mut nodes = Vec::new();
         loop {
@@ -103,6 +106,8 @@ impl Parser<'_> {
                 }
                 token => return self.unexpected(&token, None),
             }
+
+            // A `;` or `&` may be the last thing on the line.
             let position = self.position;
             let line = self.line;
             match self.shallow_token()? {
@@ -120,10 +125,12 @@ impl Parser<'_> {
                 _ => (self.position, self.line) = (position, line),
             }
         }
+
         Ok(sequence(nodes))
     }
 
-    /// Commands up to one of the reserved words or operators; an operator is taken, a word is not.
+    /// Parses commands up to one of `ends`. A closing `)` is consumed; a reserved word or the end
+    /// of a `case` arm is left for the caller.
     pub(super) fn list_until(&mut self, ends: &[&'static str], may_be_empty: bool) -> Result<Node> {
         let mut nodes = Vec::new();
         loop {
@@ -131,6 +138,7 @@ impl Parser<'_> {
             if let Some(node) = self.end_of_list(ends, may_be_empty, &mut nodes)? {
                 return Ok(node);
             }
+
             let start = self.position;
             let node = self.and_or()?;
             let position = self.position;
@@ -157,12 +165,14 @@ impl Parser<'_> {
         }
     }
 
+    /// Wraps a command that ends in `&`, with its source text for `jobs`.
     fn background(&self, node: Node, start: usize, end: usize) -> Node {
         // An alias may have moved the beginning.
         let text = self.text.get(start..end).unwrap_or_default().trim_ascii();
         Node::Background(Rc::new(node), Rc::from(text))
     }
 
+    /// Returns the finished list if the next token is one of `ends`.
     fn end_of_list(
         &mut self,
         ends: &[&'static str],
@@ -171,6 +181,7 @@ impl Parser<'_> {
     ) -> Result<Option<Node>> {
         // An alias may be what ends the list.
         self.reserved_ahead()?;
+
         let position = self.position;
         let line = self.line;
         let token = self.shallow_token()?;
@@ -185,6 +196,7 @@ impl Parser<'_> {
             }
             _ => false,
         };
+
         if !found {
             (self.position, self.line) = (position, line);
             return Ok(None);
@@ -192,6 +204,7 @@ impl Parser<'_> {
         if nodes.is_empty() && !may_be_empty {
             return self.unexpected(&token, None);
         }
+
         let keep = matches!(token, Token::Word(_)) || ends.contains(&";;");
         if keep {
             (self.position, self.line) = (position, line);
@@ -199,6 +212,7 @@ impl Parser<'_> {
         Ok(Some(sequence(std::mem::take(nodes))))
     }
 
+    /// Parses pipelines joined by `&&` and `||`.
     fn and_or(&mut self) -> Result<Node> {
         let first = self.pipeline()?;
         let mut rest = Vec::new();
@@ -231,6 +245,7 @@ impl Parser<'_> {
     fn time_keyword(&mut self) -> Result<Option<bool>> {
         let position = self.position;
         let line = self.line;
+
         if self.word(b"time")? {
             let posix = self.word(b"-p")?;
             let compound = match self.ahead()? {
@@ -248,6 +263,7 @@ impl Parser<'_> {
                 return Ok(Some(posix));
             }
         }
+
         (self.position, self.line) = (position, line);
         Ok(None)
     }
@@ -260,10 +276,12 @@ impl Parser<'_> {
         if let Some(posix) = self.time_keyword()? {
             return Ok(Node::Time(Box::new(self.deeper(Self::pipeline)?), posix));
         }
+
         let first = self.pipe_element()?;
         if !self.op("|")? {
             return Ok(first);
         }
+
         let mut elements = vec![first];
         loop {
             self.newlines()?;
@@ -278,10 +296,12 @@ impl Parser<'_> {
         self.deeper(|parser| parser.element())
     }
 
+    /// Parses one command of a pipeline. A compound command may be followed by redirections.
     fn element(&mut self) -> Result<Node> {
         let reserved = self.reserved_ahead()?;
         let position = self.position;
         let line = self.line;
+
         let node = match reserved {
             Some("if") => self.if_command()?,
             Some("while") => self.while_command(false)?,
@@ -309,6 +329,7 @@ impl Parser<'_> {
                 if !self.op("(")? {
                     return self.simple();
                 }
+                // `((` is arithmetic if it parses as such, and otherwise two subshells.
                 if self.raw() == Some(b'(')
                     && let Some(arithmetic) = self.arithmetic()?
                 {
@@ -321,6 +342,7 @@ impl Parser<'_> {
                 }
             }
         };
+
         let redirections = self.redirections()?;
         if redirections.is_empty() {
             return Ok(node);
@@ -352,6 +374,7 @@ impl Parser<'_> {
             let body = self.list_until(&["elif", "else", "fi"], false)?;
             command.branches.push((condition, body));
         }
+
         if self.word(b"else")? {
             command.otherwise = Some(self.list_until(&["fi"], false)?);
         }
@@ -376,6 +399,7 @@ impl Parser<'_> {
     fn for_command(&mut self) -> Result<Node> {
         self.token()?;
         let line = self.line;
+
         let token = self.token()?;
         let variable = match &token {
             Token::Word(word) => literal(word).filter(|text| is_name(text)).map(<[u8]>::to_vec),
@@ -387,9 +411,11 @@ impl Parser<'_> {
             }
             return self.error("bad for loop variable");
         };
+
         let variable = self.names.intern(&variable);
         let semicolon = self.op(";")?;
         self.newlines()?;
+
         let mut words = None;
         if !semicolon && matches!(self.ahead()?, Token::Word(word) if literal(&word) == Some(b"in"))
         {
@@ -409,8 +435,9 @@ impl Parser<'_> {
             words = Some(list);
             self.newlines()?;
         }
+
         let body = if matches!(self.ahead()?, Token::Word(word) if literal(&word) == Some(b"{")) {
-            // Not POSIX's, but scripts have it.
+            // Braces in place of `do` and `done` are not in POSIX, but scripts use them.
             self.token()?;
             let body = self.list_until(&["}"], false)?;
             self.token()?;
@@ -430,6 +457,7 @@ impl Parser<'_> {
         };
         self.newlines()?;
         self.expect_reserved("in")?;
+
         let mut arms = Vec::new();
         loop {
             self.newlines()?;
@@ -440,6 +468,7 @@ impl Parser<'_> {
             if matches!(token, Token::Op("(")) {
                 token = self.token()?;
             }
+
             let mut patterns = Vec::new();
             loop {
                 match token {
@@ -459,6 +488,7 @@ impl Parser<'_> {
                     token => return self.unexpected(&token, Some(")")),
                 }
             }
+
             let body = self.list_until(&[";;", ";&", "esac"], true)?;
             let falls_through = match self.token()? {
                 Token::Op(op) => op == ";&",
@@ -480,6 +510,7 @@ impl Parser<'_> {
             _ => None,
         };
         let Some(name) = name else { return self.unexpected(&token, None) };
+
         if self.op("(")? && !self.op(")")? {
             let token = self.token()?;
             return self.unexpected(&token, Some(")"));
@@ -494,6 +525,7 @@ impl Parser<'_> {
         Ok(Node::Function(name, Rc::new(Function { body })))
     }
 
+    /// Parses a simple command, or a function definition if `(` follows the first word.
     fn simple(&mut self) -> Result<Node> {
         let mut command = Simple {
             line: self.line,
@@ -504,8 +536,10 @@ impl Parser<'_> {
             builtin: None,
             declares: false,
         };
+
         // Whether the next word comes from an alias, and may be another one.
         let mut replaced = false;
+
         loop {
             self.skip_blanks()?;
             let position = self.position;
@@ -515,6 +549,7 @@ impl Parser<'_> {
                 command.redirections.push(redirection);
                 continue;
             }
+
             match token {
                 Token::Word(word) => {
                     let first = command.words.is_empty();
@@ -568,10 +603,12 @@ impl Parser<'_> {
             Token::Word(_) => return self.error("unexpected word (expecting \")\")"),
             token => return self.unexpected(&token, Some(")")),
         }
+
         let name = match literal(name) {
             Some(name) if !is_reserved(name) => name.to_vec(),
             _ => return self.error("bad function name"),
         };
+
         let special = builtins::find(&name).is_some_and(|builtin| builtin.special);
         if special || name.iter().any(|byte| b"/=".contains(byte)) {
             return self.error("bad function name");
@@ -579,6 +616,7 @@ impl Parser<'_> {
         self.function_body(&name)
     }
 
+    /// Adds a word to a simple command, as an assignment or an argument.
     fn add_word(&mut self, command: &mut Simple, word: Word) {
         if command.words.is_empty()
             && let Some(length) = assignment_prefix(&word)
@@ -587,6 +625,8 @@ impl Parser<'_> {
             command.assignments.push(assignment);
             return;
         }
+
+        // An argument of `export` and its relatives gets an assignment's tilde expansion.
         if command.declares && is_assignment(&word) {
             let length = assignment_prefix(&word).unwrap_or(0) + 1;
             let mut parts = word.parts;
@@ -595,6 +635,8 @@ impl Parser<'_> {
             command.words.push(Word::new(all));
             return;
         }
+
+        // A constant command name is resolved now, so that each execution need not.
         let word = Word::new(with_tilde(word.parts, false));
         if let Some(name) = &word.constant {
             let builtin = builtins::find(name);
@@ -626,7 +668,7 @@ impl Parser<'_> {
         }
     }
 
-    /// The redirection that a token begins.
+    /// Parses the redirection that `token` begins, if it begins one.
     fn redirection(&mut self, token: &Token) -> Result<Option<Redirection>> {
         let (number, op) = match token {
             Token::Number(number) => {
@@ -636,6 +678,7 @@ impl Parser<'_> {
             Token::Op(op) => (None, *op),
             _ => return Ok(None),
         };
+
         let descriptor = number.unwrap_or(i32::from(!op.starts_with('<')));
         let kind = match op {
             "<<" => RedirectionKind::Here(self.here_document(false)?),
@@ -648,6 +691,7 @@ impl Parser<'_> {
             "<<<" => RedirectionKind::HereString(self.target()?),
             "<&" => RedirectionKind::Duplicate(self.target()?),
             ">&" => {
+                // `>&FILE` redirects both outputs, as in bash.
                 let word = self.target()?;
                 let names_descriptor = !matches!(&word.constant, Some(text) if &text[..] != b"-" && !text.iter().all(u8::is_ascii_digit));
                 if number.is_none() && !names_descriptor {
@@ -690,7 +734,7 @@ pub(crate) fn is_assignment(word: &Word) -> bool {
     assignment_prefix(word).is_some()
 }
 
-/// The place of the equals sign, if what is before it is a name (and perhaps a plus sign).
+/// Returns the position of the equals sign, if the word begins with `NAME=` or `NAME+=`.
 fn assignment_prefix(word: &Word) -> Option<usize> {
     let Some(Part::Text(text)) = word.parts.first() else { return None };
     let equals = memchr::memchr(b'=', text)?;
@@ -700,7 +744,7 @@ fn assignment_prefix(word: &Word) -> Option<usize> {
     .then_some(equals)
 }
 
-/// Takes the first bytes of the text that a word begins with.
+/// Removes and returns the first `length` bytes of a word's leading text.
 fn cut_front(parts: &mut Vec<Part>, length: usize) -> Vec<u8> {
     let Some(Part::Text(text)) = parts.first() else { return Vec::new() };
     let head = text[..length].to_vec();

@@ -1,4 +1,4 @@
-//! `[[ … ]]`
+//! The parser of `[[ … ]]` conditions.
 
 use super::words::{Mode, with_tilde};
 use super::{Parser, Result, Token, literal};
@@ -9,12 +9,13 @@ const BINARY: &[&str] =
     &["-eq", "-ne", "-lt", "-le", "-gt", "-ge", "-nt", "-ot", "-ef", "=", "==", "!=", "=~"];
 
 impl Parser<'_> {
-    /// After `[[`; takes `]]`.
+    /// Parses a condition after `[[`, and consumes the `]]`.
     pub(super) fn condition(&mut self) -> Result<Condition> {
         let outer = std::mem::replace(&mut self.in_condition, true);
-        let condition = self.either();
+        let condition = self.disjunction();
         self.in_condition = outer;
         let condition = condition?;
+
         let token = self.condition_token()?;
         match &token {
             Token::Word(word) if literal(word) == Some(b"]]") => Ok(condition),
@@ -31,15 +32,15 @@ impl Parser<'_> {
         }
     }
 
-    fn either(&mut self) -> Result<Condition> {
-        let mut terms = vec![self.both()?];
+    fn disjunction(&mut self) -> Result<Condition> {
+        let mut terms = vec![self.conjunction()?];
         while self.condition_op("||")? {
-            terms.push(self.both()?);
+            terms.push(self.conjunction()?);
         }
         Ok(if terms.len() == 1 { terms.remove(0) } else { Condition::Or(terms) })
     }
 
-    fn both(&mut self) -> Result<Condition> {
+    fn conjunction(&mut self) -> Result<Condition> {
         let mut terms = vec![self.term()?];
         while self.condition_op("&&")? {
             terms.push(self.term()?);
@@ -64,7 +65,7 @@ impl Parser<'_> {
     fn term_inner(&mut self) -> Result<Condition> {
         match self.condition_token()? {
             Token::Op("(") => {
-                let inner = self.either()?;
+                let inner = self.disjunction()?;
                 let token = self.condition_token()?;
                 if !matches!(token, Token::Op(")")) {
                     return self.unexpected(&token, Some(")"));
@@ -106,6 +107,7 @@ impl Parser<'_> {
 
     fn binary(&mut self, left: Word) -> Result<Condition> {
         let left = Word::new(with_tilde(left.parts, false));
+
         let position = self.position;
         let line = self.line;
         let op: Vec<u8> = match self.token()? {
@@ -116,10 +118,12 @@ impl Parser<'_> {
             },
             _ => Vec::new(),
         };
+
         if op.is_empty() {
             (self.position, self.line) = (position, line);
             return Ok(Condition::NonEmpty(left));
         }
+
         if op == b"=~" {
             while matches!(self.peek()?, Some(b' ' | b'\t')) {
                 self.position += 1;
@@ -127,6 +131,7 @@ impl Parser<'_> {
             let regex = Word::new(self.word_parts(Mode::Regex)?);
             return Ok(Condition::Regex(left, regex));
         }
+
         let right = match self.token()? {
             Token::Word(word) => Word::new(with_tilde(word.parts, false)),
             token => return self.unexpected(&token, None),

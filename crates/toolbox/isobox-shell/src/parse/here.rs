@@ -13,12 +13,15 @@ impl Parser<'_> {
         while matches!(self.peek()?, Some(b' ' | b'\t')) {
             self.position += 1;
         }
+
         let start = self.position;
         let parts = self.word_parts(Mode::Delimiter)?;
         if parts.is_empty() {
             let token = self.token()?;
             return self.unexpected(&token, None);
         }
+
+        // Any quoting in the delimiter turns off expansion in the body.
         let quoted =
             self.text[start..self.position].iter().any(|byte| matches!(byte, b'\'' | b'"' | b'\\'));
         let mut delimiter = Vec::new();
@@ -28,6 +31,7 @@ impl Parser<'_> {
                 _ => return self.error("bad here-document delimiter"),
             }
         }
+
         let body = Rc::new(OnceCell::new());
         self.pending.push(Pending { delimiter, quoted, strip_tabs, body: Rc::clone(&body) });
         Ok(body)
@@ -47,12 +51,13 @@ impl Parser<'_> {
                 inner.depth = self.depth;
                 Word::new(inner.word_parts(Mode::Here)?)
             };
-            // Each cell is in the list once.
+            // The cell is still empty, since each is in the list only once.
             pending.body.set(word).ok();
         }
         Ok(())
     }
 
+    /// Reads the lines up to the delimiter.
     fn here_body(&mut self, pending: &Pending) -> Result<Vec<u8>> {
         let mut body = Vec::new();
         loop {
@@ -65,6 +70,7 @@ impl Parser<'_> {
                     self.position += 1;
                 }
             }
+
             let line_start = body.len();
             let mut at = self.position;
             loop {
@@ -78,11 +84,13 @@ impl Parser<'_> {
                 }
                 at += length + usize::from(ended);
                 self.line += u32::from(ended);
+
                 if ended && !pending.quoted && backslashes % 2 == 1 {
                     // A continued line is one line, also for the delimiter.
                     body.extend_from_slice(&line[..length - 1]);
                     continue;
                 }
+
                 body.extend_from_slice(line);
                 self.position = at;
                 if body[line_start..] == pending.delimiter[..] {

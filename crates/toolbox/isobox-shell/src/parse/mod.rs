@@ -1,8 +1,8 @@
-//! Text to commands: POSIX's grammar and ash's additions.
+//! The parser, for POSIX's grammar and ash's additions.
 //!
-//! The parser reads a slice of memory and does no input: where the text ends within a command and
-//! more may come, it says [`Stop::Incomplete`] and is asked again with more text. It knows
-//! variables by name only and expands nothing but aliases.
+//! It reads from memory and does no I/O. If the text ends within a command and more may come, it
+//! returns [`Stop::Incomplete`], and is called again with more text. It knows variables only by
+//! name, and expands nothing but aliases.
 
 mod commands;
 mod condition;
@@ -63,8 +63,8 @@ pub(crate) struct Parser<'a> {
     alias_next: Option<usize>,
     pending: Vec<Pending>,
     depth: u32,
-    /// Places of `((` that were found to be no arithmetic: nobody tries them twice, which nested
-    /// ones would multiply.
+    /// The positions of `((` that turned out not to be arithmetic. Trying them again would take
+    /// exponential time when they nest.
     not_arithmetic: BTreeSet<usize>,
     /// Within `[[ ]]`, whose words are read in another way.
     in_condition: bool,
@@ -129,7 +129,7 @@ impl<'a> Parser<'a> {
         self
     }
 
-    /// The next complete command; nothing at the end of the text.
+    /// Parses the next complete command. Returns `None` at the end of the text.
     pub(crate) fn command(&mut self) -> Result<Option<Node>> {
         self.alias_next = None;
         loop {
@@ -152,7 +152,7 @@ impl<'a> Parser<'a> {
         Err(Stop::Syntax(Box::new(SyntaxError { line: self.line, message: message.into() })))
     }
 
-    /// At the end of the text: either more is needed, or that is wrong.
+    /// Fails at the end of the text: as incomplete if more may come, and otherwise with `message`.
     pub(crate) fn unterminated<T>(&self, message: &str) -> Result<T> {
         if self.more { Err(Stop::Incomplete) } else { self.error(message) }
     }
@@ -161,6 +161,7 @@ impl<'a> Parser<'a> {
         if matches!(token, Token::End) && self.more {
             return Err(Stop::Incomplete);
         }
+
         let mut message = b"unexpected ".to_vec();
         match token {
             Token::End => message.extend_from_slice(b"end of file"),
@@ -176,29 +177,32 @@ impl<'a> Parser<'a> {
                 None => message.extend_from_slice(b"word"),
             },
         }
+
         if let Some(expected) = expected {
             message.extend_from_slice(format!(" (expecting \"{expected}\")").as_bytes());
         }
         self.error(message)
     }
 
+    /// Runs `parse` one nesting level deeper, within the limits of depth and stack.
     pub(crate) fn deeper<T>(&mut self, parse: impl FnOnce(&mut Self) -> Result<T>) -> Result<T> {
         if self.depth >= MAX_DEPTH || isobox_applet::stack::is_low() {
             return self.error("nesting too deep");
         }
+
         self.depth += 1;
         let outcome = parse(self);
         self.depth -= 1;
         outcome
     }
 
-    /// The next byte as it is.
+    /// Returns the next byte, without skipping line continuations.
     #[inline]
     pub(crate) fn raw(&self) -> Option<u8> {
         self.text.get(self.position).copied()
     }
 
-    /// The next byte after line continuations.
+    /// Skips line continuations, and returns the next byte.
     #[inline]
     pub(crate) fn peek(&mut self) -> Result<Option<u8>> {
         loop {
@@ -261,6 +265,7 @@ impl<'a> Parser<'a> {
     /// parsing it for every lookahead would take exponential time in nested substitutions.
     fn shallow_token(&mut self) -> Result<Token> {
         self.skip_blanks()?;
+
         let rest = &self.text[self.position..];
         let first_special = rest.iter().position(|byte| b" \t\n;&|<>()$`'\"".contains(byte));
         match first_special.map(|at| &rest[at..]) {
@@ -276,6 +281,7 @@ impl<'a> Parser<'a> {
         while self.active.last().is_some_and(|(_, end)| self.position >= *end) {
             self.active.pop();
         }
+
         let Some(byte) = self.peek()? else { return Ok(Token::End) };
         let op = match byte {
             b'\n' => {
@@ -283,16 +289,16 @@ impl<'a> Parser<'a> {
                 self.line += 1;
                 return Ok(Token::Newline);
             }
-            b'&' => self.operator(byte, &["&&", "&>>", "&>", "&"])?,
-            b'|' => self.operator(byte, &["||", "|"])?,
-            b';' => self.operator(byte, &[";;", ";&", ";"])?,
-            b'(' => self.operator(byte, &["("])?,
-            b')' => self.operator(byte, &[")"])?,
+            b'&' => self.operator(&["&&", "&>>", "&>", "&"])?,
+            b'|' => self.operator(&["||", "|"])?,
+            b';' => self.operator(&[";;", ";&", ";"])?,
+            b'(' => self.operator(&["("])?,
+            b')' => self.operator(&[")"])?,
             b'<' | b'>' if !self.in_condition && self.peek_second()? == Some(b'(') => {
                 return self.word_token();
             }
-            b'<' => self.operator(byte, &["<<<", "<<-", "<<", "<&", "<>", "<"])?,
-            b'>' => self.operator(byte, &[">>", ">&", ">|", ">"])?,
+            b'<' => self.operator(&["<<<", "<<-", "<<", "<&", "<>", "<"])?,
+            b'>' => self.operator(&[">>", ">&", ">|", ">"])?,
             b'0'..=b'9' => {
                 if let Some(number) = self.io_number() {
                     return Ok(Token::Number(number));
@@ -304,8 +310,8 @@ impl<'a> Parser<'a> {
         Ok(Token::Op(op))
     }
 
-    /// The longest of the operators, of which one begins with the next byte.
-    fn operator(&mut self, _first: u8, choices: &[&'static str]) -> Result<&'static str> {
+    /// Consumes the first of `choices` that matches. Longer operators must come first.
+    fn operator(&mut self, choices: &[&'static str]) -> Result<&'static str> {
         for op in choices {
             let position = self.position;
             let line = self.line;
@@ -325,6 +331,7 @@ impl<'a> Parser<'a> {
         unreachable!("the last choice is the byte itself")
     }
 
+    /// Consumes the descriptor number of a redirection, such as the `2` of `2>file`.
     fn io_number(&mut self) -> Option<i32> {
         let rest = &self.text[self.position..];
         let digits = rest.iter().take_while(|byte| byte.is_ascii_digit()).count();
@@ -345,18 +352,23 @@ impl<'a> Parser<'a> {
     pub(crate) fn expand_alias(&mut self, word: &Word, start: usize) -> bool {
         let Some(text) = literal(word) else { return false };
         let Some(value) = self.aliases.get(text) else { return false };
+        // An alias is not expanded again within its own text.
         if self.active.iter().any(|(name, _)| name == text) {
             return false;
         }
+
         let end = self.position;
         let name = text.to_vec();
         self.not_arithmetic.clear();
         self.text.splice(start..end, value.iter().copied());
+
         let grown = value.len() as isize - (end - start) as isize;
         for (_, place) in &mut self.active {
             *place = place.saturating_add_signed(grown);
         }
+
         let stop = start + value.len();
+        // After an alias that ends in a blank, the next word may be an alias too.
         self.alias_next =
             value.last().is_some_and(|byte| matches!(byte, b' ' | b'\t')).then_some(stop);
         self.active.push((name, stop));

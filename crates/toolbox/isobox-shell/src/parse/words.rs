@@ -42,6 +42,7 @@ impl Mode {
     }
 }
 
+/// A builder of a word's parts, which merges adjacent bytes of the same quoting.
 #[derive(Default)]
 struct Parts {
     done: Vec<Part>,
@@ -77,11 +78,12 @@ impl Parts {
 }
 
 impl Parser<'_> {
-    /// Reads the parts of a word; the byte that ends it is left.
+    /// Reads the parts of a word, up to but not including the byte that ends it.
     pub(super) fn word_parts(&mut self, mode: Mode) -> Result<Vec<Part>> {
         let mut parts = Parts::default();
         let mut parentheses = 0u32;
         let quotes = mode.quotes();
+
         loop {
             let byte = if mode == Mode::Here { self.raw() } else { self.peek()? };
             let Some(byte) = byte else {
@@ -97,6 +99,7 @@ impl Parser<'_> {
                     _ => return self.unterminated("missing '}'"),
                 }
             };
+
             match byte {
                 b'}' if matches!(mode, Mode::Brace | Mode::BraceQuoted | Mode::ReplacePattern) => {
                     break;
@@ -179,6 +182,7 @@ impl Parser<'_> {
                 }
             }
         }
+
         parts.flush();
         Ok(parts.done)
     }
@@ -195,7 +199,7 @@ impl Parser<'_> {
         Ok(())
     }
 
-    /// After the opening quote; takes the closing one.
+    /// Reads the text after an opening single quote, and consumes the closing one.
     fn single_quoted(&mut self) -> Result<Vec<u8>> {
         let rest = &self.text[self.position..];
         let Some(length) = memchr::memchr(b'\'', rest) else {
@@ -208,12 +212,14 @@ impl Parser<'_> {
         Ok(text)
     }
 
+    /// Reads a backslash. Within quotes it escapes only a few characters, and is otherwise literal.
     fn backslash(&mut self, mode: Mode, parts: &mut Parts) {
         self.position += 1;
         let Some(next) = self.raw() else {
             parts.byte(b'\\', true);
             return;
         };
+
         let special: &[u8] = match mode {
             Mode::Double | Mode::Arithmetic | Mode::Offset => b"$`\"\\",
             Mode::BraceQuoted => b"$`\"\\}",
@@ -225,6 +231,7 @@ impl Parser<'_> {
                 return;
             }
         };
+
         if special.contains(&next) {
             self.position += 1;
             parts.byte(next, true);
@@ -233,7 +240,7 @@ impl Parser<'_> {
         }
     }
 
-    /// At a dollar sign.
+    /// Reads the expansion that begins at a dollar sign.
     fn dollar(&mut self, mode: Mode, parts: &mut Parts) -> Result<()> {
         let quoted = mode.quotes();
         self.position += 1;
@@ -290,15 +297,17 @@ impl Parser<'_> {
         Ok(name)
     }
 
-    /// At the second parenthesis of `$((`; takes the closing ones. Nothing if it is a command
-    /// substitution that begins with a subshell.
+    /// Parses arithmetic from the second parenthesis of `$((`, and consumes the closing ones.
+    /// Returns `None` if this is a command substitution that begins with a subshell.
     pub(super) fn arithmetic(&mut self) -> Result<Option<Arithmetic>> {
         let position = self.position;
         let line = self.line;
         let pending = self.pending.len();
+
         if self.not_arithmetic.contains(&position) {
             return Ok(None);
         }
+
         self.position += 1;
         let parsed = self.deeper(|parser| parser.word_parts(Mode::Arithmetic));
         match parsed {
@@ -313,6 +322,8 @@ impl Parser<'_> {
             Err(Stop::Incomplete) => return Err(Stop::Incomplete),
             Err(_) => {}
         }
+
+        // Not arithmetic: go back, and forget the here-documents seen on the way.
         (self.position, self.line) = (position, line);
         self.pending.truncate(pending);
         self.not_arithmetic.insert(position);
@@ -332,7 +343,7 @@ impl Parser<'_> {
         body
     }
 
-    /// After the opening backquote; takes the closing one.
+    /// Parses a backquoted command: first its escapes are removed, and then the text is parsed.
     fn backquoted(&mut self, mode: Mode) -> Result<Node> {
         let line = self.line;
         let mut text = Vec::new();
@@ -361,6 +372,7 @@ impl Parser<'_> {
                 _ => text.push(byte),
             }
         }
+
         let mut inner = Parser::new(&mut text, 0, self.names, self.aliases);
         inner.line = line;
         inner.depth = self.depth;
@@ -387,7 +399,7 @@ impl Parser<'_> {
         })
     }
 
-    /// After `${`; takes the closing brace.
+    /// Parses the text after `${`, and consumes the closing brace.
     fn braced(&mut self, quoted: bool) -> Result<Param> {
         let mut length = false;
         if self.peek()? == Some(b'#') {
@@ -410,6 +422,7 @@ impl Parser<'_> {
             };
             self.position += usize::from(length);
         }
+
         let parameter = match self.peek()? {
             Some(byte) if is_name_start(byte) => {
                 let name = self.name()?;
@@ -432,12 +445,14 @@ impl Parser<'_> {
             None => return self.unterminated("missing '}'"),
             _ => return self.bad_substitution(quoted),
         };
+
         if length {
             if !self.take(b'}')? {
                 return self.bad_substitution(quoted);
             }
             return Ok(Param { parameter, operation: Operation::Length });
         }
+
         let operation = self.operation(quoted)?;
         if matches!(operation, Operation::Bad) {
             return self.bad_substitution(quoted);
@@ -448,6 +463,7 @@ impl Parser<'_> {
         Ok(Param { parameter, operation })
     }
 
+    /// Skips an invalid `${…}`. It is an error only if it is expanded.
     fn bad_substitution(&mut self, quoted: bool) -> Result<Param> {
         self.word_parts(if quoted { Mode::BraceQuoted } else { Mode::Brace })?;
         if !self.take(b'}')? {
@@ -456,6 +472,7 @@ impl Parser<'_> {
         Ok(Param { parameter: Parameter::Special(b'#'), operation: Operation::Bad })
     }
 
+    /// Parses the operator and operand after a parameter's name.
     fn operation(&mut self, quoted: bool) -> Result<Operation> {
         let Some(byte) = self.peek()? else { return self.unterminated("missing '}'") };
         let colon = byte == b':';
@@ -463,6 +480,7 @@ impl Parser<'_> {
             self.position += 1;
         }
         let Some(byte) = self.peek()? else { return self.unterminated("missing '}'") };
+
         match byte {
             b'}' if !colon => return Ok(Operation::Value),
             b'-' | b'=' | b'?' | b'+' => {
@@ -510,6 +528,7 @@ impl Parser<'_> {
         if offset.is_empty() && self.peek()? == Some(b'}') {
             return self.error("missing '}'");
         }
+
         let offset = self.compile(offset);
         let length = if self.take(b':')? {
             let length = self.deeper(|parser| parser.word_parts(Mode::Offset))?;
@@ -520,7 +539,7 @@ impl Parser<'_> {
         Ok(Operation::Substring { offset, length })
     }
 
-    /// After `$'`; takes the closing quote.
+    /// Reads the text after `$'`, and consumes the closing quote.
     fn ansi_quoted(&mut self) -> Result<Vec<u8>> {
         let mut text = Vec::new();
         loop {
@@ -576,6 +595,7 @@ pub(super) fn with_tilde(parts: Vec<Part>, assignment: bool) -> Vec<Part> {
     if !parts.iter().any(|part| matches!(part, Part::Text(text) if text.contains(&b'~'))) {
         return parts;
     }
+
     let mut found = Vec::new();
     let count = parts.len();
     for (index, part) in parts.into_iter().enumerate() {
@@ -583,6 +603,7 @@ pub(super) fn with_tilde(parts: Vec<Part>, assignment: bool) -> Vec<Part> {
             found.push(part);
             continue;
         };
+
         let mut rest: &[u8] = &text;
         let mut start = index == 0;
         let mut plain = Vec::new();
@@ -603,6 +624,7 @@ pub(super) fn with_tilde(parts: Vec<Part>, assignment: bool) -> Vec<Part> {
                     continue;
                 }
             }
+
             start = assignment && rest[0] == b':';
             plain.push(rest[0]);
             rest = &rest[1..];
