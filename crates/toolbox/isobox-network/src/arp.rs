@@ -9,7 +9,7 @@ use isopod_netlink::{CREATE, REPLACE};
 use crate::connection::resolve_one;
 use crate::rtnetlink::{DEL_NEIGHBOUR, GET_ROUTE, INET, Kernel, NEW_NEIGHBOUR, mac, octets};
 
-/// `arp`
+/// The `arp` applet, which shows and changes the ARP cache.
 pub(crate) const ARP: Applet = Applet::new(
     "arp",
     arp,
@@ -45,7 +45,7 @@ fn arp(cx: &mut Context<'_>) -> Result<Status> {
             'D' => of_device = true,
             's' | 'd' => verb = Some(option),
             'a' => {}
-            _ => {
+            'A' | 'p' | 'H' | 't' => {
                 let name = arguments.text()?;
                 if name != "inet" && name != "ether" {
                     return Err(Error::message(format!(
@@ -53,6 +53,7 @@ fn arp(cx: &mut Context<'_>) -> Result<Status> {
                     )));
                 }
             }
+            _ => return Err(arguments.unhandled(option)),
         }
     }
     let words: Vec<String> =

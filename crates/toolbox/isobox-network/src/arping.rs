@@ -14,7 +14,7 @@ use crate::connection::{failed, resolve_one};
 use crate::ping::milliseconds;
 use crate::rtnetlink::{Kernel, colons, flags};
 
-/// `arping`
+/// The `arping` applet, which sends ARP requests.
 pub(crate) const ARPING: Applet = Applet::new(
     "arping",
     arping,
@@ -178,11 +178,12 @@ fn arping(cx: &mut Context<'_>) -> Result<Status> {
             'c' => options.count = Some(number::unsigned(&arguments.value())?),
             'w' => options.timeout = Some(number::seconds(&arguments.value())?),
             'I' => device = arguments.text()?,
-            _ => {
+            's' => {
                 let text = arguments.text()?;
                 let invalid = |_| Error::message(format!("invalid source address {text}"));
                 source = Some(text.parse::<Ipv4Addr>().map_err(invalid)?);
             }
+            _ => return Err(arguments.unhandled(option)),
         }
     }
     let host = arguments.operands_between(1, 1)?.remove(0).to_string_lossy().into_owned();
@@ -209,6 +210,7 @@ fn arping(cx: &mut Context<'_>) -> Result<Status> {
         writeln!(cx.stdout, "ARPING {target} from {source} {device}")?;
         cx.stdout.flush()?;
     }
+    // This fails only for a signal that cannot be caught.
     caught::set_action(signals::INTERRUPT, caught::Action::Catch).ok();
     let counts = probe(cx, &options, link.index, mac, source, target)?;
     if !options.quiet {

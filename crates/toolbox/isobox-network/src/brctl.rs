@@ -8,7 +8,7 @@ use isopod_netlink::{Attributes, CREATE, EXCLUSIVE};
 
 use crate::rtnetlink::{DEL_LINK, Kernel, Link, NEW_LINK, colons, link, link_header};
 
-/// `brctl`
+/// The `brctl` applet, which manages bridges.
 pub(crate) const BRCTL: Applet = Applet::new(
     "brctl",
     brctl,

@@ -10,7 +10,7 @@ use rustix::fs::{Mode, OFlags};
 
 use crate::rtnetlink::{DEL_LINK, Kernel, NEW_LINK, flags, link, link_header, mac};
 
-/// `vconfig`
+/// The `vconfig` applet, which manages VLAN interfaces.
 pub(crate) const VCONFIG: Applet = Applet::new(
     "vconfig",
     vconfig,
@@ -101,7 +101,7 @@ fn vconfig(cx: &mut Context<'_>) -> Result<Status> {
     Ok(Status::SUCCESS)
 }
 
-/// `tunctl`
+/// The `tunctl` applet, which creates and deletes TAP interfaces.
 pub(crate) const TUNCTL: Applet = Applet::new(
     "tunctl",
     tunctl,
@@ -140,11 +140,12 @@ fn tunctl(cx: &mut Context<'_>) -> Result<Status> {
                 let id = users::uid_of(&text).or_else(|| text.parse().ok());
                 owner = id.ok_or_else(|| Error::message(format!("unknown user {text}")))?;
             }
-            _ => {
+            'g' => {
                 let text = arguments.text()?;
                 let id = users::gid_of(&text).or_else(|| text.parse().ok());
                 group = Some(id.ok_or_else(|| Error::message(format!("unknown group {text}")))?);
             }
+            _ => return Err(arguments.unhandled(option)),
         }
     }
     arguments.operands_between(0, 0)?;
@@ -172,7 +173,7 @@ fn tunctl(cx: &mut Context<'_>) -> Result<Status> {
     Ok(Status::SUCCESS)
 }
 
-/// `nameif`
+/// The `nameif` applet, which renames interfaces.
 pub(crate) const NAMEIF: Applet = Applet::new(
     "nameif",
     nameif,
@@ -220,7 +221,7 @@ fn nameif(cx: &mut Context<'_>) -> Result<Status> {
     Ok(cx.status())
 }
 
-/// `ifenslave`
+/// The `ifenslave` applet, which manages the members of a bond.
 pub(crate) const IFENSLAVE: Applet = Applet::new(
     "ifenslave",
     ifenslave,
@@ -244,7 +245,9 @@ fn ifenslave(cx: &mut Context<'_>) -> Result<Status> {
         match option {
             'c' => activate = true,
             'd' => detach = true,
-            _ => {}
+            // Accepted for compatibility; no effect.
+            'f' | 'a' | 'v' => {}
+            _ => return Err(arguments.unhandled(option)),
         }
     }
     let words = arguments.operands_between(2, usize::MAX)?;

@@ -16,7 +16,7 @@ pub(crate) use options::Options;
 pub(crate) use relay::DHCPRELAY;
 pub(crate) use server::UDHCPD;
 
-use isobox_applet::{Context, Error, syslog, write_all};
+use isobox_applet::{Context, Error, syslog};
 pub(crate) use isopod_dhcp::packet::Packet;
 use isopod_dhcp::{frames, packet};
 
@@ -26,7 +26,7 @@ pub(crate) const CLIENT_PORT: u16 = 68;
 /// Says what happens, also to the system's log if that is wanted.
 fn say(cx: &Context<'_>, logged: bool, text: &str) {
     let name = cx.applet.name;
-    write_all(cx.stderr, format!("{name}: {text}\n").as_bytes()).ok();
+    cx.write_stderr(format!("{name}: {text}\n").as_bytes());
     if logged {
         syslog::send(syslog::DAEMON | syslog::INFO, name, text.as_bytes());
     }

@@ -9,7 +9,7 @@ use rustix::net::{AddressFamily, SocketFlags, SocketType, socket_with};
 use crate::connection::failed;
 use crate::rtnetlink::{Kernel, mac};
 
-/// `ether-wake`
+/// The `ether-wake` applet, which sends a Wake-on-LAN packet.
 pub(crate) const ETHER_WAKE: Applet = Applet::new(
     "ether-wake",
     ether_wake,
@@ -35,7 +35,9 @@ fn ether_wake(cx: &mut Context<'_>) -> Result<Status> {
             'b' => broadcast = true,
             'i' => device = arguments.text()?,
             'p' => password = parse_password(&arguments.text()?)?,
-            _ => {}
+            // Accepted for compatibility; no effect.
+            'u' | 'v' | 'd' | 'D' => {}
+            _ => return Err(arguments.unhandled(option)),
         }
     }
     let name = arguments.operands_between(1, 1)?.remove(0).to_string_lossy().into_owned();

@@ -13,21 +13,21 @@ use crate::connection;
 use crate::tls::{Stream, Trust};
 use crate::wire;
 
-/// A session with a server.
+/// A control connection to a server.
 pub(crate) struct Session {
     control: BufReader<Stream>,
     address: IpAddr,
     timeout: Duration,
-    /// Whose certificate is checked how, if data is to be encrypted too.
+    /// The host name and trust for TLS, if data connections are encrypted too.
     secure: Option<(String, Trust)>,
-    /// Shows each reply.
+    /// The callback for each line of the replies.
     log: Option<Log>,
 }
 
 /// A callback for each line of the replies.
 pub(crate) type Log = Box<dyn FnMut(&str)>;
 
-/// A reply: its number, and its last line.
+/// A reply's code and last line.
 pub(crate) type Reply = (u16, String);
 
 impl Session {
@@ -37,7 +37,7 @@ impl Session {
         Ok(Self { control: BufReader::new(control), address, timeout, secure: None, log: None })
     }
 
-    /// Encrypts data, too.
+    /// Encrypts the data connections too.
     pub(crate) fn secure(&mut self, host: &str, trust: &Trust) {
         self.secure = Some((host.to_owned(), trust.clone()));
     }
@@ -46,7 +46,7 @@ impl Session {
         self.log = Some(log);
     }
 
-    /// Waits for the last line of a reply.
+    /// Reads a reply. Its last line is the one with a space after the code.
     pub(crate) fn reply(&mut self) -> Result<Reply> {
         loop {
             let line = wire::line(&mut self.control)?;
@@ -62,10 +62,13 @@ impl Session {
         }
     }
 
+    /// Sends a command, and returns the reply.
     pub(crate) fn command(&mut self, command: &str, argument: &str) -> Result<Reply> {
+        // A line break would let a file name inject commands.
         if argument.contains(['\r', '\n']) {
             return Err(Error::message(format!("a name with a line end: '{argument}'")));
         }
+
         let line = format!("{command} {argument}");
         let stream = self.control.get_mut();
         stream
@@ -75,12 +78,13 @@ impl Session {
         self.reply()
     }
 
-    /// A command that has to be answered by one of these numbers.
+    /// Sends a command, and fails unless the reply has one of the `good` codes.
     pub(crate) fn expect(&mut self, command: &str, argument: &str, good: &[u16]) -> Result<Reply> {
         let reply = self.command(command, argument)?;
         if good.contains(&reply.0) { Ok(reply) } else { Err(unexpected(command, &reply)) }
     }
 
+    /// Reads the greeting, logs in, and selects binary mode.
     pub(crate) fn log_in(&mut self, user: &str, password: &str) -> Result<()> {
         let greeting = self.reply()?;
         if greeting.0 != 220 {
@@ -93,14 +97,14 @@ impl Session {
         Ok(())
     }
 
-    /// The size of a file, if the server tells.
+    /// Returns a file's size, if the server supports `SIZE`.
     pub(crate) fn size(&mut self, path: &str) -> Result<Option<u64>> {
         let (code, line) = self.command("SIZE", path)?;
         Ok((code == 213).then(|| line.get(4..).and_then(|size| size.trim().parse().ok())).flatten())
     }
 
-    /// Opens a connection for data to the port that the server names. The address that it may name
-    /// is not looked at: it could be anybody's.
+    /// Opens a passive data connection. Only the port is taken from the reply, since its address
+    /// could direct the client to any host.
     pub(crate) fn data(&mut self) -> Result<Stream> {
         let (code, line) = self.command("EPSV", "")?;
         let port = if code == 229 {
@@ -109,10 +113,12 @@ impl Session {
             let (_, line) = self.expect("PASV", "", &[227])?;
             passive_port(&line)
         };
+
         let bad = || Error::message(format!("bad response to PASV: {line}"));
         let target = SocketAddr::new(self.address, port.ok_or_else(bad)?);
         let socket = connection::connect(&[target.ip()], target.port(), self.timeout)?;
         connection::set_timeout(&socket, self.timeout)?;
+
         match self.secure.clone() {
             Some((host, trust)) => {
                 self.expect("PBSZ", "0", &[200])?;
@@ -128,7 +134,7 @@ fn unexpected(command: &str, reply: &Reply) -> Error {
     Error::message(format!("unexpected server response to {command}: {}", reply.1))
 }
 
-/// The port in `227 ... (h1,h2,h3,h4,p1,p2)`.
+/// Parses the port in `227 ... (h1,h2,h3,h4,p1,p2)`.
 fn passive_port(line: &str) -> Option<u16> {
     let numbers = line.trim_end_matches(|c: char| !c.is_ascii_digit());
     let mut parts = numbers.rsplit(',');
@@ -137,7 +143,7 @@ fn passive_port(line: &str) -> Option<u16> {
     Some(u16::from_be_bytes([high, low]))
 }
 
-/// `ftpget`
+/// The `ftpget` applet, which downloads a file over FTP.
 pub(crate) const FTPGET: Applet = Applet::new(
     "ftpget",
     ftpget,
@@ -149,7 +155,7 @@ pub(crate) const FTPGET: Applet = Applet::new(
      \t-p PASSWORD\n\
      \t-P PORT\tServer port (default 21)",
 );
-/// `ftpput`
+/// The `ftpput` applet, which uploads a file over FTP.
 pub(crate) const FTPPUT: Applet = Applet::new(
     "ftpput",
     ftpput,
@@ -163,14 +169,16 @@ pub(crate) const FTPPUT: Applet = Applet::new(
 
 const SPEC: Spec = Spec::new("cvu:p:P:", "continue:c verbose:v username=:u password=:p port=:P");
 
+/// A logged-in session, and the operands of `ftpget` or `ftpput`.
 struct Transfer {
     session: Session,
     resume: bool,
-    /// As they were given.
+    /// The destination and the source, as they were given.
     first: OsString,
     second: OsString,
 }
 
+/// Parses the command line, connects and logs in.
 fn open(cx: &mut Context<'_>) -> Result<Transfer> {
     let mut resume = false;
     let mut verbose = false;
@@ -184,18 +192,22 @@ fn open(cx: &mut Context<'_>) -> Result<Transfer> {
             'v' => verbose = true,
             'u' => user = arguments.text()?,
             'p' => password = arguments.text()?,
-            _ => port = connection::port(&arguments.text()?, "tcp")?,
+            'P' => port = connection::port(&arguments.text()?, "tcp")?,
+            _ => return Err(arguments.unhandled(option)),
         }
     }
+
     let mut words = arguments.operands_between(2, 3)?.into_iter();
     let host = words.next().unwrap_or_default().to_string_lossy().into_owned();
     let first = words.next().unwrap_or_default();
     let second = words.next().unwrap_or_else(|| first.clone());
+
     let timeout = Duration::from_secs(900);
     let mut session =
         Session::new(Stream::Plain(connection::dial(&host, port, timeout)?), timeout)?;
     if verbose {
         session.log(Box::new(|line| {
+            // A failure on standard error has nowhere to be reported.
             isobox_applet::write_all(rustix::stdio::stderr(), format!("{line}\n").as_bytes()).ok();
         }));
     }
@@ -207,29 +219,28 @@ fn ftpget(cx: &mut Context<'_>) -> Result<Status> {
     let Transfer { mut session, resume, first: local, second: remote } = open(cx)?;
     let remote = remote.to_string_lossy();
     let mut data = session.data()?;
-    let mut from = 0;
+
     let standard = local == "-";
     let existing = if resume && !standard {
         cx.open_with(&local, OFlags::WRONLY, Mode::empty()).ok()
     } else {
         None
     };
+    let mut can_resume = true;
     if let Some(file) = &existing {
         let end = rustix::fs::seek(file, SeekFrom::End(0));
-        from = end.map_err(|errno| Error::path(&local, errno))?;
-        if from > 0 && session.command("REST", &from.to_string())?.0 != 350 {
-            from = 0;
-        }
+        let end = end.map_err(|errno| Error::path(&local, errno))?;
+        can_resume = end == 0 || session.command("REST", &end.to_string())?.0 == 350;
     }
     session.expect("RETR", &remote, &[125, 150])?;
-    let file = match existing {
+
+    // If the server refused `REST`, it sends the whole file, which replaces the partial one.
+    let file = match existing.filter(|_| can_resume) {
         Some(file) => Some(file),
         None if standard => None,
         None => Some(cx.create(&local)?),
     };
-    if let Some(file) = &file {
-        rustix::fs::seek(file, SeekFrom::Start(from)).ok();
-    }
+
     let mut buffer = vec![0; 64 << 10];
     loop {
         let count = data.read(&mut buffer).map_err(|error| wire::received(&error))?;
@@ -242,6 +253,7 @@ fn ftpget(cx: &mut Context<'_>) -> Result<Status> {
                 .map_err(|error| Error::path(&local, error))?,
         }
     }
+
     drop(data);
     finish(&mut session)
 }
@@ -251,6 +263,7 @@ fn ftpput(cx: &mut Context<'_>) -> Result<Status> {
     let mut input: Input<'_> = cx.open(&local)?;
     let mut data = session.data()?;
     session.expect("STOR", &remote.to_string_lossy(), &[125, 150])?;
+
     loop {
         let chunk = input.chunk().map_err(|error| Error::path(&local, error))?;
         if chunk.is_empty() {
@@ -260,10 +273,13 @@ fn ftpput(cx: &mut Context<'_>) -> Result<Status> {
         let count = chunk.len();
         input.consume(count);
     }
+
+    // Closing the data connection marks the end of the file.
     drop(data);
     finish(&mut session)
 }
 
+/// Checks that the server confirms the transfer, and ends the session.
 fn finish(session: &mut Session) -> Result<Status> {
     let reply = session.reply()?;
     if reply.0 != 226 && reply.0 != 250 {

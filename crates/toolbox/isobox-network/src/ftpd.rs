@@ -18,7 +18,7 @@ use crate::background::{become_user, plain};
 use crate::connection::failed;
 use crate::wire;
 
-/// `ftpd`
+/// The `ftpd` applet, which serves FTP.
 pub(crate) const FTPD: Applet = Applet::new(
     "ftpd",
     ftpd,
@@ -49,7 +49,9 @@ fn ftpd(cx: &mut Context<'_>) -> Result<Status> {
             'v' => verbose = true,
             'a' => user = Some(arguments.text()?),
             't' => idle = number::seconds(&arguments.value())?,
-            _ => {}
+            // Accepted for compatibility; no effect.
+            'A' | 'S' | 'T' => {}
+            _ => return Err(arguments.unhandled(option)),
         }
     }
     let directories = arguments.operands_between(0, 1)?;
@@ -174,18 +176,9 @@ impl Session<'_, '_> {
         }
     }
 
-    /// A name from the root on, without `.` and `..`.
+    /// Returns the absolute path of `name`, without `.` and `..`. It never leads above the root.
     fn path(&self, name: &str) -> String {
-        let start = if name.starts_with('/') { "" } else { &self.place };
-        let mut parts: Vec<&str> = Vec::new();
-        for part in start.split('/').chain(name.split('/')) {
-            match part {
-                "" | "." => {}
-                ".." => drop(parts.pop()),
-                part => parts.push(part),
-            }
-        }
-        format!("/{}", parts.join("/"))
+        isopod_base::path::resolve(&self.place, name)
     }
 
     /// Opens below the root, whatever links say.
@@ -223,6 +216,7 @@ impl Session<'_, '_> {
                 listener.accept().map_err(|error| failed("accept a connection", &error))?;
             if client.is_none_or(|client| client.ip() == peer.ip()) {
                 let timeout = Some(self.idle).filter(|idle| !idle.is_zero());
+                // The timeouts are only a safeguard.
                 stream.set_read_timeout(timeout).ok();
                 stream.set_write_timeout(timeout).ok();
                 return Ok(Some(stream));

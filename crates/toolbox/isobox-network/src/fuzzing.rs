@@ -11,6 +11,7 @@ use crate::dhcp::{Options, Packet};
 pub fn dhcp(bytes: &[u8]) {
     let Some(packet) = Packet::read(bytes) else { return };
     for (number, value) in &packet.options {
+        // The fuzzer looks only for panics, so the result is dropped.
         let _ = Options::variable(*number, value);
     }
     let again = Packet::read(&packet.bytes()).expect("a packet of our own");

@@ -4,7 +4,7 @@ use std::net::IpAddr;
 
 use isobox_applet::{Applet, Context, Error, Result, Spec, Status};
 
-/// `getent`
+/// The `getent` applet, which looks up entries in the system's databases.
 pub(crate) const GETENT: Applet = Applet::new(
     "getent",
     getent,
@@ -21,7 +21,7 @@ type Lookup = fn(database: &str, text: &str, key: &str) -> Vec<String>;
 
 fn getent(cx: &mut Context<'_>) -> Result<Status> {
     let mut arguments = cx.parse(&SPEC);
-    while arguments.next()?.is_some() {}
+    arguments.skip_options()?;
     let words = arguments.operands_between(1, usize::MAX)?;
     let database = words[0].to_string_lossy();
 

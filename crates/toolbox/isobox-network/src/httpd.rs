@@ -12,7 +12,7 @@ use std::os::fd::OwnedFd;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use isobox_applet::{Applet, Context, Error, Place, Result, Spec, Status, inner, write_all};
+use isobox_applet::{Applet, Context, Error, Place, Result, Spec, Status, inner};
 
 use crate::background::{self, plain};
 use crate::connection::failed;
@@ -22,7 +22,7 @@ use request::Request;
 use response::{Head, send_error, send_file};
 use script::{CHILD_ENDED, Client, Script};
 
-/// `httpd`
+/// The `httpd` applet, which serves HTTP.
 pub(crate) const HTTPD: Applet = Applet::new(
     "httpd",
     httpd,
@@ -90,7 +90,7 @@ fn httpd(cx: &mut Context<'_>) -> Result<Status> {
                 cx.stdout.put(&wire::percent_decoded(&spaced).unwrap_or(text))?;
                 return Ok(Status::SUCCESS);
             }
-            _ => {
+            'e' => {
                 for byte in arguments.value().into_encoded_bytes() {
                     match byte {
                         byte if byte.is_ascii_alphanumeric() => cx.stdout.put_byte(byte)?,
@@ -99,6 +99,7 @@ fn httpd(cx: &mut Context<'_>) -> Result<Status> {
                 }
                 return Ok(Status::SUCCESS);
             }
+            _ => return Err(arguments.unhandled(option)),
         }
     }
     arguments.operands_between(0, 0)?;
@@ -174,13 +175,15 @@ type Again = bool;
 impl Server {
     fn log(&self, cx: &Context<'_>, peer: SocketAddr, level: u8, text: &str) {
         if self.verbose >= level {
-            write_all(cx.stderr, format!("{peer}: {text}\n").as_bytes()).ok();
+            cx.write_stderr(format!("{peer}: {text}\n").as_bytes());
         }
     }
 
     /// All requests of a connection.
     fn serve(&self, cx: &Context<'_>, stream: TcpStream, peer: SocketAddr) {
         let Ok(mut writer) = stream.try_clone() else { return };
+        // The timeouts are only a safeguard. Errors on the connection mean that the client has
+        // gone.
         stream.set_read_timeout(Some(REQUEST_TIME)).ok();
         stream.set_write_timeout(Some(REQUEST_TIME)).ok();
         let mut reader = BufReader::new(stream);
@@ -189,6 +192,8 @@ impl Server {
                 Ok(Some(Ok(request))) => request,
                 Ok(Some(Err(status))) => {
                     self.log(cx, peer, 1, &format!("response:{status}"));
+
+                    // The connection is closed next, whether or not the client gets this.
                     self.refuse(&mut writer, Head::new(status, false), true).ok();
                     break;
                 }
@@ -204,8 +209,11 @@ impl Server {
                     break;
                 }
             }
+
+            // If this fails, the earlier timeout still applies.
             reader.get_ref().set_read_timeout(Some(IDLE_TIME)).ok();
         }
+        // The client may have closed the connection already.
         rustix::net::shutdown(&writer, rustix::net::Shutdown::Write).ok();
     }
 
@@ -259,15 +267,15 @@ impl Server {
             Err(status) => return refuse(writer, status, None),
         };
         match found {
-            Found::Directory => {
+            Resource::Directory => {
                 let query = request.query.as_ref().map(|q| format!("?{q}")).unwrap_or_default();
                 refuse(writer, 302, Some(("Location", &format!("{}/{query}", request.path))))
             }
-            Found::File(path) if !matches!(request.method.as_str(), "GET" | "HEAD") => {
+            Resource::File(path) if !matches!(request.method.as_str(), "GET" | "HEAD") => {
                 drop(path);
                 refuse(writer, 501, None)
             }
-            Found::File(path) => match send_file(writer, request, &path, &config.types) {
+            Resource::File(path) => match send_file(writer, request, &path, &config.types) {
                 Ok(status) => {
                     self.log(cx, peer, 1, &format!("response:{status}"));
                     // A body that nobody asked for is passed over.
@@ -284,7 +292,7 @@ impl Server {
                 }
                 Err(error) => Err(error),
             },
-            Found::Script { file, path_info, interpreter } => {
+            Resource::Script { file, path_info, interpreter } => {
                 let script = Script {
                     file: &file,
                     path_info: &path_info,
@@ -319,14 +327,14 @@ impl Server {
         config
     }
 
-    fn find(&self, config: &Config, path: &str) -> Result<Found, u16> {
+    fn find(&self, config: &Config, path: &str) -> Result<Resource, u16> {
         let relative = &path[1..];
         if let Some(script) = relative.strip_prefix("cgi-bin/") {
             if script.is_empty() {
                 return Err(403);
             }
             let (file, path_info) = script::split(relative);
-            return Ok(Found::Script {
+            return Ok(Resource::Script {
                 file: file.to_owned(),
                 path_info: path_info.to_owned(),
                 interpreter: interpreter(config, file),
@@ -337,16 +345,18 @@ impl Server {
             file.push_str(&config.index);
         }
         match std::fs::metadata(&file) {
-            Ok(metadata) if metadata.is_dir() => Ok(Found::Directory),
+            Ok(metadata) if metadata.is_dir() => Ok(Resource::Directory),
             Ok(_) => Ok(match interpreter(config, &file) {
-                Some(interpreter) => {
-                    Found::Script { file, path_info: String::new(), interpreter: Some(interpreter) }
-                }
-                None => Found::File(file),
+                Some(interpreter) => Resource::Script {
+                    file,
+                    path_info: String::new(),
+                    interpreter: Some(interpreter),
+                },
+                None => Resource::File(file),
             }),
             // A script may make pages of directories that have none.
             Err(_) if path.ends_with('/') && Path::new("cgi-bin/index.cgi").exists() => {
-                Ok(Found::Script {
+                Ok(Resource::Script {
                     file: "cgi-bin/index.cgi".to_owned(),
                     path_info: path.to_owned(),
                     interpreter: None,
@@ -363,7 +373,7 @@ fn interpreter(config: &Config, file: &str) -> Option<String> {
 }
 
 /// The resource that a path resolves to.
-enum Found {
+enum Resource {
     File(String),
     /// One that was asked for without the slash at its end.
     Directory,
@@ -427,7 +437,7 @@ fn is_password(cx: &Context<'_>, user: &str, password: &str, kept: &str) -> bool
     match hashed(cx, method, Some(salt), password.into()) {
         Ok(made) => same(&made, hash.as_bytes()),
         Err(error) => {
-            write_all(cx.stderr, format!("httpd: {error}\n").as_bytes()).ok();
+            cx.write_stderr(format!("httpd: {error}\n").as_bytes());
             false
         }
     }

@@ -13,7 +13,7 @@ use crate::rtnetlink::{
     mask_bits, octets,
 };
 
-/// `ifconfig`
+/// The `ifconfig` applet, which shows and configures interfaces.
 pub(crate) const IFCONFIG: Applet = Applet::new(
     "ifconfig",
     ifconfig,

@@ -23,9 +23,9 @@ const USAGE: &str = "[-nmvf] [-i FILE] -a | IFACE...\n\n\
     \t-v\tVerbose\n\
     \t-f\tForce";
 
-/// `ifup`
+/// The `ifup` applet, which brings configured interfaces up.
 pub(crate) const IFUP: Applet = Applet::new("ifup", |cx| run(cx, true), USAGE).at(Place::Sbin);
-/// `ifdown`
+/// The `ifdown` applet, which takes configured interfaces down.
 pub(crate) const IFDOWN: Applet = Applet::new("ifdown", |cx| run(cx, false), USAGE).at(Place::Sbin);
 
 const SPEC: Spec =
@@ -54,7 +54,8 @@ fn run(cx: &mut Context<'_>, up: bool) -> Result<Status> {
             'v' => options.verbose = true,
             'f' => options.force = true,
             'm' => options.mappings = false,
-            _ => file = arguments.text()?,
+            'i' => file = arguments.text()?,
+            _ => return Err(arguments.unhandled(option)),
         }
     }
     let mut names: Vec<String> =
@@ -158,7 +159,7 @@ impl Options {
         let mut child =
             command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().map_err(failed)?;
         if let Some(mut input) = child.stdin.take() {
-            // A script need not read what it is told.
+            // A script need not read its input.
             input
                 .write_all(
                     mapping.maps.iter().map(|m| format!("{m}\n")).collect::<String>().as_bytes(),

@@ -19,7 +19,7 @@ use crate::connection::{failed, port, resolve_one};
 use crate::events::{CHILD_ENDED, Event, Events, HANG_UP, INTERRUPT, TERMINATE, reap};
 use config::{Builtin, Entry, Task};
 
-/// `inetd`
+/// The `inetd` applet, which starts servers on demand.
 pub(crate) const INETD: Applet = Applet::new(
     "inetd",
     inetd,
@@ -71,7 +71,8 @@ fn inetd(cx: &mut Context<'_>) -> Result<Status> {
             'f' => foreground = true,
             'R' => most = number::unsigned(&arguments.value())?,
             // Messages go to standard error always; the queue is as long as the kernel lets it be.
-            _ => {}
+            'e' | 'q' => {}
+            _ => return Err(arguments.unhandled(option)),
         }
     }
     let files = arguments.operands_between(0, 1)?;
@@ -134,6 +135,7 @@ fn open(entry: &Entry) -> Result<Socket> {
 }
 
 fn run(cx: &mut Context<'_>, file: &str, mut services: Vec<Service>, most: u64) -> Result<Status> {
+    // The server also works without its PID file.
     background::write_pid("/var/run/inetd.pid".as_ref(), std::process::id()).ok();
     let events = Events::new()?;
     loop {
@@ -149,6 +151,7 @@ fn run(cx: &mut Context<'_>, file: &str, mut services: Vec<Service>, most: u64) 
         let pause = pause.map(|until| until.saturating_duration_since(now));
         match events.wait(&files, pause)? {
             Event::Signal(TERMINATE | INTERRUPT) => {
+                // Files that stay behind at the exit are harmless.
                 std::fs::remove_file("/var/run/inetd.pid").ok();
                 for service in services.iter().filter(|service| service.entry.is_local) {
                     std::fs::remove_file(&service.entry.service).ok();
@@ -207,6 +210,7 @@ impl Service {
         let pid = match &self.entry.task {
             Task::Builtin(builtin) => background::child(|| {
                 isopod_sys::signals::default_on_broken_pipe();
+                // An error means that the client has gone.
                 builtin.speak(connection).ok();
                 0
             })

@@ -1,4 +1,4 @@
-//! `ipcalc`
+//! `ipcalc`: derives the network, broadcast address and prefix of an IPv4 address.
 
 use std::net::Ipv4Addr;
 
@@ -6,7 +6,7 @@ use isobox_applet::{Applet, Context, Error, Place, Reason, Result, Spec, Status}
 
 use crate::rtnetlink::mask;
 
-/// `ipcalc`
+/// The `ipcalc` applet, which derives network parameters from an address.
 pub(crate) const IPCALC: Applet = Applet::new(
     "ipcalc",
     ipcalc,
@@ -27,6 +27,7 @@ fn ipcalc(cx: &mut Context<'_>) -> Result<Status> {
         wanted.push(option);
     }
     let words = arguments.operands_between(1, 2)?;
+
     let silent = wanted.contains('s');
     match calculate(cx, &wanted, &words[0].to_string_lossy(), words.get(1)) {
         Err(error) if silent && matches!(error.reason(), Reason::Message(_)) => Ok(Status::FAILURE),
@@ -34,6 +35,7 @@ fn ipcalc(cx: &mut Context<'_>) -> Result<Status> {
     }
 }
 
+/// Prints the values whose option letters are in `wanted`.
 fn calculate(
     cx: &mut Context<'_>,
     wanted: &str,
@@ -44,24 +46,31 @@ fn calculate(
     if !about_network && (wanted.trim_matches('s').is_empty() || netmask.is_some()) {
         return Err(Error::usage(""));
     }
-    let (address, length) = text.split_once('/').map_or((text, None), |(a, l)| (a, Some(l)));
+
+    // Unlike `isopod_base::Cidr`, this allows a missing or empty length, and says which part is
+    // wrong.
+    let (address, length) =
+        text.split_once('/').map_or((text, None), |(address, length)| (address, Some(length)));
     let bad = |what: &str, text: &str| Error::message(format!("bad {what}: {text}"));
     let address: Ipv4Addr = address.parse().map_err(|_| bad("IP address", address))?;
     let length = length.filter(|length| !length.is_empty());
     let length = length
-        .map(|text| text.parse().ok().filter(|l| *l <= 32).ok_or_else(|| bad("prefix", text)))
+        .map(|text| text.parse().ok().filter(|bits| *bits <= 32).ok_or_else(|| bad("prefix", text)))
         .transpose()?;
+
     let netmask = netmask.map(|word| word.to_string_lossy());
     let netmask = match (netmask, length) {
         (Some(_), Some(_)) => return Err(Error::message("use prefix or netmask, not both")),
         (Some(text), None) => text.parse().map_err(|_| bad("netmask", &text))?,
         (None, Some(length)) => mask(length),
+        // Without either, the address's historical class decides.
         (None, None) => match address.octets()[0] {
             0..=127 => mask(8),
             128..=191 => mask(16),
             _ => mask(24),
         },
     };
+
     let bits = address.to_bits();
     let mask_bits = netmask.to_bits();
     for letter in ['m', 'b', 'n', 'p', 'h'].into_iter().filter(|letter| wanted.contains(*letter)) {

@@ -1,4 +1,4 @@
-//! `nc`: standard input and output connected with a socket.
+//! `nc`: connects standard input and output to a socket.
 
 use std::ffi::OsString;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener, TcpStream, UdpSocket};
@@ -15,7 +15,7 @@ use crate::background;
 use crate::connection::{self, any, failed, resolve, resolve_one};
 use crate::relay::{Way, relay};
 
-/// `nc`
+/// The `nc` applet, which connects standard input and output to a socket.
 pub(crate) const NC: Applet = Applet::new(
     "nc",
     nc,
@@ -42,6 +42,7 @@ pub(crate) const NC: Applet = Applet::new(
 
 const SPEC: Spec = Spec::new("lkp:s:eunvzUw:q:i:f:46N", "listen:l udp:u verbose:v wait=:w exec:e");
 
+/// The options of `nc`.
 #[derive(Default)]
 struct Options {
     listen: bool,
@@ -53,6 +54,7 @@ struct Options {
     scan: bool,
     verbose: bool,
     numeric: bool,
+    /// `-6` or `-4`. Without either, both families are used.
     v6: Option<bool>,
     wait: Duration,
     delay: Duration,
@@ -64,19 +66,23 @@ struct Options {
 /// The final wait for data that is still to be sent.
 const REST: Duration = Duration::from_millis(100);
 
+const SIGCHLD: i32 = rustix::process::Signal::CHILD.as_raw();
+
 fn nc(cx: &mut Context<'_>) -> Result<Status> {
     let mut options = Options::default();
-    // Everything after the program's name belongs to it.
-    let cut = cx.args.iter().position(|word| {
+
+    // All words after `-e` belong to the program, so take them out before the options are parsed.
+    let exec_option = cx.args.iter().position(|word| {
         let word = word.as_encoded_bytes();
         word.len() > 1 && word[0] == b'-' && word[1] != b'-' && word.ends_with(b"e")
     });
-    if let Some(cut) = cut {
-        options.program = cx.args.split_off(cut + 1);
+    if let Some(exec_option) = exec_option {
+        options.program = cx.args.split_off(exec_option + 1);
         if options.program.is_empty() {
             return Err(Error::usage("option requires an argument -- 'e'"));
         }
     }
+
     let mut file = None;
     let mut arguments = cx.parse(&SPEC);
     while let Some(option) = arguments.next()? {
@@ -97,12 +103,14 @@ fn nc(cx: &mut Context<'_>) -> Result<Status> {
             'i' => options.delay = number::seconds(&arguments.value())?,
             'q' => options.linger = Some(number::seconds(&arguments.value())?),
             'f' => file = Some(arguments.value()),
-            _ => {}
+            // `-e` was handled above, and the end of input is always passed on, as `-N` asks.
+            'e' | 'N' => {}
+            _ => return Err(arguments.unhandled(option)),
         }
     }
+
     let mut words: Vec<String> =
         arguments.operands().iter().map(|word| word.to_string_lossy().into_owned()).collect();
-    // `nc HOST PORT -e PROG`: what comes first is the program, and its arguments.
     if let Some(file) = file {
         let flags = OFlags::RDWR | OFlags::NOCTTY;
         return serve(cx, &options, cx.open_with(&file, flags, Mode::empty())?);
@@ -111,7 +119,7 @@ fn nc(cx: &mut Context<'_>) -> Result<Status> {
         return unix(cx, &options, &words);
     }
     if options.listen {
-        // `nc -l PORT` as in BSD, `nc -l -p PORT` as in the original.
+        // BSD's form is `nc -l PORT`, and the original's `nc -l -p PORT`.
         if options.port.is_none()
             && let Some(word) = words.pop()
         {
@@ -122,6 +130,7 @@ fn nc(cx: &mut Context<'_>) -> Result<Status> {
         }
         return listen(cx, &options);
     }
+
     let [host, port] = words.as_slice() else { return Err(Error::usage("")) };
     if options.numeric && host.parse::<IpAddr>().is_err() {
         return Err(Error::message(format!("bad address '{host}'")));
@@ -129,6 +138,7 @@ fn nc(cx: &mut Context<'_>) -> Result<Status> {
     if options.scan {
         return scan(cx, &options, host, port);
     }
+
     let kind = if options.udp { "udp" } else { "tcp" };
     let port = connection::port(port, kind)?;
     let socket = connect(&options, host, port)?;
@@ -139,9 +149,10 @@ fn nc(cx: &mut Context<'_>) -> Result<Status> {
 }
 
 fn say(cx: &Context<'_>, text: &str) {
-    isobox_applet::write_all(cx.stderr, format!("{text}\n").as_bytes()).ok();
+    cx.write_stderr(format!("{text}\n").as_bytes());
 }
 
+/// Resolves a host to its addresses of the chosen family.
 fn addresses(options: &Options, host: &str) -> Result<Vec<IpAddr>> {
     let mut addresses = resolve(host)?;
     if let Some(v6) = options.v6 {
@@ -153,11 +164,13 @@ fn addresses(options: &Options, host: &str) -> Result<Vec<IpAddr>> {
     Ok(addresses)
 }
 
+/// Connects to a host, from the local address and port that the options name.
 fn connect(options: &Options, host: &str, port: u16) -> Result<OwnedFd> {
     let addresses = addresses(options, host)?;
     if !options.udp && options.port.is_none() && options.source.is_none() {
         return connection::connect(&addresses, port, options.wait).map(Into::into);
     }
+
     let target = SocketAddr::new(addresses[0], port);
     let source = match &options.source {
         Some(source) => resolve_one(source, Some(target.is_ipv6()))?,
@@ -168,16 +181,20 @@ fn connect(options: &Options, host: &str, port: u16) -> Result<OwnedFd> {
         let text = isobox_applet::errno_text(&error);
         Error::message(format!("can't connect to remote host ({}): {text}", target.ip()))
     };
+
     if options.udp {
         let socket = UdpSocket::bind(source).map_err(refused)?;
+        // If broadcasts stay forbidden, connecting to such an address reports it.
         rustix::net::sockopt::set_socket_broadcast(&socket, true).ok();
         socket.connect(target).map_err(refused)?;
         return Ok(socket.into());
     }
+
     use rustix::net::{AddressFamily, SocketFlags, SocketType, socket_with, sockopt};
     let family = if target.is_ipv6() { AddressFamily::INET6 } else { AddressFamily::INET };
     let socket = socket_with(family, SocketType::STREAM, SocketFlags::CLOEXEC, None)
         .map_err(|errno| refused(errno.into()))?;
+    // If the address stays in use, `bind` reports it.
     sockopt::set_socket_reuseaddr(&socket, true).ok();
     rustix::net::bind(&socket, &source)
         .and_then(|()| rustix::net::connect(&socket, &target))
@@ -185,11 +202,13 @@ fn connect(options: &Options, host: &str, port: u16) -> Result<OwnedFd> {
     Ok(socket)
 }
 
+/// Tries each port of a range, for `-z`. Succeeds if any is open.
 fn scan(cx: &mut Context<'_>, options: &Options, host: &str, ports: &str) -> Result<Status> {
     let (first, last) = ports.split_once('-').unwrap_or((ports, ports));
     let first = connection::port(first, "tcp")?;
     let last = connection::port(last, "tcp")?;
     let addresses = addresses(options, host)?;
+
     let mut open = false;
     for port in first..=last {
         match connection::connect(&addresses, port, options.wait) {
@@ -206,6 +225,7 @@ fn scan(cx: &mut Context<'_>, options: &Options, host: &str, ports: &str) -> Res
     Ok(Status::failed_if(!open))
 }
 
+/// Connects to, or listens on, a Unix domain socket.
 fn unix(cx: &mut Context<'_>, options: &Options, words: &[String]) -> Result<Status> {
     let [path] = words else { return Err(Error::usage("")) };
     if !options.listen {
@@ -213,30 +233,34 @@ fn unix(cx: &mut Context<'_>, options: &Options, words: &[String]) -> Result<Sta
         let stream = stream.map_err(|error| Error::doing("can't connect to", path, error))?;
         return serve(cx, options, stream.into());
     }
+
     let listener = UnixListener::bind(path);
     let listener = listener.map_err(|error| Error::doing("can't listen on", path, error))?;
-    each(cx, options, || listener.accept().map(|(stream, _)| (stream.into(), None)))
+    accept_loop(cx, options, || listener.accept().map(|(stream, _)| (stream.into(), None)))
 }
 
+/// Listens on a TCP or UDP port.
 fn listen(cx: &mut Context<'_>, options: &Options) -> Result<Status> {
     let source = match &options.source {
         Some(source) => resolve_one(source, options.v6)?,
         None => any(options.v6.unwrap_or(!options.udp)),
     };
-    let place = SocketAddr::new(source, options.port.unwrap_or(0));
-    let busy = |error| Error::doing("can't listen on", place.to_string(), error);
+    let address = SocketAddr::new(source, options.port.unwrap_or(0));
+    let busy = |error| Error::doing("can't listen on", address.to_string(), error);
+
     if options.udp {
-        let socket = UdpSocket::bind(place).map_err(busy)?;
-        // Whoever sends first is the other end from then on.
+        let socket = UdpSocket::bind(address).map_err(busy)?;
+        // The first sender becomes the peer.
         let (_, peer) = socket.peek_from(&mut [0; 1]).map_err(|error| failed("receive", &error))?;
         socket.connect(peer).map_err(|error| failed("connect", &error))?;
         return serve(cx, options, socket.into());
     }
-    let listener = TcpListener::bind(place)
+
+    let listener = TcpListener::bind(address)
         .or_else(|error| match source {
-            // A kernel without IPv6.
+            // The kernel may lack IPv6.
             IpAddr::V6(all) if all.is_unspecified() && options.v6.is_none() => {
-                TcpListener::bind((Ipv4Addr::UNSPECIFIED, place.port()))
+                TcpListener::bind((Ipv4Addr::UNSPECIFIED, address.port()))
             }
             _ => Err(error),
         })
@@ -245,15 +269,16 @@ fn listen(cx: &mut Context<'_>, options: &Options) -> Result<Status> {
         let own = listener.local_addr().map_err(busy)?;
         say(cx, &format!("listening on {} ...", background::plain(own)));
     }
-    each(cx, options, || {
+
+    accept_loop(cx, options, || {
         listener
             .accept()
             .map(|(stream, peer): (TcpStream, _)| (stream.into(), Some(background::plain(peer))))
     })
 }
 
-/// Takes one connection, or one after the other.
-fn each(
+/// Serves one connection, or with `-k` each in turn.
+fn accept_loop(
     cx: &mut Context<'_>,
     options: &Options,
     mut accept: impl FnMut() -> std::io::Result<(OwnedFd, Option<SocketAddr>)>,
@@ -265,6 +290,7 @@ fn each(
         {
             say(cx, &format!("connect from {peer}"));
         }
+
         if !options.persistent {
             return serve(cx, options, socket);
         }
@@ -272,11 +298,12 @@ fn each(
             serve(cx, options, socket)?;
             continue;
         }
-        // Reaped by the kernel.
-        isopod_sys::signals::ignore(17);
+
+        // With `SIGCHLD` ignored, the kernel reaps the children.
+        isopod_sys::signals::ignore(SIGCHLD);
         let mut command = program_on(cx, options, &socket)?;
         let start = || {
-            isopod_sys::signals::default_action(17);
+            isopod_sys::signals::default_action(SIGCHLD);
             cx.warn(&program::failed(&options.program[0], &command.exec()));
             127
         };
@@ -284,6 +311,7 @@ fn each(
     }
 }
 
+/// Builds the command of `-e`, with the socket as its standard streams.
 fn program_on(
     cx: &mut Context<'_>,
     options: &Options,
@@ -298,33 +326,37 @@ fn program_on(
     Ok(command)
 }
 
-/// Carries bytes, or becomes the program.
+/// Relays data over a connection, or executes the program of `-e`.
 fn serve(cx: &mut Context<'_>, options: &Options, socket: OwnedFd) -> Result<Status> {
     if !options.program.is_empty() {
         let error = program_on(cx, options, &socket)?.exec();
         return Err(program::failed(&options.program[0], &error));
     }
+
     std::thread::sleep(options.delay);
     cx.stdout.flush()?;
     let stdout: BorrowedFd<'_> = cx.stdout.fd();
     let socket = socket.as_fd();
     let idle = Some(options.wait).filter(|wait| !wait.is_zero());
     let broken = |error: std::io::Error| failed("relay data", &error);
+
     if let Some(linger) = options.linger {
-        // First what is to be sent; then what comes for so long.
+        // Relay until the input ends, and then keep receiving for the time of `-q`.
         let mut ways = [Way::new(socket, stdout), Way::new(cx.stdin, socket)];
         relay(&mut ways, idle).map_err(broken)?;
-        let [back, _] = ways;
-        relay(&mut [back], Some(linger.max(Duration::from_millis(1)))).map_err(broken)?;
+        let [incoming, _] = ways;
+        relay(&mut [incoming], Some(linger.max(Duration::from_millis(1)))).map_err(broken)?;
         return Ok(Status::SUCCESS);
     }
+
     let mut ways = [Way::new(cx.stdin, socket), Way::new(socket, stdout)];
     relay(&mut ways, idle).map_err(broken)?;
-    // The other side may have nothing to say and still want to hear: a file is sent to its end,
-    // and of anything else what is there already.
+
+    // A peer that has stopped sending may still be receiving. So send a regular file to its end,
+    // and of other input whatever is ready.
     let status = rustix::fs::fstat(cx.stdin).map_err(|errno| failed("read", &errno.into()))?;
     let file = FileType::from_raw_mode(status.st_mode) == FileType::RegularFile;
-    let [forth, _] = ways;
-    relay(&mut [forth], if file { idle } else { Some(REST) }).map_err(broken)?;
+    let [outgoing, _] = ways;
+    relay(&mut [outgoing], if file { idle } else { Some(REST) }).map_err(broken)?;
     Ok(Status::SUCCESS)
 }

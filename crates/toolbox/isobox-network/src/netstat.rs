@@ -1,4 +1,4 @@
-//! `netstat`
+//! `netstat`: lists sockets and routes.
 
 use std::net::SocketAddr;
 
@@ -8,7 +8,7 @@ use crate::connection::services;
 use crate::route;
 use crate::sockets::{self, ESTABLISHED, LISTENS, Owner, Socket};
 
-/// `netstat`
+/// The `netstat` applet, which lists sockets and routes.
 pub(crate) const NETSTAT: Applet = Applet::new(
     "netstat",
     netstat,
@@ -51,7 +51,7 @@ const STATES: [&str; 12] = [
     "CLOSING",
 ];
 
-struct Shown {
+struct NetstatOptions {
     connected: bool,
     listening: bool,
     numeric: bool,
@@ -61,7 +61,7 @@ struct Shown {
 }
 
 fn netstat(cx: &mut Context<'_>) -> Result<Status> {
-    let mut shown = Shown {
+    let mut shown = NetstatOptions {
         connected: true,
         listening: false,
         numeric: false,
@@ -124,7 +124,7 @@ fn netstat(cx: &mut Context<'_>) -> Result<Status> {
     Ok(Status::SUCCESS)
 }
 
-impl Shown {
+impl NetstatOptions {
     fn owner(&self, inode: u64) -> String {
         let Some(owners) = &self.owners else { return String::new() };
         let owner = owners.iter().find(|owner| owner.inode == inode);

@@ -1,4 +1,4 @@
-//! `nslookup`
+//! `nslookup`: queries a DNS server.
 
 use std::net::{IpAddr, SocketAddr};
 use std::time::{Duration, Instant};
@@ -8,7 +8,7 @@ use isopod_dns::{Data, Failure, Query, Record, Records, Settings, kinds, reverse
 
 use crate::connection::{self, resolve_one, split_port};
 
-/// `nslookup`
+/// The `nslookup` applet, which queries a DNS server.
 pub(crate) const NSLOOKUP: Applet = Applet::new(
     "nslookup",
     nslookup,

@@ -8,7 +8,7 @@ use std::os::fd::AsFd;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-use isobox_applet::{Applet, Context, Error, Place, Result, Spec, Status, write_all};
+use isobox_applet::{Applet, Context, Error, Place, Result, Spec, Status};
 use isopod_sys::{clock_discipline, interfaces};
 
 use crate::background;
@@ -16,7 +16,7 @@ use crate::connection::{any, failed, resolve_one, split_port};
 use crate::events::{Event, Events, INTERRUPT, TERMINATE};
 use packet::{Sample, clock};
 
-/// `ntpd`
+/// The `ntpd` applet, which synchronizes the clock over NTP.
 pub(crate) const NTPD: Applet = Applet::new(
     "ntpd",
     ntpd,
@@ -75,7 +75,9 @@ fn ntpd(cx: &mut Context<'_>) -> Result<Status> {
             'l' => serve = true,
             'd' => options.verbose += 1,
             'I' => (interface, serve) = (Some(arguments.text()?), true),
-            _ => {}
+            // Accepted for compatibility; no effect.
+            'x' => {}
+            _ => return Err(arguments.unhandled(option)),
         }
     }
     arguments.operands_between(0, 0)?;
@@ -102,7 +104,7 @@ fn ntpd(cx: &mut Context<'_>) -> Result<Status> {
             // Who has nobody to ask trusts the own clock.
             stratum: if options.peers.is_empty() { 1 } else { UNKNOWN },
             interval: FIRST_INTERVAL,
-            told: Instant::now(),
+            last_report: Instant::now(),
         };
         daemon.run(cx)
     })
@@ -132,13 +134,13 @@ struct Daemon<'o> {
     stratum: u8,
     interval: u8,
     /// The time the program last ran.
-    told: Instant,
+    last_report: Instant,
 }
 
 impl Daemon<'_> {
     fn say(&self, cx: &Context<'_>, level: u8, text: &str) {
         if self.options.verbose >= level {
-            write_all(cx.stderr, format!("ntpd: {text}\n").as_bytes()).ok();
+            cx.write_stderr(format!("ntpd: {text}\n").as_bytes());
         }
     }
 
@@ -177,6 +179,7 @@ impl Daemon<'_> {
         if let Ok((length, peer)) = socket.recv_from(&mut buffer)
             && let Some(answer) = packet::answer(&buffer[..length], self.stratum, clock())
         {
+            // A lost answer is normal over UDP; the client asks again.
             socket.send_to(&answer, peer).ok();
         }
     }
@@ -230,14 +233,14 @@ impl Daemon<'_> {
         };
         if changed {
             self.tell(cx, events, "stratum", sample.offset, drift);
-        } else if self.told.elapsed() >= PERIOD {
+        } else if self.last_report.elapsed() >= PERIOD {
             self.tell(cx, events, "periodic", sample.offset, drift);
         }
         Ok(true)
     }
 
     fn tell(&mut self, cx: &Context<'_>, events: &Events, what: &str, offset: i64, drift: f64) {
-        self.told = Instant::now();
+        self.last_report = Instant::now();
         let Some(script) = &self.options.script else { return };
         let mut command = Command::new(script);
         command

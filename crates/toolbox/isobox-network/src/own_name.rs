@@ -4,9 +4,9 @@ use std::net::IpAddr;
 
 use isobox_applet::{Applet, Context, Error, Place, Result, Spec, Status};
 
-/// `hostid`
+/// The `hostid` applet, which prints the host's numeric ID.
 pub(crate) const HOSTID: Applet = Applet::new("hostid", hostid, "\n\nPrint the numeric host ID");
-/// `dnsdomainname`
+/// The `dnsdomainname` applet, which prints the host's DNS domain.
 pub(crate) const DNSDOMAINNAME: Applet =
     Applet::new("dnsdomainname", dnsdomainname, "\n\nPrint the DNS domain name").at(Place::Bin);
 
@@ -14,7 +14,7 @@ const NONE: Spec = Spec::new("", "");
 
 fn no_arguments(cx: &mut Context<'_>) -> Result<()> {
     let mut arguments = cx.parse(&NONE);
-    while arguments.next()?.is_some() {}
+    arguments.skip_options()?;
     arguments.operands_between(0, 0).map(drop)
 }
 
@@ -62,7 +62,7 @@ fn dnsdomainname(cx: &mut Context<'_>) -> Result<Status> {
     Ok(Status::SUCCESS)
 }
 
-/// `hostname`
+/// The `hostname` applet, which prints or sets the host's name.
 pub(crate) const HOSTNAME: Applet = Applet::new(
     "hostname",
     hostname,

@@ -1,4 +1,4 @@
-//! `ping`, `ping6`
+//! `ping` and `ping6`: send ICMP echo requests, and time the replies.
 
 use std::net::{IpAddr, SocketAddr};
 use std::os::fd::{AsFd, OwnedFd};
@@ -26,10 +26,10 @@ const USAGE: &str = "[OPTIONS] HOST\n\n\
     \t-q\tPrint only the header and the summary\n\
     \t-p HEXBYTE\tPayload pattern";
 
-/// `ping`
+/// The `ping` applet, which sends ICMP echo requests.
 pub(crate) const PING: Applet =
     Applet::new("ping", |cx| ping(cx, None), USAGE).at(Place::Bin).privileged();
-/// `ping6`
+/// The `ping6` applet, which sends ICMPv6 echo requests.
 pub(crate) const PING6: Applet =
     Applet::new("ping6", |cx| ping(cx, Some(true)), USAGE).at(Place::Bin).privileged();
 
@@ -38,14 +38,17 @@ const SPEC: Spec = Spec::new(
     "quiet:q verbose:v count=:c size=:s ttl=:t interval=:i timeout=:w linger=:W numeric:n",
 );
 
+/// The options of `ping`.
 struct Options {
     quiet: bool,
     verbose: bool,
     adaptive: bool,
+    /// The number of requests, or 0 for no limit.
     count: u64,
     size: usize,
     hops: Option<u8>,
     deadline: Option<Duration>,
+    /// The time to wait after the last request, if no reply has come yet.
     linger: Duration,
     source: Option<String>,
     pattern: u8,
@@ -77,7 +80,7 @@ fn ping(cx: &mut Context<'_>, mut v6: Option<bool>) -> Result<Status> {
             'c' => options.count = number::unsigned(&value)?,
             's' => {
                 let size = number::unsigned(&value)?;
-                // What fits into a packet with its headers.
+                // An IPv4 packet holds 65,535 bytes, less 20 for its header and 8 for ICMP's.
                 options.size = usize::try_from(size)
                     .ok()
                     .filter(|size| *size <= 65_507)
@@ -96,9 +99,12 @@ fn ping(cx: &mut Context<'_>, mut v6: Option<bool>) -> Result<Status> {
             'i' => options.interval = number::seconds(&value)?,
             '4' => v6 = Some(false),
             '6' => v6 = Some(true),
-            _ => {}
+            // Addresses are never resolved to names.
+            'n' => {}
+            _ => return Err(arguments.unhandled(option)),
         }
     }
+
     let host = arguments.operands_between(1, 1)?.remove(0).to_string_lossy().into_owned();
     let address = resolve_one(&host, v6)?;
     let (socket, raw) = icmp::socket(address).map_err(|errno| match errno {
@@ -106,12 +112,15 @@ fn ping(cx: &mut Context<'_>, mut v6: Option<bool>) -> Result<Status> {
         errno => failed("open a socket", &errno.into()),
     })?;
     let source = bind(&socket, &options, address)?;
-    prepare(&socket, &options, address);
+    prepare(&socket, &options, address)?;
+
     let from = source.map(|source| format!(" from {source}")).unwrap_or_default();
     writeln!(cx.stdout, "PING {host} ({address}){from}: {} data bytes", options.size)?;
     cx.stdout.flush()?;
+
+    // This fails only for a signal that cannot be caught.
     caught::set_action(signals::INTERRUPT, caught::Action::Catch).ok();
-    let run = Run {
+    let pinger = Pinger {
         cx,
         options: &options,
         socket,
@@ -122,14 +131,14 @@ fn ping(cx: &mut Context<'_>, mut v6: Option<bool>) -> Result<Status> {
         seen: vec![false; 1 << 16],
         sent: 0,
         received: 0,
-        repeated: 0,
+        duplicates: 0,
         trips: None,
         sum: 0,
     };
-    run.run(&host)
+    pinger.run(&host)
 }
 
-/// Source address or interface; the address is told if it was given.
+/// Binds the socket to the address or interface of `-I`. Returns the address, if it is one.
 fn bind(socket: &OwnedFd, options: &Options, to: IpAddr) -> Result<Option<IpAddr>> {
     let Some(source) = &options.source else { return Ok(None) };
     match source.parse::<IpAddr>() {
@@ -145,27 +154,30 @@ fn bind(socket: &OwnedFd, options: &Options, to: IpAddr) -> Result<Option<IpAddr
     }
 }
 
-/// Sets the socket options whose failure is harmless.
-fn prepare(socket: &OwnedFd, options: &Options, to: IpAddr) {
+/// Sets the socket's options.
+fn prepare(socket: &OwnedFd, options: &Options, to: IpAddr) -> Result<()> {
     use rustix::net::sockopt;
+    // These socket options are best effort; the kernel's defaults also work.
     sockopt::set_socket_broadcast(socket, true).ok();
     sockopt::set_socket_recv_buffer_size(socket, options.size * 2 + 7 * 1024).ok();
     interfaces::report_hops(socket.as_fd(), to.is_ipv6()).ok();
-    if let Some(hops) = options.hops {
-        if to.is_ipv6() {
-            sockopt::set_ipv6_unicast_hops(socket, Some(hops)).ok();
-            sockopt::set_ipv6_multicast_hops(socket, hops.into()).ok();
-        } else {
-            sockopt::set_ip_ttl(socket, hops.into()).ok();
-            sockopt::set_ip_multicast_ttl(socket, hops.into()).ok();
-        }
-    }
+
+    let Some(hops) = options.hops else { return Ok(()) };
+    let outcome = match to {
+        IpAddr::V4(_) if to.is_multicast() => sockopt::set_ip_multicast_ttl(socket, hops.into()),
+        IpAddr::V4(_) => sockopt::set_ip_ttl(socket, hops.into()),
+        IpAddr::V6(_) if to.is_multicast() => sockopt::set_ipv6_multicast_hops(socket, hops.into()),
+        IpAddr::V6(_) => sockopt::set_ipv6_unicast_hops(socket, Some(hops)),
+    };
+    outcome.map_err(|errno| failed("set the TTL", &errno.into()))
 }
 
-struct Run<'r, 'a> {
+/// The state of a series of requests.
+struct Pinger<'r, 'a> {
     cx: &'r mut Context<'a>,
     options: &'r Options,
     socket: OwnedFd,
+    /// Whether the socket is raw, and so receives other processes' replies too.
     raw: bool,
     address: IpAddr,
     identity: u16,
@@ -174,17 +186,19 @@ struct Run<'r, 'a> {
     seen: Vec<bool>,
     sent: u64,
     received: u64,
-    repeated: u64,
+    duplicates: u64,
     /// Shortest and longest time, in microseconds.
     trips: Option<(u32, u32)>,
     sum: u64,
 }
 
-impl Run<'_, '_> {
+impl Pinger<'_, '_> {
+    /// Returns the microseconds since the start, which wrap around.
     fn now(&self) -> u32 {
         self.started.elapsed().as_micros() as u32
     }
 
+    /// Sends requests until the count, the deadline or an interrupt ends the series.
     fn run(mut self, host: &str) -> Result<Status> {
         let options = self.options;
         let deadline = options.deadline.map(|limit| self.started + limit);
@@ -199,17 +213,20 @@ impl Run<'_, '_> {
             {
                 break;
             }
+
             if now >= next {
                 self.send()?;
                 next = now + options.interval;
                 if options.count != 0 && self.sent >= options.count {
-                    // Twice the longest way so far, at least a second; or as long as was said.
+                    // After the last request, wait for twice the longest round trip but at least a
+                    // second, or for `-W` if no reply has come.
                     let longest = self.trips.map(|(_, longest)| u64::from(longest));
                     let wait = longest.map(|longest| Duration::from_micros(longest * 2));
                     let wait = wait.map(|wait| wait.max(Duration::from_secs(1)));
                     next = now + wait.unwrap_or(options.linger);
                 }
             }
+
             let until = deadline.map_or(next, |deadline| deadline.min(next));
             if self.wait(until)? && self.receive()? && options.adaptive && !all_sent {
                 next = Instant::now();
@@ -218,7 +235,7 @@ impl Run<'_, '_> {
         self.summary(host)
     }
 
-    /// Whether something came before the time was over.
+    /// Returns whether a packet arrived before `until`.
     fn wait(&self, until: Instant) -> Result<bool> {
         let left = until.saturating_duration_since(Instant::now());
         let left =
@@ -230,22 +247,25 @@ impl Run<'_, '_> {
         }
     }
 
+    /// Sends the next request, whose payload begins with the time of sending.
     fn send(&mut self) -> Result<()> {
         let mut payload = vec![self.options.pattern; self.options.size];
         if let Some(place) = payload.first_chunk_mut() {
             *place = self.now().to_ne_bytes();
         }
+
         let sequence = self.sent as u16;
         let packet = icmp::echo(self.address.is_ipv6(), self.identity, sequence, &payload);
         self.seen[usize::from(sequence)] = false;
         self.sent += 1;
+
         let target = SocketAddr::new(self.address, 0);
         rustix::net::sendto(&self.socket, &packet, rustix::net::SendFlags::empty(), &target)
             .map(|_| ())
             .map_err(|errno| Error::message(format!("sendto: {}", errno_text(&errno.into()))))
     }
 
-    /// Takes a packet; whether it was an answer.
+    /// Receives a packet, and returns whether it was a reply to this process.
     fn receive(&mut self) -> Result<bool> {
         let mut buffer = vec![0; self.options.size + 256];
         let datagram = match interfaces::receive_with_hops(self.socket.as_fd(), &mut buffer) {
@@ -255,6 +275,8 @@ impl Run<'_, '_> {
                 return Ok(false);
             }
         };
+
+        // A raw IPv4 socket delivers the IP header too.
         let packet = &buffer[..datagram.length];
         let (message, hops) = match self.address {
             IpAddr::V4(_) if self.raw => match icmp::behind_header(packet) {
@@ -263,6 +285,7 @@ impl Run<'_, '_> {
             },
             _ => (packet, datagram.hops),
         };
+
         let Some(&[kind, _, _, _, id_high, id_low, high, low]) = message.first_chunk() else {
             return Ok(false);
         };
@@ -271,6 +294,7 @@ impl Run<'_, '_> {
         if !own || kind != reply {
             return Ok(false);
         }
+
         let sequence = u16::from_be_bytes([high, low]);
         let trip = message[8..]
             .first_chunk()
@@ -280,8 +304,13 @@ impl Run<'_, '_> {
             let (shortest, longest) = self.trips.unwrap_or((trip, trip));
             self.trips = Some((shortest.min(trip), longest.max(trip)));
         }
-        let repeated = std::mem::replace(&mut self.seen[usize::from(sequence)], true);
-        *if repeated { &mut self.repeated } else { &mut self.received } += 1;
+        let is_duplicate = std::mem::replace(&mut self.seen[usize::from(sequence)], true);
+        if is_duplicate {
+            self.duplicates += 1;
+        } else {
+            self.received += 1;
+        }
+
         if !self.options.quiet {
             let mut line = format!(
                 "{} bytes from {}: seq={sequence} ttl={}",
@@ -292,18 +321,19 @@ impl Run<'_, '_> {
             if let Some(trip) = trip {
                 line.push_str(&format!(" time={} ms", milliseconds(trip)));
             }
-            line.push_str(if repeated { " (DUP!)" } else { "" });
+            line.push_str(if is_duplicate { " (DUP!)" } else { "" });
             writeln!(self.cx.stdout, "{line}")?;
             self.cx.stdout.flush()?;
         }
         Ok(true)
     }
 
+    /// Prints the statistics. The run fails without any reply, or with too few by the deadline.
     fn summary(self, host: &str) -> Result<Status> {
-        let Self { sent, received, repeated, .. } = self;
-        let duplicates = match repeated {
+        let Self { sent, received, .. } = self;
+        let duplicates = match self.duplicates {
             0 => String::new(),
-            repeated => format!("{repeated} duplicates, "),
+            count => format!("{count} duplicates, "),
         };
         let lost = (sent.saturating_sub(received) * 100).checked_div(sent).unwrap_or(0);
         write!(
@@ -312,7 +342,7 @@ impl Run<'_, '_> {
              {received} packets received, {duplicates}{lost}% packet loss\n"
         )?;
         if let Some((shortest, longest)) = self.trips {
-            let average = (self.sum / (received + repeated).max(1)) as u32;
+            let average = (self.sum / (received + self.duplicates).max(1)) as u32;
             writeln!(
                 self.cx.stdout,
                 "round-trip min/avg/max = {}/{}/{} ms",
@@ -321,6 +351,7 @@ impl Run<'_, '_> {
                 milliseconds(longest)
             )?;
         }
+
         let short = self.options.deadline.is_some() && received < self.options.count;
         Ok(Status::failed_if(received == 0 || short))
     }

@@ -6,7 +6,10 @@ use isobox_applet::{Error, Result};
 
 use crate::rtnetlink::{INET6, family, mask_bits, octets};
 
-/// An address and how many of its bits count. `default` is no address at all.
+/// An address and its prefix length, in the dialect of `ip`.
+///
+/// Unlike `isopod_base::Cidr`, it accepts `default` (no address at all), a shortened address such as
+/// `10/8`, and a netmask in place of the length.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Prefix {
     pub(crate) address: Option<IpAddr>,

@@ -7,7 +7,7 @@ use isobox_applet::{Applet, Context, Error, Result, Spec, Status, number};
 
 use crate::connection::{port, resolve_one, services};
 
-/// `pscan`
+/// The `pscan` applet, which lists a host's open ports.
 pub(crate) const PSCAN: Applet = Applet::new(
     "pscan",
     pscan,
@@ -33,7 +33,9 @@ fn pscan(cx: &mut Context<'_>) -> Result<Status> {
             'p' => first = port(&arguments.text()?, "tcp")?,
             'P' => last = port(&arguments.text()?, "tcp")?,
             't' => timeout = Duration::from_millis(number::unsigned(&arguments.value())?.max(1)),
-            _ => {}
+            // Accepted for compatibility; no effect.
+            'T' => {}
+            _ => return Err(arguments.unhandled(option)),
         }
     }
     let host = arguments.operands_between(1, 1)?.remove(0).to_string_lossy().into_owned();

@@ -8,7 +8,7 @@ use isobox_applet::{Applet, Context, Error, Place, Result, Spec, Status};
 
 use crate::connection::{dial, failed, port};
 
-/// `rdate`
+/// The `rdate` applet, which gets the time from an RFC 868 server.
 pub(crate) const RDATE: Applet = Applet::new(
     "rdate",
     rdate,
@@ -28,7 +28,8 @@ fn rdate(cx: &mut Context<'_>) -> Result<Status> {
     while let Some(option) = arguments.next()? {
         match option {
             's' => print = false,
-            _ => set = false,
+            'p' => set = false,
+            _ => return Err(arguments.unhandled(option)),
         }
     }
     let place = arguments.operands_between(1, 1)?.remove(0).to_string_lossy().into_owned();
@@ -39,7 +40,7 @@ fn rdate(cx: &mut Context<'_>) -> Result<Status> {
         .read_exact(&mut seconds)
         .map_err(|_| Error::message(format!("{host} did not send the complete time")))?;
     let seconds = i64::from(u32::from_be_bytes(seconds)) - EPOCHS;
-    // The count began anew in 2036.
+    // The count wraps around in 2036.
     let seconds = if seconds < 0 { seconds + (1 << 32) } else { seconds };
     if set {
         if seconds == now().0 {

@@ -155,6 +155,7 @@ impl<'a> Way<'a> {
         if self.kind == Target::Socket
             && let Some(to) = self.to.fd()
         {
+            // The peer may have closed the connection already.
             rustix::net::shutdown(to, Shutdown::Write).ok();
         }
         if let End::Own(fd) = &mut self.to {

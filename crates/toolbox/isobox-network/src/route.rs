@@ -10,7 +10,7 @@ use crate::connection::resolve_one;
 use crate::prefix::Prefix;
 use crate::rtnetlink::{DEL_ROUTE, Kernel, NEW_ROUTE, family, mask_bits, octets};
 
-/// `route`
+/// The `route` applet, which shows and changes the routing table.
 pub(crate) const ROUTE: Applet = Applet::new(
     "route",
     route,
@@ -36,13 +36,14 @@ fn route(cx: &mut Context<'_>) -> Result<Status> {
             'e' => extended = true,
             '4' => v6 = false,
             '6' => v6 = true,
-            _ => {
+            'A' => {
                 v6 = match arguments.text()?.as_str() {
                     "inet" => false,
                     "inet6" => true,
                     _ => return Err(Error::usage("")),
                 }
             }
+            _ => return Err(arguments.unhandled(option)),
         }
     }
     let words: Vec<String> =

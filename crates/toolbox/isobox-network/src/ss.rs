@@ -10,7 +10,7 @@ use crate::connection::services;
 use crate::sockets::{self, ESTABLISHED, Owner};
 use filter::Filter;
 
-/// `ss`
+/// The `ss` applet, which lists sockets.
 pub(crate) const SS: Applet = Applet::new(
     "ss",
     ss,
@@ -96,7 +96,8 @@ fn ss(cx: &mut Context<'_>) -> Result<Status> {
             's' => return summary(cx),
             kind @ ('t' | 'u' | 'w' | 'x') => options.kinds.push(kind),
             // What the kernel tells by other ways only.
-            _ => {}
+            'O' | 'o' | 'm' | 'i' => {}
+            _ => return Err(arguments.unhandled(option)),
         }
     }
     let words: Vec<String> =

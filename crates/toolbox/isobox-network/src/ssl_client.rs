@@ -12,7 +12,7 @@ use rustix::io::Errno;
 use crate::connection::{dial, failed, port, split_port};
 use crate::tls::{Stream, Trust};
 
-/// `ssl_client`
+/// The `ssl_client` applet, which relays data over TLS.
 pub(crate) const SSL_CLIENT: Applet = Applet::new(
     "ssl_client",
     ssl_client,
@@ -23,7 +23,9 @@ pub(crate) const SSL_CLIENT: Applet = Applet::new(
      \t--no-check-certificate\tDo not verify the server's certificate",
 );
 
-const SPEC: Spec = Spec::new("en:", "no-check-certificate:k ca-certificate=:a sni=:n");
+const SPEC: Spec = Spec::new("en:", "no-check-certificate ca-certificate= sni=:n");
+const OPT_NO_CHECK_CERTIFICATE: char = SPEC.long_only("no-check-certificate");
+const OPT_CA_CERTIFICATE: char = SPEC.long_only("ca-certificate");
 
 fn ssl_client(cx: &mut Context<'_>) -> Result<Status> {
     let mut name = None;
@@ -33,9 +35,10 @@ fn ssl_client(cx: &mut Context<'_>) -> Result<Status> {
     while let Some(option) = arguments.next()? {
         match option {
             'n' => name = Some(arguments.text()?),
-            'k' => trust.all = true,
-            'a' => trust.authorities = Some(arguments.value().into()),
-            _ => quit = true,
+            OPT_NO_CHECK_CERTIFICATE => trust.all = true,
+            OPT_CA_CERTIFICATE => trust.authorities = Some(arguments.value().into()),
+            'e' => quit = true,
+            _ => return Err(arguments.unhandled(option)),
         }
     }
     let place = arguments.operands_between(1, 1)?.remove(0).to_string_lossy().into_owned();

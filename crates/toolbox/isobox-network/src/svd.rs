@@ -30,10 +30,10 @@ const USAGE: &str = "[-hEv] [-c N] [-C N[:MSG]] [-b N] [-u USER] [-l NAME] IP PO
     \t-l NAME\tLocal host name to use instead of a lookup\n\
     \t-v\tVerbose";
 
-/// `tcpsvd`
+/// The `tcpsvd` applet, which runs a program for each TCP connection.
 pub(crate) const TCPSVD: Applet =
     Applet::new("tcpsvd", |cx| serve(cx, true), USAGE).fails_with(111);
-/// `udpsvd`
+/// The `udpsvd` applet, which runs a program for UDP peers.
 pub(crate) const UDPSVD: Applet =
     Applet::new("udpsvd", |cx| serve(cx, false), USAGE).fails_with(111).at(Place::UsrBin);
 
@@ -138,7 +138,7 @@ struct Server<'s> {
 
 impl Server<'_> {
     fn say(&self, cx: &Context<'_>, text: &str) {
-        write_all(cx.stderr, format!("{}: {text}\n", cx.applet.name).as_bytes()).ok();
+        cx.write_stderr(format!("{}: {text}\n", cx.applet.name).as_bytes());
     }
 
     fn status(&self, cx: &Context<'_>) {
@@ -210,6 +210,7 @@ impl Server<'_> {
         let peer = plain(peer);
         let same = self.children.iter().filter(|(_, other)| other.ip() == peer.ip()).count();
         if self.settings.tcp && same >= self.settings.most_of_peer {
+            // The client is being turned away, and may have gone already.
             write_all(socket.as_fd(), self.settings.refusal.as_bytes()).ok();
             return Ok(());
         }

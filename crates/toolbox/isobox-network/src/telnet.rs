@@ -13,7 +13,7 @@ use rustix::termios::{OptionalActions, Termios, tcgetattr, tcgetwinsize, tcsetat
 
 use crate::connection::{dial, failed, port};
 
-/// `telnet`
+/// The `telnet` applet, which connects to a Telnet server.
 pub(crate) const TELNET: Applet = Applet::new(
     "telnet",
     telnet,
@@ -46,18 +46,21 @@ fn telnet(cx: &mut Context<'_>) -> Result<Status> {
     while let Some(option) = arguments.next()? {
         user = match option {
             'a' => cx.variables.get("USER").map(|user| user.to_string_lossy().into_owned()),
-            _ => Some(arguments.text()?),
+            'l' => Some(arguments.text()?),
+            _ => return Err(arguments.unhandled(option)),
         };
     }
     let words = arguments.operands_between(1, 2)?;
     let number = words.get(1).map_or(Ok(23), |word| port(&word.to_string_lossy(), "tcp"))?;
     let socket = dial(&words[0].to_string_lossy(), number, Duration::ZERO)?;
+    // The session also works without keep-alives.
     rustix::net::sockopt::set_socket_keepalive(&socket, true).ok();
     writeln!(cx.stdout, "Connected to {}", words[0].display())?;
     cx.stdout.flush()?;
     let terminal = tcgetattr(cx.stdin).ok();
     let term = cx.variables.get("TERM").map(|term| term.to_string_lossy().into_owned());
     if terminal.is_some() {
+        // This is only a notice to the user.
         isobox_applet::write_all(
             cx.stderr,
             b"\r\nEntering character mode\r\nEscape character is '^]'.\r\n\r\n",
@@ -72,6 +75,7 @@ fn telnet(cx: &mut Context<'_>) -> Result<Status> {
         protocol: Protocol { term, user, ..Protocol::default() },
     };
     session.set_mode(session.terminal.is_some());
+    // This fails only for a signal that cannot be caught.
     caught::set_action(signals::INTERRUPT, caught::Action::Catch).ok();
     let outcome = session.run();
     session.set_mode(false);
@@ -199,6 +203,7 @@ impl Session<'_> {
             if raw {
                 terminal.make_raw();
             }
+            // The session goes on in the terminal's old mode if this fails.
             tcsetattr(self.stdin, OptionalActions::Flush, &terminal).ok();
         }
     }
@@ -242,6 +247,7 @@ impl Session<'_> {
                     // Who has said everything waited for this.
                     if reads_input {
                         let text = b"Connection closed by foreign host\r\n";
+                        // This is only a notice to the user.
                         write_all(self.stdout, text).ok();
                     }
                     return Ok(Status::failed_if(reads_input));

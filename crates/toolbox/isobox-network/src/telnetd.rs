@@ -17,7 +17,7 @@ use crate::background;
 use crate::connection::failed;
 use crate::telnet::{DO, DONT, ECHO, IAC, NO_GO_AHEAD, SB, SE, WILL, WINDOW, WONT};
 
-/// `telnetd`
+/// The `telnetd` applet, which serves Telnet.
 pub(crate) const TELNETD: Applet = Applet::new(
     "telnetd",
     telnetd,
@@ -53,7 +53,9 @@ fn telnetd(cx: &mut Context<'_>) -> Result<Status> {
             'b' => address = Some(arguments.text()?),
             'F' => foreground = true,
             'i' => inetd = true,
-            _ => {}
+            // Accepted for compatibility; no effect.
+            'K' | 'S' | 'w' => {}
+            _ => return Err(arguments.unhandled(option)),
         }
     }
     arguments.operands_between(0, 0)?;
@@ -115,8 +117,11 @@ impl Session {
                 let error = match rustix::fs::open(&name, OFlags::RDWR, Mode::empty()) {
                     Ok(own) => {
                         let own = own.as_raw_fd();
+
+                        // Duplicating a descriptor that was just opened does not fail.
                         set_descriptors(&[(own, 0), (own, 1), (own, 2)]).ok();
                         let text = std::fs::read(&self.issue).unwrap_or_default();
+                        // The banner is not worth refusing the login for.
                         write_all(rustix::stdio::stdout(), &text).ok();
                         cx.stdin = rustix::stdio::stdin();
                         cx.stdout = isobox_applet::Output::new(rustix::stdio::stdout());
@@ -168,6 +173,7 @@ fn carry(socket: &TcpStream, terminal: &OwnedFd) -> Result<()> {
             }
             let (text, size) = commands.filter(&buffer[..count]);
             if let Some(size) = size {
+                // The session also works with a wrong window size.
                 tcsetwinsize(terminal, size).ok();
             }
             write_all(terminal.as_fd(), &text)

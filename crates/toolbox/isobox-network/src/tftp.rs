@@ -12,7 +12,7 @@ use rustix::fs::{Mode, OFlags};
 use crate::background;
 use crate::connection::{any, failed, port, resolve_one};
 
-/// `tftp`
+/// The `tftp` applet, which transfers a file over TFTP.
 pub(crate) const TFTP: Applet = Applet::new(
     "tftp",
     tftp,
@@ -24,7 +24,7 @@ pub(crate) const TFTP: Applet = Applet::new(
      \t-p\tPut file\n\
      \t-b SIZE\tBlock size in bytes",
 );
-/// `tftpd`
+/// The `tftpd` applet, which serves TFTP.
 pub(crate) const TFTPD: Applet = Applet::new(
     "tftpd",
     tftpd,
@@ -224,6 +224,7 @@ impl Peer {
 
     fn acknowledge(&self, number: u16) {
         let packet = [ACKNOWLEDGED.to_be_bytes(), number.to_be_bytes()].concat();
+        // A lost packet is normal over UDP; the peer sends its block again.
         self.socket.send_to(&packet, self.address).ok();
     }
 
@@ -275,7 +276,9 @@ fn tftpd(cx: &mut Context<'_>) -> Result<Status> {
             'r' => read_only = true,
             'c' => creates = true,
             'u' => user = Some(arguments.text()?),
-            _ => {}
+            // Accepted for compatibility; no effect.
+            'l' => {}
+            _ => return Err(arguments.unhandled(option)),
         }
     }
     let directories = arguments.operands_between(0, 1)?;
@@ -309,6 +312,7 @@ impl Peer {
     fn refuse(&self, code: u16, text: &str) {
         let packet =
             [&ERROR.to_be_bytes()[..], &code.to_be_bytes(), text.as_bytes(), &[0]].concat();
+        // RFC 1350 sends errors as a courtesy, without retransmission.
         self.socket.send_to(&packet, self.address).ok();
     }
 }

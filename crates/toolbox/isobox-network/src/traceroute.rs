@@ -34,10 +34,10 @@ const USAGE: &str = "[-46FIlnrv] [-f 1ST_TTL] [-m MAXTTL] [-q PROBES] [-p PORT]\
     \t-w SEC\tWait for a response (3)\n\
     \t-z MSEC\tWait before each send";
 
-/// `traceroute`
+/// The `traceroute` applet, which traces the route to a host.
 pub(crate) const TRACEROUTE: Applet =
     Applet::new("traceroute", |cx| traceroute(cx, None), USAGE).privileged();
-/// `traceroute6`
+/// The `traceroute6` applet, which traces the route to an IPv6 host.
 pub(crate) const TRACEROUTE6: Applet =
     Applet::new("traceroute6", |cx| traceroute(cx, Some(true)), USAGE).privileged();
 
@@ -120,7 +120,9 @@ fn traceroute(cx: &mut Context<'_>, mut v6: Option<bool>) -> Result<Status> {
             'z' => options.pause = Duration::from_millis(number::unsigned(&value)?),
             '4' => v6 = Some(false),
             '6' => v6 = Some(true),
-            _ => {}
+            // Accepted for compatibility; no effect.
+            'r' | 'd' | 'v' | 'x' => {}
+            _ => return Err(arguments.unhandled(option)),
         }
     }
     let operands = arguments.operands_between(1, 2)?;
@@ -205,7 +207,8 @@ impl<'o> Tracer<'o> {
             set.map_err(|errno| failed("set the type of service", &errno.into()))?;
         }
         if options.whole && target.is_ipv4() {
-            sockopt::set_ip_mtu_discover(socket, sockopt::Ipv4PathMtuDiscovery::DO).ok();
+            sockopt::set_ip_mtu_discover(socket, sockopt::Ipv4PathMtuDiscovery::DO)
+                .map_err(|errno| failed("forbid fragmentation", &errno.into()))?;
         }
         Ok(tracer)
     }

@@ -8,7 +8,7 @@ use isobox_applet::{Applet, Context, Result, Spec, Status};
 use crate::connection::{dial, failed, port};
 use crate::wire;
 
-/// `whois`
+/// The `whois` applet, which queries a WHOIS server.
 pub(crate) const WHOIS: Applet = Applet::new(
     "whois",
     whois,
@@ -30,7 +30,8 @@ fn whois(cx: &mut Context<'_>) -> Result<Status> {
         match option {
             'i' => all = true,
             'h' => server = arguments.text()?,
-            _ => number = port(&arguments.text()?, "tcp")?,
+            'p' => number = port(&arguments.text()?, "tcp")?,
+            _ => return Err(arguments.unhandled(option)),
         }
     }
     for name in arguments.operands_between(1, usize::MAX)? {
@@ -58,7 +59,7 @@ fn query(
     port: u16,
     name: &str,
 ) -> Result<(String, Option<String>)> {
-    // Some servers want to be told that a domain is meant.
+    // Some servers need a keyword to know that a domain is meant.
     for prefix in ["", "domain "] {
         writeln!(cx.stdout, "[Querying {host}:{port} '{prefix}{name}']")?;
         let mut stream = dial(host, port, Duration::from_secs(60))?;

@@ -2,7 +2,7 @@
 
 use isobox_applet::{Applet, Context, Error, Input, Place, Result, Spec, Status, number};
 
-/// See the usage text.
+/// The `base64` applet, which encodes or decodes base64 (RFC 4648).
 pub(crate) const BASE64: Applet = Applet::new(
     "base64",
     base64,
@@ -14,7 +14,7 @@ pub(crate) const BASE64: Applet = Applet::new(
 )
 .at(Place::Bin);
 
-/// See the usage text.
+/// The `base32` applet, which encodes or decodes base32 (RFC 4648).
 pub(crate) const BASE32: Applet = Applet::new(
     "base32",
     base32,
@@ -25,7 +25,7 @@ pub(crate) const BASE32: Applet = Applet::new(
      \t-w N\tWrap lines at N characters (default 76, 0: never)",
 );
 
-/// See the usage text.
+/// The `basenc` applet, which encodes or decodes in the encoding that an option selects.
 pub(crate) const BASENC: Applet = Applet::new(
     "basenc",
     basenc,
@@ -41,11 +41,18 @@ const OPTIONS: Spec = Spec::new("diw:", "decode:d ignore-garbage:i wrap=:w");
 
 const ALL_OPTIONS: Spec = Spec::new(
     "diDw:",
-    "decode:d ignore-garbage:i wrap=:w base64:\x01 base64url:\x02 base32:\x03 base32hex:\x04 \
-     base16:\x05 base2msbf:\x06 base2lsbf:\x07",
+    "decode:d ignore-garbage:i wrap=:w base64 base64url base32 base32hex base16 base2msbf \
+     base2lsbf",
 );
+const OPT_BASE64: char = ALL_OPTIONS.long_only("base64");
+const OPT_BASE64URL: char = ALL_OPTIONS.long_only("base64url");
+const OPT_BASE32: char = ALL_OPTIONS.long_only("base32");
+const OPT_BASE32HEX: char = ALL_OPTIONS.long_only("base32hex");
+const OPT_BASE16: char = ALL_OPTIONS.long_only("base16");
+const OPT_BASE2MSBF: char = ALL_OPTIONS.long_only("base2msbf");
+const OPT_BASE2LSBF: char = ALL_OPTIONS.long_only("base2lsbf");
 
-/// A way to write bytes: letters of so many bits each.
+/// An encoding of bytes as characters of `bits` bits each.
 struct Encoding {
     alphabet: &'static [u8],
     bits: u32,
@@ -68,29 +75,32 @@ const fn encoding(
     Encoding { alphabet, bits, group, padded, reversed: false }
 }
 
-const ENCODINGS: [Encoding; 7] = [
-    encoding(STANDARD, 6, (3, 4), true),
-    encoding(FOR_URLS, 6, (3, 4), true),
-    encoding(b"ABCDEFGHIJKLMNOPQRSTUVWXYZ234567", 5, (5, 8), true),
-    encoding(b"0123456789ABCDEFGHIJKLMNOPQRSTUV", 5, (5, 8), true),
-    encoding(b"0123456789ABCDEF", 4, (1, 2), false),
-    encoding(b"01", 1, (1, 8), false),
-    Encoding { reversed: true, ..encoding(b"01", 1, (1, 8), false) },
-];
+// The encodings of RFC 4648, and GNU's two binary ones.
+const ENCODING_BASE64: Encoding = encoding(STANDARD, 6, (3, 4), true);
+const ENCODING_BASE64URL: Encoding = encoding(FOR_URLS, 6, (3, 4), true);
+const ENCODING_BASE32: Encoding = encoding(b"ABCDEFGHIJKLMNOPQRSTUVWXYZ234567", 5, (5, 8), true);
+const ENCODING_BASE32HEX: Encoding = encoding(b"0123456789ABCDEFGHIJKLMNOPQRSTUV", 5, (5, 8), true);
+const ENCODING_BASE16: Encoding = encoding(b"0123456789ABCDEF", 4, (1, 2), false);
+const ENCODING_BASE2MSBF: Encoding = encoding(b"01", 1, (1, 8), false);
+const ENCODING_BASE2LSBF: Encoding = Encoding { reversed: true, ..ENCODING_BASE2MSBF };
 
 fn base64(cx: &mut Context<'_>) -> Result<Status> {
-    run(cx, &OPTIONS, Some(0))
+    run(cx, &OPTIONS, Some(&ENCODING_BASE64))
 }
 
 fn base32(cx: &mut Context<'_>) -> Result<Status> {
-    run(cx, &OPTIONS, Some(2))
+    run(cx, &OPTIONS, Some(&ENCODING_BASE32))
 }
 
 fn basenc(cx: &mut Context<'_>) -> Result<Status> {
     run(cx, &ALL_OPTIONS, None)
 }
 
-fn run(cx: &mut Context<'_>, options: &'static Spec, mut which: Option<usize>) -> Result<Status> {
+fn run(
+    cx: &mut Context<'_>,
+    options: &'static Spec,
+    mut encoding: Option<&Encoding>,
+) -> Result<Status> {
     let mut decoding = false;
     let mut ignore = false;
     let mut wrap = 76;
@@ -100,11 +110,19 @@ fn run(cx: &mut Context<'_>, options: &'static Spec, mut which: Option<usize>) -
             'd' | 'D' => decoding = true,
             'i' => ignore = true,
             'w' => wrap = number::unsigned(&arguments.value())?,
-            chosen => which = Some(chosen as usize - 1),
+            OPT_BASE64 => encoding = Some(&ENCODING_BASE64),
+            OPT_BASE64URL => encoding = Some(&ENCODING_BASE64URL),
+            OPT_BASE32 => encoding = Some(&ENCODING_BASE32),
+            OPT_BASE32HEX => encoding = Some(&ENCODING_BASE32HEX),
+            OPT_BASE16 => encoding = Some(&ENCODING_BASE16),
+            OPT_BASE2MSBF => encoding = Some(&ENCODING_BASE2MSBF),
+            OPT_BASE2LSBF => encoding = Some(&ENCODING_BASE2LSBF),
+            _ => return Err(arguments.unhandled(option)),
         }
     }
-    let which = which.ok_or_else(|| Error::usage("expected an encoding, such as --base64"))?;
-    let encoding = &ENCODINGS[which];
+
+    let encoding =
+        encoding.ok_or_else(|| Error::usage("expected an encoding, such as --base64"))?;
     let operands = arguments.operands_between(0, 1)?;
     cx.each_input(&operands, |cx, input, name| {
         if decoding {
@@ -123,7 +141,7 @@ fn encode(
     encoding: &Encoding,
     wrap: usize,
 ) -> Result<()> {
-    // A multiple of every group.
+    // The size is a multiple of every group's, so only the last block can end in a partial group.
     let mut block = vec![0; 60 * 1024];
     let mut letters = Vec::new();
     let mut column = 0;
@@ -132,11 +150,12 @@ fn encode(
         if count == 0 {
             break;
         }
+
         letters.clear();
         let groups = block[..count].chunks_exact(encoding.group.0);
         let rest = groups.remainder();
         if let (Ok(alphabet), 3) = (<&[u8; 64]>::try_from(encoding.alphabet), encoding.group.0) {
-            // Whole groups of base64 without a loop within the loop.
+            // A fast path for base64, with the inner loop unrolled.
             letters.resize(groups.len() * 4, 0);
             for (group, target) in groups.zip(letters.chunks_exact_mut(4)) {
                 let letter = |value: u8| alphabet[usize::from(value & 63)];
@@ -151,10 +170,12 @@ fn encode(
         if !rest.is_empty() {
             encoding.encode_group(rest, &mut letters);
         }
+
         if wrap == 0 {
             cx.stdout.put(&letters)?;
             continue;
         }
+
         let mut rest = &letters[..];
         while !rest.is_empty() {
             let (part, others) = rest.split_at(rest.len().min(wrap - column));
@@ -171,6 +192,7 @@ fn encode(
 }
 
 impl Encoding {
+    /// Encodes one group, and pads it if it is short.
     #[inline]
     fn encode_group(&self, group: &[u8], letters: &mut Vec<u8>) {
         let (bytes, wide) = self.group;
@@ -178,10 +200,12 @@ impl Encoding {
             letters.extend((0..8).map(|bit| self.alphabet[usize::from(group[0] >> bit & 1)]));
             return;
         }
+
         let mut value = 0_u64;
         for index in 0..bytes {
             value = value << 8 | u64::from(group.get(index).copied().unwrap_or(0));
         }
+
         let mask = (1 << self.bits) - 1;
         let used = (u32::try_from(group.len()).unwrap_or(0) * 8).div_ceil(self.bits) as usize;
         for index in 0..wide {
@@ -195,6 +219,7 @@ impl Encoding {
     }
 }
 
+/// Decodes the input. White space is skipped, and with `ignore` any character outside the alphabet.
 fn decode(
     cx: &mut Context<'_>,
     input: &mut Input<'_>,
@@ -209,17 +234,20 @@ fn decode(
             table[usize::from(letter.to_ascii_lowercase())] = value;
         }
     }
+
     let invalid = || Error::message("invalid input");
     let (bytes, wide) = encoding.group;
     let mut value = 0_u64;
     let mut count = 0;
     let mut padding = 0;
     let mut decoded = Vec::new();
+
     loop {
         let chunk = input.chunk().map_err(Error::read)?;
         if chunk.is_empty() {
             break;
         }
+
         decoded.clear();
         let mut bad = false;
         for &letter in chunk {
@@ -252,15 +280,18 @@ fn decode(
                     (value, count) = (0, 0);
                 }
             }
+
             if bad {
                 cx.stdout.put(&decoded)?;
                 return Err(invalid());
             }
         }
+
         cx.stdout.put(&decoded)?;
         let length = chunk.len();
         input.consume(length);
     }
+
     if count > 0 {
         decoded.clear();
         // Padding that was left out is forgiven; bits that make no byte are not.
@@ -273,7 +304,7 @@ fn decode(
     Ok(())
 }
 
-/// The bytes of a group that is not full.
+/// Decodes a partial group. Returns false if its length is impossible.
 fn tail(value: u64, count: usize, encoding: &Encoding, decoded: &mut Vec<u8>) -> bool {
     let bits = u32::try_from(count).unwrap_or(0) * encoding.bits;
     let bytes = bits / 8;

@@ -2,7 +2,7 @@
 
 use isobox_applet::{Applet, Context, Error, Input, Place, Result, Spec, Status, copy};
 
-/// See the usage text.
+/// The `cat` applet, which concatenates files.
 pub(crate) const CAT: Applet = Applet::new(
     "cat",
     cat,
@@ -40,8 +40,10 @@ struct Style {
 /// The state that carries over from one file to the next.
 #[derive(Default)]
 struct State {
+    /// The last line number that was printed.
     line: u64,
     blank: bool,
+    /// Whether the last file ended within a line.
     within: bool,
 }
 
@@ -61,9 +63,12 @@ fn cat(cx: &mut Context<'_>) -> Result<Status> {
             'T' => style.tabs = true,
             'E' => style.ends = true,
             'A' => (style.nonprinting, style.tabs, style.ends) = (true, true, true),
-            _ => {}
+            // Accepted for compatibility; no effect.
+            'u' => {}
+            _ => return Err(arguments.unhandled(option)),
         }
     }
+
     let operands = arguments.operands();
     let mut state = State::default();
     cx.each_input(&operands, |cx, input, name| {
@@ -76,6 +81,7 @@ fn cat(cx: &mut Context<'_>) -> Result<Status> {
     Ok(cx.status())
 }
 
+/// Copies a file line by line, with numbers and visible control characters.
 fn styled(
     cx: &mut Context<'_>,
     input: &mut Input<'_>,
@@ -100,6 +106,7 @@ fn styled(
                 write!(cx.stdout, "{:6}\t", state.line)?;
             }
         }
+
         if style.nonprinting || style.tabs {
             shown.clear();
             text.iter().for_each(|&byte| show(byte, style, &mut shown));

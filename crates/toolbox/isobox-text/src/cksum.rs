@@ -1,9 +1,9 @@
-//! `cksum`, `crc32`, `sum`: checksums that guard against accidents, not against people.
+//! `cksum`, `crc32` and `sum`: checksums that are not cryptographic.
 
 use isobox_applet::{Applet, Context, Error, Input, Result, Spec, Status};
 use std::os::unix::ffi::OsStrExt;
 
-/// See the usage text.
+/// The `cksum` applet, which prints the CRC that POSIX defines.
 pub(crate) const CKSUM: Applet = Applet::new(
     "cksum",
     cksum,
@@ -11,7 +11,7 @@ pub(crate) const CKSUM: Applet = Applet::new(
      Print the POSIX CRC and size of FILEs",
 );
 
-/// See the usage text.
+/// The `crc32` applet, which prints the CRC-32 of zip and gzip.
 pub(crate) const CRC32: Applet = Applet::new(
     "crc32",
     crc32,
@@ -19,7 +19,7 @@ pub(crate) const CRC32: Applet = Applet::new(
      Print the CRC-32 of FILEs, as used by zip and gzip",
 );
 
-/// See the usage text.
+/// The `sum` applet, which prints the BSD or System V checksum.
 pub(crate) const SUM: Applet = Applet::new(
     "sum",
     sum,
@@ -32,8 +32,8 @@ pub(crate) const SUM: Applet = Applet::new(
 const NONE: Spec = Spec::new("", "");
 const OPTIONS: Spec = Spec::new("rs", "sysv:s");
 
-/// For eight bytes at a time of the polynomial 0x04C11DB7, the highest bit first. Calculated when
-/// they are needed: that takes less time than to read them from the disk.
+/// Slicing-by-8 tables for the polynomial 0x04C11DB7, most significant bit first. They are computed
+/// on use, which is faster than reading them from the disk.
 type Tables = [[u32; 256]; 8];
 
 fn tables() -> Box<Tables> {
@@ -86,20 +86,23 @@ fn feed(input: &mut Input<'_>, mut update: impl FnMut(&[u8])) -> Result<u64> {
 
 fn cksum(cx: &mut Context<'_>) -> Result<Status> {
     let mut arguments = cx.parse(&NONE);
-    while arguments.next()?.is_some() {}
+    arguments.skip_options()?;
     let operands = arguments.operands();
     let unnamed = operands.is_empty();
     let tables = tables();
+
     cx.each_input(&operands, |cx, input, name| {
         let mut crc = 0;
         let size = feed(input, |bytes| crc = posix_update(&tables, crc, bytes))
             .map_err(|error| error.on(name))?;
-        // The size belongs to what is summed, its lowest byte first.
+
+        // POSIX appends the size to the data, least significant byte first.
         let mut rest = size;
         while rest > 0 {
             crc = posix_update(&tables, crc, &rest.to_le_bytes()[..1]);
             rest >>= 8;
         }
+
         write!(cx.stdout, "{} {size}", !crc)?;
         finish(cx, name, unnamed)
     })?;
@@ -116,7 +119,7 @@ fn finish(cx: &mut Context<'_>, name: &std::ffi::OsStr, unnamed: bool) -> Result
 
 fn crc32(cx: &mut Context<'_>) -> Result<Status> {
     let mut arguments = cx.parse(&NONE);
-    while arguments.next()?.is_some() {}
+    arguments.skip_options()?;
     let operands = arguments.operands();
     let unnamed = operands.is_empty();
     cx.each_input(&operands, |cx, input, name| {
@@ -134,6 +137,7 @@ fn sum(cx: &mut Context<'_>) -> Result<Status> {
     while let Some(option) = arguments.next()? {
         system_v = option == 's';
     }
+
     let operands = arguments.operands();
     let unnamed = operands.len() < if system_v { 1 } else { 2 };
     cx.each_input(&operands, |cx, input, name| {
@@ -149,6 +153,7 @@ fn sum(cx: &mut Context<'_>) -> Result<Status> {
             write!(cx.stdout, "{folded} {}", size.div_ceil(512))?;
             return finish(cx, name, unnamed);
         }
+
         let mut sum = 0_u16;
         let size = feed(input, |bytes| {
             sum = bytes

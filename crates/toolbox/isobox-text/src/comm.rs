@@ -4,7 +4,7 @@ use std::os::unix::ffi::OsStrExt;
 
 use isobox_applet::{Applet, Context, Error, Result, Spec, Status};
 
-/// See the usage text.
+/// The `comm` applet, which compares two sorted files.
 pub(crate) const COMM: Applet = Applet::new(
     "comm",
     comm,
@@ -19,12 +19,15 @@ pub(crate) const COMM: Applet = Applet::new(
      \t-z\tLines are NUL-terminated",
 );
 
-const OPTIONS: Spec = Spec::new(
-    "123z",
-    "total:t output-delimiter=:d check-order:c nocheck-order:n zero-terminated:z",
-);
+const OPTIONS: Spec =
+    Spec::new("123z", "total output-delimiter= check-order nocheck-order zero-terminated:z");
+const OPT_TOTAL: char = OPTIONS.long_only("total");
+const OPT_OUTPUT_DELIMITER: char = OPTIONS.long_only("output-delimiter");
+const OPT_CHECK_ORDER: char = OPTIONS.long_only("check-order");
+const OPT_NOCHECK_ORDER: char = OPTIONS.long_only("nocheck-order");
 
 fn comm(cx: &mut Context<'_>) -> Result<Status> {
+    // The columns are the lines of only the first file, of only the second, and of both.
     let mut columns = [true; 3];
     let mut total = false;
     let mut delimiter = b"\t".to_vec();
@@ -36,13 +39,15 @@ fn comm(cx: &mut Context<'_>) -> Result<Status> {
             '1' => columns[0] = false,
             '2' => columns[1] = false,
             '3' => columns[2] = false,
-            't' => total = true,
-            'd' => delimiter = arguments.value().as_bytes().to_vec(),
-            'c' => check = Some(true),
-            'n' => check = Some(false),
-            _ => end = 0,
+            OPT_TOTAL => total = true,
+            OPT_OUTPUT_DELIMITER => delimiter = arguments.value().as_bytes().to_vec(),
+            OPT_CHECK_ORDER => check = Some(true),
+            OPT_NOCHECK_ORDER => check = Some(false),
+            'z' => end = 0,
+            _ => return Err(arguments.unhandled(option)),
         }
     }
+
     let names = arguments.operands_between(2, 2)?;
     let mut inputs = [cx.open(&names[0])?, cx.open(&names[1])?];
     let mut lines = [Vec::new(), Vec::new()];
@@ -50,7 +55,9 @@ fn comm(cx: &mut Context<'_>) -> Result<Status> {
     let mut unsorted = [false; 2];
     let mut counts = [0_u64; 3];
     let mut due = [true; 2];
+
     loop {
+        // Read the next line of each file whose last one was used.
         for side in 0..2 {
             if !std::mem::take(&mut due[side]) {
                 continue;
@@ -69,6 +76,7 @@ fn comm(cx: &mut Context<'_>) -> Result<Status> {
                 return Err(Error::message(format!("file {} is not in sorted order", side + 1)));
             }
         }
+
         let column = match open {
             [false, false] => break,
             [true, false] => 0,
@@ -81,6 +89,7 @@ fn comm(cx: &mut Context<'_>) -> Result<Status> {
         };
         counts[column] += 1;
         due = [column != 1, column != 0];
+
         if columns[column] {
             for _ in columns[..column].iter().filter(|&&shown| shown) {
                 cx.stdout.put(&delimiter)?;
@@ -89,6 +98,7 @@ fn comm(cx: &mut Context<'_>) -> Result<Status> {
             cx.stdout.put_byte(end)?;
         }
     }
+
     if total {
         for count in counts {
             write!(cx.stdout, "{count}")?;
@@ -97,6 +107,7 @@ fn comm(cx: &mut Context<'_>) -> Result<Status> {
         cx.stdout.put(b"total")?;
         cx.stdout.put_byte(end)?;
     }
+
     for (side, unsorted) in (1..).zip(unsorted) {
         // Files that pair up in spite of it are fine unless the check was asked for.
         if unsorted && check.is_none() && counts[..2] != [0, 0] {

@@ -7,7 +7,7 @@ use isobox_regex::{Options, Regex, Syntax};
 
 use crate::positions::Positions;
 
-/// See the usage text.
+/// The `cut` applet, which selects bytes, characters or fields of each line.
 pub(crate) const CUT: Applet = Applet::new(
     "cut",
     cut,
@@ -31,8 +31,9 @@ pub(crate) const CUT: Applet = Applet::new(
 const OPTIONS: Spec = Spec::new(
     "b:c:f:F:d:O:snDz",
     "bytes=:b characters=:c fields=:f delimiter=:d output-delimiter=:O only-delimited:s \
-     complement:C zero-terminated:z",
+     complement zero-terminated:z",
 );
+const OPT_COMPLEMENT: char = OPTIONS.long_only("complement");
 
 struct Style {
     positions: Positions,
@@ -64,16 +65,20 @@ fn cut(cx: &mut Context<'_>) -> Result<Status> {
             'O' => between = Some(arguments.value().as_bytes().to_vec()),
             's' => only_delimited = true,
             'D' => (only_delimited, ordered) = (true, true),
-            'C' => complement = true,
+            OPT_COMPLEMENT => complement = true,
             'z' => end = 0,
-            _ => {}
+            // Accepted for compatibility; no effect.
+            'n' => {}
+            _ => return Err(arguments.unhandled(option)),
         }
     }
+
     let list =
         list.ok_or_else(|| Error::usage("expected a list of bytes, characters, or fields"))?;
     if !matches!(unit, 'f' | 'F') && (separator.is_some() || only_delimited) {
         return Err(Error::message("-d and -s need -f"));
     }
+
     let separator = separator.as_ref().map(|text| text.as_bytes());
     let expression = match unit {
         'F' => Some(separator.unwrap_or(b"[[:space:]][[:space:]]*")),
@@ -83,6 +88,7 @@ fn cut(cx: &mut Context<'_>) -> Result<Status> {
         .map(|text| Regex::new(text, Syntax::Extended, Options::default()))
         .transpose()
         .map_err(|error| Error::message(error.to_string()))?;
+
     let separator = match separator {
         _ if expression.is_some() => b' ',
         None => b'\t',
@@ -90,6 +96,7 @@ fn cut(cx: &mut Context<'_>) -> Result<Status> {
         Some([byte]) => *byte,
         Some(_) => return Err(Error::message("the delimiter must be a single character")),
     };
+
     let positions = if ordered {
         let parts: Result<Vec<_>> =
             list.split(',').map(|part| Ok(Positions::parse(part, false)?.0)).collect();
@@ -97,6 +104,7 @@ fn cut(cx: &mut Context<'_>) -> Result<Status> {
     } else {
         Positions::parse(&list, complement)?
     };
+
     let style = Style { positions, separator, between, only_delimited, end };
     let operands = arguments.operands();
     cx.each_input(&operands, |cx, input, name| {
@@ -110,6 +118,7 @@ fn cut(cx: &mut Context<'_>) -> Result<Status> {
     Ok(cx.status())
 }
 
+/// Selects byte positions.
 fn bytes(output: &mut Output<'_>, input: &mut Input<'_>, style: &Style) -> Result<()> {
     while let Some(line) = input.line(style.end).map_err(Error::read)? {
         let line = line.strip_suffix(&[style.end]).unwrap_or(line);
@@ -130,11 +139,13 @@ fn bytes(output: &mut Output<'_>, input: &mut Input<'_>, style: &Style) -> Resul
     Ok(())
 }
 
+/// Selects fields in their order in the line, without collecting them first.
 fn fields(output: &mut Output<'_>, input: &mut Input<'_>, style: &Style) -> Result<()> {
     let separator = [style.separator];
     let between = style.between.as_deref().unwrap_or(&separator);
     let ranges = &style.positions.0;
     let last = ranges.last().map_or(0, |range| range.1);
+
     while let Some(line) = input.line(style.end).map_err(Error::read)? {
         let line = line.strip_suffix(&[style.end]).unwrap_or(line);
         let mut separators = memchr::memchr_iter(style.separator, line);
@@ -145,6 +156,7 @@ fn fields(output: &mut Output<'_>, input: &mut Input<'_>, style: &Style) -> Resu
             }
             continue;
         };
+
         let mut start = 0;
         let mut number = 1;
         let mut range = 0;
@@ -154,6 +166,7 @@ fn fields(output: &mut Output<'_>, input: &mut Input<'_>, style: &Style) -> Resu
                 if !std::mem::take(&mut first) {
                     output.put(between)?;
                 }
+                // An open range takes the rest of the line at once.
                 if ranges[range].1 == usize::MAX && style.between.is_none() {
                     output.put(&line[start..])?;
                     break;
@@ -163,6 +176,7 @@ fn fields(output: &mut Output<'_>, input: &mut Input<'_>, style: &Style) -> Resu
                     range += 1;
                 }
             }
+
             if end == line.len() || number == last {
                 break;
             }
@@ -194,6 +208,7 @@ fn split_fields(
         if parts.len() == 1 && expression.is_none() {
             continue;
         }
+
         let mut first = true;
         for &(start, end) in &style.positions.0 {
             let wanted = parts.iter().take(end).skip(start - 1);

@@ -5,7 +5,7 @@ use std::os::fd::AsFd;
 
 use isobox_applet::{Applet, Context, Error, Input, Output, Result, Spec, Status};
 
-/// See the usage text.
+/// The `dos2unix` applet, which converts CRLF line endings to LF.
 pub(crate) const DOS2UNIX: Applet = Applet::new(
     "dos2unix",
     dos2unix,
@@ -15,7 +15,7 @@ pub(crate) const DOS2UNIX: Applet = Applet::new(
      \t-d\tConvert to CRLF",
 );
 
-/// See the usage text.
+/// The `unix2dos` applet, which converts LF line endings to CRLF.
 pub(crate) const UNIX2DOS: Applet = Applet::new(
     "unix2dos",
     unix2dos,
@@ -40,6 +40,7 @@ fn run(cx: &mut Context<'_>, mut to_dos: bool) -> Result<Status> {
     while let Some(option) = arguments.next()? {
         to_dos = option == 'd';
     }
+
     let operands = arguments.operands();
     if operands.is_empty() {
         let mut input = Input::from(cx.stdin);
@@ -52,7 +53,7 @@ fn run(cx: &mut Context<'_>, mut to_dos: bool) -> Result<Status> {
     Ok(cx.status())
 }
 
-/// The new content takes the old one's place at once, with its owner and permissions.
+/// Converts a file by atomic replacement, which keeps its owner and permissions.
 fn in_place(cx: &Context<'_>, name: &OsStr, to_dos: bool) -> Result<()> {
     let mut input = cx.open_file(name)?;
     let replacement = isobox_applet::replace::Replacement::new(cx.dir, name, input.as_fd())?;
@@ -62,7 +63,7 @@ fn in_place(cx: &Context<'_>, name: &OsStr, to_dos: bool) -> Result<()> {
     replacement.commit()
 }
 
-/// Carriage returns go wherever they stand, and come before every newline or none.
+/// Removes every carriage return, and with `to_dos` puts one before each newline.
 fn convert(input: &mut Input<'_>, output: &mut Output<'_>, to_dos: bool) -> Result<()> {
     while let Some(line) = input.line(b'\n').map_err(Error::read)? {
         let (text, ended) = match line.strip_suffix(b"\n") {

@@ -4,7 +4,7 @@ use isobox_applet::{Applet, Context, Error, Result, Spec, Status};
 
 use crate::tabs::Tabs;
 
-/// See the usage text.
+/// The `expand` applet, which converts tabs to spaces.
 pub(crate) const EXPAND: Applet = Applet::new(
     "expand",
     expand,
@@ -27,6 +27,7 @@ fn expand(cx: &mut Context<'_>) -> Result<Status> {
             digit => stops.push(digit),
         }
     }
+
     let tabs = Tabs::parse(&stops)?;
     let utf8 = cx.utf8();
     let operands = arguments.operands();
@@ -37,6 +38,7 @@ fn expand(cx: &mut Context<'_>) -> Result<Status> {
                 cx.stdout.put(line)?;
                 continue;
             }
+
             expanded.clear();
             let mut column = 0;
             let mut within = false;
@@ -48,6 +50,7 @@ fn expand(cx: &mut Context<'_>) -> Result<Status> {
                         column = stop;
                         continue;
                     }
+                    // A backspace moves left, and a UTF-8 continuation byte takes no column.
                     8 => column = column.saturating_sub(1),
                     0x80..=0xbf if utf8 => {}
                     _ => column += 1,

@@ -2,7 +2,7 @@
 
 use isobox_applet::{Applet, Context, Error, Result, Spec, Status, number};
 
-/// See the usage text.
+/// The `fold` applet, which wraps long lines.
 pub(crate) const FOLD: Applet = Applet::new(
     "fold",
     fold,
@@ -36,6 +36,7 @@ fn fold(cx: &mut Context<'_>) -> Result<Status> {
             digit => digits.push(digit),
         }
     }
+
     if !digits.is_empty() {
         width = number::unsigned(digits.as_ref())?;
     }
@@ -43,7 +44,9 @@ fn fold(cx: &mut Context<'_>) -> Result<Status> {
     let operands = arguments.operands();
     let utf8 = cx.utf8();
     let mut line = Vec::new();
+
     cx.each_input(&operands, |cx, input, name| {
+        // Returns the column after a byte. Tab stops are eight columns apart.
         let advance = |column: usize, byte: u8| match byte {
             _ if bytes => column + 1,
             b'\t' => (column | 7) + 1,
@@ -52,6 +55,7 @@ fn fold(cx: &mut Context<'_>) -> Result<Status> {
             0x80..=0xbf if utf8 => column,
             _ => column + 1,
         };
+
         line.clear();
         let mut column = 0;
         while let Some(byte) = input.byte().map_err(|error| Error::path(name, error))? {
@@ -62,6 +66,7 @@ fn fold(cx: &mut Context<'_>) -> Result<Status> {
                 column = 0;
                 continue;
             }
+
             let mut next = advance(column, byte);
             while next > width && !line.is_empty() {
                 let last_blank = line.iter().rposition(|byte| matches!(byte, b' ' | b'\t'));

@@ -5,7 +5,7 @@ use std::os::unix::ffi::OsStrExt;
 
 use isobox_applet::{Applet, Context, Error, Input, Result, Spec, Status, number};
 
-/// See the usage text.
+/// The `join` applet, which joins two sorted files on a field.
 pub(crate) const JOIN: Applet = Applet::new(
     "join",
     join,
@@ -25,12 +25,17 @@ pub(crate) const JOIN: Applet = Applet::new(
 
 const OPTIONS: Spec = Spec::new(
     "1:2:j:a:v:e:o:t:iz",
-    "ignore-case:i header:H check-order:C nocheck-order:N zero-terminated:z",
+    "ignore-case:i header check-order nocheck-order zero-terminated:z",
 );
+const OPT_HEADER: char = OPTIONS.long_only("header");
+const OPT_CHECK_ORDER: char = OPTIONS.long_only("check-order");
+const OPT_NOCHECK_ORDER: char = OPTIONS.long_only("nocheck-order");
 
 #[derive(Default)]
 struct Style {
+    /// The join field of each file, from 0.
     fields: [usize; 2],
+    /// Whether each file's unpaired lines are printed.
     alone: [bool; 2],
     paired: bool,
     empty: Vec<u8>,
@@ -102,12 +107,14 @@ fn join(cx: &mut Context<'_>) -> Result<Status> {
                 });
             }
             'i' => style.ignore_case = true,
-            'H' => style.header = true,
-            'C' => style.check = Some(true),
-            'N' => style.check = Some(false),
-            _ => style.end = 0,
+            OPT_HEADER => style.header = true,
+            OPT_CHECK_ORDER => style.check = Some(true),
+            OPT_NOCHECK_ORDER => style.check = Some(false),
+            'z' => style.end = 0,
+            _ => return Err(arguments.unhandled(option)),
         }
     }
+
     let names = arguments.operands_between(2, 2)?;
     let mut sides = Vec::new();
     for name in &names {
@@ -115,6 +122,7 @@ fn join(cx: &mut Context<'_>) -> Result<Status> {
         sides.push(Side { name: name.clone(), input, current: None, number: 0 });
     }
     let [left, right] = &mut sides[..] else { unreachable!("two names make two sides") };
+
     left.advance(&style, 0)?;
     right.advance(&style, 1)?;
     merge(cx, left, right, &mut style)?;
@@ -128,7 +136,7 @@ fn field_number(text: &str) -> Result<usize> {
         .ok_or_else(|| Error::message(format!("invalid field number '{text}'")))
 }
 
-/// Pairs of side and field; side 2 is the joined field itself.
+/// Parses `-o` into pairs of side and field. Side 2 stands for the join field.
 fn parse_format(text: &str) -> Result<Vec<(usize, usize)>> {
     text.split([',', ' ', '\t'])
         .filter(|part| !part.is_empty())
@@ -142,14 +150,17 @@ fn parse_format(text: &str) -> Result<Vec<(usize, usize)>> {
 }
 
 impl Side<'_> {
+    /// Reads the next line, and checks its order if `--check-order` was given.
     fn advance(&mut self, style: &Style, side: usize) -> Result<()> {
         let line = self.input.line(style.end).map_err(|error| Error::path(&self.name, error))?;
         let Some(line) = line else {
             self.current = None;
             return Ok(());
         };
+
         let line = split(line.strip_suffix(&[style.end]).unwrap_or(line), style.separator);
         self.number += 1;
+
         let unsorted = style.check != Some(false)
             && !(style.header && self.number == 2)
             && self.current.as_ref().is_some_and(|before| {
@@ -166,6 +177,7 @@ impl Side<'_> {
     }
 }
 
+/// Splits a line at `separator`, or else at runs of blanks.
 fn split(text: &[u8], separator: Option<u8>) -> Line {
     let mut fields = Vec::new();
     match separator {
@@ -200,6 +212,7 @@ fn compare(a: &[u8], b: &[u8], style: &Style) -> Ordering {
     a.cmp(b)
 }
 
+/// Walks both files in step, and prints the lines that the options select.
 fn merge(
     cx: &mut Context<'_>,
     left: &mut Side<'_>,
@@ -216,6 +229,7 @@ fn merge(
         }
         style.format = Some(format);
     }
+
     if style.header && (left.current.is_some() || right.current.is_some()) {
         let a = left.current.clone();
         let b = right.current.clone();
@@ -223,6 +237,7 @@ fn merge(
         left.advance(style, 0)?;
         right.advance(style, 1)?;
     }
+
     while let (Some(a), Some(b)) = (&left.current, &right.current) {
         match compare(a.field(style.fields[0]), b.field(style.fields[1]), style) {
             Ordering::Less => {
@@ -238,6 +253,8 @@ fn merge(
                 right.advance(style, 1)?;
             }
             Ordering::Equal => {
+                // Every left line with this key pairs with every right one, so collect the right
+                // ones.
                 let key = b.field(style.fields[1]).to_vec();
                 let mut group = Vec::new();
                 while let Some(line) = &right.current {
@@ -247,6 +264,7 @@ fn merge(
                     group.push(line.clone());
                     right.advance(style, 1)?;
                 }
+
                 while let Some(line) = &left.current {
                     if compare(line.field(style.fields[0]), &key, style) != Ordering::Equal {
                         break;
@@ -261,6 +279,8 @@ fn merge(
             }
         }
     }
+
+    // One file has ended, so the rest of the other is unpaired.
     while let Some(line) = &left.current {
         if style.alone[0] {
             print(cx, Some(line), None, style)?;
@@ -276,6 +296,7 @@ fn merge(
     Ok(())
 }
 
+/// Prints a pair of lines, or an unpaired one.
 fn print(cx: &mut Context<'_>, a: Option<&Line>, b: Option<&Line>, style: &Style) -> Result<()> {
     let separator = style.separator.unwrap_or(b' ');
     let joined = match (a, b) {
@@ -284,6 +305,7 @@ fn print(cx: &mut Context<'_>, a: Option<&Line>, b: Option<&Line>, style: &Style
         (None, None) => b"",
     };
     let filled = |field: &[u8]| if field.is_empty() { style.empty.clone() } else { field.to_vec() };
+
     let mut row: Vec<u8> = Vec::new();
     match &style.format {
         Some(format) => {
@@ -309,6 +331,7 @@ fn print(cx: &mut Context<'_>, a: Option<&Line>, b: Option<&Line>, style: &Style
             }
         }
     }
+
     row.push(style.end);
     cx.stdout.put(&row)
 }

@@ -4,7 +4,7 @@ use std::os::unix::ffi::OsStrExt;
 
 use isobox_applet::{Applet, Context, Error, Input, Result, Spec, Status};
 
-/// See the usage text.
+/// The `paste` applet, which merges the lines of files side by side.
 pub(crate) const PASTE: Applet = Applet::new(
     "paste",
     paste,
@@ -27,13 +27,16 @@ fn paste(cx: &mut Context<'_>) -> Result<Status> {
         match option {
             'd' => delimiters = parse_delimiters(arguments.value().as_bytes())?,
             's' => serial = true,
-            _ => end = 0,
+            'z' => end = 0,
+            _ => return Err(arguments.unhandled(option)),
         }
     }
+
     let mut operands = arguments.operands();
     if operands.is_empty() {
         operands.push("-".into());
     }
+
     if serial {
         cx.each_input(&operands, |cx, input, name| {
             let mut next = 0;
@@ -52,7 +55,8 @@ fn paste(cx: &mut Context<'_>) -> Result<Status> {
     Ok(cx.status())
 }
 
-/// `-` may be named several times: its lines are dealt out in turn.
+/// Prints one line of each file per row. If `-` is named several times, its lines are dealt out in
+/// turn.
 fn parallel(
     cx: &mut Context<'_>,
     operands: &[std::ffi::OsString],
@@ -64,6 +68,7 @@ fn parallel(
     for name in operands {
         files.push(if name == "-" { None } else { Some(cx.open(name)?) });
     }
+
     let mut open = vec![true; files.len()];
     let mut row: Vec<u8> = Vec::new();
     loop {
@@ -86,6 +91,7 @@ fn parallel(
                 }
             }
         }
+
         if !any {
             return Ok(());
         }
@@ -98,7 +104,7 @@ fn put(cx: &mut Context<'_>, delimiter: Option<u8>) -> Result<()> {
     delimiter.map_or(Ok(()), |byte| cx.stdout.put_byte(byte))
 }
 
-/// `\0` is no character at all.
+/// Parses the list of `-d`, in which `\0` means no delimiter.
 fn parse_delimiters(text: &[u8]) -> Result<Vec<Option<u8>>> {
     let mut delimiters = Vec::new();
     let mut bytes = text.iter();

@@ -15,6 +15,7 @@ impl Positions {
                 Error::message(format!("invalid list '{text}': expected N, N-M, N- or -M"))
             })?);
         }
+
         isobox_applet::order::sort(&mut ranges);
         let mut merged: Vec<(usize, usize)> = Vec::new();
         for (start, end) in ranges {
@@ -40,6 +41,7 @@ impl Positions {
         (start > 0 && start <= end).then_some((start, end))
     }
 
+    /// Returns the complement of sorted ranges.
     fn others(ranges: &[(usize, usize)]) -> Vec<(usize, usize)> {
         let mut others = Vec::new();
         let mut next = 1;

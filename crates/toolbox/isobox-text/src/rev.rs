@@ -2,7 +2,7 @@
 
 use isobox_applet::{Applet, Context, Error, Place, Result, Spec, Status};
 
-/// See the usage text.
+/// The `rev` applet, which reverses each line.
 pub(crate) const REV: Applet = Applet::new(
     "rev",
     rev,
@@ -20,6 +20,7 @@ fn rev(cx: &mut Context<'_>) -> Result<Status> {
     while arguments.next()?.is_some() {
         end = 0;
     }
+
     let operands = arguments.operands();
     let utf8 = cx.utf8();
     let mut reversed = Vec::new();
@@ -29,6 +30,7 @@ fn rev(cx: &mut Context<'_>) -> Result<Status> {
                 Some(text) => (text, true),
                 None => (line, false),
             };
+
             reversed.clear();
             match std::str::from_utf8(text) {
                 Ok(text) if utf8 => {

@@ -2,7 +2,7 @@
 
 use isobox_applet::{Applet, Context, Error, Result, Status};
 
-/// See the usage text.
+/// The `seq` applet, which prints a sequence of numbers.
 pub(crate) const SEQ: Applet = Applet::new(
     "seq",
     seq,
@@ -29,6 +29,7 @@ fn seq(cx: &mut Context<'_>) -> Result<Status> {
                 Error::usage(format!("option requires an argument -- '{}'", &word[1..2]))
             })
         };
+
         match word.as_str() {
             "--" => break,
             "--equal-width" => equal = true,
@@ -62,6 +63,7 @@ fn seq(cx: &mut Context<'_>) -> Result<Status> {
             }
         }
     }
+
     let operands: Vec<String> = words.map(|word| word.to_string_lossy().into_owned()).collect();
     let (first, step, last) = match &operands[..] {
         [last] => ("1", "1", last.as_str()),
@@ -69,6 +71,7 @@ fn seq(cx: &mut Context<'_>) -> Result<Status> {
         [first, step, last] => (first.as_str(), step.as_str(), last.as_str()),
         _ => return Err(Error::usage("")),
     };
+
     let result = match (&format, integer(first), integer(step), integer(last)) {
         (None, Some(a), Some(b), Some(c)) => {
             integers(cx, [a, b, c], [first, last], equal, &separator)
@@ -91,6 +94,7 @@ fn integer(text: &str) -> Option<i64> {
     (number.unsigned_abs() < 1 << 62).then_some(number)
 }
 
+/// Prints a sequence of integers, without floating point or `write!`.
 fn integers(
     cx: &mut Context<'_>,
     [first, step, last]: [i64; 3],
@@ -103,11 +107,13 @@ fn integers(
     } else {
         0
     };
+
     let beyond = |number: i64| if step >= 0 { number > last } else { number < last };
     let mut number = first;
     if beyond(number) {
         return Ok(());
     }
+
     let mut text = Vec::with_capacity(24);
     digits(number, width, &mut text);
     loop {
@@ -116,6 +122,7 @@ fn integers(
             text.push(b'\n');
             return cx.stdout.put(&text);
         }
+
         let count = text.len();
         text.extend_from_slice(separator.as_bytes());
         cx.stdout.put(&text)?;
@@ -129,7 +136,7 @@ fn integers(
     }
 }
 
-/// From one number in decimal to the next, which takes half the time of writing it anew.
+/// Increments a decimal number in place, which takes half the time of formatting it again.
 fn count_on(text: &mut Vec<u8>) {
     for digit in text.iter_mut().rev() {
         if *digit < b'9' {
@@ -141,7 +148,8 @@ fn count_on(text: &mut Vec<u8>) {
     text.insert(0, b'1');
 }
 
-/// A number in decimal, with zeros up to a width. `write!` would take most of the time.
+/// Appends a decimal number, padded with zeros to `width`. `write!` would take most of the run
+/// time.
 fn digits(number: i64, width: usize, text: &mut Vec<u8>) {
     let mut buffer = [0; 20];
     let mut at = buffer.len();
@@ -163,6 +171,7 @@ fn digits(number: i64, width: usize, text: &mut Vec<u8>) {
     text.extend_from_slice(&buffer[at..]);
 }
 
+/// Prints a sequence in floating point, with the precision of the first number and the step.
 fn decimals(
     cx: &mut Context<'_>,
     texts: [&str; 3],
@@ -179,6 +188,7 @@ fn decimals(
     let first = number(texts[0])?;
     let step = number(texts[1])?;
     let last = number(texts[2])?;
+
     let fraction = |text: &str| {
         let (digits, power) = text.split_once(['e', 'E']).unwrap_or((text, "0"));
         let digits = digits.split_once('.').map_or(0, |(_, digits)| digits.len());
@@ -186,6 +196,7 @@ fn decimals(
         usize::try_from(i32::try_from(digits).unwrap_or(0).saturating_sub(power)).unwrap_or(0)
     };
     let precision = fraction(texts[0]).max(fraction(texts[1]));
+
     let width = if equal {
         let whole = |text: &str| text.split('.').next().unwrap_or("").len();
         let whole = whole(texts[0]).max(whole(texts[2]));
@@ -193,8 +204,10 @@ fn decimals(
     } else {
         0
     };
+
     let mut printed = false;
-    // A count rather than a sum: errors do not add up; the tolerance covers one rounding.
+    // Multiply rather than add, so that errors do not accumulate. The tolerance covers one
+    // rounding.
     let steps = match step == 0.0 {
         true if first <= last => f64::INFINITY,
         true => -1.0,

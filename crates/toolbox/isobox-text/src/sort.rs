@@ -14,7 +14,7 @@ use rustix::fs::{Mode, OFlags};
 
 use isobox_applet::random::Random;
 
-/// See the usage text.
+/// The `sort` applet, which sorts, merges or checks lines.
 pub(crate) const SORT: Applet = Applet::new(
     "sort",
     sort,
@@ -49,14 +49,19 @@ const OPTIONS: Spec = Spec::new(
     "bdfiMnghVRrsuzcCmo:k:t:S:T:",
     "ignore-leading-blanks:b dictionary-order:d ignore-case:f ignore-nonprinting:i month-sort:M \
      numeric-sort:n general-numeric-sort:g human-numeric-sort:h version-sort:V random-sort:R \
-     sort=:\x01 reverse:r stable:s unique:u zero-terminated:z check=?:\x02 merge:m output=:o \
-     key=:k field-separator=:t buffer-size=:S temporary-directory=:T files0-from=:\x03 \
-     parallel=:\x04 batch-size=:\x05",
+     sort= reverse:r stable:s unique:u zero-terminated:z check=? merge:m output=:o key=:k \
+     field-separator=:t buffer-size=:S temporary-directory=:T files0-from= parallel= batch-size=",
 );
+const OPT_SORT: char = OPTIONS.long_only("sort");
+const OPT_CHECK: char = OPTIONS.long_only("check");
+const OPT_FILES0_FROM: char = OPTIONS.long_only("files0-from");
+const OPT_PARALLEL: char = OPTIONS.long_only("parallel");
+const OPT_BATCH_SIZE: char = OPTIONS.long_only("batch-size");
 
 /// The most bytes of lines that are sorted at once: offsets are 32 bits wide.
 const LARGEST_BLOCK: usize = 1 << 30;
 
+/// The order and the resources of a sort.
 struct Plan {
     keys: Vec<Key>,
     separator: Option<u8>,
@@ -65,15 +70,27 @@ struct Plan {
     stable: bool,
     /// Reverses the comparison of whole lines that decides between equal keys.
     reverse_last: bool,
+    /// The seed of `-R`'s hash.
     salt: u64,
+    /// The most bytes of lines to sort in memory at once.
     block: usize,
+    /// The most files to merge at once.
     batch: usize,
     temporary: Vec<OsString>,
 }
 
+/// The output of `-c` or `-C`.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Check {
+    /// Print the first line that is out of order.
+    Diagnose,
+    Quiet,
+}
+
+/// The operation, and its files.
 #[derive(Default)]
 struct Request {
-    check: Option<bool>,
+    check: Option<Check>,
     merge: bool,
     target: Option<OsString>,
     list: Option<OsString>,
@@ -92,6 +109,7 @@ fn sort(cx: &mut Context<'_>) -> Result<Status> {
         batch: 16,
         temporary: Vec::new(),
     };
+
     let mut request = Request::default();
     let mut global = Order::default();
     let mut keys = Vec::new();
@@ -101,11 +119,12 @@ fn sort(cx: &mut Context<'_>) -> Result<Status> {
             's' => plan.stable = true,
             'u' => plan.unique = true,
             'z' => plan.end = 0,
-            'c' => request.check = Some(true),
-            'C' => request.check = Some(false),
-            '\x02' => {
-                let how = arguments.optional_value();
-                request.check = Some(!how.is_some_and(|how| how == "quiet" || how == "silent"));
+            'c' => request.check = Some(Check::Diagnose),
+            'C' => request.check = Some(Check::Quiet),
+            OPT_CHECK => {
+                let mode = arguments.optional_value();
+                let is_quiet = mode.is_some_and(|mode| mode == "quiet" || mode == "silent");
+                request.check = Some(if is_quiet { Check::Quiet } else { Check::Diagnose });
             }
             'm' => request.merge = true,
             'o' => request.target = Some(arguments.value()),
@@ -113,7 +132,7 @@ fn sort(cx: &mut Context<'_>) -> Result<Status> {
             't' => plan.separator = Some(separator(&arguments.value())?),
             'S' => plan.block = block_size(&arguments.value())?,
             'T' => plan.temporary.push(arguments.value()),
-            '\x01' => {
+            OPT_SORT => {
                 let name = arguments.text()?;
                 let names = [
                     ("general-numeric", 'g'),
@@ -129,16 +148,18 @@ fn sort(cx: &mut Context<'_>) -> Result<Status> {
                     letter.ok_or_else(|| Error::message(format!("unknown --sort '{name}'")))?,
                 );
             }
-            '\x03' => request.list = Some(arguments.value()),
-            // More threads could not change the result; one it is.
-            '\x04' => drop(number::unsigned(&arguments.value())?),
-            '\x05' => {
+            OPT_FILES0_FROM => request.list = Some(arguments.value()),
+            // Sorting uses one thread, which gives the same result.
+            OPT_PARALLEL => drop(number::unsigned(&arguments.value())?),
+            OPT_BATCH_SIZE => {
                 plan.batch =
                     usize::try_from(number::unsigned(&arguments.value())?).unwrap_or(16).max(2)
             }
             letter => drop(global.apply(letter)),
         }
     }
+
+    // Keys inherit the global options, so they are parsed only once all of those are known.
     plan.keys = keys.iter().map(|key| Key::parse(key, global)).collect::<Result<_>>()?;
     plan.reverse_last = global.reverse;
     if plan.keys.is_empty() {
@@ -148,6 +169,7 @@ fn sort(cx: &mut Context<'_>) -> Result<Status> {
     if plan.keys.iter().any(|key| key.order.kind == Kind::Random) {
         plan.salt = Random::from_kernel().below(u64::MAX)?;
     }
+
     if plan.temporary.is_empty() {
         plan.temporary.push(
             cx.variables
@@ -156,6 +178,7 @@ fn sort(cx: &mut Context<'_>) -> Result<Status> {
                 .unwrap_or_else(|| "/tmp".into()),
         );
     }
+
     let mut operands = arguments.operands();
     if let Some(list) = &request.list {
         if !operands.is_empty() {
@@ -169,16 +192,18 @@ fn sort(cx: &mut Context<'_>) -> Result<Status> {
     if operands.is_empty() {
         operands.push("-".into());
     }
-    if let Some(tell) = request.check {
+
+    if let Some(mode) = request.check {
         let [name] = &operands[..] else {
             return Err(Error::usage("only one file can be checked"));
         };
-        return check(cx, &plan, name, tell);
+        return check(cx, &plan, name, mode);
     }
+
     let mut sources = Vec::new();
     if request.merge {
         for name in &operands {
-            // A file that is written too must be read before.
+            // An input that is also the output must be copied before it is truncated.
             let mut input = cx.open(name)?;
             if request.target.as_ref() == Some(name) {
                 input = copied(&plan, cx, &mut input, name)?;
@@ -187,6 +212,8 @@ fn sort(cx: &mut Context<'_>) -> Result<Status> {
         }
         return deliver(cx, &request, |output, cx| merge(output, cx, &plan, sources));
     }
+
+    // Sort in memory, and spill a sorted run to a temporary file whenever memory is full.
     let mut block = Block::default();
     let mut runs = Vec::new();
     for name in &operands {
@@ -194,6 +221,7 @@ fn sort(cx: &mut Context<'_>) -> Result<Status> {
         block.read(&mut input, name, &plan, cx, &mut runs)?;
     }
     block.sort(&plan);
+
     deliver(cx, &request, |output, cx| {
         if runs.is_empty() {
             return block.write(output, &plan);
@@ -205,7 +233,7 @@ fn sort(cx: &mut Context<'_>) -> Result<Status> {
     })
 }
 
-/// Calls `write` with what the result goes to, which is opened only now.
+/// Calls `write` with the output. A file of `-o` is opened only now, since it may be an input too.
 fn deliver<'a>(
     cx: &mut Context<'a>,
     request: &Request,
@@ -238,6 +266,7 @@ fn separator(text: &OsStr) -> Result<u8> {
     }
 }
 
+/// Parses `-S`: a percentage of free memory, or a size whose default unit is KiB.
 fn block_size(text: &OsStr) -> Result<usize> {
     let size = match text.to_str().and_then(|text| text.strip_suffix('%')) {
         Some(percent) => {
@@ -256,6 +285,7 @@ fn block_size(text: &OsStr) -> Result<usize> {
     Ok(usize::try_from(size / 2).unwrap_or(LARGEST_BLOCK).clamp(64 * 1024, LARGEST_BLOCK))
 }
 
+/// Returns the available memory in bytes.
 fn memory() -> u64 {
     let info = std::fs::read_to_string("/proc/meminfo").unwrap_or_default();
     let line = info.lines().find(|line| line.starts_with("MemAvailable:"));
@@ -303,12 +333,13 @@ impl Block {
             // Asked for only when there is so much input that it matters.
             self.most = plan.block;
         }
+
         loop {
             let chunk = input.chunk().map_err(|error| Error::path(name, error))?;
             if chunk.is_empty() {
                 break;
             }
-            if self.bytes.len() + chunk.len() > self.most.min(half_of_memory(self.bytes.len())) {
+            if self.bytes.len() + chunk.len() > self.most.min(memory_budget(self.bytes.len())) {
                 // The last line may not be whole yet.
                 let whole = memchr::memrchr(plan.end, &self.bytes).map_or(0, |at| at + 1);
                 if whole == 0 && self.bytes.len() + chunk.len() > u32::MAX as usize {
@@ -327,10 +358,12 @@ impl Block {
                     self.bytes.extend(rest);
                 }
             }
+
             self.bytes.extend_from_slice(chunk);
             let length = chunk.len();
             input.consume(length);
         }
+
         if self.bytes.last().is_some_and(|&last| last != plan.end) {
             self.bytes.push(plan.end);
         }
@@ -356,10 +389,11 @@ impl Block {
             });
             start = end + 1;
         }
+
         let mut lines = std::mem::take(&mut self.lines);
         let text = |line: &Line| self.text(line);
         if whole_line && plan.keys[0].order.reverse == plan.reverse_last {
-            // Equal lines cannot be told apart, so that any sort is stable.
+            // Equal lines are identical, so stability does not matter.
             let reverse = plan.reverse_last;
             lines.sort_unstable_by(|a, b| {
                 a.prefix.cmp(&b.prefix).then_with(|| {
@@ -408,6 +442,7 @@ impl Block {
                 continue;
             }
             before = Some(line);
+
             let start = line.start as usize;
             // The end is part of what is in memory.
             output.put(&self.bytes[start..=start + line.length as usize])?;
@@ -427,16 +462,16 @@ impl Block {
     }
 }
 
-/// Half of the memory that is free, looked up only for inputs that may come near it.
-fn half_of_memory(used: usize) -> usize {
+/// Returns the share of free memory that lines may take. It is looked up only for large inputs.
+fn memory_budget(used: usize) -> usize {
     if used < 64 << 20 {
         return usize::MAX;
     }
     thread_local! {
-        static HALF: std::cell::OnceCell<usize> = const { std::cell::OnceCell::new() };
+        static BUDGET: std::cell::OnceCell<usize> = const { std::cell::OnceCell::new() };
     }
-    HALF.with(|half| {
-        *half.get_or_init(|| usize::try_from(memory() / 3).unwrap_or(usize::MAX).max(96 << 20))
+    BUDGET.with(|budget| {
+        *budget.get_or_init(|| usize::try_from(memory() / 3).unwrap_or(usize::MAX).max(96 << 20))
     })
 }
 
@@ -555,6 +590,7 @@ fn merge(
     merge_few(output, plan, sources)
 }
 
+/// Merges at most one batch of sources.
 fn merge_few(
     output: &mut Output<'_>,
     plan: &Plan,
@@ -569,6 +605,7 @@ fn merge_few(
             heap.insert(at, source);
         }
     }
+
     let mut before: Option<Vec<u8>> = None;
     while let Some(mut source) = heap.pop() {
         let repeated = plan.unique
@@ -582,6 +619,7 @@ fn merge_few(
                 before = Some(source.line.clone());
             }
         }
+
         if source.advance(plan)? {
             let at = heap.partition_point(|other| source.precedes(other, plan));
             heap.insert(at, source);
@@ -590,18 +628,20 @@ fn merge_few(
     Ok(())
 }
 
-fn check(cx: &mut Context<'_>, plan: &Plan, name: &OsStr, tell: bool) -> Result<Status> {
+/// Checks that a file is sorted.
+fn check(cx: &mut Context<'_>, plan: &Plan, name: &OsStr, mode: Check) -> Result<Status> {
     let mut input = cx.open(name)?;
     let (mut before, mut number): (Option<Vec<u8>>, u64) = (None, 0);
     while let Some(line) = input.line(plan.end).map_err(|error| Error::path(name, error))? {
         let line = line.strip_suffix(&[plan.end]).unwrap_or(line);
         number += 1;
+
         let wrong = before.as_ref().is_some_and(|before| {
             let order = plan.compare(before, line);
             order == Ordering::Greater || plan.unique && order == Ordering::Equal
         });
         if wrong {
-            if tell {
+            if mode == Check::Diagnose {
                 let mut text = name.as_bytes().to_vec();
                 text.extend_from_slice(format!(":{number}: disorder: ").as_bytes());
                 text.extend_from_slice(line);
@@ -609,6 +649,7 @@ fn check(cx: &mut Context<'_>, plan: &Plan, name: &OsStr, tell: bool) -> Result<
             }
             return Ok(Status::new(1));
         }
+
         let before = before.get_or_insert_default();
         before.clear();
         before.extend_from_slice(line);

@@ -3,7 +3,7 @@
 use isobox_applet::{Applet, Context, Error, Result, Spec, Status, number};
 use std::os::unix::ffi::OsStrExt;
 
-/// See the usage text.
+/// The `strings` applet, which extracts printable strings from binary files.
 pub(crate) const STRINGS: Applet = Applet::new(
     "strings",
     strings,
@@ -52,11 +52,13 @@ fn strings(cx: &mut Context<'_>) -> Result<Status> {
             digit => digits.push(digit),
         }
     }
+
     if !digits.is_empty() {
         least = number::unsigned(digits.as_ref())?.max(1);
     }
     let least = usize::try_from(least).unwrap_or(usize::MAX);
     let operands = arguments.operands();
+
     cx.each_input(&operands, |cx, input, name| {
         let mut offset = 0_u64;
         let mut run = Vec::new();

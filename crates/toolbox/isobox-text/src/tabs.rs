@@ -11,12 +11,13 @@ pub(crate) struct Tabs {
 }
 
 impl Tabs {
-    /// A number, or a list of columns of which the last may be `/N` or `+N`.
+    /// Parses a tab width, or a list of columns of which the last may be `/N` or `+N`.
     pub(crate) fn parse(text: &str) -> Result<Self> {
         let bad =
             || Error::message(format!("invalid tab stops '{text}': expected ascending numbers"));
         let mut tabs = Self { stops: Vec::new(), every: None };
         let parts: Vec<&str> = text.split([',', ' ']).filter(|part| !part.is_empty()).collect();
+
         for part in &parts {
             if tabs.every.is_some() {
                 return Err(bad());
@@ -35,6 +36,8 @@ impl Tabs {
                 tabs.stops.push(stop);
             }
         }
+
+        // A single number is a width, not a column.
         if let ([only], None) = (&tabs.stops[..], tabs.every) {
             tabs.every = Some((*only, 0));
             tabs.stops.clear();
@@ -45,7 +48,7 @@ impl Tabs {
         Ok(tabs)
     }
 
-    /// The next stop after a column; none behind the last of a list.
+    /// Returns the next stop after `column`, or `None` beyond the last of a list.
     pub(crate) fn next(&self, column: usize) -> Option<usize> {
         if let Some(&stop) = self.stops.iter().find(|&&stop| stop > column) {
             return Some(stop);

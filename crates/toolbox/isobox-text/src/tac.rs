@@ -4,7 +4,7 @@ use std::os::unix::ffi::OsStrExt;
 
 use isobox_applet::{Applet, Context, Error, Result, Spec, Status};
 
-/// See the usage text.
+/// The `tac` applet, which prints lines in reverse order.
 pub(crate) const TAC: Applet = Applet::new(
     "tac",
     tac,
@@ -23,9 +23,11 @@ fn tac(cx: &mut Context<'_>) -> Result<Status> {
     while let Some(option) = arguments.next()? {
         match option {
             'b' => before = true,
-            _ => separator = arguments.value().as_bytes().to_vec(),
+            's' => separator = arguments.value().as_bytes().to_vec(),
+            _ => return Err(arguments.unhandled(option)),
         }
     }
+
     if separator.is_empty() {
         separator.push(0);
     }
@@ -33,6 +35,7 @@ fn tac(cx: &mut Context<'_>) -> Result<Status> {
     cx.each_input(&operands, |cx, input, name| {
         let mut bytes = Vec::new();
         input.read_to_end(&mut bytes).map_err(|error| Error::path(name, error))?;
+
         let mut end = bytes.len();
         let finder = memchr::memmem::FinderRev::new(&separator);
         // Where the search for the separator in front of the last record ends.
@@ -40,6 +43,7 @@ fn tac(cx: &mut Context<'_>) -> Result<Status> {
         if !before && !bytes.ends_with(&separator) {
             limit = end;
         }
+
         while let Some(at) = finder.rfind(&bytes[..limit]) {
             let start = if before { at } else { at + separator.len() };
             cx.stdout.put(&bytes[start..end])?;

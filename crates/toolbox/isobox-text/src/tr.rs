@@ -4,7 +4,7 @@ use std::os::unix::ffi::OsStrExt;
 
 use isobox_applet::{Applet, Context, Error, Input, Result, Spec, Status};
 
-/// See the usage text.
+/// The `tr` applet, which translates, squeezes or deletes characters.
 pub(crate) const TR: Applet = Applet::new(
     "tr",
     tr,
@@ -32,9 +32,11 @@ fn tr(cx: &mut Context<'_>) -> Result<Status> {
             'd' => delete = true,
             's' => squeeze = true,
             't' => truncate = true,
-            _ => complement = true,
+            'c' | 'C' => complement = true,
+            _ => return Err(arguments.unhandled(option)),
         }
     }
+
     let sets = arguments.operands_between(1, 2)?;
     let mut first = expand(sets[0].as_bytes(), 0)?;
     if complement {
@@ -42,6 +44,7 @@ fn tr(cx: &mut Context<'_>) -> Result<Status> {
         first.iter().for_each(|&byte| among[usize::from(byte)] = true);
         first = (0..=255).filter(|&byte| !among[usize::from(byte)]).collect();
     }
+
     let second = sets.get(1).map(|set| expand(set.as_bytes(), first.len())).transpose()?;
     match (&second, delete, squeeze) {
         (None, false, false) => return Err(Error::usage("two sets are needed to translate")),
@@ -49,6 +52,7 @@ fn tr(cx: &mut Context<'_>) -> Result<Status> {
         (Some(_), true, false) => return Err(Error::usage("-d takes one set without -s")),
         _ => {}
     }
+
     let mut plan = Plan::new();
     if delete {
         first.iter().for_each(|&byte| plan.keep[usize::from(byte)] = false);
@@ -63,10 +67,12 @@ fn tr(cx: &mut Context<'_>) -> Result<Status> {
             plan.map[usize::from(byte)] = *second.get(index).unwrap_or(&last);
         }
     }
+
     if squeeze {
         let set = second.as_ref().unwrap_or(&first);
         set.iter().for_each(|&byte| plan.squeeze[usize::from(byte)] = true);
     }
+
     let mut input = Input::from(cx.stdin);
     let mut buffer = Vec::new();
     let mut last = None;
@@ -75,6 +81,7 @@ fn tr(cx: &mut Context<'_>) -> Result<Status> {
         if chunk.is_empty() {
             return Ok(cx.status());
         }
+
         let length = chunk.len();
         if !delete && !squeeze {
             buffer.clear();
@@ -87,6 +94,7 @@ fn tr(cx: &mut Context<'_>) -> Result<Status> {
     }
 }
 
+/// The treatment of each byte: its translation, and whether it is kept and squeezed.
 struct Plan {
     map: [u8; 256],
     keep: [bool; 256],
@@ -100,7 +108,8 @@ impl Plan {
         Self { map, keep: [true; 256], squeeze: [false; 256] }
     }
 
-    /// Without branches: each byte is written, and the position moves on if it stays.
+    /// Deletes and squeezes without branches: each byte is written, and the position advances only
+    /// if it stays.
     fn filter(&self, chunk: &[u8], buffer: &mut Vec<u8>, squeeze: bool, last: &mut Option<u8>) {
         buffer.resize(chunk.len().max(buffer.len()), 0);
         let mut end = 0;
@@ -125,7 +134,7 @@ impl Plan {
     }
 }
 
-/// All characters of a set; `[x*]` fills it up to `length`.
+/// Expands a set into its bytes. `[x*]` fills it up to `length`.
 fn expand(text: &[u8], length: usize) -> Result<Vec<u8>> {
     let mut set = Vec::new();
     let mut fill = None;
@@ -146,6 +155,7 @@ fn expand(text: &[u8], length: usize) -> Result<Vec<u8>> {
                 continue;
             }
         }
+
         let (start, next) = character(text, at);
         at = next;
         if text.get(at) == Some(&b'-') && at + 1 < text.len() {
@@ -163,6 +173,7 @@ fn expand(text: &[u8], length: usize) -> Result<Vec<u8>> {
             set.push(start);
         }
     }
+
     if let Some((place, byte)) = fill {
         let missing = length.saturating_sub(set.len());
         set.splice(place..place, std::iter::repeat_n(byte, missing));
@@ -170,12 +181,13 @@ fn expand(text: &[u8], length: usize) -> Result<Vec<u8>> {
     Ok(set)
 }
 
-/// `[:alpha:]` or `[=e=]` at a position, and where it ends.
+/// Parses `[:alpha:]` or `[=e=]` at `at`, and returns its bytes and its end.
 fn class(text: &[u8], at: usize) -> Result<Option<(Vec<u8>, usize)>> {
     let Some(&kind @ (b':' | b'=')) = text.get(at + 1) else { return Ok(None) };
     let Some(length) = text[at + 2..].windows(2).position(|pair| pair == [kind, b']']) else {
         return Ok(None);
     };
+
     let name = &text[at + 2..at + 2 + length];
     let next = at + length + 4;
     if kind == b'=' {
@@ -185,13 +197,14 @@ fn class(text: &[u8], at: usize) -> Result<Option<(Vec<u8>, usize)>> {
             _ => Ok(Some((vec![character(name, 0).0], next))),
         };
     }
+
     let test = isobox_applet::glob::class_test(name).ok_or_else(|| {
         Error::about("unknown character class", std::ffi::OsStr::from_bytes(name))
     })?;
     Ok(Some(((0..=255).filter(test).collect(), next)))
 }
 
-/// `[x*N]` or `[x*]` at a position: the byte, how often, where it ends.
+/// Parses `[x*N]` or `[x*]` at `at`, and returns the byte, the count and the end.
 fn repeat(text: &[u8], at: usize) -> Result<Option<(u8, Option<usize>, usize)>> {
     if at + 1 >= text.len() {
         return Ok(None);
@@ -203,10 +216,12 @@ fn repeat(text: &[u8], at: usize) -> Result<Option<(u8, Option<usize>, usize)>> 
     let Some(length) = text[star + 1..].iter().position(|&byte| byte == b']') else {
         return Ok(None);
     };
+
     let digits = &text[star + 1..star + 1 + length];
     if !digits.iter().all(u8::is_ascii_digit) {
         return Ok(None);
     }
+
     let digits = std::str::from_utf8(digits).unwrap_or_default();
     let radix = if digits.starts_with('0') { 8 } else { 10 };
     let count = match digits {
@@ -219,7 +234,7 @@ fn repeat(text: &[u8], at: usize) -> Result<Option<(u8, Option<usize>, usize)>> 
     Ok(Some((byte, (count > 0).then_some(count), star + length + 2)))
 }
 
-/// A character or an escape at a position, and where it ends.
+/// Parses a character or an escape at `at`, and returns it and its end.
 fn character(text: &[u8], at: usize) -> (u8, usize) {
     if text[at] != b'\\' || at + 1 == text.len() {
         return (text[at], at + 1);

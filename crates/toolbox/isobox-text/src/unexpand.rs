@@ -4,7 +4,7 @@ use isobox_applet::{Applet, Context, Error, Result, Spec, Status};
 
 use crate::tabs::Tabs;
 
-/// See the usage text.
+/// The `unexpand` applet, which converts spaces to tabs.
 pub(crate) const UNEXPAND: Applet = Applet::new(
     "unexpand",
     unexpand,
@@ -26,14 +26,17 @@ fn unexpand(cx: &mut Context<'_>) -> Result<Status> {
         match option {
             'a' => all = true,
             'f' => first_only = true,
-            _ => (all, stops) = (true, arguments.text()?),
+            't' => (all, stops) = (true, arguments.text()?),
+            _ => return Err(arguments.unhandled(option)),
         }
     }
+
     let all = all && !first_only;
     let tabs = Tabs::parse(&stops)?;
     let utf8 = cx.utf8();
     let operands = arguments.operands();
     let mut packed = Vec::new();
+
     cx.each_input(&operands, |cx, input, name| {
         while let Some(line) = input.line(b'\n').map_err(|error| Error::path(name, error))? {
             packed.clear();
@@ -45,6 +48,7 @@ fn unexpand(cx: &mut Context<'_>) -> Result<Status> {
     Ok(cx.status())
 }
 
+/// Replaces a line's leading blanks, or with `all` every run of blanks, by tabs where they fit.
 fn pack(line: &[u8], tabs: &Tabs, all: bool, utf8: bool, packed: &mut Vec<u8>) {
     let mut column = 0;
     let mut at = 0;
@@ -75,6 +79,7 @@ fn pack(line: &[u8], tabs: &Tabs, all: bool, utf8: bool, packed: &mut Vec<u8>) {
             }
             continue;
         }
+
         match byte {
             8 => column = column.saturating_sub(1),
             0x80..=0xbf if utf8 => {}
@@ -86,7 +91,7 @@ fn pack(line: &[u8], tabs: &Tabs, all: bool, utf8: bool, packed: &mut Vec<u8>) {
     }
 }
 
-/// Tabs as far as they lead, then spaces.
+/// Appends tabs as far as they reach, and then spaces.
 fn fill(mut from: usize, to: usize, tabs: &Tabs, packed: &mut Vec<u8>) {
     while let Some(stop) = tabs.next(from).filter(|&stop| stop <= to) {
         packed.push(b'\t');

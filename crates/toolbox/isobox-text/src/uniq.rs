@@ -4,7 +4,7 @@ use std::os::fd::AsFd;
 
 use isobox_applet::{Applet, Context, Error, Output, Result, Spec, Status, number};
 
-/// See the usage text.
+/// The `uniq` applet, which filters adjacent duplicate lines.
 pub(crate) const UNIQ: Applet = Applet::new(
     "uniq",
     uniq,
@@ -73,9 +73,11 @@ fn uniq(cx: &mut Context<'_>) -> Result<Status> {
             'f' => style.skip_fields = count(arguments.value())?,
             's' => style.skip_chars = count(arguments.value())?,
             'w' => style.width = Some(count(arguments.value())?),
-            _ => style.end = 0,
+            'z' => style.end = 0,
+            _ => return Err(arguments.unhandled(option)),
         }
     }
+
     let names = arguments.operands_between(0, 2)?;
     let stdin = std::ffi::OsString::from("-");
     let name = names.first().unwrap_or(&stdin);
@@ -84,6 +86,7 @@ fn uniq(cx: &mut Context<'_>) -> Result<Status> {
         Some(target) if target != "-" => Some(cx.create(target)?),
         _ => None,
     };
+
     match &file {
         Some(file) => {
             let mut output = Output::new(file.as_fd());
@@ -95,6 +98,7 @@ fn uniq(cx: &mut Context<'_>) -> Result<Status> {
     Ok(cx.status())
 }
 
+/// Groups adjacent equal lines, and prints each group as the options say.
 fn filter(
     output: &mut Output<'_>,
     input: &mut isobox_applet::Input<'_>,
@@ -126,6 +130,7 @@ fn filter(
             }
             continue;
         }
+
         print(output, &held, repeats, style)?;
         held.clear();
         held.extend_from_slice(line);
@@ -134,6 +139,7 @@ fn filter(
     print(output, &held, repeats, style)
 }
 
+/// Prints a finished group of `repeats` lines, unless the options exclude it.
 fn print(output: &mut Output<'_>, line: &[u8], repeats: u64, style: &Style) -> Result<()> {
     if repeats == 0
         || style.all_repeated
@@ -142,6 +148,7 @@ fn print(output: &mut Output<'_>, line: &[u8], repeats: u64, style: &Style) -> R
     {
         return Ok(());
     }
+
     if style.count {
         write!(output, "{repeats:7} ")?;
     }
@@ -158,6 +165,7 @@ fn same(a: &[u8], b: &[u8], style: &Style) -> bool {
     if style.ignore_case { a.eq_ignore_ascii_case(b) } else { a == b }
 }
 
+/// Returns the part of a line that is compared.
 fn key<'l>(mut line: &'l [u8], style: &Style) -> &'l [u8] {
     for _ in 0..style.skip_fields {
         let blanks = line.iter().take_while(|byte| matches!(byte, b' ' | b'\t')).count();

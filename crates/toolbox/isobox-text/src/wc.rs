@@ -6,7 +6,7 @@ use std::os::unix::ffi::OsStrExt;
 
 use isobox_applet::{Applet, Context, Error, Input, Result, Spec, Status};
 
-/// See the usage text.
+/// The `wc` applet, which counts lines, words and bytes.
 pub(crate) const WC: Applet = Applet::new(
     "wc",
     wc,
@@ -20,7 +20,8 @@ pub(crate) const WC: Applet = Applet::new(
 );
 
 const OPTIONS: Spec =
-    Spec::new("lwcmL", "lines:l words:w bytes:c chars:m max-line-length:L files0-from=:F");
+    Spec::new("lwcmL", "lines:l words:w bytes:c chars:m max-line-length:L files0-from=");
+const OPT_FILES0_FROM: char = OPTIONS.long_only("files0-from");
 
 #[derive(Default, Clone, Copy)]
 struct Counts {
@@ -31,8 +32,9 @@ struct Counts {
     longest: u64,
 }
 
+/// The counts to print.
 #[derive(Default, Clone, Copy)]
-struct Wanted {
+struct Selection {
     lines: bool,
     words: bool,
     characters: bool,
@@ -43,25 +45,28 @@ struct Wanted {
 }
 
 fn wc(cx: &mut Context<'_>) -> Result<Status> {
-    let mut wanted = Wanted::default();
+    let mut selected = Selection::default();
     let mut any = false;
     let mut list = None;
     let mut arguments = cx.parse(&OPTIONS);
     while let Some(option) = arguments.next()? {
-        any |= option != 'F';
+        any |= option != OPT_FILES0_FROM;
         match option {
-            'l' => wanted.lines = true,
-            'w' => wanted.words = true,
-            'c' => wanted.bytes = true,
-            'm' => wanted.characters = true,
-            'L' => wanted.longest = true,
-            _ => list = Some(arguments.value()),
+            'l' => selected.lines = true,
+            'w' => selected.words = true,
+            'c' => selected.bytes = true,
+            'm' => selected.characters = true,
+            'L' => selected.longest = true,
+            OPT_FILES0_FROM => list = Some(arguments.value()),
+            _ => return Err(arguments.unhandled(option)),
         }
     }
+
     if !any {
-        (wanted.lines, wanted.words, wanted.bytes) = (true, true, true);
+        (selected.lines, selected.words, selected.bytes) = (true, true, true);
     }
-    wanted.utf8 = cx.utf8();
+    selected.utf8 = cx.utf8();
+
     let mut operands = arguments.operands();
     if let Some(list) = list {
         if !operands.is_empty() {
@@ -69,20 +74,24 @@ fn wc(cx: &mut Context<'_>) -> Result<Status> {
         }
         operands = names(cx, &list)?;
     }
-    let alone = [wanted.lines, wanted.words, wanted.characters, wanted.bytes, wanted.longest]
-        .iter()
-        .filter(|&&wanted| wanted)
-        .count()
-        == 1;
+
+    let alone =
+        [selected.lines, selected.words, selected.characters, selected.bytes, selected.longest]
+            .iter()
+            .filter(|&&selected| selected)
+            .count()
+            == 1;
+
     let mut total = Counts::default();
     let unnamed = operands.is_empty();
     cx.each_input(&operands, |cx, input, name| {
-        let counts = count(input, wanted).map_err(|error| error.on(name))?;
+        let counts = count(input, selected).map_err(|error| error.on(name))?;
         total.add(counts);
-        show(cx, counts, wanted, alone, if unnamed { None } else { Some(name.as_bytes()) })
+        show(cx, counts, selected, alone, if unnamed { None } else { Some(name.as_bytes()) })
     })?;
+
     if operands.len() > 1 {
-        show(cx, total, wanted, alone, Some(b"total"))?;
+        show(cx, total, selected, alone, Some(b"total"))?;
     }
     Ok(cx.status())
 }
@@ -103,19 +112,19 @@ fn names(cx: &mut Context<'_>, list: &std::ffi::OsStr) -> Result<Vec<OsString>> 
 fn show(
     cx: &mut Context<'_>,
     counts: Counts,
-    wanted: Wanted,
+    selected: Selection,
     alone: bool,
     name: Option<&[u8]>,
 ) -> Result<()> {
     let mut first = true;
-    for (wanted, count) in [
-        (wanted.lines, counts.lines),
-        (wanted.words, counts.words),
-        (wanted.characters, counts.characters),
-        (wanted.bytes, counts.bytes),
-        (wanted.longest, counts.longest),
+    for (selected, count) in [
+        (selected.lines, counts.lines),
+        (selected.words, counts.words),
+        (selected.characters, counts.characters),
+        (selected.bytes, counts.bytes),
+        (selected.longest, counts.longest),
     ] {
-        if !wanted {
+        if !selected {
             continue;
         }
         if alone {
@@ -125,6 +134,7 @@ fn show(
         }
         first = false;
     }
+
     if let Some(name) = name {
         cx.stdout.put_byte(b' ')?;
         cx.stdout.put(name)?;
@@ -142,19 +152,22 @@ impl Counts {
     }
 }
 
-fn count(input: &mut Input<'_>, wanted: Wanted) -> Result<Counts> {
+fn count(input: &mut Input<'_>, selected: Selection) -> Result<Counts> {
     let mut counts = Counts::default();
-    let characters = wanted.characters && wanted.utf8;
-    if wanted.bytes
-        && !wanted.lines
-        && !wanted.words
-        && !wanted.characters
-        && !wanted.longest
+    let characters = selected.characters && selected.utf8;
+
+    // For `-c` alone, the file's size is enough.
+    if selected.bytes
+        && !selected.lines
+        && !selected.words
+        && !selected.characters
+        && !selected.longest
         && let Some(size) = rest_of_file(input)
     {
         counts.bytes = size;
         return Ok(counts);
     }
+
     let mut in_space = true;
     let mut column = 0;
     loop {
@@ -162,22 +175,25 @@ fn count(input: &mut Input<'_>, wanted: Wanted) -> Result<Counts> {
         if chunk.is_empty() {
             break;
         }
+
         let length = chunk.len();
         counts.bytes += length as u64;
-        if wanted.lines {
+        if selected.lines {
             counts.lines += memchr::memchr_iter(b'\n', chunk).count() as u64;
         }
-        if wanted.words {
+        if selected.words {
             counts.words += words(chunk, &mut in_space);
         }
         if characters {
+            // Every byte except a continuation byte begins a character.
             counts.characters += chunk.iter().filter(|&&byte| byte & 0xc0 != 0x80).count() as u64;
         }
-        if wanted.longest {
-            longest(chunk, wanted.utf8, &mut column, &mut counts.longest);
+        if selected.longest {
+            longest(chunk, selected.utf8, &mut column, &mut counts.longest);
         }
         input.consume(length);
     }
+
     counts.longest = counts.longest.max(column);
     if !characters {
         counts.characters = counts.bytes;
@@ -185,8 +201,7 @@ fn count(input: &mut Input<'_>, wanted: Wanted) -> Result<Counts> {
     Ok(counts)
 }
 
-/// The size of a regular file from the current position on; sizes that `/proc` invents are not
-/// believed.
+/// Returns the bytes left in a regular file, unless its size may be one that /proc or /sys invents.
 fn rest_of_file(input: &Input<'_>) -> Option<u64> {
     let status = rustix::fs::fstat(input.as_fd()).ok()?;
     if !rustix::fs::FileType::from_raw_mode(status.st_mode).is_file() || status.st_size == 0 {

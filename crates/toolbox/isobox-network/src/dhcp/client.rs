@@ -20,7 +20,7 @@ use crate::connection::failed;
 use crate::events::{Event, Events, INTERRUPT, TERMINATE, USER_1, USER_2};
 use crate::rtnetlink::{Kernel, mask_bits};
 
-/// `udhcpc`
+/// The `udhcpc` applet, which obtains a DHCP lease.
 pub(crate) const UDHCPC: Applet = Applet::new(
     "udhcpc",
     udhcpc,
@@ -152,7 +152,9 @@ fn settings(cx: &mut Context<'_>) -> Result<(Settings, Option<Ipv4Addr>)> {
                 let time = arguments.optional_value().map(|time| number::unsigned(&time));
                 s.check = Some(Duration::from_millis(time.transpose()?.unwrap_or(2000)));
             }
-            _ => {}
+            // Accepted for compatibility; no effect.
+            'v' => {}
+            _ => return Err(arguments.unhandled(option)),
         }
     }
     arguments.operands_between(0, 0)?;
@@ -196,6 +198,7 @@ fn udhcpc(cx: &mut Context<'_>) -> Result<Status> {
     if !matches!(outcome, Ok(None))
         && let Some(file) = &settings.pid_file
     {
+        // A stale PID file is harmless.
         std::fs::remove_file(file).ok();
     }
     let status = match outcome {
@@ -313,7 +316,7 @@ impl Client<'_> {
             return Ok(Next::Wait(LONGEST));
         }
         if self.frames.is_none() {
-            // The interface may have been made anew.
+            // The interface may have been recreated.
             let link = Kernel::open()?.link(&self.settings.interface)?;
             self.index = link.index;
             self.hardware = link.mac().unwrap_or_default();

@@ -18,7 +18,7 @@ use crate::connection::failed;
 use crate::events::{Event, Events, INTERRUPT, TERMINATE, USER_1, USER_2};
 use crate::rtnetlink::Kernel;
 
-/// `udhcpc6`
+/// The `udhcpc6` applet, which obtains a DHCPv6 lease.
 pub(crate) const UDHCPC6: Applet = Applet::new(
     "udhcpc6",
     udhcpc6,
@@ -163,7 +163,9 @@ fn settings(cx: &mut Context<'_>) -> Result<Settings> {
             'f' => s.foreground = true,
             'l' => s.stateless = true,
             'b' => s.background = true,
-            _ => {}
+            // Accepted for compatibility; no effect.
+            'B' | 'v' => {}
+            _ => return Err(arguments.unhandled(option)),
         }
     }
     arguments.operands_between(0, 0)?;
@@ -445,7 +447,7 @@ impl Client<'_> {
         Ok(outcome)
     }
 
-    /// Renews at half of the time, and begins anew when it is lost.
+    /// Renews at half of the time, and starts again when it is lost.
     fn keep(
         &mut self,
         cx: &mut Context<'_>,

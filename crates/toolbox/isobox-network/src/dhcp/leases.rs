@@ -69,7 +69,7 @@ pub(crate) fn save(file: &Path, leases: &[Lease]) -> Result<()> {
         .map_err(|error| Error::path(file, error))
 }
 
-/// `dumpleases`
+/// The `dumpleases` applet, which lists the leases of `udhcpd`.
 pub(crate) const DUMPLEASES: Applet = Applet::new(
     "dumpleases",
     dumpleases,
@@ -90,7 +90,8 @@ fn dumpleases(cx: &mut Context<'_>) -> Result<Status> {
             'a' => absolute = true,
             'f' => file = arguments.value(),
             'd' => decimal = true,
-            _ => absolute = false,
+            'r' => absolute = false,
+            _ => return Err(arguments.unhandled(option)),
         }
     }
     arguments.operands_between(0, 0)?;

@@ -146,10 +146,12 @@ fn routes_value(words: &str) -> Option<Vec<u8>> {
     let words: Vec<&str> = words.split([' ', '\t', ',']).filter(|word| !word.is_empty()).collect();
     let mut bytes = Vec::new();
     for pair in words.chunks(2) {
-        let (target, length) = pair[0].split_once('/')?;
-        let length: u8 = length.parse().ok().filter(|length| *length <= 32)?;
-        bytes.push(length);
-        bytes.extend(&address(target)?[..usize::from(length).div_ceil(8)]);
+        let target: isopod_base::Cidr = pair[0].parse().ok()?;
+        let std::net::IpAddr::V4(network) = target.address() else { return None };
+
+        // RFC 3442 sends the length, and then only the octets that the prefix covers.
+        bytes.push(target.length());
+        bytes.extend(&network.octets()[..usize::from(target.length()).div_ceil(8)]);
         bytes.extend(address(pair.get(1)?)?);
     }
     (!bytes.is_empty()).then_some(bytes)

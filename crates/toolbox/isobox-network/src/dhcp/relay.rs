@@ -14,7 +14,7 @@ use crate::connection::resolve_one;
 use crate::events::{Event, Events, INTERRUPT, TERMINATE};
 use crate::rtnetlink::Kernel;
 
-/// `dhcprelay`
+/// The `dhcprelay` applet, which relays DHCP between networks.
 pub(crate) const DHCPRELAY: Applet = Applet::new(
     "dhcprelay",
     dhcprelay,
@@ -39,7 +39,7 @@ struct Side {
 
 fn dhcprelay(cx: &mut Context<'_>) -> Result<Status> {
     let mut arguments = cx.parse(&NONE);
-    while arguments.next()?.is_some() {}
+    arguments.skip_options()?;
     let words = arguments.operands_between(2, 3)?;
     let words: Vec<String> = words.iter().map(|w| w.to_string_lossy().into_owned()).collect();
     let server = match words.get(2) {

@@ -21,7 +21,7 @@ use crate::events::{Event, Events, INTERRUPT, TERMINATE, USER_1};
 use crate::rtnetlink::{GET_ADDRESS, INET, Kernel};
 use crate::{arping, background};
 
-/// `udhcpd`
+/// The `udhcpd` applet, which serves DHCP.
 pub(crate) const UDHCPD: Applet = Applet::new(
     "udhcpd",
     udhcpd,
@@ -50,7 +50,9 @@ fn udhcpd(cx: &mut Context<'_>) -> Result<Status> {
                 own = Some(text.parse::<Ipv4Addr>().map_err(bad)?);
             }
             'a' => probe = Duration::from_millis(number::unsigned(&arguments.value())?),
-            _ => {}
+            // Accepted for compatibility; no effect.
+            'v' => {}
+            _ => return Err(arguments.unhandled(option)),
         }
     }
     let files = arguments.operands_between(0, 1)?;
@@ -69,6 +71,7 @@ fn udhcpd(cx: &mut Context<'_>) -> Result<Status> {
     let frames = Frames::open(link.index).map_err(super::socket_error)?;
     let hardware = link.mac().unwrap_or_default();
     background::run(cx, foreground, |cx| {
+        // The server also works without its PID file.
         background::write_pid(config.pid_file.as_os_str(), std::process::id()).ok();
         let mut server = Server {
             leases: Vec::new(),
@@ -82,6 +85,7 @@ fn udhcpd(cx: &mut Context<'_>) -> Result<Status> {
         };
         server.load();
         let outcome = server.run(cx, &socket);
+        // A stale PID file is harmless.
         std::fs::remove_file(&server.config.pid_file).ok();
         outcome
     })
@@ -151,6 +155,7 @@ impl Server {
         if let Err(error) = leases::save(file, &self.leases) {
             say(cx, self.syslog, &error.to_string());
         } else if let Some(program) = &self.config.notify {
+            // The notification is optional, and the leases are saved already.
             Command::new::<&PathBuf>(program).arg(file).status().ok();
         }
     }

@@ -1,4 +1,4 @@
-//! `udhcpd.conf`
+//! The parser of `udhcpd.conf`.
 
 use std::net::Ipv4Addr;
 use std::path::PathBuf;

@@ -84,15 +84,20 @@ impl Request {
     }
 }
 
-/// Decodes a path and takes `.`, `..` and double slashes out of it; the last slash stays.
+/// Decodes a path, and removes `.`, `..` and repeated slashes.
+///
+/// Unlike `isopod_base::path::clean`, this refuses a `..` above the root, and keeps the final slash
+/// of a directory.
 fn canonical(path: &str) -> Result<String, Refusal> {
-    // An encoded slash or zero would be another file than it seems.
+    // An encoded slash or NUL would name another file than the URL appears to.
     let lower = path.to_ascii_lowercase();
     if lower.contains("%2f") || lower.contains("%00") {
         return Err(404);
     }
+
     let bytes = wire::percent_decoded(path.as_bytes()).ok_or(400u16)?;
     let text = String::from_utf8(bytes).map_err(|_| 400u16)?;
+
     let mut parts: Vec<&str> = Vec::new();
     for part in text.split('/') {
         match part {
@@ -103,6 +108,7 @@ fn canonical(path: &str) -> Result<String, Refusal> {
             part => parts.push(part),
         }
     }
+
     let is_directory = text.ends_with('/') || text.ends_with("/.") || text.ends_with("/..");
     let mut path = format!("/{}", parts.join("/"));
     if is_directory && path != "/" {

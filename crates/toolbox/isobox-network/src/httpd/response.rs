@@ -11,7 +11,7 @@ use isobox_applet::time::{Civil, now};
 
 use super::request::Request;
 
-/// Numbers, their names, and what people are told.
+/// Status codes, their reason phrases, and their explanations.
 const STATUSES: &[(u16, &str, &str)] = &[
     (200, "OK", ""),
     (206, "Partial Content", ""),
@@ -165,6 +165,7 @@ pub(super) fn send_file(
             return Err(io::ErrorKind::UnexpectedEof.into());
         }
     }
+    // Corking is only an optimization.
     rustix::net::sockopt::set_tcp_cork(&*stream, false).ok();
     Ok(status)
 }

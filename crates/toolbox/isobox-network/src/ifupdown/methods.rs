@@ -186,6 +186,9 @@ fn fill(rest: &mut &str, interface: &Interface, inner: bool) -> Option<String> {
 
 fn value(name: &str, interface: &Interface) -> Option<String> {
     let address = interface.option("address");
+
+    // This only splits the text, unlike `isopod_base::Cidr`: the part after the slash may be a
+    // netmask, and the commands that get the parts check them.
     let with_length = address.and_then(|address| address.split_once('/'));
     Some(match name {
         "iface" | "label" => interface.name.clone(),

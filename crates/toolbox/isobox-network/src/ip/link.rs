@@ -1,4 +1,4 @@
-//! `ip link`
+//! `ip link`: shows and configures network interfaces.
 
 use isobox_applet::{Context, Error, Result, Status};
 use isopod_netlink::{CREATE, EXCLUSIVE, Writer};

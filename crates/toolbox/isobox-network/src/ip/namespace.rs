@@ -116,6 +116,7 @@ fn add(name: &str) -> Result<()> {
     let made = clone::unshare(clone::NEW_NETWORK)
         .and_then(|()| rustix::mount::mount_bind(OWN, &file).map_err(Into::into));
     if made.is_err() {
+        // The failure above is the error to report, not this clean-up.
         fs::remove_file(&file).ok();
     }
     made.map_err(failed)
@@ -123,6 +124,7 @@ fn add(name: &str) -> Result<()> {
 
 fn delete(name: &str) -> Result<()> {
     let file = path(name)?;
+    // The file may not be mounted. If it stays mounted, removing it fails.
     rustix::mount::unmount(&file, UnmountFlags::DETACH).ok();
     fs::remove_file(&file)
         .map_err(|error| Error::doing("can't remove network namespace", name, error))

@@ -1,4 +1,4 @@
-//! `ip neigh`
+//! `ip neigh`: shows and changes the neighbour table.
 
 use isobox_applet::{Context, Error, Result, Status};
 use isopod_netlink::{Attributes, CREATE, EXCLUSIVE, REPLACE, number};

@@ -1,4 +1,4 @@
-//! `ip route`
+//! `ip route`: shows and changes the routing tables.
 
 use std::net::IpAddr;
 
@@ -228,7 +228,8 @@ fn list(cx: &mut Context<'_>, options: &Options, mut words: Words, flush: bool) 
         if flush {
             kernel.change(DEL_ROUTE, 0, |w| w.raw(&route.body))?;
         } else {
-            let shown = Shown { tables: filter.table.is_none(), scope: filter.scope.is_none() };
+            let shown =
+                RouteFormat { tables: filter.table.is_none(), scope: filter.scope.is_none() };
             show(cx, options, &route, &links, shown)?;
         }
     }
@@ -236,7 +237,7 @@ fn list(cx: &mut Context<'_>, options: &Options, mut words: Words, flush: bool) 
 }
 
 #[derive(Clone, Copy)]
-struct Shown {
+struct RouteFormat {
     tables: bool,
     scope: bool,
 }
@@ -246,7 +247,7 @@ fn show(
     options: &Options,
     route: &Route,
     links: &[Link],
-    shown: Shown,
+    shown: RouteFormat,
 ) -> Result<()> {
     let whole = if route.family == INET6 { 128 } else { 32 };
     let with_length = |address: IpAddr, length: u8| match length {
@@ -541,7 +542,7 @@ fn get(cx: &mut Context<'_>, options: &Options, mut words: Words) -> Result<Stat
         w.raw(attributes.bytes());
     })?;
     if let Some(route) = body.and_then(Route::read) {
-        let shown = Shown { tables: true, scope: true };
+        let shown = RouteFormat { tables: true, scope: true };
         show(cx, options, &route, &kernel.links()?, shown)?;
     }
     Ok(Status::SUCCESS)

@@ -1,4 +1,4 @@
-//! `ip rule`
+//! `ip rule`: shows and changes the routing policy rules.
 
 use isobox_applet::{Context, Error, Result, Status};
 use isopod_netlink::{Attributes, CREATE, EXCLUSIVE, Writer, number, text};

@@ -146,7 +146,7 @@ fn headers(
 }
 
 impl Body {
-    /// Its length, if the server told it.
+    /// Its length, if the server sent it.
     pub(super) fn length(&self) -> Option<u64> {
         match self.length {
             Length::Known(length) => Some(length),

@@ -102,6 +102,7 @@ impl Key {
             Some((start, end)) => (start, Some(end)),
             None => (text, None),
         };
+
         let mut key = Self::default();
         let mut own = false;
         let mut position =
@@ -128,6 +129,7 @@ impl Key {
                     Some((field - 1, character.unwrap_or(1).checked_sub(1)?))
                 }
             };
+
         let mut order = Order::default();
         key.start = position(start, &mut order, false).ok_or_else(bad)?;
         key.end = end.map(|end| position(end, &mut order, true).ok_or_else(bad)).transpose()?;
@@ -182,7 +184,7 @@ impl Key {
         if order.reverse { result.reverse() } else { result }
     }
 
-    /// A number that is less only for keys that come first.
+    /// Returns a number whose order never contradicts that of the keys.
     pub(super) fn prefix(&self, key: &[u8], salt: u64) -> u64 {
         let order = &self.order;
         let prefix = match order.kind {
@@ -339,6 +341,7 @@ impl General {
             Self::Number(value) => {
                 // -0 and 0 are equal.
                 let bits = (value + 0.0).to_bits();
+                // Flipping these bits makes the order of the integers that of the floats.
                 let ordered = if bits >> 63 == 1 { !bits } else { bits | (1 << 63) };
                 ordered.max(2)
             }
@@ -346,12 +349,14 @@ impl General {
     }
 }
 
+/// Parses the number at the start of a key, for `-g`.
 fn general(text: &[u8]) -> General {
     let text = &text[blanks(text)..];
     let length = text
         .iter()
         .take_while(|byte| byte.is_ascii_alphanumeric() || b"+-.".contains(byte))
         .count();
+
     let Ok(text) = std::str::from_utf8(&text[..length.min(400)]) else { return General::None };
     // The longest part that is a number.
     let lower = text.trim_start_matches(['+', '-']).to_ascii_lowercase();
@@ -365,6 +370,7 @@ fn general(text: &[u8]) -> General {
             f64::INFINITY
         });
     }
+
     (1..=text.len())
         .rev()
         .filter(|&end| {
@@ -380,6 +386,7 @@ fn human(text: &[u8]) -> i64 {
     if whole.is_empty() && fraction.is_empty() {
         return 0;
     }
+
     let rest =
         text[blanks(text)..].iter().find(|byte| !byte.is_ascii_digit() && !b"-.".contains(byte));
     let unit = match rest {
