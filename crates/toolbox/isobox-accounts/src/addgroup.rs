@@ -1,11 +1,11 @@
-//! `addgroup`: a new group, or a new member of one.
+//! `addgroup`: creates a group, or adds a member to one.
 
 use isobox_applet::{Applet, Context, Error, Place, Result, Spec, Status, users};
 
 use crate::database::{GROUP, GSHADOW, Lock, Table};
 use crate::numbers;
 
-/// `addgroup`
+/// The `addgroup` applet, which creates a group, or adds a member to one.
 pub(crate) const ADDGROUP: Applet = Applet::new(
     "addgroup",
     addgroup,
@@ -17,7 +17,8 @@ pub(crate) const ADDGROUP: Applet = Applet::new(
 )
 .at(Place::UsrSbin);
 
-const SPEC: Spec = Spec::new("g:S", "gid=:g system:S root=:R");
+const SPEC: Spec = Spec::new("g:S", "gid=:g system:S root=");
+const OPT_ROOT: char = SPEC.long_only("root");
 
 fn addgroup(cx: &mut Context<'_>) -> Result<Status> {
     let mut gid = None;
@@ -27,13 +28,16 @@ fn addgroup(cx: &mut Context<'_>) -> Result<Status> {
     while let Some(option) = arguments.next()? {
         match option {
             'g' => gid = Some(numbers::parse(&arguments.value())?),
-            'R' => root = Some(arguments.value()),
-            _ => system = true,
+            OPT_ROOT => root = Some(arguments.value()),
+            'S' => system = true,
+            _ => return Err(arguments.unhandled(option)),
         }
     }
+
     let operands = arguments.operands_between(1, 2)?;
     crate::need_root()?;
     let first = operands[0].to_string_lossy();
+
     if let Some(group) = operands.get(1) {
         if gid.is_some() {
             return Err(Error::usage("-g is only valid when creating a group"));
@@ -43,16 +47,19 @@ fn addgroup(cx: &mut Context<'_>) -> Result<Status> {
         add_member(cx, &first, &group.to_string_lossy())?;
         return Ok(cx.status());
     }
+
     crate::enter_root(root)?;
     numbers::check_name(&first)?;
     let _lock = Lock::take()?;
+
     let groups = users::groups();
     if groups.iter().any(|group| group.name == first) {
         return Err(Error::message(format!("group '{first}' in use")));
     }
     let taken = |number| groups.iter().any(|group| group.gid == number);
     let gid = numbers::choose(gid, system, "gid", taken)?;
-    let mut group = Table::must(GROUP)?;
+
+    let mut group = Table::open_required(GROUP)?;
     group.push(format!("{first}:x:{gid}:"));
     group.save()?;
     if let Some(mut gshadow) = Table::open(GSHADOW)? {
@@ -62,21 +69,23 @@ fn addgroup(cx: &mut Context<'_>) -> Result<Status> {
     Ok(Status::SUCCESS)
 }
 
-/// Makes a user a member of a group that is there. Who is one already stays one.
+/// Adds a user to an existing group, unless it is a member already.
 pub(crate) fn add_member(cx: &mut Context<'_>, user: &str, group: &str) -> Result<()> {
     crate::session::find(user)?;
-    let mut table = Table::must(GROUP)?;
+    let mut table = Table::open_required(GROUP)?;
     let unknown = || Error::message(format!("unknown group {group}"));
     let members = table.field(group, 3).ok_or_else(unknown)?;
     if members.split(',').any(|member| member == user) {
         return Ok(());
     }
+
     let with = |members: String| match members.as_str() {
         "" => user.to_owned(),
         members => format!("{members},{user}"),
     };
     table.set_field(group, 3, &with(members));
     table.save()?;
+
     if let Some(mut shadow) = Table::open(GSHADOW)?
         && let Some(members) = shadow.field(group, 3)
     {

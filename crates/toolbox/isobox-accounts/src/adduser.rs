@@ -1,4 +1,4 @@
-//! `adduser`: a new user with a group and a home.
+//! `adduser`: creates a user, with a group and a home directory.
 
 use std::ffi::OsString;
 
@@ -8,7 +8,7 @@ use rustix::fs::Mode;
 use crate::database::{GROUP, GSHADOW, Lock, PASSWD, SHADOW, Table};
 use crate::{addgroup, numbers, passwd, session};
 
-/// `adduser`
+/// The `adduser` applet, which creates a user.
 pub(crate) const ADDUSER: Applet = Applet::new(
     "adduser",
     adduser,
@@ -30,11 +30,13 @@ pub(crate) const ADDUSER: Applet = Applet::new(
 const SPEC: Spec = Spec::new(
     "h:g:s:G:DSHu:k:",
     "home=:h gecos=:g shell=:s ingroup=:G disabled-password:D empty-password:D system:S \
-     no-create-home:H uid=:u skel=:k root=:R",
+     no-create-home:H uid=:u skel=:k root=",
 );
+const OPT_ROOT: char = SPEC.long_only("root");
 
+/// The options for a new user.
 #[derive(Default)]
-struct Wishes {
+struct UserOptions {
     home: Option<String>,
     gecos: Option<String>,
     shell: Option<String>,
@@ -47,42 +49,48 @@ struct Wishes {
 }
 
 fn adduser(cx: &mut Context<'_>) -> Result<Status> {
-    let mut wishes = Wishes::default();
+    let mut options = UserOptions::default();
     let mut root = None;
-    let mut any = false;
+    let mut has_options = false;
     let mut arguments = cx.parse(&SPEC);
     while let Some(option) = arguments.next()? {
-        any |= option != 'R';
+        has_options |= option != OPT_ROOT;
         match option {
-            'h' => wishes.home = Some(arguments.text()?),
-            'g' => wishes.gecos = Some(arguments.text()?),
-            's' => wishes.shell = Some(arguments.text()?),
-            'G' => wishes.group = Some(arguments.text()?),
-            'u' => wishes.uid = Some(numbers::parse(&arguments.value())?),
-            'k' => wishes.skeleton = Some(arguments.value()),
-            'R' => root = Some(arguments.value()),
-            'S' => wishes.system = true,
-            'D' => wishes.no_password = true,
-            _ => wishes.no_home = true,
+            'h' => options.home = Some(arguments.text()?),
+            'g' => options.gecos = Some(arguments.text()?),
+            's' => options.shell = Some(arguments.text()?),
+            'G' => options.group = Some(arguments.text()?),
+            'u' => options.uid = Some(numbers::parse(&arguments.value())?),
+            'k' => options.skeleton = Some(arguments.value()),
+            OPT_ROOT => root = Some(arguments.value()),
+            'S' => options.system = true,
+            'D' => options.no_password = true,
+            'H' => options.no_home = true,
+            _ => return Err(arguments.unhandled(option)),
         }
     }
+
     let operands = arguments.operands_between(1, 2)?;
     crate::need_root()?;
     crate::enter_root(root)?;
     let name = operands[0].to_string_lossy().into_owned();
-    if let (Some(group), false) = (operands.get(1), any) {
+
+    // `adduser USER GROUP` without options only adds a member.
+    if let (Some(group), false) = (operands.get(1), has_options) {
         let _lock = Lock::take()?;
         addgroup::add_member(cx, &name, &group.to_string_lossy())?;
         return Ok(cx.status());
     }
+
     numbers::check_name(&name)?;
     let lock = Lock::take()?;
-    let user = create(cx, &name, &wishes)?;
+    let user = create(cx, &name, &options)?;
     drop(lock);
-    if !wishes.no_home {
-        make_home(cx, &user, wishes.skeleton)?;
+
+    if !options.no_home {
+        make_home(cx, &user, options.skeleton)?;
     }
-    if !wishes.no_password && !wishes.system {
+    if !options.no_password && !options.system {
         match passwd::ask_new(cx, &user, "", true)? {
             Some(new) => {
                 let setting = crate::crypt::setting("sha512", None)?;
@@ -95,14 +103,16 @@ fn adduser(cx: &mut Context<'_>) -> Result<Status> {
     Ok(cx.status())
 }
 
-/// Writes the user, and a group of the same name and number unless another is wished for.
-fn create(cx: &mut Context<'_>, name: &str, wishes: &Wishes) -> Result<users::User> {
-    let all = users::users();
+/// Adds the user to the account files. Without `-G` or `-S`, it gets a new group of the same name
+/// and ID.
+fn create(cx: &mut Context<'_>, name: &str, options: &UserOptions) -> Result<users::User> {
+    let existing = users::users();
     let groups = users::groups();
-    if all.iter().any(|user| user.name == name) {
+    if existing.iter().any(|user| user.name == name) {
         return Err(Error::message(format!("user '{name}' in use")));
     }
-    let group = wishes.group.as_deref().or(wishes.system.then_some("nogroup"));
+
+    let group = options.group.as_deref().or(options.system.then_some("nogroup"));
     let gid = match group {
         Some(group) => Some(
             users::gid_of(group).ok_or_else(|| Error::message(format!("unknown group {group}")))?,
@@ -112,16 +122,19 @@ fn create(cx: &mut Context<'_>, name: &str, wishes: &Wishes) -> Result<users::Us
         }
         None => None,
     };
-    let uid = numbers::choose(wishes.uid, wishes.system, "uid", |number| {
-        all.iter().any(|user| user.uid == number)
+
+    // A new group takes the same number, which must then be free for both.
+    let uid = numbers::choose(options.uid, options.system, "uid", |number| {
+        existing.iter().any(|user| user.uid == number)
             || gid.is_none() && groups.iter().any(|group| group.gid == number)
     })?;
-    let shell = wishes.shell.clone().unwrap_or_else(|| {
-        // New users have root's shell, as who makes them knows it.
-        let own = all.iter().find(|user| user.uid == 0).map(|root| root.shell.clone());
+
+    let shell = options.shell.clone().unwrap_or_else(|| {
+        // The default is the caller's `SHELL`, or else root's.
+        let own = existing.iter().find(|user| user.uid == 0).map(|root| root.shell.clone());
         let own = cx.variables.get("SHELL").and_then(|shell| shell.into_string().ok()).or(own);
         let own = own.filter(|shell| !shell.is_empty());
-        if wishes.system {
+        if options.system {
             "/sbin/nologin".to_owned()
         } else {
             own.unwrap_or_else(|| session::DEFAULT_SHELL.to_owned())
@@ -131,28 +144,33 @@ fn create(cx: &mut Context<'_>, name: &str, wishes: &Wishes) -> Result<users::Us
         name: name.to_owned(),
         uid,
         gid: gid.unwrap_or(uid),
-        gecos: wishes.gecos.clone().unwrap_or_else(|| "Linux User,,,".to_owned()),
-        home: wishes.home.clone().unwrap_or_else(|| format!("/home/{name}")),
+        gecos: options.gecos.clone().unwrap_or_else(|| "Linux User,,,".to_owned()),
+        home: options.home.clone().unwrap_or_else(|| format!("/home/{name}")),
         shell,
     };
+
     for field in [&user.gecos, &user.home, &user.shell] {
         if field.contains([':', '\n']) {
             return Err(Error::message(format!("'{field}' contains a colon or a newline")));
         }
     }
-    let mut passwd = Table::must(PASSWD)?;
+
+    let mut passwd = Table::open_required(PASSWD)?;
     passwd.push(format!("{name}:x:{uid}:{}:{}:{}:{}", user.gid, user.gecos, user.home, user.shell));
     passwd.save()?;
+
+    // The account is locked (`!`) until it gets a password.
     if let Some(mut shadow) = Table::open(SHADOW)? {
         let today = isobox_applet::time::now().0 / 86_400;
         shadow.remove(name);
         shadow.push(format!("{name}:!:{today}:0:99999:7:::"));
         shadow.save()?;
     }
+
     match group {
         Some(group) => addgroup::add_member(cx, name, group)?,
         None => {
-            let mut group = Table::must(GROUP)?;
+            let mut group = Table::open_required(GROUP)?;
             group.push(format!("{name}:x:{uid}:"));
             group.save()?;
             if let Some(mut gshadow) = Table::open(GSHADOW)? {
@@ -164,7 +182,7 @@ fn create(cx: &mut Context<'_>, name: &str, wishes: &Wishes) -> Result<users::Us
     Ok(user)
 }
 
-/// Makes the home of the skeleton's files; one that is there only changes its owner.
+/// Creates the home directory from the skeleton. An existing one only gets a new owner and mode.
 fn make_home(cx: &mut Context<'_>, user: &users::User, skeleton: Option<OsString>) -> Result<()> {
     let home = OsString::from(&user.home);
     let fail = |errno| Error::path(&user.home, errno);
@@ -188,14 +206,16 @@ fn make_home(cx: &mut Context<'_>, user: &users::User, skeleton: Option<OsString
             return Ok(());
         }
     }
-    // New files belong to the user's group.
+
+    // With the set-group-ID bit, new files belong to the user's group.
     rustix::fs::chmod(&home, Mode::from_raw_mode(0o2755)).map_err(fail)
 }
 
+/// Runs a helper program, and records its failure.
 fn run(cx: &mut Context<'_>, words: &[OsString]) -> Result<()> {
     match program::command(cx, words, None).status() {
         Ok(status) if status.success() => {}
-        // It has said why.
+        // The program has printed its own error.
         Ok(_) => cx.failed = true,
         Err(error) => return Err(program::failed(&words[0], &error)),
     }

@@ -4,7 +4,7 @@ use isobox_applet::{Applet, Context, Error, Result, Spec, Status, number};
 
 use crate::{crypt, prompt};
 
-/// `cryptpw`
+/// The `cryptpw` applet, which hashes a password.
 pub(crate) const CRYPTPW: Applet = Applet::new(
     "cryptpw",
     cryptpw,
@@ -14,7 +14,7 @@ pub(crate) const CRYPTPW: Applet = Applet::new(
      \t-m METHOD\tsha512 (default), sha256, md5, des\n\
      \t-S SALT",
 );
-/// `mkpasswd`
+/// The `mkpasswd` applet, which hashes a password.
 pub(crate) const MKPASSWD: Applet = CRYPTPW.named("mkpasswd");
 
 const SPEC: Spec = Spec::new("sP:S:m:a:R:", "stdin:s password-fd=:P salt=:S method=:m rounds=:R");
@@ -35,7 +35,8 @@ fn cryptpw(cx: &mut Context<'_>) -> Result<Status> {
             }
             'S' => salt = Some(arguments.text()?),
             'R' => rounds = Some(number::unsigned(&arguments.value())?),
-            _ => method = arguments.text()?,
+            'm' | 'a' => method = arguments.text()?,
+            _ => return Err(arguments.unhandled(option)),
         }
     }
     let mut operands = arguments.operands_between(0, 2)?.into_iter();

@@ -1,5 +1,5 @@
-//! `/etc/passwd`, `/etc/group` and their shadows, changed: under the lock that all tools of the
-//! field take, the old file kept as `passwd-`, the new one in its place at once.
+//! Editing `/etc/passwd`, `/etc/group` and their shadow files. Each change happens under the lock
+//! of `lckpwdf(3)`, replaces the file atomically, and keeps the old one as `NAME-`.
 
 use std::ffi::OsStr;
 use std::os::fd::{AsFd, OwnedFd};
@@ -24,6 +24,7 @@ impl Lock {
         let flags = OFlags::WRONLY | OFlags::CREATE | OFlags::CLOEXEC;
         let file = rustix::fs::open(PATH, flags, Mode::RUSR | Mode::WUSR)
             .map_err(|errno| Error::path(PATH, errno))?;
+
         for _ in 0..150 {
             match rustix::fs::fcntl_lock(&file, FlockOperation::NonBlockingLockExclusive) {
                 Ok(()) => return Ok(Self(file)),
@@ -37,36 +38,38 @@ impl Lock {
     }
 }
 
-/// One of the files, as lines of fields.
+/// An account file in memory, as lines of colon-separated fields.
 pub(crate) struct Table {
     path: &'static str,
     old: OwnedFd,
     lines: Vec<Vec<u8>>,
 }
 
-/// The fields of a line.
+/// Splits a line into its fields.
 fn fields(line: &[u8]) -> impl Iterator<Item = &[u8]> {
     line.split(|&byte| byte == b':')
 }
 
 impl Table {
-    /// Reads a file; nothing if there is none.
+    /// Reads a file. Returns `None` if it does not exist.
     pub(crate) fn open(path: &'static str) -> Result<Option<Self>> {
         let old = match rustix::fs::open(path, OFlags::RDONLY | OFlags::CLOEXEC, Mode::empty()) {
             Ok(old) => old,
             Err(rustix::io::Errno::NOENT) => return Ok(None),
             Err(errno) => return Err(Error::path(path, errno)),
         };
+
         let mut text = Vec::new();
         let mut input = Input::from(old.as_fd());
         input.read_to_end(&mut text).map_err(|error| Error::path(path, error))?;
+
         let text = text.strip_suffix(b"\n").unwrap_or(&text);
         let lines = text.split(|&byte| byte == b'\n').map(<[u8]>::to_vec).collect();
         Ok(Some(Self { path, old, lines }))
     }
 
-    /// The same where the file must be there.
-    pub(crate) fn must(path: &'static str) -> Result<Self> {
+    /// Like [`Table::open`], for a file that must exist.
+    pub(crate) fn open_required(path: &'static str) -> Result<Self> {
         Self::open(path)?.ok_or_else(|| Error::path(path, rustix::io::Errno::NOENT))
     }
 
@@ -74,13 +77,13 @@ impl Table {
         self.lines.iter_mut().find(|line| fields(line).next() == Some(name.as_bytes()))
     }
 
-    /// A field of the line that begins with `name`, counted from 0.
+    /// Returns a field, counted from 0, of the entry `name`.
     pub(crate) fn field(&mut self, name: &str, number: usize) -> Option<String> {
         let field = fields(self.line(name)?).nth(number)?.to_vec();
         Some(String::from_utf8_lossy(&field).into_owned())
     }
 
-    /// Sets it; false if there is no such line.
+    /// Sets a field of the entry `name`. Returns false if there is no such entry.
     pub(crate) fn set_field(&mut self, name: &str, number: usize, value: &str) -> bool {
         let Some(line) = self.line(name) else { return false };
         let mut all: Vec<&[u8]> = fields(line).collect();
@@ -98,20 +101,21 @@ impl Table {
         self.lines.push(line.into_bytes());
     }
 
-    /// Removes the line that begins with `name`; false if there is none.
+    /// Removes the entry `name`. Returns false if there is none.
     pub(crate) fn remove(&mut self, name: &str) -> bool {
         let before = self.lines.len();
         self.lines.retain(|line| fields(line).next() != Some(name.as_bytes()));
         self.lines.len() < before
     }
 
-    /// Removes a member from the last field of a group, or of all; tells from how many.
+    /// Removes a member from one group, or from all. Returns the number of groups that changed.
     pub(crate) fn remove_member(&mut self, group: Option<&str>, member: &str) -> usize {
         let mut removed = 0;
         for line in &mut self.lines {
             if group.is_some_and(|group| fields(line).next() != Some(group.as_bytes())) {
                 continue;
             }
+
             let Some(at) = memchr::memrchr(b':', line) else { continue };
             let members: Vec<&[u8]> = line[at + 1..].split(|&byte| byte == b',').collect();
             if members.contains(&member.as_bytes()) {
@@ -126,7 +130,7 @@ impl Table {
         removed
     }
 
-    /// Puts the new content in the place of the old, which stays as `NAME-`.
+    /// Replaces the file, and keeps the old one as `NAME-`.
     pub(crate) fn save(self) -> Result<()> {
         let fail = |error: std::io::Error| Error::path(self.path, error);
         let replacement = Replacement::new(CWD, OsStr::new(self.path), self.old.as_fd())?;
@@ -134,9 +138,11 @@ impl Table {
         text.push(b'\n');
         write_all(replacement.as_fd(), &text).map_err(fail)?;
         rustix::fs::fsync(replacement.as_fd()).map_err(|errno| fail(errno.into()))?;
+
         let backup = format!("{}-", self.path);
+        // There may be no earlier backup.
         rustix::fs::unlink(&backup).ok();
-        // A file system without hard links has no copy of yesterday, and works nevertheless.
+        // A file system without hard links gets no backup.
         rustix::fs::linkat(CWD, self.path, CWD, &backup, AtFlags::empty()).ok();
         replacement.commit()
     }
@@ -152,12 +158,14 @@ pub(crate) fn stored_password(name: &str) -> Result<Option<String>> {
     }
 }
 
-/// Stores a new one where the old one was; false if there is no such user.
+/// Stores a password hash, in `/etc/shadow` if the user is listed there. Returns false if there is
+/// no such user.
 pub(crate) fn store_password(name: &str, stored: &str) -> Result<bool> {
-    let mut passwd = Table::must(PASSWD)?;
+    let mut passwd = Table::open_required(PASSWD)?;
     if passwd.field(name, 1).is_none() {
         return Ok(false);
     }
+
     let mut value = stored;
     if let Some(mut shadow) = Table::open(SHADOW)? {
         // Day 0 would mean that it has to be changed at the next login.
@@ -167,6 +175,7 @@ pub(crate) fn store_password(name: &str, stored: &str) -> Result<bool> {
             value = "x";
         }
     }
+
     if passwd.field(name, 1).as_deref() != Some(value) && passwd.set_field(name, 1, value) {
         passwd.save()?;
     }

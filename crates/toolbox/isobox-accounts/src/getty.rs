@@ -18,7 +18,7 @@ use rustix::termios::{
 use crate::issue;
 use crate::prompt::{self, Deadline};
 
-/// `getty`
+/// The `getty` applet, which opens a terminal, and starts a login on it.
 pub(crate) const GETTY: Applet = Applet::new(
     "getty",
     getty,
@@ -73,7 +73,8 @@ fn getty(cx: &mut Context<'_>) -> Result<Status> {
             'm' => options.modem = true,
             't' => options.limit = number::unsigned(&arguments.value())?,
             'w' => options.wait = true,
-            _ => options.no_prompt = true,
+            'n' => options.no_prompt = true,
+            _ => return Err(arguments.unhandled(option)),
         }
     }
     let operands = arguments.operands_between(2, 3)?;
@@ -168,6 +169,7 @@ fn on_terminal(cx: &mut Context<'_>, options: &mut Options) -> Result<Option<Opt
             Answer::Nobody => break None,
             Answer::Break => {
                 speed = (speed + 1) % options.speeds.len();
+                // If the line refuses the new speed, it keeps the old one.
                 settings.set_speed(options.speeds[speed]).ok();
                 tcsetattr(cx.stdin, OptionalActions::Now, &settings).ok();
             }
@@ -193,6 +195,7 @@ fn leave_terminal() {
     let flags = OFlags::RDWR | OFlags::NONBLOCK | OFlags::CLOEXEC;
     if let Ok(old) = rustix::fs::open("/dev/tty", flags, Mode::empty()) {
         signals::ignore(signals::HANG_UP);
+        // This fails if there is no controlling terminal to leave.
         device::set(std::os::fd::AsFd::as_fd(&old), Number::LeaveTerminal, 0).ok();
         signals::default_action(signals::HANG_UP);
     }
@@ -215,6 +218,7 @@ fn open(cx: &Context<'_>, options: &mut Options) -> Result<()> {
     // Without waiting for a carrier, which may never come.
     let flags = OFlags::RDWR | OFlags::NONBLOCK | OFlags::NOCTTY;
     let file = cx.open_with(path.as_ref(), flags, Mode::empty())?;
+    // A read-only /dev must not prevent logins.
     rustix::fs::fchown(&file, Some(Uid::ROOT), Some(Gid::ROOT)).ok();
     rustix::fs::fchmod(&file, Mode::from_raw_mode(0o620)).ok();
     rustix::fs::fcntl_setfl(&file, OFlags::RDWR).map_err(|errno| Error::path(path, errno))?;
@@ -230,6 +234,7 @@ fn apply(cx: &Context<'_>, settings: &Termios) -> Result<()> {
 
 /// Eight bits, nothing interpreted: the name is read byte by byte.
 fn make_raw(cx: &Context<'_>, options: &Options, settings: &mut Termios) -> Result<()> {
+    // Discarding line noise is best effort.
     tcflush(cx.stdin, QueueSelector::IOFlush).ok();
     let speed = match options.speeds[0] {
         0 => settings.output_speed(),
@@ -293,6 +298,7 @@ fn speed_of_modem(cx: &Context<'_>, settings: &mut Termios) {
     let said = String::from_utf8_lossy(&said);
     let digits = |letter: char| !letter.is_ascii_digit();
     if let Some(speed) = said.split(digits).find_map(|word| word.parse().ok()) {
+        // If the line refuses the modem's speed, it keeps the old one.
         settings.set_speed(speed).ok();
         apply(cx, settings).ok();
     }
@@ -314,6 +320,7 @@ fn ask(
     deadline: Deadline,
 ) -> Result<Answer> {
     std::thread::sleep(Duration::from_millis(100));
+    // Discarding line noise is best effort.
     tcflush(cx.stdin, QueueSelector::IFlush).ok();
     loop {
         if !options.no_issue {

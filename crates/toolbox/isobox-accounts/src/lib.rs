@@ -42,6 +42,13 @@ pub static APPLETS: &[Applet] = &[
     vlock::VLOCK,
 ];
 
+/// Tests a password against a hash from `/etc/shadow`. A hash that cannot be checked matches none.
+#[doc(hidden)]
+#[must_use]
+pub fn password_matches(password: &[u8], hash: &str) -> bool {
+    crypt::verify(password, hash).unwrap_or(false)
+}
+
 /// Refuses everybody but root, before anything is touched.
 fn need_root() -> Result<()> {
     match rustix::process::geteuid().is_root() {

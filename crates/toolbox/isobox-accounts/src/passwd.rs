@@ -1,4 +1,4 @@
-//! `passwd` and `chpasswd`: new passwords.
+//! `passwd` and `chpasswd`: change passwords.
 
 use isobox_applet::users::{Names, User};
 use isobox_applet::{Applet, Context, Error, Place, Result, Spec, Status, syslog};
@@ -7,7 +7,7 @@ use crate::crypt;
 use crate::database::{Lock, store_password, stored_password};
 use crate::{prompt, session};
 
-/// `passwd`
+/// The `passwd` applet, which changes or locks a password.
 pub(crate) const PASSWD: Applet = Applet::new(
     "passwd",
     passwd,
@@ -22,28 +22,32 @@ const SPEC: Spec = Spec::new("a:lud", "algorithm=:a lock:l unlock:u delete:d");
 
 fn passwd(cx: &mut Context<'_>) -> Result<Status> {
     let mut method = "sha512".to_owned();
-    let mut what = None;
+    let mut operation = None;
     let mut arguments = cx.parse(&SPEC);
     while let Some(option) = arguments.next()? {
         match option {
             'a' => method = arguments.text()?,
-            option => what = Some(option),
+            option => operation = Some(option),
         }
     }
+
     let operands = arguments.operands_between(0, 1)?;
     let caller = rustix::process::getuid().as_raw();
-    if what.is_some() && (caller != 0 || operands.is_empty()) {
+    if operation.is_some() && (caller != 0 || operands.is_empty()) {
         return Err(Error::usage("-l, -u and -d require root and a USER"));
     }
+
     let own = Names::default().user(caller);
     let name = operands.first().map_or(own.clone(), |name| name.to_string_lossy().into_owned());
     let user = session::find(&name)?;
     if caller != 0 && user.uid != caller {
         return Err(Error::message(format!("{own} can't change password for {name}")));
     }
+
+    // A leading `!` locks an account, since no password hashes to that.
     let old = stored_password(&name)?.unwrap_or_default();
     let locked = old.starts_with('!');
-    let new = match what {
+    let new = match operation {
         Some('l') if !locked => format!("!{old}"),
         Some('u') if locked => old[1..].to_owned(),
         Some('d') => String::new(),
@@ -63,6 +67,7 @@ fn passwd(cx: &mut Context<'_>) -> Result<Status> {
             }
         }
     };
+
     let _lock = Lock::take()?;
     store_password(&name, &new)?;
     let text = format!("password for {name} changed by {own}");
@@ -71,7 +76,8 @@ fn passwd(cx: &mut Context<'_>) -> Result<Status> {
     Ok(Status::SUCCESS)
 }
 
-/// Asks for the old password (not root), and twice for the new one.
+/// Asks for the old password unless root is calling, and twice for the new one. Returns `None` if
+/// the password must stay.
 pub(crate) fn ask_new(
     cx: &mut Context<'_>,
     user: &User,
@@ -91,13 +97,17 @@ pub(crate) fn ask_new(
         }
         old = Some(answer);
     }
+
     let Some(new) = prompt::ask(cx, "New password: ", None)? else { return Ok(None) };
     if let Some(why) = weakness(&new, old.as_deref(), user) {
         writeln!(cx.stdout, "Bad password: {why}")?;
+
+        // Root is only warned.
         if !by_root {
             return Ok(None);
         }
     }
+
     let Some(again) = prompt::ask(cx, "Retype password: ", None)? else { return Ok(None) };
     if again != new {
         cx.stdout.put(b"Passwords don't match\n")?;
@@ -106,13 +116,14 @@ pub(crate) fn ask_new(
     Ok(Some(new))
 }
 
-/// The reason that a password is too easy to guess, if any.
+/// Returns the reason that a password is too easy to guess, if any.
 fn weakness(new: &[u8], old: Option<&[u8]>, user: &User) -> Option<&'static str> {
     const SHORTEST: usize = 6;
     let length = new.len();
     if length < SHORTEST {
         return Some("too short");
     }
+
     let host = rustix::system::uname();
     let others = [
         (user.name.as_bytes(), "similar to username"),
@@ -122,14 +133,16 @@ fn weakness(new: &[u8], old: Option<&[u8]>, user: &User) -> Option<&'static str>
     if let Some((_, why)) = others.iter().find(|(other, _)| is_similar(new, other)) {
         return Some(why);
     }
+
     if new.iter().any(|byte| new.iter().filter(|other| *other == byte).count() * 2 >= length) {
         return Some("too many similar characters");
     }
+
     let kinds: [fn(&u8) -> bool; 4] =
         [u8::is_ascii_lowercase, u8::is_ascii_uppercase, u8::is_ascii_digit, |byte| {
             !byte.is_ascii_alphanumeric()
         }];
-    // Every kind of character that is missing has to be made up for by two more.
+    // Each missing kind of character requires two more characters.
     let missing = kinds.iter().filter(|is| !new.iter().any(is)).count();
     if length < SHORTEST + 2 * missing {
         return Some("too weak");
@@ -137,7 +150,7 @@ fn weakness(new: &[u8], old: Option<&[u8]>, user: &User) -> Option<&'static str>
     old.is_some_and(|old| is_similar(new, old)).then_some("similar to old password")
 }
 
-/// Whether one is part of the other, forwards or backwards, in whatever case.
+/// Returns whether either contains the other, forwards or backwards, ignoring case.
 fn is_similar(new: &[u8], other: &[u8]) -> bool {
     let other = other.to_ascii_lowercase();
     let mut new = new.to_ascii_lowercase();
@@ -153,7 +166,7 @@ fn is_similar(new: &[u8], other: &[u8]) -> bool {
     false
 }
 
-/// `chpasswd`
+/// The `chpasswd` applet, which sets passwords from a list.
 pub(crate) const CHPASSWD: Applet = Applet::new(
     "chpasswd",
     chpasswd,
@@ -178,12 +191,15 @@ fn chpasswd(cx: &mut Context<'_>) -> Result<Status> {
             'e' => hashed = true,
             'm' => method = "md5".to_owned(),
             'c' => method = arguments.text()?,
-            _ => root = Some(arguments.value()),
+            'R' => root = Some(arguments.value()),
+            _ => return Err(arguments.unhandled(option)),
         }
     }
+
     arguments.operands_between(0, 0)?;
     crate::need_root()?;
     crate::enter_root(root)?;
+
     let _lock = Lock::take()?;
     let mut input = isobox_applet::Input::from(cx.stdin);
     while let Some(line) = input.line(b'\n').map_err(Error::read)? {
@@ -194,6 +210,7 @@ fn chpasswd(cx: &mut Context<'_>) -> Result<Status> {
         let name = String::from_utf8_lossy(&line[..at]).into_owned();
         let password = &line[at + 1..];
         session::find(&name)?;
+
         let stored = if hashed {
             String::from_utf8_lossy(password).into_owned()
         } else {
@@ -202,6 +219,7 @@ fn chpasswd(cx: &mut Context<'_>) -> Result<Status> {
         if stored.contains(':') {
             return Err(Error::message(format!("password for '{name}' contains a colon")));
         }
+
         store_password(&name, &stored)?;
         cx.warn(&Error::message(format!("password for '{name}' changed")));
     }

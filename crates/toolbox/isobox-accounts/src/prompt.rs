@@ -22,6 +22,7 @@ pub(crate) fn ask(
     deadline: Deadline,
 ) -> Result<Option<Vec<u8>>> {
     cx.stdout.flush()?;
+    // Here and below, terminal calls fail if the input is not a terminal, which needs no settings.
     tcflush(cx.stdin, QueueSelector::IFlush).ok();
     let old = tcgetattr(cx.stdin).ok();
     let ignored = caught::is_ignored(INTERRUPT);
@@ -38,9 +39,12 @@ pub(crate) fn ask(
     if !ignored {
         caught::set_action(INTERRUPT, Action::Catch).ok();
     }
-    // Whoever answers at once is not shown either.
+
+    // The prompt comes after echo is off, so that even an immediate answer stays hidden.
     let asked = cx.stdout.put(question.as_bytes()).and_then(|()| cx.stdout.flush());
     let answer = asked.map(|()| line(cx.stdin, deadline));
+
+    // Restoring is best effort; the terminal may be gone.
     if !ignored {
         caught::set_action(INTERRUPT, Action::Default).ok();
         caught::take(INTERRUPT);

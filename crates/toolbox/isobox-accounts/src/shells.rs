@@ -9,10 +9,10 @@ use rustix::fs::{CWD, Mode, OFlags};
 
 use crate::database::Lock;
 
-/// `add-shell`
+/// The `add-shell` applet, which adds to `/etc/shells`.
 pub(crate) const ADD_SHELL: Applet =
     Applet::new("add-shell", edit, "SHELL...\n\nAdd SHELLs to /etc/shells").at(Place::UsrSbin);
-/// `remove-shell`
+/// The `remove-shell` applet, which removes from `/etc/shells`.
 pub(crate) const REMOVE_SHELL: Applet =
     Applet::new("remove-shell", edit, "SHELL...\n\nRemove SHELLs from /etc/shells")
         .at(Place::UsrSbin);
@@ -22,7 +22,7 @@ const SPEC: Spec = Spec::new("", "");
 
 fn edit(cx: &mut Context<'_>) -> Result<Status> {
     let mut arguments = cx.parse(&SPEC);
-    while arguments.next()?.is_some() {}
+    arguments.skip_options()?;
     let shells = arguments.operands_between(1, usize::MAX)?;
     if let Some(shell) = shells.iter().find(|shell| shell.as_bytes().contains(&b'\n')) {
         return Err(Error::about("invalid shell name", shell));

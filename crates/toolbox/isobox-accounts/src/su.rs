@@ -1,10 +1,10 @@
-//! `su`: a shell as another user.
+//! `su`: runs a shell as another user.
 
 use isobox_applet::{Applet, Context, Error, Place, Result, Spec, Status, identity, syslog, users};
 
 use crate::session::{self, Check};
 
-/// `su`
+/// The `su` applet, which runs a shell as another user.
 pub(crate) const SU: Applet = Applet::new(
     "su",
     su,
@@ -22,18 +22,20 @@ const SPEC: Spec = Spec::new("mplc:s:", "login:l preserve-environment:p command=
 
 fn su(cx: &mut Context<'_>) -> Result<Status> {
     let mut login = false;
-    let mut keep = false;
+    let mut preserve_environment = false;
     let mut command = None;
-    let mut chosen = None;
+    let mut chosen_shell = None;
     let mut arguments = cx.parse(&SPEC);
     while let Some(option) = arguments.next()? {
         match option {
             'l' => login = true,
             'c' => command = Some(arguments.value()),
-            's' => chosen = Some(arguments.text()?),
-            _ => keep = true,
+            's' => chosen_shell = Some(arguments.text()?),
+            'm' | 'p' => preserve_environment = true,
+            _ => return Err(arguments.unhandled(option)),
         }
     }
+
     let mut words = arguments.operands();
     if words.first().is_some_and(|word| word == "-") {
         login = true;
@@ -41,37 +43,41 @@ fn su(cx: &mut Context<'_>) -> Result<Status> {
     }
     let name = if words.is_empty() { "root".into() } else { words.remove(0) };
     let user = session::find(&name.to_string_lossy())?;
+
     let by_root = rustix::process::getuid().is_root();
     let check = if by_root {
         Check::Right
     } else {
         session::authenticate(cx, Some(&user), "Password: ", None)?
     };
-    note(cx, &user.name, check == Check::Right);
+    log_attempt(cx, &user.name, check == Check::Right);
     if check != Check::Right {
         session::pause_after_failure();
         return Err(Error::message("incorrect password"));
     }
-    if keep && chosen.is_none() {
-        chosen = cx.variables.get("SHELL").map(|shell| shell.to_string_lossy().into_owned());
+
+    if preserve_environment && chosen_shell.is_none() {
+        chosen_shell = cx.variables.get("SHELL").map(|shell| shell.to_string_lossy().into_owned());
     }
-    if chosen.is_some() && !by_root && !is_known_shell(&user.shell) {
-        // An account with a shell of its own kind was not given one to escape from it.
+    if chosen_shell.is_some() && !by_root && !is_known_shell(&user.shell) {
+        // A shell that /etc/shells does not list restricts the account, and only root may override
+        // it.
         cx.warn(&Error::message("using restricted shell"));
-        chosen = None;
+        chosen_shell = None;
     }
     let own = if user.shell.is_empty() { session::DEFAULT_SHELL } else { &user.shell };
-    let shell = chosen.as_deref().unwrap_or(own);
+    let shell = chosen_shell.as_deref().unwrap_or(own);
+
     let variables = if login {
         session::fresh_environment(cx, &user, shell)
     } else {
         let mut variables = identity::environment(cx);
-        if !keep {
+        if !preserve_environment {
             let known = |name: &str| cx.variables.get(name);
             let before = (known("USER"), known("LOGNAME"));
             session::name_user(&mut variables, &user, shell);
             if user.uid == 0 {
-                // Root keeps the name of who became it.
+                // Becoming root without a login keeps the caller's name.
                 for (name, value) in [("USER", before.0), ("LOGNAME", before.1)] {
                     match value {
                         Some(value) => identity::set(&mut variables, name, value),
@@ -82,6 +88,7 @@ fn su(cx: &mut Context<'_>) -> Result<Status> {
         }
         variables
     };
+
     identity::become_user(&user)?;
     if login {
         session::go_home(cx, &user)?;
@@ -92,7 +99,8 @@ fn su(cx: &mut Context<'_>) -> Result<Status> {
     Err(session::run_shell(cx, shell, login, words, variables))
 }
 
-fn note(cx: &Context<'_>, user: &str, granted: bool) {
+/// Sends the attempt and its result to the system log.
+fn log_attempt(cx: &Context<'_>, user: &str, granted: bool) {
     let terminal = rustix::termios::ttyname(cx.stdin, Vec::new())
         .map_or_else(|_| "none".to_owned(), |name| name.to_string_lossy().into_owned());
     let terminal = terminal.strip_prefix("/dev/").unwrap_or(&terminal);
@@ -102,7 +110,8 @@ fn note(cx: &Context<'_>, user: &str, granted: bool) {
     syslog::send(syslog::AUTH | syslog::NOTICE, "su", text.as_bytes());
 }
 
-/// Whether `/etc/shells` lists it; without that file, the usual two.
+/// Returns whether `/etc/shells` lists a shell. Without that file, the defaults of getusershell(3)
+/// apply.
 fn is_known_shell(shell: &str) -> bool {
     match std::fs::read_to_string("/etc/shells") {
         Ok(list) => list.lines().any(|known| known.trim() == shell),

@@ -9,7 +9,7 @@ use rustix::fs::{Mode, OFlags};
 
 use crate::session::{self, Check};
 
-/// `sulogin`
+/// The `sulogin` applet, which starts root's shell for maintenance.
 pub(crate) const SULOGIN: Applet = Applet::new(
     "sulogin",
     sulogin,
@@ -29,7 +29,8 @@ fn sulogin(cx: &mut Context<'_>) -> Result<Status> {
     while let Some(option) = arguments.next()? {
         match option {
             't' => timeout = number::unsigned(&arguments.value())?,
-            _ => login = true,
+            'p' => login = true,
+            _ => return Err(arguments.unhandled(option)),
         }
     }
     if let Some(terminal) = arguments.operands_between(0, 1)?.first() {
@@ -77,6 +78,7 @@ fn own_terminal(cx: &Context<'_>) {
     }
     if device::set(cx.stdin, Number::TakeTerminal, 1).is_err() && rustix::process::setsid().is_ok()
     {
+        // The shell also works without a controlling terminal.
         device::set(cx.stdin, Number::TakeTerminal, 1).ok();
     }
 }

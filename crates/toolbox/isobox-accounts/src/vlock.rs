@@ -6,14 +6,14 @@ use isopod_sys::device::{self, Record};
 
 use crate::session::{self, Check};
 
-/// `vlock`
+/// The `vlock` applet, which locks a terminal.
 pub(crate) const VLOCK: Applet = Applet::new(
     "vlock",
     vlock,
     "[-a]\n\nLock a terminal until the password is entered\n\n\t-a\tLock all virtual consoles",
 )
 .privileged();
-/// `nologin`
+/// The `nologin` applet, which refuses a login.
 pub(crate) const NOLOGIN: Applet =
     Applet::new("nologin", nologin, "\n\nRefuse a login with a message").at(Place::Sbin);
 
@@ -54,6 +54,7 @@ fn vlock(cx: &mut Context<'_>) -> Result<Status> {
         cx.stdout.put(b"Incorrect password\n")?;
     }
     if guarded {
+        // Restoring the console is best effort: nothing else could be done about a failure.
         device::exchange(cx.stdin, Record::SetConsoleMode, &mut before).ok();
     }
     Ok(Status::SUCCESS)

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use isobox_applet::{Applet, Context, Error, Result, Spec, Status};
 
-/// `lspci`
+/// The `lspci` applet, which lists PCI devices.
 pub(crate) const LSPCI: Applet = Applet::new(
     "lspci",
     lspci,
@@ -13,9 +13,9 @@ pub(crate) const LSPCI: Applet = Applet::new(
      \t-m\tMachine-readable output\n\
      \t-k\tShow kernel drivers",
 );
-/// `lsusb`
+/// The `lsusb` applet, which lists USB devices.
 pub(crate) const LSUSB: Applet = Applet::new("lsusb", lsusb, "\n\nList USB devices");
-/// `lsscsi`
+/// The `lsscsi` applet, which lists SCSI devices.
 pub(crate) const LSSCSI: Applet = Applet::new("lsscsi", lsscsi, "\n\nList SCSI devices");
 
 const LSPCI_SPEC: Spec = Spec::new("mknv", "");
@@ -96,7 +96,7 @@ fn lspci(cx: &mut Context<'_>) -> Result<Status> {
 
 fn plain(cx: &mut Context<'_>) -> Result<()> {
     let mut arguments = cx.parse(&NONE);
-    while arguments.next()?.is_some() {}
+    arguments.skip_options()?;
     arguments.operands_between(0, 0).map(|_| ())
 }
 

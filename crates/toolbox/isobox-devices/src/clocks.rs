@@ -9,7 +9,7 @@ use isopod_sys::clock_tuning;
 use isopod_sys::requests::{RTC_TIME, RtcTime, SET_RTC_ALARM, SET_RTC_TIME, exchange};
 use rustix::time::{ClockId, Timespec, clock_settime};
 
-/// `hwclock`
+/// The `hwclock` applet, which reads or sets the hardware clock.
 pub(crate) const HWCLOCK: Applet = Applet::new(
     "hwclock",
     hwclock,
@@ -138,7 +138,7 @@ fn hwclock(cx: &mut Context<'_>) -> Result<Status> {
     Ok(Status::SUCCESS)
 }
 
-/// `rtcwake`
+/// The `rtcwake` applet, which suspends the machine until a given time.
 pub(crate) const RTCWAKE: Applet = Applet::new(
     "rtcwake",
     rtcwake,
@@ -155,8 +155,9 @@ pub(crate) const RTCWAKE: Applet = Applet::new(
 
 const RTCWAKE_SPEC: Spec = Spec::new(
     "aluvnd:m:s:t:",
-    "auto:a local:l utc:u verbose:v dry-run:n device=:d mode=:m seconds=:s time=:t date=:D",
+    "auto:a local:l utc:u verbose:v dry-run:n device=:d mode=:m seconds=:s time=:t date=",
 );
+const OPT_DATE: char = RTCWAKE_SPEC.long_only("date");
 
 fn rtcwake(cx: &mut Context<'_>) -> Result<Status> {
     let mut is_utc = None;
@@ -174,13 +175,15 @@ fn rtcwake(cx: &mut Context<'_>) -> Result<Status> {
             'm' => mode = arguments.text()?,
             's' => alarm = Some(now().0 + number::signed(&arguments.value())?),
             't' => alarm = Some(number::signed(&arguments.value())?),
-            'D' => {
+            OPT_DATE => {
                 let text = arguments.text()?;
                 let parsed = dates::parse(&text, now(), false).map(|(seconds, _)| seconds);
                 alarm =
                     Some(parsed.ok_or_else(|| Error::message(format!("invalid date '{text}'")))?);
             }
-            _ => {}
+            // Accepted for compatibility; no effect.
+            'a' | 'v' => {}
+            _ => return Err(arguments.unhandled(option)),
         }
     }
     arguments.operands_between(0, 0)?;
@@ -209,7 +212,7 @@ fn rtcwake(cx: &mut Context<'_>) -> Result<Status> {
     Ok(Status::SUCCESS)
 }
 
-/// `adjtimex`
+/// The `adjtimex` applet, which reads or tunes the kernel's clock.
 pub(crate) const ADJTIMEX: Applet = Applet::new(
     "adjtimex",
     adjtimex,

@@ -8,7 +8,7 @@ use isopod_kmod::{Index, IndexBuilder};
 
 use crate::{module_tree, unpacked};
 
-/// `depmod`
+/// The `depmod` applet, which computes the dependencies of kernel modules.
 pub(crate) const DEPMOD: Applet = Applet::new(
     "depmod",
     depmod,
@@ -31,7 +31,9 @@ fn depmod(cx: &mut Context<'_>) -> Result<Status> {
         match option {
             'b' => root = Some(PathBuf::from(arguments.value())),
             'n' => dry = true,
-            _ => {}
+            // Accepted for compatibility; no effect.
+            'a' | 'A' | 'o' | 'e' | 'F' | 'q' | 'u' | 'v' | 'w' => {}
+            _ => return Err(arguments.unhandled(option)),
         }
     }
     let release = arguments.operands_between(0, 1)?.pop().map(|name| name.display().to_string());

@@ -3,7 +3,7 @@
 use isobox_applet::{Applet, Context, Error, Place, Result, Spec, Status, number};
 use isopod_sys::physical_memory::access;
 
-/// `devmem`
+/// The `devmem` applet, which reads or writes physical memory.
 pub(crate) const DEVMEM: Applet = Applet::new(
     "devmem",
     devmem,
@@ -17,7 +17,7 @@ const SPEC: Spec = Spec::new("", "");
 
 fn devmem(cx: &mut Context<'_>) -> Result<Status> {
     let mut arguments = cx.parse(&SPEC);
-    while arguments.next()?.is_some() {}
+    arguments.skip_options()?;
     let words = arguments.operands_between(1, 3)?;
     let address = parse(&words[0])?;
     let width = match words.get(1).map(|word| word.to_string_lossy()).as_deref() {

@@ -6,7 +6,7 @@ use isobox_applet::time::{Civil, now};
 use isobox_applet::{Applet, Context, Error, Place, Result, Spec, Status, number};
 use isopod_sys::kernel_log::{Action, control, read_all};
 
-/// `dmesg`
+/// The `dmesg` applet, which prints the kernel's log.
 pub(crate) const DMESG: Applet = Applet::new(
     "dmesg",
     dmesg,
@@ -81,7 +81,9 @@ fn dmesg(cx: &mut Context<'_>) -> Result<Status> {
                 control(action, 0).map_err(fail)?;
                 return Ok(Status::SUCCESS);
             }
-            _ => {}
+            // Accepted for compatibility; no effect.
+            'H' | 'k' => {}
+            _ => return Err(arguments.unhandled(option)),
         }
     }
     arguments.operands_between(0, 0)?;

@@ -4,6 +4,7 @@ use crate::mdev_rules::{self, Device};
 
 /// Reads `bytes` as a kernel module.
 pub fn module(bytes: &[u8]) {
+    // The fuzzer looks only for panics, so results are dropped.
     let _ = isopod_kmod::modinfo(bytes);
     let _ = isopod_kmod::symbols(bytes);
 }
@@ -14,6 +15,7 @@ pub fn mdev_rules(text: &str) {
     let variable = |name: &str| Some(name.to_owned());
     let device = Device { name: "sda1", numbers: Some((8, 1)), variable: &variable };
     for rule in rules {
+        // The fuzzer looks only for panics, so the result is dropped.
         let _ = rule.applies(&device);
     }
 }

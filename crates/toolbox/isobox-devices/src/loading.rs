@@ -10,7 +10,7 @@ use rustix::system::{delete_module, finit_module, init_module};
 
 use crate::unpacked;
 
-/// `insmod`
+/// The `insmod` applet, which loads a kernel module from a file.
 pub(crate) const INSMOD: Applet =
     Applet::new("insmod", insmod, "FILE [SETTING=VALUE]...\n\nLoad a kernel module")
         .at(Place::Sbin);
@@ -19,7 +19,7 @@ const INSMOD_SPEC: Spec = Spec::new("+fsv", "force:f verbose:v syslog:s");
 
 fn insmod(cx: &mut Context<'_>) -> Result<Status> {
     let mut arguments = cx.parse(&INSMOD_SPEC);
-    while arguments.next()?.is_some() {}
+    arguments.skip_options()?;
     let words = arguments.operands_between(1, usize::MAX)?;
     let settings: Vec<String> =
         words[1..].iter().map(|word| quoted(&word.to_string_lossy())).collect();
@@ -55,7 +55,7 @@ pub(crate) fn load(cx: &mut Context<'_>, path: &Path, settings: &str) -> Result<
     })
 }
 
-/// `rmmod`
+/// The `rmmod` applet, which unloads kernel modules.
 pub(crate) const RMMOD: Applet = Applet::new(
     "rmmod",
     rmmod,
@@ -82,7 +82,9 @@ fn rmmod(cx: &mut Context<'_>) -> Result<Status> {
             'w' => flags &= !AT_ONCE,
             'f' => flags |= BY_FORCE,
             'a' => all = true,
-            _ => {}
+            // Accepted for compatibility; no effect.
+            's' | 'v' => {}
+            _ => return Err(arguments.unhandled(option)),
         }
     }
     let names = arguments.operands_between(usize::from(!all), usize::MAX)?;

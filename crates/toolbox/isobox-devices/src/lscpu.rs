@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use isobox_applet::{Applet, Context, Error, Result, Spec, Status};
 
-/// `lscpu`
+/// The `lscpu` applet, which describes the processors.
 pub(crate) const LSCPU: Applet = Applet::new(
     "lscpu",
     lscpu,
@@ -38,7 +38,8 @@ fn lscpu(cx: &mut Context<'_>) -> Result<Status> {
     while let Some(option) = arguments.next()? {
         match option {
             'p' => parse = true,
-            _ => json = true,
+            'J' => json = true,
+            _ => return Err(arguments.unhandled(option)),
         }
     }
     arguments.operands_between(0, 0)?;

@@ -9,7 +9,7 @@ use rustix::fs::{AtFlags, CWD, FileType, Mode, chmodat, chownat, makedev, mknoda
 use rustix::io::Errno;
 use rustix::process::{Gid, Uid};
 
-/// `makedevs`
+/// The `makedevs` applet, which creates device nodes.
 pub(crate) const MAKEDEVS: Applet = Applet::new(
     "makedevs",
     makedevs,

@@ -13,7 +13,7 @@ use rustix::process::{Gid, Uid};
 use crate::mdev_rules::{self, Device, Naming, Rule, When};
 use crate::uevents::{self, Event};
 
-/// `mdev`
+/// The `mdev` applet, which manages the nodes in `/dev`.
 pub(crate) const MDEV: Applet = Applet::new(
     "mdev",
     mdev,
@@ -57,7 +57,9 @@ fn mdev(cx: &mut Context<'_>) -> Result<Status> {
             'd' => daemon = true,
             'f' => foreground = true,
             'v' => verbose = true,
-            _ => {}
+            // Accepted for compatibility; no effect.
+            'S' => {}
+            _ => return Err(arguments.unhandled(option)),
         }
     }
     arguments.operands_between(0, 0)?;
@@ -89,6 +91,7 @@ fn mdev(cx: &mut Context<'_>) -> Result<Status> {
         value(&event, "SEQNUM").and_then(|number| number.parse().ok()).and_then(wait_for_turn);
     maker.handle(cx, &event)?;
     if let Some(turn) = turn {
+        // If this fails, the next event only waits for its timeout.
         std::fs::write(TURN, format!("{}\n", turn + 1)).ok();
     }
     Ok(cx.status())
@@ -104,6 +107,7 @@ fn go_to_background() -> Result<bool> {
             std::mem::forget(guard);
             rustix::process::setsid().ok();
             if let Ok(null) = std::fs::File::options().read(true).write(true).open("/dev/null") {
+                // A stream that cannot be redirected stays as it is.
                 rustix::stdio::dup2_stdin(&null).ok();
                 rustix::stdio::dup2_stdout(&null).ok();
                 rustix::stdio::dup2_stderr(&null).ok();
@@ -220,7 +224,7 @@ impl Maker {
         event: &Event,
     ) -> Result<()> {
         let (node, link) = match naming {
-            Naming::Kept | Naming::Nothing => (device.name, None),
+            Naming::Unchanged | Naming::Nothing => (device.name, None),
             Naming::Moved(name) => (name.as_str(), None),
             Naming::Linked(name) => (name.as_str(), Some(device.name)),
         };
@@ -228,7 +232,7 @@ impl Maker {
         if is_added && let Some((major, minor)) = numbers {
             if self.verbose {
                 let line = format!("mdev: {node} {major},{minor} {:o}\n", rule.mode);
-                isobox_applet::write_all(cx.stderr, line.as_bytes()).ok();
+                cx.write_stderr(line.as_bytes());
             }
             let kind = if is_block { FileType::BlockDevice } else { FileType::CharacterDevice };
             self.make_node(node, kind, makedev(major, minor), rule)?;
@@ -238,6 +242,7 @@ impl Maker {
             }
             if let Some(link) = link {
                 make_parent(link)?;
+                // The link may exist from an earlier event.
                 rustix::fs::symlinkat(target(node, link), CWD, link).ok();
             }
         }
@@ -253,6 +258,7 @@ impl Maker {
         }
         if !is_added && *naming != Naming::Nothing {
             if let Some(link) = link {
+                // The link may never have been made.
                 std::fs::remove_file(link).ok();
             }
             remove_node(node);
@@ -280,6 +286,7 @@ impl Maker {
             .and_then(|()| chmodat(CWD, name, mode, AtFlags::empty()))
             .map_err(|errno| Error::path(name, errno))?;
         if kind == FileType::BlockDevice && number == self.root {
+            // The link may exist already.
             rustix::fs::symlinkat(name, CWD, "root").ok();
         }
         Ok(())
@@ -334,6 +341,7 @@ fn target(node: &str, link: &str) -> String {
 fn remove_node(name: &str) {
     let kind = std::fs::symlink_metadata(name).map(|found| found.file_type());
     if kind.is_ok_and(|kind| !kind.is_dir() && !kind.is_file()) {
+        // The node may never have been made.
         std::fs::remove_file(name).ok();
     }
 }
@@ -362,6 +370,7 @@ fn load_firmware(sysfs: &str, name: &str) {
         .find_map(|path| std::fs::read(path).ok());
     let end = match found {
         Some(firmware) => {
+            // If these writes fail, the kernel's request for the firmware times out by itself.
             std::fs::write(&loading, "1").ok();
             std::fs::write(format!("{sysfs}/data"), firmware).map_or("-1", |()| "0")
         }

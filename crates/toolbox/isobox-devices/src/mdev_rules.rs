@@ -24,7 +24,7 @@ enum Subject {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Naming {
     /// As the kernel calls it.
-    Kept,
+    Unchanged,
     /// So, with a link at the old place.
     Linked(String),
     /// So, and nothing at the old place.
@@ -127,7 +127,7 @@ fn parse_line(line: &str) -> Result<Rule, String> {
         Some('>') => (Naming::Linked(name[1..].to_owned()), after),
         Some('=') => (Naming::Moved(name[1..].to_owned()), after),
         Some('!') => (Naming::Nothing, after),
-        _ => (Naming::Kept, rest),
+        _ => (Naming::Unchanged, rest),
     };
     let command = match rest.chars().next() {
         None => None,
@@ -228,7 +228,7 @@ mod tests {
             @10,200-201 root:root 600 =net/\n\
             $SUBSYSTEM=b(.*)k root:0 640 !\t*echo $MDEV\n";
         for (name, numbers, expected) in [
-            ("null", (1, 3), (0, Naming::Kept)),
+            ("null", (1, 3), (0, Naming::Unchanged)),
             ("sda12", (8, 12), (1, Naming::Linked("disks/12/sda12".into()))),
             ("tun", (10, 200), (3, Naming::Moved("net/tun".into()))),
             ("xsda", (8, 0), (4, Naming::Nothing)),

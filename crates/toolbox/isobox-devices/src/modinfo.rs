@@ -7,7 +7,7 @@ use isobox_applet::{Applet, Context, Error, Place, Result, Spec, Status};
 use crate::module_tree::{Tree, directory};
 use crate::unpacked;
 
-/// `modinfo`
+/// The `modinfo` applet, which describes kernel modules.
 pub(crate) const MODINFO: Applet = Applet::new(
     "modinfo",
     modinfo,
@@ -42,7 +42,8 @@ fn modinfo(cx: &mut Context<'_>) -> Result<Status> {
             '0' => end = '\0',
             'F' => wanted.push(arguments.text()?),
             'b' => root = Some(PathBuf::from(arguments.value())),
-            _ => release = Some(arguments.text()?),
+            'k' => release = Some(arguments.text()?),
+            _ => return Err(arguments.unhandled(option)),
         }
     }
     for operand in arguments.operands_between(1, usize::MAX)? {

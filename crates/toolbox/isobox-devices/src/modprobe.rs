@@ -14,7 +14,7 @@ use crate::module_config::{Config, soft_needs};
 use crate::module_tree::{Module, Tree, directory};
 use isopod_kmod::name;
 
-/// `modprobe`
+/// The `modprobe` applet, which loads or unloads modules with their dependencies.
 pub(crate) const MODPROBE: Applet = Applet::new(
     "modprobe",
     modprobe,
@@ -41,8 +41,9 @@ const SPEC: Spec = Spec::new(
     "+abcfilnqrsvDRC:d:S:t:",
     "all:a use-blacklist:b showconfig:c force:f ignore-install:i ignore-remove:i dry-run:n show:n \
      quiet:q remove:r syslog:s verbose:v show-depends:D resolve-alias:R config=:C dirname=:d \
-     set-version=:S first-time:1 list:l",
+     set-version=:S first-time list:l",
 );
+const OPT_FIRST_TIME: char = SPEC.long_only("first-time");
 
 #[derive(Default)]
 struct Settings {
@@ -87,11 +88,13 @@ fn modprobe(cx: &mut Context<'_>) -> Result<Status> {
             'v' => settings.verbose = true,
             'D' => settings.show = true,
             'R' => settings.resolve = true,
-            '1' => settings.first_time = true,
+            OPT_FIRST_TIME => settings.first_time = true,
             'C' => file = Some(PathBuf::from(arguments.value())),
             'd' => root = Some(PathBuf::from(arguments.value())),
             'S' => release = Some(arguments.text()?),
-            _ => {}
+            // Accepted for compatibility; no effect.
+            'f' | 's' | 't' => {}
+            _ => return Err(arguments.unhandled(option)),
         }
     }
     let words: Vec<String> =
@@ -235,6 +238,7 @@ impl Loader {
             .collect();
         for need in needs {
             for module in self.resolve(&need).unwrap_or_default() {
+                // A soft dependency is optional.
                 self.load(cx, &module, "", false).ok();
             }
         }

@@ -67,7 +67,7 @@ fn parse(message: &[u8]) -> Event {
         .collect()
 }
 
-/// `uevent`
+/// The `uevent` applet, which listens for the kernel's device events.
 pub(crate) const UEVENT: Applet = Applet::new(
     "uevent",
     uevent,
@@ -81,7 +81,7 @@ const SPEC: Spec = Spec::new("+", "");
 
 fn uevent(cx: &mut Context<'_>) -> Result<Status> {
     let mut arguments = cx.parse(&SPEC);
-    while arguments.next()?.is_some() {}
+    arguments.skip_options()?;
     let words = arguments.operands();
     let socket = listen()?;
     loop {

@@ -8,7 +8,7 @@ use std::os::unix::fs::{FileExt, FileTypeExt, OpenOptionsExt};
 use isobox_applet::{Applet, Context, Error, Place, Result, Spec, Status, number};
 use isopod_sys::requests::{self, Exchange, command, exchange};
 
-/// `blockdev`
+/// The `blockdev` applet, which queries and sets the properties of block devices.
 pub(crate) const BLOCKDEV: Applet = Applet::new(
     "blockdev",
     blockdev,
@@ -29,16 +29,31 @@ pub(crate) const BLOCKDEV: Applet = Applet::new(
 
 const BLOCKDEV_SPEC: Spec = Spec::new(
     "qv",
-    "setro:a setrw:b getro:c getss:d getpbsz:e getbsz:f setbsz=:g getiomin:h getioopt:i getsz:j \
-     getsize:j getsize64:k getra:l setra=:m flushbufs:n rereadpt:o",
+    "setro setrw getro getss getpbsz getbsz setbsz= getiomin getioopt getsz|getsize getsize64 \
+     getra setra= flushbufs rereadpt",
 );
+const OPT_SETRO: char = BLOCKDEV_SPEC.long_only("setro");
+const OPT_SETRW: char = BLOCKDEV_SPEC.long_only("setrw");
+const OPT_GETRO: char = BLOCKDEV_SPEC.long_only("getro");
+const OPT_GETSS: char = BLOCKDEV_SPEC.long_only("getss");
+const OPT_GETPBSZ: char = BLOCKDEV_SPEC.long_only("getpbsz");
+const OPT_GETBSZ: char = BLOCKDEV_SPEC.long_only("getbsz");
+const OPT_SETBSZ: char = BLOCKDEV_SPEC.long_only("setbsz");
+const OPT_GETIOMIN: char = BLOCKDEV_SPEC.long_only("getiomin");
+const OPT_GETIOOPT: char = BLOCKDEV_SPEC.long_only("getioopt");
+const OPT_GETSZ: char = BLOCKDEV_SPEC.long_only("getsz");
+const OPT_GETSIZE64: char = BLOCKDEV_SPEC.long_only("getsize64");
+const OPT_GETRA: char = BLOCKDEV_SPEC.long_only("getra");
+const OPT_SETRA: char = BLOCKDEV_SPEC.long_only("setra");
+const OPT_FLUSHBUFS: char = BLOCKDEV_SPEC.long_only("flushbufs");
+const OPT_REREADPT: char = BLOCKDEV_SPEC.long_only("rereadpt");
 
 fn blockdev(cx: &mut Context<'_>) -> Result<Status> {
     let mut actions = Vec::new();
     let mut arguments = cx.parse(&BLOCKDEV_SPEC);
     while let Some(option) = arguments.next()? {
         let value = match option {
-            'g' | 'm' => number::unsigned(&arguments.value())?,
+            OPT_SETBSZ | OPT_SETRA => number::unsigned(&arguments.value())?,
             'q' | 'v' => continue,
             _ => 0,
         };
@@ -69,26 +84,27 @@ fn ask(file: &File, action: char, value: u64) -> std::io::Result<Option<u64>> {
         exchange(file, request, i32::try_from(value).unwrap_or(i32::MAX)).map(|_| None)
     };
     let answer = match action {
-        'a' => return set(&requests::SET_READ_ONLY, 1),
-        'b' => return set(&requests::SET_READ_ONLY, 0),
-        'g' => return set(&requests::SET_BLOCK_BYTES, value),
-        'm' => return command(file, &requests::SET_READ_AHEAD, value as usize).map(|_| None),
-        'n' => return command(file, &requests::FLUSH_BUFFERS, 0).map(|_| None),
-        'o' => return command(file, &requests::READ_PARTITIONS, 0).map(|_| None),
-        'c' => small(&requests::IS_READ_ONLY),
-        'd' => small(&requests::SECTOR_BYTES),
-        'e' => other(&requests::PHYSICAL_SECTOR_BYTES),
-        'f' => small(&requests::BLOCK_BYTES),
-        'h' => other(&requests::SMALLEST_IO_BYTES),
-        'i' => other(&requests::BEST_IO_BYTES),
-        'j' => exchange(file, &requests::DISK_BYTES, 0).map(|bytes| bytes / 512),
-        'k' => exchange(file, &requests::DISK_BYTES, 0),
-        _ => exchange(file, &requests::READ_AHEAD, 0),
+        OPT_SETRO => return set(&requests::SET_READ_ONLY, 1),
+        OPT_SETRW => return set(&requests::SET_READ_ONLY, 0),
+        OPT_SETBSZ => return set(&requests::SET_BLOCK_BYTES, value),
+        OPT_SETRA => return command(file, &requests::SET_READ_AHEAD, value as usize).map(|_| None),
+        OPT_FLUSHBUFS => return command(file, &requests::FLUSH_BUFFERS, 0).map(|_| None),
+        OPT_REREADPT => return command(file, &requests::READ_PARTITIONS, 0).map(|_| None),
+        OPT_GETRO => small(&requests::IS_READ_ONLY),
+        OPT_GETSS => small(&requests::SECTOR_BYTES),
+        OPT_GETPBSZ => other(&requests::PHYSICAL_SECTOR_BYTES),
+        OPT_GETBSZ => small(&requests::BLOCK_BYTES),
+        OPT_GETIOMIN => other(&requests::SMALLEST_IO_BYTES),
+        OPT_GETIOOPT => other(&requests::BEST_IO_BYTES),
+        OPT_GETSZ => exchange(file, &requests::DISK_BYTES, 0).map(|bytes| bytes / 512),
+        OPT_GETSIZE64 => exchange(file, &requests::DISK_BYTES, 0),
+        OPT_GETRA => exchange(file, &requests::READ_AHEAD, 0),
+        _ => return Err(std::io::ErrorKind::Unsupported.into()),
     };
     answer.map(Some)
 }
 
-/// `blkdiscard`
+/// The `blkdiscard` applet, which discards a device's blocks.
 pub(crate) const BLKDISCARD: Applet = Applet::new(
     "blkdiscard",
     blkdiscard,
@@ -121,7 +137,9 @@ fn blkdiscard(cx: &mut Context<'_>) -> Result<Status> {
             'z' => request = &requests::ZERO_OUT,
             'o' => offset = number::size(&arguments.value())?,
             'l' => length = Some(number::size(&arguments.value())?),
-            _ => {}
+            // Accepted for compatibility; no effect.
+            'p' => {}
+            _ => return Err(arguments.unhandled(option)),
         }
     }
     let device = &arguments.operands_between(1, 1)?[0];
@@ -150,7 +168,7 @@ fn blkdiscard(cx: &mut Context<'_>) -> Result<Status> {
     Ok(Status::SUCCESS)
 }
 
-/// `fstrim`
+/// The `fstrim` applet, which discards a file system's unused blocks.
 pub(crate) const FSTRIM: Applet = Applet::new(
     "fstrim",
     fstrim,
@@ -178,7 +196,8 @@ fn fstrim(cx: &mut Context<'_>) -> Result<Status> {
             'o' => range[0] = number::size(&arguments.value())?,
             'l' => range[1] = number::size(&arguments.value())?,
             'm' => range[2] = number::size(&arguments.value())?,
-            _ => all = true,
+            'a' | 'A' => all = true,
+            _ => return Err(arguments.unhandled(option)),
         }
     }
     let mut targets = arguments.operands_between(usize::from(!all), usize::from(!all))?;
@@ -210,7 +229,7 @@ fn fstrim(cx: &mut Context<'_>) -> Result<Status> {
     Ok(cx.status())
 }
 
-/// `fsfreeze`
+/// The `fsfreeze` applet, which suspends or resumes writes to a file system.
 pub(crate) const FSFREEZE: Applet = Applet::new(
     "fsfreeze",
     fsfreeze,
@@ -234,18 +253,18 @@ fn fsfreeze(cx: &mut Context<'_>) -> Result<Status> {
     Ok(Status::SUCCESS)
 }
 
-/// `partprobe`
+/// The `partprobe` applet, which makes the kernel reread partition tables.
 pub(crate) const PARTPROBE: Applet = Applet::new(
     "partprobe",
     partprobe,
     "DEVICE...\n\nMake the kernel reread the partition tables of DEVICEs",
 )
 .at(Place::UsrSbin);
-/// `freeramdisk`
+/// The `freeramdisk` applet, which frees a RAM disk.
 pub(crate) const FREERAMDISK: Applet =
     Applet::new("freeramdisk", freeramdisk, "DEVICE\n\nFree the memory of an unused RAM disk")
         .at(Place::Sbin);
-/// `fdflush`
+/// The `fdflush` applet, which forces the detection of a floppy disk change.
 pub(crate) const FDFLUSH: Applet =
     Applet::new("fdflush", fdflush, "DEVICE\n\nForce a drive to detect a disk change")
         .at(Place::Bin);
@@ -254,7 +273,7 @@ const NONE: Spec = Spec::new("", "");
 
 fn send_to_all(cx: &mut Context<'_>, request: &requests::Command, most: usize) -> Result<Status> {
     let mut arguments = cx.parse(&NONE);
-    while arguments.next()?.is_some() {}
+    arguments.skip_options()?;
     for device in arguments.operands_between(1, most)? {
         let outcome = open_drive(&device)
             .and_then(|file| command(&file, request, 0))
@@ -282,7 +301,7 @@ fn fdflush(cx: &mut Context<'_>) -> Result<Status> {
     send_to_all(cx, &requests::FLUSH_FLOPPY, 1)
 }
 
-/// `eject`
+/// The `eject` applet, which ejects removable media.
 pub(crate) const EJECT: Applet = Applet::new(
     "eject",
     eject,
@@ -319,7 +338,7 @@ fn eject(cx: &mut Context<'_>) -> Result<Status> {
     Ok(Status::SUCCESS)
 }
 
-/// `volname`
+/// The `volname` applet, which prints a CD's volume name.
 pub(crate) const VOLNAME: Applet = Applet::new(
     "volname",
     volname,
@@ -328,7 +347,7 @@ pub(crate) const VOLNAME: Applet = Applet::new(
 
 fn volname(cx: &mut Context<'_>) -> Result<Status> {
     let mut arguments = cx.parse(&NONE);
-    while arguments.next()?.is_some() {}
+    arguments.skip_options()?;
     let device = arguments.operands_between(0, 1)?.pop().unwrap_or_else(|| "/dev/cdrom".into());
     let mut name = [0; 32];
     File::open(&device)

@@ -12,7 +12,7 @@ use crate::ext_checksum::{DIRECTORY_TAIL_BYTES, Seed, seal_superblock};
 use crate::formatting::{Record, Target, now, operands};
 use crate::uuid;
 
-/// `mke2fs`
+/// The `mke2fs` applet, which creates an ext file system.
 pub(crate) const MKE2FS: Applet = Applet::new(
     "mke2fs",
     mke2fs,
@@ -35,9 +35,9 @@ pub(crate) const MKE2FS: Applet = Applet::new(
      \t-q\tQuiet",
 )
 .at(Place::Sbin);
-/// `mkfs.ext2`
+/// The `mkfs.ext2` applet, which creates an ext file system.
 pub(crate) const MKFS_EXT2: Applet = MKE2FS.named("mkfs.ext2");
-/// `mkfs.ext4`
+/// The `mkfs.ext4` applet, which creates an ext file system.
 pub(crate) const MKFS_EXT4: Applet = MKE2FS.named("mkfs.ext4");
 
 const SPEC: Spec = Spec::new("Fnqvjt:b:i:N:I:m:L:U:cE:O:T:J:f:g:G:M:o:r:S", "");
@@ -60,7 +60,7 @@ const BG_INODE_ZEROED: u64 = 0x4;
 /// `i_flags`: blocks are found through extents.
 const EXTENTS: u64 = 0x8_0000;
 
-struct Wishes {
+struct FormatOptions {
     journal: bool,
     /// Files' blocks are found through ranges, not lists. The journal is made so only.
     extents: bool,
@@ -78,7 +78,7 @@ struct Wishes {
 
 fn mke2fs(cx: &mut Context<'_>) -> Result<Status> {
     let is_ext4 = cx.applet.name.ends_with('4');
-    let mut wishes = Wishes {
+    let mut requested = FormatOptions {
         journal: is_ext4,
         extents: is_ext4,
         dir_index: true,
@@ -101,7 +101,7 @@ fn mke2fs(cx: &mut Context<'_>) -> Result<Status> {
             'F' => force = true,
             'n' => dry = true,
             'q' => quiet = true,
-            'j' => wishes.set_ext4(true),
+            'j' => requested.set_ext4(true),
             't' => {
                 let kind = arguments.text()?;
                 if !["ext2", "ext4"].contains(&kind.as_str()) {
@@ -109,20 +109,20 @@ fn mke2fs(cx: &mut Context<'_>) -> Result<Status> {
                         "unsupported file system type {kind}: expected ext2 or ext4"
                     )));
                 }
-                wishes.set_ext4(kind == "ext4");
+                requested.set_ext4(kind == "ext4");
             }
-            'O' => wishes.add_features(&arguments.text()?)?,
-            'b' => wishes.block_bytes = Some(one_of(&arguments.value(), &[1024, 2048, 4096])?),
+            'O' => requested.add_features(&arguments.text()?)?,
+            'b' => requested.block_bytes = Some(one_of(&arguments.value(), &[1024, 2048, 4096])?),
             'i' => {
-                wishes.inode_ratio = Some(number::size(&arguments.value())?.clamp(1024, 1 << 26))
+                requested.inode_ratio = Some(number::size(&arguments.value())?.clamp(1024, 1 << 26))
             }
-            'N' => wishes.inodes = Some(number::unsigned(&arguments.value())?),
-            'I' => wishes.inode_bytes = one_of(&arguments.value(), &[128, 256])?,
-            'm' => wishes.reserved_percent = number::unsigned(&arguments.value())?.min(50),
-            'L' => wishes.label = arguments.value(),
+            'N' => requested.inodes = Some(number::unsigned(&arguments.value())?),
+            'I' => requested.inode_bytes = one_of(&arguments.value(), &[128, 256])?,
+            'm' => requested.reserved_percent = number::unsigned(&arguments.value())?.min(50),
+            'L' => requested.label = arguments.value(),
             'U' => {
                 let text = arguments.text()?;
-                wishes.uuid = uuid::parse(&text)
+                requested.uuid = uuid::parse(&text)
                     .ok_or_else(|| Error::message(format!("bad UUID '{text}'")))?;
             }
             'E' => check_extended_options(&arguments.text()?)?,
@@ -135,20 +135,20 @@ fn mke2fs(cx: &mut Context<'_>) -> Result<Status> {
     }
     let (path, kib) = operands(arguments)?;
     let target = Target::open(&path, kib.as_deref(), force)?;
-    let layout = Layout::plan(&target, &wishes)?;
-    if wishes.journal && layout.journal_blocks == 0 {
+    let layout = Layout::plan(&target, &requested)?;
+    if requested.journal && layout.journal_blocks == 0 {
         cx.warn(&Error::message("file system too small for a journal"));
     }
     if !quiet {
-        layout.put(cx, &wishes)?;
+        layout.put(cx, &requested)?;
     }
     if !dry {
-        layout.write(&target, &wishes)?;
+        layout.write(&target, &requested)?;
     }
     Ok(Status::SUCCESS)
 }
 
-impl Wishes {
+impl FormatOptions {
     fn set_ext4(&mut self, is_ext4: bool) {
         [self.journal, self.extents, self.metadata_csum, self.is_64bit] = [is_ext4; 4];
     }
@@ -217,26 +217,26 @@ struct Layout {
 }
 
 impl Layout {
-    fn plan(target: &Target<'_>, wishes: &Wishes) -> Result<Self> {
+    fn plan(target: &Target<'_>, requested: &FormatOptions) -> Result<Self> {
         let is_small = target.bytes < 512 << 20;
-        let block_bytes = wishes.block_bytes.unwrap_or(if is_small { 1024 } else { 4096 });
+        let block_bytes = requested.block_bytes.unwrap_or(if is_small { 1024 } else { 4096 });
         let blocks = target.bytes / block_bytes;
         let first_block = u64::from(block_bytes == 1024);
         let group_blocks = 8 * block_bytes;
         if blocks < 60 {
             return Err(target.too_small());
         }
-        if blocks > u64::from(u32::MAX) && !wishes.is_64bit {
+        if blocks > u64::from(u32::MAX) && !requested.is_64bit {
             return Err(Error::message("too large without the feature 64bit: use -t ext4"));
         }
         if blocks > MAX_GROUPS * group_blocks {
             return Err(Error::message("too large: at most 128 TiB are supported"));
         }
-        let ratio = wishes.inode_ratio.unwrap_or(if is_small { 4096 } else { 16_384 });
-        let wanted = wishes.inodes.unwrap_or(target.bytes / ratio).max(LOST_AND_FOUND + 1);
+        let ratio = requested.inode_ratio.unwrap_or(if is_small { 4096 } else { 16_384 });
+        let wanted = requested.inodes.unwrap_or(target.bytes / ratio).max(LOST_AND_FOUND + 1);
         let groups = (blocks - first_block).div_ceil(group_blocks);
         // The inodes fill whole blocks, and the bits for them whole bytes.
-        let step = (block_bytes / wishes.inode_bytes).max(8);
+        let step = (block_bytes / requested.inode_bytes).max(8);
         let inodes_per_group =
             wanted.div_ceil(groups).next_multiple_of(step).clamp(2 * step, 8 * block_bytes);
         // Inode numbers have 32 bits.
@@ -248,8 +248,8 @@ impl Layout {
             group_blocks,
             groups,
             inodes_per_group,
-            inode_bytes: wishes.inode_bytes,
-            descriptor_bytes: if wishes.is_64bit { 64 } else { 32 },
+            inode_bytes: requested.inode_bytes,
+            descriptor_bytes: if requested.is_64bit { 64 } else { 32 },
             journal_blocks: 0,
         };
         // A last group that could hold next to nothing is left off.
@@ -258,7 +258,7 @@ impl Layout {
             layout.groups = last;
             layout.blocks = first_block + last * group_blocks;
         }
-        if wishes.journal {
+        if requested.journal {
             layout.journal_blocks = match layout.blocks {
                 0..2048 => 0,
                 2048..32_768 => 1024,
@@ -314,8 +314,8 @@ impl Layout {
         self.overhead(group) + data
     }
 
-    fn put(&self, cx: &mut Context<'_>, wishes: &Wishes) -> Result<()> {
-        let reserved = self.blocks * wishes.reserved_percent / 100;
+    fn put(&self, cx: &mut Context<'_>, requested: &FormatOptions) -> Result<()> {
+        let reserved = self.blocks * requested.reserved_percent / 100;
         let log = self.block_bytes.trailing_zeros() - 10;
         write!(
             cx.stdout,
@@ -323,12 +323,12 @@ impl Layout {
              {} inodes, {} blocks\n{reserved} blocks ({}%) reserved for the super user\n\
              First data block={}\n{} block groups\n{} blocks per group, {} fragments per group\n\
              {} inodes per group\n",
-            wishes.label.display(),
+            requested.label.display(),
             self.block_bytes,
             self.block_bytes,
             self.inodes_per_group * self.groups,
             self.blocks,
-            wishes.reserved_percent,
+            requested.reserved_percent,
             self.first_block,
             self.groups,
             self.group_blocks,
@@ -345,7 +345,7 @@ impl Layout {
         Ok(())
     }
 
-    fn write(&self, target: &Target<'_>, wishes: &Wishes) -> Result<()> {
+    fn write(&self, target: &Target<'_>, requested: &FormatOptions) -> Result<()> {
         let block = self.block_bytes;
         // What was here before must not be found again.
         target.zero(0, (self.start(0) * block).max(1024).min(target.bytes))?;
@@ -353,21 +353,21 @@ impl Layout {
         let mut free_blocks = 0;
         for group in 0..self.groups {
             free_blocks += self.length(group) - self.used(group);
-            let descriptor = self.write_group(target, wishes, group)?;
+            let descriptor = self.write_group(target, requested, group)?;
             descriptors.put((group * self.descriptor_bytes) as usize, &descriptor.0);
         }
         let data = self.start(0) + self.overhead(0);
-        self.write_directories(target, wishes, data)?;
-        let journal = self.write_journal(target, wishes, data + 1 + self.lost_blocks())?;
+        self.write_directories(target, requested, data)?;
+        let journal = self.write_journal(target, requested, data + 1 + self.lost_blocks())?;
 
-        let mut superblock = self.superblock(wishes, free_blocks);
+        let mut superblock = self.superblock(requested, free_blocks);
         superblock.put(268, &journal);
         for group in (0..self.groups).rev().filter(|&group| has_copy(group)) {
             target.write((self.start(group) + 1) * block, &descriptors.0)?;
             // A backup is never clean, so that e2fsck checks everything when it has to use one.
             superblock.u16(58, (group == 0).into());
             superblock.u16(90, group.min(u16::MAX.into()));
-            if wishes.metadata_csum {
+            if requested.metadata_csum {
                 seal_superblock(&mut superblock);
             }
             if group == 0 {
@@ -381,7 +381,12 @@ impl Layout {
     }
 
     /// Writes a group's bitmaps, zeroes its inodes, and returns its descriptor.
-    fn write_group(&self, target: &Target<'_>, wishes: &Wishes, group: u64) -> Result<Record> {
+    fn write_group(
+        &self,
+        target: &Target<'_>,
+        requested: &FormatOptions,
+        group: u64,
+    ) -> Result<Record> {
         let block = self.block_bytes;
         let bits = self.start(group) + self.copies(group);
         let taken = if group == 0 { LOST_AND_FOUND } else { 0 };
@@ -397,13 +402,13 @@ impl Layout {
         descriptor.u16(16, if group == 0 { 2 } else { 0 });
 
         // The last group's bitmap is needed for the padding behind its blocks.
-        let is_derived = wishes.metadata_csum && group != 0 && group != self.groups - 1;
+        let is_derived = requested.metadata_csum && group != 0 && group != self.groups - 1;
         if !is_derived {
             let blocks = taken_bits(block, self.used(group), self.length(group));
             let inodes = taken_bits(block, taken, self.inodes_per_group);
             target.write(bits * block, &blocks)?;
             target.write((bits + 1) * block, &inodes)?;
-            if let Some(seed) = wishes.seed() {
+            if let Some(seed) = requested.seed() {
                 for (at, bitmap) in
                     [(24, &blocks[..]), (26, &inodes[..self.inodes_per_group as usize / 8])]
                 {
@@ -415,7 +420,7 @@ impl Layout {
         }
 
         descriptor.0.truncate(self.descriptor_bytes as usize);
-        if let Some(seed) = wishes.seed() {
+        if let Some(seed) = requested.seed() {
             let uninit = if is_derived { BG_INODE_UNINIT | BG_BLOCK_UNINIT } else { 0 };
             descriptor.u16(18, BG_INODE_ZEROED | uninit);
             descriptor.u16(28, self.inodes_per_group - taken);
@@ -427,11 +432,11 @@ impl Layout {
     fn write_inode(
         &self,
         target: &Target<'_>,
-        wishes: &Wishes,
+        requested: &FormatOptions,
         number: u64,
         mut inode: Record,
     ) -> Result<()> {
-        if let Some(seed) = wishes.seed() {
+        if let Some(seed) = requested.seed() {
             seed.seal_inode(number, &mut inode);
         }
         let table = (self.start(0) + self.copies(0) + 2) * self.block_bytes;
@@ -439,7 +444,14 @@ impl Layout {
     }
 
     /// An inode whose blocks lie one after the other.
-    fn inode(&self, wishes: &Wishes, mode: u64, links: u64, first: u64, blocks: u64) -> Record {
+    fn inode(
+        &self,
+        requested: &FormatOptions,
+        mode: u64,
+        links: u64,
+        first: u64,
+        blocks: u64,
+    ) -> Record {
         let mut inode = Record::new(self.inode_bytes as usize);
         let time = now();
         inode.u16(0, mode);
@@ -451,7 +463,7 @@ impl Layout {
             inode.u16(128, 32);
             inode.u32(144, time);
         }
-        if wishes.extents {
+        if requested.extents {
             inode.u32(32, EXTENTS);
             // One extent in the inode itself: magic, entries, room, depth; block, length, place.
             inode.u16(40, 0xf30a);
@@ -467,7 +479,12 @@ impl Layout {
         inode
     }
 
-    fn write_directories(&self, target: &Target<'_>, wishes: &Wishes, data: u64) -> Result<()> {
+    fn write_directories(
+        &self,
+        target: &Target<'_>,
+        requested: &FormatOptions,
+        data: u64,
+    ) -> Result<()> {
         let block = self.block_bytes;
         let entry = |bytes: &mut Record, at: usize, inode: u64, length: u64, name: &[u8]| {
             bytes.u32(at, inode);
@@ -476,12 +493,12 @@ impl Layout {
             bytes.put(at + 8, name);
         };
         let write = |number: u64, inode: u64, entries: &mut Record| {
-            if let Some(seed) = wishes.seed() {
+            if let Some(seed) = requested.seed() {
                 seed.seal_directory(inode, entries);
             }
             target.write(number * block, &entries.0)
         };
-        let room = block - if wishes.metadata_csum { DIRECTORY_TAIL_BYTES } else { 0 };
+        let room = block - if requested.metadata_csum { DIRECTORY_TAIL_BYTES } else { 0 };
 
         let mut root = Record::new(block as usize);
         entry(&mut root, 0, ROOT, 12, b".");
@@ -499,13 +516,18 @@ impl Layout {
             write(data + 1 + index, LOST_AND_FOUND, &mut empty)?;
         }
 
-        self.write_inode(target, wishes, ROOT, self.inode(wishes, 0o40_755, 3, data, 1))?;
-        let lost = self.inode(wishes, 0o40_700, 2, data + 1, self.lost_blocks());
-        self.write_inode(target, wishes, LOST_AND_FOUND, lost)
+        self.write_inode(target, requested, ROOT, self.inode(requested, 0o40_755, 3, data, 1))?;
+        let lost = self.inode(requested, 0o40_700, 2, data + 1, self.lost_blocks());
+        self.write_inode(target, requested, LOST_AND_FOUND, lost)
     }
 
     /// Returns what the superblock keeps of the journal's inode in case that is lost.
-    fn write_journal(&self, target: &Target<'_>, wishes: &Wishes, first: u64) -> Result<Vec<u8>> {
+    fn write_journal(
+        &self,
+        target: &Target<'_>,
+        requested: &FormatOptions,
+        first: u64,
+    ) -> Result<Vec<u8>> {
         if self.journal_blocks == 0 {
             return Ok(Vec::new());
         }
@@ -525,29 +547,29 @@ impl Layout {
         ] {
             head.put(at, &u32::to_be_bytes(value));
         }
-        head.put(48, &wishes.uuid);
+        head.put(48, &requested.uuid);
         target.write(first * block, &head.0)?;
-        let inode = self.inode(wishes, 0o100_600, 1, first, self.journal_blocks);
+        let inode = self.inode(requested, 0o100_600, 1, first, self.journal_blocks);
         // Its 15 block numbers, then the upper and the lower half of its size.
         let mut copy = inode.0[40..100].to_vec();
         copy.extend_from_slice(&[0; 4]);
         copy.extend_from_slice(&inode.0[4..8]);
-        self.write_inode(target, wishes, JOURNAL, inode)?;
+        self.write_inode(target, requested, JOURNAL, inode)?;
         Ok(copy)
     }
 
-    fn superblock(&self, wishes: &Wishes, free_blocks: u64) -> Record {
+    fn superblock(&self, requested: &FormatOptions, free_blocks: u64) -> Record {
         let mut superblock = Record::new(1024);
         let inodes = self.inodes_per_group * self.groups;
         let log = u64::from(self.block_bytes.trailing_zeros()) - 10;
         let time = now();
-        let reserved = self.blocks * wishes.reserved_percent / 100;
+        let reserved = self.blocks * requested.reserved_percent / 100;
         let flag = |is_set: bool, bits: u64| if is_set { bits } else { 0 };
         // Always: ext_attr; filetype; sparse_super and large_file. With extents come huge_file,
         // dir_nlink and extra_isize.
-        let compatible = 0x8 | flag(self.journal_blocks > 0, 0x4) | flag(wishes.dir_index, 0x20);
-        let incompatible = 0x2 | flag(wishes.extents, 0x40) | flag(wishes.is_64bit, 0x80);
-        let read_only = 0x3 | flag(wishes.extents, 0x68) | flag(wishes.metadata_csum, 0x400);
+        let compatible = 0x8 | flag(self.journal_blocks > 0, 0x4) | flag(requested.dir_index, 0x20);
+        let incompatible = 0x2 | flag(requested.extents, 0x40) | flag(requested.is_64bit, 0x80);
+        let read_only = 0x3 | flag(requested.extents, 0x68) | flag(requested.metadata_csum, 0x400);
         superblock.u32s(&[
             (0, inodes),
             (4, self.blocks),
@@ -574,15 +596,15 @@ impl Layout {
             // Names are hashed as signed bytes on every architecture.
             (352, 1),
         ]);
-        superblock.u16(254, flag(wishes.is_64bit, self.descriptor_bytes));
+        superblock.u16(254, flag(requested.is_64bit, self.descriptor_bytes));
         // The type of the checksums: 1 is CRC-32C.
-        superblock.put(373, &[wishes.metadata_csum.into()]);
+        superblock.put(373, &[requested.metadata_csum.into()]);
         // Never checked for having been mounted often, the mark, go on after errors.
         for (at, value) in [(54, 0xffff), (56, 0xef53), (60, 1), (88, self.inode_bytes)] {
             superblock.u16(at, value);
         }
-        superblock.put(104, &wishes.uuid);
-        let label = wishes.label.as_encoded_bytes();
+        superblock.put(104, &requested.uuid);
+        let label = requested.label.as_encoded_bytes();
         superblock.put(120, &label[..label.len().min(16)]);
         superblock.put(236, &uuid::random_bytes());
         // How names are hashed in large directories: half of MD4.
@@ -642,7 +664,8 @@ mod tests {
         };
 
         let sizes = [1, 2, 8, 32, 255, 256, 300, 511, 512, 1024, 2048];
-        let cases = sizes.iter().flat_map(|&size| ["-q", "-b1024", "-b2048"].map(|it| (size, it)));
+        let cases =
+            sizes.iter().flat_map(|&size| ["-q", "-b1024", "-b2048"].map(|option| (size, option)));
         let refused: Vec<_> = cases.filter(|(size, option)| !plans(*size, option)).collect();
         let hints = (plans(8, "-Enodiscard,stride=4"), plans(8, "-Eoffset=4096"));
         std::fs::remove_file(&path).unwrap();

@@ -11,7 +11,7 @@ use crate::ext_checksum::seal_superblock;
 use crate::formatting::Record;
 use crate::uuid;
 
-/// `e2label`
+/// The `e2label` applet, which prints or sets an ext file system's label.
 pub(crate) const E2LABEL: Applet = Applet::new(
     "e2label",
     e2label,
@@ -19,7 +19,7 @@ pub(crate) const E2LABEL: Applet = Applet::new(
 )
 .at(Place::Sbin);
 
-/// `tune2fs`
+/// The `tune2fs` applet, which adjusts an ext file system's settings.
 pub(crate) const TUNE2FS: Applet = Applet::new(
     "tune2fs",
     tune2fs,
@@ -102,7 +102,7 @@ impl Superblock {
 
 fn e2label(cx: &mut Context<'_>) -> Result<Status> {
     let mut arguments = cx.parse(&NONE);
-    while arguments.next()?.is_some() {}
+    arguments.skip_options()?;
     let words = arguments.operands_between(1, 2)?;
     let mut superblock = Superblock::open(&words[0], words.len() > 1)?;
     if let Some(label) = words.get(1) {

@@ -7,7 +7,7 @@ use isobox_applet::{Applet, Context, Error, Place, Result, Spec, Status, number}
 use crate::formatting::{Record, Target, operands};
 use crate::uuid;
 
-/// `mkdosfs`
+/// The `mkdosfs` applet, which creates a FAT file system.
 pub(crate) const MKDOSFS: Applet = Applet::new(
     "mkdosfs",
     mkdosfs,
@@ -20,9 +20,9 @@ pub(crate) const MKDOSFS: Applet = Applet::new(
      \t-v\tVerbose",
 )
 .at(Place::Sbin);
-/// `mkfs.vfat`
+/// The `mkfs.vfat` applet, which creates a FAT file system.
 pub(crate) const MKFS_VFAT: Applet = MKDOSFS.named("mkfs.vfat");
-/// `mkfs.fat`
+/// The `mkfs.fat` applet, which creates a FAT file system.
 pub(crate) const MKFS_FAT: Applet = MKDOSFS.named("mkfs.fat");
 
 const SPEC: Spec = Spec::new("vIacF:n:i:s:S:f:R:r:m:h:D:M:b:C", "");

@@ -5,7 +5,7 @@ use std::fs::File;
 use isobox_applet::{Applet, Context, Error, Place, Result, Spec, Status};
 use isopod_sys::requests::{FAT_ATTRIBUTES, SET_FAT_ATTRIBUTES, exchange};
 
-/// `fatattr`
+/// The `fatattr` applet, which prints or changes FAT attributes.
 pub(crate) const FATATTR: Applet = Applet::new(
     "fatattr",
     fatattr,
@@ -37,7 +37,7 @@ fn fatattr(cx: &mut Context<'_>) -> Result<Status> {
         cx.args.remove(0);
     }
     let mut arguments = cx.parse(&NONE);
-    while arguments.next()?.is_some() {}
+    arguments.skip_options()?;
     for path in arguments.operands_between(1, usize::MAX)? {
         let outcome = File::open(&path).and_then(|file| {
             let old = exchange(&file, &FAT_ATTRIBUTES, 0)?;

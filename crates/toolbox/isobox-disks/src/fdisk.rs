@@ -11,7 +11,7 @@ use crate::partition_types::{CODES, GUIDS, code_name};
 use crate::partitions::{Part, Table, dimensions, geometry, is_extended};
 use crate::{devices, uuid};
 
-/// `fdisk`
+/// The `fdisk` applet, which lists and edits partition tables.
 pub(crate) const FDISK: Applet = Applet::new(
     "fdisk",
     fdisk,

@@ -7,7 +7,7 @@ use isobox_applet::{Applet, Context, Error, Place, Result, Status, program};
 use crate::table::{self, Entry};
 use crate::{probe, tags};
 
-/// `fsck`
+/// The `fsck` applet, which runs the checkers of file systems.
 pub(crate) const FSCK: Applet = Applet::new(
     "fsck",
     fsck,

@@ -17,6 +17,7 @@ pub fn disk(bytes: &[u8]) {
     std::io::Write::write_all(&mut file, bytes).expect("room for the disk");
     if let Ok(Some(mut table)) = Table::read(&file) {
         for number in 0..table.parts.len() + 2 {
+            // The fuzzer looks only for panics, so results are dropped.
             let _ = table.names(number);
         }
         let _ = table.write(&file);

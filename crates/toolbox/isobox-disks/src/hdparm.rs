@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use isobox_applet::{Applet, Context, Error, Place, Result, Spec, Status, number};
 use isopod_sys::requests::{self, command, exchange};
 
-/// `hdparm`
+/// The `hdparm` applet, which queries a disk.
 pub(crate) const HDPARM: Applet = Applet::new(
     "hdparm",
     hdparm,

@@ -10,7 +10,7 @@ use isopod_sys::requests;
 
 use crate::{devices, table};
 
-/// `losetup`
+/// The `losetup` applet, which manages loop devices.
 pub(crate) const LOSETUP: Applet = Applet::new(
     "losetup",
     losetup,
@@ -37,10 +37,13 @@ pub(crate) const LOSETUP: Applet = Applet::new(
 
 const SPEC: Spec = Spec::new(
     "afrPo:b:dDcj:lLnvO:",
-    "all:a find:f show:s read-only:r partscan:P offset=:o sizelimit=:z sector-size=:b \
-     direct-io=?:i detach:d detach-all:D set-capacity:c associated=:j list:l noheadings:n \
-     output=:O verbose:v nooverlap:L",
+    "all:a find:f show read-only:r partscan:P offset=:o sizelimit= sector-size=:b direct-io=? \
+     detach:d detach-all:D set-capacity:c associated=:j list:l noheadings:n output=:O verbose:v \
+     nooverlap:L",
 );
+const OPT_SHOW: char = SPEC.long_only("show");
+const OPT_SIZELIMIT: char = SPEC.long_only("sizelimit");
+const OPT_DIRECT_IO: char = SPEC.long_only("direct-io");
 
 fn losetup(cx: &mut Context<'_>) -> Result<Status> {
     let mut setup = Setup::default();
@@ -55,21 +58,23 @@ fn losetup(cx: &mut Context<'_>) -> Result<Status> {
     while let Some(option) = arguments.next()? {
         match option {
             'f' => find = true,
-            's' => show = true,
+            OPT_SHOW => show = true,
             'r' => setup.flags |= loop_device::READ_ONLY,
             'P' => setup.flags |= loop_device::PARTITIONS,
-            'i' if arguments.optional_value().is_none_or(|value| value != "off") => {
+            OPT_DIRECT_IO if arguments.optional_value().is_none_or(|value| value != "off") => {
                 setup.flags |= loop_device::DIRECT_IO;
             }
             'o' => setup.offset = number::size(&arguments.value())?,
-            'z' => setup.size_limit = number::size(&arguments.value())?,
+            OPT_SIZELIMIT => setup.size_limit = number::size(&arguments.value())?,
             'b' => setup.sector_bytes = number::size(&arguments.value())? as u32,
             'j' => of_file = Some(table::real(&arguments.value())),
             'l' => as_table = true,
             'n' => header = false,
             'O' => (as_table, columns) = (true, Some(arguments.text()?)),
             'd' | 'D' | 'c' | 'a' => action = Some(option),
-            _ => {}
+            // Accepted for compatibility; no effect.
+            'L' | 'v' | OPT_DIRECT_IO => {}
+            _ => return Err(arguments.unhandled(option)),
         }
     }
     let mut operands = arguments.operands();

@@ -6,7 +6,7 @@ use crate::devices::{self, Device};
 use crate::table::{self, Entry};
 use crate::{columns, probe};
 
-/// `lsblk`
+/// The `lsblk` applet, which lists block devices.
 pub(crate) const LSBLK: Applet = Applet::new(
     "lsblk",
     lsblk,
@@ -59,7 +59,9 @@ fn lsblk(cx: &mut Context<'_>) -> Result<Status> {
             'p' => settings.paths = true,
             'r' => (raw, settings.flat) = (true, true),
             'o' => wanted = arguments.text()?,
-            _ => {}
+            // Accepted for compatibility; no effect.
+            'm' | 'e' | 'I' => {}
+            _ => return Err(arguments.unhandled(option)),
         }
     }
     settings.names = wanted.split(',').map(str::to_ascii_uppercase).collect();
@@ -181,7 +183,7 @@ impl Settings {
     }
 }
 
-/// `rdev`
+/// The `rdev` applet, which prints the root file system's device.
 pub(crate) const RDEV: Applet =
     Applet::new("rdev", rdev, "\n\nShow the device of the root file system").at(Place::UsrSbin);
 
@@ -189,7 +191,7 @@ const NONE: Spec = Spec::new("", "");
 
 fn rdev(cx: &mut Context<'_>) -> Result<Status> {
     let mut arguments = cx.parse(&NONE);
-    while arguments.next()?.is_some() {}
+    arguments.skip_options()?;
     arguments.operands_between(0, 0)?;
     let number = rustix::fs::stat("/").map_err(|errno| Error::path("/", errno))?.st_dev;
     let name = format!("{}:{}", rustix::fs::major(number), rustix::fs::minor(number));

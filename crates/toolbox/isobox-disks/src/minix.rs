@@ -5,7 +5,7 @@ use isobox_applet::{Applet, Context, Error, Place, Result, Spec, Status, number}
 
 use crate::formatting::{Record, Target, operands};
 
-/// `mkfs.minix`
+/// The `mkfs.minix` applet, which creates a Minix file system.
 pub(crate) const MKFS_MINIX: Applet = Applet::new(
     "mkfs.minix",
     mkfs,
@@ -48,7 +48,8 @@ fn mkfs(cx: &mut Context<'_>) -> Result<Status> {
         match option {
             'v' => second = true,
             'n' => name_length = number::unsigned(&arguments.value())? as usize,
-            _ => inodes = Some(number::unsigned(&arguments.value())?),
+            'i' => inodes = Some(number::unsigned(&arguments.value())?),
+            _ => return Err(arguments.unhandled(option)),
         }
     }
     if ![14, 30].contains(&name_length) {

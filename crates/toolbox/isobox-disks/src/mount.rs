@@ -16,7 +16,7 @@ use crate::options::{Flags, Operation, Options};
 use crate::table::{self, Entry};
 use crate::{network, probe, tags};
 
-/// `mount`
+/// The `mount` applet, which mounts or lists file systems.
 pub(crate) const MOUNT: Applet = Applet::new(
     "mount",
     mount,
@@ -48,13 +48,19 @@ const SPEC: Spec = Spec::new(
     "afilnrvwsBRMmFt:T:O:o:L:U:",
     "all:a fake:f internal-only:i show-labels:l no-mtab:n read-only:r verbose:v rw:w read-write:w \
      bind:B rbind:R move:M mkdir:m types=:t fstab=:T test-opts=:O options=:o label=:L uuid=:U \
-     source=:S target=:D make-shared:1 make-slave:2 make-private:3 make-unbindable:4 \
-     make-rshared:5 make-rslave:6 make-rprivate:7 make-runbindable:8",
+     source= target= make-shared make-slave make-private make-unbindable make-rshared make-rslave \
+     make-rprivate make-runbindable",
 );
-
-/// The meanings of the options `1` to `8`.
-const PROPAGATIONS: [&str; 8] =
-    ["shared", "slave", "private", "unbindable", "rshared", "rslave", "rprivate", "runbindable"];
+const OPT_SOURCE: char = SPEC.long_only("source");
+const OPT_TARGET: char = SPEC.long_only("target");
+const OPT_MAKE_SHARED: char = SPEC.long_only("make-shared");
+const OPT_MAKE_SLAVE: char = SPEC.long_only("make-slave");
+const OPT_MAKE_PRIVATE: char = SPEC.long_only("make-private");
+const OPT_MAKE_UNBINDABLE: char = SPEC.long_only("make-unbindable");
+const OPT_MAKE_RSHARED: char = SPEC.long_only("make-rshared");
+const OPT_MAKE_RSLAVE: char = SPEC.long_only("make-rslave");
+const OPT_MAKE_RPRIVATE: char = SPEC.long_only("make-rprivate");
+const OPT_MAKE_RUNBINDABLE: char = SPEC.long_only("make-runbindable");
 
 /// The command line's settings, apart from the mount options.
 #[derive(Default)]
@@ -95,12 +101,20 @@ fn mount(cx: &mut Context<'_>) -> Result<Status> {
             'o' => add(&arguments.text()?),
             'L' => source = Some(OsString::from(format!("LABEL={}", arguments.text()?))),
             'U' => source = Some(OsString::from(format!("UUID={}", arguments.text()?))),
-            'S' => source = Some(arguments.value()),
-            'D' => target = Some(arguments.value()),
-            '1'..='8' => add(PROPAGATIONS[option as usize - '1' as usize]),
+            OPT_SOURCE => source = Some(arguments.value()),
+            OPT_TARGET => target = Some(arguments.value()),
+            OPT_MAKE_SHARED => add("shared"),
+            OPT_MAKE_SLAVE => add("slave"),
+            OPT_MAKE_PRIVATE => add("private"),
+            OPT_MAKE_UNBINDABLE => add("unbindable"),
+            OPT_MAKE_RSHARED => add("rshared"),
+            OPT_MAKE_RSLAVE => add("rslave"),
+            OPT_MAKE_RPRIVATE => add("rprivate"),
+            OPT_MAKE_RUNBINDABLE => add("runbindable"),
             // No table of mounts is kept beside the kernel's, unknown options are the file
             // system's, and what is mounted at once is not worth a process each.
-            _ => {}
+            'n' | 's' | 'F' => {}
+            _ => return Err(arguments.unhandled(option)),
         }
     }
     let words = arguments.operands_between(0, 2)?;
@@ -500,15 +514,4 @@ fn failure(source: &OsStr, target: &OsStr, errno: Errno) -> Error {
     let target = target.display();
     let why = errno_text(&errno.into());
     Error::status(format!("mounting {source} on {target} failed: {why}"), u8::MAX)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::PROPAGATIONS;
-    use crate::options::propagation;
-
-    #[test]
-    fn every_long_option_of_propagation_has_its_word() {
-        assert!(PROPAGATIONS.iter().all(|word| propagation(word).is_some()));
-    }
 }

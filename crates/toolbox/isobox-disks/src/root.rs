@@ -7,7 +7,7 @@ use isobox_applet::{Applet, Context, Error, Place, Result, Spec, Status, program
 use rustix::fs::{AtFlags, FileType, OFlags};
 use rustix::process::{chdir, chroot};
 
-/// `switch_root`
+/// The `switch_root` applet, which leaves the initramfs for the real root.
 pub(crate) const SWITCH_ROOT: Applet = Applet::new(
     "switch_root",
     switch_root,
@@ -17,7 +17,7 @@ pub(crate) const SWITCH_ROOT: Applet = Applet::new(
      \t-c DEV\tReopen standard input, output and error on DEV in the new root",
 )
 .at(Place::Sbin);
-/// `run-init`
+/// The `run-init` applet, which leaves the initramfs for the real root.
 pub(crate) const RUN_INIT: Applet = Applet::new(
     "run-init",
     switch_root,
@@ -41,7 +41,8 @@ fn switch_root(cx: &mut Context<'_>) -> Result<Status> {
     while let Some(option) = arguments.next()? {
         match option {
             'c' => console = Some(arguments.value()),
-            _ => dry = true,
+            'n' => dry = true,
+            _ => return Err(arguments.unhandled(option)),
         }
     }
     let mut words = arguments.operands_between(2, usize::MAX)?;
@@ -101,6 +102,7 @@ fn delete_below(directory: BorrowedFd<'_>, device: u64) {
             }
             flags = AtFlags::REMOVEDIR;
         }
+        // A file that stays only wastes memory, and must not stop the boot.
         rustix::fs::unlinkat(directory, &entry.name, flags).ok();
     }
 }
@@ -108,6 +110,7 @@ fn delete_below(directory: BorrowedFd<'_>, device: u64) {
 fn take_console(cx: &mut Context<'_>, path: &OsString) {
     match cx.open_with(path, OFlags::RDWR, rustix::fs::Mode::empty()) {
         Ok(console) => {
+            // A stream that cannot be redirected stays as it is, and the boot goes on.
             rustix::stdio::dup2_stdin(&console).ok();
             rustix::stdio::dup2_stdout(&console).ok();
             rustix::stdio::dup2_stderr(&console).ok();
@@ -116,13 +119,13 @@ fn take_console(cx: &mut Context<'_>, path: &OsString) {
     }
 }
 
-/// `nuke`
+/// The `nuke` applet, which removes directory trees.
 pub(crate) const NUKE: Applet =
     Applet::new("nuke", nuke, "DIR...\n\nRemove DIRs recursively").at(Place::Bin);
 
 fn nuke(cx: &mut Context<'_>) -> Result<Status> {
     let mut arguments = cx.parse(&NONE);
-    while arguments.next()?.is_some() {}
+    arguments.skip_options()?;
     for path in arguments.operands() {
         if let Ok(directory) = tree::open(cx.dir, &path, false) {
             let device = rustix::fs::fstat(&directory).map_or(0, |status| status.st_dev);
@@ -137,7 +140,7 @@ fn nuke(cx: &mut Context<'_>) -> Result<Status> {
     Ok(cx.status())
 }
 
-/// `pivot_root`
+/// The `pivot_root` applet, which calls `pivot_root(2)`.
 pub(crate) const PIVOT_ROOT: Applet = Applet::new(
     "pivot_root",
     pivot_root,
@@ -150,7 +153,7 @@ const NONE: Spec = Spec::new("", "");
 
 fn pivot_root(cx: &mut Context<'_>) -> Result<Status> {
     let mut arguments = cx.parse(&NONE);
-    while arguments.next()?.is_some() {}
+    arguments.skip_options()?;
     let words = arguments.operands_between(2, 2)?;
     rustix::process::pivot_root(&words[0], &words[1])
         .map_err(|errno| Error::path("pivot_root", errno))?;

@@ -10,7 +10,7 @@ use crate::formatting::{Record, Target, operands};
 use crate::table::{self, Entry};
 use crate::{tags, uuid};
 
-/// `mkswap`
+/// The `mkswap` applet, which formats a swap area.
 pub(crate) const MKSWAP: Applet = Applet::new(
     "mkswap",
     mkswap,
@@ -39,7 +39,9 @@ fn mkswap(cx: &mut Context<'_>) -> Result<Status> {
             }
             'f' => force = true,
             'p' => page = number::size(&arguments.value())?.clamp(4096, 1 << 16),
-            _ => {}
+            // Accepted for compatibility; no effect.
+            'c' | 'v' => {}
+            _ => return Err(arguments.unhandled(option)),
         }
     }
     let (path, kib) = operands(arguments)?;
@@ -64,7 +66,7 @@ fn mkswap(cx: &mut Context<'_>) -> Result<Status> {
     Ok(Status::SUCCESS)
 }
 
-/// `resume`
+/// The `resume` applet, which resumes from hibernation.
 pub(crate) const RESUME: Applet = Applet::new(
     "resume",
     resume,
@@ -76,7 +78,7 @@ const NONE: Spec = Spec::new("", "");
 
 fn resume(cx: &mut Context<'_>) -> Result<Status> {
     let mut arguments = cx.parse(&NONE);
-    while arguments.next()?.is_some() {}
+    arguments.skip_options()?;
     let words = arguments.operands_between(1, 2)?;
     let device = tags::device(&words[0])?;
     let number = rustix::fs::stat(&device).map_err(|errno| Error::path(&device, errno))?.st_rdev;
@@ -92,7 +94,7 @@ fn resume(cx: &mut Context<'_>) -> Result<Status> {
     Ok(Status::SUCCESS)
 }
 
-/// `swapon`
+/// The `swapon` applet, which enables swap areas.
 pub(crate) const SWAPON: Applet = Applet::new(
     "swapon",
     swapon,
@@ -105,7 +107,7 @@ pub(crate) const SWAPON: Applet = Applet::new(
      \t-s\tList swap areas",
 )
 .at(Place::Sbin);
-/// `swapoff`
+/// The `swapoff` applet, which disables swap areas.
 pub(crate) const SWAPOFF: Applet = Applet::new(
     "swapoff",
     swapoff,
@@ -151,7 +153,8 @@ fn swapon(cx: &mut Context<'_>) -> Result<Status> {
             's' => show = true,
             'v' => verbose = true,
             'p' => flags |= priority(&arguments.text()?)?,
-            _ => flags |= discard(&arguments.text()?)?,
+            'd' => flags |= discard(&arguments.text()?)?,
+            _ => return Err(arguments.unhandled(option)),
         }
     }
     let operands = arguments.operands();

@@ -7,7 +7,7 @@ use isobox_applet::{Applet, Context, Error, Place, Result, Spec, Status};
 
 use crate::{devices, probe};
 
-/// `findfs`
+/// The `findfs` applet, which finds a file system by label or UUID.
 pub(crate) const FINDFS: Applet = Applet::new(
     "findfs",
     findfs,
@@ -19,7 +19,7 @@ const NONE: Spec = Spec::new("", "");
 
 fn findfs(cx: &mut Context<'_>) -> Result<Status> {
     let mut arguments = cx.parse(&NONE);
-    while arguments.next()?.is_some() {}
+    arguments.skip_options()?;
     let operands = arguments.operands_between(1, 1)?;
     let name = &operands[0];
     let Some((tag, value)) = split(name) else {
@@ -81,7 +81,7 @@ fn facts(path: &OsStr) -> Vec<(&'static str, String)> {
     facts
 }
 
-/// `blkid`
+/// The `blkid` applet, which identifies the contents of block devices.
 pub(crate) const BLKID: Applet = Applet::new(
     "blkid",
     blkid,
@@ -122,7 +122,8 @@ fn blkid(cx: &mut Context<'_>) -> Result<Status> {
             }
             'l' => one = true,
             // Devices are always looked at: there is no cache that could be wrong.
-            _ => {}
+            'c' | 'w' | 'p' | 'i' | 'g' | 'k' => {}
+            _ => return Err(arguments.unhandled(option)),
         }
     }
     if !["full", "value", "device", "export", "udev"].contains(&format.as_str()) {

@@ -10,7 +10,7 @@ use rustix::mount::{MountFlags, UnmountFlags, mount_remount, unmount};
 
 use crate::table::{self, Entry};
 
-/// `umount`
+/// The `umount` applet, which unmounts file systems.
 pub(crate) const UMOUNT: Applet = Applet::new(
     "umount",
     umount,
@@ -62,7 +62,9 @@ fn umount(cx: &mut Context<'_>) -> Result<Status> {
             'q' => settings.quiet = true,
             't' => kind = Some(arguments.text()?),
             'O' => chosen = Some(arguments.text()?),
-            _ => {}
+            // Accepted for compatibility; no effect.
+            'n' | 'i' | 'c' => {}
+            _ => return Err(arguments.unhandled(option)),
         }
     }
     let operands = arguments.operands_between(usize::from(!all), usize::MAX)?;

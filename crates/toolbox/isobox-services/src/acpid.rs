@@ -12,7 +12,7 @@ use rustix::fs::{Mode, OFlags};
 
 use crate::daemon::{self, Events};
 
-/// `acpid`
+/// The `acpid` applet, which runs programs on ACPI events.
 pub(crate) const ACPID: Applet = Applet::new(
     "acpid",
     acpid,
@@ -62,12 +62,13 @@ fn acpid(cx: &mut Context<'_>) -> Result<Status> {
             'd' => debug = true,
             'f' => foreground = true,
             'e' => source = Some(arguments.value()),
-            _ => {
+            'c' | 'l' | 'a' | 'M' | 'p' | 'g' | 'm' | 's' | 'S' | 'v' => {
                 let value = arguments.value();
                 if let Some(path) = paths.iter_mut().find(|(letter, _)| *letter == option) {
                     path.1 = value;
                 }
             }
+            _ => return Err(arguments.unhandled(option)),
         }
     }
     arguments.operands_between(0, 0)?;
@@ -193,6 +194,7 @@ impl Tables {
             let (signal, ready) = events.wait(&files, None)?;
             while daemon::reap(None, false).is_some() {}
             if matches!(signal, Some(daemon::TERM | daemon::INT | daemon::QUIT)) {
+                // A stale PID file is harmless.
                 std::fs::remove_file(&*pid).ok();
                 return Ok(Status::SUCCESS);
             }

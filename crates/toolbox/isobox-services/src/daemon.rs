@@ -36,6 +36,7 @@ pub(crate) type Body<'b> = &'b mut dyn FnMut(&mut Context<'_>) -> Result<Status>
 pub(crate) fn run(cx: &mut Context<'_>, foreground: bool, body: Body<'_>) -> Result<Status> {
     background::run(cx, foreground, |cx| {
         if !foreground {
+            // This only avoids keeping a file system busy.
             rustix::process::chdir("/").ok();
         }
         body(cx)
@@ -138,6 +139,7 @@ impl PidFile {
     /// `/var/run/NAME.pid`. Where that cannot be written nobody looks for it.
     pub(crate) fn of_service(name: &str) -> Self {
         let path = format!("/var/run/{name}.pid");
+        // The service also works without its PID file.
         write_pid(&path).ok();
         Self(path)
     }
@@ -145,6 +147,7 @@ impl PidFile {
 
 impl Drop for PidFile {
     fn drop(&mut self) {
+        // A stale PID file is harmless.
         std::fs::remove_file(&self.0).ok();
     }
 }

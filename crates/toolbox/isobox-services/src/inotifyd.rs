@@ -10,7 +10,7 @@ use rustix::fs::inotify::{CreateFlags, Reader, WatchFlags, add_watch, init};
 
 use crate::daemon::{self, Events};
 
-/// `inotifyd`
+/// The `inotifyd` applet, which runs a program on file events.
 pub(crate) const INOTIFYD: Applet = Applet::new(
     "inotifyd",
     inotifyd,
@@ -36,7 +36,7 @@ const GONE: u32 = 0x8000;
 
 fn inotifyd(cx: &mut Context<'_>) -> Result<Status> {
     let mut arguments = cx.parse(&SPEC);
-    while arguments.next()?.is_some() {}
+    arguments.skip_options()?;
     let mut words = arguments.operands_between(2, usize::MAX)?;
     let program = words.remove(0);
     let fail = |errno| Error::doing("can't watch", "files", errno);

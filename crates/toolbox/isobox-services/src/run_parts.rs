@@ -6,7 +6,7 @@ use std::path::Path;
 use isobox_applet::{Applet, Context, Error, Place, Result, Spec, Status, number, program};
 use rustix::fs::Mode;
 
-/// `run-parts`
+/// The `run-parts` applet, which runs the programs in a directory.
 pub(crate) const RUN_PARTS: Applet = Applet::new(
     "run-parts",
     run_parts,
@@ -22,8 +22,11 @@ pub(crate) const RUN_PARTS: Applet = Applet::new(
 )
 .at(Place::Bin);
 
-const SPEC: Spec =
-    Spec::new("a:u:v", "arg=:a umask=:u verbose:v reverse:R test:T exit-on-error:E list:L");
+const SPEC: Spec = Spec::new("a:u:v", "arg=:a umask=:u verbose:v reverse test exit-on-error list");
+const OPT_REVERSE: char = SPEC.long_only("reverse");
+const OPT_TEST: char = SPEC.long_only("test");
+const OPT_EXIT_ON_ERROR: char = SPEC.long_only("exit-on-error");
+const OPT_LIST: char = SPEC.long_only("list");
 
 fn run_parts(cx: &mut Context<'_>) -> Result<Status> {
     let mut words = vec![OsString::new()];
@@ -40,10 +43,11 @@ fn run_parts(cx: &mut Context<'_>) -> Result<Status> {
                     parsed.filter(|mask| *mask <= 0o7777).ok_or_else(|| number::invalid(&value))?;
             }
             'v' => verbose = true,
-            'R' => reverse = true,
-            'T' => test = true,
-            'E' => stop = true,
-            _ => list = true,
+            OPT_REVERSE => reverse = true,
+            OPT_TEST => test = true,
+            OPT_EXIT_ON_ERROR => stop = true,
+            OPT_LIST => list = true,
+            _ => return Err(arguments.unhandled(option)),
         }
     }
     let directory = arguments.operands_between(1, 1)?.remove(0);

@@ -17,7 +17,7 @@ use rustix::fs::{Mode, OFlags};
 
 use crate::daemon;
 
-/// `start-stop-daemon`
+/// The `start-stop-daemon` applet, which starts and stops daemons.
 pub(crate) const START_STOP_DAEMON: Applet = Applet::new(
     "start-stop-daemon",
     start_stop_daemon,
@@ -57,10 +57,13 @@ pub(crate) const START_STOP_DAEMON: Applet = Applet::new(
 
 const SPEC: Spec = Spec::new(
     "KSTbqtma:n:s:u:c:d:x:p:O:ovN:R:r:k:g:C",
-    "stop:K start:S status:T background:b quiet:q test:t make-pidfile:m remove-pidfile:Z \
-     output=:O oknodo:o verbose:v nicelevel=:N startas=:a name=:n signal=:s user=:u chuid=:c \
-     group=:g chdir=:d chroot=:r umask=:k exec=:x pidfile=:p retry=:R pid=:P ppid=:Q no-close:C",
+    "stop:K start:S status:T background:b quiet:q test:t make-pidfile:m remove-pidfile output=:O \
+     oknodo:o verbose:v nicelevel=:N startas=:a name=:n signal=:s user=:u chuid=:c group=:g \
+     chdir=:d chroot=:r umask=:k exec=:x pidfile=:p retry=:R pid= ppid= no-close:C",
 );
+const OPT_REMOVE_PIDFILE: char = SPEC.long_only("remove-pidfile");
+const OPT_PID: char = SPEC.long_only("pid");
+const OPT_PPID: char = SPEC.long_only("ppid");
 
 #[derive(Default)]
 struct Options {
@@ -140,7 +143,7 @@ fn start_stop_daemon(cx: &mut Context<'_>) -> Result<Status> {
             'q' => options.quiet = true,
             't' => options.test = true,
             'm' => options.make_pidfile = true,
-            'Z' => options.remove_pidfile = true,
+            OPT_REMOVE_PIDFILE => options.remove_pidfile = true,
             'C' => options.keep_streams = true,
             'o' => options.ok_if_nothing = true,
             'v' => options.quiet = false,
@@ -170,9 +173,10 @@ fn start_stop_daemon(cx: &mut Context<'_>) -> Result<Status> {
             }
             'x' => options.executable = Some(arguments.value()),
             'p' => options.pidfile = Some(arguments.text()?),
-            'P' => options.pid = Some(pid(arguments.text()?)?),
-            'Q' => options.parent = Some(pid(arguments.text()?)?),
-            _ => retry = Some(arguments.text()?),
+            OPT_PID => options.pid = Some(pid(arguments.text()?)?),
+            OPT_PPID => options.parent = Some(pid(arguments.text()?)?),
+            'R' => retry = Some(arguments.text()?),
+            _ => return Err(arguments.unhandled(option)),
         }
     }
     let words = arguments.operands();
@@ -321,6 +325,7 @@ fn stop(cx: &mut Context<'_>, options: &Options) -> Result<Status> {
     if options.remove_pidfile
         && let Some(path) = &options.pidfile
     {
+        // The daemon may have removed the file itself.
         std::fs::remove_file(path).ok();
     }
     Ok(Status::failed_if(stopped.is_empty() && !options.ok_if_nothing))
@@ -338,6 +343,7 @@ fn gone(options: &Options) -> Result<bool> {
             Some(Step::Forever) => {}
             Some(Step::Signal(signal)) => {
                 for pid in options.find()? {
+                    // The process may have exited already.
                     caught::kill(pid, *signal).ok();
                 }
             }
@@ -388,6 +394,7 @@ fn start(cx: &mut Context<'_>, mut options: Options, words: Vec<OsString>) -> Re
         Fork::Parent(child) => child,
         Fork::Child(_guard) => {
             drop(reader);
+            // This fails only for a process group leader, which a new child is not.
             rustix::process::setsid().ok();
             let Ok(Fork::Child(_guard)) = fork() else { exit_now(0) };
             if !options.keep_streams {
@@ -395,6 +402,7 @@ fn start(cx: &mut Context<'_>, mut options: Options, words: Vec<OsString>) -> Re
             }
             let error = become_service(cx, &options, &command);
             cx.warn(&error);
+            // If the parent has gone, nobody is left to learn of the failure.
             std::io::Write::write_all(&mut &writer, b"x").ok();
             exit_now(1)
         }

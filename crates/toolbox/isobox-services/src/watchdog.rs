@@ -10,7 +10,7 @@ use isopod_sys::device::{self, Record};
 
 use crate::daemon::{self, Events, PidFile};
 
-/// `watchdog`
+/// The `watchdog` applet, which feeds a watchdog device.
 pub(crate) const WATCHDOG: Applet = Applet::new(
     "watchdog",
     watchdog,
@@ -45,7 +45,8 @@ fn watchdog(cx: &mut Context<'_>) -> Result<Status> {
         match option {
             'F' => foreground = true,
             'T' => limit = period(&arguments.value())?,
-            _ => pause = Some(period(&arguments.value())?),
+            't' => pause = Some(period(&arguments.value())?),
+            _ => return Err(arguments.unhandled(option)),
         }
     }
     let name = arguments.operands_between(1, 1)?.remove(0);

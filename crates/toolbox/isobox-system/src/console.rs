@@ -10,21 +10,21 @@ use isopod_sys::device::{self, Number, Record};
 use isopod_sys::spawn::{self, Fork, fork};
 use rustix::fs::{Mode, OFlags};
 
-/// `chvt`
+/// The `chvt` applet, which switches the virtual terminal.
 pub(crate) const CHVT: Applet = Applet::new("chvt", chvt, "N\n\nSwitch to virtual terminal N");
-/// `deallocvt`
+/// The `deallocvt` applet, which frees virtual terminals.
 pub(crate) const DEALLOCVT: Applet =
     Applet::new("deallocvt", deallocvt, "[N]\n\nDeallocate unused virtual terminal /dev/ttyN");
-/// `fgconsole`
+/// The `fgconsole` applet, which prints the active virtual terminal's number.
 pub(crate) const FGCONSOLE: Applet = Applet::new("fgconsole", fgconsole, "\n\nGet active console");
-/// `openvt`
+/// The `openvt` applet, which runs a program on a virtual terminal.
 pub(crate) const OPENVT: Applet = Applet::new(
     "openvt",
     openvt,
     "[-c N] [-sw] [PROG ARGS]\n\nRun PROG on an unused virtual terminal\n\n\
     \t-c N\tUse specified VT\n\t-s\tSwitch to the VT\n\t-w\tWait for PROG to exit",
 );
-/// `setconsole`
+/// The `setconsole` applet, which redirects the console's output.
 pub(crate) const SETCONSOLE: Applet = Applet::new(
     "setconsole",
     setconsole,
@@ -33,14 +33,14 @@ pub(crate) const SETCONSOLE: Applet = Applet::new(
     \t-r\tUndo the redirection",
 )
 .at(Place::Sbin);
-/// `setlogcons`
+/// The `setlogcons` applet, which selects the terminal for kernel messages.
 pub(crate) const SETLOGCONS: Applet = Applet::new(
     "setlogcons",
     setlogcons,
     "[N]\n\nSend kernel messages to virtual terminal N (default 0: the active one)",
 )
 .at(Place::UsrSbin);
-/// `beep`
+/// The `beep` applet, which sounds the PC speaker.
 pub(crate) const BEEP: Applet = Applet::new(
     "beep",
     beep,
@@ -77,7 +77,7 @@ fn is_console(file: &impl AsFd) -> bool {
 /// At most one number between the options and the end of the command line.
 fn one_number(cx: &mut Context<'_>, least: usize, range: (usize, usize)) -> Result<Option<usize>> {
     let mut arguments = cx.parse(&NONE);
-    while arguments.next()?.is_some() {}
+    arguments.skip_options()?;
     let operands = arguments.operands_between(least, 1)?;
     operands.first().map(|text| within(text, range)).transpose()
 }
@@ -120,7 +120,7 @@ fn deallocvt(cx: &mut Context<'_>) -> Result<Status> {
 
 fn fgconsole(cx: &mut Context<'_>) -> Result<Status> {
     let mut arguments = cx.parse(&NONE);
-    while arguments.next()?.is_some() {}
+    arguments.skip_options()?;
     arguments.operands_between(0, 0)?;
     let number = active(&open(cx)?)?;
     writeln!(cx.stdout, "{number}")?;
@@ -141,7 +141,9 @@ fn openvt(cx: &mut Context<'_>) -> Result<Status> {
             's' => switch = true,
             'w' => wait = true,
             'l' => login = true,
-            _ => {}
+            // Accepted for compatibility; no effect.
+            'f' | 'v' => {}
+            _ => return Err(arguments.unhandled(option)),
         }
     }
     let mut words = arguments.operands();
@@ -169,6 +171,7 @@ fn openvt(cx: &mut Context<'_>) -> Result<Status> {
     let child = match fork().map_err(failed)? {
         Fork::Parent(child) => child,
         Fork::Child(_guard) => {
+            // The program is started even if it cannot get the terminal.
             rustix::process::setsid().ok();
             device::set(terminal.as_fd(), Number::TakeTerminal, 0).ok();
             let from = terminal.as_raw_fd();
@@ -187,9 +190,11 @@ fn openvt(cx: &mut Context<'_>) -> Result<Status> {
     drop(terminal);
     if wait {
         let pid = rustix::process::Pid::from_raw(child);
+        // Only the program's end matters, not its status.
         rustix::process::waitpid(pid, rustix::process::WaitOptions::empty()).ok();
         if switch {
             activate(&console, before)?;
+            // A console that is still in use stays allocated.
             device::set(console.as_fd(), Number::FreeConsole, number).ok();
         }
     }
@@ -237,10 +242,11 @@ fn beep(cx: &mut Context<'_>) -> Result<Status> {
             'l' => 1,
             'd' => 2,
             'r' => 3,
-            _ => {
+            'n' => {
                 tones.push(DEFAULT);
                 continue;
             }
+            _ => return Err(arguments.unhandled(option)),
         };
         let value = number::unsigned(&arguments.value())?;
         if let Some(tone) = tones.last_mut() {
@@ -254,6 +260,7 @@ fn beep(cx: &mut Context<'_>) -> Result<Status> {
             device::set(speaker.as_fd(), Number::Sound, steps)
                 .map_err(|error| Error::doing("can't play", "the tone", error))?;
             std::thread::sleep(Duration::from_millis(length));
+            // The tone could be started, so nothing else can be tried to stop it.
             device::set(speaker.as_fd(), Number::Sound, 0).ok();
             if left > 0 {
                 std::thread::sleep(Duration::from_millis(delay));

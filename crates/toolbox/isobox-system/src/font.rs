@@ -11,14 +11,14 @@ use rustix::fs::{Mode, OFlags};
 
 use crate::console;
 
-/// `loadfont`
+/// The `loadfont` applet, which loads a console font.
 pub(crate) const LOADFONT: Applet = Applet::new(
     "loadfont",
     loadfont,
     "< font\n\nSet the console font to the one on standard input",
 )
 .at(Place::UsrSbin);
-/// `setfont`
+/// The `setfont` applet, which loads a console font.
 pub(crate) const SETFONT: Applet = Applet::new(
     "setfont",
     setfont,
@@ -43,7 +43,7 @@ struct Font {
 
 fn loadfont(cx: &mut Context<'_>) -> Result<Status> {
     let mut arguments = cx.parse(&NONE);
-    while arguments.next()?.is_some() {}
+    arguments.skip_options()?;
     arguments.operands_between(0, 0)?;
     let mut text = Vec::new();
     isobox_applet::Input::from(cx.stdin).read_to_end(&mut text).map_err(Error::read)?;

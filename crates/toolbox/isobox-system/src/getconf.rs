@@ -5,7 +5,7 @@ use std::ffi::OsStr;
 use isobox_applet::{Applet, Context, Error, Result, Spec, Status};
 use rustix::process::{Resource, getrlimit};
 
-/// `getconf`
+/// The `getconf` applet, which prints system limits and settings.
 pub(crate) const GETCONF: Applet = Applet::new(
     "getconf",
     getconf,
@@ -77,7 +77,7 @@ fn values(path: &OsStr) -> Result<Vec<(&'static str, String)>> {
         ("_NPROCESSORS_ONLN", Some(processors.into())),
         ("_PHYS_PAGES", Some(pages(memory.totalram))),
     ];
-    let text = |number: Option<u64>| number.map_or("undefined".into(), |it| it.to_string());
+    let text = |number: Option<u64>| number.map_or("undefined".into(), |number| number.to_string());
     let numbers = numbers.into_iter().map(|(name, number)| (name, text(number)));
     Ok(numbers.chain(CONSTANTS.map(|(name, value)| (name, value.to_owned()))).collect())
 }

@@ -1,9 +1,9 @@
-//! `id`, `whoami`, `groups`, `logname`: who one is.
+//! `id`, `whoami`, `groups` and `logname`: print the user's identity.
 
 use isobox_applet::users::{self, Names};
 use isobox_applet::{Applet, Context, Error, Result, Spec, Status, utmp};
 
-/// `id`
+/// The `id` applet, which prints user and group IDs.
 pub(crate) const ID: Applet = Applet::new(
     "id",
     id,
@@ -18,7 +18,7 @@ pub(crate) const ID: Applet = Applet::new(
 
 const SPEC: Spec = Spec::new("ugGnra", "user:u group:g groups:G name:n real:r");
 
-/// The numbers of a user or process.
+/// The IDs of a user or process.
 struct Identity {
     uid: u32,
     euid: u32,
@@ -28,6 +28,7 @@ struct Identity {
 }
 
 impl Identity {
+    /// Returns this process's IDs.
     fn own() -> Result<Self> {
         use rustix::process::{getegid, geteuid, getgid, getgroups, getuid};
         let failed = |errno| Error::doing("can't get", "groups", errno);
@@ -40,10 +41,12 @@ impl Identity {
         Ok(identity)
     }
 
+    /// Looks up a user's IDs.
     fn of(name: &str) -> Result<Self> {
         let uid = users::uid_of(name);
         let user = users::users().into_iter().find(|user| Some(user.uid) == uid);
         let user = user.ok_or_else(|| Error::message(format!("unknown user {name}")))?;
+
         let uid = user.uid;
         let gid = user.gid;
         let mut identity = Self { uid, euid: uid, gid, egid: gid, groups: vec![gid] };
@@ -51,6 +54,7 @@ impl Identity {
         Ok(identity)
     }
 
+    /// Adds groups that are not listed yet.
     fn add(&mut self, groups: impl Iterator<Item = u32>) {
         for group in groups {
             if !self.groups.contains(&group) {
@@ -61,7 +65,7 @@ impl Identity {
 }
 
 fn id(cx: &mut Context<'_>) -> Result<Status> {
-    let mut what = None;
+    let mut selection = None;
     let mut by_name = false;
     let mut real = false;
     let mut arguments = cx.parse(&SPEC);
@@ -69,30 +73,34 @@ fn id(cx: &mut Context<'_>) -> Result<Status> {
         match option {
             'n' => by_name = true,
             'r' => real = true,
+            // Accepted for compatibility; no effect.
             'a' => {}
-            option if what.is_some_and(|other| other != option) => {
+            option if selection.is_some_and(|other| other != option) => {
                 return Err(Error::usage("only one of -u, -g, -G may be given"));
             }
-            option => what = Some(option),
+            option => selection = Some(option),
         }
     }
-    if (by_name || real) && what.is_none() {
+    if (by_name || real) && selection.is_none() {
         return Err(Error::usage("-n and -r require -u, -g or -G"));
     }
+
     let operands = arguments.operands_between(0, 1)?;
     let identity = match operands.first() {
         Some(name) => Identity::of(&name.to_string_lossy())?,
         None => Identity::own()?,
     };
+
     let mut names = Names::default();
-    let Some(what) = what else {
-        let line = whole(&identity, &mut names);
+    let Some(selection) = selection else {
+        let line = full_line(&identity, &mut names);
         writeln!(cx.stdout, "{line}")?;
         return Ok(Status::SUCCESS);
     };
+
     let user = if real { identity.uid } else { identity.euid };
     let group = if real { identity.gid } else { identity.egid };
-    let text = match (what, by_name) {
+    let text = match (selection, by_name) {
         ('u', false) => user.to_string(),
         ('u', true) => names.user(user),
         ('g', false) => group.to_string(),
@@ -103,43 +111,46 @@ fn id(cx: &mut Context<'_>) -> Result<Status> {
     Ok(Status::SUCCESS)
 }
 
+/// Formats groups as a list of names or numbers.
 fn list(groups: &[u32], by_name: bool, names: &mut Names) -> String {
     let text = |&group: &u32| if by_name { names.group(group) } else { group.to_string() };
     groups.iter().map(text).collect::<Vec<String>>().join(" ")
 }
 
-/// `uid=0(root) gid=0(root) groups=0(root)`
-fn whole(identity: &Identity, names: &mut Names) -> String {
-    let with = |number: u32, name: Option<String>| match name {
+/// Formats the default output: `uid=0(root) gid=0(root) groups=0(root)`.
+fn full_line(identity: &Identity, names: &mut Names) -> String {
+    let with_name = |number: u32, name: Option<String>| match name {
         Some(name) => format!("{number}({name})"),
         None => number.to_string(),
     };
+
     let mut line = format!(
         "uid={} gid={}",
-        with(identity.uid, names.known_user(identity.uid)),
-        with(identity.gid, names.known_group(identity.gid))
+        with_name(identity.uid, names.known_user(identity.uid)),
+        with_name(identity.gid, names.known_group(identity.gid))
     );
     if identity.euid != identity.uid {
-        let shown = with(identity.euid, names.known_user(identity.euid));
+        let shown = with_name(identity.euid, names.known_user(identity.euid));
         line.push_str(&format!(" euid={shown}"));
     }
     if identity.egid != identity.gid {
-        let shown = with(identity.egid, names.known_group(identity.egid));
+        let shown = with_name(identity.egid, names.known_group(identity.egid));
         line.push_str(&format!(" egid={shown}"));
     }
+
     let groups: Vec<String> =
-        identity.groups.iter().map(|&group| with(group, names.known_group(group))).collect();
+        identity.groups.iter().map(|&group| with_name(group, names.known_group(group))).collect();
     line.push_str(&format!(" groups={}", groups.join(",")));
     line
 }
 
-/// `whoami`
+/// The `whoami` applet, which prints the effective user's name.
 pub(crate) const WHOAMI: Applet =
     Applet::new("whoami", whoami, "\n\nPrint the effective user name").in_process();
-/// `groups`
+/// The `groups` applet, which prints a user's groups.
 pub(crate) const GROUPS: Applet =
     Applet::new("groups", groups, "[USER]\n\nPrint the groups that a user belongs to").in_process();
-/// `logname`
+/// The `logname` applet, which prints the login name.
 pub(crate) const LOGNAME: Applet =
     Applet::new("logname", logname, "\n\nPrint the login name").in_process();
 
@@ -147,8 +158,9 @@ const NONE: Spec = Spec::new("", "");
 
 fn whoami(cx: &mut Context<'_>) -> Result<Status> {
     let mut arguments = cx.parse(&NONE);
-    while arguments.next()?.is_some() {}
+    arguments.skip_options()?;
     arguments.operands_between(0, 0)?;
+
     let uid = rustix::process::geteuid().as_raw();
     let name = Names::default().known_user(uid);
     let name = name.ok_or_else(|| Error::message(format!("unknown uid {uid}")))?;
@@ -158,12 +170,13 @@ fn whoami(cx: &mut Context<'_>) -> Result<Status> {
 
 fn groups(cx: &mut Context<'_>) -> Result<Status> {
     let mut arguments = cx.parse(&NONE);
-    while arguments.next()?.is_some() {}
+    arguments.skip_options()?;
     let operands = arguments.operands_between(0, 1)?;
     let identity = match operands.first() {
         Some(name) => Identity::of(&name.to_string_lossy())?,
         None => Identity::own()?,
     };
+
     let mut names = Names::default();
     let line = list(&identity.groups, true, &mut names);
     writeln!(cx.stdout, "{line}")?;
@@ -182,9 +195,11 @@ fn user_of_terminal(cx: &Context<'_>) -> Option<String> {
 
 fn logname(cx: &mut Context<'_>) -> Result<Status> {
     let mut arguments = cx.parse(&NONE);
-    while arguments.next()?.is_some() {}
+    arguments.skip_options()?;
     arguments.operands_between(0, 0)?;
-    // The kernel remembers who logged in, if whatever let them in told it.
+
+    // The audit system keeps the login user, if the login program recorded one. Otherwise, ask
+    // utmp.
     let text = std::fs::read_to_string("/proc/self/loginuid").unwrap_or_default();
     let uid = text.trim().parse().ok().filter(|&uid| uid != u32::MAX);
     let name = uid.and_then(|uid| Names::default().known_user(uid));

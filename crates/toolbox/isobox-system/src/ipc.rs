@@ -5,7 +5,7 @@ use isobox_applet::users::Names;
 use isobox_applet::{Applet, Context, Error, Result, Spec, Status, number};
 use isopod_sys::ipc::{Kind, queue_capacity, remove, semaphore};
 
-/// `ipcs`
+/// The `ipcs` applet, which lists System V IPC objects.
 pub(crate) const IPCS: Applet = Applet::new(
     "ipcs",
     ipcs,
@@ -23,7 +23,7 @@ pub(crate) const IPCS: Applet = Applet::new(
      \t-u\tShow a usage summary\n\
      \t-i ID\tShow details of one resource",
 );
-/// `ipcrm`
+/// The `ipcrm` applet, which removes System V IPC objects.
 pub(crate) const IPCRM: Applet = Applet::new(
     "ipcrm",
     ipcrm,
@@ -207,7 +207,8 @@ fn ipcs(cx: &mut Context<'_>) -> Result<Status> {
             'a' => wanted.extend(['q', 'm', 's']),
             'q' | 'm' | 's' => wanted.push(option),
             'i' => one = Some(number::unsigned(&arguments.value())?),
-            _ => view = option,
+            't' | 'c' | 'p' | 'l' | 'u' => view = option,
+            _ => return Err(arguments.unhandled(option)),
         }
     }
     arguments.operands_between(0, 0)?;

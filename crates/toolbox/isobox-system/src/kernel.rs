@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use isobox_applet::{Applet, Context, Error, Place, Result, Spec, Status, errno_text, tree};
 use rustix::fs::{AtFlags, FileType, Mode, OFlags};
 
-/// `sysctl`
+/// The `sysctl` applet, which reads and sets kernel parameters.
 pub(crate) const SYSCTL: Applet = Applet::new(
     "sysctl",
     sysctl,
@@ -51,7 +51,8 @@ fn sysctl(cx: &mut Context<'_>) -> Result<Status> {
             'n' => settings.values_only = true,
             'N' => settings.names_only = true,
             'e' => settings.ignore_unknown = true,
-            _ => settings.quiet = true,
+            'q' => settings.quiet = true,
+            _ => return Err(arguments.unhandled(option)),
         }
     }
     let words = arguments.operands();
@@ -206,7 +207,7 @@ fn key_of(path: &Path) -> String {
         .collect()
 }
 
-/// `lsmod`
+/// The `lsmod` applet, which lists the loaded modules.
 pub(crate) const LSMOD: Applet =
     Applet::new("lsmod", lsmod, "\n\nList loaded kernel modules").at(Place::Sbin);
 
@@ -214,7 +215,7 @@ const NONE: Spec = Spec::new("", "");
 
 fn lsmod(cx: &mut Context<'_>) -> Result<Status> {
     let mut arguments = cx.parse(&NONE);
-    while arguments.next()?.is_some() {}
+    arguments.skip_options()?;
     arguments.operands_between(0, 0)?;
     let path = "/proc/modules";
     let text = std::fs::read_to_string(path).map_err(|error| Error::path(path, error))?;
@@ -229,7 +230,7 @@ fn lsmod(cx: &mut Context<'_>) -> Result<Status> {
     Ok(Status::SUCCESS)
 }
 
-/// `mountpoint`
+/// The `mountpoint` applet, which tests whether a path is a mount point.
 pub(crate) const MOUNTPOINT: Applet = Applet::new(
     "mountpoint",
     mountpoint,
@@ -255,7 +256,8 @@ fn mountpoint(cx: &mut Context<'_>) -> Result<Status> {
             'q' => quiet = true,
             'd' => numbers = true,
             'n' => named = true,
-            _ => device = true,
+            'x' => device = true,
+            _ => return Err(arguments.unhandled(option)),
         }
     }
     let operands = arguments.operands_between(1, 1)?;

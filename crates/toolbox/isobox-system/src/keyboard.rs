@@ -11,21 +11,21 @@ use rustix::termios::{OptionalActions, tcgetattr, tcsetattr};
 
 use crate::console;
 
-/// `loadkmap`
+/// The `loadkmap` applet, which loads a binary keymap.
 pub(crate) const LOADKMAP: Applet = Applet::new(
     "loadkmap",
     loadkmap,
     "< keymap\n\nSet the console keymap from a binary keymap on stdin",
 )
 .at(Place::Sbin);
-/// `dumpkmap`
+/// The `dumpkmap` applet, which prints the binary keymap.
 pub(crate) const DUMPKMAP: Applet = Applet::new(
     "dumpkmap",
     dumpkmap,
     "> keymap\n\nWrite the console keymap to stdout in binary form",
 )
 .at(Place::Bin);
-/// `kbd_mode`
+/// The `kbd_mode` applet, which prints or sets the keyboard's mode.
 pub(crate) const KBD_MODE: Applet = Applet::new(
     "kbd_mode",
     kbd_mode,
@@ -34,7 +34,7 @@ pub(crate) const KBD_MODE: Applet = Applet::new(
     \t-u\tUnicode (utf-8)\n\t-C TTY\tAffect TTY",
 )
 .at(Place::Bin);
-/// `setkeycodes`
+/// The `setkeycodes` applet, which maps scan codes to key codes.
 pub(crate) const SETKEYCODES: Applet = Applet::new(
     "setkeycodes",
     setkeycodes,
@@ -42,7 +42,7 @@ pub(crate) const SETKEYCODES: Applet = Applet::new(
     for keys that the kernel does not recognize.\n\n\
     Give SCANCODE in hex (xx or e0xx) and KEYCODE in decimal.",
 );
-/// `showkey`
+/// The `showkey` applet, which prints the codes of pressed keys.
 pub(crate) const SHOWKEY: Applet = Applet::new(
     "showkey",
     showkey,
@@ -63,7 +63,7 @@ const WRITTEN: [usize; 10] = [0, 1, 2, 4, 5, 6, 8, 9, 10, 12];
 
 fn no_operands(cx: &mut Context<'_>) -> Result<()> {
     let mut arguments = cx.parse(&NONE);
-    while arguments.next()?.is_some() {}
+    arguments.skip_options()?;
     // A file's name here would be a mistake: without `<` this would wait for ever.
     arguments.operands_between(0, 0).map(drop)
 }
@@ -133,7 +133,8 @@ fn kbd_mode(cx: &mut Context<'_>) -> Result<Status> {
             'a' => wanted = Some(1),
             'k' => wanted = Some(2),
             'u' => wanted = Some(3),
-            _ => terminal = Some(arguments.value()),
+            'C' => terminal = Some(arguments.value()),
+            _ => return Err(arguments.unhandled(option)),
         }
     }
     arguments.operands_between(0, 0)?;
@@ -153,7 +154,7 @@ fn kbd_mode(cx: &mut Context<'_>) -> Result<Status> {
 
 fn setkeycodes(cx: &mut Context<'_>) -> Result<Status> {
     let mut arguments = cx.parse(&NONE);
-    while arguments.next()?.is_some() {}
+    arguments.skip_options()?;
     let words = arguments.operands_between(2, usize::MAX)?;
     if words.len() % 2 == 1 {
         return Err(Error::usage("missing keycode after the last scancode"));

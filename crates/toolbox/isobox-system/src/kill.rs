@@ -1,4 +1,4 @@
-//! `kill`: sends signals by number of the process.
+//! `kill`: signals processes by ID.
 
 use std::ffi::OsString;
 
@@ -7,7 +7,7 @@ use isopod_sys::caught;
 
 use crate::signals;
 
-/// `kill`
+/// The `kill` applet, which signals processes by ID.
 pub(crate) const KILL: Applet = Applet::new(
     "kill",
     kill,
@@ -23,6 +23,7 @@ fn kill(cx: &mut Context<'_>) -> Result<Status> {
     if matches!(first.as_str(), "-l" | "-L" | "--list") {
         return list(cx, &words[1..]);
     }
+
     let mut signal = signals::TERM;
     if matches!(first.as_str(), "-s" | "-n" | "--signal") {
         let name = words.get(1).ok_or_else(|| Error::usage("no signal given"))?;
@@ -34,12 +35,14 @@ fn kill(cx: &mut Context<'_>) -> Result<Status> {
         signal = signals::parse(name)?;
         words.remove(0);
     }
+
     if words.first().is_some_and(|word| word == "--") {
         words.remove(0);
     }
     if words.is_empty() {
         return Err(Error::usage("you need to specify whom to kill"));
     }
+
     for word in words {
         let text = word.to_string_lossy();
         let Ok(target) = text.parse::<i32>() else {
@@ -54,11 +57,13 @@ fn kill(cx: &mut Context<'_>) -> Result<Status> {
     Ok(cx.status())
 }
 
-/// All names, or the other half of each that is given. An exit status of a shell counts as well.
+/// Lists all signals, or converts each word between name and number. An exit status above 128
+/// stands for its signal.
 fn list(cx: &mut Context<'_>, words: &[OsString]) -> Result<Status> {
     if words.is_empty() {
         signals::list(cx)?;
     }
+
     for word in words {
         let text = word.to_string_lossy();
         let name_of = |number: i32| {

@@ -4,7 +4,7 @@ use isobox_applet::time::Civil;
 use isobox_applet::utmp::{self, Record};
 use isobox_applet::{Applet, Context, Error, Result, Spec, Status, number};
 
-/// `last`
+/// The `last` applet, which lists past logins.
 pub(crate) const LAST: Applet = Applet::new(
     "last",
     last,
@@ -35,7 +35,8 @@ fn last(cx: &mut Context<'_>) -> Result<Status> {
         match option {
             'W' => wide = true,
             'f' => path = arguments.value(),
-            _ => limit = usize::try_from(number::unsigned(&arguments.value())?).unwrap_or(limit),
+            'n' => limit = usize::try_from(number::unsigned(&arguments.value())?).unwrap_or(limit),
+            _ => return Err(arguments.unhandled(option)),
         }
     }
     arguments.operands_between(0, 0)?;

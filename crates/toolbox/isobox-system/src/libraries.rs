@@ -7,11 +7,11 @@ use std::path::Path;
 
 use isobox_applet::{Applet, Context, Error, Place, Result, Spec, Status};
 
-/// `ldd`
+/// The `ldd` applet, which lists a program's shared libraries.
 pub(crate) const LDD: Applet =
     Applet::new("ldd", ldd, "FILE...\n\nList the shared libraries that programs need");
 
-/// `ldconfig`
+/// The `ldconfig` applet, which updates the links of shared libraries.
 pub(crate) const LDCONFIG: Applet = Applet::new(
     "ldconfig",
     ldconfig,
@@ -32,7 +32,7 @@ const HEADER_BYTES: usize = 4096;
 
 fn ldd(cx: &mut Context<'_>) -> Result<Status> {
     let mut arguments = cx.parse(&LDD_SPEC);
-    while arguments.next()?.is_some() {}
+    arguments.skip_options()?;
     let files = arguments.operands_between(1, usize::MAX)?;
 
     // Only the system's own linkers are run, never one that a file names elsewhere.
@@ -72,7 +72,9 @@ fn ldconfig(cx: &mut Context<'_>) -> Result<Status> {
 
     for directory in arguments.operands() {
         let entries = fs::read_dir(&directory).map_err(|error| Error::path(&directory, error))?;
-        for entry in entries.flatten().filter(|it| it.file_type().is_ok_and(|it| it.is_file())) {
+        for entry in
+            entries.flatten().filter(|entry| entry.file_type().is_ok_and(|kind| kind.is_file()))
+        {
             let name = entry.file_name();
             if memchr::memmem::find(name.as_bytes(), b".so").is_none() {
                 continue;
@@ -85,6 +87,7 @@ fn ldconfig(cx: &mut Context<'_>) -> Result<Status> {
 
             let link = Path::new(&directory).join(soname);
             if links && (link.is_symlink() || !link.exists()) {
+                // Usually there is no old link. If one stays, creating the new one fails.
                 fs::remove_file(&link).ok();
                 std::os::unix::fs::symlink(&name, &link)
                     .map_err(|error| Error::path(&link, error))?;
@@ -108,7 +111,8 @@ fn soname(file: &[u8]) -> Option<&[u8]> {
     let dynamic = sections.clone().find(|header| number(header, 4, 4) == Some(SHT_DYNAMIC))?;
     let strings = contents(sections.clone().nth(number(dynamic, 40, 4)?)?)?;
 
-    let entry = contents(dynamic)?.chunks(16).find(|it| number(it, 0, 8) == Some(DT_SONAME))?;
+    let entry =
+        contents(dynamic)?.chunks(16).find(|entry| number(entry, 0, 8) == Some(DT_SONAME))?;
     let name = strings.get(number(entry, 8, 8)?..)?.split(|&byte| byte == 0).next()?;
     (!name.is_empty() && !name.contains(&b'/')).then_some(name)
 }

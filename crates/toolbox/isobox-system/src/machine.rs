@@ -4,7 +4,7 @@ use std::ffi::CStr;
 
 use isobox_applet::{Applet, Context, Place, Result, Spec, Status};
 
-/// `uname`
+/// The `uname` applet, which prints the kernel's name and version.
 pub(crate) const UNAME: Applet = Applet::new(
     "uname",
     uname,
@@ -22,7 +22,7 @@ pub(crate) const UNAME: Applet = Applet::new(
 )
 .at(Place::Bin)
 .in_process();
-/// `arch`
+/// The `arch` applet, which prints the machine's architecture.
 pub(crate) const ARCH: Applet =
     Applet::new("arch", arch, "\n\nPrint the machine architecture").at(Place::Bin).in_process();
 
@@ -72,7 +72,7 @@ fn uname(cx: &mut Context<'_>) -> Result<Status> {
 
 fn arch(cx: &mut Context<'_>) -> Result<Status> {
     let mut arguments = cx.parse(&NONE);
-    while arguments.next()?.is_some() {}
+    arguments.skip_options()?;
     arguments.operands_between(0, 0)?;
     writeln!(cx.stdout, "{}", text(rustix::system::uname().machine()))?;
     Ok(Status::SUCCESS)

@@ -4,7 +4,7 @@ use isobox_applet::{Applet, Context, Error, Result, Spec, Status};
 
 use crate::process::{self, Process};
 
-/// `pmap`
+/// The `pmap` applet, which prints a process's memory map.
 pub(crate) const PMAP: Applet = Applet::new(
     "pmap",
     pmap,
@@ -13,7 +13,7 @@ pub(crate) const PMAP: Applet = Applet::new(
      \t-x\tAlso show resident and dirty sizes\n\
      \t-q\tOmit the header and total",
 );
-/// `pwdx`
+/// The `pwdx` applet, which prints a process's working directory.
 pub(crate) const PWDX: Applet =
     Applet::new("pwdx", pwdx, "PID...\n\nPrint the working directories of processes");
 
@@ -128,7 +128,7 @@ fn show(cx: &mut Context<'_>, process: &Process, extended: bool, quiet: bool) ->
 
 fn pwdx(cx: &mut Context<'_>) -> Result<Status> {
     let mut arguments = cx.parse(&NONE);
-    while arguments.next()?.is_some() {}
+    arguments.skip_options()?;
     for operand in arguments.operands_between(1, usize::MAX)? {
         let text = operand.to_string_lossy();
         let pid = text.rsplit('/').next().unwrap_or_default();

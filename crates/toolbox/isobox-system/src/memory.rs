@@ -1,11 +1,11 @@
-//! `free`, `uptime`, `nproc`: what the machine has, and how it does.
+//! `free`, `uptime` and `nproc`: report the machine's memory, load and processors.
 
 use std::collections::HashMap;
 
 use isobox_applet::time::{Civil, now};
 use isobox_applet::{Applet, Context, Error, Result, Spec, Status, number};
 
-/// `free`
+/// The `free` applet, which reports memory usage.
 pub(crate) const FREE: Applet = Applet::new(
     "free",
     free,
@@ -27,6 +27,7 @@ fn free(cx: &mut Context<'_>) -> Result<Status> {
         unit = option;
     }
     arguments.operands_between(0, 0)?;
+
     let memory = meminfo()?;
     let kib = |name: &str| memory.get(name).copied().unwrap_or(0);
     let cache = kib("Buffers") + kib("Cached") + kib("SReclaimable");
@@ -39,6 +40,7 @@ fn free(cx: &mut Context<'_>) -> Result<Status> {
         'h' => number::human(kib << 10, 1024),
         _ => kib.to_string(),
     };
+
     writeln!(
         cx.stdout,
         "              total        used        free      shared  buff/cache   available"
@@ -47,6 +49,7 @@ fn free(cx: &mut Context<'_>) -> Result<Status> {
     for value in [total, used, kib("MemFree"), kib("Shmem"), cache, kib("MemAvailable")] {
         write!(cx.stdout, " {:>11}", show(value))?;
     }
+
     write!(cx.stdout, "\nSwap: ")?;
     let swap = kib("SwapTotal");
     for value in [swap, swap.saturating_sub(kib("SwapFree")), kib("SwapFree")] {
@@ -56,7 +59,7 @@ fn free(cx: &mut Context<'_>) -> Result<Status> {
     Ok(Status::SUCCESS)
 }
 
-/// `/proc/meminfo`, in KiB.
+/// Reads `/proc/meminfo`, whose sizes are in KiB.
 fn meminfo() -> Result<HashMap<String, u64>> {
     let path = "/proc/meminfo";
     let text = std::fs::read_to_string(path).map_err(|error| Error::path(path, error))?;
@@ -68,7 +71,7 @@ fn meminfo() -> Result<HashMap<String, u64>> {
     Ok(text.lines().filter_map(line).collect())
 }
 
-/// `uptime`
+/// The `uptime` applet, which reports the uptime and load.
 pub(crate) const UPTIME: Applet = Applet::new(
     "uptime",
     uptime,
@@ -80,7 +83,7 @@ pub(crate) const UPTIME: Applet = Applet::new(
 
 const UPTIME_SPEC: Spec = Spec::new("ps", "pretty:p since:s");
 
-/// Seconds since the machine started.
+/// Returns the seconds since the boot.
 pub(crate) fn uptime_seconds() -> f64 {
     let text = std::fs::read_to_string("/proc/uptime").unwrap_or_default();
     let first = text.split_ascii_whitespace().next().and_then(|number| number.parse().ok());
@@ -94,6 +97,7 @@ fn uptime(cx: &mut Context<'_>) -> Result<Status> {
         form = Some(option);
     }
     arguments.operands_between(0, 0)?;
+
     let up = uptime_seconds() as i64;
     let (now, _) = now();
     match form {
@@ -118,7 +122,7 @@ fn uptime(cx: &mut Context<'_>) -> Result<Status> {
     Ok(Status::SUCCESS)
 }
 
-/// `3 days,  4:05`, or minutes alone.
+/// Formats an uptime as `3 days,  4:05`, with `5 min` for the part below an hour.
 fn since(seconds: i64) -> String {
     let days = seconds / 86_400;
     let hours = seconds / 3600 % 24;
@@ -131,6 +135,7 @@ fn since(seconds: i64) -> String {
     }
 }
 
+/// Formats an uptime for `-p`: `1 day, 2 hours, 3 minutes`.
 fn in_words(seconds: i64) -> String {
     let parts = [
         (seconds / 604_800, "week"),
@@ -146,7 +151,7 @@ fn in_words(seconds: i64) -> String {
     words.join(", ")
 }
 
-/// `nproc`
+/// The `nproc` applet, which prints the number of processors.
 pub(crate) const NPROC: Applet = Applet::new(
     "nproc",
     nproc,
@@ -157,7 +162,9 @@ pub(crate) const NPROC: Applet = Applet::new(
 )
 .in_process();
 
-const NPROC_SPEC: Spec = Spec::new("", "all:a ignore=:i");
+const NPROC_SPEC: Spec = Spec::new("", "all ignore=");
+const OPT_ALL: char = NPROC_SPEC.long_only("all");
+const OPT_IGNORE: char = NPROC_SPEC.long_only("ignore");
 
 fn nproc(cx: &mut Context<'_>) -> Result<Status> {
     let mut all = false;
@@ -165,28 +172,33 @@ fn nproc(cx: &mut Context<'_>) -> Result<Status> {
     let mut arguments = cx.parse(&NPROC_SPEC);
     while let Some(option) = arguments.next()? {
         match option {
-            'a' => all = true,
-            _ => ignored = number::unsigned(&arguments.value())?,
+            OPT_ALL => all = true,
+            OPT_IGNORE => ignored = number::unsigned(&arguments.value())?,
+            _ => return Err(arguments.unhandled(option)),
         }
     }
     arguments.operands_between(0, 0)?;
-    let mine = || rustix::thread::sched_getaffinity(None).map_or(1, |set| u64::from(set.count()));
-    // What programs that use OpenMP go by; a list counts by its first number.
+
+    let available =
+        || rustix::thread::sched_getaffinity(None).map_or(1, |set| u64::from(set.count()));
+    // As in GNU's `nproc`, OpenMP's variables override the count. Of a list, the first number
+    // counts.
     let variable = |name: &str| {
         let value = cx.variables.get(name)?.into_string().ok()?;
         value.split(',').next()?.trim().parse().ok().filter(|&count: &u64| count > 0)
     };
+
     let count = if all {
-        present().unwrap_or_else(mine)
+        present().unwrap_or_else(available)
     } else {
-        let count = variable("OMP_NUM_THREADS").unwrap_or_else(mine);
+        let count = variable("OMP_NUM_THREADS").unwrap_or_else(available);
         count.min(variable("OMP_THREAD_LIMIT").unwrap_or(u64::MAX))
     };
     writeln!(cx.stdout, "{}", count.saturating_sub(ignored).max(1))?;
     Ok(Status::SUCCESS)
 }
 
-/// Processors of the machine, from a list such as `0-3,8`.
+/// Counts the installed processors, from a list such as `0-3,8`.
 fn present() -> Option<u64> {
     let list = std::fs::read_to_string("/sys/devices/system/cpu/present").ok()?;
     list.trim()

@@ -9,7 +9,7 @@ use isobox_applet::users::Names;
 use isobox_applet::{Applet, Context, Error, Result, Spec, Status, utmp};
 use rustix::fs::{Mode, OFlags};
 
-/// `wall`
+/// The `wall` applet, which writes to all users' terminals.
 pub(crate) const WALL: Applet = Applet::new(
     "wall",
     wall,
@@ -17,7 +17,7 @@ pub(crate) const WALL: Applet = Applet::new(
      Broadcast FILE (or stdin) to every user's terminal\n\n\
      \t-n\tDo not print the banner",
 );
-/// `mesg`
+/// The `mesg` applet, which allows or forbids writes to the terminal.
 pub(crate) const MESG: Applet = Applet::new(
     "mesg",
     mesg,
@@ -71,7 +71,7 @@ fn wall(cx: &mut Context<'_>) -> Result<Status> {
 
 fn mesg(cx: &mut Context<'_>) -> Result<Status> {
     let mut arguments = cx.parse(&NONE);
-    while arguments.next()?.is_some() {}
+    arguments.skip_options()?;
     let operand = arguments.operands_between(0, 1)?.pop();
     if !cx.stdin_is_terminal() {
         return Err(Error::message("not a tty"));

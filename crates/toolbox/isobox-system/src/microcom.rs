@@ -8,7 +8,7 @@ use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::fs::{Mode, OFlags};
 use rustix::termios::{OptionalActions, tcgetattr, tcsendbreak, tcsetattr};
 
-/// `microcom`
+/// The `microcom` applet, which connects to a serial line.
 pub(crate) const MICROCOM: Applet = Applet::new(
     "microcom",
     microcom,
@@ -41,7 +41,8 @@ fn microcom(cx: &mut Context<'_>) -> Result<Status> {
         match option {
             's' => speed = u32::try_from(given).map_err(|_| number::invalid(&value))?,
             'd' => delay = Some(Duration::from_millis(given)),
-            _ => limit = Some(Duration::from_millis(given)),
+            't' => limit = Some(Duration::from_millis(given)),
+            _ => return Err(arguments.unhandled(option)),
         }
     }
     let name = arguments.operands_between(1, 1)?.remove(0);
@@ -50,6 +51,7 @@ fn microcom(cx: &mut Context<'_>) -> Result<Status> {
     // Other programs for serial lines look for the same file, which they may not read as binary.
     let locked = match std::fs::File::create_new(&lock) {
         Ok(mut file) => {
+            // The lock is the file's existence; the PID in it is advisory.
             std::io::Write::write_all(&mut file, format!("{:4}\n", std::process::id()).as_bytes())
                 .ok();
             true
@@ -61,6 +63,7 @@ fn microcom(cx: &mut Context<'_>) -> Result<Status> {
     };
     let outcome = talk(cx, &name, special, speed, (delay, limit));
     if locked {
+        // A stale lock names a process that has exited.
         std::fs::remove_file(&lock).ok();
     }
     outcome
@@ -78,6 +81,7 @@ fn talk(
     let line = cx.open_with(name, flags, Mode::empty())?;
     rustix::fs::fcntl_setfl(&line, OFlags::RDWR).map_err(fail)?;
     for signal in ENDING {
+        // These signals can always be caught.
         caught::set_action(signal, Action::Catch).ok();
     }
     let line_before = tcgetattr(&line).map_err(fail)?;
@@ -88,9 +92,11 @@ fn talk(
     let own_before = tcgetattr(cx.stdin).ok();
     if let Some(mut settings) = own_before.clone() {
         settings.make_raw();
+        // The session also works if the terminal keeps its mode.
         tcsetattr(cx.stdin, OptionalActions::Flush, &settings).ok();
     }
     let outcome = copy(cx, &line, special, delay, limit);
+    // Restoring is best effort; either device may be gone.
     tcsetattr(&line, OptionalActions::Flush, &line_before).ok();
     if let Some(before) = own_before {
         tcsetattr(cx.stdin, OptionalActions::Flush, &before).ok();
@@ -133,6 +139,7 @@ fn copy(
                 Ok(1) => {
                     write_all(line.as_fd(), &byte).map_err(Error::output)?;
                     if delay.is_some() {
+                        // This is only a pause, which may end early.
                         poll(&mut [PollFd::new(line, PollFlags::IN)], pause(delay).as_ref()).ok();
                     }
                 }

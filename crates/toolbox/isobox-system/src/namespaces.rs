@@ -40,7 +40,7 @@ const KINDS: [Kind; 8] = [
     kind('m', NEW_MOUNT, "mnt"),
 ];
 
-/// `unshare`
+/// The `unshare` applet, which runs a program in new namespaces.
 pub(crate) const UNSHARE: Applet = Applet::new(
     "unshare",
     unshare,
@@ -70,9 +70,15 @@ pub(crate) const UNSHARE: Applet = Applet::new(
 const UNSHARE_SPEC: Spec = Spec::new(
     "+muinpUCTfrcR:w:S:G:",
     "mount=?:m uts=?:u ipc=?:i net=?:n pid=?:p user=?:U cgroup=?:C time=?:T fork:f \
-     map-root-user:r map-current-user:c map-users=:1 map-groups=:2 mount-proc=?:3 propagation=:4 \
-     setgroups=:5 kill-child=?:6 root=:R wd=:w setuid=:S setgid=:G",
+     map-root-user:r map-current-user:c map-users= map-groups= mount-proc=? propagation= \
+     setgroups= kill-child=? root=:R wd=:w setuid=:S setgid=:G",
 );
+const OPT_MAP_USERS: char = UNSHARE_SPEC.long_only("map-users");
+const OPT_MAP_GROUPS: char = UNSHARE_SPEC.long_only("map-groups");
+const OPT_MOUNT_PROC: char = UNSHARE_SPEC.long_only("mount-proc");
+const OPT_PROPAGATION: char = UNSHARE_SPEC.long_only("propagation");
+const OPT_SETGROUPS: char = UNSHARE_SPEC.long_only("setgroups");
+const OPT_KILL_CHILD: char = UNSHARE_SPEC.long_only("kill-child");
 
 #[derive(Default)]
 struct Plan {
@@ -113,25 +119,25 @@ fn unshare(cx: &mut Context<'_>) -> Result<Status> {
                 plan.users = Some(format!("{} {uid} 1", inner(uid)));
                 plan.groups = Some(format!("{} {gid} 1", inner(gid)));
             }
-            '1' => {
+            OPT_MAP_USERS => {
                 (plan.flags, plan.users) = (plan.flags | NEW_USER, Some(map(&arguments.text()?)?))
             }
-            '2' => {
+            OPT_MAP_GROUPS => {
                 (plan.flags, plan.groups) = (plan.flags | NEW_USER, Some(map(&arguments.text()?)?))
             }
-            '3' => {
+            OPT_MOUNT_PROC => {
                 plan.flags |= NEW_MOUNT;
                 plan.proc = Some(arguments.optional_value().unwrap_or_else(|| "/proc".into()));
             }
-            '4' => plan.propagation = propagation(&arguments.text()?)?,
-            '5' => {
+            OPT_PROPAGATION => plan.propagation = propagation(&arguments.text()?)?,
+            OPT_SETGROUPS => {
                 let text = arguments.text()?;
                 if !["allow", "deny"].contains(&text.as_str()) {
                     return Err(Error::usage("--setgroups must be allow or deny"));
                 }
                 plan.set_groups = Some(text);
             }
-            '6' => {
+            OPT_KILL_CHILD => {
                 let signal = arguments.optional_value();
                 let signal = signal.map(|name| crate::signals::parse(&name.to_string_lossy()));
                 forks = true;
@@ -140,7 +146,8 @@ fn unshare(cx: &mut Context<'_>) -> Result<Status> {
             'R' => plan.root = Some(arguments.value()),
             'w' => plan.directory = Some(arguments.value()),
             'S' => plan.uid = Some(id(&arguments.value())?),
-            _ => plan.gid = Some(id(&arguments.value())?),
+            'G' => plan.gid = Some(id(&arguments.value())?),
+            _ => return Err(arguments.unhandled(option)),
         }
     }
     let words = or_shell(cx, arguments.operands());
@@ -197,6 +204,7 @@ impl Gate {
     fn wait(self) {
         drop(self.writer);
         let mut byte = [0];
+        // A byte, the end of the pipe and an error all end the wait.
         isobox_applet::read(self.reader.as_fd(), &mut byte).ok();
     }
 }
@@ -228,6 +236,8 @@ impl Plan {
             Fork::Child(_guard) => {
                 if let Some(signal) = self.dies_with_parent {
                     let signal = rustix::process::Signal::from_named_raw(signal);
+
+                    // This fails only for an invalid signal.
                     rustix::process::set_parent_process_death_signal(signal).ok();
                 }
                 if let Some((gate, _)) = keeper {
@@ -242,6 +252,7 @@ impl Plan {
                 // What the terminal sends is for the program, whose end is waited for.
                 caught::set_action(2, Action::Ignore).ok();
                 if self.dies_with_parent.is_none() {
+                    // This fails only for a signal that cannot be ignored.
                     caught::set_action(15, Action::Ignore).ok();
                 }
                 let kept = keeper.map_or(Ok(()), |(gate, keeper)| {
@@ -255,7 +266,7 @@ impl Plan {
         }
     }
 
-    /// A process that binds this one's new namespaces to files, once it is told to.
+    /// A process that binds this one's new namespaces to files, once it is signalled.
     fn start_keeper(&self, cx: &mut Context<'_>) -> Result<(Gate, i32)> {
         let gate = Gate::new()?;
         let own = std::process::id();
@@ -268,6 +279,7 @@ impl Plan {
                     // A namespace of processes is that of the children.
                     let name = if kind.flag == NEW_PID { "pid_for_children" } else { kind.name };
                     let source = format!("/proc/{own}/ns/{name}");
+                    // If the file cannot be created, the mount below reports it.
                     File::options().append(true).create(true).open(file).ok();
                     if let Err(errno) = mount_bind(&source, file) {
                         cx.warn(&Error::doing("can't bind-mount the namespace at", file, errno));
@@ -350,7 +362,7 @@ fn become_ids(uid: Option<u32>, gid: Option<u32>) -> Result<()> {
     set_ids(uid, gid)
 }
 
-/// `nsenter`
+/// The `nsenter` applet, which runs a program in existing namespaces.
 pub(crate) const NSENTER: Applet = Applet::new(
     "nsenter",
     nsenter,
@@ -377,8 +389,9 @@ pub(crate) const NSENTER: Applet = Applet::new(
 const NSENTER_SPEC: Spec = Spec::new(
     "+t:am::u::i::n::p::U::C::T::r::w::S:G:F",
     "target=:t all:a mount=?:m uts=?:u ipc=?:i net=?:n pid=?:p user=?:U cgroup=?:C time=?:T \
-     root=?:r wd=?:w wdns=?:w setuid=:S setgid=:G no-fork:F preserve-credentials:1",
+     root=?:r wd=?:w wdns=?:w setuid=:S setgid=:G no-fork:F preserve-credentials",
 );
+const OPT_PRESERVE_CREDENTIALS: char = NSENTER_SPEC.long_only("preserve-credentials");
 
 fn nsenter(cx: &mut Context<'_>) -> Result<Status> {
     let mut target = None;
@@ -404,7 +417,8 @@ fn nsenter(cx: &mut Context<'_>) -> Result<Status> {
             'w' => directory = Some(arguments.optional_value()),
             'S' => uid = Some(id(&arguments.value())?),
             'G' => gid = Some(id(&arguments.value())?),
-            _ => keep_ids = true,
+            OPT_PRESERVE_CREDENTIALS => keep_ids = true,
+            _ => return Err(arguments.unhandled(option)),
         }
     }
     let words = or_shell(cx, arguments.operands());
@@ -416,7 +430,7 @@ fn nsenter(cx: &mut Context<'_>) -> Result<Status> {
         for kind in &KINDS {
             let path = of_target(&format!("ns/{}", kind.name))?;
             let own = std::fs::read_link(format!("/proc/self/ns/{}", kind.name)).ok();
-            // One's own cannot be entered anew if it is that of users; kinds may be missing.
+            // One's own cannot be entered again if it is that of users; kinds may be missing.
             let is_other = std::fs::read_link(&path).is_ok_and(|theirs| Some(theirs) != own);
             if is_other && !wanted.iter().any(|(known, _)| known.letter == kind.letter) {
                 wanted.push((kind, None));
@@ -464,6 +478,7 @@ fn nsenter(cx: &mut Context<'_>) -> Result<Status> {
     }
     if enters('p') && !no_fork {
         if let Fork::Parent(child) = fork().map_err(no_process)? {
+            // This fails only for a signal that cannot be ignored.
             caught::set_action(2, Action::Ignore).ok();
             return Ok(outcome(child));
         }

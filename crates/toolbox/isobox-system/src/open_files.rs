@@ -11,7 +11,7 @@ use isopod_sys::caught::kill;
 use crate::process::{self, Process};
 use crate::signals;
 
-/// `lsof`
+/// The `lsof` applet, which lists open files.
 pub(crate) const LSOF: Applet =
     Applet::new("lsof", lsof, "[-p PID,...] [FILE]...\n\nList open files");
 
@@ -62,7 +62,7 @@ fn lsof(cx: &mut Context<'_>) -> Result<Status> {
     Ok(Status::failed_if(!found && !wanted.is_empty()))
 }
 
-/// `fuser`
+/// The `fuser` applet, which finds the processes that use a file or port.
 pub(crate) const FUSER: Applet = Applet::new(
     "fuser",
     fuser,
@@ -182,7 +182,9 @@ fn fuser(cx: &mut Context<'_>) -> Result<Status> {
             '4' => families.push(""),
             '6' => families.push("6"),
             'n' => protocol = Some(arguments.text()?),
-            _ => {}
+            // Accepted for compatibility; no effect.
+            'v' | 'c' => {}
+            _ => return Err(arguments.unhandled(option)),
         }
     }
     if families.is_empty() {

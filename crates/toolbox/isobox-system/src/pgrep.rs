@@ -1,4 +1,4 @@
-//! `pgrep`, `pkill`, `pidof`, `killall`, `killall5`: processes by name, or all of them.
+//! `pgrep`, `pkill`, `pidof`, `killall` and `killall5`: find or signal processes by name.
 
 use std::ffi::OsString;
 use std::os::unix::ffi::OsStrExt;
@@ -12,7 +12,7 @@ use isopod_sys::caught;
 use crate::process::{self, Process, terminal_name};
 use crate::signals;
 
-/// `pgrep`
+/// The `pgrep` applet, which finds processes by pattern.
 pub(crate) const PGREP: Applet = Applet::new(
     "pgrep",
     pgrep,
@@ -34,7 +34,7 @@ pub(crate) const PGREP: Applet = Applet::new(
      \t-t TTY\tMatch controlling terminals\n\
      \t-c\tPrint the number of matches",
 );
-/// `pkill`
+/// The `pkill` applet, which signals processes by pattern.
 pub(crate) const PKILL: Applet = Applet::new(
     "pkill",
     pgrep,
@@ -58,11 +58,13 @@ pub(crate) const PKILL: Applet = Applet::new(
 const SPEC: Spec = Spec::new(
     "flaxivnoced:P:u:U:g:s:t:",
     "full:f list-name:l list-full:a exact:x ignore-case:i inverse:v newest:n oldest:o count:c \
-     echo:e delimiter=:d parent=:P euid=:u uid=:U pgroup=:g session=:s terminal=:t signal=:S",
+     echo:e delimiter=:d parent=:P euid=:u uid=:U pgroup=:g session=:s terminal=:t signal=",
 );
+const OPT_SIGNAL: char = SPEC.long_only("signal");
 
+/// The conditions that a process must meet. An empty list allows any value.
 #[derive(Default)]
-struct Wanted {
+struct Criteria {
     pattern: Option<Regex>,
     full: bool,
     inverse: bool,
@@ -73,13 +75,15 @@ struct Wanted {
     terminals: Vec<String>,
 }
 
+/// Runs `pgrep` or `pkill`.
 fn pgrep(cx: &mut Context<'_>) -> Result<Status> {
     let kills = cx.applet.name == "pkill";
     let mut signal = signals::TERM;
     if kills && let Some(given) = signals::take_option(&mut cx.args)? {
         signal = given;
     }
-    let mut wanted = Wanted::default();
+
+    let mut criteria = Criteria::default();
     let mut name = false;
     let mut line = false;
     let mut exact = false;
@@ -92,64 +96,69 @@ fn pgrep(cx: &mut Context<'_>) -> Result<Status> {
     let mut arguments = cx.parse(&SPEC);
     while let Some(option) = arguments.next()? {
         match option {
-            'f' => wanted.full = true,
+            'f' => criteria.full = true,
             'l' => name = true,
             'a' => line = true,
             'x' => exact = true,
             'i' => ignore_case = true,
-            'v' => wanted.inverse = true,
+            'v' => criteria.inverse = true,
             'n' => newest = true,
             'o' => oldest = true,
             'c' => count = true,
             'e' => echo = true,
             'd' => delimiter = arguments.value(),
-            'P' => wanted.parents = numbers(&arguments.text()?)?,
-            'u' | 'U' => wanted.users = user_list(&arguments.text()?)?,
-            'g' => wanted.groups = numbers(&arguments.text()?)?,
-            's' => wanted.sessions = numbers(&arguments.text()?)?,
-            't' => wanted.terminals = arguments.text()?.split(',').map(str::to_owned).collect(),
-            _ => signal = signals::parse(&arguments.text()?)?,
+            'P' => criteria.parents = numbers(&arguments.text()?)?,
+            'u' | 'U' => criteria.users = user_list(&arguments.text()?)?,
+            'g' => criteria.groups = numbers(&arguments.text()?)?,
+            's' => criteria.sessions = numbers(&arguments.text()?)?,
+            't' => criteria.terminals = arguments.text()?.split(',').map(str::to_owned).collect(),
+            OPT_SIGNAL => signal = signals::parse(&arguments.text()?)?,
+            _ => return Err(arguments.unhandled(option)),
         }
     }
+
     let operands = arguments.operands_between(0, 1)?;
-    let criteria = wanted.parents.len()
-        + wanted.users.len()
-        + wanted.groups.len()
-        + wanted.sessions.len()
-        + wanted.terminals.len();
+    let filters = criteria.parents.len()
+        + criteria.users.len()
+        + criteria.groups.len()
+        + criteria.sessions.len()
+        + criteria.terminals.len();
     match operands.first() {
         Some(pattern) => {
             let options = RegexOptions { ignore_case, line: exact, ..RegexOptions::default() };
             let regex = Regex::new(pattern.as_bytes(), Syntax::Extended, options);
-            wanted.pattern = Some(regex.map_err(|error| Error::message(error.to_string()))?);
+            criteria.pattern = Some(regex.map_err(|error| Error::message(error.to_string()))?);
         }
-        None if criteria == 0 => return Err(Error::usage("no pattern given")),
+        None if filters == 0 => return Err(Error::usage("no pattern given")),
         None => {}
     }
-    let mut found = wanted.find()?;
+
+    let mut matches = criteria.find()?;
     if newest {
-        found = found
+        matches = matches
             .into_iter()
             .max_by_key(|process| (process.started, process.pid))
             .into_iter()
             .collect();
     } else if oldest {
-        found = found
+        matches = matches
             .into_iter()
             .min_by_key(|process| (process.started, process.pid))
             .into_iter()
             .collect();
     }
-    let any = !found.is_empty();
+
+    let any = !matches.is_empty();
     if kills {
-        for process in &found {
+        for process in &matches {
             kill_one(cx, process, signal, echo);
         }
     }
+
     if count {
-        writeln!(cx.stdout, "{}", found.len())?;
+        writeln!(cx.stdout, "{}", matches.len())?;
     } else if !kills {
-        for (index, process) in found.iter().enumerate() {
+        for (index, process) in matches.iter().enumerate() {
             if index > 0 {
                 cx.stdout.put(delimiter.as_bytes())?;
             }
@@ -167,10 +176,12 @@ fn pgrep(cx: &mut Context<'_>) -> Result<Status> {
     Ok(Status::failed_if(!any || cx.failed))
 }
 
+/// Signals one process, and reports a failure.
 fn kill_one(cx: &mut Context<'_>, process: &Process, signal: i32, echo: bool) {
     match caught::kill(process.pid, signal) {
         Ok(()) if echo => {
             let name = String::from_utf8_lossy(&process.name);
+            // The remaining processes must be signalled even if the output fails.
             writeln!(cx.stdout, "{name} killed (pid {})", process.pid).ok();
         }
         Ok(()) => {}
@@ -181,35 +192,38 @@ fn kill_one(cx: &mut Context<'_>, process: &Process, signal: i32, echo: bool) {
     }
 }
 
-impl Wanted {
-    /// All that match, but this process itself.
+impl Criteria {
+    /// Returns the matching processes, except this one.
     fn find(&self) -> Result<Vec<Process>> {
         let own = rustix::process::getpid().as_raw_nonzero().get();
-        let mut found = Vec::new();
+        let mut matches = Vec::new();
         for process in process::all() {
             if process.pid != own && self.matches(&process)? != self.inverse {
-                found.push(process);
+                matches.push(process);
             }
         }
-        Ok(found)
+        Ok(matches)
     }
 
     fn matches(&self, process: &Process) -> Result<bool> {
         fn among<T: PartialEq>(list: &[T], value: &T) -> bool {
             list.is_empty() || list.contains(value)
         }
+
         let fits = among(&self.parents, &process.parent)
             && among(&self.users, &process.uid)
             && among(&self.groups, &process.group)
             && among(&self.sessions, &process.session)
             && (self.terminals.is_empty()
                 || self.terminals.contains(&terminal_name(process.terminal)));
+
         let Some(pattern) = self.pattern.as_ref().filter(|_| fits) else { return Ok(fits) };
         let text = if self.full { process.command() } else { process.name.clone() };
         pattern.is_match(&text).map_err(|error| Error::message(error.to_string()))
     }
 }
 
+/// Parses a list of IDs, in which 0 stands for this process's group.
 fn numbers(text: &str) -> Result<Vec<i32>> {
     let own = |value: i64| {
         if value == 0 { rustix::process::getpgrp().as_raw_nonzero().get().into() } else { value }
@@ -222,6 +236,7 @@ fn numbers(text: &str) -> Result<Vec<i32>> {
         .collect()
 }
 
+/// Parses a list of user names or IDs.
 pub(crate) fn user_list(text: &str) -> Result<Vec<u32>> {
     text.split(',')
         .map(|name| {
@@ -230,7 +245,7 @@ pub(crate) fn user_list(text: &str) -> Result<Vec<u32>> {
         .collect()
 }
 
-/// `pidof`
+/// The `pidof` applet, which finds processes by name.
 pub(crate) const PIDOF: Applet = Applet::new(
     "pidof",
     pidof,
@@ -251,17 +266,20 @@ fn pidof(cx: &mut Context<'_>) -> Result<Status> {
         match option {
             's' => single = true,
             'o' => omit(&mut omitted, &arguments.text()?)?,
-            // Scripts, too: they are always found.
-            _ => {}
+            // Scripts are always found.
+            'x' => {}
+            _ => return Err(arguments.unhandled(option)),
         }
     }
+
     let names = arguments.operands();
     let mut pids = Vec::new();
     for name in &names {
-        let found = named(name).into_iter().map(|process| process.pid);
-        pids.extend(found.filter(|pid| !omitted.contains(pid)).rev());
+        let matches = named(name).into_iter().map(|process| process.pid);
+        pids.extend(matches.filter(|pid| !omitted.contains(pid)).rev());
     }
     pids.truncate(if single { 1 } else { usize::MAX });
+
     let text: Vec<String> = pids.iter().map(i32::to_string).collect();
     if !pids.is_empty() {
         writeln!(cx.stdout, "{}", text.join(" "))?;
@@ -279,7 +297,7 @@ fn omit(omitted: &mut Vec<i32>, list: &str) -> Result<()> {
     Ok(())
 }
 
-/// `killall5`
+/// The `killall5` applet, which signals all processes of other sessions.
 pub(crate) const KILLALL5: Applet = Applet::new(
     "killall5",
     killall5,
@@ -304,27 +322,32 @@ fn killall5(cx: &mut Context<'_>) -> Result<Status> {
         omit(&mut omitted, &arguments.text()?)?;
     }
     arguments.operands_between(0, 0)?;
-    // Nobody can start another process while the list is gone through.
+
+    // Stop all processes, so that none can start another meanwhile. There may be none to stop.
     let everybody = -1;
     caught::kill(everybody, signals::STOP).ok();
-    let mut found = process::all();
-    // 0 in a container, for what comes from outside.
+    let mut matches = process::all();
+
+    // The session is read from /proc, where it is 0 if its leader is outside the container.
     let own = rustix::process::getpid().as_raw_nonzero().get();
-    let session = found.iter().find(|process| process.pid == own).map(|process| process.session);
-    // The kernel's own threads have no memory.
-    found.retain(|process| {
+    let session = matches.iter().find(|process| process.pid == own).map(|process| process.session);
+
+    // Kernel threads have no memory, and are spared.
+    matches.retain(|process| {
         Some(process.session) != session
             && process.virtual_bytes > 0
             && !omitted.contains(&process.pid)
     });
-    for process in &found {
+    for process in &matches {
         kill_one(cx, process, signal, false);
     }
+
+    // There may be no process left to continue.
     caught::kill(everybody, signals::CONTINUE).ok();
-    Ok(if found.is_empty() { Status::new(2) } else { cx.status() })
+    Ok(if matches.is_empty() { Status::new(2) } else { cx.status() })
 }
 
-/// Processes with this name: the kernel's, or that by which they were started.
+/// Returns the processes with this name, in the kernel or in their command line.
 fn named(name: &OsString) -> Vec<Process> {
     let wanted = name.as_bytes();
     let fits = |process: &Process| {
@@ -336,14 +359,14 @@ fn named(name: &OsString) -> Vec<Process> {
             let bytes = word.as_bytes();
             bytes == wanted || bytes.rsplit(|&byte| byte == b'/').next() == Some(wanted)
         };
-        // A script is known by its own name, too, which follows the interpreter's.
+        // A script's name follows its interpreter's. The kernel keeps only 15 bytes of a name.
         arguments.first().is_some_and(base)
             || process.name == wanted[..wanted.len().min(15)] && arguments.iter().take(2).any(base)
     };
     process::all().into_iter().filter(fits).collect()
 }
 
-/// `killall`
+/// The `killall` applet, which signals processes by name.
 pub(crate) const KILLALL: Applet = Applet::new(
     "killall",
     killall,
@@ -366,21 +389,23 @@ fn killall(cx: &mut Context<'_>) -> Result<Status> {
                 return Ok(Status::SUCCESS);
             }
             'q' => quiet = true,
-            _ => signal = signals::parse(&arguments.text()?)?,
+            's' => signal = signals::parse(&arguments.text()?)?,
+            _ => return Err(arguments.unhandled(option)),
         }
     }
+
     let names = arguments.operands_between(1, usize::MAX)?;
     let own = rustix::process::getpid().as_raw_nonzero().get();
     for name in names {
-        let found: Vec<Process> =
+        let matches: Vec<Process> =
             named(&name).into_iter().filter(|process| process.pid != own).collect();
-        if found.is_empty() {
+        if matches.is_empty() {
             cx.failed = true;
             if !quiet {
                 cx.warn(&Error::bytes([name.as_bytes(), b": no process killed"].concat()));
             }
         }
-        for process in &found {
+        for process in &matches {
             kill_one(cx, process, signal, false);
         }
     }

@@ -8,7 +8,7 @@ use crate::memory::uptime_seconds;
 use crate::pgrep::user_list;
 use crate::process::{self, Process, TICKS, terminal_name};
 
-/// `ps`
+/// The `ps` applet, which lists processes.
 pub(crate) const PS: Applet = Applet::new(
     "ps",
     ps,
@@ -26,19 +26,21 @@ pub(crate) const PS: Applet = Applet::new(
 .at(Place::Bin);
 
 const SPEC: Spec =
-    Spec::new("efAaxdTlwo:p:u:U:C:", "format=:o pid=:p user=:u no-headers:n no-heading:n");
+    Spec::new("efAaxdTlwo:p:u:U:C:", "format=:o pid=:p user=:u no-headers|no-heading");
+const OPT_NO_HEADERS: char = SPEC.long_only("no-headers");
 
-/// One column: names, header, width, and whether it is a number.
+/// A column that `-o` can select.
 struct Kind {
     names: &'static [&'static str],
     header: &'static str,
     width: usize,
+    /// Whether values are aligned to the right.
     right: bool,
-    text: fn(&Process, &mut Shown) -> Vec<u8>,
+    text: fn(&Process, &mut ColumnData) -> Vec<u8>,
 }
 
 /// The data that columns need besides the process.
-struct Shown {
+struct ColumnData {
     names: Names,
     page_kib: u64,
     uptime_ticks: u64,
@@ -50,11 +52,12 @@ const fn column(
     header: &'static str,
     width: usize,
     right: bool,
-    text: fn(&Process, &mut Shown) -> Vec<u8>,
+    text: fn(&Process, &mut ColumnData) -> Vec<u8>,
 ) -> Kind {
     Kind { names, header, width, right, text }
 }
 
+/// All columns. Each closure gets the process `p` and the shared data `s`.
 const KINDS: &[Kind] = &[
     column(&["pid"], "PID", 5, true, |p, _| p.pid.to_string().into_bytes()),
     column(&["ppid"], "PPID", 5, true, |p, _| p.parent.to_string().into_bytes()),
@@ -93,14 +96,14 @@ const KINDS: &[Kind] = &[
     }),
 ];
 
-impl Shown {
-    /// Seconds since the process started.
+impl ColumnData {
+    /// Returns the seconds since the process started.
     fn age(&self, process: &Process) -> u64 {
         self.uptime_ticks.saturating_sub(process.started) / TICKS
     }
 }
 
-/// `M:SS` as BusyBox has it.
+/// Formats processor time as `M:SS`, or from 100 hours on as `HhMM`.
 fn cpu_time(seconds: u64) -> Vec<u8> {
     if seconds >= 100 * 3600 {
         return format!("{}h{:02}", seconds / 3600, seconds / 60 % 60).into_bytes();
@@ -108,7 +111,7 @@ fn cpu_time(seconds: u64) -> Vec<u8> {
     format!("{}:{:02}", seconds / 60, seconds % 60).into_bytes()
 }
 
-/// `[[DD-]hh:]mm:ss`
+/// Formats a duration as `[[DD-]hh:]mm:ss`.
 fn elapsed(seconds: u64) -> Vec<u8> {
     let days = seconds / 86_400;
     let hours = seconds / 3600 % 24;
@@ -121,12 +124,14 @@ fn elapsed(seconds: u64) -> Vec<u8> {
     .into_bytes()
 }
 
-fn started(process: &Process, shown: &mut Shown, format: &str) -> Vec<u8> {
-    let age = i64::try_from(shown.age(process)).unwrap_or(0);
+/// Formats the time at which a process started.
+fn started(process: &Process, data: &mut ColumnData, format: &str) -> Vec<u8> {
+    let age = i64::try_from(data.age(process)).unwrap_or(0);
     Civil::local(now().0 - age, 0).format(format).into_bytes()
 }
 
-fn state(process: &Process, _: &mut Shown) -> Vec<u8> {
+/// Formats the state, with procps's marks for niceness, a session leader and threads.
+fn state(process: &Process, _: &mut ColumnData) -> Vec<u8> {
     let mut text = vec![process.state];
     if process.nice < 0 {
         text.push(b'<');
@@ -142,18 +147,18 @@ fn state(process: &Process, _: &mut Shown) -> Vec<u8> {
     text
 }
 
-/// A share in percent, with one decimal.
+/// Formats a percentage with one decimal.
 fn share(part: u64, whole: u64) -> Vec<u8> {
     let per_mille = part * 1000 / whole.max(1);
     format!("{}.{}", per_mille / 10, per_mille % 10).into_bytes()
 }
 
-const USUAL: &str = "pid,user,time,args";
-const FULL: &str = "user=UID,pid,ppid,c,stime,tty=TTY,time,args=CMD";
-const OF_USERS: &str = "user,pid,pcpu,pmem,vsz,rss,tty=TTY,stat,stime=START,time,args";
+const DEFAULT_FORMAT: &str = "pid,user,time,args";
+const FULL_FORMAT: &str = "user=UID,pid,ppid,c,stime,tty=TTY,time,args=CMD";
+const USER_FORMAT: &str = "user,pid,pcpu,pmem,vsz,rss,tty=TTY,stat,stime=START,time,args";
 
 fn ps(cx: &mut Context<'_>) -> Result<Status> {
-    // The options of BSD have no dash.
+    // BSD's options have no dash.
     let mut bsd = String::new();
     if let Some(first) = cx.args.first().and_then(|word| word.to_str())
         && !first.is_empty()
@@ -162,7 +167,8 @@ fn ps(cx: &mut Context<'_>) -> Result<Status> {
         bsd = first.to_owned();
         cx.args.remove(0);
     }
-    let mut format = String::from(if bsd.contains('u') { OF_USERS } else { USUAL });
+
+    let mut format = String::from(if bsd.contains('u') { USER_FORMAT } else { DEFAULT_FORMAT });
     let mut columns = Vec::new();
     let mut threads = false;
     let mut headers = true;
@@ -172,9 +178,9 @@ fn ps(cx: &mut Context<'_>) -> Result<Status> {
     let mut arguments = cx.parse(&SPEC);
     while let Some(option) = arguments.next()? {
         match option {
-            'f' | 'l' => format = FULL.to_owned(),
+            'f' | 'l' => format = FULL_FORMAT.to_owned(),
             'T' => threads = true,
-            'n' => headers = false,
+            OPT_NO_HEADERS => headers = false,
             'o' => columns.extend(parse_columns(&arguments.text()?)?),
             'p' => {
                 for part in arguments.text()?.split([',', ' ']) {
@@ -185,19 +191,23 @@ fn ps(cx: &mut Context<'_>) -> Result<Status> {
             'u' | 'U' => users.extend(user_list(&arguments.text()?)?),
             'C' => names.extend(arguments.text()?.split(',').map(|name| name.as_bytes().to_vec())),
             // All are shown anyway, and lines are not cut.
-            _ => {}
+            'e' | 'A' | 'a' | 'x' | 'd' | 'w' => {}
+            _ => return Err(arguments.unhandled(option)),
         }
     }
+
     if columns.is_empty() {
         columns = parse_columns(&format)?;
     }
+
     let memory = rustix::system::sysinfo();
-    let mut shown = Shown {
+    let mut data = ColumnData {
         names: Names::default(),
         page_kib: rustix::param::page_size() as u64 / 1024,
         uptime_ticks: (uptime_seconds() * TICKS as f64) as u64,
         memory_kib: memory.totalram as u64 * u64::from(memory.mem_unit) / 1024,
     };
+
     if headers {
         let line: Vec<Vec<u8>> =
             columns.iter().map(|(_, header)| header.clone().into_bytes()).collect();
@@ -205,31 +215,35 @@ fn ps(cx: &mut Context<'_>) -> Result<Status> {
             put(cx, &columns, &line, true)?;
         }
     }
-    let chosen = |process: &Process| {
+
+    // Selections add up, as POSIX requires.
+    let is_selected = |process: &Process| {
         pids.is_empty() && users.is_empty() && names.is_empty()
             || pids.contains(&process.pid)
             || users.contains(&process.uid)
             || names.contains(&process.name)
     };
     let mut any = false;
-    for process in process::all().into_iter().filter(chosen) {
+    for process in process::all().into_iter().filter(is_selected) {
         any = true;
         let tasks = if threads { process.tasks() } else { vec![process] };
         for task in tasks {
             let line: Vec<Vec<u8>> =
-                columns.iter().map(|(kind, _)| (kind.text)(&task, &mut shown)).collect();
+                columns.iter().map(|(kind, _)| (kind.text)(&task, &mut data)).collect();
             put(cx, &columns, &line, false)?;
         }
     }
     Ok(Status::failed_if(!any))
 }
 
+/// The selected columns, with their headers.
 type Columns = Vec<(&'static Kind, String)>;
 
-/// `pid,user=WHO`: the header reaches to the end of the word, commas included.
+/// Parses a list such as `pid,user=WHO`. A header from the user runs to the end of the argument,
+/// commas included.
 fn parse_columns(text: &str) -> Result<Columns> {
     let mut columns = Columns::new();
-    let is_own = text == FULL || text == OF_USERS;
+    let is_own = text == FULL_FORMAT || text == USER_FORMAT;
     let mut rest = text;
     while !rest.is_empty() {
         let end = rest.find([',', ' ']).unwrap_or(rest.len());
@@ -239,6 +253,7 @@ fn parse_columns(text: &str) -> Result<Columns> {
             Some(equals) => (&rest[..equals], Some(&rest[equals + 1..]), rest.len()),
             None => (&rest[..end], None, end),
         };
+
         let kind = KINDS.iter().find(|kind| kind.names.contains(&name)).ok_or_else(|| {
             let known: Vec<&str> = KINDS.iter().map(|kind| kind.names[0]).collect();
             Error::message(format!("bad column '{name}', supported: {}", known.join(",")))
@@ -249,12 +264,13 @@ fn parse_columns(text: &str) -> Result<Columns> {
     Ok(columns)
 }
 
-/// One line. Headers stand on the left of their columns, as in BusyBox, even above numbers.
+/// Prints one line. As in BusyBox, headers are aligned to the left even above numbers.
 fn put(cx: &mut Context<'_>, columns: &Columns, line: &[Vec<u8>], is_header: bool) -> Result<()> {
     for (index, ((kind, header), text)) in columns.iter().zip(line).enumerate() {
         if index > 0 {
             cx.stdout.put(b" ")?;
         }
+
         let width = kind.width.max(header.len());
         let padding = vec![b' '; width.saturating_sub(text.len())];
         let on_right = kind.right && !is_header;

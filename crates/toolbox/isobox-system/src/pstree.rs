@@ -7,7 +7,7 @@ use isobox_applet::{Applet, Context, Error, Result, Spec, Status, users};
 
 use crate::process::{self, Process};
 
-/// `pstree`
+/// The `pstree` applet, which draws the process tree.
 pub(crate) const PSTREE: Applet = Applet::new(
     "pstree",
     pstree,
@@ -32,7 +32,8 @@ fn pstree(cx: &mut Context<'_>) -> Result<Status> {
     while let Some(option) = arguments.next()? {
         match option {
             'a' => arguments_shown = true,
-            _ => pids = true,
+            'p' => pids = true,
+            _ => return Err(arguments.unhandled(option)),
         }
     }
     let operands = arguments.operands_between(0, 1)?;

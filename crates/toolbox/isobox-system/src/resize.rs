@@ -6,7 +6,7 @@ use isobox_applet::{Applet, Context, Error, Result, Spec, Status};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::termios::{LocalModes, OptionalActions, Winsize, tcgetattr, tcsetattr, tcsetwinsize};
 
-/// `resize`
+/// The `resize` applet, which detects the terminal's size.
 pub(crate) const RESIZE: Applet = Applet::new(
     "resize",
     resize,
@@ -17,7 +17,7 @@ const NONE: Spec = Spec::new("", "");
 
 fn resize(cx: &mut Context<'_>) -> Result<Status> {
     let mut arguments = cx.parse(&NONE);
-    while arguments.next()?.is_some() {}
+    arguments.skip_options()?;
     arguments.operands_between(0, 0)?;
     // Standard output may be a shell's backticks.
     let fail = |errno| Error::path("standard error", errno);
@@ -29,7 +29,7 @@ fn resize(cx: &mut Context<'_>) -> Result<Status> {
     // Save the cursor, go as far as it gets, ask where that is, go back.
     let asked = isobox_applet::write_all(cx.stderr, b"\x1b7\x1b[r\x1b[999;999H\x1b[6n");
     let answer = asked.ok().and_then(|()| answer(cx));
-    isobox_applet::write_all(cx.stderr, b"\x1b8").ok();
+    cx.write_stderr(b"\x1b8");
     tcsetattr(cx.stderr, OptionalActions::Flush, &before).map_err(fail)?;
     let (rows, columns) = answer.ok_or_else(|| Error::message("the terminal does not answer"))?;
     let size = Winsize { ws_row: rows, ws_col: columns, ws_xpixel: 0, ws_ypixel: 0 };

@@ -7,7 +7,7 @@ use isopod_sys::priorities::{
     Who, io_priority, priority_range, scheduler, set_io_priority, set_scheduler,
 };
 
-/// `chrt`
+/// The `chrt` applet, which prints or sets a scheduling policy.
 pub(crate) const CHRT: Applet = Applet::new(
     "chrt",
     chrt,
@@ -103,7 +103,7 @@ fn show(cx: &mut Context<'_>, target: i32, which: &str) -> Result<()> {
     writeln!(cx.stdout, "pid {target}'s {which} scheduling priority: {priority}")
 }
 
-/// `ionice`
+/// The `ionice` applet, which prints or sets an I/O priority.
 pub(crate) const IONICE: Applet = Applet::new(
     "ionice",
     ionice,
@@ -142,7 +142,8 @@ fn ionice(cx: &mut Context<'_>) -> Result<Status> {
             't' => tolerant = true,
             'p' => who = Some(Who::Process),
             'P' => who = Some(Who::Group),
-            _ => who = Some(Who::User),
+            'u' => who = Some(Who::User),
+            _ => return Err(arguments.unhandled(option)),
         }
     }
     let words = arguments.operands();

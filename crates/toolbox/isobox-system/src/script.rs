@@ -14,7 +14,7 @@ use rustix::process::WaitOptions;
 use rustix::pty::{OpenptFlags, grantpt, openpt, ptsname, unlockpt};
 use rustix::termios::{OptionalActions, tcgetattr, tcgetwinsize, tcsetattr, tcsetwinsize};
 
-/// `script`
+/// The `script` applet, which records a terminal session.
 pub(crate) const SCRIPT: Applet = Applet::new(
     "script",
     script,
@@ -26,7 +26,7 @@ pub(crate) const SCRIPT: Applet = Applet::new(
      \t-q\tQuiet\n\
      \t-t[FILE]\tRecord timing data in FILE (default stderr)",
 );
-/// `scriptreplay`
+/// The `scriptreplay` applet, which replays a recorded session.
 pub(crate) const SCRIPTREPLAY: Applet = Applet::new(
     "scriptreplay",
     scriptreplay,
@@ -55,7 +55,8 @@ fn script(cx: &mut Context<'_>) -> Result<Status> {
             'c' => command = Some(arguments.value()),
             't' | 'T' => timing = Some(arguments.optional_value()),
             // Nothing is ever held back.
-            _ => {}
+            'f' => {}
+            _ => return Err(arguments.unhandled(option)),
         }
     }
     let name = arguments.operands_between(0, 1)?.pop().unwrap_or_else(|| "typescript".into());
@@ -78,11 +79,13 @@ fn script(cx: &mut Context<'_>) -> Result<Status> {
         None => words.push("-i".into()),
     }
     let before = tcgetattr(cx.stdin).ok();
+    // These signals can always be caught.
     caught::set_action(CHILD_ENDED, Action::Catch).ok();
     caught::set_action(WINDOW_CHANGED, Action::Catch).ok();
     let outcome = start(cx, &words).and_then(|(terminal, child)| {
         if let Some(mut settings) = before.clone() {
             settings.make_raw();
+            // The session is also recorded if the terminal keeps its mode.
             tcsetattr(cx.stdin, OptionalActions::Flush, &settings).ok();
         }
         copy(cx, &terminal, &file, timing.as_ref())?;
@@ -90,6 +93,7 @@ fn script(cx: &mut Context<'_>) -> Result<Status> {
         Ok(wait(child))
     });
     if let Some(before) = before {
+        // Restoring is best effort; the terminal may be gone.
         tcsetattr(cx.stdin, OptionalActions::Flush, &before).ok();
     }
     let status = outcome?;
@@ -111,6 +115,7 @@ fn start(cx: &mut Context<'_>, words: &[OsString]) -> Result<(OwnedFd, i32)> {
         rustix::fs::open(path, OFlags::RDWR | OFlags::NOCTTY | OFlags::CLOEXEC, Mode::empty())
             .map_err(fail)?;
     if let Ok(settings) = tcgetattr(cx.stdin) {
+        // The new terminal also works with its default settings and size.
         tcsetattr(&side, OptionalActions::Now, &settings).ok();
     }
     if let Ok(size) = tcgetwinsize(cx.stdin) {
@@ -121,6 +126,7 @@ fn start(cx: &mut Context<'_>, words: &[OsString]) -> Result<(OwnedFd, i32)> {
         Fork::Parent(child) => Ok((terminal, child)),
         Fork::Child(_guard) => {
             let number = side.as_raw_fd();
+            // The program is started even if it cannot get the terminal.
             spawn::set_descriptors(&[(number, 0), (number, 1), (number, 2)]).ok();
             rustix::process::setsid().ok();
             rustix::process::ioctl_tiocsctty(&side).ok();
@@ -145,6 +151,7 @@ fn copy(
         if caught::take(WINDOW_CHANGED)
             && let Ok(size) = tcgetwinsize(cx.stdin)
         {
+            // The session also works with a wrong window size.
             tcsetwinsize(terminal, size).ok();
         }
         let ended = caught::pending() >> (CHILD_ENDED - 1) & 1 == 1;
@@ -179,6 +186,7 @@ fn copy(
         if ready.get(1) == Some(&true) {
             match isobox_applet::read(cx.stdin, &mut buffer) {
                 Ok(length @ 1..) => {
+                    // This fails once the program has exited, which ends the loop.
                     write_all(terminal.as_fd(), &buffer[..length]).ok();
                 }
                 _ => input = false,
@@ -204,7 +212,7 @@ fn wait(child: i32) -> Status {
 
 fn scriptreplay(cx: &mut Context<'_>) -> Result<Status> {
     let mut arguments = cx.parse(&NONE);
-    while arguments.next()?.is_some() {}
+    arguments.skip_options()?;
     let mut operands = arguments.operands_between(1, 3)?.into_iter();
     let timing = operands.next().unwrap_or_default();
     let name = operands.next().unwrap_or_else(|| "typescript".into());

@@ -5,7 +5,7 @@ use std::os::unix::fs::MetadataExt;
 use isobox_applet::time::{self, Civil};
 use isobox_applet::{Applet, Context, Place, Result, Spec, Status, utmp};
 
-/// `users`
+/// The `users` applet, which prints the names of logged-in users.
 pub(crate) const USERS: Applet =
     Applet::new("users", list_users, "\n\nPrint the names of logged-in users");
 
@@ -13,7 +13,7 @@ const NONE: Spec = Spec::new("", "");
 
 fn list_users(cx: &mut Context<'_>) -> Result<Status> {
     let mut arguments = cx.parse(&NONE);
-    while arguments.next()?.is_some() {}
+    arguments.skip_options()?;
     arguments.operands_between(0, 0)?;
     let mut names: Vec<String> = utmp::sessions().into_iter().map(|session| session.user).collect();
     isobox_applet::order::sort(&mut names);
@@ -23,7 +23,7 @@ fn list_users(cx: &mut Context<'_>) -> Result<Status> {
     Ok(Status::SUCCESS)
 }
 
-/// `runlevel`
+/// The `runlevel` applet, which prints the run level.
 pub(crate) const RUNLEVEL: Applet = Applet::new(
     "runlevel",
     runlevel,
@@ -33,7 +33,7 @@ pub(crate) const RUNLEVEL: Applet = Applet::new(
 
 fn runlevel(cx: &mut Context<'_>) -> Result<Status> {
     let mut arguments = cx.parse(&NONE);
-    while arguments.next()?.is_some() {}
+    arguments.skip_options()?;
     let records = match arguments.operands_between(0, 1)?.first() {
         Some(file) => utmp::parse(&std::fs::read(file).unwrap_or_default()),
         None => utmp::now(),
@@ -48,7 +48,7 @@ fn runlevel(cx: &mut Context<'_>) -> Result<Status> {
     Ok(Status::SUCCESS)
 }
 
-/// `who`
+/// The `who` applet, which lists login sessions.
 pub(crate) const WHO: Applet = Applet::new(
     "who",
     who,
@@ -68,7 +68,9 @@ fn who(cx: &mut Context<'_>) -> Result<Status> {
         match option {
             'H' => headers = true,
             'q' => count = true,
-            _ => {}
+            // Accepted for compatibility; no effect.
+            'a' => {}
+            _ => return Err(arguments.unhandled(option)),
         }
     }
     arguments.operands_between(0, 0)?;
@@ -88,12 +90,12 @@ fn who(cx: &mut Context<'_>) -> Result<Status> {
     Ok(Status::SUCCESS)
 }
 
-/// `w`
+/// The `w` applet, which lists login sessions.
 pub(crate) const W: Applet = Applet::new("w", w, "\n\nShow logged-in users and their idle times");
 
 fn w(cx: &mut Context<'_>) -> Result<Status> {
     let mut arguments = cx.parse(&NONE);
-    while arguments.next()?.is_some() {}
+    arguments.skip_options()?;
     arguments.operands_between(0, 0)?;
     cx.stdout.put(b"USER\t\tTTY\t\tIDLE\tTIME\t\t HOST\n")?;
     let now = time::now().0;

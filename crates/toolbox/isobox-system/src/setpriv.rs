@@ -10,7 +10,7 @@ use rustix::thread::{
     set_capabilities, set_no_new_privs,
 };
 
-/// `setpriv`
+/// The `setpriv` applet, which runs a program with changed privileges.
 pub(crate) const SETPRIV: Applet = Applet::new(
     "setpriv",
     setpriv,
@@ -31,10 +31,21 @@ pub(crate) const SETPRIV: Applet = Applet::new(
 
 const SPEC: Spec = Spec::new(
     "+d",
-    "dump:d nnp:n no-new-privs:n inh-caps=:i ambient-caps=:a bounding-set=:b reuid=:u ruid=:u \
-     euid=:u regid=:g rgid=:g egid=:g groups=:G clear-groups:c keep-groups:k init-groups:I \
-     pdeathsig=:p reset-env:r",
+    "dump:d nnp|no-new-privs inh-caps= ambient-caps= bounding-set= reuid|ruid|euid= \
+     regid|rgid|egid= groups= clear-groups keep-groups init-groups pdeathsig= reset-env",
 );
+const OPT_NNP: char = SPEC.long_only("nnp");
+const OPT_INH_CAPS: char = SPEC.long_only("inh-caps");
+const OPT_AMBIENT_CAPS: char = SPEC.long_only("ambient-caps");
+const OPT_BOUNDING_SET: char = SPEC.long_only("bounding-set");
+const OPT_REUID: char = SPEC.long_only("reuid");
+const OPT_REGID: char = SPEC.long_only("regid");
+const OPT_GROUPS: char = SPEC.long_only("groups");
+const OPT_CLEAR_GROUPS: char = SPEC.long_only("clear-groups");
+const OPT_KEEP_GROUPS: char = SPEC.long_only("keep-groups");
+const OPT_INIT_GROUPS: char = SPEC.long_only("init-groups");
+const OPT_PDEATHSIG: char = SPEC.long_only("pdeathsig");
+const OPT_RESET_ENV: char = SPEC.long_only("reset-env");
 
 /// Capabilities by number.
 const NAMES: [&str; 41] = [
@@ -102,24 +113,26 @@ fn setpriv(cx: &mut Context<'_>) -> Result<Status> {
     while let Some(option) = arguments.next()? {
         match option {
             'd' => show = true,
-            'n' => plan.no_new = true,
-            'i' => plan.inheritable = changes(&arguments.text()?)?,
-            'a' => plan.ambient = changes(&arguments.text()?)?,
-            'b' => plan.bounding = changes(&arguments.text()?)?,
-            'u' => {
+            OPT_NNP => plan.no_new = true,
+            OPT_INH_CAPS => plan.inheritable = changes(&arguments.text()?)?,
+            OPT_AMBIENT_CAPS => plan.ambient = changes(&arguments.text()?)?,
+            OPT_BOUNDING_SET => plan.bounding = changes(&arguments.text()?)?,
+            OPT_REUID => {
                 let text = arguments.text()?;
                 let unknown = || Error::message(format!("unknown user {text}"));
                 plan.uid = Some(users::uid_of(&text).ok_or_else(unknown)?);
             }
-            'g' => plan.gid = Some(group(&arguments.text()?)?.as_raw()),
-            'G' => {
+            OPT_REGID => plan.gid = Some(group(&arguments.text()?)?.as_raw()),
+            OPT_GROUPS => {
                 plan.groups = Some(arguments.text()?.split(',').map(group).collect::<Result<_>>()?)
             }
-            'c' => plan.groups = Some(Vec::new()),
-            'I' => plan.init_groups = true,
-            'p' => plan.death_signal = Some(crate::signals::parse(&arguments.text()?)?),
-            'r' => plan.reset = true,
-            _ => {}
+            OPT_CLEAR_GROUPS => plan.groups = Some(Vec::new()),
+            OPT_INIT_GROUPS => plan.init_groups = true,
+            OPT_PDEATHSIG => plan.death_signal = Some(crate::signals::parse(&arguments.text()?)?),
+            OPT_RESET_ENV => plan.reset = true,
+            // Accepted for compatibility; no effect.
+            OPT_KEEP_GROUPS => {}
+            _ => return Err(arguments.unhandled(option)),
         }
     }
     let words = arguments.operands();

@@ -2,7 +2,7 @@
 
 use isobox_applet::{Applet, Context, Error, Result, Status};
 
-/// `setterm`
+/// The `setterm` applet, which sets a terminal's attributes.
 pub(crate) const SETTERM: Applet = Applet::new(
     "setterm",
     setterm,

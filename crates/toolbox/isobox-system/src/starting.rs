@@ -8,7 +8,7 @@ use isopod_sys::spawn::{Fork, fork};
 use rustix::process::{Gid, Pid, Uid, WaitOptions};
 use rustix::thread::CpuSet;
 
-/// `setsid`
+/// The `setsid` applet, which runs a program in a new session.
 pub(crate) const SETSID: Applet = Applet::new(
     "setsid",
     setsid,
@@ -31,7 +31,8 @@ fn setsid(cx: &mut Context<'_>) -> Result<Status> {
         match option {
             'c' => terminal = true,
             'f' => always = true,
-            _ => wait = true,
+            'w' => wait = true,
+            _ => return Err(arguments.unhandled(option)),
         }
     }
     let words = arguments.operands_between(1, usize::MAX)?;
@@ -83,7 +84,7 @@ pub(crate) fn outcome(child: i32) -> Status {
     }
 }
 
-/// `chroot`
+/// The `chroot` applet, which runs a program with another root directory.
 pub(crate) const CHROOT: Applet = Applet::new(
     "chroot",
     chroot,
@@ -93,7 +94,10 @@ pub(crate) const CHROOT: Applet = Applet::new(
 .at(Place::UsrSbin)
 .fails_with(125);
 
-const CHROOT_SPEC: Spec = Spec::new("+", "userspec=:u groups=:g skip-chdir:s");
+const CHROOT_SPEC: Spec = Spec::new("+", "userspec= groups= skip-chdir");
+const OPT_USERSPEC: char = CHROOT_SPEC.long_only("userspec");
+const OPT_GROUPS: char = CHROOT_SPEC.long_only("groups");
+const OPT_SKIP_CHDIR: char = CHROOT_SPEC.long_only("skip-chdir");
 
 fn chroot(cx: &mut Context<'_>) -> Result<Status> {
     let mut owner = None;
@@ -102,9 +106,10 @@ fn chroot(cx: &mut Context<'_>) -> Result<Status> {
     let mut arguments = cx.parse(&CHROOT_SPEC);
     while let Some(option) = arguments.next()? {
         match option {
-            'u' => owner = Some(arguments.text()?),
-            'g' => groups = Some(arguments.text()?),
-            _ => stay = true,
+            OPT_USERSPEC => owner = Some(arguments.text()?),
+            OPT_GROUPS => groups = Some(arguments.text()?),
+            OPT_SKIP_CHDIR => stay = true,
+            _ => return Err(arguments.unhandled(option)),
         }
     }
     let mut words = arguments.operands_between(1, usize::MAX)?;
@@ -155,7 +160,7 @@ pub(crate) fn set_ids(uid: Option<u32>, gid: Option<u32>) -> Result<()> {
     Ok(())
 }
 
-/// `taskset`
+/// The `taskset` applet, which prints or sets a CPU affinity.
 pub(crate) const TASKSET: Applet = Applet::new(
     "taskset",
     taskset,
@@ -177,7 +182,8 @@ fn taskset(cx: &mut Context<'_>) -> Result<Status> {
         match option {
             'p' => running = true,
             'a' => all = true,
-            _ => list = true,
+            'c' => list = true,
+            _ => return Err(arguments.unhandled(option)),
         }
     }
     let mut words = arguments.operands_between(1, usize::MAX)?;

@@ -11,7 +11,7 @@ use crate::counters::{
 };
 use crate::memory::uptime_seconds;
 
-/// `vmstat`
+/// The `vmstat` applet, which reports memory and system activity.
 pub(crate) const VMSTAT: Applet = Applet::new(
     "vmstat",
     vmstat,
@@ -21,7 +21,7 @@ pub(crate) const VMSTAT: Applet = Applet::new(
      \t-n\tPrint the header only once\n\
      \t-S UNIT\tk (1000), K (default), m, M",
 );
-/// `iostat`
+/// The `iostat` applet, which reports processor and disk activity.
 pub(crate) const IOSTAT: Applet = Applet::new(
     "iostat",
     iostat,
@@ -34,7 +34,7 @@ pub(crate) const IOSTAT: Applet = Applet::new(
      \t-k, -m\tIn KiB, MiB instead of blocks",
 )
 .at(Place::Bin);
-/// `mpstat`
+/// The `mpstat` applet, which reports each processor's activity.
 pub(crate) const MPSTAT: Applet = Applet::new(
     "mpstat",
     mpstat,
@@ -102,7 +102,9 @@ fn vmstat(cx: &mut Context<'_>) -> Result<Status> {
                 unit =
                     found.ok_or_else(|| isobox_applet::Error::usage("-S must be k, K, m or M"))?.1;
             }
-            _ => {}
+            // Accepted for compatibility; no effect.
+            'w' => {}
+            _ => return Err(arguments.unhandled(option)),
         }
     }
     let mut words = arguments.operands();
@@ -209,7 +211,8 @@ fn iostat(cx: &mut Context<'_>) -> Result<Status> {
             't' => times = true,
             'z' => skip_idle = true,
             'k' => (unit, unit_name) = (2, "kB"),
-            _ => (unit, unit_name) = (2048, "MB"),
+            'm' => (unit, unit_name) = (2048, "MB"),
+            _ => return Err(arguments.unhandled(option)),
         }
     }
     if !processors && !devices {
@@ -298,7 +301,9 @@ fn mpstat(cx: &mut Context<'_>) -> Result<Status> {
                 }
             }
             'A' => wanted = vec!["ALL".to_owned()],
-            _ => {}
+            // Accepted for compatibility; no effect.
+            'u' => {}
+            _ => return Err(arguments.unhandled(option)),
         }
     }
     let mut words = arguments.operands();

@@ -11,7 +11,7 @@ use rustix::termios::{
 
 use crate::stty_modes::{CONTROL, Combination, INPUT, LOCAL, MODES, Mode as Setting, OUTPUT};
 
-/// `stty`
+/// The `stty` applet, which prints or changes terminal settings.
 pub(crate) const STTY: Applet = Applet::new(
     "stty",
     stty,

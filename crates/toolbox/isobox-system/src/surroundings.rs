@@ -8,7 +8,7 @@ use isobox_applet::{Applet, Context, Error, Place, Result, Spec, Status, program
 use isopod_sys::scheduling::set_personality;
 use rustix::fs::Advice;
 
-/// `setarch`
+/// The `setarch` applet, which runs a program with another personality.
 pub(crate) const SETARCH: Applet = Applet::new(
     "setarch",
     setarch,
@@ -16,14 +16,14 @@ pub(crate) const SETARCH: Applet = Applet::new(
      Run PROGRAM with a different reported architecture (personality)\n\n\
      \t-R\tDisable address space randomization",
 );
-/// `linux32`
+/// The `linux32` applet, which runs a program with another personality.
 pub(crate) const LINUX32: Applet = Applet::new(
     "linux32",
     setarch,
     "[-R] [PROGRAM [ARGUMENT]...]\n\nRun PROGRAM with the 32-bit personality",
 )
 .at(Place::Bin);
-/// `linux64`
+/// The `linux64` applet, which runs a program with another personality.
 pub(crate) const LINUX64: Applet = Applet::new(
     "linux64",
     setarch,
@@ -67,7 +67,7 @@ fn setarch(cx: &mut Context<'_>) -> Result<Status> {
     Err(program::execute(cx, &words, None))
 }
 
-/// `cttyhack`
+/// The `cttyhack` applet, which runs a program with a controlling terminal.
 pub(crate) const CTTYHACK: Applet = Applet::new(
     "cttyhack",
     cttyhack,
@@ -79,7 +79,7 @@ const PROGRAM: Spec = Spec::new("+", "");
 
 fn cttyhack(cx: &mut Context<'_>) -> Result<Status> {
     let mut arguments = cx.parse(&PROGRAM);
-    while arguments.next()?.is_some() {}
+    arguments.skip_options()?;
     let words = arguments.operands_between(1, usize::MAX)?;
     if File::open("/dev/tty").is_err()
         && let Some(console) = console()
@@ -87,6 +87,7 @@ fn cttyhack(cx: &mut Context<'_>) -> Result<Status> {
         // Only who leads a session can have a terminal; the first process may lead none yet.
         rustix::process::setsid().ok();
         if rustix::process::ioctl_tiocsctty(&console).is_ok() {
+            // A stream that cannot be redirected stays as it is.
             rustix::stdio::dup2_stdin(&console).ok();
             rustix::stdio::dup2_stdout(&console).ok();
             rustix::stdio::dup2_stderr(&console).ok();
@@ -105,7 +106,7 @@ fn console() -> Option<File> {
     File::options().read(true).write(true).open(format!("/dev/{name}")).ok()
 }
 
-/// `ttysize`
+/// The `ttysize` applet, which prints the terminal's size.
 pub(crate) const TTYSIZE: Applet = Applet::new(
     "ttysize",
     ttysize,
@@ -132,7 +133,7 @@ fn ttysize(cx: &mut Context<'_>) -> Result<Status> {
     Ok(Status::SUCCESS)
 }
 
-/// `readahead`
+/// The `readahead` applet, which loads files into the page cache.
 pub(crate) const READAHEAD: Applet =
     Applet::new("readahead", readahead, "FILE...\n\nPreload FILEs into the page cache")
         .at(Place::UsrSbin);
@@ -141,7 +142,7 @@ const NONE: Spec = Spec::new("", "");
 
 fn readahead(cx: &mut Context<'_>) -> Result<Status> {
     let mut arguments = cx.parse(&NONE);
-    while arguments.next()?.is_some() {}
+    arguments.skip_options()?;
     for path in arguments.operands_between(1, usize::MAX)? {
         let outcome = File::open(&path).and_then(|file| {
             let length = std::num::NonZeroU64::new(file.metadata()?.len());

@@ -2,7 +2,7 @@
 
 use isobox_applet::{Applet, Context, Result, Spec, Status};
 
-/// `tty`
+/// The `tty` applet, which prints the terminal's name.
 pub(crate) const TTY: Applet = Applet::new(
     "tty",
     tty,
@@ -11,9 +11,9 @@ pub(crate) const TTY: Applet = Applet::new(
      \t-s\tSilent",
 )
 .fails_with(2);
-/// `clear`
+/// The `clear` applet, which clears the screen.
 pub(crate) const CLEAR: Applet = Applet::new("clear", clear, "\n\nClear the screen");
-/// `reset`
+/// The `reset` applet, which resets the terminal.
 pub(crate) const RESET: Applet = Applet::new("reset", reset, "\n\nReset the terminal");
 
 const TTY_SPEC: Spec = Spec::new("s", "silent:s quiet:s");

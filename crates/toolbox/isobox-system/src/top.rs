@@ -13,7 +13,7 @@ use rustix::time::Timespec;
 use crate::counters::{IDLE, IO_WAIT, IRQ, Machine, NICE, SOFT_IRQ, SYSTEM, USER, Values, spent};
 use crate::process::{self, Process};
 
-/// `top`
+/// The `top` applet, which shows the busiest processes.
 pub(crate) const TOP: Applet = Applet::new(
     "top",
     top,
@@ -70,7 +70,8 @@ fn top(cx: &mut Context<'_>) -> Result<Status> {
             'H' => view.threads = true,
             'n' => count = Some(number::unsigned(&arguments.value())?.max(1)),
             'd' => pause = number::seconds(&arguments.value())?,
-            _ => view.by = b'm',
+            'm' => view.by = b'm',
+            _ => return Err(arguments.unhandled(option)),
         }
     }
     arguments.operands_between(0, 0)?;
@@ -81,6 +82,7 @@ fn top(cx: &mut Context<'_>) -> Result<Status> {
     if let Some(terminal) = terminal {
         terminal.restore(cx);
     }
+    // This fails only for a signal that cannot be caught.
     caught::set_action(SIGTERM, Action::Default).ok();
     outcome
 }
@@ -268,6 +270,7 @@ impl Terminal {
     }
 
     fn restore(self, cx: &mut Context<'_>) {
+        // Restoring is best effort; the terminal may be gone.
         tcsetattr(cx.stdin, OptionalActions::Now, &self.0).ok();
     }
 }

@@ -101,6 +101,7 @@ fn keep_privileges_if(needed: bool) {
 fn missing(name: &OsStr) -> u8 {
     let mut text = name.as_encoded_bytes().to_vec();
     text.extend_from_slice(b": applet not found\n");
+    // A failure on standard error has nowhere to be reported.
     isobox_applet::write_all(rustix::stdio::stderr(), &text).ok();
     127
 }
@@ -116,7 +117,7 @@ fn isobox(cx: &mut Context<'_>) -> Result<Status> {
     };
     match first.to_str() {
         Some("--list") => list(cx, false),
-        Some("--list-full") => list(cx, true),
+        Some("--list-full" | "--list-all") => list(cx, true),
         Some("--install") => install(cx, words.collect()),
         Some("--version") => version(cx),
         Some("--help") => match words.next() {

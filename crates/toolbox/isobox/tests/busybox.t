@@ -17,6 +17,10 @@ $ busybox --list-full | grep -x -e bin/cat -e sbin/halt
 bin/cat
 sbin/halt
 
+# Alpine's upgrade script for BusyBox spells it so
+$ busybox --list-all | grep -x bin/cat
+bin/cat
+
 # links that do what their names say
 $ mkdir d; busybox --install -s d; d/echo hello; [ "$(ls d | wc -l)" -ge 250 ] && echo all
 hello

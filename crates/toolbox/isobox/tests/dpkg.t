@@ -122,3 +122,12 @@ $ dpkg 2>/dev/null
 $ dpkg -r no-such-package-at-all 2>/dev/null
 ? 1
 ~ gnu: another form or status
+
+# a configuration file that cannot be set aside is an error, and the user's stays
+% root dpkg-deb
+$ . $CASES/packages.sh; elsewhere; mkdir -p thing/etc thing/DEBIAN r/etc/thing.dpkg-dist; echo new >thing/etc/thing; echo /etc/thing >thing/DEBIAN/conffiles; deb thing 1.0; echo mine >r/etc/thing; chroot r /bin/busybox dpkg -i /thing.deb 2>&1 >/dev/null; echo $?; cat r/etc/thing
+dpkg: can't create '/etc/thing.dpkg-dist': Is a directory
+1
+mine
+~ busybox: calls the new file .dpkg-new
+~ gnu: is no single file

@@ -46,3 +46,9 @@ ftpget: can't connect to remote host (127.0.0.1): Connection refused
 $ ftpget 127.0.0.1 2>/dev/null
 ? 1
 ~ gnu: not a tool of GNU
+
+# to a file that cannot seek
+$ mkdir w; echo hello >w/f; mkfifo p; cat p & unshare -rnpf sh -c 'ip link set lo up; tcpsvd 127.0.0.1 21 ftpd w & until grep -q :0015 /proc/net/tcp*; do sleep .01; done; ftpget 127.0.0.1 p f'; wait
+hello
+~ busybox: no ftpd in this build
+~ gnu: not a tool of GNU

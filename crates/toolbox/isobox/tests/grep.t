@@ -87,6 +87,14 @@ $ printf '1\n2\n3\n4\n5\n6\n7\n' | grep -e 2 -e 6 -C1
 6
 7
 
+# -NUM is the same as -C NUM
+$ seq 9 | grep -2 5
+3
+4
+5
+6
+7
+
 # groups that touch are not set off
 $ printf '1\n2\n3\n4\n5\n' | grep -C1 -e 2 -e 4
 1

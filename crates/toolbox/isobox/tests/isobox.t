@@ -59,3 +59,11 @@ $ isobox --list >/dev/full 2>/dev/null
 ? 1
 ~ busybox: not in this build
 ~ gnu: not there
+
+# privileges that cannot be dropped end the process: here the real user ID is not mapped
+% root setpriv
+$ /usr/bin/setpriv --ruid 7 /usr/bin/unshare -r "$(command -v id)" 2>&1; echo $?
+can't drop privileges: can't set 'user and group IDs': Invalid argument
+1
+~ busybox: words it differently
+~ gnu: has no privileges to drop

@@ -82,3 +82,9 @@ round-trip min/avg/max = T
 $ unshare -rn sh -c 'ip link set lo up; ping -q -c 1 -I 127.0.0.2 127.0.0.1' | head -n 1
 PING 127.0.0.1 (127.0.0.1) from 127.0.0.2: 56 data bytes
 ~ gnu: not a tool of GNU
+
+# a TTL that the kernel refuses
+$ unshare -rn sh -c 'ip link set lo up; ping -c 1 -t 0 127.0.0.1' 2>/dev/null
+? 1
+~ busybox: takes 0 for no TTL
+~ gnu: not a tool of GNU

@@ -47,3 +47,12 @@ $ mkdir d; echo >f; rm -f f/x; unshare -m sh -c 'mount -t tmpfs -o ro none d; rm
 
 # a tree too deep for the stack is an error, not a crash
 $ p=$(yes d | head -n 1500 | tr '\n' /); mkdir -p $p; for c in 'find d' 'du d' 'cp -r d e' 'grep -r x d' 'diff -r d d/d' 'gzip -r d' 'rm -r d'; do (ulimit -s 200; $c >/dev/null 2>&1; [ $? -le 2 ] || echo "$c crashed"); done; rm -rf d e
+
+# the last of --no-preserve-root and --preserve-root wins
+% root
+$ mkdir r && cp "$(readlink -f "$(command -v rm)")" r/rm && : >r/f && chroot r /rm -r --no-preserve-root --preserve-root / 2>&1; ls r
+rm: refusing to remove / (use --no-preserve-root to override)
+f
+rm
+~ busybox: has neither option
+~ gnu: is no single file

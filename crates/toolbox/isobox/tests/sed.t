@@ -467,3 +467,12 @@ dNN
 N12
 ~ busybox: Debian's build has glibc's expressions
 ~ gnu: has glibc's expressions
+
+# -i replaces a symlink; with --follow-symlinks it edits the target
+$ mkdir d; echo a >d/f; ln -s d/f l; sed -i.old --follow-symlinks s/a/b/ l; readlink l; cat d/f d/f.old; sed -i s/b/c/ l; cat d/f l
+d/f
+b
+a
+b
+c
+~ busybox: has no --follow-symlinks

@@ -1826,3 +1826,8 @@ $ rep() { yes -- "$1" | head -n "$2" | tr -d '\n'; }
 $ eval "echo $(rep '"$(echo ' 50)x$(rep ')"' 50)"; set -- $(rep ./ 30000)*; echo $#
 x
 1
+
+# a builtin reports a write error in output that is larger than the shell's buffer
+$ big=$(printf '%070000d' 0); alias big=$big; alias big >/dev/full 2>&-; echo $?; :; echo $?
+1
+0

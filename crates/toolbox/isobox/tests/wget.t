@@ -211,3 +211,12 @@ wget: not an http or ftp url: gopher://a/
 $ wget 2>/dev/null
 ? 1
 ~ gnu: not a tool of GNU
+
+# -nc and --no-clobber skip an existing file, also that of -O
+$ echo old >f; mkdir w; echo new >w/f; echo new >w/g; unshare -rnpf sh -ec 'ip link set lo up; httpd -p 127.0.0.1:80 -h w; wget -q -nc http://127.0.0.1/f http://127.0.0.1/g; wget --no-clobber -O f http://127.0.0.1/g 2>&1'; echo $?; cat f g
+File 'f' already there; not retrieving.
+0
+old
+new
+~ busybox: ignores the option
+~ gnu: not a tool of GNU

@@ -19,7 +19,7 @@ use super::table::{Job, parse};
 use super::{DIRECTORY, UPDATE};
 use crate::daemon::{self, Events, PidFile};
 
-/// `crond`
+/// The `crond` applet, which runs scheduled jobs.
 pub(crate) const CROND: Applet = Applet::new(
     "crond",
     crond,
@@ -92,7 +92,8 @@ fn crond(cx: &mut Context<'_>) -> Result<Status> {
                 daemon.level = number::unsigned(&arguments.value())?;
                 (daemon.log, foreground) = (Log::Errors, true);
             }
-            _ => daemon.level = number::unsigned(&arguments.value())?,
+            'l' => daemon.level = number::unsigned(&arguments.value())?,
+            _ => return Err(arguments.unhandled(option)),
         }
     }
     arguments.operands_between(0, 0)?;
@@ -121,6 +122,7 @@ impl Daemon {
             Log::File(path) => {
                 let file = std::fs::OpenOptions::new().append(true).create(true).open(path);
                 if let Ok(mut file) = file {
+                    // A failure of the log has nowhere to be reported.
                     writeln!(file, "crond: {text}").ok();
                 }
             }
@@ -135,7 +137,7 @@ impl Daemon {
         self.say(cx, 8, &format!("crond (isobox {version}) started, log level {level}"));
         let _pid = PidFile::of_service("crond");
         self.read_all(cx);
-        // The file is gone after a start of the machine, where /var/run is made anew.
+        // The file is gone after a start of the machine, where /var/run is recreated.
         let first = std::fs::File::create_new("/var/run/crond.reboot").is_ok();
         if first {
             self.start_due(cx, None);
@@ -172,6 +174,7 @@ impl Daemon {
     fn refresh(&mut self, cx: &mut Context<'_>) {
         let update = self.directory.join(UPDATE);
         let names = std::fs::read_to_string(&update).unwrap_or_default();
+        // If the file stays, the tables are only read once more.
         std::fs::remove_file(&update).ok();
         let changed = std::fs::metadata(&self.directory);
         let changed = changed.ok().map(|status| (status.mtime(), status.mtime_nsec()));
@@ -185,6 +188,7 @@ impl Daemon {
 
     fn read_all(&mut self, cx: &mut Context<'_>) {
         self.tabs.clear();
+        // Usually there is no such file.
         std::fs::remove_file(self.directory.join(UPDATE)).ok();
         let changed = std::fs::metadata(&self.directory);
         self.changed = changed.ok().map(|status| (status.mtime(), status.mtime_nsec()));
@@ -297,6 +301,7 @@ fn start(cx: &mut Context<'_>, name: &str, job: &Job) -> Result<Running> {
     let words = [OsString::from(shell), "-c".into(), OsString::from(&job.command)];
     let output = mail.as_ref().map(|(_, output)| output);
     let pid = daemon::start(cx, &words, Some(variables), &mut |cx| {
+        // The job also runs in the daemon's process group.
         rustix::process::setpgid(None, None).ok();
         if let Some(output) = output {
             daemon::redirect(output, &[1, 2])?;

@@ -13,7 +13,7 @@ use super::table::parse;
 use super::{DIRECTORY, UPDATE};
 use crate::daemon;
 
-/// `crontab`
+/// The `crontab` applet, which edits a user's scheduled jobs.
 pub(crate) const CRONTAB: Applet = Applet::new(
     "crontab",
     crontab,
@@ -69,9 +69,12 @@ fn crontab(cx: &mut Context<'_>) -> Result<Status> {
             return Ok(Status::SUCCESS);
         }
         Some('e') => edit(cx, &user, &directory, &path)?,
-        Some(_) => {
-            std::fs::remove_file(&path).ok();
-        }
+        Some(_) => match std::fs::remove_file(&path) {
+            Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
+                return Err(Error::path(&user.name, error));
+            }
+            _ => {}
+        },
         None => {
             let file = operands.first().ok_or_else(|| Error::usage(""))?;
             let text = given(cx, &user, file)?;
@@ -131,13 +134,18 @@ fn edit(cx: &mut Context<'_>, user: &User, directory: &Path, path: &Path) -> Res
     let mut file = create_private(&copy)?;
     file.write_all(&old).map_err(|error| Error::path(&copy, error))?;
     let owner = (rustix::fs::Uid::from_raw(user.uid), rustix::fs::Gid::from_raw(user.gid));
+
+    // If the copy stays root's, the editor reports that it cannot open it.
     rustix::fs::fchown(&file, Some(owner.0), Some(owner.1)).ok();
+
     let variable = |name: &str| cx.variables.get(name).filter(|value| !value.is_empty());
     let editor = variable("VISUAL").or_else(|| variable("EDITOR"));
     let editor = editor.unwrap_or_else(|| OsString::from("vi"));
     let words = [editor, copy.clone().into_os_string()];
     let pid = daemon::start(cx, &words, None, &mut |_| {
         identity::become_user(user)?;
+
+        // The editor works in any directory.
         rustix::process::chdir("/tmp").ok();
         Ok(())
     });
@@ -151,6 +159,7 @@ fn edit(cx: &mut Context<'_>, user: &User, directory: &Path, path: &Path) -> Res
         file.rewind().and_then(|()| file.read_to_end(&mut text)).map_err(Error::read)?;
         Ok(text)
     });
+    // The text has been read, so a leftover copy loses nothing.
     std::fs::remove_file(&copy).ok();
     replace(cx, path, &edited?)
 }

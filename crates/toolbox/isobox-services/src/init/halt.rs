@@ -10,11 +10,11 @@ const USAGE: &str = "[-d DELAY] [-nfw]\n\nStop the system\n\n\
     \t-d SEC\tDelay interval\n\t-n\tDo not sync\n\t-f\tForce (don't go through init)\n\
     \t-w\tOnly write a wtmp record";
 
-/// `halt`
+/// The `halt` applet, which halts the machine.
 pub(crate) const HALT: Applet = Applet::new("halt", halt, USAGE).at(Place::Sbin);
-/// `poweroff`
+/// The `poweroff` applet, which powers the machine off.
 pub(crate) const POWEROFF: Applet = HALT.named("poweroff");
-/// `reboot`
+/// The `reboot` applet, which restarts the machine.
 pub(crate) const REBOOT: Applet = HALT.named("reboot");
 
 const SPEC: Spec = Spec::new("d:nfwi", "no-sync:n force:f wtmp-only:w");
@@ -32,7 +32,8 @@ fn halt(cx: &mut Context<'_>) -> Result<Status> {
             'f' => force = true,
             'w' => only_record = true,
             // Taking network interfaces down is up to scripts.
-            _ => {}
+            'i' => {}
+            _ => return Err(arguments.unhandled(option)),
         }
     }
     arguments.operands_between(0, 0)?;

@@ -23,7 +23,7 @@ use rustix::termios::{
 use super::inittab::{self, Entry, Kind};
 use crate::daemon::{self, Events};
 
-/// `init`
+/// The `init` applet, which runs as PID 1.
 pub(crate) const INIT: Applet = Applet::new(
     "init",
     init,
@@ -37,7 +37,7 @@ pub(crate) const INIT: Applet = Applet::new(
      USR1/TERM/USR2/INT: run halt/reboot/poweroff/Ctrl-Alt-Del script",
 )
 .at(Place::Sbin);
-/// `linuxrc`
+/// The `linuxrc` applet, which runs as PID 1.
 pub(crate) const LINUXRC: Applet = INIT.named("linuxrc");
 
 const SPEC: Spec = Spec::new("qs", "");
@@ -73,7 +73,8 @@ fn init(cx: &mut Context<'_>) -> Result<Status> {
     while let Some(option) = arguments.next()? {
         match option {
             'q' => reload = true,
-            _ => single = true,
+            's' => single = true,
+            _ => return Err(arguments.unhandled(option)),
         }
     }
     if reload {
@@ -89,6 +90,7 @@ fn init(cx: &mut Context<'_>) -> Result<Status> {
     // From now on that key press is a signal.
     reboot(RebootCommand::CadOff).ok();
     let variables = environment(cx, level);
+    // PID 1 must never exit, so it goes on after errors here and below.
     rustix::process::chdir("/").ok();
     if rustix::process::setsid().is_err() {
         // A container's first process has a terminal already, which shells could not take then.
@@ -122,6 +124,7 @@ fn environment(cx: &Context<'_>, level: Option<OsString>) -> Vec<(OsString, OsSt
     if let Some(console) = console
         && let Ok(file) = cx.open_with(&console, flags, Mode::empty())
     {
+        // PID 1 keeps the streams that it has if the console cannot replace them.
         daemon::redirect(file, &[0, 1, 2]).ok();
     }
     let mut variables = cx.variables.all();
@@ -145,7 +148,7 @@ impl Init {
     fn say(&self, cx: &Context<'_>, text: &str, console: bool) {
         syslog::send(syslog::DAEMON | syslog::INFO, "init", text.as_bytes());
         if console {
-            isobox_applet::write_all(cx.stderr, format!("\r{text}\n").as_bytes()).ok();
+            cx.write_stderr(format!("\r{text}\n").as_bytes());
         }
     }
 
@@ -172,6 +175,7 @@ impl Init {
             if !running.stale
                 && let Some(pid) = running.pid
             {
+                // The process may have exited already.
                 caught::kill(pid, daemon::TERM).ok();
             }
             running.stale = true;
@@ -213,12 +217,14 @@ impl Init {
             Fork::Parent(pid) => Ok(pid),
             Fork::Child(_guard) => {
                 fresh_signals::restore();
+                // This fails only for a process group leader, which a new child is not.
                 rustix::process::setsid().ok();
                 if !open_terminal(cx, terminal, &|text| self.say(cx, text, true)) {
                     exit_now(1);
                 }
                 if *kind == Kind::AskFirst {
                     let text = b"\nPlease press Enter to activate this console. ";
+                    // A console that cannot be written must not keep the program from starting.
                     isobox_applet::write_all(cx.stdout.fd(), text).ok();
                     let mut byte = [0];
                     while matches!(isobox_applet::read(cx.stdin, &mut byte), Ok(1)) {
@@ -324,6 +330,7 @@ impl Init {
                 && let Some(left) = end.checked_duration_since(Instant::now())
             {
                 if ended.is_none() {
+                    // After an error, the loop checks again.
                     self.events.wait(&[], Some(left)).ok();
                 }
             }
@@ -337,6 +344,8 @@ impl Init {
         // The kernel ends whoever asks, and stops in a panic when that is the first process.
         if let Ok(Fork::Parent(pid)) = fork().map(|side| match side {
             Fork::Child(_guard) => {
+                // This fails in a container without the capability, which the exit below ends
+                // instead.
                 reboot(command).ok();
                 exit_now(0)
             }
@@ -354,6 +363,7 @@ impl Init {
         let Some(entry) = entry.map(|running| running.entry.clone()) else { return };
         self.end_all(cx);
         fresh_signals::restore();
+        // This fails in a container, where the keys mean nothing.
         reboot(RebootCommand::CadOn).ok();
         if open_terminal(cx, &entry.terminal, &|text| self.say(cx, text, true)) {
             let error = become_program(cx, &entry.command, self.variables.clone());
@@ -398,6 +408,7 @@ fn open_terminal(cx: &Context<'_>, path: &str, say: &dyn Fn(&str)) -> bool {
         | LocalModes::ECHOCTL
         | LocalModes::ECHOKE
         | LocalModes::IEXTEN;
+    // The console also works with its old settings.
     rustix::termios::tcsetattr(cx.stdin, OptionalActions::Now, &settings).ok();
     true
 }
@@ -420,6 +431,7 @@ fn become_program(
             line.split_ascii_whitespace().map(OsString::from).collect()
         };
     if !dash.is_empty() {
+        // The program also runs without a controlling terminal.
         device::set(cx.stdin, Number::TakeTerminal, 0).ok();
     }
     let mut name = OsString::from(dash);

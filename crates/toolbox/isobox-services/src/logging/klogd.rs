@@ -11,7 +11,7 @@ use rustix::fs::OFlags;
 
 use crate::daemon::{self, Events, PidFile};
 
-/// `klogd`
+/// The `klogd` applet, which forwards the kernel's log to syslog.
 pub(crate) const KLOGD: Applet = Applet::new(
     "klogd",
     klogd,
@@ -37,7 +37,8 @@ fn klogd(cx: &mut Context<'_>) -> Result<Status> {
                 let allowed = Some(given).filter(|given| (1..=8).contains(given));
                 level = Some(allowed.ok_or_else(|| number::invalid(&value))?);
             }
-            _ => foreground = true,
+            'n' => foreground = true,
+            _ => return Err(arguments.unhandled(option)),
         }
     }
     arguments.operands_between(0, 0)?;

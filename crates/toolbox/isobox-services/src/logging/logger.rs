@@ -7,7 +7,7 @@ use isobox_applet::{Applet, Context, Error, Result, Spec, Status, syslog};
 
 use super::names::parse_priority;
 
-/// `logger`
+/// The `logger` applet, which writes to the system log.
 pub(crate) const LOGGER: Applet = Applet::new(
     "logger",
     logger,
@@ -39,7 +39,8 @@ fn logger(cx: &mut Context<'_>) -> Result<Status> {
                 id = Some(given.map_or_else(own, |id| id.to_string_lossy().into_owned()));
             }
             'f' => file = Some(arguments.value()),
-            _ => tag = Some(arguments.text()?),
+            't' => tag = Some(arguments.text()?),
+            _ => return Err(arguments.unhandled(option)),
         }
     }
     let operands = arguments.operands();
@@ -50,7 +51,7 @@ fn logger(cx: &mut Context<'_>) -> Result<Status> {
     let log = |cx: &Context<'_>, message: &[u8]| {
         if echo {
             let line = [tag.as_bytes(), b": ", message, b"\n"].concat();
-            isobox_applet::write_all(cx.stderr, &line).ok();
+            cx.write_stderr(&line);
         }
         syslog::send(priority, &tag, message);
     };

@@ -5,7 +5,7 @@ use std::time::Duration;
 use isobox_applet::{Applet, Context, Error, Place, Result, Spec, Status};
 use isopod_sys::shared_log::SharedLog;
 
-/// `logread`
+/// The `logread` applet, which prints the buffer of `syslogd`.
 pub(crate) const LOGREAD: Applet = Applet::new(
     "logread",
     logread,

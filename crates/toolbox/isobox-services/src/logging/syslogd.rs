@@ -21,7 +21,7 @@ use super::names::priority_text;
 use super::rules;
 use crate::daemon::{self, Events, PidFile};
 
-/// `syslogd`
+/// The `syslogd` applet, which collects the system log.
 pub(crate) const SYSLOGD: Applet = Applet::new(
     "syslogd",
     syslogd,
@@ -119,7 +119,8 @@ fn syslogd(cx: &mut Context<'_>) -> Result<Status> {
             'f' => config = Some(arguments.text()?),
             'K' => kernel = true,
             // Marks are not made; the option is known.
-            _ => drop(arguments.value()),
+            'm' => drop(arguments.value()),
+            _ => return Err(arguments.unhandled(option)),
         }
     }
     arguments.operands_between(0, 0)?;
@@ -170,6 +171,7 @@ fn read_rules(path: Option<String>) -> Result<Vec<([u8; 24], LogFile)>> {
 fn bind() -> Result<UnixDatagram> {
     let path = std::fs::read_link(SOCKET).unwrap_or_else(|_| SOCKET.into());
     let path = std::path::Path::new("/dev").join(path);
+    // Usually there is no old socket. If one stays, binding fails.
     std::fs::remove_file(&path).ok();
     let fail = |error| Error::path(&path, error);
     let socket = UnixDatagram::bind(&path).map_err(fail)?;
@@ -204,6 +206,7 @@ impl Logger {
                 if let Some(memory) = self.memory.take() {
                     memory.remove();
                 }
+                // A stale socket is removed at the next start.
                 std::fs::remove_file(SOCKET).ok();
                 return Ok(Status::new(128 + signal as u8));
             }
@@ -287,6 +290,7 @@ impl Logger {
         let text = if has_time { &text[1..] } else { text };
         if let Some(kernel) = &mut self.kernel {
             let line = [format!("<{priority}>").as_bytes(), text, b"\n"].concat();
+            // A failure of the log has nowhere to be reported.
             kernel.write_all(&line).ok();
             return;
         }
@@ -315,6 +319,7 @@ impl Logger {
         }
         match &mut self.memory {
             Some(memory) => {
+                // A failure of the log has nowhere to be reported.
                 memory.append(&line).ok();
             }
             None => self.main.write(cx, &line, now, self.largest, self.kept),
@@ -340,10 +345,11 @@ impl LogFile {
         Self { path, file: None, opened: 0 }
     }
 
-    /// Adds a line. The file is opened anew every second that it is written in, so that it may be
+    /// Adds a line. The file is reopened every second that it is written in, so that it may be
     /// moved or removed at any time.
     fn write(&mut self, cx: &Context<'_>, line: &[u8], now: i64, largest: u64, kept: u64) {
         if self.path == "-" {
+            // A failure of the log has nowhere to be reported.
             write_all(cx.stdout.fd(), line).ok();
             return;
         }
@@ -381,9 +387,11 @@ impl LogFile {
     fn rotate(&mut self, kept: u64) {
         for number in (1..kept).rev() {
             let older = format!("{}.{number}", self.path);
+            // Some generations may not exist yet.
             std::fs::rename(format!("{}.{}", self.path, number - 1), older).ok();
         }
         if kept > 0 {
+            // If rotation fails, logging goes on in the same file.
             std::fs::rename(&self.path, format!("{}.0", self.path)).ok();
         }
         std::fs::remove_file(&self.path).ok();

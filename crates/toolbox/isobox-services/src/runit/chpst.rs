@@ -9,7 +9,7 @@ use isobox_applet::{
 };
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
-/// `chpst`
+/// The `chpst` applet, which runs a program in a changed process state.
 pub(crate) const CHPST: Applet = Applet::new(
     "chpst",
     chpst,
@@ -27,7 +27,7 @@ pub(crate) const CHPST: Applet = Applet::new(
     \t-P\tCreate new process group\n\t-0\tClose stdin\n\t-1\tClose stdout\n\t-2\tClose stderr",
 )
 .fails_with(100);
-/// `softlimit`
+/// The `softlimit` applet, which runs a program with other resource limits.
 pub(crate) const SOFTLIMIT: Applet = Applet::new(
     "softlimit",
     chpst,
@@ -43,7 +43,7 @@ pub(crate) const SOFTLIMIT: Applet = Applet::new(
     \t-t N\tMaximum CPU time in seconds, then SIGXCPU",
 )
 .fails_with(100);
-/// `envdir`
+/// The `envdir` applet, which runs a program with variables from a directory.
 pub(crate) const ENVDIR: Applet = Applet::new(
     "envdir",
     with_first,
@@ -51,14 +51,14 @@ pub(crate) const ENVDIR: Applet = Applet::new(
     from the files in DIR",
 )
 .fails_with(111);
-/// `envuidgid`
+/// The `envuidgid` applet, which runs a program with a user's IDs in its environment.
 pub(crate) const ENVUIDGID: Applet = Applet::new(
     "envuidgid",
     with_first,
     "USER PROG ARGS\n\nRun PROG with USER's IDs exported as $UID and $GID",
 )
 .fails_with(111);
-/// `setuidgid`
+/// The `setuidgid` applet, which runs a program as another user.
 pub(crate) const SETUIDGID: Applet = Applet::new(
     "setuidgid",
     with_first,
@@ -124,6 +124,7 @@ fn chpst(cx: &mut Context<'_>) -> Result<Status> {
     }
     let words = arguments.operands_between(1, usize::MAX)?;
     if session {
+        // This fails if the process leads a group already.
         rustix::process::setsid().ok();
     }
     for (path, is_root) in [(&root, true), (&directory, false)] {
@@ -144,6 +145,8 @@ fn chpst(cx: &mut Context<'_>) -> Result<Status> {
     if let Some(zeroth) = zeroth {
         std::os::unix::process::CommandExt::arg0(&mut command, zeroth);
     }
+
+    // A descriptor that cannot be closed is not open.
     isopod_sys::spawn::set_descriptors(&closed).ok();
     let failure = std::os::unix::process::CommandExt::exec(&mut command);
     Err(program::failed(&words[0], &failure))
@@ -151,7 +154,7 @@ fn chpst(cx: &mut Context<'_>) -> Result<Status> {
 
 fn with_first(cx: &mut Context<'_>) -> Result<Status> {
     let mut arguments = cx.parse(&NONE);
-    while arguments.next()?.is_some() {}
+    arguments.skip_options()?;
     let mut words = arguments.operands_between(2, usize::MAX)?;
     let first = words.remove(0);
     let mut variables = cx.variables.all();

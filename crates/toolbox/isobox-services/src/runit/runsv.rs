@@ -12,7 +12,7 @@ use rustix::fs::{CWD, FileType, FlockOperation, Mode, OFlags, flock, mkfifoat};
 use super::status::{State, Status, Want};
 use crate::daemon::{self, Ended, Events};
 
-/// `runsv`
+/// The `runsv` applet, which supervises one service.
 pub(crate) const RUNSV: Applet =
     Applet::new("runsv", runsv, "DIR\n\nSupervise a service and its optional log service");
 
@@ -40,7 +40,7 @@ struct Pair {
 
 fn runsv(cx: &mut Context<'_>) -> Result<Exit> {
     let mut arguments = cx.parse(&SPEC);
-    while arguments.next()?.is_some() {}
+    arguments.skip_options()?;
     let directory = arguments.operands_between(1, 1)?.remove(0);
     rustix::process::chdir(&directory)
         .map_err(|errno| Error::doing("can't change to", &directory, errno))?;
@@ -85,6 +85,7 @@ impl Service {
         flock(&lock, FlockOperation::NonBlockingLockExclusive)
             .map_err(|errno| Error::doing("can't lock", path("lock"), errno))?;
         for name in ["control", "ok"] {
+            // The pipe may exist already; its type is checked below.
             mkfifoat(CWD, path(name), Mode::from_raw_mode(0o600)).ok();
             let status =
                 rustix::fs::stat(path(name)).map_err(|errno| Error::path(path(name), errno))?;
@@ -127,6 +128,7 @@ impl Service {
 
     fn signal(&self, number: i32) {
         if self.status.pid != 0 {
+            // The process may have exited already.
             caught::kill(self.status.pid, number).ok();
         }
     }

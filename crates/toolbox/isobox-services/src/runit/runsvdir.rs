@@ -10,7 +10,7 @@ use isopod_sys::caught;
 
 use crate::daemon::{self, Events};
 
-/// `runsvdir`
+/// The `runsvdir` applet, which supervises a directory of services.
 pub(crate) const RUNSVDIR: Applet = Applet::new(
     "runsvdir",
     runsvdir,
@@ -33,7 +33,8 @@ fn runsvdir(cx: &mut Context<'_>) -> Result<Status> {
     while let Some(option) = arguments.next()? {
         match option {
             'P' => sessions = true,
-            _ => script = Some(arguments.value()),
+            's' => script = Some(arguments.value()),
+            _ => return Err(arguments.unhandled(option)),
         }
     }
     // What follows is a title for `ps` elsewhere.
@@ -67,6 +68,7 @@ fn runsvdir(cx: &mut Context<'_>) -> Result<Status> {
         }
         if signal == daemon::HUP {
             for pid in services.iter().filter_map(|service| service.pid) {
+                // The process may have exited already.
                 caught::kill(pid, daemon::TERM).ok();
             }
         }
@@ -100,6 +102,7 @@ fn rescan(
         let words = [OsString::from("runsv"), name];
         let pid = daemon::start(cx, &words, None, &mut |_| {
             if sessions {
+                // This fails only for a process group leader, which a new child is not.
                 rustix::process::setsid().ok();
             }
             rustix::process::chdir(directory).map_err(|errno| Error::path(directory, errno))
@@ -112,6 +115,7 @@ fn rescan(
     services.retain(|service| {
         let stays = seen.contains(&service.inode);
         if !stays && let Some(pid) = service.pid {
+            // The process may have exited already.
             caught::kill(pid, daemon::TERM).ok();
         }
         stays

@@ -13,7 +13,7 @@ use rustix::fs::OFlags;
 
 use super::status::{State, Status, Want};
 
-/// `sv`
+/// The `sv` applet, which controls supervised services.
 pub(crate) const SV: Applet = Applet::new(
     "sv",
     sv,
@@ -33,7 +33,7 @@ pub(crate) const SV: Applet = Applet::new(
      force-reload, force-shutdown: send the command and wait for it to take effect",
 )
 .fails_with(100);
-/// `svc`
+/// The `svc` applet, which controls supervised services.
 pub(crate) const SVC: Applet = Applet::new(
     "svc",
     svc,
@@ -44,7 +44,7 @@ pub(crate) const SVC: Applet = Applet::new(
     \t-pchaitk\tSignal it: p STOP, c CONT, h HUP, a ALRM, i INT, t TERM, k KILL\n\
     \t-x\tEnd runsv once the service has stopped",
 );
-/// `svok`
+/// The `svok` applet, which checks that a service is supervised.
 pub(crate) const SVOK: Applet = Applet::new(
     "svok",
     svok,
@@ -264,6 +264,7 @@ fn control(
                     writeln!(cx.stdout, "{}: {status}", if kill { "kill" } else { "timeout" })?;
                     failures = failures.saturating_add(1);
                     if kill {
+                        // The timeout is reported whether or not the supervisor takes the command.
                         send(&service, "k").ok();
                     }
                 }
@@ -359,7 +360,7 @@ fn svc(cx: &mut Context<'_>) -> Result<Exit> {
 
 fn svok(cx: &mut Context<'_>) -> Result<Exit> {
     let mut arguments = cx.parse(&NONE);
-    while arguments.next()?.is_some() {}
+    arguments.skip_options()?;
     let operands = arguments.operands();
     let [name] = &operands[..] else {
         cx.report(&Error::message("usage: svok SERVICE"));

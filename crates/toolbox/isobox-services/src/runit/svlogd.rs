@@ -15,7 +15,7 @@ use rustix::fs::{FlockOperation, flock};
 use super::status::label;
 use crate::daemon::{self, Events};
 
-/// `svlogd`
+/// The `svlogd` applet, which writes and rotates a service's log.
 pub(crate) const SVLOGD: Applet = Applet::new(
     "svlogd",
     svlogd,
@@ -78,7 +78,8 @@ fn svlogd(cx: &mut Context<'_>) -> Result<Status> {
             't' => options.stamps += 1,
             'v' => options.verbose = true,
             // Lines of any length are matched whole.
-            _ => drop(number::unsigned(&arguments.value())?),
+            'l' | 'b' => drop(number::unsigned(&arguments.value())?),
+            _ => return Err(arguments.unhandled(option)),
         }
     }
     if !options.replaced.is_empty() {
@@ -125,8 +126,12 @@ fn svlogd(cx: &mut Context<'_>) -> Result<Status> {
         write_line(cx, &mut directories, &options, &mut line)?;
     }
     for directory in &directories {
-        directory.current.sync_all().ok();
-        directory.current.set_permissions(Permissions::from_mode(0o744)).ok();
+        // The execute bit marks a log as complete, so it is set only after the flush.
+        let current = &directory.current;
+        let complete = Permissions::from_mode(0o744);
+        if let Err(error) = current.sync_all().and_then(|()| current.set_permissions(complete)) {
+            cx.warn(&Error::doing("can't finish", directory.path.join("current"), error));
+        }
     }
     Ok(Status::SUCCESS)
 }
@@ -190,7 +195,7 @@ fn write_line(
             }
         }
         if shown {
-            isobox_applet::write_all(cx.stderr, &whole).ok();
+            cx.write_stderr(&whole);
         }
         if selected {
             directory.write(cx, &whole)?;
@@ -307,9 +312,10 @@ impl Directory {
                     let full = error.kind() == std::io::ErrorKind::StorageFull;
                     cx.warn(&Error::doing("can't write to", self.path.join("current"), error));
                     let old = self.old_logs();
-                    if full && old.len() > self.kept_at_least {
-                        std::fs::remove_file(&old[0]).ok();
-                    } else {
+                    let made_room = full
+                        && old.len() > self.kept_at_least
+                        && std::fs::remove_file(&old[0]).is_ok();
+                    if !made_room {
                         std::thread::sleep(Duration::from_secs(3));
                     }
                 }
@@ -363,6 +369,7 @@ impl Directory {
         let old = self.old_logs();
         if self.kept > 0 && old.len() > self.kept {
             for path in &old[..old.len() - self.kept] {
+                // An old log that stays only takes space.
                 std::fs::remove_file(path).ok();
             }
         }
@@ -400,6 +407,7 @@ impl Directory {
             Ok(())
         })?;
         if daemon::reap(Some(pid), true).is_none_or(|ended| ended.code != Some(0)) {
+            // The processor's failure is the error to report, not this clean-up.
             std::fs::remove_file(&output).ok();
             cx.warn(&Error::about("processor failed, keeping", name));
             return Ok(());
