@@ -83,7 +83,7 @@ have_rust() {
 }
 
 # release CARGO_ARGUMENT...: a release build. It aborts on panic, so it needs no unwind tables, which
-# would be a tenth of its size. A profile cannot say this.
+# would be a tenth of its size. A profile cannot say this. isopod's build.rs drops those that remain.
 release() {
     cargo build --release --locked --config "target.'cfg(all())'.rustflags = ['-Cforce-unwind-tables=no']" "$@"
 }
@@ -132,9 +132,9 @@ build() {
     [ $# = 0 ] || cross_toolchain "$@"
     say "Building all of isopod, optimised (the first time takes over 20 minutes on two cores)"
     scripts/build-dashboard
-    release --target "$triple" --package isopod
-    # A build of their own keeps the features that isopod needs out of the small binaries.
-    release --target "$triple" --package isobox --package isopod-apk-cli --package isopod-init
+    # One build compiles the shared crates once. The small binaries then get the features that isopod
+    # needs of them, which adds some hundred kilobytes.
+    release --target "$triple" --package isopod --package isobox --package isopod-apk-cli --package isopod-init
     isopod=$target/$triple/release/isopod
     note "$isopod: $(($(wc -c <"$isopod") / 1024)) KiB, one static file"
 }
