@@ -62,7 +62,7 @@ build_released() (
 part_tests() {
     export ISOPOD_RELEASED="$target/de186f59"
     step "The release that the upgrades start from builds" build_released
-    need faketime qemu-user tcpdump wireguard-go wireguard-tools qemu-system-arm qemu-user-static
+    need faketime postgresql qemu-user redis-tools tcpdump wireguard-go wireguard-tools qemu-system-arm qemu-user-static
     # Built here, where no test's time limit applies. With a test's variables, cargo would start over.
     [ "$(uname -m)" != x86_64 ] || step "The arm64 package builds" scripts/package --arch arm64 --fast "$target/arm64"
     export ISOPOD_ARM64_BINARIES="$target/aarch64-unknown-linux-gnu/release"
@@ -120,7 +120,7 @@ part_demos() {
     step "The guestbook's compose file runs on the engine and on a cluster" scripts/demo compose-cluster
     step "Twenty releases over SSH lose no request, on the engine and on a cluster" scripts/demo deploy
     step "PostgreSQL survives the loss of its machine" scripts/demo backup
-    for demo in cluster devbox ha infra iso-to-pod offers os packages; do
+    for demo in cluster devbox failover grow ha infra iso-to-pod offers os packages; do
         step "The demo $demo" scripts/demo "$demo"
     done
 }

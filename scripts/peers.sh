@@ -51,3 +51,12 @@ CGO_ENABLED=0 GOBIN="$operators/bin" go install \
 cp -RT crates/testkit/isopod-cluster-suite/pods/cri-recorder "$operators/cri-recorder"
 CGO_ENABLED=0 go -C "$operators/cri-recorder" build -mod=mod -o "$operators/bin/" .
 export PATH="$PATH:$operators/bin:$operators/venv/bin"
+
+# CloudNativePG, for the cluster suite's postgresql.txt.
+export CNPG="$target/cnpg"
+if [ ! -e "$CNPG/cnpg-1.30.0.yaml" ]; then
+    note "installing: CloudNativePG"
+    module=github.com/cloudnative-pg/cloudnative-pg
+    CGO_ENABLED=0 GOBIN="$CNPG" go install -gcflags='all=-N -l' -ldflags='-s -w' $module/cmd/manager@v1.30.0
+    cp "$(go env GOMODCACHE)/$module@v1.30.0/releases/cnpg-1.30.0.yaml" "$CNPG"
+fi

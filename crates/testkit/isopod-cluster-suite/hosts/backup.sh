@@ -25,7 +25,7 @@ allow_ssh() {
     shift
     [ -f key ] || ssh-keygen -q -t ed25519 -N '' -f key
     for host in "$client" "$@"; do
-        on "$host" sh -c 'printf "root:*:0:0::/run:/bin/sh\nsshd:*:65534:65534::/run:/bin/false\n" >/etc/passwd
+        on "$host" sh -c 'printf "root:*:0:0::/var/lib:/bin/sh\nsshd:*:65534:65534::/run:/bin/false\n" >/etc/passwd
             echo "root:*:::::::" >/etc/shadow'
     done
 
@@ -36,13 +36,17 @@ allow_ssh() {
     } | on "$client" tee /etc/ssh/ssh_config >/dev/null
 
     for host; do
-        unpacked=${ISOPOD_SSHD_ROOT:-}
-        [ ! -x "$unpacked/usr/sbin/sshd" ] || [ -z "$unpacked" ] ||
-            on "$host" mount -t overlay -o "lowerdir=$unpacked/usr:/usr" overlay /usr
-        on "$host" mkdir -p /run/sshd
-        hosts service "$host" /usr/sbin/sshd -D -e -f /dev/null -h "$PWD/key" -o StrictModes=no \
-            -o "AuthorizedKeysFile=$PWD/key.pub" -o "SetEnv=PATH=$PATH" -o 'Subsystem=sftp internal-sftp'
-        patiently on "$client" ssh "$host" true
+        hosts service "$host" sh -ec '[ -z "$0" ] || [ ! -x "$0/usr/sbin/sshd" ] || mount -t overlay -o "lowerdir=$0/usr:/usr" overlay /usr
+            mkdir -p /run/sshd; exec /usr/sbin/sshd "$@"' "${ISOPOD_SSHD_ROOT:-}" \
+            -D -e -f /dev/null -h "$PWD/key" -o StrictModes=no -o KexAlgorithms=curve25519-sha256 \
+            -o "AuthorizedKeysFile=$PWD/key.pub .ssh/authorized_keys" -o "SetEnv=PATH=$PATH" -o 'Subsystem=sftp internal-sftp'
+    done
+    for host; do
+        for _ in $(seq 1200); do
+            ! on "$client" ssh "$host" true 2>/dev/null || continue 2
+            sleep 0.2
+        done
+        on "$client" ssh "$host" true || return
     done
 }
 
