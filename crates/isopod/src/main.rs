@@ -21,7 +21,9 @@ fn main() -> ExitCode {
     #[cfg(any(feature = "engine", feature = "cluster"))]
     isopod_compose::jobs::set_cron(|expression, zone, since_s, now_s| {
         let timetable = isopod_kube_cron::Timetable::parse(expression, zone);
-        timetable.map(|it| it.around(since_s, now_s)).map_err(|error| error.to_string())
+        timetable
+            .map(|timetable| timetable.around(since_s, now_s))
+            .map_err(|error| error.to_string())
     });
 
     let mut arguments: Vec<OsString> = std::env::args_os().collect();

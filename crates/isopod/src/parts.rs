@@ -64,6 +64,8 @@ pub(crate) const PARTS: &[Part] = &[
         .links(&["kubectl"]),
     #[cfg(feature = "engine")]
     Part::new("status", "Show every part that runs on this machine", isopod_status::main),
+    #[cfg(feature = "engine")]
+    Part::new("log-level", "Show or change the log level of running daemons", isopod_status::main),
     #[cfg(all(feature = "engine", not(feature = "cluster")))]
     Part::new(
         "explain",
@@ -199,6 +201,7 @@ fn toolbox(arguments: Vec<std::ffi::OsString>) -> i32 {
     let program = beside.filter(|file| file.is_file()).unwrap_or_else(|| "isobox".into());
     let failure = Command::new(&program).arg0("isobox").args(arguments.into_iter().skip(1)).exec();
     let text = format!("isopod: cannot run the toolbox {}: {failure}\n", program.display());
+    // If standard error is closed, only the exit code is left.
     std::io::stderr().write_all(text.as_bytes()).ok();
     if failure.kind() == std::io::ErrorKind::NotFound { 127 } else { 126 }
 }

@@ -88,6 +88,11 @@ fn a_release_ends_on_the_new_version_or_the_last_good_one() {
 }
 
 #[test]
+fn the_debug_log_explains_a_deployment_and_holds_no_secret() {
+    run("logs");
+}
+
+#[test]
 fn rollback_returns_to_the_data_that_up_has_saved() {
     run("backup-release");
 }

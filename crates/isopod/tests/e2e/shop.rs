@@ -38,10 +38,26 @@ mod long {
         run("push.sh", "cluster", &[]);
     }
 
+    #[test]
+    fn histories_of_machines_have_one_writer_and_lose_no_row() {
+        let programs = ["nft", "python3", "redis-check-rdb", "ssh"];
+        if !is_root() || programs.into_iter().any(|program| peer(program).is_none()) {
+            return skip("shop", "needs root, nft, python3, redis-tools and ssh");
+        }
+        // Each history needs machines of its own.
+        for seed in (first_seed()..).take(30) {
+            finish(isolated("machines.py").args(["--steps=1", &format!("--seed={seed}")]));
+        }
+    }
+
     /// `SHOP_SEED` repeats a run.
+    fn first_seed() -> u32 {
+        let given = std::env::var("SHOP_SEED").map(|seed| seed.parse().expect("a number"));
+        given.unwrap_or_else(|_| std::process::id())
+    }
+
     fn play(target: &str, flags: &[&str]) {
-        let seed = std::env::var("SHOP_SEED").unwrap_or_else(|_| std::process::id().to_string());
-        run("histories.py", target, &[&["--seed", &seed], flags].concat());
+        run("histories.py", target, &[&["--seed", &first_seed().to_string()], flags].concat());
     }
 
     fn run(script: &str, target: &str, flags: &[&str]) {
@@ -52,11 +68,19 @@ mod long {
         let root = Path::new(env!("CARGO_MANIFEST_DIR"));
         let base = base_image(&root.join("../../examples/shop"));
 
+        finish(isolated(script).arg(target).arg(base).args(flags));
+    }
+
+    fn isolated(script: &str) -> Command {
+        let root = Path::new(env!("CARGO_MANIFEST_DIR"));
         let mut command = Command::new(root.join("../../scripts/hosts.sh"));
         command.arg("isolate").arg(root.join("tests/e2e/shop").join(script));
-        command.arg(target).arg(base).args(flags);
         command.env("ISOPOD_BIN", super::super::isopod());
-        let output = Limited::seconds(7200).output(&mut command).expect("the script ends");
+        command
+    }
+
+    fn finish(command: &mut Command) {
+        let output = Limited::seconds(7200).output(command).expect("the script ends");
         assert!(output.status.success(), "{}", text(&output));
     }
 

@@ -24,7 +24,6 @@ const ENABLE_UFW: &str = "ufw allow 22,8081/tcp; ufw --force enable; loginctl en
 const REBOOT: &str =
     "systemd-run --quiet --on-active=2 --timer-property=AccuracySec=1 systemctl reboot";
 
-/// The only boot of the default run.
 #[test]
 fn debian_12_runs_a_project_and_a_pod_with_ufw() -> Result<()> {
     let Some(host) = Host::boot("bookworm", &["e2fsprogs", "ufw"])? else { return Ok(()) };

@@ -40,6 +40,8 @@ is '' isopod ps --all --quiet
 isopod up --wait
 says 'no problem found' isopod explain shop
 isopod container prune --force
+isopod prune --force --filter label!=keep
+isopod network inspect shop_default >/dev/null
 is created isopod inspect --format '{{.State.Status}}' shop-report-1
 says -02-28T18:30:00Z isopod jobs ls -o json
 is_well
