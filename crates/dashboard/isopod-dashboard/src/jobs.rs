@@ -31,6 +31,7 @@ impl Jobs {
             let is_stopping = lock.try_read().is_err();
             if let Some(failure) = result.as_ref().err().filter(|_| is_stopping) {
                 for line in failure.message.lines() {
+                    // A closed terminal must not keep the dashboard from stopping.
                     writeln!(stderr(), "{}", sanitize(line)).ok();
                 }
             }
@@ -44,6 +45,7 @@ impl Jobs {
     pub(crate) async fn finish(&self) {
         if self.0.try_write().is_err() {
             let notice = "Waiting for a running command. Ctrl-C again leaves it in the background.";
+            // The wait goes on even if the terminal is closed.
             writeln!(stderr(), "{notice}").ok();
         }
         drop(self.0.write().await);

@@ -57,6 +57,7 @@ pub fn main(arguments: Vec<OsString>) -> i32 {
         Err(word) => Err(anyhow!("{word:?} is not valid UTF-8")),
     };
     let Err(error) = result else { return 0 };
+    // If stderr is closed, the exit code still reports the failure.
     writeln!(stderr(), "isopod dashboard: {}", isopod_base::chain(error.as_ref())).ok();
     1
 }

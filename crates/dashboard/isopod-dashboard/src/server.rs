@@ -149,6 +149,7 @@ impl Dashboard {
     /// Prints a link with the current token. As a fragment, the token appears in no request line.
     /// No browser is started, because other users could read the token in its arguments.
     fn print_link(&self, explanation: &str) {
+        // A closed terminal must not stop the server.
         writeln!(stderr(), "{explanation}").ok();
         writeln!(stdout(), "http://{}/#token={}", self.address, self.access.token()).ok();
     }

@@ -46,6 +46,7 @@ pub(crate) fn follow(
     tokio::spawn(async move {
         let Ok(connection) = hyper::upgrade::on(request).await else { return };
         let (mut receiver, mut sender) = websocket::split(TokioIo::new(connection), &[]).await;
+        // Sending and closing fail if the page has gone, and nobody is left to inform.
         if let Err(failure) = relay(&dashboard, source, &mut receiver, &mut sender).await {
             sender.send(failure.to_json().to_string().into()).await.ok();
         }
@@ -69,6 +70,7 @@ pub(crate) async fn pod_exec(
     let pod = hyper::upgrade::on(upstream).await.map_err(|error| Failure::unavailable(&error))?;
     tokio::spawn(async move {
         let Ok(page) = hyper::upgrade::on(request).await else { return };
+        // An error ends the tunnel like a close, which both sides see.
         tokio::io::copy_bidirectional(&mut TokioIo::new(page), &mut TokioIo::new(pod)).await.ok();
     });
     Ok(response)

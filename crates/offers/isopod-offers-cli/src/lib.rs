@@ -69,6 +69,7 @@ pub fn main(arguments: Vec<OsString>) -> i32 {
 }
 
 fn note(text: std::fmt::Arguments<'_>) {
+    // A closed stderr must not fail the command.
     writeln!(std::io::stderr(), "isopod: {text}").ok();
 }
 

@@ -71,6 +71,7 @@ impl Output {
             self.line.extend(part);
             if part.ends_with(b"\n") || self.line.len() > LINE_BYTES_MAX {
                 let line = [self.prefix.as_bytes(), &std::mem::take(&mut self.line)].concat();
+                // A closed stdout must not end the tasks whose logs these are.
                 isopod_command::output::stdout().write_all(&line).ok();
             }
         }

@@ -111,6 +111,7 @@ async fn run(flags: &Parsed) -> Result<i32> {
         _ = isopod_daemon::signals::stop()? => Ok(130),
     };
     if !scheduler.framework_id.is_null() {
+        // The command must end even if the master cannot be reached.
         tokio::time::timeout(WAITING_NOTE, scheduler.call("TEARDOWN", Value::Null)).await.ok();
     }
     result

@@ -165,6 +165,7 @@ impl Driver {
         let input = Input::Disconnected(id.clone());
         let watcher = self.tasks.spawn(async move {
             closed.await;
+            // The inbox is closed once this master has stopped leading.
             inbox.send(input).ok();
         });
         self.streams.insert(id, Stream { sink, watcher });

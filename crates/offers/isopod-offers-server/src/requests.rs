@@ -57,6 +57,7 @@ impl Requester {
         };
         match result {
             Err(error) if error.is_not_found() && matches!(request, Request::DeleteClaim(_)) => {
+                // The inbox is closed once this master has stopped leading.
                 self.inbox.send(Input::ClaimDeleted(key.clone())).ok();
             }
             Err(error) if !matches!(error.code(), 0 | 404 | 409) => {

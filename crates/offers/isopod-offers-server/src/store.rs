@@ -96,6 +96,7 @@ impl Store {
                     tracing::debug!(%key, "cannot store: {error}");
                 } else {
                     tracing::warn!(%key, "cannot store: {error}");
+                    // If this fails too, the next write does, and is logged above.
                     prepare(&self.client).await.ok();
                 }
                 tokio::time::sleep(RETRY_PAUSE).await;

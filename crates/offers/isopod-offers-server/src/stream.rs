@@ -59,6 +59,7 @@ impl Sink {
         }
         let record = frame(record);
         self.queued_bytes.fetch_add(record.len(), Ordering::Relaxed);
+        // This fails if the subscriber has disconnected.
         self.records.send(record.into()).ok();
     }
 

@@ -114,6 +114,7 @@ fn run(name: &str, commands: &[&Action], words: &[String], starter: Option<Start
 }
 
 fn report(error: &anyhow::Error, code: i32) -> i32 {
+    // If stderr is closed, the exit code still reports the failure.
     writeln!(std::io::stderr(), "isopod: {}", isopod_base::chain(error.as_ref())).ok();
     code
 }

@@ -15,6 +15,7 @@ const CLEAR_LINE: &str = "\r\x1b[K";
 
 /// Prints a result.
 pub(crate) fn say(line: impl AsRef<str>) {
+    // Write errors are dropped in this module: a closed terminal must not end a backup halfway.
     writeln!(std::io::stdout(), "{}", sanitize(line.as_ref())).ok();
 }
 

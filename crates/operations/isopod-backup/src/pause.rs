@@ -77,6 +77,7 @@ impl Pause {
 
 impl Drop for Pause {
     fn drop(&mut self) {
+        // The guard reports its own errors. This only waits for it and reaps it.
         self.guard.wait().ok();
     }
 }
@@ -103,6 +104,7 @@ pub(crate) fn guard_main(arguments: &[String]) -> Result<i32> {
     }
 
     let held = pause_all(&engine, ids).map(|()| {
+        // If the backup has died, its closed pipe ends the wait below.
         std::io::stdout().write_all(READY.as_bytes()).ok();
         let (sender, released) = tokio::sync::oneshot::channel();
         std::thread::spawn(move || sender.send(std::io::stdin().read(&mut [0])));
@@ -116,6 +118,7 @@ pub(crate) fn guard_main(arguments: &[String]) -> Result<i32> {
     });
 
     unpause_all(&engine, ids)?;
+    // The containers run again, so a journal that stays only repeats the unpausing.
     std::fs::remove_file(journal_path).ok();
     held
 }
@@ -140,6 +143,7 @@ pub(crate) fn resume(journal_path: &Path) -> Result<()> {
     let endpoint = named.map(|text| Endpoint::parse(&text, PLAIN_PORT)).transpose()?;
     let engine = Engine::at(endpoint.unwrap_or_else(Endpoint::default_socket), false)?;
     unpause_all(&engine, &journal.containers).with_context(context)?;
+    // As in the guard, a journal that stays only repeats the unpausing.
     std::fs::remove_file(journal_path).ok();
     Ok(())
 }

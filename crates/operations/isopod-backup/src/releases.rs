@@ -49,6 +49,7 @@ fn run(words: &[String]) -> Result<(), Failure> {
 /// Waits until the worker's end closes the standard input. Its successor begins again, and a
 /// restore that went on might then replace data on which containers already run.
 fn end_with_worker() {
+    // A read error means the same as end-of-file: the worker is gone.
     std::io::copy(&mut std::io::stdin(), &mut std::io::sink()).ok();
     std::process::exit(1);
 }

@@ -168,6 +168,7 @@ impl State {
         let mark = self.directory.join(RESTORE_MARK);
         let text = Vec::from_iter(parts).join("\n");
         if text.is_empty() {
+            // There is usually no mark to remove.
             fs::remove_file(&mark).ok();
         } else if let Err(error) = files::replace(&mark, text.as_bytes(), 0o644) {
             warn(isopod_base::chain(&error).to_string());

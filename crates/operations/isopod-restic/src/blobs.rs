@@ -42,6 +42,7 @@ impl Blobs {
         let Some(unindexed) = &self.unindexed else { return Ok(None) };
 
         if unindexed.get().is_none() {
+            // Another thread may have stored the same result meanwhile.
             unindexed.set(self.index.recover_others(&self.files)?).ok();
         }
         let number = number - self.index.copies(handle).count();

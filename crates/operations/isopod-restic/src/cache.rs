@@ -41,6 +41,7 @@ impl Cache {
     pub(crate) fn write(&self, kind: FileType, id: &Id, content: &[u8]) {
         let path = self.path(kind, id);
         if has_room(&self.directory, content.len()) && fs::write(&path, content).is_err() {
+            // The cache is optional, so failing to write or clean it is no error.
             fs::remove_file(path).ok();
         }
     }
@@ -51,6 +52,7 @@ impl Cache {
         for entry in entries.into_iter().flatten().flatten() {
             let id = id_of(&entry.file_name().to_string_lossy());
             if id.is_some_and(|id| !listed.contains_key(&id)) {
+                // A stale entry that stays only takes space.
                 fs::remove_file(entry.path()).ok();
             }
         }

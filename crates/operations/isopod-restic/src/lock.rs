@@ -148,6 +148,7 @@ impl Drop for Lock {
     fn drop(&mut self) {
         if let Some((stop, refresher)) = self.refresher.take() {
             drop(stop);
+            // The lock is removed even if the refresher has panicked.
             refresher.join().ok();
         }
         // A lock that cannot be removed becomes stale.
@@ -170,6 +171,7 @@ impl Holder {
 
         let previous = std::mem::replace(&mut *current, path);
         if !previous.is_empty() {
+            // The new lock is in place, and an old one that stays becomes stale.
             self.files.store.remove(&previous).ok();
         }
         Ok(())
@@ -204,6 +206,7 @@ impl Holder {
             for (path, _) in files.into_iter().filter(is_other) {
                 let Some(other) = self.read(&path)? else { continue 'listing };
                 if other.is_stale(&own) {
+                    // A stale lock is ignored whether or not it can be removed.
                     store.remove(&path).ok();
                 } else if other.exclusive || own.exclusive {
                     let Record { pid, hostname, time, .. } = other;

@@ -155,6 +155,7 @@ impl Drop for Packer {
         lock(&self.shared.state).has_failed = true;
         self.queue = None;
         for worker in self.workers.drain(..) {
+            // A worker's panic has already been printed.
             worker.join().ok();
         }
 

@@ -121,6 +121,7 @@ impl Folder {
 
             let parent = entry.parent().filter(|parent| *parent != self.root);
             if let Some(parent) = parent.filter(|_| self.kind != Kind::Shared) {
+                // This fails while the parent holds anything else, which must stay.
                 fs::remove_dir(parent).ok();
             }
         }

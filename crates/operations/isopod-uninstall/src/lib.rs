@@ -44,6 +44,7 @@ pub fn main(arguments: Vec<OsString>) -> i32 {
         Err(reply) => return reply.print(),
     };
     if let Err(error) = &result {
+        // If stderr is closed, the exit code still reports the failure.
         writeln!(stderr(), "isopod: {}", isopod_base::chain(error.as_ref())).ok();
     }
     i32::from(result.is_err())

@@ -4,13 +4,14 @@
 //! The image therefore works by itself, and also with the host's `/usr` mounted over its own.
 
 use std::io;
+use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use http::Method;
 use isopod_base::Digest;
 use isopod_client::{Client, ClientError, Payload, image_path, query};
-use tar::{Builder, EntryType, Header};
+use isopod_tar::{Entry, Kind, Writer};
 
 const REPOSITORY: &str = "localhost/isopod/task";
 const SEARCH_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/.isopod/bin";
@@ -62,8 +63,10 @@ pub(super) async fn ensure(
 
     let toolbox = toolbox();
     let has_toolbox = toolbox.is_some();
-    let built =
-        tokio::task::spawn_blocking(|| archive(toolbox).map(|it| (Digest::sha256(&it), it))).await;
+    let built = tokio::task::spawn_blocking(|| {
+        archive(toolbox).map(|bytes| (Digest::sha256(&bytes), bytes))
+    })
+    .await;
     let (digest, archive) =
         built.unwrap_or_else(|error| Err(error.into())).map_err(Error::Archive)?;
     let name = format!("{REPOSITORY}:{}", digest.short());
@@ -97,7 +100,7 @@ fn toolbox() -> Option<PathBuf> {
 }
 
 fn archive(toolbox: Option<PathBuf>) -> io::Result<Vec<u8>> {
-    let mut archive = Archive(Builder::new(Vec::new()));
+    let mut archive = Archive(Writer::new(Vec::new()));
     for directory in [
         ".isopod",
         ".isopod/bin",
@@ -109,19 +112,19 @@ fn archive(toolbox: Option<PathBuf>) -> io::Result<Vec<u8>> {
         "usr/lib",
         "var",
     ] {
-        archive.add(directory, EntryType::Directory, 0o755, b"")?;
+        archive.add(directory, Kind::Directory, 0o755, b"")?;
     }
     for directory in ["tmp", "var/tmp"] {
-        archive.add(directory, EntryType::Directory, 0o1777, b"")?;
+        archive.add(directory, Kind::Directory, 0o1777, b"")?;
     }
     for name in ["bin", "sbin", "lib", "lib32", "lib64"] {
         archive.link(name, format!("usr/{name}"))?;
     }
-    archive.add("etc/passwd", EntryType::Regular, 0o644, PASSWD.as_bytes())?;
-    archive.add("etc/group", EntryType::Regular, 0o644, GROUP.as_bytes())?;
+    archive.add("etc/passwd", Kind::File, 0o644, PASSWD.as_bytes())?;
+    archive.add("etc/group", Kind::File, 0o644, GROUP.as_bytes())?;
     for path in HOST_FILES {
         if let Ok(content) = std::fs::read(path) {
-            archive.add(&path[1..], EntryType::Regular, 0o644, &content)?;
+            archive.add(&path[1..], Kind::File, 0o644, &content)?;
         }
     }
     // Debian reaches programs such as awk and java through these links.
@@ -139,14 +142,15 @@ fn archive(toolbox: Option<PathBuf>) -> io::Result<Vec<u8>> {
             "isobox is not beside isopod, so Mesos tasks without an image have only the host's tools"
         ),
     }
-    archive.0.into_inner()
+    archive.0.finish()
 }
 
-struct Archive(Builder<Vec<u8>>);
+/// A tar archive whose entries belong to root and have the time 0, so that its digest is stable.
+struct Archive(Writer<Vec<u8>>);
 
 impl Archive {
     fn add_toolbox(&mut self, toolbox: &Path) -> io::Result<()> {
-        self.add(".isopod/isobox", EntryType::Regular, 0o755, &std::fs::read(toolbox)?)?;
+        self.add(".isopod/isobox", Kind::File, 0o755, &std::fs::read(toolbox)?)?;
         let applets = Command::new(toolbox).arg("--list").output()?.stdout;
         for applet in String::from_utf8_lossy(&applets).lines() {
             self.link(format!(".isopod/bin/{applet}"), "/.isopod/isobox")?;
@@ -155,21 +159,15 @@ impl Archive {
         Ok(())
     }
 
-    fn add(&mut self, path: &str, kind: EntryType, mode: u32, content: &[u8]) -> io::Result<()> {
-        self.0.append_data(&mut header(kind, mode, content.len()), path, content)
+    fn add(&mut self, path: &str, kind: Kind, mode: u32, content: &[u8]) -> io::Result<()> {
+        let entry =
+            Entry { size: content.len() as u64, ..Entry::plain(path.as_bytes(), kind, mode) };
+        self.0.copy(&entry, &mut &content[..])
     }
 
     fn link(&mut self, path: impl AsRef<Path>, target: impl AsRef<Path>) -> io::Result<()> {
-        self.0.append_link(&mut header(EntryType::Symlink, 0o777, 0), path, target)
+        let path = path.as_ref().as_os_str().as_bytes();
+        let link = target.as_ref().as_os_str().as_bytes().to_vec();
+        self.0.header(&Entry { link, ..Entry::plain(path, Kind::Symlink, 0o777) })
     }
-}
-
-fn header(kind: EntryType, mode: u32, size: usize) -> Header {
-    let mut header = Header::new_gnu();
-    header.set_entry_type(kind);
-    header.set_mode(mode);
-    header.set_size(size as u64);
-    header.set_uid(0);
-    header.set_gid(0);
-    header
 }

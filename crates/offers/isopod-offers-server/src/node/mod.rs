@@ -69,6 +69,7 @@ pub async fn run_node_with(
         let url = change.new.as_ref().and_then(|node| annotation(node, MASTER_ANNOTATION));
         changed.send_if_modified(|old| std::mem::replace(old, url.clone()) != url);
     });
+    // This fails only if the task that follows the leader has ended.
     master.wait_for(Option::is_some).await.ok();
 
     let relay = Arc::new(Relay::new(options.kubeconfig, nodes.clone(), master.clone()));
@@ -119,6 +120,7 @@ pub async fn run_node_with(
                 pause = Duration::from_secs(1);
             }
         }
+        // A new master ends the pause early, and the timeout is its normal end.
         tokio::time::timeout(pause, master.changed()).await.ok();
     }
 }

@@ -50,6 +50,7 @@ impl Hold {
 
 impl Drop for Hold {
     fn drop(&mut self) {
+        // A destructor cannot report an error.
         fs::remove_file(&self.path).ok();
     }
 }

@@ -422,18 +422,10 @@ fn parse_command(text: &str) -> Result<Vec<String>> {
     Ok(["sh", "-c", text].map(str::to_owned).into())
 }
 
-/// Returns whether a name fits a pattern in which `*` stands for any text.
+/// Returns whether a name fits a pattern in which `*` stands for any text, and nothing else is special.
 pub(super) fn matches(pattern: &str, name: &str) -> bool {
-    let Some((head, rest)) = pattern.split_once('*') else { return pattern == name };
-    let (middle, tail) = rest.rsplit_once('*').unwrap_or(("", rest));
-
-    let inner = name.strip_prefix(head).and_then(|name| name.strip_suffix(tail));
-    let skip_past = |text: &'_ str, piece: &str| Some(text.find(piece)? + piece.len());
-    inner.is_some_and(|inner| {
-        let end =
-            middle.split('*').try_fold(0, |at, piece| Some(at + skip_past(&inner[at..], piece)?));
-        end.is_some()
-    })
+    let escaped = pattern.replace('\\', "\\\\").replace('?', "\\?").replace('[', "\\[");
+    isopod_base::wildcard::fnmatch(escaped.as_bytes(), name.as_bytes(), Default::default())
 }
 
 #[cfg(test)]

@@ -319,6 +319,7 @@ impl Store for Sftp {
                 result = renamed.map(drop).map_err(convert);
             }
             if result.is_err() {
+                // The upload's error is the one to report.
                 self.session.remove(&temporary).await.ok();
             }
             result

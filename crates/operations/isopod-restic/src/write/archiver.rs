@@ -289,6 +289,7 @@ impl Scan {
             let began = Timestamp::now();
             self.synced_at = rustix::fs::syncfs(file).is_ok().then_some(began);
         }
+        // The file can be read even where its file system cannot sync it.
         file.sync_data().ok();
     }
 
