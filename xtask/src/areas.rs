@@ -79,7 +79,17 @@ const SERVICES: &[(&str, &[&str])] = &[
             "isopod-kube-types",
         ],
     ),
-    ("os", &["isopod-etcd-client", "isopod-images", "isopod-registry", "isopod-runtime"]),
+    (
+        "os",
+        &[
+            "isopod-etcd-client",
+            "isopod-images",
+            "isopod-registry",
+            "isopod-runtime",
+            // The SSH server checks passwords with the toolbox's crypt(3).
+            "isobox-accounts",
+        ],
+    ),
     // Build contexts are filtered by .dockerignore; `isopod registry` starts the engine.
     ("images", &["isopod-client", "isopod-dockerfile"]),
 ];

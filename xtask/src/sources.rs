@@ -11,7 +11,9 @@ const UNSAFE_CRATE: &str = "crates/foundation/isopod-sys/";
 const LONG_LINES: usize = 800;
 
 /// Sources that read documents through types. Their tests and `compat.rs` may index JSON by name.
-const TYPED_SOURCES: [&str; 12] = [
+const TYPED_SOURCES: [&str; 14] = [
+    "crates/cluster/api/isopod-kube-admission/",
+    "crates/cluster/api/isopod-kube-auth/",
     "crates/cluster/control/isopod-kube-controllers/",
     "crates/cluster/control/isopod-kube-planner/",
     "crates/cluster/control/isopod-kube-reconcile/",

@@ -2,6 +2,7 @@
 
 mod build;
 mod doctests;
+mod environment;
 mod jobs;
 mod options;
 mod plan;
@@ -11,7 +12,6 @@ mod schedule;
 mod times;
 
 use std::cmp::Reverse;
-use std::ffi::OsString;
 use std::fs;
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -53,7 +53,7 @@ pub(crate) fn run(root: &Path, arguments: &[&str]) -> Result<bool> {
 
     let logs = target.join("test-logs");
     fs::remove_dir_all(&logs).ok();
-    let variables = install_binaries(&build, &options.scope, &logs.join("bin"))?;
+    let variables = environment::prepare(&build, &options.scope, &logs.join("bin"))?;
     let mut jobs = vec![jobs::format(root, &crates, &plan)];
     // These take longer than the tests of most areas.
     if matches!(options.scope, Scope::Workspace | Scope::Area("tools")) {
@@ -63,6 +63,9 @@ pub(crate) fn run(root: &Path, arguments: &[&str]) -> Result<bool> {
     jobs.extend(doctests.map(|command| Job::check("doctests", command, &plan)));
     for executable in build.executables.iter().filter(|executable| executable.is_test) {
         jobs.extend(jobs::tests(executable, &plan)?);
+    }
+    if matches!(options.scope, Scope::Workspace) {
+        plan.check_defaults(&Vec::from_iter(jobs.iter().map(|job| job.id.as_str())))?;
     }
     jobs.retain(|job| options.includes(job));
     let reports_lints = options.tiers.contains(&Tier::Default) && options.matches(LINTS);
@@ -152,29 +155,4 @@ fn lints(build: &Build, logs: &Path) -> Result<Outcome> {
     let log = logs.join("check-lints.log");
     fs::write(&log, &output).with_context(|| format!("write {}", log.display()))?;
     Ok(Outcome { id: LINTS.into(), success: output.is_empty(), output, log, ..Outcome::default() })
-}
-
-/// Links the product's binaries into `directory`, where a later build does not replace them, and
-/// returns the variables that name them to the tests.
-fn install_binaries(
-    build: &Build,
-    scope: &Scope<'_>,
-    directory: &Path,
-) -> Result<Vec<(String, OsString)>> {
-    fs::create_dir_all(directory).with_context(|| format!("create {}", directory.display()))?;
-    let mut variables = Vec::new();
-    for name in ["isopod", "isobox", "isopod-init", "isopod-runtime", "apk"] {
-        let variable = format!("{}_BIN", name.to_uppercase().replace('-', "_"));
-        let built = build.executables.iter().find(|built| !built.is_test && built.name == name);
-        if let Some(built) = built.filter(|_| std::env::var_os(&variable).is_none()) {
-            let path = directory.join(name);
-            fs::hard_link(&built.path, &path).with_context(|| format!("link {name}"))?;
-            variables.push((variable, path.into()));
-        }
-    }
-    if matches!(scope, Scope::Crates(_)) {
-        // A test that asks `isopod_testkit` for another binary is then skipped.
-        variables.push(("ISOPOD_TEST_NO_BUILD".into(), "1".into()));
-    }
-    Ok(variables)
 }

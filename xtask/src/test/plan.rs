@@ -1,6 +1,6 @@
 //! The test plan, `xtask/test-plan.txt`: tiers, weights, exclusive groups and accepted skips.
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, bail, ensure};
 
 /// The weight of a test that the plan does not list. Most tests compute half of their time, and
 /// wait for disks and other processes during the rest.
@@ -34,6 +34,7 @@ impl Plan {
                 ("" | "#", _) => {}
                 ("peers", None) => plan.tiers.push((Tier::Peers, rest.to_owned())),
                 ("long", None) => plan.tiers.push((Tier::Long, rest.to_owned())),
+                ("default", None) => plan.tiers.push((Tier::Default, rest.to_owned())),
                 ("group", Some((name, pattern))) => plan.groups.push((name.into(), pattern.into())),
                 ("weight", Some((percent, pattern))) => {
                     plan.weights.push((percent.parse().with_context(unreadable)?, pattern.into()));
@@ -51,12 +52,22 @@ impl Plan {
     pub(super) fn tier(&self, id: &str, is_integration: bool) -> Tier {
         let name = id.splitn(3, '/').nth(2).unwrap_or_default();
         let in_module = |module| is_integration && name.rsplit("::").skip(1).any(|m| m == module);
-        match self.tiers.iter().find(|(_, pattern)| matches(pattern, id)) {
-            Some((tier, _)) => *tier,
-            None if in_module("long") => Tier::Long,
-            None if in_module("peers") => Tier::Peers,
-            None => Tier::Default,
+        let listed = self.tiers.iter().find(|(_, pattern)| matches(pattern, id));
+        match listed.map(|(tier, _)| *tier) {
+            Some(Tier::Peers) => Tier::Peers,
+            _ if in_module("long") => Tier::Long,
+            _ if in_module("peers") => Tier::Peers,
+            listed => listed.unwrap_or(Tier::Default),
         }
+    }
+
+    /// Fails if a `default` line matches none of the tests: a renamed one would leave CI unnoticed.
+    pub(super) fn check_defaults(&self, ids: &[&str]) -> Result<()> {
+        for (_, pattern) in self.tiers.iter().filter(|(tier, _)| *tier == Tier::Default) {
+            let is_used = ids.iter().any(|id| matches(pattern, id));
+            ensure!(is_used, "xtask/test-plan.txt: no test matches `default {pattern}`");
+        }
+        Ok(())
     }
 
     pub(super) fn group(&self, id: &str) -> Option<String> {
@@ -107,6 +118,16 @@ mod tests {
         let plan = Plan::parse("feature a b\nfeature c d").expect("a plan");
         assert_eq!(Vec::from_iter(plan.features("a")), ["a", "b"]);
         assert!(Plan::parse("gruop vm x").is_err());
+    }
+
+    #[test]
+    fn default_lines_are_exceptions_that_must_match() {
+        let plan = Plan::parse("default a/t/quick*\nlong a/t/*").expect("a plan");
+        let ids = ["a/t/quick", "a/t/other", "a/t/quick::long::x", "a/t/peers::x"];
+        let tiers = ids.map(|id| plan.tier(id, true));
+        assert_eq!(tiers, [Tier::Default, Tier::Long, Tier::Long, Tier::Peers]);
+        assert!(plan.check_defaults(&ids).is_ok());
+        assert!(plan.check_defaults(&["a/t/other"]).is_err());
     }
 
     #[test]

@@ -1,0 +1,58 @@
+//! The environment variables that every test gets.
+
+use std::ffi::OsString;
+use std::fs;
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
+use std::process::Command;
+
+use anyhow::{Context, Result, ensure};
+
+use super::build::Build;
+use super::options::Scope;
+
+/// Links the product's binaries into `directory`, where a later build does not replace them, and
+/// returns the variables.
+pub(super) fn prepare(
+    build: &Build,
+    scope: &Scope<'_>,
+    directory: &Path,
+) -> Result<Vec<(String, OsString)>> {
+    fs::create_dir_all(directory).with_context(|| format!("create {}", directory.display()))?;
+    let mut variables = Vec::new();
+    for name in ["isopod", "isobox", "isopod-init", "isopod-runtime", "apk"] {
+        let variable = format!("{}_BIN", name.to_uppercase().replace('-', "_"));
+        let built = build.executables.iter().find(|built| !built.is_test && built.name == name);
+        if let Some(built) = built.filter(|_| std::env::var_os(&variable).is_none()) {
+            let path = directory.join(name);
+            fs::hard_link(&built.path, &path).with_context(|| format!("link {name}"))?;
+            variables.push((variable, path.into()));
+        }
+    }
+
+    let isopod = directory.join("isopod");
+    if isopod.exists() {
+        variables.push(("ISOPOD_TEST_DIGEST".into(), describe_digest(&isopod)?.into()));
+    }
+    if matches!(scope, Scope::Crates(_)) {
+        // A test that asks `isopod_testkit` for another binary is then skipped.
+        variables.push(("ISOPOD_TEST_NO_BUILD".into(), "1".into()));
+    }
+    // With `RUST_BACKTRACE`, each process that meets an error would spend half a second on sorting
+    // the unwind tables. Panics keep their backtraces.
+    if std::env::var_os("RUST_LIB_BACKTRACE").is_none() {
+        variables.push(("RUST_LIB_BACKTRACE".into(), "0".into()));
+    }
+    Ok(variables)
+}
+
+/// Returns `INODE SIZE MTIME DIGEST`, which saves each server from hashing this file at its start.
+fn describe_digest(path: &Path) -> Result<String> {
+    let file = fs::metadata(path).with_context(|| format!("read {}", path.display()))?;
+    let output = Command::new("sha256sum").arg(path).output().context("run sha256sum")?;
+    ensure!(output.status.success(), "sha256sum cannot read {}", path.display());
+
+    let printed = String::from_utf8_lossy(&output.stdout);
+    let digest = printed.split_whitespace().next().unwrap_or_default();
+    Ok(format!("{} {} {} sha256:{digest}", file.ino(), file.len(), file.mtime()))
+}
