@@ -187,6 +187,7 @@ fn containers_get_nothing_of_the_host() {
         (&["--cgroup-parent", "/other"], "containers:host-settings"),
         (&["--oom-score-adj", "-500"], "containers:host-settings"),
         (&["--log-driver", "syslog"], "containers:host-settings"),
+        (&["--volume-driver", "plugin", "-v", "/v"], "volumes:host-paths"),
         (
             &["--mount", "dst=/v,volume-opt=type=none,volume-opt=o=bind,volume-opt=device=/"],
             "volumes:host-paths",

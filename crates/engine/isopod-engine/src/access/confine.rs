@@ -23,6 +23,9 @@ const HARMLESS: [&str; 3] =
 /// The network that containers are in by default.
 const BRIDGE: &str = "bridge";
 
+/// The volume driver that is built in.
+const LOCAL_DRIVER: &str = "local";
+
 impl Scope {
     /// A container to be created.
     pub async fn confine_container(
@@ -146,6 +149,11 @@ impl Scope {
     }
 
     async fn check_mounts(&self, engine: &Engine, host: &mut HostConfig) -> Result<()> {
+        // This driver also makes the anonymous volumes, those of the image's `VOLUME` among them.
+        if !is_local_driver(&host.volume_driver) {
+            self.require(Permission::VolumesHostPaths)?;
+        }
+
         for from in &mut host.volumes_from {
             let name = first_part(from);
             *from = format!("{}{}", self.container(engine, name)?, &from[name.len()..]);
@@ -201,15 +209,18 @@ impl Scope {
     pub fn confine_volume(&self, engine: &Engine, request: &mut CreateVolume) -> Result<()> {
         self.require(Permission::VolumesCreate)?;
         self.check_volume(engine, request)?;
-        if !request.name.is_empty() && engine.volumes.get(&request.name).is_some() {
+
+        if engine.volumes.get(&request.name).is_some() {
             self.volume(engine, &request.name)?;
+        } else if !self.permits(Permission::VolumesHostPaths) {
+            // Without a driver, the engine would adopt a plugin's volume of this name.
+            LOCAL_DRIVER.clone_into(&mut request.driver);
         }
         self.mark(&mut request.labels)
     }
 
     fn check_volume(&self, engine: &Engine, request: &CreateVolume) -> Result<()> {
-        let own_driver = matches!(request.driver.as_str(), "" | "local");
-        if !own_driver || request.options.contains_key("device") {
+        if !is_local_driver(&request.driver) || request.options.contains_key("device") {
             self.require(Permission::VolumesHostPaths)?;
         }
         match request.options.get("from") {
@@ -310,6 +321,10 @@ impl Scope {
             .iter()
             .try_for_each(|link| self.container(engine, first_part(link)).map(drop))
     }
+}
+
+fn is_local_driver(driver: &str) -> bool {
+    driver.is_empty() || driver == LOCAL_DRIVER
 }
 
 /// Returns the text before the first colon.
