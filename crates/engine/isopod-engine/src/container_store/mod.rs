@@ -224,20 +224,34 @@ impl ContainerStore {
     /// Returns a container's host name: its own, that of its network's owner, the host's, or its
     /// short ID.
     pub(crate) fn hostname_of(&self, record: &Record) -> String {
-        if !record.config.hostname.is_empty() {
-            return record.config.hostname.clone();
+        let owners = self.network_owners(record);
+        let mut sharers = std::iter::once(record).chain(&owners);
+        if let Some(named) = sharers.find(|sharer| !sharer.config.hostname.is_empty()) {
+            return named.config.hostname.clone();
         }
-        if let NetworkMode::Container(other) = &record.host.network_mode
-            && let Ok(other) = self.find(other)
-            && other.id != record.id
-        {
-            return self.hostname_of(&other.record());
-        }
+
+        let record = owners.last().unwrap_or(record);
         let host_network = record.host.network_mode == NetworkMode::Host;
         if host_network || record.host.uts_mode == crate::UtsMode::Host {
             return rustix::system::uname().nodename().to_string_lossy().into_owned();
         }
         record.id[..12].to_owned()
+    }
+
+    /// Returns the container whose network a container joins, the one whose network that joins, and
+    /// so on. A container may name one that is created later, so the chain can lead in a circle. It
+    /// ends before the first container that is missing or repeated.
+    pub(crate) fn network_owners(&self, record: &Record) -> Vec<Record> {
+        let mut owners: Vec<Record> = Vec::new();
+        while let NetworkMode::Container(name) = &owners.last().unwrap_or(record).host.network_mode
+        {
+            let Ok(owner) = self.find(name) else { break };
+            if owner.id == record.id || owners.iter().any(|earlier| earlier.id == owner.id) {
+                break;
+            }
+            owners.push(owner.record());
+        }
+        owners
     }
 
     fn read(&self) -> std::sync::RwLockReadGuard<'_, Index> {

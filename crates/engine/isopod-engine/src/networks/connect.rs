@@ -1,5 +1,4 @@
-//! Putting containers into networks and taking them out: at their creation, and later, while they
-//! run or not.
+//! Connects containers to networks and disconnects them, at creation and afterwards.
 
 use super::NetworkService;
 use super::attach::{Joined, default_gateways, gateway_rank, interface_prefix};
@@ -78,27 +77,33 @@ impl NetworkService {
         Ok(networks)
     }
 
-    /// A link with the id of its container, so that it outlives a change of the name. In networks of
-    /// one's own the container may come later.
+    /// Replaces the name in a link by the container's ID, so that the link survives a rename. In a
+    /// user-defined network the container need not exist yet, and the link then keeps its name.
     pub(crate) fn resolve_link(&self, link: &str, mode: &NetworkMode) -> Result<String> {
         let (name, alias) = split_link(link);
         let found = self.containers.find(name);
         if found.is_err() && *mode != NetworkMode::Named("bridge".into()) {
             return Ok(link.to_owned());
         }
-        let mut found = found.map_err(|error| {
+        let linked = found.map_err(|error| {
             Error::invalid(format_args!("could not get container for {name}: {error}"))
         })?;
-        // What it shares has the addresses.
-        while let NetworkMode::Container(owner) = found.record().host.network_mode {
-            found = self.containers.find(&owner)?;
+
+        // A container that shares another's network namespace has that one's addresses.
+        let linked = linked.record();
+        let owner = self.containers.network_owners(&linked).pop().unwrap_or(linked);
+        if let NetworkMode::Container(next) = &owner.host.network_mode {
+            self.containers.find(next)?;
+            return Err(Error::invalid(format_args!(
+                "cannot link to {name}: its --network container:NAME settings lead in a circle"
+            )));
         }
-        if found.look(|record| record.host.network_mode == NetworkMode::Host) {
+        if owner.host.network_mode == NetworkMode::Host {
             return Err(Error::invalid(
                 "conflicting options: host type networking can't be used with links. This would result in undefined behavior",
             ));
         }
-        Ok(format!("{}:{alias}", found.id))
+        Ok(format!("{}:{alias}", owner.id))
     }
 
     /// Puts a container into a network.
@@ -269,15 +274,21 @@ impl NetworkService {
             };
 
             let active = endpoint.active.is_some() && record.state.status.is_alive();
-            if active {
+            let disconnected = if active {
                 let service = Arc::clone(self);
                 let target = Arc::clone(&container);
                 let left = network.clone();
-                blocking(move || service.disconnect_running(&target, &left)).await?;
+                blocking(move || service.disconnect_running(&target, &left)).await
             } else {
                 container.change(|record| {
                     record.networks.endpoints.remove(&network.name);
                 });
+                Ok(())
+            };
+            // If only the new default route has failed, the interface and its address are gone all
+            // the same, and the record must say so.
+            if container.look(|record| record.networks.endpoints.contains_key(&network.name)) {
+                return disconnected;
             }
 
             if network.name == GATEWAY_NETWORK {
@@ -285,14 +296,13 @@ impl NetworkService {
             }
             let settled = self.settle_gateway(&container).await;
             self.containers.commit(&container.record()).await?;
-            settled?;
 
             if active {
                 self.update_services().await;
                 self.refresh_names(&container).await;
                 self.network_event(&network, "disconnect", &[("container", container.id.clone())]);
             }
-            Ok(())
+            disconnected.and(settled)
         })
         .await
     }
@@ -305,8 +315,9 @@ impl NetworkService {
         let record = container.record();
         let namespace = Namespace::of_process(record.state.pid)?;
         let mut networks = record.networks.clone();
-        let endpoint = networks.endpoints.remove(&network.name).expect("the caller looked");
-        let active = endpoint.active.clone().expect("the caller looked");
+        let endpoint =
+            networks.endpoints.remove(&network.name).expect("the container is connected");
+        let active = endpoint.active.clone().expect("a running container's endpoint is active");
         namespace.remove_interface(&active.interface)?;
 
         let chosen = self.choose_default(&namespace, &record, &mut networks);
@@ -324,7 +335,7 @@ impl NetworkService {
         chosen
     }
 
-    /// Lets the default routes go by the network that they should go by, and publishes there.
+    /// Selects the network for the default route, and moves the published ports to it.
     fn choose_default(
         &self,
         namespace: &Namespace,

@@ -560,3 +560,28 @@ async fn stdin_of_a_detached_container_stays_open() {
     assert_eq!(bench.details(&id).await.state.status, Status::Running);
     bench.engine.kill_container(&id, None).await.expect("kills");
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn containers_that_join_each_others_network_can_be_inspected() {
+    use isopod_engine::NetworkMode;
+
+    skip_unless_possible!("containers_that_join_each_others_network_can_be_inspected");
+    let bench = Bench::new().await;
+    for (name, owner) in [("a", "b"), ("b", "a"), ("c", "a")] {
+        let join = |request: &mut isopod_engine::CreateContainer| {
+            request.name = Some(name.into());
+            request.host.network_mode = NetworkMode::Container(owner.into());
+        };
+        bench.create(&["true"], join).await;
+    }
+
+    for name in ["a", "b", "c"] {
+        assert_eq!(bench.details(name).await.config.hostname.len(), 12, "{name}");
+        assert!(bench.engine.start_container(name).await.is_err(), "{name}");
+
+        let mut linking = request(&["true"]);
+        linking.host.links.push(name.into());
+        let error = bench.engine.create_container(linking).await.unwrap_err().to_string();
+        assert!(error.contains("lead in a circle"), "{error}");
+    }
+}
