@@ -2,6 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
+mod access;
 mod bench;
 mod crashes;
 mod images;
@@ -9,6 +10,7 @@ mod lifecycle;
 #[path = "../../../../images/isopod-registry/tests/registry/peer.rs"]
 mod peer;
 mod pull_crashes;
+mod removal;
 mod shutdown;
 mod tasks;
 mod volumes;
