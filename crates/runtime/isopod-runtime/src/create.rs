@@ -18,7 +18,7 @@ use std::path::{Path, PathBuf};
 
 use isopod_base::times;
 use isopod_cgroups::{Config as CgroupConfig, Driver, Hierarchy, Join, Manager};
-use isopod_oci::runtime::{NamespaceKind, Status};
+use isopod_oci::runtime::{Hook, NamespaceKind, Status};
 use isopod_sys::clone::{self, Side};
 use rustix::net::{AddressFamily, SocketAddrUnix, SocketFlags, SocketType};
 use rustix::process::Pid;
@@ -52,6 +52,8 @@ pub(crate) enum Mode {
 struct Undo {
     directory: PathBuf,
     cgroup: Option<Manager>,
+    /// The hooks that undo the work of earlier ones, with the state that they get.
+    poststop: Option<(Vec<Hook>, isopod_oci::runtime::State)>,
     /// Cleared once the container has been created.
     armed: bool,
 }
@@ -68,6 +70,10 @@ impl Drop for Undo {
             let _ = cgroup.delete();
         }
         let _ = std::fs::remove_dir_all(&self.directory);
+        // After a failed hook the lifecycle continues with these (`runtime.md`, "Lifecycle").
+        if let Some((poststop, state)) = &self.poststop {
+            let _ = hooks::run_every("poststop", poststop, state);
+        }
     }
 }
 
@@ -101,12 +107,16 @@ pub(crate) fn create(
 
     // From here on, `undo` removes the directory and the cgroups on failure.
     let directory = make_directory(runtime, id)?;
-    let mut undo = Undo { directory: directory.clone(), cgroup: None, armed: true };
+    let mut undo = Undo { directory: directory.clone(), cgroup: None, poststop: None, armed: true };
     let hierarchy = hierarchy(runtime, &plan)?;
     if let Some(hierarchy) = &hierarchy {
         undo.cgroup = Some(cgroup(runtime, id, hierarchy, &plan)?);
     }
     let mut state = initial_state(runtime, id, &plan, undo.cgroup.as_ref(), filter.as_ref());
+    if !state.poststop.is_empty() {
+        let stopped = lifecycle::oci_state(&state, Status::Stopped, 0);
+        undo.poststop = Some((state.poststop.clone(), stopped));
+    }
 
     // Only a child that is cloned directly, in the runtime's user namespace, has late cgroups.
     let intermediate = plan.needs_intermediate();

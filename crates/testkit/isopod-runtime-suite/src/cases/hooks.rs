@@ -231,9 +231,10 @@ fn aborts(bed: &Bed, kind: &str) -> Result<()> {
     let mut config = bed.sleeper();
     hook(&mut config, kind, "exit 5");
     hook(&mut config, kind, &format!("touch {}", bed.text_path("later")));
+    hook(&mut config, "poststop", &format!("cat > {}", bed.text_path("state.json")));
     bed.write(&config)?;
     bed.call(&["create", bed.id()])?.failed(&["hook", "exit status 5", "5"])?;
     bed.call(&["state", bed.id()])?.failed(&["does not exist"])?;
     ensure!(!bed.path("later").exists(), "a later hook ran");
-    Ok(())
+    same("the poststop hook's container", &state(bed, "state.json")?["id"], &json!(bed.id()))
 }
