@@ -1,6 +1,6 @@
 //! `compose logs`, and the prefixed log lines that `up` prints too.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
 use std::rc::Rc;
 use std::time::Duration;
@@ -115,6 +115,8 @@ async fn run(session: Rc<Session>, flags: Parsed) -> Result<i32> {
     // The time at which each container's log ended, or `None` while it is being followed.
     let mut ends: BTreeMap<String, Option<Timestamp>> =
         all.iter().map(|container| (container.id.clone(), None)).collect();
+    let mut started: BTreeSet<String> =
+        all.iter().filter(|it| it.state != "created").map(|it| it.id.clone()).collect();
     let mut tasks = JoinSet::new();
     for container in all {
         tasks.spawn_local(show(container, options.clone()));
@@ -129,11 +131,13 @@ async fn run(session: Rc<Session>, flags: Parsed) -> Result<i32> {
         if tasks.is_empty() {
             tokio::time::sleep(RETURN_GRACE).await;
         }
-        for container in select()
-            .await?
-            .into_iter()
-            .filter(|container| matches!(container.state.as_str(), "running" | "restarting"))
-        {
+        for container in select().await? {
+            // A container's first run may begin and end between two polls.
+            let is_new = container.state != "created" && started.insert(container.id.clone());
+            if !is_new && !matches!(container.state.as_str(), "running" | "restarting") {
+                continue;
+            }
+
             let since = match ends.insert(container.id.clone(), None) {
                 Some(None) => continue,
                 Some(Some(end)) => unix_time(end),
