@@ -9,7 +9,7 @@ use isopod_app::{Message, Request};
 use isopod_compose_executor::{Event, Reporter};
 use serde::Deserialize;
 
-use crate::error::{Error, Result};
+use crate::error::{Error, Result, for_log};
 
 /// The client. Standard input ends when it leaves.
 #[derive(Default)]
@@ -50,7 +50,7 @@ impl Peer {
 
     pub(crate) fn warn(&self, text: impl Into<String>) {
         let text = text.into();
-        tracing::warn!("{}", isopod_transaction::summary(&text));
+        tracing::warn!("{}", for_log(&text));
         self.send(&Message::Warning(text));
     }
 }

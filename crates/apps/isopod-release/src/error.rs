@@ -40,7 +40,26 @@ impl Error {
         match self {
             // A parser's message may quote a value.
             Self::Damaged { .. } | Self::Request(_) => self.to_string(),
-            _ => isopod_transaction::summary(&isopod_base::chain(self).to_string()).to_owned(),
+            _ => for_log(&isopod_base::chain(self).to_string()).to_owned(),
         }
+    }
+}
+
+/// Returns a failure's text without the output of containers and their health checks, which may hold
+/// secrets.
+pub(crate) fn for_log(text: &str) -> &str {
+    let summary = isopod_transaction::summary(text);
+    summary.split_once(" (last health check").map_or(summary, |(before, _)| before)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::for_log;
+
+    #[test]
+    fn no_output_of_a_container_is_logged() {
+        let checked = "web is unhealthy (last health check exited with 1: password=x)";
+        assert_eq!(for_log(checked), "web is unhealthy");
+        assert_eq!(for_log("web has exited. Its last output:\npassword=x"), "web has exited");
     }
 }

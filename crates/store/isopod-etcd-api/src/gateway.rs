@@ -49,12 +49,9 @@ pub(crate) async fn serve(
     match answer(api, peer, method, request).await {
         Ok(body) => response(StatusCode::OK, body),
         Err(status) => {
-            tracing::debug!(
-                path,
-                code = status.code.name(),
-                "a call has failed: {}",
-                status.message
-            );
+            // The message for a malformed request may quote a password or a value.
+            let cause = if status.code == Code::InvalidArgument { "" } else { &status.message };
+            tracing::debug!(path, code = status.code.name(), cause, "a call has failed");
             let http = StatusCode::from_u16(status.code.http_status());
             refusal(http.unwrap_or(StatusCode::INTERNAL_SERVER_ERROR), &status)
         }

@@ -7,7 +7,7 @@ use isopod_transaction::{PhaseOutcome, Target, history};
 use tracing::Instrument;
 
 use super::Worker;
-use crate::error::{Error, Result};
+use crate::error::{Error, Result, for_log};
 use crate::store::{Goal, Task};
 
 struct EngineTarget<'a> {
@@ -117,7 +117,7 @@ impl Worker<'_> {
                 Ok(())
             }
             Err(text) => {
-                let cause = application.release(number).map(|release| &release.cause);
+                let cause = application.release(number).map(|release| for_log(&release.cause));
                 tracing::warn!(?verdict, cause, "the release has failed");
                 Err(Error::Failed(text))
             }

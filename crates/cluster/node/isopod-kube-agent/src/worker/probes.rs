@@ -210,7 +210,30 @@ impl Probes {
             _ if is_command => {
                 tracing::warn!(?kind, "a probe's command {what}; the pod's Events have its output")
             }
-            _ => tracing::warn!(?kind, "a probe {what}: {text:.900}"),
+            _ => tracing::warn!(?kind, "a probe {what}: {:.900}", without_query(text)),
+        }
+    }
+}
+
+/// Cuts the query out of the quoted URL in a probe's error, since it may hold a token.
+fn without_query(error: &str) -> String {
+    let Some((before, query)) = error.split_once('?') else { return error.to_owned() };
+    let after = query.find("\": ").map_or("", |end| &query[end..]);
+    format!("{before}{after}")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::without_query;
+
+    #[test]
+    fn a_query_is_not_logged() {
+        for (error, logged) in [
+            (r#"Get "http://a/ready?token=x": refused"#, r#"Get "http://a/ready": refused"#),
+            (r#"Get "http://a/ready": refused"#, r#"Get "http://a/ready": refused"#),
+            ("redirected to /login?token=x", "redirected to /login"),
+        ] {
+            assert_eq!(without_query(error), logged);
         }
     }
 }
