@@ -23,6 +23,7 @@ pub(crate) const LOSETUP: Applet = Applet::new(
      \t-o OFFSET\tStart at OFFSET in FILE\n\
      \t--sizelimit BYTES\tLimit the device to BYTES\n\
      \t-b BYTES\tLogical sector size\n\
+     \t-L\tReuse a device with the same part of FILE, and refuse an overlap\n\
      \t-r\tRead-only\n\
      \t-P\tScan for partitions\n\
      \t--direct-io\tOpen FILE with O_DIRECT\n\
@@ -50,6 +51,7 @@ fn losetup(cx: &mut Context<'_>) -> Result<Status> {
     let mut action = None;
     let mut find = false;
     let mut show = false;
+    let mut refuses_overlap = false;
     let mut of_file = None;
     let mut as_table = false;
     let mut header = true;
@@ -66,14 +68,19 @@ fn losetup(cx: &mut Context<'_>) -> Result<Status> {
             }
             'o' => setup.offset = number::size(&arguments.value())?,
             OPT_SIZELIMIT => setup.size_limit = number::size(&arguments.value())?,
-            'b' => setup.sector_bytes = number::size(&arguments.value())? as u32,
+            'b' => {
+                let text = arguments.value();
+                let bytes = u32::try_from(number::size(&text)?);
+                setup.sector_bytes = bytes.map_err(|_| number::invalid(&text))?;
+            }
             'j' => of_file = Some(table::real(&arguments.value())),
             'l' => as_table = true,
             'n' => header = false,
             'O' => (as_table, columns) = (true, Some(arguments.text()?)),
             'd' | 'D' | 'c' | 'a' => action = Some(option),
+            'L' => refuses_overlap = true,
             // Accepted for compatibility; no effect.
-            'L' | 'v' | OPT_DIRECT_IO => {}
+            'v' | OPT_DIRECT_IO => {}
             _ => return Err(arguments.unhandled(option)),
         }
     }
@@ -122,11 +129,41 @@ fn losetup(cx: &mut Context<'_>) -> Result<Status> {
         }
         _ => return Err(Error::usage("too many arguments")),
     };
-    let device = attach(device.as_deref(), &operands[0], setup)?;
+
+    let file = &operands[0];
+    let overlap = refuses_overlap.then(|| overlapping(file, &setup)).flatten();
+    let path = match overlap {
+        None => attach(device.as_deref(), file, setup)?.path().as_os_str().to_owned(),
+        Some(used) if device.is_none() && can_reuse(&used.setup, &setup) => used.path,
+        Some(_) => {
+            let file = file.display();
+            return Err(Error::message(format!("{file}: overlapping loop device exists")));
+        }
+    };
     if show {
-        writeln!(cx.stdout, "{}", device.path().display())?;
+        writeln!(cx.stdout, "{}", path.display())?;
     }
     Ok(Status::SUCCESS)
+}
+
+/// Returns a device that already has some of these bytes of a file.
+fn overlapping(file: &OsStr, setup: &Setup) -> Option<Used> {
+    let end = |setup: &Setup| match setup.size_limit {
+        0 => u64::MAX,
+        limit => setup.offset.saturating_add(limit),
+    };
+    let file = table::real(file);
+    in_use().into_iter().find(|used| {
+        used.file == file && used.setup.offset < end(setup) && setup.offset < end(&used.setup)
+    })
+}
+
+/// Returns whether a device has exactly the requested bytes, and is writable if it must be.
+fn can_reuse(existing: &Setup, requested: &Setup) -> bool {
+    let is_writable = |setup: &Setup| setup.flags & loop_device::READ_ONLY == 0;
+    existing.offset == requested.offset
+        && existing.size_limit == requested.size_limit
+        && (is_writable(existing) || !is_writable(requested))
 }
 
 fn attach(device: Option<&OsStr>, path: &OsStr, mut setup: Setup) -> Result<LoopDevice> {
@@ -185,7 +222,7 @@ fn in_use() -> Vec<Used> {
         .collect()
 }
 
-/// The devices that a file is.
+/// Returns the loop devices that are backed by `file`.
 pub(crate) fn devices_of(file: &OsStr) -> Vec<OsString> {
     in_use().into_iter().filter(|device| device.file == file).map(|device| device.path).collect()
 }

@@ -15,6 +15,8 @@ pub(crate) const LSBLK: Applet = Applet::new(
      \t-a\tInclude empty devices\n\
      \t-b\tSizes in bytes\n\
      \t-d\tOmit partitions and holders\n\
+     \t-e LIST\tLeave out devices with these major numbers\n\
+     \t-I LIST\tList only devices with these major numbers\n\
      \t-f\tShow file system information\n\
      \t-l\tList format\n\
      \t-n\tNo header\n\
@@ -40,6 +42,10 @@ struct Settings {
     flat: bool,
     paths: bool,
     names: Vec<String>,
+    /// The major numbers of the devices to leave out.
+    excluded: Vec<u64>,
+    /// The major numbers of the only devices to list, unless it is empty.
+    included: Vec<u64>,
 }
 
 fn lsblk(cx: &mut Context<'_>) -> Result<Status> {
@@ -59,8 +65,10 @@ fn lsblk(cx: &mut Context<'_>) -> Result<Status> {
             'p' => settings.paths = true,
             'r' => (raw, settings.flat) = (true, true),
             'o' => wanted = arguments.text()?,
+            'e' => settings.excluded.extend(major_numbers(&arguments.text()?)?),
+            'I' => settings.included.extend(major_numbers(&arguments.text()?)?),
             // Accepted for compatibility; no effect.
-            'm' | 'e' | 'I' => {}
+            'm' => {}
             _ => return Err(arguments.unhandled(option)),
         }
     }
@@ -72,7 +80,7 @@ fn lsblk(cx: &mut Context<'_>) -> Result<Status> {
         // Whatever lies on another device is shown below that one.
         for device in devices::all() {
             let is_top = device.text("partition").is_none() && device.list("slaves").is_empty();
-            if is_top && (settings.all || device.bytes() > 0 && !device.name.starts_with("ram")) {
+            if is_top && settings.lists(&device) {
                 settings.add(&device, "", "", &mounted, &mut rows)?;
             }
         }
@@ -100,7 +108,25 @@ fn lsblk(cx: &mut Context<'_>) -> Result<Status> {
     Ok(cx.status())
 }
 
+fn major_numbers(list: &str) -> Result<Vec<u64>> {
+    list.split(',').map(|major| number::unsigned(major.as_ref())).collect()
+}
+
 impl Settings {
+    /// Returns whether a device at the top of the tree is listed.
+    fn lists(&self, device: &Device) -> bool {
+        let numbers = device.text("dev").unwrap_or_default();
+        let major = numbers.split(':').next().and_then(|major| major.parse().ok());
+        let is_among = |majors: &[u64]| major.is_some_and(|major| majors.contains(&major));
+
+        let is_selected = match (&self.included[..], &self.excluded[..]) {
+            ([], []) => self.all || !device.name.starts_with("ram"),
+            ([], excluded) => !is_among(excluded),
+            (included, _) => is_among(included),
+        };
+        is_selected && (self.all || device.bytes() > 0)
+    }
+
     /// Adds a device and all that lies on it. `branch` stands in front of its name, `below` in
     /// front of those below.
     fn add(

@@ -76,11 +76,14 @@ pub(crate) struct Settings {
     pub(crate) line_end: u8,
     pub(crate) line_length: usize,
     pub(crate) sandbox: bool,
+    /// Whether `N` follows POSIX at the end of the input. GNU's extensions remain available.
+    pub(crate) posix: bool,
 }
 
 fn sed(cx: &mut Context<'_>) -> Result<Status> {
     let mut settings = Settings {
         quiet: false,
+        posix: false,
         separate: false,
         unbuffered: false,
         in_place: None,
@@ -123,8 +126,7 @@ fn sed(cx: &mut Context<'_>) -> Result<Status> {
                 return Ok(Status::SUCCESS);
             }
             OPT_FOLLOW_SYMLINKS => settings.follow_symlinks = true,
-            // Accepted for compatibility; no effect.
-            OPT_POSIX => {}
+            OPT_POSIX => settings.posix = true,
             _ => return Err(arguments.unhandled(option)),
         }
     }

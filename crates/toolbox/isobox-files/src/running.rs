@@ -53,12 +53,13 @@ pub(crate) const WATCH: Applet = Applet::new(
 pub(crate) const FLOCK: Applet = Applet::new(
     "flock",
     flock,
-    "[-sxun] [-w SECONDS] [-E STATUS] FD | {FILE {-c COMMAND | PROGRAM [ARGUMENT]...}}\n\n\
+    "[-sxuno] [-w SECONDS] [-E STATUS] FD | {FILE {-c COMMAND | PROGRAM [ARGUMENT]...}}\n\n\
      Lock a file descriptor, or lock FILE while PROGRAM runs\n\n\
      \t-s\tShared lock\n\
      \t-x\tExclusive lock (default)\n\
      \t-u\tUnlock\n\
      \t-n\tFail instead of waiting\n\
+     \t-o\tDo not pass the lock to PROGRAM\n\
      \t-w N\tFail after N seconds\n\
      \t-E N\tExit status on conflict (default 1)",
 );
@@ -96,7 +97,7 @@ const WATCH_OPTIONS: Spec = Spec::new("+n:ted", "interval=:n no-title:t errexit:
 const FLOCK_OPTIONS: Spec = Spec::new(
     "+sxeunw:E:oc:",
     "shared:s exclusive:x unlock:u nonblock:n nb:n timeout=:w wait=:w conflict-exit-code=:E \
-     command=:c",
+     close:o command=:c",
 );
 const NO_OPTIONS: Spec = Spec::new("", "");
 const WHICH_OPTIONS: Spec = Spec::new("as", "all:a");
@@ -428,6 +429,7 @@ fn flock(cx: &mut Context<'_>) -> Result<Status> {
     let mut nonblocking = false;
     let mut wait = None;
     let mut conflict = 1;
+    let mut is_inherited = true;
     let mut script = None;
     let mut arguments = cx.parse(&FLOCK_OPTIONS);
     while let Some(option) = arguments.next()? {
@@ -439,8 +441,7 @@ fn flock(cx: &mut Context<'_>) -> Result<Status> {
             'w' => wait = Some(number::seconds(&arguments.value())?),
             'E' => conflict = u8::try_from(number::unsigned(&arguments.value())?).unwrap_or(1),
             'c' => script = Some(arguments.value()),
-            // Accepted for compatibility; no effect.
-            'o' => {}
+            'o' => is_inherited = false,
             _ => return Err(arguments.unhandled(option)),
         }
     }
@@ -498,6 +499,12 @@ fn flock(cx: &mut Context<'_>) -> Result<Status> {
 
     if operands.is_empty() {
         return Ok(cx.status());
+    }
+
+    // The lock lasts as long as any process has the file open, also one that the program leaves.
+    if is_inherited {
+        rustix::io::fcntl_setfd(&file, rustix::io::FdFlags::empty())
+            .map_err(|errno| Error::path(&name, errno))?;
     }
     let status = program::command(cx, &operands, None)
         .status()

@@ -197,8 +197,7 @@ fn realpath(cx: &mut Context<'_>) -> Result<Status> {
             'z' => end = 0,
             OPT_RELATIVE_TO => relative_to = Some(arguments.value()),
             OPT_RELATIVE_BASE => base = Some(arguments.value()),
-            // Accepted for compatibility; no effect.
-            'P' => {}
+            'P' => follow = true,
             _ => return Err(arguments.unhandled(option)),
         }
     }

@@ -105,9 +105,27 @@ pub(crate) fn parse(
     style: Style,
     escape: Option<Escape>,
 ) -> Result<Set, Error> {
+    parse_negated_by(b"^", cursor, style, escape)
+}
+
+/// Like [`parse`], for a shell pattern, in which `!` negates too.
+pub(crate) fn parse_glob(
+    cursor: &mut Cursor<'_>,
+    style: Style,
+    escape: Option<Escape>,
+) -> Result<Set, Error> {
+    parse_negated_by(b"^!", cursor, style, escape)
+}
+
+fn parse_negated_by(
+    negations: &[u8],
+    cursor: &mut Cursor<'_>,
+    style: Style,
+    escape: Option<Escape>,
+) -> Result<Set, Error> {
     let start = cursor.at;
     let unmatched = || Error::new(start, "Unmatched [, [^, [:, [., or [=");
-    let negated = cursor.eat(b"^");
+    let negated = negations.iter().any(|&negation| cursor.eat(&[negation]));
 
     let mut set = Set::default();
     let mut first = true;

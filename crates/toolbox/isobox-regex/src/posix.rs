@@ -42,17 +42,9 @@ pub(crate) fn parse_fixed(pattern: &[u8], options: Options) -> Ast {
 
 /// Parses a shell pattern (POSIX.1-2024, shell, 2.14), which must match the whole text.
 pub(crate) fn parse_glob(pattern: &[u8], options: Options) -> Ast {
-    let mut pattern = pattern.to_vec();
-    // A shell pattern inverts a set with `!`, where the bracket parser expects `^`.
-    for at in 1..pattern.len() {
-        if pattern[at - 1] == b'[' && pattern[at] == b'!' {
-            pattern[at] = b'^';
-        }
-    }
-
     let style = Style { utf8: options.utf8, fold: options.ignore_case, newline: false };
     let everything = Options { newline: false, ..options };
-    let mut cursor = Cursor::new(&pattern, options.utf8);
+    let mut cursor = Cursor::new(pattern, options.utf8);
     let mut nodes = vec![Node::Assert(Assert::TextStart)];
     while let Some(byte) = cursor.peek() {
         let start = cursor.at;
@@ -60,7 +52,7 @@ pub(crate) fn parse_glob(pattern: &[u8], options: Options) -> Ast {
         nodes.push(match byte {
             b'*' => Node::Set(any(everything)).repeat(0, None, Greed::Greedy),
             b'?' => Node::Set(any(everything)),
-            b'[' => match bracket::parse(&mut cursor, style, Some(bracket_escape)) {
+            b'[' => match bracket::parse_glob(&mut cursor, style, Some(bracket_escape)) {
                 Ok(set) => Node::Set(set),
                 // A bracket that opens no valid expression is literal.
                 Err(_) => {

@@ -109,8 +109,8 @@ fn pgrep(cx: &mut Context<'_>) -> Result<Status> {
             'd' => delimiter = arguments.value(),
             'P' => criteria.parents = numbers(&arguments.text()?)?,
             'u' | 'U' => criteria.users = user_list(&arguments.text()?)?,
-            'g' => criteria.groups = numbers(&arguments.text()?)?,
-            's' => criteria.sessions = numbers(&arguments.text()?)?,
+            'g' => criteria.groups = zero_as_own(numbers(&arguments.text()?)?, |own| own.group),
+            's' => criteria.sessions = zero_as_own(numbers(&arguments.text()?)?, |own| own.session),
             't' => criteria.terminals = arguments.text()?.split(',').map(str::to_owned).collect(),
             OPT_SIGNAL => signal = signals::parse(&arguments.text()?)?,
             _ => return Err(arguments.unhandled(option)),
@@ -223,17 +223,22 @@ impl Criteria {
     }
 }
 
-/// Parses a list of IDs, in which 0 stands for this process's group.
+/// Parses a list of IDs.
 fn numbers(text: &str) -> Result<Vec<i32>> {
-    let own = |value: i64| {
-        if value == 0 { rustix::process::getpgrp().as_raw_nonzero().get().into() } else { value }
-    };
     text.split(',')
         .map(|part| {
-            let value = own(number::signed(part.as_ref())?);
+            let value = number::signed(part.as_ref())?;
             i32::try_from(value).map_err(|_| number::invalid(part.as_ref()))
         })
         .collect()
+}
+
+/// Replaces 0 by this process's own group or session, as procps does.
+fn zero_as_own(ids: Vec<i32>, id_of: fn(&Process) -> i32) -> Vec<i32> {
+    let pid = rustix::process::getpid().as_raw_nonzero().get();
+    let own = || process::all().into_iter().find(|process| process.pid == pid);
+    let resolve = |id: i32| if id == 0 { own().as_ref().map_or(id, id_of) } else { id };
+    ids.into_iter().map(resolve).collect()
 }
 
 /// Parses a list of user names or IDs.

@@ -3,7 +3,7 @@
 use std::ffi::OsString;
 
 use isobox_applet::{Applet, Context, Error, Place, Result, Spec, Status, program, users};
-use rustix::process::{Gid, getegid, geteuid, getgid, getgroups, getuid};
+use rustix::process::{Gid, Uid, getegid, geteuid, getgid, getgroups, getuid};
 use rustix::thread::{
     CapabilitySet, capabilities, capability_is_in_ambient_set, capability_is_in_bounding_set,
     configure_capability_in_ambient_set, no_new_privs, remove_capability_from_bounding_set,
@@ -21,6 +21,7 @@ pub(crate) const SETPRIV: Applet = Applet::new(
      \t--inh-caps, --ambient-caps, --bounding-set CAP,...\tCapabilities: +chown, -kill, \
      -all\n\
      \t--reuid, --regid USER\tSet the real and effective UID, GID\n\
+     \t--ruid, --euid, --rgid, --egid USER\tSet only one of them\n\
      \t--groups GROUP,...\n\
      \t--clear-groups, --keep-groups\n\
      \t--init-groups\tSet supplementary groups from /etc/group\n\
@@ -31,15 +32,19 @@ pub(crate) const SETPRIV: Applet = Applet::new(
 
 const SPEC: Spec = Spec::new(
     "+d",
-    "dump:d nnp|no-new-privs inh-caps= ambient-caps= bounding-set= reuid|ruid|euid= \
-     regid|rgid|egid= groups= clear-groups keep-groups init-groups pdeathsig= reset-env",
+    "dump:d nnp|no-new-privs inh-caps= ambient-caps= bounding-set= reuid= ruid= euid= \
+     regid= rgid= egid= groups= clear-groups keep-groups init-groups pdeathsig= reset-env",
 );
 const OPT_NNP: char = SPEC.long_only("nnp");
 const OPT_INH_CAPS: char = SPEC.long_only("inh-caps");
 const OPT_AMBIENT_CAPS: char = SPEC.long_only("ambient-caps");
 const OPT_BOUNDING_SET: char = SPEC.long_only("bounding-set");
 const OPT_REUID: char = SPEC.long_only("reuid");
+const OPT_RUID: char = SPEC.long_only("ruid");
+const OPT_EUID: char = SPEC.long_only("euid");
 const OPT_REGID: char = SPEC.long_only("regid");
+const OPT_RGID: char = SPEC.long_only("rgid");
+const OPT_EGID: char = SPEC.long_only("egid");
 const OPT_GROUPS: char = SPEC.long_only("groups");
 const OPT_CLEAR_GROUPS: char = SPEC.long_only("clear-groups");
 const OPT_KEEP_GROUPS: char = SPEC.long_only("keep-groups");
@@ -97,8 +102,10 @@ struct Plan {
     inheritable: Vec<(bool, u64)>,
     ambient: Vec<(bool, u64)>,
     bounding: Vec<(bool, u64)>,
-    uid: Option<u32>,
-    gid: Option<u32>,
+    real_uid: Option<Uid>,
+    effective_uid: Option<Uid>,
+    real_gid: Option<Gid>,
+    effective_gid: Option<Gid>,
     groups: Option<Vec<Gid>>,
     init_groups: bool,
     no_new: bool,
@@ -118,11 +125,17 @@ fn setpriv(cx: &mut Context<'_>) -> Result<Status> {
             OPT_AMBIENT_CAPS => plan.ambient = changes(&arguments.text()?)?,
             OPT_BOUNDING_SET => plan.bounding = changes(&arguments.text()?)?,
             OPT_REUID => {
-                let text = arguments.text()?;
-                let unknown = || Error::message(format!("unknown user {text}"));
-                plan.uid = Some(users::uid_of(&text).ok_or_else(unknown)?);
+                plan.real_uid = Some(user(&arguments.text()?)?);
+                plan.effective_uid = plan.real_uid;
             }
-            OPT_REGID => plan.gid = Some(group(&arguments.text()?)?.as_raw()),
+            OPT_RUID => plan.real_uid = Some(user(&arguments.text()?)?),
+            OPT_EUID => plan.effective_uid = Some(user(&arguments.text()?)?),
+            OPT_REGID => {
+                plan.real_gid = Some(group(&arguments.text()?)?);
+                plan.effective_gid = plan.real_gid;
+            }
+            OPT_RGID => plan.real_gid = Some(group(&arguments.text()?)?),
+            OPT_EGID => plan.effective_gid = Some(group(&arguments.text()?)?),
             OPT_GROUPS => {
                 plan.groups = Some(arguments.text()?.split(',').map(group).collect::<Result<_>>()?)
             }
@@ -146,6 +159,11 @@ fn setpriv(cx: &mut Context<'_>) -> Result<Status> {
     plan.apply()?;
     let environment = plan.reset.then(|| login_environment(cx));
     Err(program::execute(cx, &words, environment))
+}
+
+fn user(name: &str) -> Result<Uid> {
+    let found = users::uid_of(name).map(Uid::from_raw);
+    found.ok_or_else(|| Error::message(format!("unknown user {name}")))
 }
 
 fn group(name: &str) -> Result<Gid> {
@@ -193,8 +211,8 @@ impl Plan {
         }
         let ids = fail("can't set user and group IDs");
         if self.init_groups
-            && let Some(uid) = self.uid
-            && let Some(user) = users::users().into_iter().find(|user| user.uid == uid)
+            && let Some(uid) = self.real_uid
+            && let Some(user) = users::users().into_iter().find(|user| user.uid == uid.as_raw())
         {
             let groups = users::supplementary(&user.name).into_iter().chain([user.gid]);
             let groups: Vec<Gid> = groups.map(Gid::from_raw).collect();
@@ -202,11 +220,11 @@ impl Plan {
         } else if let Some(groups) = &self.groups {
             rustix::thread::set_thread_groups(groups).map_err(&ids)?;
         }
-        if self.uid.is_some() && !self.ambient.is_empty() {
+        if self.real_uid.or(self.effective_uid).is_some() && !self.ambient.is_empty() {
             // Capabilities that are to be handed on outlast the change.
             rustix::thread::set_keep_capabilities(true).map_err(&ids)?;
         }
-        crate::starting::set_ids(self.uid, self.gid)?;
+        self.set_ids().map_err(&ids)?;
         self.change_capabilities()?;
         if self.no_new {
             set_no_new_privs(true).map_err(fail("can't set no_new_privs"))?;
@@ -215,6 +233,21 @@ impl Plan {
             let signal = rustix::process::Signal::from_named_raw(signal);
             rustix::process::set_parent_process_death_signal(signal)
                 .map_err(fail("can't set the signal"))?;
+        }
+        Ok(())
+    }
+
+    /// Sets the IDs that were given. As in util-linux, the saved ID becomes the effective one.
+    fn set_ids(&self) -> rustix::io::Result<()> {
+        if self.real_gid.or(self.effective_gid).is_some() {
+            let real = self.real_gid.unwrap_or_else(getgid);
+            let effective = self.effective_gid.unwrap_or_else(getegid);
+            rustix::thread::set_thread_res_gid(real, effective, effective)?;
+        }
+        if self.real_uid.or(self.effective_uid).is_some() {
+            let real = self.real_uid.unwrap_or_else(getuid);
+            let effective = self.effective_uid.unwrap_or_else(geteuid);
+            rustix::thread::set_thread_res_uid(real, effective, effective)?;
         }
         Ok(())
     }

@@ -245,3 +245,9 @@ f
 $ printf 'a\nb\n' >f; ln f g; printf '1d\nw\nq\n' | ed -s f; cat g
 b
 ~ busybox: has no -s
+
+# a trailing separator repeats the last address
+$ printf 'a\nb\nc\n' >f; printf '1,2,d\n,p\nQ\n' | ed -s f
+a
+c
+~ busybox: has no -s

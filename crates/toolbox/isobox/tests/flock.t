@@ -38,3 +38,9 @@ $ flock
 ? 1
 ~ busybox: no such applet
 ~ gnu: says: not enough arguments
+
+# the program inherits the lock, except with -o
+$ for o in -x -o; do flock $o lock ls -l /proc/self/fd/ | grep -c '/lock$'; done; true
+1
+0
+~ busybox: no such applet

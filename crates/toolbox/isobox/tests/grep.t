@@ -249,3 +249,10 @@ d
 v
 ~ busybox: Debian's build has glibc's expressions
 ~ gnu: has glibc's expressions
+
+# ! negates only at the start of a set
+$ mkdir d; for f in 'a[!b' 'a[^b' '!' '^'; do echo x >"d/$f"; done; for p in 'a\[!b' '[[!]' '[!!]'; do grep -rl --include="$p" x d; done
+d/a[!b
+d/!
+d/^
+~ busybox: no --include

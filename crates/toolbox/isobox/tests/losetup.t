@@ -52,3 +52,15 @@ $ losetup -d /dev/null 2>/dev/null
 $ losetup -f nonsense
 ? 1
 ! losetup: nonsense: No such file or directory
+
+# -L reuses a device, and refuses a part of its file
+% root
+$ truncate -s 1M i; l=$(losetup -f --show i); losetup -L -f --show i | grep -cx $l; losetup -L -o 512 -f i 2>/dev/null; echo $?; losetup -d $l
+1
+1
+~ busybox: has no --show
+
+# a sector size that would be 512 in 32 bits
+$ truncate -s 1M i; losetup -b 4294967808 -f i 2>/dev/null
+? 1
+~ gnu: needs root to find out

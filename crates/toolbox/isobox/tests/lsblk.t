@@ -42,3 +42,11 @@ $ lsblk none 2>/dev/null
 ? 1
 ~ busybox: not in this build
 ~ gnu: another form or status
+
+# by major number
+% root
+$ truncate -s 1M i; l=$(losetup -f --show i); for o in -I7 -e7 -I8; do lsblk -dnpro NAME $o | grep -cx $l; done; losetup -d $l
+1
+0
+0
+~ busybox: not in this build

@@ -60,3 +60,8 @@ $ pgrep 2>/dev/null
 ? 1
 ~ gnu: fails with 2
 ~ busybox: not in this build
+
+# 0 is no parent, and not this process's group
+$ pgrep -P 0 | grep -x 1
+1
+~ busybox: not in this build

@@ -33,3 +33,8 @@ $ realpath -z / | tr '\0' '\n'
 
 $ realpath
 ? 1
+
+# the later of -s and -P counts
+$ ln -s /usr l; realpath -s -P l
+/usr
+~ busybox: has no -s

@@ -476,3 +476,9 @@ a
 b
 c
 ~ busybox: has no --follow-symlinks
+
+# POSIX's N drops a last line without a partner
+$ seq 3 | sed --posix N
+1
+2
+~ busybox: has no --posix

@@ -40,3 +40,10 @@ $ setpriv --inh-caps chown true 2>/dev/null
 
 $ setpriv 2>/dev/null
 ? 1
+
+# only the real IDs
+% root
+$ setpriv --ruid 7 --rgid 8 --keep-groups grep '^[UG]id' /proc/self/status
+Uid:	7	0	0	0
+Gid:	8	0	0	0
+~ busybox: has no --ruid

@@ -103,6 +103,11 @@ impl Editor<'_, '_> {
                     }
                     break;
                 }
+                // After `1,2,` the missing address repeats the last one (POSIX, "Addresses in ed").
+                (None, _, 2) => {
+                    range.first = range.last;
+                    break;
+                }
                 (None, ..) => break,
                 (Some(line), separator, given) => {
                     range.first = if given == 0 { line } else { range.last };

@@ -426,7 +426,7 @@ impl<'m, 'a> Machine<'m, 'a> {
     fn next(&mut self, append: bool) -> Result<Flow> {
         // Without a next line GNU's and BusyBox's sed print what there is; POSIX's `N` does not.
         if self.is_last()? {
-            return Ok(Flow::Quit { print: true, status: 0 });
+            return Ok(Flow::Quit { print: !(append && self.settings.posix), status: 0 });
         }
 
         if !append && !self.settings.quiet {

@@ -1,14 +1,15 @@
 //! Lines typed before.
 
-use std::fs::OpenOptions;
-use std::io::Write;
+use std::fs::{File, OpenOptions};
+use std::io::{self, Read, Seek, SeekFrom, Write};
 use std::os::unix::fs::OpenOptionsExt;
 
 use crate::expand::path;
 
 /// The maximum number of lines kept.
 const MAX_LINES: usize = 1000;
-/// No history file is longer than this, or something is wrong with it.
+/// The most that is read of a history file, from its end. Several shells may append to the file at
+/// once, so none of them rewrites it.
 const MAX_BYTES: u64 = 4 << 20;
 
 /// Lines typed before, the oldest first.
@@ -30,8 +31,8 @@ impl History {
     /// Reads the lines of earlier shells; new ones go to the same file.
     pub(crate) fn load(&mut self, file: Option<Vec<u8>>) {
         let Some(name) = file.filter(|name| !name.is_empty()) else { return };
-        let small = std::fs::metadata(path(&name)).is_ok_and(|status| status.len() <= MAX_BYTES);
-        if small && let Ok(text) = std::fs::read(path(&name)) {
+        // A new user has no such file.
+        if let Ok(text) = read_last_lines(&name) {
             self.lines = text
                 .split(|&byte| byte == b'\n')
                 .filter(|line| !line.is_empty())
@@ -92,9 +93,34 @@ impl History {
     }
 }
 
+/// Reads the whole lines within a file's last [`MAX_BYTES`].
+fn read_last_lines(name: &[u8]) -> io::Result<Vec<u8>> {
+    let mut file = File::open(path(name))?;
+    let start = file.metadata()?.len().saturating_sub(MAX_BYTES);
+    file.seek(SeekFrom::Start(start))?;
+
+    let mut text = Vec::new();
+    file.take(MAX_BYTES).read_to_end(&mut text)?;
+    if start > 0 {
+        text.drain(..memchr::memchr(b'\n', &text).unwrap_or(text.len()));
+    }
+    Ok(text)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_large_file_gives_its_last_lines() {
+        let directory = tempfile::tempdir().unwrap();
+        let file = directory.path().join("history");
+        std::fs::write(&file, "x".repeat(5 << 20) + "\nlast\n").unwrap();
+
+        let mut history = History::default();
+        history.load(Some(file.into_os_string().into_encoded_bytes()));
+        assert_eq!(history.lines(), [b"last".to_vec()]);
+    }
 
     #[test]
     fn lines_are_kept_in_a_file() {
