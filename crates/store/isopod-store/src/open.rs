@@ -100,13 +100,13 @@ fn read_back(
         return Err(OpenError::OtherRole { dir, witness: metadata.witness });
     }
     if config.force_new_cluster && begun {
-        (metadata, state) = recovery::go_on_alone(&config, &log_dir, metadata, state)?;
+        (metadata, state) = recovery::force_new_cluster(&config, &log_dir, metadata, state)?;
     }
 
     let recovered = Log::open(Arc::clone(&config.disk), &log_dir, config.log, metadata.applied)?;
     let Recovered { mut log, hard_state, mut entries, lacks_end, .. } = recovered;
-    let has_leapt =
-        lacks_end && recovery::leap_over_lost(&config, &mut metadata, &mut state, &mut entries)?;
+    let has_leapt = lacks_end
+        && recovery::skip_lost_revisions(&config, &mut metadata, &mut state, &mut entries)?;
     log.settle()?;
     tracing::debug!(
     member = %format_args!("{:x}", metadata.member_id),

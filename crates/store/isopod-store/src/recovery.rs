@@ -1,8 +1,8 @@
 //! Recovery with loss: after a cluster has lost its quorum for good, and after a sole member may
 //! have lost writes that did not wait for the disk.
 //!
-//! Everything in the log counts as committed, for what was acknowledged may be there without
-//! a note that it was.
+//! Every log entry is treated as committed: an acknowledged entry may be on disk before its commit
+//! index is.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -17,11 +17,11 @@ use crate::error::OpenError;
 use crate::log::Log;
 use crate::membership::{MemberChange, Membership};
 
-/// Makes a checkpoint of all that this member has, in which it is alone. The log goes on from it.
+/// Applies this member's whole log, and writes a checkpoint in which it is the only voter.
 ///
-/// What only the others had is lost. They count as removed: should one of them come back, it is
-/// refused and stops, and cannot bring back the old history.
-pub(crate) fn go_on_alone(
+/// Entries that only the other members had are lost. Those members are marked as removed, so one that
+/// comes back is refused and stops, and cannot bring back the old history.
+pub(crate) fn force_new_cluster(
     config: &StoreConfig,
     log_dir: &Path,
     mut metadata: Metadata,
@@ -41,41 +41,44 @@ pub(crate) fn go_on_alone(
         own.learner = false;
     }
 
-    metadata.conf_state = alone(own_id);
+    metadata.conf_state = single_voter(own_id);
     checkpoint::write(disk.as_ref(), dir, &metadata, &state.snapshot())?;
     Ok((metadata, state))
 }
 
-/// Has the revisions of a sole member, whose log may lack its end, leap over those that clients may
-/// have seen, and makes a checkpoint of that. False if nothing can be lost.
-pub(crate) fn leap_over_lost(
+/// Advances the revision of a sole member whose log may have lost its unsynced end, so that no
+/// revision that a client has seen is used again, and writes a checkpoint.
+///
+/// Returns false, and changes nothing, if there are other members.
+pub(crate) fn skip_lost_revisions(
     config: &StoreConfig,
     metadata: &mut Metadata,
     state: &mut State,
     entries: &mut Vec<Entry>,
 ) -> Result<bool, OpenError> {
     let mut membership = metadata.membership.clone();
-    entries.iter().for_each(|entry| follow(&mut membership, entry));
+    entries.iter().for_each(|entry| apply_membership_change(&mut membership, entry));
     if membership.members.len() > 1 {
-        // The log was durable before the first of the others came, and ever since.
+        // The log has been synced on every write since before the second member was added.
         return Ok(false);
     }
 
     replay(config, entries, metadata, state)?;
     entries.clear();
-    metadata.conf_state = alone(metadata.member_id);
+    metadata.conf_state = single_voter(metadata.member_id);
 
-    // All that was lost was in one segment, and every change takes some bytes there.
+    // At most one segment is lost, and each revision takes at least a byte of it. No real segment is
+    // too large for the conversion.
     state.leap(Revision::try_from(config.log.segment_bytes).unwrap_or(Revision::from(u32::MAX)));
     checkpoint::write(config.disk.as_ref(), &config.data_dir, metadata, &state.snapshot())?;
     Ok(true)
 }
 
-fn alone(id: u64) -> ConfState {
+fn single_voter(id: u64) -> ConfState {
     ConfState { voters: vec![id], ..ConfState::default() }
 }
 
-/// Applies what the log has behind the checkpoint.
+/// Applies the log entries that follow the checkpoint.
 fn replay(
     config: &StoreConfig,
     entries: &[Entry],
@@ -93,14 +96,14 @@ fn replay(
             state.apply(entry.index, entry.term, &command);
         }
 
-        follow(&mut metadata.membership, entry);
+        apply_membership_change(&mut metadata.membership, entry);
         metadata.applied = (entry.index, entry.term);
     }
     Ok(())
 }
 
-/// Makes the change of the members that an entry holds, if it does.
-fn follow(membership: &mut Membership, entry: &Entry) {
+/// Applies an entry's membership change, if it has a valid one.
+fn apply_membership_change(membership: &mut Membership, entry: &Entry) {
     let change = BatchId::split(&entry.context).map(|(_, change)| change);
     if let Some(change) = change.and_then(|change| MemberChange::decode(&change))
         && membership.check(&change).is_ok()
