@@ -131,9 +131,8 @@ impl Evidence {
 
         let mut report =
             Report::running("projects", count(projects.len(), "project"), faults, details.into());
-        report.is_partial = self.gap.is_some();
         report.notes.extend(others);
-        (!projects.is_empty()).then_some(report)
+        (!projects.is_empty()).then(|| self.with_gap(report))
     }
 
     /// Groups the containers of services. One that `compose run` made has shown its result already.
@@ -192,7 +191,7 @@ impl Evidence {
         own.map(|(_, fault)| Fault::new(&fault.key, format!("{}: {explain}", fault.line))).collect()
     }
 
-    /// Keeps containers that could not be inspected from looking healthy.
+    /// Keeps containers and projects that could not be inspected from looking healthy.
     fn with_gap(&self, mut report: Report) -> Report {
         let Some(gap) = &self.gap else { return report };
 
@@ -313,8 +312,9 @@ mod tests {
     }
 
     #[test]
-    fn containers_that_cannot_be_inspected_are_unknown() {
+    fn containers_and_projects_that_cannot_be_inspected_are_unknown() {
         let evidence = Evidence { gap: Some("no answer".into()), ..shop(["Up 1 hour"; 2]) };
         assert_eq!(evidence.containers("isopod").map(|it| it.state), Some(State::Unknown));
+        assert_eq!(project_state(&evidence), State::Unknown);
     }
 }

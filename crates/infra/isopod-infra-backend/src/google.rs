@@ -20,6 +20,8 @@ const TOKEN_URL: &str = "https://oauth2.googleapis.com/token";
 const GCLOUD_FILE: &str = "~/.config/gcloud/application_default_credentials.json";
 /// The metadata server hands out a cached token until five minutes before it expires.
 const RENEWAL_INTERVAL: Duration = Duration::from_secs(240);
+/// Google's access tokens last an hour, unless a request asks for more. Ours do not.
+const TOKEN_LIFETIME: Duration = Duration::from_secs(3600);
 
 pub(crate) struct Google {
     source: Source,
@@ -132,8 +134,10 @@ impl Google {
         match self.fetch(http) {
             Ok(token) => Ok(current.insert((token, Instant::now())).0.clone()),
             // The earlier token is likely still valid, and may be all that can save the state.
+            // Once it has surely expired, the renewal's failure is the better explanation.
             Err(why) => current
                 .clone()
+                .filter(|(_, fetched)| fetched.elapsed() < TOKEN_LIFETIME)
                 .map(|(token, _)| token)
                 .ok_or_else(|| BackendError::context("cannot get Google credentials", why)),
         }

@@ -17,13 +17,23 @@ pub(crate) fn find(host: &Host) -> Result<Vec<String>> {
     if host.is_running()? {
         problems.extend(mdadm::names().iter().filter_map(|name| missing_redundancy(name)));
     }
-    if reserve::is_full(host).unwrap_or(false) {
-        problems
-            .push("the data partition is full: isopod host repair makes room to clean up".into());
+    match reserve::is_full(host) {
+        Ok(false) => {}
+        Ok(true) => problems
+            .push("the data partition is full: isopod host repair makes room to clean up".into()),
+        Err(error) => problems.push(format!("the data partition was not checked: {error:#}")),
     }
 
-    // Only root can ask init.
-    let units = host.init()?.status().unwrap_or_default();
+    let units = match host.init()?.status() {
+        Ok(units) => units,
+        // A root that is only mounted has no init to ask.
+        Err(_) if !host.is_running()? => Vec::new(),
+        Err(error) => {
+            let cause = isopod_base::chain(&error);
+            problems.push(format!("the mounts and the clock were not checked: {cause}"));
+            Vec::new()
+        }
+    };
     problems.extend(failed_mounts(&units));
     let keeps_time =
         units.iter().any(|unit| unit.name == timesync::UNIT && unit.state == State::Active);

@@ -17,8 +17,9 @@ use crate::mounts::{mount, mount_points};
 use crate::root;
 
 const RESTRICTED: &[&str] = &["nosuid", "nodev", "noexec"];
-/// The statfs types of ramfs and tmpfs.
-const INITRAMFS_TYPES: [u64; 2] = [0x8584_58f6, 0x0102_1994];
+/// The two types of file system that an initramfs can have, as statfs(2) names them.
+const RAMFS_MAGIC: u64 = 0x8584_58f6;
+const TMPFS_MAGIC: u64 = 0x0102_1994;
 
 /// Tests whether a container engine started init, by systemd's convention. The engine then owns
 /// the kernel's file systems, the devices and the network.
@@ -53,10 +54,11 @@ pub(crate) fn prepare() -> Result<Option<Loader>> {
     mount("tmpfs", "/tmp", "tmpfs", &["nosuid", "nodev", "mode=1777"])?;
     mount("tmpfs", "/var", "tmpfs", &["nosuid", "nodev", "mode=755"])?;
     for name in ["cache", "empty", "lib", "local", "lock", "log", "opt", "spool", "tmp"] {
-        fs::create_dir(format!("/var/{name}"))?;
+        create_directory(format!("/var/{name}"))?;
     }
-    fs::set_permissions("/var/tmp", fs::Permissions::from_mode(0o1777))?;
-    symlink("/run", "/var/run")?;
+    fs::set_permissions("/var/tmp", fs::Permissions::from_mode(0o1777))
+        .context("cannot set the mode of /var/tmp")?;
+    symlink("/run", "/var/run").context("cannot create /var/run")?;
     for volume in sorted_entries("/containers/volumes") {
         report(mount_volume(&volume));
     }
@@ -65,7 +67,8 @@ pub(crate) fn prepare() -> Result<Option<Loader>> {
 
 fn prepare_kernel() -> Result<Loader> {
     let is_initrd = Path::new("/etc/initrd-release").exists();
-    if !is_initrd && INITRAMFS_TYPES.contains(&(rustix::fs::statfs("/")?.f_type as u64)) {
+    let root_type = rustix::fs::statfs("/").context("cannot examine /")?.f_type as u64;
+    if !is_initrd && [RAMFS_MAGIC, TMPFS_MAGIC].contains(&root_type) {
         root::rebind_initramfs()?;
     }
     // After a switch from the initrd these are already in place.
@@ -76,7 +79,7 @@ fn prepare_kernel() -> Result<Loader> {
             mount("devtmpfs", "/dev", "devtmpfs", &["nosuid", "mode=755"])?;
         }
         mount_run()?;
-        symlink("/init", HELPER)?;
+        symlink("/init", HELPER).with_context(|| format!("cannot create {HELPER}"))?;
         // A kernel without modules has no such file.
         fs::write("/proc/sys/kernel/modprobe", HELPER).ok();
     }
@@ -99,7 +102,6 @@ fn prepare_kernel() -> Result<Loader> {
     ));
     report(mount("shm", "/dev/shm", "tmpfs", RESTRICTED));
     report(mount("cgroup2", "/sys/fs/cgroup", "cgroup2", RESTRICTED));
-    // These depend on the kernel's configuration and on the firmware.
     for (kind, target) in [
         ("mqueue", "/dev/mqueue"),
         ("bpf", "/sys/fs/bpf"),
@@ -119,9 +121,14 @@ fn prepare_kernel() -> Result<Loader> {
 
 fn mount_run() -> Result<()> {
     mount("tmpfs", "/run", "tmpfs", &["nosuid", "nodev", "mode=755", "size=20%"])?;
-    fs::create_dir_all(RUNTIME_UNITS)?;
-    fs::create_dir_all("/run/resolvconf")?;
-    Ok(fs::write(RESOLV_CONF, "")?)
+    create_directory(RUNTIME_UNITS)?;
+    create_directory("/run/resolvconf")?;
+    fs::write(RESOLV_CONF, "").with_context(|| format!("cannot create {RESOLV_CONF}"))
+}
+
+fn create_directory(path: impl AsRef<Path>) -> Result<()> {
+    let path = path.as_ref();
+    fs::create_dir_all(path).with_context(|| format!("cannot create {}", path.display()))
 }
 
 /// Applies the files in `/etc` for modules, kernel parameters and the host name.
@@ -139,8 +146,8 @@ fn configure(loader: &mut Loader) {
 fn mount_volume(volume: &Path) -> Result<()> {
     let base = volume.display();
     mount("tmpfs", volume.join("tmp"), "tmpfs", &[])?;
-    fs::create_dir(volume.join("tmp/upper"))?;
-    fs::create_dir(volume.join("tmp/work"))?;
+    create_directory(volume.join("tmp/upper"))?;
+    create_directory(volume.join("tmp/work"))?;
     let options = [
         format!("lowerdir={base}/lower"),
         format!("upperdir={base}/tmp/upper"),

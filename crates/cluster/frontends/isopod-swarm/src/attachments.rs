@@ -69,7 +69,13 @@ pub(crate) async fn networks(store: &Store, session: &Session) -> Result<Vec<Rec
         return store.list(Kind::Network).await;
     }
     let documents = directory_entry(store, NETWORKS_KEY).await?;
-    let documents: Vec<Value> = serde_json::from_str(&documents).unwrap_or_default();
+    if documents.is_empty() {
+        // No manager has published the networks yet.
+        return Ok(Vec::new());
+    }
+
+    let documents: Vec<Value> = serde_json::from_str(&documents)
+        .map_err(|error| Error::internal("read the swarm's networks", &error))?;
     let record = |document| Record { kind: Kind::Network, document, object: Value::Null };
     Ok(documents.into_iter().map(record).collect())
 }
@@ -105,6 +111,7 @@ enum Change {
 
 /// `POST /containers/create`
 pub(crate) async fn create_container(call: &Call) -> Result<Response> {
+    // A body that is not JSON names no overlay network, so the engine gets it and reports it.
     let mut request: Value = serde_json::from_slice(&call.body).unwrap_or_default();
     let mut foreign = Vec::new();
     for (term, settings) in attachment::requested(&request) {
@@ -451,7 +458,13 @@ async fn remove_obsolete_pods(daemon: &Daemon) -> Vec<String> {
     // A request that is in progress replaces its container's pod by itself.
     let idle = daemon.attaching.try_write().ok();
     let listed = engine::get_as(paths, "/containers/json?all=1").await;
-    let Ok::<Vec<ContainerSummary>, _>(containers) = listed else { return Vec::new() };
+    let containers: Vec<ContainerSummary> = match listed {
+        Ok(containers) => containers,
+        Err(error) => {
+            tracing::debug!("cannot list the containers, so the sweep keeps all pods: {error}");
+            return Vec::new();
+        }
+    };
 
     let mut detached = Vec::new();
     for name in names {
@@ -480,7 +493,13 @@ fn read_pod(paths: &Paths, name: &str) -> Value {
 }
 
 fn pod_names(paths: &Paths) -> BTreeSet<String> {
-    let entries = std::fs::read_dir(manifests(paths)).into_iter().flatten().flatten();
+    let listing = std::fs::read_dir(manifests(paths)).inspect_err(|error| {
+        // The directory is created with the first pod.
+        if error.kind() != std::io::ErrorKind::NotFound {
+            tracing::warn!(%error, "cannot list the pods of attached containers");
+        }
+    });
+    let entries = listing.into_iter().flatten().flatten();
     let files = entries.filter_map(|entry| entry.file_name().into_string().ok());
     let names = files.filter_map(|file| Some(file.strip_suffix(".json")?.to_owned()));
     names.filter(|name| name.starts_with(attachment::NAME_PREFIX)).collect()

@@ -82,7 +82,7 @@ async fn copy(session: Rc<Session>, flags: Parsed) -> Result<i32> {
     Ok(0)
 }
 
-/// `CONTAINER:PATH`, or a local path: one with a slash or dot before its colon is local.
+/// Splits `CONTAINER:PATH`. An argument that begins with a slash or a dot is a local path.
 fn split(argument: &str) -> (Option<&str>, &str) {
     match argument.split_once(':') {
         _ if argument.starts_with('/') => (None, argument),
@@ -223,7 +223,10 @@ fn check_parent(local: &str) -> Result<()> {
     let (directory, _) = directory_and_base(local);
     match std::fs::metadata(&directory) {
         Ok(_) => Ok(()),
-        Err(_) => bail!("invalid output path: directory \"{directory}\" does not exist"),
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => {
+            bail!("invalid output path: directory \"{directory}\" does not exist")
+        }
+        Err(error) => Err(error).with_context(|| format!("invalid output path \"{directory}\"")),
     }
 }
 
@@ -237,6 +240,7 @@ async fn to_container(
 ) -> Result<Option<(u64, String)>> {
     let mut destination = path.to_owned();
     let mut target = Target::Missing;
+    // As in Docker, any failure here counts as a missing path. The upload reports the cause.
     if let Ok(mut found) = stat(session, container, path).await {
         let mut known = true;
         if found.mode & GO_SYMLINK != 0 {

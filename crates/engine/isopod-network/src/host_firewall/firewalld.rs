@@ -37,8 +37,15 @@ pub(crate) fn program() -> Result<PathBuf> {
 
 /// Takes an `interface` or a `source` out of our zone.
 pub(super) fn unbind(kind: &str, value: &str) -> Result<()> {
-    // This fails if the administrator chose another zone, and that binding should stay.
-    let _ = run(&program()?, &[ZONE, &format!("--remove-{kind}={value}")]);
+    change_binding(&format!("--remove-{kind}={value}"))
+}
+
+/// Changes our zone. This fails if the administrator chose another zone, and that choice should
+/// stand, so a failure is only logged.
+fn change_binding(option: &str) -> Result<()> {
+    if let Err(error) = run(&program()?, &[ZONE, option]) {
+        tracing::warn!(option, %error, "firewalld did not change the zone `trusted`");
+    }
     Ok(())
 }
 
@@ -71,8 +78,7 @@ impl Bindings {
         // A reload drops the sources together with the bridge.
         if previous != self.bridges || !self.bridges.iter().all(|bridge| is_bound(bridge)) {
             for cidr in target.cluster.into_iter().flatten() {
-                // This fails if the administrator chose another zone for them.
-                let _ = run(&program()?, &[ZONE, &format!("--add-source={cidr}")]);
+                change_binding(&format!("--add-source={cidr}"))?;
             }
         }
         for bridge in self.bridges.iter().filter(|bridge| !is_bound(bridge)) {
