@@ -32,14 +32,15 @@ mod tests {
 
     #[test]
     fn the_child_leads_a_session() {
-        let mut child = detached(Command::new("/bin/sh").args(["-c", "ps -o sid= -p $$; echo $$"]))
+        // The first field is the process ID, and the sixth the session's (proc_pid_stat(5)).
+        let mut child = detached(Command::new("cat").arg("/proc/self/stat"))
             .stdout(Stdio::piped())
             .spawn()
-            .expect("sh starts");
+            .expect("cat starts");
         let mut text = String::new();
         child.stdout.take().expect("piped").read_to_string(&mut text).expect("reads");
         assert!(child.wait().expect("ends").success());
-        let ids: Vec<&str> = text.split_whitespace().collect();
-        assert_eq!(ids.first(), ids.last(), "{text}");
+        let fields: Vec<&str> = text.split_whitespace().collect();
+        assert_eq!(fields[0], fields[5], "{text}");
     }
 }
