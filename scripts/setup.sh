@@ -84,8 +84,29 @@ have_rust() {
 
 # release CARGO_ARGUMENT...: a release build. It aborts on panic, so it needs no unwind tables, which
 # would be a tenth of its size. A profile cannot say this. isopod's build.rs drops those that remain.
+# The programs name no folder of this machine, so the same commit builds the same bytes elsewhere.
 release() {
-    cargo build --release --locked --config "target.'cfg(all())'.rustflags = ['-Cforce-unwind-tables=no']" "$@"
+    rust_flags="'-Cforce-unwind-tables=no'"
+    c_flags=
+    rename_folder "$root" /isopod
+    rename_folder "$target" /target
+    rust_commit=$(rustc -vV | sed -n 's/^commit-hash: //p')
+    rename_folder "$(rustc --print sysroot)/lib/rustlib/src/rust" "/rustc/$rust_commit"
+    # A registry's folder is named after its address, and exists once a crate has been unpacked.
+    cargo tree --quiet --locked --package isopod-base >/dev/null
+    for registry in "${CARGO_HOME:-$HOME/.cargo}"/registry/src/*; do
+        rename_folder "$registry" /crates
+    done
+
+    CC_SHELL_ESCAPED_FLAGS=1 CFLAGS="${CFLAGS:-}$c_flags" \
+        cargo build --release --locked --config "target.'cfg(all())'.rustflags = [$rust_flags]" "$@"
+}
+
+# rename_folder FOLDER NAME: adds the flags that make the compilers write NAME for FOLDER.
+rename_folder() {
+    case $1 in *\'*) fail "a release cannot be built with a quote in the path $1" ;; esac
+    rust_flags="$rust_flags, '--remap-path-prefix=$1=$2'"
+    c_flags="$c_flags '-ffile-prefix-map=$1=$2'"
 }
 
 # use_built: succeeds if ISOPOD_BIN names a binary that is already built, with the others beside it.
