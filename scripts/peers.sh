@@ -1,6 +1,6 @@
 # Sourced by scripts/test --peers: installs the peers that Debian lacks, from conda-forge.
 
-need containernetworking-plugins haproxy knot openssh-sftp-server tcpdump vagrant wireguard-go wireguard-tools
+need containernetworking-plugins haproxy knot tcpdump vagrant wireguard-go wireguard-tools
 . scripts/current-peers.sh
 use_conda_peers
 use_current_dockerd

@@ -41,9 +41,9 @@ $ setpriv --inh-caps chown true 2>/dev/null
 $ setpriv 2>/dev/null
 ? 1
 
-# only the real IDs
+# only the real IDs; isobox's own grep would give up the others
 % root
-$ setpriv --ruid 7 --rgid 8 --keep-groups grep '^[UG]id' /proc/self/status
+$ setpriv --ruid 7 --rgid 8 --keep-groups /bin/grep '^[UG]id' /proc/self/status
 Uid:	7	0	0	0
 Gid:	8	0	0	0
 ~ busybox: has no --ruid

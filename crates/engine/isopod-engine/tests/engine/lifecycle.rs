@@ -567,7 +567,7 @@ async fn containers_that_join_each_others_network_can_be_inspected() {
 
     skip_unless_possible!("containers_that_join_each_others_network_can_be_inspected");
     let bench = Bench::new().await;
-    for (name, owner) in [("a", "b"), ("b", "a"), ("c", "a")] {
+    for (name, owner) in [("one", "two"), ("two", "one"), ("third", "one")] {
         let join = |request: &mut isopod_engine::CreateContainer| {
             request.name = Some(name.into());
             request.host.network_mode = NetworkMode::Container(owner.into());
@@ -575,7 +575,7 @@ async fn containers_that_join_each_others_network_can_be_inspected() {
         bench.create(&["true"], join).await;
     }
 
-    for name in ["a", "b", "c"] {
+    for name in ["one", "two", "third"] {
         assert_eq!(bench.details(name).await.config.hostname.len(), 12, "{name}");
         assert!(bench.engine.start_container(name).await.is_err(), "{name}");
 
