@@ -123,6 +123,10 @@ async fn a_start_clears_what_a_crash_left_and_nothing_else() {
     for name in ["moved", "whole", "empty"] {
         volume(&bench.engine, name, "keep").await;
     }
+    let orphan = "0".repeat(64);
+    let store = bench.engine.images_store();
+    let image = store.list().unwrap().remove(0);
+    store.prepare(&orphan, &image).unwrap();
     let dir = bench.dir.clone();
     bench.engine.shutdown().await;
     drop(bench);
@@ -133,7 +137,6 @@ async fn a_start_clears_what_a_crash_left_and_nothing_else() {
     fs::create_dir_all(volumes.join(".removed")).unwrap();
     fs::rename(volumes.join("moved"), volumes.join(".removed/moved")).unwrap();
 
-    let orphan = "0".repeat(64);
     let not_hexadecimal = "g".repeat(64);
     let cases = [
         ("data/volumes/.removed/gone/_data/x".to_owned(), false),
@@ -159,5 +162,27 @@ async fn a_start_clears_what_a_crash_left_and_nothing_else() {
     for name in ["moved", "whole"] {
         assert_eq!(fs::read(volumes.join(name).join("_data/rows")).unwrap(), b"rows");
     }
-    assert!(engine.images_store().snapshots().stat(&container).unwrap().is_some());
+    let snapshots = engine.images_store().snapshots();
+    assert!(snapshots.stat(&container).unwrap().is_some());
+    assert!(snapshots.stat(&orphan).unwrap().is_none());
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_container_that_removes_itself_takes_its_anonymous_volume() {
+    skip_unless_possible!("a_container_that_removes_itself_takes_its_anonymous_volume");
+    let bench = Bench::new().await;
+    let engine = &bench.engine;
+    let change = |request: &mut isopod_engine::CreateContainer| {
+        request.host.auto_remove = true;
+        request.host.binds = vec!["/anonymous".into(), "named:/named".into()];
+    };
+    let id = bench.create(&["true"], change).await;
+
+    let wait = engine.wait_container(&id, isopod_engine::WaitCondition::Removed).await.unwrap();
+    engine.start_container(&id).await.unwrap();
+    wait.result().await;
+
+    let (mut left, _) = engine.volumes(&Filters::default()).await.unwrap();
+    left.retain(|volume| !volume.is_of_plugin());
+    assert_eq!(Vec::from_iter(left.iter().map(|volume| &volume.name)), ["named"]);
 }

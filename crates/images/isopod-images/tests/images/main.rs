@@ -7,6 +7,7 @@ mod escapes;
 mod forms;
 mod interop;
 mod power;
+mod removal;
 mod snapshots;
 mod store;
 mod support;

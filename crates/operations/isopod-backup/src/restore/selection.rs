@@ -273,4 +273,30 @@ mod tests {
         assert_eq!(error.to_string(), "the backup has no project shpo; it has: shop");
         Ok(())
     }
+
+    #[test]
+    fn a_project_takes_no_other_projects_files_dumps_or_sockets() -> Result<()> {
+        let host = |project, path| json!({"owner": {"kind": "host", "projects": [project]}, "path": path, "outcome": "saved"});
+        let manifest = serde_json::from_value(json!({
+            "containers": [
+                {"Name": "/shop-db", "Config": {"Labels": {PROJECT_LABEL: "shop"}},
+                 "Mounts": [{"Type": "bind", "Source": "/run/shop"}, {"Type": "tmpfs", "Source": "/"}]},
+                {"Name": "/blog-db"},
+            ],
+            "data": [host("blog", "/srv/blog"), host("shop", "/srv/shop"), host("files", "/srv/files")],
+            "nested": [host("shop", "/elsewhere")],
+            "sockets": [{"Name": "shop", "Path": "/run/shop/api.sock"}, {"Name": "blog", "Path": "/run/blog/api.sock"}],
+            "dumps": [{"name": "shop-db"}, {"name": "blog-db"}, {"name": "namespace/pod"}],
+        }))?;
+
+        let selection = Selection::of_project("shop");
+        let manifest = selection.apply(manifest)?;
+        assert_eq!(Vec::from_iter(manifest.data.iter().map(Data::name)), ["/srv/shop"]);
+        assert_eq!(Vec::from_iter(manifest.sockets.iter().map(|it| &it.name)), ["shop"]);
+        assert_eq!(Vec::from_iter(manifest.dumps.iter().map(|it| &it.name)), ["shop-db"]);
+
+        assert_eq!(selection.parts(), ["project/shop".to_owned()].into());
+        assert!(!selection.has_cluster_part() && Selection::default().is_everything());
+        Ok(())
+    }
 }

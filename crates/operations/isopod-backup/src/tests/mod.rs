@@ -3,6 +3,7 @@
 mod completeness;
 mod histories;
 mod restores;
+mod retention;
 
 use std::fs;
 use std::os::unix::fs::MetadataExt;

@@ -92,3 +92,16 @@ fn the_format_none_leaves_unknown_data_alone() {
     create(&Filesystem { device, format: "none".into(), ..Filesystem::default() }).expect("no-op");
     assert_eq!(fs::read_to_string(&image).expect("the image"), "rows");
 }
+
+#[test]
+fn only_file_systems_with_a_path_are_mounted_and_parents_come_first() {
+    let all = [("xfs", "/var/lib"), ("swap", "/a"), ("none", "/b"), ("ext4", ""), ("ext4", "/var")]
+        .map(|(format, path)| Filesystem {
+            format: format.into(),
+            path: path.into(),
+            ..Filesystem::default()
+        });
+
+    let paths = Vec::from_iter(mountable(&all).into_iter().map(|filesystem| &filesystem.path));
+    assert_eq!(paths, ["/var", "/var/lib"]);
+}
