@@ -2,6 +2,9 @@
 
 use std::collections::BTreeMap;
 use std::fs;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
 
 use isopod_engine::{
     CommitContainer, CreateVolume, Engine, Filters, Mount, MountKind, RemoveContainer,
@@ -20,6 +23,17 @@ async fn volume(engine: &Engine, name: &str, label: &str) -> String {
     let volume = engine.create_volume(request).await.unwrap();
     fs::write(volume.mountpoint.join("rows"), "rows").unwrap();
     volume.name
+}
+
+/// Opens an engine again. The background jobs of the dropped one may hold its locks a little longer.
+async fn reopen(root: &Path) -> Arc<Engine> {
+    for _ in 0..2400 {
+        if let Ok(engine) = Engine::open(config(root)).await {
+            return engine;
+        }
+        tokio::time::sleep(Duration::from_millis(50)).await;
+    }
+    Engine::open(config(root)).await.unwrap()
 }
 
 async fn existing(engine: &Engine, images: &[&'static str]) -> Vec<&'static str> {
@@ -155,7 +169,7 @@ async fn a_start_clears_what_a_crash_left_and_nothing_else() {
         fs::create_dir_all(root.join(path)).unwrap();
     }
 
-    let engine = Engine::open(config(root)).await.unwrap();
+    let engine = reopen(root).await;
     for (path, is_kept) in &cases {
         assert_eq!(root.join(path).exists(), *is_kept, "{path}");
     }
