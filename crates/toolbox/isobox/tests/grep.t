@@ -94,6 +94,7 @@ $ seq 9 | grep -2 5
 5
 6
 7
+~ busybox: has no -NUM
 
 # groups that touch are not set off
 $ printf '1\n2\n3\n4\n5\n' | grep -C1 -e 2 -e 4
