@@ -1,4 +1,4 @@
-# Builds, signs and publishes the release of a tag. docs/releasing.md says how to set it up.
+# Builds, signs and publishes the release of a tag. docs/project/releasing.md says how to set it up.
 name: release
 
 on:

@@ -155,4 +155,4 @@ show isopod cluster status
 show curl -fsS "$url"
 curl -fsS "$url" | grep -q 'guests: Ada' || fail "the entry is gone"
 
-say "Done. To build one yourself, see docs/cluster-ha.md"
+say "Done. To build one yourself, see docs/reference/cluster/machines.md"

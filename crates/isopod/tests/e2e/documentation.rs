@@ -1,9 +1,9 @@
-//! Runs every `sh` block of the README and of the user's guide, in order, as a reader would.
+//! Runs every `sh` block of the README and of the manual, in order, as a reader would.
 //!
 //! Each document gets an engine and a network of its own, and `isopod`, `isopod-runtime` and `isobox`
 //! on its PATH. The pages for newcomers get nothing else. The others find `rootfs.tar` (busybox), and
 //! the image `demo` made of it. Blocks marked `console` are not run. A page that starts a cluster,
-//! or assumes one, gets a whole simulated host.
+//! or assumes one, gets a whole simulated host. The task guides need several: see `shop/guides.sh`.
 
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
@@ -11,9 +11,10 @@ use std::process::Command;
 
 use isopod_testkit::skip;
 
-const FOR_NEWCOMERS: [&str; 3] = ["README.md", "getting-started.md", "guide.md"];
-const WITH_A_CLUSTER: [&str; 4] = ["cluster.md", "cluster-compose.md", "offers.md", "swarm.md"];
-const ON_A_RUNNING_SERVER: [&str; 3] = ["cluster-api.md", "cluster-operations.md", "kubectl.md"];
+const FOR_NEWCOMERS: [&str; 3] = ["README.md", "first-container.md", "tutorial.md"];
+const WITH_A_CLUSTER: [&str; 4] = ["cluster.md", "on-a-cluster.md", "offers.md", "swarm.md"];
+const ON_A_RUNNING_SERVER: [&str; 5] =
+    ["api-server.md", "operations.md", "snapshots.md", "rotation.md", "kubectl.md"];
 const START_SERVER: &str = "isopod server >server.log 2>&1 &
 until isopod kubectl get serviceaccount default 2>/dev/null; do sleep 1; done\n";
 const IMPORT_DEMO: &str = "isopod import -c 'CMD [\"/bin/sh\"]' rootfs.tar demo\n";
@@ -28,7 +29,22 @@ fn every_command_about_a_cluster_works() {
     check_pages("every_command_about_a_cluster_works", true);
 }
 
-fn repository() -> PathBuf {
+/// Returns the files below a folder that have this extension, in order.
+pub(super) fn files(folder: &Path, extension: &str) -> Vec<PathBuf> {
+    let mut found = Vec::new();
+    for entry in std::fs::read_dir(folder).expect("the folder exists") {
+        let path = entry.expect("reads").path();
+        if path.is_dir() && !path.ends_with("node_modules") {
+            found.extend(files(&path, extension));
+        } else if path.extension().is_some_and(|own| own == extension) {
+            found.push(path);
+        }
+    }
+    found.sort();
+    found
+}
+
+pub(super) fn repository() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../..")
 }
 
@@ -46,9 +62,8 @@ fn check_pages(name: &str, with_cluster: bool) {
     }
     let root = repository();
     let mut documents = vec![root.join("README.md")];
-    let guide = std::fs::read_dir(root.join("docs")).expect("docs exists");
-    documents.extend(guide.map(|entry| entry.expect("reads").path()));
-    documents.retain(|path| path.extension().is_some_and(|extension| extension == "md"));
+    documents.extend(files(&root.join("docs"), "md"));
+    documents.retain(|path| !path.starts_with(root.join("docs/guides")));
     documents.retain(|path| starts_cluster(path) == with_cluster);
     documents.sort();
     let failures: Vec<String> = documents.iter().filter_map(|path| run(path).err()).collect();

@@ -3,7 +3,7 @@
 # shellcheck disable=SC1091,SC2016 # Other shells expand these.
 
 . "$HOSTS/drain.sh"
-guide=$HOSTS/../../../../docs/postgresql.md
+guide=$HOSTS/../../../../docs/guides/replicated-postgresql.md
 
 # import_images: gives the servers stand-ins for the two images, with this machine's PostgreSQL.
 import_images() {

@@ -432,10 +432,9 @@ mod tests {
         assert_eq!(flags.iter().collect::<BTreeSet<_>>().len(), flags.len());
     }
 
-    /// The table in the guide is the one here.
+    /// The manual's table is generated from this one. `UPDATE_EXPECT=1` rewrites it.
     #[test]
     fn the_guide_names_them_all() {
-        let guide = include_str!("../../../../../docs/settings.md");
         let mut expected = String::new();
         for one in DIRECTIVES {
             let flag =
@@ -454,6 +453,16 @@ mod tests {
             let text = text.replace('|', "\\|");
             expected.push_str(&format!("| `{}`{mark} | {flag} | {text} |\n", one.key));
         }
-        assert!(guide.contains(&expected), "docs/settings.md should contain:\n{expected}");
+
+        // The table ends the page.
+        let path =
+            concat!(env!("CARGO_MANIFEST_DIR"), "/../../../docs/reference/engine/settings.md");
+        let page = std::fs::read_to_string(path).unwrap();
+        let rule = "| --- | --- | --- |\n";
+        let (head, rows) = page.rsplit_once(rule).unwrap();
+        if std::env::var_os("UPDATE_EXPECT").is_some() {
+            return std::fs::write(path, format!("{head}{rule}{expected}")).unwrap();
+        }
+        assert_eq!(rows, expected, "{path} is stale; UPDATE_EXPECT=1 rewrites it");
     }
 }
