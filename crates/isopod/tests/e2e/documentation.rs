@@ -3,7 +3,7 @@
 //! Each document gets an engine and a network of its own, and `isopod`, `isopod-runtime` and `isobox`
 //! on its PATH. The pages for newcomers get nothing else. The others find `rootfs.tar` (busybox), and
 //! the image `demo` made of it. Blocks marked `console` are not run. A page that starts a cluster,
-//! or assumes one, gets a whole simulated host. The task guides need several: see `shop/guides.sh`.
+//! or assumes one, gets a whole simulated host. `shop/guides.sh` runs the tutorial and the guides.
 
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
@@ -11,10 +11,10 @@ use std::process::Command;
 
 use isopod_testkit::skip;
 
-const FOR_NEWCOMERS: [&str; 3] = ["README.md", "first-container.md", "tutorial.md"];
+const FOR_NEWCOMERS: [&str; 2] = ["README.md", "first-container.md"];
 const WITH_A_CLUSTER: [&str; 4] = ["cluster.md", "on-a-cluster.md", "offers.md", "swarm.md"];
-const ON_A_RUNNING_SERVER: [&str; 5] =
-    ["api-server.md", "operations.md", "snapshots.md", "rotation.md", "kubectl.md"];
+const ON_A_RUNNING_SERVER: [&str; 4] =
+    ["api-server.md", "snapshots.md", "rotation.md", "kubectl.md"];
 const START_SERVER: &str = "isopod server >server.log 2>&1 &
 until isopod kubectl get serviceaccount default 2>/dev/null; do sleep 1; done\n";
 const IMPORT_DEMO: &str = "isopod import -c 'CMD [\"/bin/sh\"]' rootfs.tar demo\n";
@@ -63,7 +63,8 @@ fn check_pages(name: &str, with_cluster: bool) {
     let root = repository();
     let mut documents = vec![root.join("README.md")];
     documents.extend(files(&root.join("docs"), "md"));
-    documents.retain(|path| !path.starts_with(root.join("docs/guides")));
+    let with_the_shop = ["docs/guides", "docs/start/tutorial.md"].map(|path| root.join(path));
+    documents.retain(|path| !with_the_shop.iter().any(|own| path.starts_with(own)));
     documents.retain(|path| starts_cluster(path) == with_cluster);
     documents.sort();
     let failures: Vec<String> = documents.iter().filter_map(|path| run(path).err()).collect();

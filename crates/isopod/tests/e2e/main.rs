@@ -9,6 +9,7 @@ mod kills;
 mod kubernetes;
 mod machine;
 mod private_host;
+mod reference;
 mod release;
 mod released;
 mod rootless;

@@ -13,7 +13,7 @@ const LINKS: &str = "apk dockerd etcd etcdctl etcdutl ignition isopod-runtime ku
     linuxkit terraform tofu vagrant";
 
 /// The most words of a command, as in `cluster snapshot save`.
-const MAX_WORDS: usize = 3;
+pub(super) const MAX_WORDS: usize = 3;
 
 fn help(program: &str, words: &str) -> String {
     use std::os::unix::process::CommandExt;
@@ -38,7 +38,7 @@ fn flags(page: &str) -> BTreeSet<String> {
 }
 
 /// Returns the commands that a page lists in its sections.
-fn subcommands(page: &str) -> Vec<String> {
+pub(super) fn subcommands(page: &str) -> Vec<String> {
     let is_list = |section: &&str| {
         let title = section.trim_start_matches('\n').lines().next().unwrap_or_default();
         let title = title.to_lowercase();

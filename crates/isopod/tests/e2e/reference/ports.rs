@@ -1,0 +1,107 @@
+//! The ports on which isopod listens. Each number comes from a flag's default or from a constant.
+
+use super::{check_part, flags, help, source, table};
+
+/// Returns the first port in a text such as `(default 6443)` or `(http://localhost:2379)`.
+fn first_port(text: &str) -> String {
+    let words = text.split(|c: char| !(c.is_ascii_digit() || c == '-' || c == '.'));
+    let mut ports = words.filter(|word| word.len() > 1 && !word.contains('.'));
+    ports.find(|word| word.starts_with(|c: char| c.is_ascii_digit())).expect("a port").to_owned()
+}
+
+/// Returns the default port of a flag, and the flag with its command.
+fn flag(command: &str, name: &str) -> (String, String) {
+    let parsed = flags(command).into_iter().find(|flag| flag.name == name);
+    // The store and the registry have layouts of their own.
+    let description = parsed.map(|flag| flag.description).unwrap_or_else(|| {
+        let help = help(command);
+        help.rsplit_once(&format!(" --{name} ")).expect("the flag exists").1.to_owned()
+    });
+    let (_, default) = description.split_once('(').expect("a default");
+    (first_port(default), format!("`{command} --{name}`"))
+}
+
+/// Returns the value of a constant, and the setting that replaces it.
+fn constant(path: &str, name: &str, setting: &str) -> (String, String) {
+    let source = source(path);
+    let (_, value) = source.split_once(&format!("const {name}: u16 = ")).expect("the constant");
+    (first_port(&value.replace('_', "")), setting.to_owned())
+}
+
+fn section(title: &str, ports: Vec<(&str, (String, String), &str, &str)>) -> String {
+    let rows = ports.into_iter().map(|(protocol, (port, setting), clients, purpose)| {
+        [format!("{protocol} {port}"), clients.to_owned(), purpose.to_owned(), setting]
+    });
+    format!("## {title}\n\n{}\n", table(["port", "open it to", "carries", "changed by"], rows))
+}
+
+#[test]
+fn the_page_has_the_defaults() {
+    let server = |name| flag("server", name);
+    let network = "cluster/network/isopod-kube-network/src";
+    let vxlan = constant(&format!("{network}/overlay.rs"), "VXLAN_PORT", "");
+    let wireguard = constant(&format!("{network}/wireguard.rs"), "PORT", "");
+    let control = "cluster/frontends/isopod-kube-cli/src/control.rs";
+    let controllers = constant(control, "CONTROLLERS_PORT", "`secure-port`");
+    let scheduler = constant(control, "SCHEDULER_PORT", "`secure-port`");
+    let engine = constant("engine/isopod-docker-api/src/daemon/tls.rs", "PORT", "`engine --host`");
+    let executors = constant("offers/isopod-offers-server/src/node/mod.rs", "EXECUTOR_PORT", "");
+
+    let sites = vec![
+        ("TCP", flag("proxy set", "http-port"), "everyone", "HTTP, and the CA's challenge"),
+        ("TCP", flag("proxy set", "https-port"), "everyone", "HTTPS"),
+    ];
+    let cluster = vec![
+        (
+            "TCP",
+            server("https-listen-port"),
+            "all machines, and users",
+            "a server's API, and joining",
+        ),
+        (
+            "TCP",
+            server("peer-port"),
+            "servers and the witness",
+            "Raft; a single server does not open it",
+        ),
+        ("TCP", server("kubelet-port"), "all machines", "a node's logs, exec, metrics and images"),
+        ("UDP", vxlan, "all nodes", "pod traffic by VXLAN, which is not encrypted"),
+        ("UDP", wireguard, "all nodes", "in its place, pod traffic by WireGuard"),
+        (
+            "TCP, UDP",
+            server("service-node-port-range"),
+            "their clients",
+            "the node ports of Services",
+        ),
+    ];
+    let optional = vec![
+        ("TCP", engine, "clients with a certificate", "the engine's API, with TLS"),
+        (
+            "TCP",
+            flag("swarm init", "listen-addr"),
+            "all members",
+            "a swarm manager's API, and joining",
+        ),
+        ("TCP", flag("registry", "listen"), "its clients; by default loopback", "the registry"),
+        (
+            "TCP",
+            flag("store", "listen-client-urls"),
+            "its clients; by default loopback",
+            "the store's API",
+        ),
+        (
+            "TCP",
+            flag("store", "listen-peer-urls"),
+            "its members; by default loopback",
+            "the store's Raft",
+        ),
+        ("TCP", controllers, "Prometheus", "the controllers' metrics"),
+        ("TCP", scheduler, "Prometheus", "the scheduler's metrics"),
+        ("TCP", executors, "executors", "the API of a Mesos agent"),
+        ("TCP", server("offers-relay-port"), "all nodes", "the nodes' calls to the Mesos master"),
+    ];
+
+    let sections =
+        [section("Sites", sites), section("A cluster", cluster), section("On request", optional)];
+    check_part("ports.md", &sections.concat());
+}
