@@ -39,6 +39,19 @@ mod long {
     }
 
     #[test]
+    fn the_task_guides_lose_no_order() {
+        let programs =
+            ["dpkg-deb", "git", "mmdebstrap", "nft", "openssl", "pebble", "python3", "ssh"];
+        if !is_root() || programs.into_iter().any(|program| peer(program).is_none()) {
+            return skip("shop", &format!("needs root, {}", programs.join(", ")));
+        }
+        let root = Path::new(env!("CARGO_MANIFEST_DIR"));
+        let base = base_image(&root.join("../../examples/shop"));
+
+        finish(isolated("guides.sh").arg(base));
+    }
+
+    #[test]
     fn histories_of_machines_have_one_writer_and_lose_no_row() {
         let programs = ["nft", "python3", "redis-check-rdb", "ssh"];
         if !is_root() || programs.into_iter().any(|program| peer(program).is_none()) {

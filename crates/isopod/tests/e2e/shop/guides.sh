@@ -1,0 +1,279 @@
+#!/bin/bash
+# guides.sh BASE: takes examples/shop through the task guides of the manual, while a client places
+# orders. It runs inside `scripts/hosts.sh isolate`. BASE is an archive of Debian with the shop's packages.
+# shellcheck disable=SC1091,SC2016 # Other shells expand these.
+set -eE -o pipefail
+here=$(realpath "${0%/*}")
+checkout=$(realpath "$here/../../../../..")
+base=$1
+work=$HOSTS_DIR/work
+domain=shop.example.com
+export FOLLOWED=$work/followed
+unset KUBECONFIG
+
+# For allow_ssh.
+. "$checkout/crates/testkit/isopod-cluster-suite/hosts/backup.sh"
+
+patiently() {
+    for _ in $(seq 600); do
+        ! "$@" >/dev/null 2>&1 || return 0
+        sleep 0.5
+    done
+    "$@"
+}
+
+# laptop COMMAND...: runs in the project's directory, which no server sees.
+laptop() { on laptop env -C /var/lib/shop CURL_CA_BUNDLE="$work/root.crt" ISOPOD_REMOTE_BUILD=1 "$@"; }
+
+follow() {
+    laptop "$here/follow.py" --replace letsencrypt "https://$internet:14000/dir --acme-ca-file $work/pebble.crt" \
+        --replace https://alerts.example.com "http://$internet:8000" --replace 1a2b3c4d "${backup:-}" "$@"
+}
+
+# point HOST: changes the domain's DNS record.
+point() {
+    site=$(hosts address "$1")
+    for host in laptop a; do
+        on $host sh -c 'others=$(grep -v "$1" /etc/hosts); printf "%s\n%s %s\n" "$others" "$0" "$1" >/etc/hosts' "$site" $domain
+    done
+}
+
+# client write|check: replaces the shell by the shop's client.
+client() { exec "$checkout/examples/shop/load.py" "$1" "https://$domain" orders --address "$site" --ca root.crt; }
+has_more_orders() { [ "$(wc -l <orders)" -gt "$1" ]; }
+nothing_is_lost() { (client check); }
+serves() { laptop curl -fsS "https://$domain/"; }
+
+# with_downtime COMMAND...: runs it while orders are placed. None that was acknowledged may be lost.
+with_downtime() {
+    client write &
+    writer=$!
+    patiently has_more_orders $(($(wc -l <orders) + 2))
+    "$@"
+    patiently has_more_orders $(($(wc -l <orders) + 2))
+    kill $writer
+    failed=0
+    wait $writer || failed=1
+    nothing_is_lost
+}
+
+# without_downtime COMMAND...: the same, and no request may fail.
+without_downtime() {
+    with_downtime "$@"
+    [ $failed = 0 ]
+}
+
+# make_server HOST: gives it a /usr of its own with sshd and without isopod, and a package database.
+make_server() {
+    lower=/usr
+    [ -x /usr/sbin/sshd ] || lower=$ISOPOD_SSHD_ROOT/usr:/usr
+    mkdir -p "$work/$1/usr" "$work/$1/usr.work"
+    on "$1" sh -ec 'mount -t overlay -o "lowerdir=$0,upperdir=$1/usr,workdir=$1/usr.work" overlay /usr
+        for own in "$HOSTS_DIR/bin" /srv /var/cache /var/tmp; do mount -t tmpfs -o mode=755 tmpfs "$own"; done
+        mkdir -p /var/lib/dpkg /var/lib/apt/lists /var/cache/apt/archives /var/log/apt /etc/systemd/system
+        touch /var/lib/dpkg/status' "$lower" "$work/$1"
+}
+
+make_hosts() {
+    servers=(a b c d new other)
+    hosts create "${servers[@]}" nas laptop internet
+    internet=$(hosts address internet)
+    for host in "${servers[@]}" nas; do make_server "$host"; done
+    ISOPOD_SSHD_ROOT='' allow_ssh laptop "${servers[@]}" nas
+    for host in "${servers[@]}" laptop; do
+        on laptop cat /etc/ssh/ssh_config >ssh_config
+        on "$host" cp ssh_config /etc/ssh/ssh_config
+        for name in a new; do echo "$(hosts address $name) $name"; done | on "$host" tee -a /etc/hosts >/dev/null
+    done
+    on nas sh -ec 'echo "backup:*:34:34::/srv:/bin/sh" >>/etc/passwd; echo "backup:*:::::::" >>/etc/shadow
+        install -d -o 34 /srv/isopod'
+
+    on laptop cp -r "$checkout/examples/shop" /var/lib/shop
+    laptop git init -q
+}
+
+# The CA resolves every name to `a`. The webhook's receiver prints what it gets.
+start_internet() {
+    openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=pebble -keyout pebble.key \
+        -out pebble.crt -addext "subjectAltName=IP:$internet" -addext basicConstraints=CA:FALSE 2>/dev/null
+    cat >pebble.json <<END
+{"pebble": {"listenAddress": "$internet:14000", "managementListenAddress": "$internet:15000",
+    "certificate": "$work/pebble.crt", "privateKey": "$work/pebble.key", "httpPort": 80, "tlsPort": 443}}
+END
+    hosts service internet pebble-challtestsrv -http01= -https01= -tlsalpn01= -dns01=127.0.0.1:8053 \
+        -defaultIPv4="$(hosts address a)" -defaultIPv6=
+    hosts service internet env PEBBLE_VA_NOSLEEP=1 PEBBLE_WFE_NONCEREJECT=0 pebble -config pebble.json -dnsserver 127.0.0.1:8053
+    hosts service internet python3 -uc 'import http.server as server
+class Hook(server.BaseHTTPRequestHandler):
+    def do_POST(self):
+        print(self.rfile.read(int(self.headers["Content-Length"])))
+        self.send_response(204)
+        self.end_headers()
+server.HTTPServer(("", 8000), Hook).serve_forever()'
+    patiently on internet curl -fs --cacert pebble.crt -o root.crt "https://$internet:15000/roots/0"
+}
+
+# next_package: gives the laptop a package with a later version, and a program with another checksum.
+next_package() {
+    sed -i 's/^Version: .*/&.1/' package/DEBIAN/control
+    echo >>package/usr/bin/isopod
+    on laptop dpkg-deb -Znone -b package /run/isopod.deb
+}
+
+install_isopod() { on "$1" dpkg -i "$deb"; }
+
+set_up() {
+    mkdir "$work"
+    cd "$work"
+    touch orders
+    deb=$("$checkout/scripts/package" --fast --format deb --binaries "$(dirname "$(realpath "$ISOPOD_BIN")")" . | grep '\.deb$')
+    dpkg-deb -R "$deb" package
+    make_hosts
+    start_internet
+    point a
+    install_isopod a
+    # In place of a pull. The server builds, since only it has this image.
+    on a isopod import "$base" debian:12-slim
+}
+
+# `a` stands in for the reader's machine, since it has the base image.
+tutorial() {
+    on a cp -r "$checkout/examples/shop" /srv/shop
+    on a env -C /srv/shop "$here/follow.py" tutorial
+}
+
+deploy() {
+    follow 'database/Describe the database' 'database/Store the password' 'deploy/Prepare the compose file' deploy/Deploy
+    laptop curl -fsS -X PUT -d first "https://$domain/orders/1"
+    without_downtime follow 'deploy/Release a change' 'deploy/Roll back' 'deploy/Look inside'
+    with_downtime follow 'database/Change the password'
+}
+
+cdn() {
+    without_downtime follow cdn
+    on internet ip address add 198.51.100.1/32 dev eth0
+    on a ip route add 198.51.100.1 via "$internet"
+    for peer in 198.51.100.1 "$internet"; do
+        on internet curl -fsS --interface "$peer" --cacert root.crt --connect-to "::$site:" \
+            -H 'X-Forwarded-For: 203.0.113.9' "https://$domain/uploads/1.txt"
+    done
+    patiently on a sh -c 'isopod proxy logs | grep "$0 GET"' "$internet"
+    [ "$(on a isopod proxy logs | grep -c '203.0.113.9 GET')" = 1 ]
+}
+
+# run_job: commits the project, and deploys it as the CI would.
+run_job() {
+    laptop sh -c 'git add -A && git -c user.name=test -c user.email=test@shop.test commit -qm release'
+    DEPLOY_KEY=$(laptop cat /run/shop-ci) KNOWN_HOSTS=$(laptop ssh-keyscan a) follow 'ci/Write the job'
+}
+
+ci() {
+    follow 'ci/Make a key'
+    laptop sed -i 's/^RELEASE = .*/RELEASE = "3"/' app/shop/settings.py
+    without_downtime run_job
+    serves | grep '"release": "3"'
+}
+
+back_up() { without_downtime follow back-up; }
+
+# note_backup: makes the backup that the guide's placeholder stands for.
+note_backup() {
+    on a isopod backup
+    backup=$(on a isopod backup list | awk 'END { print $1 }')
+}
+
+restore() {
+    note_backup
+    laptop curl -fsS -X PUT -d damage "https://$domain/orders/1"
+    follow 'restore/Choose a backup' 'restore/One file' 'restore/The whole project/'{1,2,3}
+    patiently on a sh -c '! isopod ps | grep -E "starting|unhealthy"'
+    follow 'restore/The whole project/4'
+    laptop grep -x first /run/1.txt
+    laptop grep 'dump complete' /run/shop.sql
+    laptop curl -fsS "https://$domain/uploads/1.txt" | grep -x first
+    nothing_is_lost
+
+    # The story goes on with `a`, so that is not turned off.
+    on a isopod backup
+    install_isopod new
+    follow 'restore/A lost server'
+    site=$(hosts address new) nothing_is_lost
+}
+
+# The copy on `new` stands in for a single server.
+move_single_server() {
+    follow --replace root@new root@other --replace root@a root@new 'replace-a-machine/A single server'
+    site=$(hosts address other) nothing_is_lost
+    hosts power-off new other
+}
+
+monitor() {
+    without_downtime follow monitor/{Look,'Get alerts','Watch from outside','Collect metrics'}
+    hosts log internet | grep 'Test from a'
+}
+
+upgrade_one_server() {
+    follow 'upgrade/One server/'{1,2}
+    # Under systemd, the package does this.
+    on a sh -c 'isopod system shutdown && isopod ps'
+    follow 'upgrade/One server/3'
+}
+
+upgrade() {
+    next_package
+    without_downtime upgrade_one_server
+}
+
+add_machines() {
+    without_downtime follow 'add-a-machine/Join the machines' 'add-a-machine/Move the project/1'
+    with_downtime follow 'add-a-machine/Move the project/2'
+    without_downtime follow 'add-a-machine/Back up every machine' 'monitor/On a cluster'
+
+    laptop sed -i 's/^RELEASE = .*/RELEASE = "4"/' app/shop/settings.py
+    without_downtime run_job
+    serves | grep '"release": "4"'
+    follow 'ci/Revoke the key'
+}
+
+restore_on_cluster() {
+    note_backup
+    laptop curl -fsS -X PUT -d damage "https://$domain/orders/1"
+    follow 'restore/A project on a cluster'
+    patiently serves
+    laptop curl -fsS "https://$domain/uploads/1.txt" | grep -x first
+    nothing_is_lost
+}
+
+upgrade_cluster() {
+    next_package
+    without_downtime follow 'upgrade/A cluster'
+}
+
+replace_running_machine() {
+    without_downtime follow 'add-a-machine/Add one more'
+    point c
+    with_downtime follow 'replace-a-machine/A running machine/'{1,2}
+    on b isopod import "$base" debian:12-slim
+    with_downtime follow 'replace-a-machine/A running machine/3'
+    without_downtime follow 'replace-a-machine/A running machine/4'
+}
+
+replace_lost_machine() {
+    on b isopod backup
+    hosts power-off b
+    patiently on c sh -c 'isopod kubectl get node b | grep NotReady'
+    follow 'replace-a-machine/A lost machine'
+    nothing_is_lost
+}
+
+main() {
+    trap 'echo "line $LINENO has failed: $BASH_COMMAND" >&2' ERR
+    for step in set_up tutorial deploy back_up restore move_single_server monitor cdn ci upgrade add_machines \
+        restore_on_cluster upgrade_cluster replace_running_machine replace_lost_machine; do
+        echo "=== $step, after $SECONDS s"
+        $step
+    done
+    follow --check
+}
+
+[ "${BASH_SOURCE[0]}" != "$0" ] || main
