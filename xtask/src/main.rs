@@ -4,6 +4,7 @@ mod api;
 mod areas;
 mod graph;
 mod kube;
+mod manual;
 mod size;
 mod sources;
 mod stamp;
@@ -22,7 +23,8 @@ Commands:
           it needs first, and its --help lists the arguments.
   tidy    Check what the compiler does not: layers, areas, features, the dependency graph,
           unsafe code, module documentation, file sizes, released items, disabled unit tests,
-          uncounted skips. UPDATE_EXPECT=1 rewrites the golden graph.
+          uncounted skips, the manual's links and its guides' lengths.
+          UPDATE_EXPECT=1 rewrites the golden graph.
   api DIR Print the public items of the crates in the checkout DIR. After a release, they
           go into xtask/golden/released-api.txt, which tidy checks.
   kube-schema DIR
@@ -68,6 +70,7 @@ fn tidy() -> Result<()> {
     findings.extend(graph.check_names());
     findings.extend(graph.check_unit_tests(&root, &files));
     findings.extend(api::check(&root)?);
+    findings.extend(manual::check(&root)?);
     findings.extend(areas::check_dependencies(&graph));
     findings.extend(areas::check_features(&graph)?);
     findings.extend(graph.check_golden(&root)?);

@@ -1,4 +1,5 @@
-//! The differences that `docs/cluster-api.md` lists, and that end a sequence: they leave other
+//! The differences that `docs/reference/differences/kube-apiserver.md` lists, and
+//! that end a sequence: they leave other
 //! owners or another order behind, so later steps may have different results.
 
 use std::collections::HashSet;
