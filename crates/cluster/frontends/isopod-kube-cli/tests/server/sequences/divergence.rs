@@ -1,6 +1,6 @@
-//! The differences that `docs/reference/differences/kube-apiserver.md` lists, and
-//! that end a sequence: they leave other
-//! owners or another order behind, so later steps may have different results.
+//! The differences that `docs/reference/differences/kube-apiserver.md` lists, and that end a
+//! sequence: they leave other owners or another order behind, so later steps may have different
+//! results.
 
 use std::collections::HashSet;
 

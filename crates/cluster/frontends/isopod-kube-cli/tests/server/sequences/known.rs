@@ -1,5 +1,5 @@
-//! The differences that `docs/reference/differences/kube-apiserver.md` lists, and
-//! after which a sequence goes on.
+//! The differences that `docs/reference/differences/kube-apiserver.md` lists, and after which a
+//! sequence goes on.
 
 use isopod_yaml::lenient::{items, text};
 use serde_json::{Value, json};
