@@ -39,7 +39,7 @@ enum Data {
 
 fn boot(host: &Host) -> Result<()> {
     ensure!(!rescue::is_active(host)?, "run isopod host repair, and reboot");
-    let esp = data::mount_esp(host);
+    let esp = crate::esp::open(host);
     if esp.is_ok() && mirror::has_booted_stale_release(host)? {
         tracing::warn!("the boot disk had missed an update: rebooting");
         return Ok(host.init()?.send(&Request::Reboot).map(drop)?);

@@ -1,4 +1,4 @@
-//! The writable parts of the host: the ESP, the data partition on `/var`, and `/etc` above it.
+//! The writable parts of the host: the data partition on `/var`, and `/etc` above it.
 
 use std::ffi::CString;
 use std::fs::{self, File, Permissions};
@@ -39,23 +39,6 @@ pub(crate) fn device(host: &Host) -> Result<PathBuf> {
 pub(crate) fn is_mounted_on(device: &Path, directory: &Path) -> bool {
     let number = fs::metadata(device).map(|metadata| metadata.rdev()).ok();
     number.is_some() && number == fs::metadata(directory).map(|metadata| metadata.dev()).ok()
-}
-
-pub(crate) fn mount_esp(host: &Host) -> Result<()> {
-    let target = host.path(ESP)?;
-    if target.join("loader").exists() {
-        return Ok(());
-    }
-    match Mirror::of(host) {
-        Some(mirror) => mirror.mount_esp(host),
-        None => mount_fat(&partition(&host.disk()?, 1)?, &target),
-    }
-}
-
-pub(crate) fn mount_fat(esp: &Path, target: &Path) -> Result<()> {
-    let flags = MountFlags::NOSUID | MountFlags::NODEV | MountFlags::NOEXEC;
-    let options = c"umask=077";
-    mount(esp, target, "vfat", flags, options).context("cannot mount the ESP")
 }
 
 /// Grows the data partition into the free space behind it, formats it if it is new, and mounts it.

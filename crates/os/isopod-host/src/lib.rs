@@ -21,6 +21,7 @@ mod data;
 mod diff;
 mod disk_links;
 mod engine_storage;
+mod esp;
 mod firewall;
 mod fsck;
 mod getty;

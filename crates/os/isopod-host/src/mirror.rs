@@ -17,7 +17,7 @@ use isopod_update::{
 };
 use rustix::mount::{UnmountFlags, unmount};
 
-use crate::data::{self, mount_fat, partition};
+use crate::data::{self, partition};
 use crate::host::{CHOSEN_DISK, ESP, Host, ROOT_FLAGS};
 use crate::volumes::mdadm::{self, Health};
 use crate::{Action, say};
@@ -69,6 +69,10 @@ impl Mirror {
     pub(crate) fn mount_esp(&self, host: &Host) -> Result<()> {
         host.root.write(MIRROR_ID, self.id.as_bytes(), 0o644)?;
         mdadm::await_disks(|| self.disks().len() >= DISKS);
+        // A disk without the partition is passed over below.
+        for device in self.disks().iter().filter_map(|disk| partition(disk, 1).ok()) {
+            crate::esp::repair(host, &device);
+        }
         self.mount_newest_esp(host)
     }
 
@@ -83,7 +87,7 @@ impl Mirror {
         let rank = |disk: &PathBuf| Reverse(with_esp(host, disk, progress).ok());
         let disk = self.disks().into_iter().min_by_key(rank).context("no boot disk can be read")?;
 
-        mount_fat(&partition(&disk, 1)?, &host.path(ESP)?)?;
+        crate::esp::mount(&partition(&disk, 1)?, &host.path(ESP)?)?;
         Ok(host.root.write(CHOSEN_DISK, disk.display().to_string().as_bytes(), 0o644)?)
     }
 
@@ -261,7 +265,7 @@ fn with_esp<T>(host: &Host, disk: &Path, visit: impl FnOnce(&Path) -> Result<T>)
     // The name is the process's own, so that two commands do not unmount each other's.
     let place = host.path(&format!("{OTHER_ESP}-{}", std::process::id()))?;
     fs::create_dir_all(&place)?;
-    let outcome = mount_fat(&partition(disk, 1)?, &place).and_then(|()| {
+    let outcome = crate::esp::mount(&partition(disk, 1)?, &place).and_then(|()| {
         let outcome = visit(&place);
         unmount(&place, UnmountFlags::empty())?;
         outcome

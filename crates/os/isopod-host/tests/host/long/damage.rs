@@ -1,4 +1,4 @@
-//! A host with a damaged or full data partition, and one with a release that has no network.
+//! A host with a damaged or full disk, and one with a release that has no network.
 
 use anyhow::{Result, ensure};
 
@@ -80,4 +80,37 @@ fn a_host_survives_a_full_disk_and_a_release_without_its_network_driver() -> Res
     guest.expect("isopod host status", "A 1 good yes yes B 2 rejected no no")?;
     assert!(guest.console().contains("eth0 lacks its address"), "{}", guest.console());
     guest.check("cat /var/db/rows", "precious")
+}
+
+/// Changes the logins, and returns as soon as the host has saved them on the ESP.
+const ADD_LOGIN: &str = "echo '# newcomer' >>/etc/hosts
+until grep -q newcomer /boot/isopod/access-1.tar; do sleep 0.2; done; sleep 1; echo saved";
+
+/// Reads the saved logins from the disk of a machine that is off.
+const READ_LOGINS: &str = "mtype -i disk@@1M ::isopod/access-1.tar | grep -q newcomer";
+
+/// Leaves a kernel whose directory entry is on the disk, and whose clusters are free.
+const TEAR_KERNEL: &str = "
+field() { od -An -tu$2 -j $((1048576 + $1)) -N $2 disk; }
+table=$(field 22 2); [ $table -gt 0 ] || table=$(field 36 4)
+dd if=disk of=tables skip=2048 count=$(($(field 14 2) + 2 * table))
+head -c 1M /dev/zero | mcopy -i disk@@1M - ::isopod/b.efi
+dd if=tables of=disk seek=2048 conv=notrunc";
+
+#[test]
+fn power_cuts_leave_an_esp_that_takes_updates() -> Result<()> {
+    let guest = Guest::new(Firmware::Uefi)?;
+    guest.install("disk", ROWS)?;
+    let machine = guest.power_on([guest.disk("disk")])?;
+    guest.expect("ls /boot/isopod", "access-1.tar")?;
+    guest.check(ADD_LOGIN, "saved")?;
+    drop(machine);
+    guest.prepare(READ_LOGINS)?;
+
+    guest.prepare(TEAR_KERNEL)?;
+    let _machine = guest.power_on([guest.disk("disk")])?;
+    let (_registry, address) = guest.scratch.registry()?;
+    let update = guest.publish(&address, 2, "")?;
+    guest.expect("isopod host status", "A 1 good yes yes")?;
+    guest.check(&update, "The next boot uses version 2")
 }
