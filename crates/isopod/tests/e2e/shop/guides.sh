@@ -221,7 +221,7 @@ upgrade_one_server() {
 
 upgrade() {
     next_package
-    without_downtime upgrade_one_server
+    with_downtime upgrade_one_server
 }
 
 add_machines() {
