@@ -3,11 +3,15 @@
 use std::ffi::OsString;
 use std::fs::{self, File};
 use std::os::unix::ffi::OsStringExt;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
+use rustix::fs::{AtFlags, CWD, statat};
 use rustix::io::Errno;
-use rustix::mount::{MountPropagationFlags, UnmountFlags, mount_change, unmount};
+use rustix::mount::{
+    MountPropagationFlags, OpenTreeFlags, UnmountFlags, mount_change, open_tree, unmount,
+};
 
 use crate::data;
 use crate::files::resolve;
@@ -15,7 +19,7 @@ use crate::installation::Installation;
 use crate::phase::Step;
 
 /// A line of `/proc/self/mounts`.
-#[derive(Debug, PartialEq)]
+#[derive(Debug, Clone, PartialEq)]
 pub(crate) struct Mount {
     source: PathBuf,
     pub(crate) point: PathBuf,
@@ -44,10 +48,21 @@ pub(crate) fn survey(installation: &Installation) -> Result<Vec<Step>> {
     let stores = stores.map(|path| resolve(&path)).chain(clusters().map(|it| it.storage.clone()));
     let stores = Vec::from_iter(stores);
 
-    let mut mounts = table()?;
-    mounts.retain(|mount| {
+    let (mut mounts, others): (Vec<_>, Vec<_>) = table()?.into_iter().partition(|mount| {
         is_below(&mount.point, &run_time) || (is_below(&mount.point, &stores) && mount.is_disk())
     });
+
+    // Where mounts are private, the agent binds its directory onto itself in order to share it.
+    // The bind stays for a kubelet, and for any mount of the user's inside it.
+    for cluster in clusters().filter(|it| it.has_node(installation) && !it.shares_kubelet_root()) {
+        let inside = others.iter().filter(|mount| mount.point.starts_with(&cluster.kubelet_root));
+        if let [mount] = Vec::from_iter(inside)[..]
+            && mount.point == cluster.kubelet_root
+            && mount.is_bound_onto_itself().unwrap_or(false)
+        {
+            mounts.push(mount.clone());
+        }
+    }
 
     // Unmounting a mount takes those below it along. Disks go last, since pods' mounts lead to them.
     let points = Vec::from_iter(mounts.iter().map(|mount| mount.point.clone()));
@@ -69,6 +84,16 @@ impl Mount {
     fn is_disk(&self) -> bool {
         let is_loop = self.source.to_str().is_some_and(|source| source.starts_with("/dev/loop"));
         is_loop && self.point.with_file_name("disk.img").is_file()
+    }
+
+    /// Returns whether this shows the very directory that it covers.
+    fn is_bound_onto_itself(&self) -> Result<bool> {
+        let (parent, name) = self.point.parent().zip(self.point.file_name()).context("the root")?;
+        // A clone that is not recursive shows what the mounts in it cover.
+        let flags = OpenTreeFlags::OPEN_TREE_CLONE | OpenTreeFlags::OPEN_TREE_CLOEXEC;
+        let covered = statat(open_tree(CWD, parent, flags)?, name, AtFlags::SYMLINK_NOFOLLOW)?;
+        let shown = fs::metadata(&self.point)?;
+        Ok((covered.st_dev, covered.st_ino) == (shown.dev(), shown.ino()))
     }
 
     fn remove(&self) -> Result<()> {

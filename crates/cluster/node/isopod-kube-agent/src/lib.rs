@@ -88,6 +88,10 @@ pub enum Error {
 /// Runs the agent. It waits for the runtime and the API server as long as they are down.
 pub async fn run(client: Client, mut options: Options) -> Result<Infallible, Error> {
     let _lock = options.claim_root_directory().await?;
+    // Only pods with `mountPropagation` depend on it, so the node runs without.
+    if let Err(error) = isopod_kube_volumes::make_shared(&options.root_directory) {
+        tracing::warn!("mounts will not propagate to pods: {}", isopod_base::chain(&error));
+    }
     node::forbid_plaintext(&options).await;
     let server = server::Server::bind(&options)?;
     let agent = Agent::start(client, options, server.port()).await?;

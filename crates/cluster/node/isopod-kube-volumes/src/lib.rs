@@ -34,6 +34,8 @@ pub use directory::{Medium, PodDirectory, create_volume};
 pub use host_path::check_host_path;
 #[doc(hidden)]
 pub use local::LocalVolume;
+#[doc(hidden)]
+pub use mounts::make_shared;
 pub use mounts::{is_mount_point, mount_with_helper};
 pub use subpath::bind_subpath;
 pub use tree::{Usage, apply_fs_group, disk_usage};

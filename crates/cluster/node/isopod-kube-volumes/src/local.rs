@@ -58,6 +58,8 @@ impl LocalVolume {
         rustix::mount::mount_bind(&self.path, &target)
             // Unmounting the bind must not propagate to mounts inside the volume.
             .and_then(|()| rustix::mount::mount_change(&target, MountPropagationFlags::DOWNSTREAM))
+            // That leaves it private if the volume's disk is, but Velero mounts it with propagation.
+            .and_then(|()| rustix::mount::mount_change(&target, MountPropagationFlags::SHARED))
             .map_err(at("bind a local volume at", &target))
     }
 

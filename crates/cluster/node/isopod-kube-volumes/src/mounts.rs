@@ -1,13 +1,15 @@
 //! The mount table, and mounting and unmounting.
 
 use std::ffi::{CString, OsString};
+use std::fs::File;
+use std::os::fd::AsRawFd;
 use std::os::unix::ffi::OsStringExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use rustix::fs::{AtFlags, CWD, StatxAttributes, StatxFlags};
 use rustix::io::Errno;
-use rustix::mount::{MountFlags, UnmountFlags};
+use rustix::mount::{MountFlags, MountPropagationFlags, UnmountFlags};
 
 use crate::{Error, at};
 
@@ -46,6 +48,55 @@ pub fn mount_with_helper(
     let output = output.map_err(at("run", Path::new("mount")))?;
     let complaint = || Error::Helper(String::from_utf8_lossy(&output.stderr).trim().to_owned());
     output.status.success().then_some(()).ok_or_else(complaint)
+}
+
+/// Puts `directory` on a shared mount, like the kubelet's `MakeRShared`. Its path must be canonical.
+///
+/// Backup agents and CSI drivers mount the agent's directory with `mountPropagation`, which a
+/// runtime refuses on a private mount. systemd shares all mounts, but other init systems do not.
+pub fn make_shared(directory: &Path) -> Result<(), Error> {
+    let table = std::fs::read(MOUNTINFO).map_err(at("read", Path::new(MOUNTINFO)))?;
+    if is_shared(&table, directory) {
+        return Ok(());
+    }
+
+    if !is_mount_point(directory) {
+        bind_onto_itself(directory)?;
+    }
+    let shared = MountPropagationFlags::SHARED | MountPropagationFlags::REC;
+    rustix::mount::mount_change(directory, shared).map_err(at("share", directory))
+}
+
+/// Returns whether the mount that holds `path` is shared.
+fn is_shared(table: &[u8], path: &Path) -> bool {
+    // ID PARENT DEVICE ROOT MOUNT-POINT OPTIONS [PROPAGATION…] - …
+    let mounts = table.split(|byte| *byte == b'\n').filter_map(|line| {
+        let mut fields = line.split(|byte| *byte == b' ');
+        let point = unescape(fields.nth(4)?);
+        let mut optional = fields.take_while(|field| *field != b"-");
+        Some((point, optional.any(|field| field.starts_with(b"shared:"))))
+    });
+
+    let above = mounts.filter(|(point, _)| path.starts_with(point));
+    above.max_by_key(|(point, _)| point.as_os_str().len()).is_some_and(|(_, shared)| shared)
+}
+
+/// Makes `directory` a mount point, and takes along the volumes that running pods have in it.
+fn bind_onto_itself(directory: &Path) -> Result<(), Error> {
+    let volumes = mounts_below(directory)?;
+    let covered = File::open(directory).map_err(at("open", directory))?;
+    rustix::mount::mount_bind_recursive(directory, directory).map_err(at("bind", directory))?;
+
+    // The originals would keep their pods' directories from being removed. Only the descriptor still
+    // leads to them. They become private first, so that no unmounting reaches the copies.
+    let covered = PathBuf::from(format!("/proc/self/fd/{}", covered.as_raw_fd()));
+    let relative = volumes.iter().flat_map(|volume| volume.strip_prefix(directory));
+    let originals = Vec::from_iter(relative.map(|path| covered.join(path)));
+    for original in &originals {
+        rustix::mount::mount_change(original, MountPropagationFlags::PRIVATE)
+            .map_err(at("make private", original))?;
+    }
+    originals.iter().rev().try_for_each(|original| unmount(original))
 }
 
 /// Mounts a tmpfs that is never swapped out, because it may hold Secrets.
