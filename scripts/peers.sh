@@ -60,3 +60,22 @@ if [ ! -e "$CNPG/cnpg-1.30.0.yaml" ]; then
     CGO_ENABLED=0 GOBIN="$CNPG" go install -gcflags='all=-N -l' -ldflags='-s -w' $module/cmd/manager@v1.30.0
     cp "$(go env GOMODCACHE)/$module@v1.30.0/releases/cnpg-1.30.0.yaml" "$CNPG"
 fi
+
+# Velero and its S3 plug-in, for the cluster suite's velero.txt.
+export VELERO="$target/velero"
+if [ ! -e "$VELERO/.complete" ]; then
+    note "installing: Velero"
+    module=github.com/vmware-tanzu/velero
+    rm -rf "$VELERO"
+    mkdir -p "$VELERO/source"
+    go -C "$VELERO/source" mod init velero
+    # `go install` refuses a module that replaces another, so this one repeats Velero's replacement.
+    # The Kubernetes libraries are those of the cluster's version.
+    go -C "$VELERO/source" mod edit -require $module@v1.18.3 -require $module-plugin-for-aws@v1.14.3 \
+        -require k8s.io/cli-runtime@v0.34.3 -require sigs.k8s.io/controller-runtime@v0.22.4 \
+        -replace github.com/kopia/kopia=github.com/project-velero/kopia@v0.0.0-20251230033609-d946b1e75197
+    CGO_ENABLED=0 go -C "$VELERO/source" build -mod=mod -gcflags='all=-N -l' -ldflags='-s -w' -o "$VELERO/" \
+        $module/cmd/velero $module/cmd/velero-restore-helper \
+        $module-plugin-for-aws/velero-plugin-for-aws $module-plugin-for-aws/hack/cp-plugin
+    touch "$VELERO/.complete"
+fi
