@@ -31,25 +31,14 @@ impl Program {
         Self::build(source, variables, true)
     }
 
-    fn build(source: &str, variables: &[(&str, &Json)], checks_types: bool) -> Result<Self> {
-        if source.len() > LENGTH_MAX {
-            return Err(Error::Compile(format!(
-                "the expression is longer than {LENGTH_MAX} bytes"
-            )));
-        }
+    /// Checks only the syntax, for an expression that another program evaluates.
+    #[doc(hidden)]
+    pub fn check_syntax(source: &str) -> Result<()> {
+        parse(source).map(drop)
+    }
 
-        let parser = cel::parser::Parser::new()
-            .enable_optional_syntax(true)
-            .enable_ident_escape_syntax(true);
-        let (root, positions) = parser.parse_with_source_info(source).map_err(|errors| {
-            Error::Compile(
-                errors
-                    .errors
-                    .first()
-                    .map(|first| first.to_string().replace("\n|", "\n |"))
-                    .unwrap_or_default(),
-            )
-        })?;
+    fn build(source: &str, variables: &[(&str, &Json)], checks_types: bool) -> Result<Self> {
+        let (root, positions) = parse(source)?;
         let mut checker =
             Checker { positions: &positions, scope: variables.to_vec(), used: Vec::new() };
         let schema = checker.check(&root, 0)?;
@@ -78,6 +67,24 @@ impl Program {
     pub fn may_return(&self, expected: &str) -> bool {
         self.result_type.as_ref().is_none_or(|own| own == expected)
     }
+}
+
+fn parse(source: &str) -> Result<(IdedExpr, SourceInfo)> {
+    if source.len() > LENGTH_MAX {
+        return Err(Error::Compile(format!("the expression is longer than {LENGTH_MAX} bytes")));
+    }
+
+    let parser =
+        cel::parser::Parser::new().enable_optional_syntax(true).enable_ident_escape_syntax(true);
+    parser.parse_with_source_info(source).map_err(|errors| {
+        Error::Compile(
+            errors
+                .errors
+                .first()
+                .map(|first| first.to_string().replace("\n|", "\n |"))
+                .unwrap_or_default(),
+        )
+    })
 }
 
 struct Checker<'a> {

@@ -2,7 +2,7 @@
 
 use std::collections::HashSet;
 
-use isopod_kube_kinds::{Resource, names};
+use isopod_kube_kinds::{Resource, names, validate_conversion_webhook};
 use isopod_kube_schema::{FieldError, FieldPath};
 use serde_json::Value;
 
@@ -12,6 +12,8 @@ use crate::structural::{any_node, validate_schema};
 use crate::{formats, items, member_schema, text};
 
 const COLUMN_TYPES: [&str; 5] = ["boolean", "date", "integer", "number", "string"];
+const COLUMN_FORMATS: [&str; 8] =
+    ["byte", "date", "date-time", "double", "float", "int32", "int64", "password"];
 const ONE_STORAGE_VERSION: &str = "must have exactly one version marked as storage version";
 
 /// Adds the storage version to `status.storedVersions` of a normalized definition.
@@ -32,7 +34,9 @@ pub fn validate_definition(new: &Value, old: Option<&Value>) -> Vec<FieldError> 
         identity(new, &mut errors);
         versions(&new["spec"], &mut errors);
         resource_names(&new["spec"]["names"], &mut errors);
-        conversion(new, &mut errors);
+        let path = FieldPath::new("spec.conversion.strategy");
+        one_of(&new["spec"]["conversion"]["strategy"], &["None", "Webhook"], &path, &mut errors);
+        errors.extend(validate_conversion_webhook(new));
     }
 
     if let Some(old) = old.filter(|old| has_condition(old, "Established")) {
@@ -53,7 +57,7 @@ fn identity(definition: &Value, errors: &mut Vec<FieldError>) {
     let group = text(&spec["group"]);
     let plural = text(&spec["names"]["plural"]);
     let at = FieldPath::new("spec.group");
-    if name != format!("{plural}.{group}") {
+    if !name.is_empty() && name != format!("{plural}.{group}") {
         errors.push(
             FieldPath::new("metadata.name")
                 .invalid(name, r#"must be spec.names.plural+"."+spec.group"#),
@@ -146,12 +150,26 @@ fn versions(spec: &Value, errors: &mut Vec<FieldError>) {
     let versions = items(&spec["versions"]);
     let list_path = FieldPath::new("spec.versions");
     let patterns = Patterns::default();
-    // Kubernetes reports a schema that all versions share once, under its v1beta1 path.
-    let is_shared = versions.iter().all(|version| version["schema"] == versions[0]["schema"]);
+    // Kubernetes reports a field that all versions share once, under its v1beta1 path.
+    let all_share = |field: &str| versions.iter().all(|it| it[field] == versions[0][field]);
+    let parent_of = |field: &str, index: usize| match all_share(field) {
+        true => (index == 0).then(|| FieldPath::new("spec")),
+        false => Some(list_path.at(index)),
+    };
+    let is_shared = all_share("schema");
 
     for (index, version) in versions.iter().enumerate() {
         let path = list_path.at(index);
-        label(&version["name"], false, &path.child("name"), errors);
+        let name = text(&version["name"]);
+        let problems = names::dns_1035_label(name).join(",");
+        if !problems.is_empty() {
+            errors.push(path.child("name").invalid(name, &problems));
+            // v1beta1 repeats the first name in a field of its own.
+            if index == 0 && !name.is_empty() {
+                errors.push(FieldPath::new("spec.version").invalid(name, problems));
+            }
+        }
+
         let schema_path = path.child("schema.openAPIV3Schema");
         match version["schema"].get("openAPIV3Schema") {
             None => errors.push(schema_path.required("")),
@@ -165,11 +183,15 @@ fn versions(spec: &Value, errors: &mut Vec<FieldError>) {
             }
             Some(schema) => errors.extend(validate_schema(&patterns, schema, &schema_path)),
         }
-        if let Some(scale) = version["subresources"].get("scale") {
-            scale_paths(scale, &path.child("subresources.scale"), errors);
+        if let Some(scale) = version["subresources"].get("scale")
+            && let Some(parent) = parent_of("subresources", index)
+        {
+            scale_paths(scale, &parent.child("subresources.scale"), errors);
         }
         deprecation_warning(version, &path.child("deprecationWarning"), errors);
-        columns(version, &path, errors);
+        if let Some(parent) = parent_of("additionalPrinterColumns", index) {
+            columns(version, &parent, errors);
+        }
         selectable_fields(version, &path, errors);
     }
 
@@ -229,7 +251,16 @@ fn columns(version: &Value, path: &FieldPath, errors: &mut Vec<FieldError>) {
         if text(&column["name"]).is_empty() {
             errors.push(path.child("name").required(""));
         }
-        one_of(&column["type"], &COLUMN_TYPES, &path.child("type"), errors);
+        let expected = |words: &[&str]| format!("must be one of {}", words.join(","));
+        match text(&column["type"]) {
+            "" => errors.push(path.child("type").required(expected(&COLUMN_TYPES))),
+            known if COLUMN_TYPES.contains(&known) => {}
+            other => errors.push(path.child("type").invalid(other, expected(&COLUMN_TYPES))),
+        }
+        let format = text(&column["format"]);
+        if !format.is_empty() && !COLUMN_FORMATS.contains(&format) {
+            errors.push(path.child("format").invalid(format, expected(&COLUMN_FORMATS)));
+        }
         match text(&column["jsonPath"]) {
             "" => errors.push(path.child("JSONPath").required("")),
             value if value.starts_with('.') => {}
@@ -259,31 +290,6 @@ fn selectable_fields(version: &Value, path: &FieldPath, errors: &mut Vec<FieldEr
         errors.push(
             path.child("selectableFields").at(index).child("jsonPath").invalid(value, detail),
         );
-    }
-}
-
-fn conversion(definition: &Value, errors: &mut Vec<FieldError>) {
-    let conversion = &definition["spec"]["conversion"];
-    let path = FieldPath::new("spec.conversion");
-    one_of(&conversion["strategy"], &["None", "Webhook"], &path.child("strategy"), errors);
-    let at = path.child("webhookClientConfig");
-    match (conversion["strategy"] == "Webhook", conversion["webhook"]["clientConfig"].is_object()) {
-        (true, false) => errors.push(at.required("required when strategy is set to Webhook")),
-        (false, true) => {
-            errors.push(at.forbidden("should not be set when strategy is not set to Webhook"))
-        }
-        (true, true) => {
-            let versions = &conversion["webhook"]["conversionReviewVersions"];
-            let at = path.child("conversionReviewVersions");
-            if versions.is_null() {
-                errors.push(at.required(""));
-            } else if !items(versions).iter().any(|version| version == "v1" || version == "v1beta1")
-            {
-                errors
-                    .push(at.invalid(versions.clone(), "must include at least one of v1, v1beta1"));
-            }
-        }
-        _ => {}
     }
 }
 

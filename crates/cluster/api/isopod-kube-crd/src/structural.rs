@@ -74,6 +74,7 @@ impl Checker<'_> {
                 .push(path.child("additionalProperties").forbidden("must not be used at the root"));
         }
 
+        self.common_fields(schema, path);
         let metadata = &schema["properties"]["metadata"];
         if members(metadata)
             .any(|(name, _)| !["type", "default", "properties"].contains(&name.as_str()))
@@ -97,12 +98,27 @@ impl Checker<'_> {
         }
     }
 
+    /// Checks the types of the fields that every object has, at the root or embedded.
+    fn common_fields(&mut self, schema: &Value, path: &FieldPath) {
+        for (name, needed) in [("kind", "string"), ("apiVersion", "string"), ("metadata", "object")]
+        {
+            let Some(property) = schema["properties"].get(name) else { continue };
+            if property["type"] != needed {
+                let at = path.child("properties").at(name).child("type");
+                self.errors.push(at.invalid(text(&property["type"]), format!("must be {needed}")));
+            }
+        }
+    }
+
     /// Checks a schema outside of any branch. `place` completes the message for a missing type.
     fn node(&mut self, schema: &Value, path: &FieldPath, place: &str) {
         let errors_before = self.errors.len();
         self.keywords(schema, path);
         self.node_type(schema, path, place);
         self.merge_rules(schema, path);
+        if schema[EMBEDDED] == true {
+            self.common_fields(schema, path);
+        }
         let has_properties = schema.get("properties").is_some();
         let additional = &schema["additionalProperties"];
         if has_properties && !additional.is_null() && *additional != true {
@@ -187,7 +203,10 @@ impl Checker<'_> {
             let Some(value) = schema[keyword].as_str() else { continue };
             if schema["type"] != needed {
                 let detail = format!("must be {needed} if {keyword} is specified");
-                self.errors.push(path.child("type").invalid(text(&schema["type"]), detail));
+                self.errors.push(match text(&schema["type"]) {
+                    "" => path.child("type").required(detail),
+                    other => path.child("type").invalid(other, detail),
+                });
             }
             if !values.contains(&value) {
                 self.errors.push(path.child(keyword).not_supported(value, values));
@@ -200,9 +219,13 @@ impl Checker<'_> {
             (true, true) => self.errors.push(
                 path.child(LIST_KEYS).required(format!("must not be empty if {LIST_TYPE} is map")),
             ),
-            (false, false) => self.errors.push(
-                path.child(LIST_TYPE).required(format!("must be map if {LIST_KEYS} is non-empty")),
-            ),
+            (false, false) => {
+                let detail = format!("must be map if {LIST_KEYS} is non-empty");
+                self.errors.push(match schema[LIST_TYPE].as_str() {
+                    Some(other) => path.child(LIST_TYPE).invalid(other, detail),
+                    None => path.child(LIST_TYPE).required(detail),
+                });
+            }
             _ => {}
         }
 

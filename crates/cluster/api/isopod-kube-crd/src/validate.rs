@@ -161,7 +161,9 @@ impl Validator<'_> {
         let mut counts: HashMap<Value, usize> = HashMap::new();
         for (index, element) in elements.iter().enumerate() {
             let key = identity(element);
+            // Upstream pairs only the elements of a map with their old values.
             let old = key.as_ref().and_then(|key| previous.get(key).copied());
+            let old = old.filter(|_| schema[LIST_TYPE] == "map");
             self.value(&schema["items"], element, old, &path.at(index));
 
             let Some(key) = key.filter(|_| was_unique) else { continue };

@@ -52,10 +52,18 @@ impl Walk {
             return Err(self.mismatch(value, &format!("v1.{}", message.name)));
         };
         let mut known = 0;
+        let mut unvisited = object.len();
         for field in &message.fields {
+            // Most fields are absent, and nothing is to be added for them.
+            let member = if unvisited == 0 { None } else { object.get_mut(field.name) };
+            if member.is_none() && field.omit_empty && !matches!(field.shape, Shape::Plain) {
+                continue;
+            }
+
             self.owner = message.name;
             self.path.push(Step::Field(field.name));
-            if let Some(value) = object.get_mut(field.name) {
+            if let Some(value) = member {
+                unvisited -= 1;
                 if self.field(field, value)? {
                     known += 1;
                 } else {

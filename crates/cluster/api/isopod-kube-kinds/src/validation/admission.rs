@@ -16,23 +16,75 @@ pub(super) fn webhooks(configuration: &Cursor<'_>) {
             name.unique(&mut seen);
         }
         matching(&hook, &["rules"]);
-        hook.get("failurePolicy").one_of("Fail Ignore");
-        hook.get("sideEffects").need("must specify one of None, NoneOnDryRun");
-        hook.get("sideEffects").one_of("None NoneOnDryRun");
+        hook.get("failurePolicy").present_one_of("Fail Ignore");
+        if hook.value["sideEffects"].is_null() {
+            hook.get("sideEffects").missing("must specify one of None, NoneOnDryRun");
+        }
+        hook.get("sideEffects").present_one_of("None NoneOnDryRun");
         hook.get("timeoutSeconds")
             .within(1..=30, "the timeout value must be between 1 and 30 seconds");
-        hook.get("reinvocationPolicy").one_of("IfNeeded Never");
+        hook.get("reinvocationPolicy").present_one_of("IfNeeded Never");
         client(&hook.get("clientConfig"));
         let versions = hook.get("admissionReviewVersions");
-        if versions.need("must specify one of v1, v1beta1")
-            && !versions.items().any(|version| ["v1", "v1beta1"].contains(&version.text()))
-        {
-            versions.invalid("must include at least one of v1, v1beta1");
+        if versions.need("must specify one of v1, v1beta1") {
+            review_versions(&versions);
         }
-        hook.get("matchConditions")
-            .items()
-            .for_each(|own| own.require_all(&["expression", "name"]));
+        match_conditions(&hook.get("matchConditions"));
     }
+}
+
+/// Checks a CustomResourceDefinition's conversion webhook, under the paths of v1beta1 as upstream.
+pub(super) fn conversion_webhook(conversion: &Cursor<'_>) {
+    let field = |name: &str, reported: &str| {
+        conversion.get("webhook").get(name).moved(conversion.path.child(reported))
+    };
+    let config = field("clientConfig", "webhookClientConfig");
+    let versions = field("conversionReviewVersions", "conversionReviewVersions");
+
+    if conversion.get("strategy").text() != "Webhook" {
+        for field in [config, versions].iter().filter(|field| field.is_set()) {
+            field.forbidden("should not be set when strategy is not set to Webhook");
+        }
+        return;
+    }
+    if config.need("required when strategy is set to Webhook") {
+        client(&config);
+    }
+    if versions.need("") {
+        review_versions(&versions);
+    }
+}
+
+fn review_versions(versions: &Cursor<'_>) {
+    let mut seen = HashSet::new();
+    for version in versions.items() {
+        if seen.insert(version.text()) {
+            version.check(names::dns_1035_label);
+        } else {
+            version.invalid("duplicate version");
+        }
+    }
+    if !seen.contains("v1") && !seen.contains("v1beta1") {
+        versions.invalid("must include at least one of v1, v1beta1");
+    }
+}
+
+fn match_conditions(conditions: &Cursor<'_>) {
+    conditions.at_most(64);
+    let mut seen = HashSet::new();
+    for condition in conditions.items() {
+        condition.require_all(&["expression"]);
+        condition.get("name").required_name(names::qualified_name);
+        condition.get("name").unique(&mut seen);
+    }
+}
+
+fn is_cel_identifier(name: &str) -> bool {
+    const RESERVED: &str = "as break const continue else false for function if import in let loop \
+        namespace null package return true var void while";
+    !name.starts_with(|first: char| first.is_ascii_digit())
+        && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_')
+        && RESERVED.split(' ').all(|word| word != name)
 }
 
 fn client(config: &Cursor<'_>) {
@@ -93,7 +145,7 @@ fn service(service: &Cursor<'_>) {
 
 /// Checks the fields that select requests. `lists` names the lists of rules.
 fn matching(parent: &Cursor<'_>, lists: &[&str]) {
-    parent.get("matchPolicy").one_of("Equivalent Exact");
+    parent.get("matchPolicy").present_one_of("Equivalent Exact");
     parent.get("namespaceSelector").selector();
     parent.get("objectSelector").selector();
     for rule in lists.iter().flat_map(|list| parent.get(list).items()) {
@@ -117,14 +169,14 @@ fn matching(parent: &Cursor<'_>, lists: &[&str]) {
         rule.get("operations")
             .items()
             .for_each(|own| own.required_one_of("* CONNECT CREATE DELETE UPDATE"));
-        rule.get("scope").one_of("* Cluster Namespaced");
+        rule.get("scope").present_one_of("* Cluster Namespaced");
     }
 }
 
 const POLICY_RULES: [&str; 2] = ["resourceRules", "excludeResourceRules"];
 
 pub(super) fn policy(spec: &Cursor<'_>) {
-    spec.get("failurePolicy").one_of("Fail Ignore");
+    spec.get("failurePolicy").present_one_of("Fail Ignore");
     spec.find("paramKind").inspect(|kind| kind.require_all(&["apiVersion", "kind"]));
     if let Some(constraints) = spec.get("matchConstraints").required() {
         matching(&constraints, &POLICY_RULES);
@@ -138,11 +190,14 @@ pub(super) fn policy(spec: &Cursor<'_>) {
     }
     for validation in spec.get("validations").items() {
         validation.get("expression").need("expression is not specified");
-        validation.get("reason").one_of("Forbidden Invalid RequestEntityTooLarge");
+        validation.get("reason").present_one_of("Forbidden Invalid RequestEntityTooLarge");
     }
-    spec.get("matchConditions").items().for_each(|own| own.require_all(&["expression", "name"]));
+    match_conditions(&spec.get("matchConditions"));
     for variable in spec.get("variables").items() {
-        variable.get("name").need("name is not specified");
+        let name = variable.get("name");
+        if name.need("name is not specified") && !is_cel_identifier(name.text()) {
+            name.invalid("must be a valid CEL identifier");
+        }
         variable.get("expression").need("expression is not specified");
     }
     for annotation in spec.get("auditAnnotations").items() {

@@ -97,7 +97,7 @@ pub(super) fn api_service(service: &Cursor<'_>) {
     let name = service.get("metadata.name");
     let spec = service.get("spec");
     let expected = format!("{}.{}", spec.get("version").text(), spec.get("group").text());
-    if name.text() != expected {
+    if name.is_set() && name.text() != expected {
         name.invalid(&format!("must be `spec.version+\".\"+spec.group`: {expected:?}"));
     }
     spec.get("group").name(names::dns_subdomain);

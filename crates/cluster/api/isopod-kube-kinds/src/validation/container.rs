@@ -1,6 +1,6 @@
 //! Containers: ports, environment, mounts, probes, resources and security context.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 
 use isopod_kube_schema::Reason;
 use serde_json::Value;
@@ -97,9 +97,21 @@ pub(super) fn claims(container: &Cursor<'_>, pod: &Cursor<'_>) {
     let mut known: Vec<&str> =
         pod.get("resourceClaims").items().map(|own| own.get("name").text()).collect();
     known.sort_unstable();
+    let mut used: HashMap<&str, HashSet<&str>> = HashMap::new();
     for claim in container.get("resources.claims").items() {
         let name = claim.get("name").text();
-        claim.get("request").name(names::dns_label);
+        let request = claim.get("request");
+        request.name(names::dns_label);
+
+        // An entry without a request stands for all of the claim's.
+        let requests = used.entry(name).or_default();
+        let overlaps = requests.contains("") || (!request.is_set() && !requests.is_empty());
+        if overlaps && !name.is_empty() {
+            claim.report([claim.path.duplicate(name)]);
+        } else if !requests.insert(request.text()) && !name.is_empty() {
+            claim.report([claim.path.duplicate(format!("{name}/{}", request.text()))]);
+        }
+
         if name.is_empty() {
             claim.missing("");
         } else if known.binary_search(&name).is_err() {

@@ -20,7 +20,9 @@ pub(super) fn driver(spec: &Cursor<'_>, old: Option<&Value>) {
         lifetime.within(600.., "may not specify a duration less than 10 minutes");
     }
     let modes = spec.get("volumeLifecycleModes");
-    modes.items().for_each(|mode| mode.moved(modes.path.clone()).one_of("Persistent Ephemeral"));
+    modes
+        .items()
+        .for_each(|mode| mode.moved(modes.path.clone()).required_one_of("Persistent Ephemeral"));
     let Some(old) = old.map(|old| &old["spec"]) else { return };
     spec.immutable(old, &["volumeLifecycleModes"]);
     if spec.value["attachRequired"] != old["attachRequired"] {
@@ -57,7 +59,12 @@ pub(super) fn attachment(attachment: &Cursor<'_>, old: Option<&Value>) {
     let detail = "must specify exactly one of inlineVolumeSpec and persistentVolumeName";
     match source.set_fields(&[]).len() {
         0 => source.missing(detail),
-        1 => source.get("persistentVolumeName").name(names::dns_subdomain),
+        1 if source.value["persistentVolumeName"].is_null() => {}
+        1 => {
+            let volume = source.get("persistentVolumeName");
+            volume.need("must specify non empty persistentVolumeName");
+            volume.check(names::dns_subdomain);
+        }
         _ => source.forbidden(detail),
     }
     spec.get("nodeName").check(names::dns_subdomain);

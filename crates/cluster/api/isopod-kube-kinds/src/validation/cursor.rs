@@ -8,7 +8,7 @@ use base64::Engine;
 use isopod_kube_schema::{FieldError, FieldPath, Quantity, Reason};
 use serde_json::Value;
 
-use crate::{NameCheck, validate_annotations, validate_labels};
+use crate::{NameCheck, split_path, validate_annotations, validate_labels};
 
 #[derive(Clone)]
 pub(super) struct Cursor<'a> {
@@ -24,14 +24,19 @@ impl<'a> Cursor<'a> {
 
     /// Moves to a field, or through several with dots.
     pub(super) fn get(&self, path: &str) -> Self {
-        let value = path.split('.').fold(self.value, |value, name| &value[name]);
+        let mut value = self.value;
+        let mut rest = Some(path);
+        while let Some((name, later)) = rest.map(split_path) {
+            value = &value[name];
+            rest = later;
+        }
         Self { value, path: self.path.child(path), errors: self.errors }
     }
 
     /// Moves to a field if it is set.
     pub(super) fn find(&self, path: &str) -> Option<Self> {
         // Most fields are absent, and their paths need not be built.
-        let first = path.split_once('.').map_or(path, |(first, _)| first);
+        let (first, _) = split_path(path);
         self.value.get(first).map(|_| self.get(path)).filter(Self::is_set)
     }
 
@@ -188,6 +193,13 @@ impl<'a> Cursor<'a> {
     /// Checks that a set value is one of the blank-separated words.
     pub(super) fn one_of(&self, words: &str) {
         if self.is_set() {
+            self.required_one_of(words);
+        }
+    }
+
+    /// Checks a field that is a pointer in Go, where an empty text is a value and not an absence.
+    pub(super) fn present_one_of(&self, words: &str) {
+        if !self.value.is_null() {
             self.required_one_of(words);
         }
     }

@@ -44,6 +44,14 @@ pub(crate) use addresses::parse as parse_address;
 use cursor::Cursor;
 pub(crate) use devices::{allocated_devices, device_id};
 
+/// Validates the conversion webhook of a CustomResourceDefinition, by the rules of other webhooks.
+#[doc(hidden)]
+pub fn validate_conversion_webhook(definition: &Value) -> Vec<FieldError> {
+    let errors = RefCell::default();
+    admission::conversion_webhook(&Cursor::new(definition, &errors).get("spec.conversion"));
+    errors.into_inner()
+}
+
 impl Resource {
     /// Validates a prepared object. `old` is the stored object, for an update through
     /// `subresource`, which is empty for the object itself.

@@ -115,7 +115,11 @@ pub(super) fn network_policy(spec: &Cursor<'_>) {
             rule.get(peers).items().for_each(|peer| policy_peer(&peer));
         }
     }
-    spec.get("policyTypes").items().for_each(|kind| kind.one_of("Ingress Egress"));
+    let types = spec.get("policyTypes");
+    if types.items().count() > 2 {
+        return types.invalid("may not specify more than two policyTypes");
+    }
+    types.items().for_each(|kind| kind.required_one_of("Ingress Egress"));
 }
 
 fn policy_port(port: &Cursor<'_>) {

@@ -64,16 +64,7 @@ pub(super) fn pod(pod: &Cursor<'_>, subresource: &str, old: Option<&Value>) {
             }
         }
         (Some(old), "") => update(&own, &old["spec"]),
-        (Some(old), "resize") => {
-            if crate::qos_class(own.value) != crate::qos_class(&old["spec"]) {
-                let detail = "Pod QOS Class may not change as a result of resizing";
-                own.report([own.path.invalid(crate::qos_class(&old["spec"]), detail)]);
-            }
-            let without_resources = |spec: &Value| masked(spec, &RESIZABLE, &[]);
-            if without_resources(own.value) != without_resources(&old["spec"]) {
-                own.forbidden("only cpu and memory resources are mutable");
-            }
-        }
+        (Some(old), "resize") => resize(&own, &old["spec"]),
         (Some(old), _) => {
             let containers = own.get("ephemeralContainers");
             for before in old["spec"]["ephemeralContainers"].as_array().into_iter().flatten() {
@@ -86,6 +77,58 @@ pub(super) fn pod(pod: &Cursor<'_>, subresource: &str, old: Option<&Value>) {
                     ));
                 }
             }
+        }
+    }
+}
+
+fn resize(spec: &Cursor<'_>, before: &Value) {
+    if crate::qos_class(spec.value) != crate::qos_class(before) {
+        let detail = "Pod QOS Class may not change as a result of resizing";
+        spec.report([spec.path.invalid(crate::qos_class(before), detail)]);
+    }
+
+    let lists = ["containers", "initContainers"];
+    if !spec.passes(|| lists.iter().for_each(|list| same_containers(spec, before, list))) {
+        return;
+    }
+    for list in lists {
+        for (index, container) in spec.get(list).items().enumerate() {
+            let old = &before[list][index];
+            if list == "containers" || old["restartPolicy"] == "Always" {
+                no_removed_resources(&container.get("resources"), &old["resources"]);
+            } else if !is_same_resize(container.value, old) {
+                spec.forbidden("resources for non-sidecar init containers are immutable");
+            }
+        }
+    }
+    if masked(spec.value, &RESIZABLE, &[]) != masked(before, &RESIZABLE, &[]) {
+        spec.forbidden("only cpu and memory resources are mutable");
+    }
+}
+
+fn is_same_resize(container: &Value, old: &Value) -> bool {
+    ["resources", "resizePolicy"].iter().all(|field| container[field] == old[field])
+}
+
+fn same_containers(spec: &Cursor<'_>, before: &Value, list: &str) {
+    let containers = spec.get(list);
+    if containers.items().count() != before[list].as_array().map_or(0, Vec::len) {
+        return containers.forbidden(&format!("{list} may not be added or removed on resize"));
+    }
+    for (index, container) in containers.items().enumerate() {
+        if container.value["name"] != before[list][index]["name"] {
+            let detail = format!("{list} may not be renamed or reordered on resize");
+            container.get("name").forbidden(&detail);
+        }
+    }
+}
+
+fn no_removed_resources(resources: &Cursor<'_>, old: &Value) {
+    for field in ["requests", "limits"] {
+        let amounts = resources.get(field);
+        let mut names = old[field].as_object().into_iter().flatten().map(|(name, _)| name);
+        if names.any(|name| amounts.value.get(name).is_none()) {
+            amounts.forbidden(&format!("resource {field} cannot be removed"));
         }
     }
 }
@@ -188,7 +231,12 @@ fn spec(spec: &Cursor<'_>) {
             if list != "ephemeralContainers" {
                 container::lifecycle(&own, spec, list == "initContainers");
             }
-            own.get("name").unique(&mut seen);
+            let name = own.get("name");
+            // Only this list counts a missing name as a duplicate too.
+            if list == "containers" && !name.is_set() && !seen.insert(name.value) {
+                name.report([name.path.duplicate("")]);
+            }
+            name.unique(&mut seen);
         }
     }
     spec.get("restartPolicy").one_of("Always OnFailure Never");

@@ -16,7 +16,7 @@ pub(super) fn validate(spec: &Cursor<'_>) {
     for kind in ["nodeAffinity", "podAffinity", "podAntiAffinity"] {
         let affinity = spec.get("affinity").get(kind);
         if kind == "nodeAffinity" {
-            affinity.find(REQUIRED).inspect(node_selector);
+            affinity.find(REQUIRED).inspect(strict_node_selector);
         }
         affinity.get(REQUIRED).items().for_each(|term| pod_term(&term));
         for preference in affinity.get(PREFERRED).items() {

@@ -26,7 +26,7 @@ pub(super) fn service(spec: &Cursor<'_>, old: Option<&Value>) {
         .filter(|_| !is_headless)
         .for_each(|address| address.check(addresses::ip));
     spec.get("ipFamilies").items().for_each(|family| family.required_one_of("IPv4 IPv6"));
-    spec.get("ipFamilyPolicy").one_of("PreferDualStack RequireDualStack SingleStack");
+    spec.get("ipFamilyPolicy").present_one_of("PreferDualStack RequireDualStack SingleStack");
     let mut seen = HashSet::new();
     let mut numbers = HashSet::new();
     let mut node_ports = HashSet::new();

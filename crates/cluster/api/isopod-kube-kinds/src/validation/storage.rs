@@ -96,7 +96,8 @@ fn access_modes(spec: &Cursor<'_>, detail: &str) {
         mode.path = modes.path.clone();
         mode.required_one_of("ReadOnlyMany ReadWriteMany ReadWriteOnce ReadWriteOncePod");
     }
-    if modes.items().count() > 1 && modes.items().any(|mode| mode.text() == "ReadWriteOncePod") {
+    let is_exclusive = |mode: Cursor<'_>| mode.text() == "ReadWriteOncePod";
+    if modes.items().any(is_exclusive) && !modes.items().all(is_exclusive) {
         modes.forbidden("may not use ReadWriteOncePod with other access modes");
     }
 }
@@ -228,7 +229,7 @@ pub(super) fn storage_class(class: &Cursor<'_>, old: Option<&Value>) {
         }
     }
     class.get("reclaimPolicy").one_of("Delete Retain");
-    class.get("volumeBindingMode").one_of("Immediate WaitForFirstConsumer");
+    class.get("volumeBindingMode").present_one_of("Immediate WaitForFirstConsumer");
     let Some(old) = old else { return };
     forbid_updates(class, old, &["parameters", "provisioner", "reclaimPolicy"]);
     class.immutable(old, &["volumeBindingMode"]);

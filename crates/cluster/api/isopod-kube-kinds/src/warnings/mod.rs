@@ -49,6 +49,10 @@ struct Place<'a>(String, &'a Value);
 impl<'a> Place<'a> {
     /// Moves through dotted fields. `*` stands for each element of a list.
     fn all(&self, path: &str) -> Vec<Self> {
+        // Most fields are absent, and their paths need not be built.
+        if !has_path(self.1, path) {
+            return Vec::new();
+        }
         path.split('.').fold(vec![self.clone()], |places, step| {
             places.iter().flat_map(|place| place.step(step)).collect()
         })
@@ -80,6 +84,16 @@ impl<'a> Place<'a> {
                 .into_iter()
                 .collect(),
         }
+    }
+}
+
+/// Tests whether [`Place::all`] would find anything.
+fn has_path(value: &Value, path: &str) -> bool {
+    let (step, rest) = crate::split_path(path);
+    let has_rest = |value: &Value| rest.is_none_or(|rest| has_path(value, rest));
+    match (step, value) {
+        ("*", Value::Array(items)) => items.iter().any(has_rest),
+        _ => value.get(step).is_some_and(has_rest),
     }
 }
 

@@ -48,7 +48,7 @@ fn distinct<'a>(key: &Cursor<'a>, seen: &mut HashSet<&'a str>) {
 fn selectors(parent: &Cursor<'_>) {
     for selector in bounded(parent, "selectors", ITEMS_MAX) {
         let Some(cel) = selector.get("cel").required() else { continue };
-        cel.require_all(&["expression"]);
+        // The server checks the syntax, and so refuses an empty expression.
         cel.get("expression").no_longer_than(EMBEDDED_BYTES_MAX);
     }
 }
