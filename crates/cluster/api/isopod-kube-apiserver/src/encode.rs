@@ -13,6 +13,7 @@ use isopod_kube_schema::{Message, protobuf};
 use isopod_kube_storage::Object;
 use serde_json::{Value, json};
 
+use crate::list_body::{ItemForm, ListBody};
 use crate::registry::Served;
 use crate::request::RequestInfo;
 use crate::{ApiError, Result};
@@ -164,7 +165,7 @@ impl Encoder {
     pub(crate) fn object(&self, code: u16, object: &Object) -> Response {
         match self.format {
             Format::Json if self.is_direct => {
-                let mut body = Vec::with_capacity(object.json_bytes_max() + 1);
+                let mut body = Vec::with_capacity(object.json_len() + 1);
                 object.write_json(&mut body);
                 body.push(b'\n');
                 respond(code, JSON, body)
@@ -177,7 +178,7 @@ impl Encoder {
     }
 
     /// Responds with a list. `metadata` is its ListMeta.
-    pub(crate) fn list(&self, objects: &[Arc<Object>], metadata: Value) -> Response {
+    pub(crate) fn list(&self, objects: Vec<Arc<Object>>, metadata: Value) -> Response {
         let Served { api_version, list_kind, builtin, .. } = &*self.served;
         if self.format == Format::Protobuf {
             let mut list = Vec::new();
@@ -201,7 +202,10 @@ impl Encoder {
         let mut list = json!({"kind": list_kind, "apiVersion": api_version, "metadata": metadata});
         match self.view {
             View::Object if self.format == Format::Json && self.is_direct => {
-                return respond(200, JSON, join_json(&list, objects, builtin.is_none()));
+                // Items of built-in lists have no `kind`.
+                let form = if builtin.is_some() { ItemForm::WithoutKind } else { ItemForm::Whole };
+                let body = ListBody::new(&list, objects, form);
+                return respond(200, JSON, Bytes::new()).map(|_| body.boxed_unsync());
             }
             // A custom list is untyped upstream, and so keeps this empty member.
             View::Object if builtin.is_none() && metadata["continue"].is_null() => {
@@ -273,11 +277,14 @@ impl Encoder {
         let object = json!({"kind": self.served.kind, "apiVersion": self.served.api_version, "metadata": metadata});
         let object = match self.view {
             View::Object => object,
-            View::Table => self.table(
-                [].into_iter(),
-                json!({"resourceVersion": metadata["resourceVersion"]}),
-                false,
-            ),
+            View::Table => {
+                // A Table has no annotations, so the one that ends the initial events needs a row.
+                let version = &metadata["resourceVersion"];
+                let revision = version.as_str().and_then(|text| text.parse().ok()).unwrap_or(0);
+                let has_row = metadata.get("annotations").is_some();
+                let row = has_row.then(|| Object::detached("/", revision, &object));
+                self.table(row.iter(), json!({"resourceVersion": version}), false)
+            }
             View::Metadata => self.partial(object),
         };
         self.frame(out, "BOOKMARK", &object);
@@ -352,26 +359,6 @@ impl Encoder {
     }
 }
 
-/// Joins stored JSON into a list, without parsing it. Items of built-in lists have no `kind`.
-fn join_json(list: &Value, objects: &[Arc<Object>], with_kind: bool) -> Vec<u8> {
-    let kind = &list["kind"];
-    let api_version = &list["apiVersion"];
-    let metadata = &list["metadata"];
-    let head = format!(
-        "{{\"kind\":{kind},\"apiVersion\":{api_version},\"metadata\":{metadata},\"items\":["
-    );
-    let mut out = head.into_bytes();
-    out.reserve(objects.iter().map(|object| object.json_bytes_max() + 1).sum::<usize>() + 3);
-    for (index, object) in objects.iter().enumerate() {
-        if index > 0 {
-            out.push(b',');
-        }
-        if with_kind { object.write_json(&mut out) } else { object.write_item(&mut out) }
-    }
-    out.extend_from_slice(b"]}\n");
-    out
-}
-
 fn json_frame(out: &mut Vec<u8>, kind: &str, object: &[u8]) {
     begin_frame(out, kind, object.len());
     out.extend_from_slice(object);
@@ -379,7 +366,7 @@ fn json_frame(out: &mut Vec<u8>, kind: &str, object: &[u8]) {
 }
 
 fn stored_frame(out: &mut Vec<u8>, kind: &str, object: &Object) {
-    begin_frame(out, kind, object.json_bytes_max());
+    begin_frame(out, kind, object.json_len());
     object.write_json(out);
     out.extend_from_slice(FRAME_END);
 }

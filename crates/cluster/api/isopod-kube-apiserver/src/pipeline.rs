@@ -76,6 +76,25 @@ impl Exchange {
     }
 }
 
+/// Returns the time for an answer to begin. The parameter `timeout` can only shorten it.
+fn time_limit(info: &RequestInfo) -> Result<Duration> {
+    // On streams and on the added routes, the parameter is for whoever answers.
+    let is_stream = info.verb == "watch"
+        || matches!(&*info.subresource, "attach" | "exec" | "log" | "portforward" | "proxy");
+    let asked = info.query.get("timeout");
+    if asked.is_empty() || is_stream || info.path.starts_with(ROUTES_PATH) {
+        return Ok(REQUEST_TIMEOUT);
+    }
+
+    let asked_ns = isopod_base::units::parse_signed_duration_ns(asked).map_err(|cause| {
+        ApiError::bad_request(format!("invalid timeout specified in the request URL - {cause}"))
+    })?;
+    Ok(match u64::try_from(asked_ns) {
+        Ok(ns @ 1..) => Duration::from_nanos(ns).min(REQUEST_TIMEOUT),
+        _ => REQUEST_TIMEOUT,
+    })
+}
+
 /// The filters that every request passes, and the handlers behind them.
 pub(crate) struct Pipeline {
     pub(crate) authenticator: Arc<Authenticator>,
@@ -116,6 +135,7 @@ impl Pipeline {
             path = exchange.info.path,
             %peer,
         );
+        let time_limit = time_limit(&exchange.info);
         // Boxing keeps the state of every verb out of the future that the connection moves around.
         let answer =
             Box::pin(self.answer(server, &mut exchange, certificate).instrument(span.clone()));
@@ -127,8 +147,10 @@ impl Pipeline {
             )
         };
 
-        let result =
-            tokio::time::timeout(REQUEST_TIMEOUT, answer).await.unwrap_or_else(|_| Err(timeout()));
+        let limited = async move {
+            tokio::time::timeout(time_limit?, answer).await.unwrap_or_else(|_| Err(timeout()))
+        };
+        let result = limited.await;
         let mut response = result.unwrap_or_else(|error| {
             span.in_scope(|| log_failure(&exchange.info, &error));
             respond_error(&error)

@@ -78,7 +78,7 @@ impl Collection {
                 break;
             }
             self.dropped = oldest.revision;
-            self.event_bytes -= oldest.json_bytes_max();
+            self.event_bytes -= oldest.json_len();
             self.events.pop_front();
         }
     }
@@ -88,8 +88,11 @@ impl Collection {
 struct State {
     collections: HashMap<String, Collection>,
     revision: Revision,
-    /// The oldest revision that can be read: that of the last load or compaction.
+    /// The oldest revision that can be read or watched: that of the last load.
     floor: Revision,
+    /// The revision of the last compaction. Older lists expire even if their collection has not
+    /// changed since, as Kubernetes' conformance tests require of a `continue` token.
+    compacted: Revision,
 }
 
 #[derive(Default)]
@@ -124,7 +127,9 @@ impl Cache {
                 .objects
                 .insert(key.path, Arc::new(object));
         }
-        (state.revision, state.floor) = (revision, revision);
+        state.revision = revision;
+        state.floor = revision;
+        state.compacted = revision;
         self.revision.send_replace(revision);
     }
 
@@ -149,7 +154,7 @@ impl Cache {
                 true => collection.objects.remove(&key.path),
                 false => collection.objects.insert(key.path, Arc::clone(&event.object)),
             };
-            collection.event_bytes += event.object.json_bytes_max();
+            collection.event_bytes += event.object.json_len();
             collection.events.push_back(event);
             collection.trim(0);
             collection.changed.send_replace(());
@@ -160,7 +165,9 @@ impl Cache {
     }
 
     pub(crate) fn compact(&self, revision: Revision) {
-        self.write().collections.values_mut().for_each(|collection| collection.trim(revision));
+        let mut state = self.write();
+        state.compacted = revision.min(state.revision);
+        state.collections.values_mut().for_each(|collection| collection.trim(revision));
     }
 
     pub(crate) fn get(&self, key: &Key) -> Option<Arc<Object>> {
@@ -175,7 +182,8 @@ impl Cache {
         let state = self.read();
         let revision = range.revision.unwrap_or(state.revision);
         let collection = state.collections.get(range.collection);
-        if revision < state.floor.max(collection.map_or(0, |collection| collection.dropped)) {
+        let dropped = collection.map_or(0, |collection| collection.dropped);
+        if revision < state.floor.max(state.compacted).max(dropped) {
             return Err(StorageError::Compacted);
         }
         let Some(collection) = collection else {

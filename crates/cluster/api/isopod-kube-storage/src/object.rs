@@ -15,8 +15,8 @@ use crate::{Pairs, Revision};
 pub(crate) const PREFIX: &str = "/isopod/objects/";
 /// The text after `kind` and `apiVersion`. JSON strings escape quotes, so neither can contain it.
 const METADATA: &[u8] = b"\"metadata\":{";
-/// The most bytes that the member `resourceVersion` takes.
-const VERSION_BYTES_MAX: usize = 40;
+/// The member `resourceVersion` without its digits.
+const EMPTY_VERSION: &str = "\"resourceVersion\":\"\"";
 
 /// The address of an object.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -60,6 +60,7 @@ pub struct Object {
     /// The whole JSON, for [`Self::json`] alone.
     json: OnceLock<Bytes>,
     metadata_offset: usize,
+    json_len: usize,
     labels: OnceLock<Pairs>,
     selectable: OnceLock<Pairs>,
     value: OnceLock<Value>,
@@ -99,7 +100,14 @@ impl Object {
         owner: Owner,
     ) -> Option<Self> {
         let metadata_offset = payload.windows(METADATA.len()).position(|text| text == METADATA)?;
+        let needs_comma = !payload[metadata_offset + METADATA.len()..].starts_with(b"}");
+        let version_len = match revision.to_string().as_str() {
+            "0" => 0,
+            digits => EMPTY_VERSION.len() + digits.len() + usize::from(needs_comma),
+        };
+
         Some(Self {
+            json_len: payload.len() + version_len,
             revision,
             written_s,
             protobuf: OnceLock::new(),
@@ -144,10 +152,16 @@ impl Object {
         &self.json()[self.metadata_offset..]
     }
 
-    /// Returns an upper bound of the JSON's length.
+    /// Returns the number of bytes that [`Self::write_json`] appends.
     #[doc(hidden)]
-    pub fn json_bytes_max(&self) -> usize {
-        lock(&self.payload).bytes.len() + VERSION_BYTES_MAX
+    pub fn json_len(&self) -> usize {
+        self.json_len
+    }
+
+    /// Returns the number of bytes that [`Self::write_item`] appends.
+    #[doc(hidden)]
+    pub fn item_len(&self) -> usize {
+        1 + self.json_len - self.metadata_offset
     }
 
     /// Appends the JSON.
@@ -165,9 +179,10 @@ impl Object {
 
     /// Appends the payload from an offset on, with the `resourceVersion` first in its metadata.
     fn write_from(&self, offset: usize, out: &mut Vec<u8>) {
-        let payload = self.payload();
-        let (head, tail) = payload.split_at(self.metadata_offset + METADATA.len());
-        out.reserve(payload.len() + VERSION_BYTES_MAX);
+        out.reserve(self.json_len - offset);
+        // Copying under the lock is cheaper than counting a reference to the store's segment.
+        let payload = lock(&self.payload);
+        let (head, tail) = payload.bytes.split_at(self.metadata_offset + METADATA.len());
         out.extend_from_slice(&head[offset..]);
         if self.revision != 0 {
             let comma = if tail.starts_with(b"}") { "" } else { "," };
@@ -281,7 +296,7 @@ mod tests {
             let mut item = Vec::new();
             object.write_item(&mut item);
             assert_eq!(item[1..], *object.json_members());
-            assert!(object.json().len() <= object.json_bytes_max());
+            assert_eq!((object.json_len(), object.item_len()), (object.json().len(), item.len()));
         }
     }
 }

@@ -7,7 +7,7 @@ use isopod_base::lock;
 use isopod_kube_cel::{Error, Program};
 use isopod_kube_schema::{FieldError, FieldPath};
 use isopod_yaml::lenient::items;
-use serde_json::Value;
+use serde_json::{Map, Value, json};
 
 const CACHED_MAX: usize = 4096;
 const VARIABLES: [&str; 7] =
@@ -65,7 +65,12 @@ impl Programs {
                     else {
                         continue;
                     };
-                    let detail = match (self.compile(source), expected) {
+                    // A variable sees only the earlier ones.
+                    let visible = match list {
+                        "variables" => &items(&parent["variables"])[..index],
+                        _ => items(&parent["variables"]),
+                    };
+                    let detail = match (self.compile_with(source, visible), expected) {
                         (Err(error), _) => error.to_string(),
                         (Ok(program), Some(expected)) if !program.may_return(expected) => {
                             format!("must evaluate to {}", expected.replace("boolean", "bool"))
@@ -77,6 +82,21 @@ impl Programs {
             }
         }
         errors
+    }
+
+    /// Compiles an expression, and checks that it names only these of a policy's variables.
+    fn compile_with(&self, source: &str, variables: &[Value]) -> Compiled {
+        let program = self.compile(source)?;
+        if !program.uses("variables") {
+            return Ok(program);
+        }
+
+        let defined = variables.iter().filter(|variable| variable["expression"] != "");
+        let names = defined.filter_map(|variable| variable["name"].as_str());
+        let properties: Map<_, _> = names.map(|name| (name.to_owned(), Value::Null)).collect();
+        let schema = json!({"properties": properties});
+        let schema_of = |name| (name, if name == "variables" { &schema } else { &Value::Null });
+        Program::compile(source, &VARIABLES.map(schema_of)).map(Arc::new)
     }
 
     fn compile(&self, source: &str) -> Compiled {

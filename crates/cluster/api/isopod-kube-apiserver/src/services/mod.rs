@@ -246,6 +246,11 @@ impl Allocator<'_> {
         let policy_error = |detail| {
             Err(self.invalid(FieldPath::new("spec.ipFamilyPolicy").invalid(policy.clone(), detail)))
         };
+        let policies = ["PreferDualStack", "RequireDualStack", "SingleStack"];
+        if let Some(unknown) = policy.as_str().filter(|policy| !policies.contains(policy)) {
+            let path = FieldPath::new("spec.ipFamilyPolicy");
+            return Err(self.invalid(path.not_supported(unknown, &policies)));
+        }
         if policy == "SingleStack" && families.len() > 1 {
             if old["ipFamilies"] != spec["ipFamilies"] || old["ipFamilies"].is_null() {
                 return policy_error(

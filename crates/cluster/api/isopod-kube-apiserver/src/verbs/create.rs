@@ -53,15 +53,6 @@ impl Writer {
             call.warnings.add(warning);
         }
 
-        // Kubernetes' store makes this check, and a dry run does not reach it.
-        if !call.dry_run && !matches!(metadata_text(&object, "resourceVersion"), "" | "0") {
-            return Err(ApiError::new(
-                500,
-                "",
-                "resourceVersion should not be set on objects to be created",
-            ));
-        }
-
         let generates_name = metadata_text(&object, "name").is_empty()
             && !metadata_text(&object, "generateName").is_empty();
         let mut name = metadata_text(&object, "name").to_owned();

@@ -49,7 +49,7 @@ impl Reader {
         encoder: &Encoder,
     ) -> Result<Response> {
         match self.select(call, query).await {
-            Ok((objects, metadata)) => Ok(encoder.list(&objects, metadata)),
+            Ok((objects, metadata)) => Ok(encoder.list(objects, metadata)),
             Err(error) if error.code == 410 && !query.get("continue").is_empty() => {
                 let message = "The provided continue parameter is too old to display a consistent list result. \
                     Start a new list, or use the continue token of this response for an inconsistent remainder.";

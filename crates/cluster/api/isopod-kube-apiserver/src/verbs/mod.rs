@@ -111,7 +111,7 @@ impl Verbs {
                 options.warn_of_orphans(&call);
                 let (objects, metadata) = self.reader.select(&call, query).await?;
                 self.writer.delete_all(&call, &objects, &options).await?;
-                encoder.list(&objects, metadata)
+                encoder.list(objects, metadata)
             }
             _ => return Err(ApiError::method_not_allowed()),
         })

@@ -52,6 +52,13 @@ impl Writer {
         let operation = if old.is_some() { Operation::Update } else { Operation::Create };
         self.admission.admit(call, operation, &object, old_value).await?;
 
+        // Kubernetes' store makes this check, and a dry run does not reach it.
+        let has_version = !matches!(metadata_text(&object, "resourceVersion"), "" | "0");
+        if old.is_none() && has_version && !call.dry_run {
+            let message = "resourceVersion should not be set on objects to be created";
+            return Err(ApiError::new(500, "", message));
+        }
+
         let _permit = match served.builtin.is_none() && old.is_none() {
             true => Some(self.definitions.permit_creation(call).await?),
             false => None,
@@ -67,9 +74,19 @@ impl Writer {
     pub(super) fn validate(&self, call: &Call, object: &Value, old: Option<&Value>) -> Result<()> {
         let served = &call.served;
         let mut errors = served.strategy.validate(&call.subresource, object, old);
-        if served.group == "admissionregistration.k8s.io" && call.subresource.is_empty() {
-            errors.extend(self.programs.check(object));
+        let check_expressions = |object: &Value| match &*served.group {
+            _ if !call.subresource.is_empty() => Vec::new(),
+            "admissionregistration.k8s.io" => self.programs.check(object),
+            "resource.k8s.io" => crate::device_selectors::check(object),
+            _ => Vec::new(),
+        };
+        let mut faults = check_expressions(object);
+        // As in the other validation, an update may keep a fault that is stored.
+        if let Some(old) = old.filter(|_| !faults.is_empty()) {
+            let stored = check_expressions(old);
+            faults.retain(|fault| !stored.contains(fault));
         }
+        errors.extend(faults);
 
         if !errors.is_empty() {
             return Err(ApiError::invalid(

@@ -83,11 +83,12 @@ async fn every_past_revision_lists_and_watches_as_it_was_even_after_a_restart() 
     storage.compact(seen[100]).await?;
     assert_eq!(storage.watch("things", seen[99]).poll().err(), Some(StorageError::Compacted));
     assert_eq!(storage.watch("things", seen[100]).poll()?[0].object.revision, seen[101]);
-    assert!(
-        storage
-            .list(Range { collection: "things", revision: Some(seen[99]), ..Range::default() })
-            .is_err()
-    );
+    // A list also expires in a collection that has not changed.
+    for collection in ["things", "others"] {
+        let list = |revision| storage.list(Range { collection, revision, ..Range::default() });
+        assert_eq!(list(Some(seen[99])).err(), Some(StorageError::Compacted));
+        assert!(list(Some(seen[100])).is_ok());
+    }
     Ok(())
 }
 

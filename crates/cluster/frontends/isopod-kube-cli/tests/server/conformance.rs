@@ -231,3 +231,42 @@ fn the_default_tolerations_follow_their_flags() -> Result<()> {
     assert_eq!([0, 1].map(|index| &tolerations[index]["tolerationSeconds"]), [20, 300]);
     Ok(())
 }
+
+#[test]
+fn the_old_elements_of_a_changed_set_must_fit_a_new_schema() -> Result<()> {
+    let cluster = Cluster::start(&[])?;
+    let api = cluster.admin()?;
+    let tags = |item: Value| {
+        let set = json!({"type": "array", "x-kubernetes-list-type": "set", "items": item});
+        definition("Tags", json!({"type": "object", "properties": {"set": set}}), json!({}))
+    };
+    api.ok(&format!("POST {DEFINITIONS}"), tags(json!({"type": "string"})))?;
+    let objects = "/apis/example.com/v1/tags";
+    let object = json!({"apiVersion": "example.com/v1", "kind": "Tags", "metadata": {"name": "a"},
+        "set": ["old"]});
+    Limited::HANG
+        .until("the resource", || api.ok(&format!("POST {objects}"), object.clone()).is_ok())?;
+
+    let stricter = tags(json!({"type": "string", "enum": ["new"]}));
+    api.ok(&format!("PATCH {DEFINITIONS}/tags.example.com"), stricter)?;
+    Limited::HANG.until("the refusal", || {
+        let outcome =
+            api.ok(&format!("PATCH {objects}/a?dryRun=All"), json!({"set": ["old", "new"]}));
+        outcome.is_err_and(|error| error.to_string().contains("set[0]"))
+    })
+}
+
+#[test]
+fn a_streaming_list_of_tables_marks_its_end() -> Result<()> {
+    let cluster = Cluster::start(&[])?;
+    let query = "watch=true&labelSelector=none&sendInitialEvents=true\
+        &resourceVersionMatch=NotOlderThan&allowWatchBookmarks=true";
+    let accept = [("accept", "application/json;as=Table;v=v1;g=meta.k8s.io")];
+    let response = cluster.admin()?.raw(&format!("GET {CONFIG_MAPS}?{query}"), &accept, "")?;
+
+    let mut events = serde_json::Deserializer::from_reader(response).into_iter::<Value>();
+    let bookmark = events.next().context("no event")??;
+    let annotations = &bookmark["object"]["rows"][0]["object"]["metadata"]["annotations"];
+    assert_eq!(annotations["k8s.io/initial-events-end"], "true", "{bookmark}");
+    Ok(())
+}
