@@ -132,6 +132,7 @@ static CONTROLLERS: &[&dyn controller::AnyController] = &[
     &storage::claims::CLAIM_PROTECTION,
     &storage::claims::VOLUME_PROTECTION,
     &storage::claims::EPHEMERAL,
+    &storage::attribute_classes::PROTECTION,
     &storage::attachment::ATTACH,
     &storage::attachment::DETACH,
     &storage::attachment::NODE_STATUS,

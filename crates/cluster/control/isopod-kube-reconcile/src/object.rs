@@ -18,6 +18,7 @@ use serde_json::{Value, json};
 use crate::Key;
 use crate::cluster::accounts::{ROOT_CA_NAME, TOKEN_TYPE};
 use crate::helm::{HelmChart, HelmChartConfig};
+use crate::storage::attribute_classes::VolumeAttributesClass;
 
 /// The member in which [`crate::trim`] leaves the digest of the data that it removes.
 pub(crate) const DIGEST_MEMBER: &str = "contentDigest";
@@ -173,7 +174,8 @@ fn decode_typed(key: &Key, json: &Value) -> Result<Option<Arc<dyn Object>>, Deco
         policy::PodDisruptionBudget,
         storage::CSIDriver,
         storage::StorageClass,
-        storage::VolumeAttachment
+        storage::VolumeAttachment,
+        VolumeAttributesClass
     );
 
     // Of these kinds, the large parts stay out of the cache.

@@ -46,6 +46,10 @@ fn reconcile<'a>(plan: &mut Plan<'a>, cron: &'a CronJob) {
         let message = format!("Saw completed job: {}, condition: {outcome}", job.name());
         plan.report("SawCompletedJob", message);
     }
+    for gone in cron.status.active.iter().filter(|own| jobs.iter().all(|job| job.uid() != own.uid))
+    {
+        plan.report("MissingJob", format!("Active job went missing: {}", gone.name));
+    }
 
     let mut status = cron.status.clone();
     status.active = active.iter().map(|job| job.reference()).collect();

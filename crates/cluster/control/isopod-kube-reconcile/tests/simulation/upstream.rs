@@ -115,6 +115,25 @@ fn a_deleted_service_cidr_stays_while_a_service_needs_it() {
 }
 
 #[test]
+fn a_deleted_attributes_class_stays_while_a_claim_names_it() {
+    simulate(|world| {
+        let mut class = cluster_object("storage.k8s.io/v1", "VolumeAttributesClass", Value::Null);
+        class["metadata"]["finalizers"] = json!(["kubernetes.io/vac-protection"]);
+        let class = world.create(class);
+        let spec = json!({"volumeAttributesClassName": "x"});
+        let claim = world.create(object("v1", "PersistentVolumeClaim", spec));
+
+        world.server.delete(&class, &json!({})).expect("it exists");
+        world.settle(60);
+        assert!(world.server.objects.contains_key(&class));
+
+        world.server.delete(&claim, &json!({})).expect("it exists");
+        world.settle(60);
+        assert!(!world.server.objects.contains_key(&class));
+    });
+}
+
+#[test]
 fn a_policy_reports_expressions_that_do_not_fit_its_kinds() {
     simulate(|world| {
         let rule = json!({"apiGroups": ["apps"], "apiVersions": ["v1"], "resources": ["deployments", "*"]});
