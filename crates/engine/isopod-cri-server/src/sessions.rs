@@ -14,6 +14,7 @@ use isopod_streams::{
 };
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
+use tokio::task::JoinHandle;
 
 use crate::containers::state_of;
 use crate::service::{Result, Service, status};
@@ -120,7 +121,8 @@ impl Service {
             exec.console_size =
                 <[u16; 2]>::from(parse_size(&message).unwrap_or_default()).map(u32::from);
         }
-        let (session, attached) = self.spawn(id, exec).await?;
+        let (session, mut attached) = self.spawn(id, exec).await?;
+        forward_stdin(client, &mut attached);
         if self.relay(client, attached, id, Some(&session)).await.is_none() && tty {
             // Nobody can reach this terminal again.
             self.engine.kill_exec(&session);
@@ -137,9 +139,25 @@ impl Service {
         let ProcessOptions { stdin, stdout, stderr, .. } = options;
         let streams = AttachContainer { stdin, stdout, stderr, logs: false, stream: true };
         // The engine would wait for the next start of a container that has exited.
-        if state_of(&self.container(id)?) == v1::ContainerState::ContainerRunning {
-            let attached = self.engine.attach_container(id, streams).await.map_err(status)?;
-            self.relay(client, attached, id, None).await;
+        let container = self.container(id)?;
+        if state_of(&container) != v1::ContainerState::ContainerRunning {
+            return Ok(0);
+        }
+
+        let config = self.engine.container(&container.id, false).await.map_err(status)?.config;
+        let mut attached = self.engine.attach_container(id, streams).await.map_err(status)?;
+        let typing = forward_stdin(client, &mut attached);
+        // If the container's stdin stays open, the end of the client's detaches, as in containerd.
+        // `kubectl run --leave-stdin-open` would otherwise never return.
+        let detached = async {
+            match typing.filter(|_| !config.stdin_once) {
+                Some(typing) => drop(typing.await),
+                None => pending().await,
+            }
+        };
+        tokio::select! {
+            _ = self.relay(client, attached, id, None) => {}
+            () = detached => {}
         }
         Ok(0)
     }
@@ -152,15 +170,7 @@ impl Service {
         id: &str,
         exec: Option<&str>,
     ) -> Option<()> {
-        let Attached { mut output, input, .. } = attached;
-        if let (Some(mut typed), Some(mut input)) = (client.stdin.take(), input) {
-            tokio::spawn(async move {
-                while let Some(data) = typed.recv().await {
-                    input.write(&data).await?;
-                }
-                input.close().await
-            });
-        }
+        let Attached { mut output, .. } = attached;
         let resize = async {
             while let Some(sizes) = &mut client.resize
                 && let Some(message) = sizes.recv().await
@@ -235,6 +245,24 @@ impl Service {
         socket.set_nodelay(true)?;
         TcpStream::from_std(socket)
     }
+}
+
+/// Starts a task that copies the client's input, if there is any, until it ends.
+fn forward_stdin(client: &mut Process, attached: &mut Attached) -> Option<JoinHandle<()>> {
+    let mut typed = client.stdin.take()?;
+    let mut input = attached.input.take()?;
+    let copy = async move {
+        while let Some(data) = typed.recv().await {
+            input.write(&data).await?;
+        }
+        input.close().await
+    };
+    // A process that has exited takes no input, and the end of its output ends the session.
+    Some(tokio::spawn(async move {
+        if copy.await.is_err() {
+            tracing::debug!("a process no longer reads its stdin");
+        }
+    }))
 }
 
 /// Copies both ways until the pod closes the connection or the client leaves.
