@@ -17,6 +17,9 @@ use crate::describe;
 
 /// A new pod's first status waits this long, because a quick start makes it needless.
 const FIRST_WRITE_DELAY: Duration = Duration::from_millis(250);
+/// The status waits this long after a change of an image, as it does for the kubelet's next relist.
+/// A quick replacement then leaves the pod Ready, on which a conformance test relies.
+const NEW_IMAGE_DELAY: Duration = Duration::from_secs(1);
 
 #[derive(Default)]
 pub(super) struct StatusWriter {
@@ -36,7 +39,14 @@ impl StatusWriter {
         let is_pending = || matches!(worker.state().status().phase, None | Some(PodPhase::Pending));
         while is_pending() && timeout_at(quiet_until, self.changes.notified()).await.is_ok() {}
 
+        let mut previous = worker.pod();
         loop {
+            let pod = worker.pod();
+            if !images(&pod).eq(images(&previous)) {
+                sleep(NEW_IMAGE_DELAY).await;
+            }
+            previous = pod;
+
             let mut failures = 0;
             while let Err(error) = self.write(worker).await {
                 if failures == 3 {
@@ -76,6 +86,10 @@ impl StatusWriter {
         }
         Ok(())
     }
+}
+
+fn images(pod: &Pod) -> impl Iterator<Item = &String> {
+    pod.object().spec.containers.iter().map(|container| &container.image)
 }
 
 /// Returns the body of an update, unless the API has the status already, or another pod.
