@@ -109,8 +109,10 @@ async fn run(session: Rc<Session>, flags: Parsed) -> Result<i32> {
     Ok(0)
 }
 
-/// Returns one service of those that build the same image in the same way. It is the last one,
-/// whose label the image would keep, at the place of the first, which later builds may need.
+/// Returns the first service of those that build the same image in the same way.
+///
+/// `up` chooses the same one. The service's name is a label of the image, so another choice would
+/// give the image another ID, and the next release would restart an unchanged database.
 fn distinct_builds<'a>(project: &Project, order: &[&'a Service]) -> Vec<&'a Service> {
     let definition = |service: &'a Service| {
         (
@@ -123,9 +125,9 @@ fn distinct_builds<'a>(project: &Project, order: &[&'a Service]) -> Vec<&'a Serv
     for service in order {
         // A different build of that name in between must not have the last word.
         let image = project.image_of(service);
-        match distinct.iter_mut().rfind(|other| project.image_of(other) == image) {
-            Some(other) if definition(other) == definition(service) => *other = service,
-            _ => distinct.push(service),
+        let latest = distinct.iter().rfind(|other| project.image_of(other) == image);
+        if latest.is_none_or(|other| definition(other) != definition(service)) {
+            distinct.push(service);
         }
     }
     distinct
