@@ -24,6 +24,8 @@ const NETWORK_FIELDS: &str = "enable_ipv4 enable_ipv6 internal name";
 const LIMIT_FIELDS: &str = "cpus memory pids";
 /// The starts of the labels on which the engine and the proxy act.
 const RESERVED_LABELS: [&str; 4] = ["com.docker.", "io.isopod.", "isopod.", "traefik."];
+/// The exception: this label's command runs in the project's own container.
+const BACKUP_COMMAND_LABEL: &str = "isopod.io/backup-command";
 /// The starts of the keys of a route that name the server's files, or another host.
 const RESERVED_ROUTE_KEYS: [&str; 3] = ["acme_", "certificate", "forward_auth"];
 /// The field in which isopod names the volume that stands for a file.
@@ -231,7 +233,7 @@ fn refuse_prefixes(
     node: Option<&Node>,
     prefixes: &[&str],
 ) -> Result<()> {
-    for (key, value) in entries(node) {
+    for (key, value) in entries(node).iter().filter(|(key, _)| key != BACKUP_COMMAND_LABEL) {
         let plain = key.to_ascii_lowercase().replace('-', "_");
         if prefixes
             .iter()
@@ -305,6 +307,8 @@ mod tests {
             ("pid: host", "", PRIVILEGED),
             ("post_start: [{command: id, privileged: true}]", "", PRIVILEGED),
             ("labels: {isopod.proxy.domain: a.test}", "", PRIVILEGED),
+            ("labels: {isopod.io/backup-command: pg_dumpall}", "", ""),
+            ("labels: {isopod.io/backup-trial: a}", "", PRIVILEGED),
             ("x-isopod: {domain: a.test, routes: {b: {certificate: /k}}}", "", PRIVILEGED),
             ("build: {context: ., ssh: [default]}, image: shop", "", PRIVILEGED),
         ] {
