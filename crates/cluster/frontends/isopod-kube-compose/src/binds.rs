@@ -1,7 +1,7 @@
 //! Bind mounts. The path is on the machine that deploys, and the pod may run on any node.
 //!
 //! So a bind becomes the path on this node, the same path on any node, a copy in a Secret, or a
-//! claim. docs/cluster-compose.md has the table.
+//! claim. docs/reference/apps/on-a-cluster.md has the table.
 
 use std::path::Path;
 
