@@ -10,7 +10,7 @@ use super::plan::{Plan, Tier};
 
 /// Lints the shell scripts, except those that are older than this check. The scripts source each
 /// other, so one file may use a variable that another sets.
-const SHELLCHECK: &str = "find scripts .ci packaging/install.sh -type f \
+const SHELLCHECK: &str = "find scripts .ci packaging/install.sh -type f ! -name '*.py' ! -name Dockerfile \
     | grep -Ev '^scripts/(setup|bench.d/(engine|images|runtime|store)).sh$' \
     | xargs shellcheck --shell=sh --severity=warning --exclude=SC1090,SC2034,SC2154";
 

@@ -68,7 +68,16 @@ fn help(words: &str) -> String {
     let text = text.replace(env!("CARGO_PKG_VERSION"), "VERSION");
     let text =
         text.replace(&format!("compiled for {}", std::env::consts::ARCH), "compiled for CPU");
-    text.trim().lines().map(|line| line.trim_end().to_owned() + "\n").collect()
+    text.trim().lines().map(|line| without_build(line.trim_end()) + "\n").collect()
+}
+
+/// Removes from a line of help what changes with each commit.
+fn without_build(line: &str) -> String {
+    match line.split_once("VERSION+") {
+        Some((indent, _)) => format!("{indent}VERSION"),
+        None if line.starts_with("commit: ") => "commit: COMMIT".to_owned(),
+        None => line.to_owned(),
+    }
 }
 
 /// A flag in a command's help.

@@ -122,6 +122,7 @@ fn a_deleted_attributes_class_stays_while_a_claim_names_it() {
         let class = world.create(class);
         let spec = json!({"volumeAttributesClassName": "x"});
         let claim = world.create(object("v1", "PersistentVolumeClaim", spec));
+        world.settle(60);
 
         world.server.delete(&class, &json!({})).expect("it exists");
         world.settle(60);
