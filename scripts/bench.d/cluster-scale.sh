@@ -64,7 +64,8 @@ replica_set() {
 apply() { $inside "$isopod" kubectl --kubeconfig "$work/kubeconfig" apply -f "$1" >/dev/null; }
 
 print_memory() {
-    for pid in $server $(cat "$work"/server/*.pid); do
+    # The server has a PID file too.
+    for pid in $(echo "$server" | awk '!seen[$1]++' - "$work"/server/*.pid); do
         echo "$(tr '\0' '\n' <"/proc/$pid/cmdline" | sed -n 2p) $(awk '/^Vm(HWM|RSS)/ { printf "%d ", $2 / 1024 }' "/proc/$pid/status")"
     done | awk '
         { printf "  %-14s %6d MiB, at its peak %6d MiB\n", $1, $3, $2; peak += $2 }
