@@ -49,6 +49,36 @@ pub struct Page {
     pub revision: Revision,
 }
 
+/// The [`Key::path`]s of a [`Range`]: those between two bounds, which are both excluded.
+struct Paths {
+    start: String,
+    end: Option<String>,
+}
+
+impl Paths {
+    /// Returns `None` if the range begins after its namespace.
+    fn of(range: Range<'_>) -> Option<Self> {
+        let Range { namespace, after, .. } = range;
+        if namespace.is_empty() {
+            return Some(Self { start: after.to_owned(), end: None });
+        }
+
+        let start = format!("{namespace}/").max(after.to_owned());
+        // `0` is the character after the slash.
+        let end = format!("{namespace}0");
+        (start < end).then_some(Self { start, end: Some(end) })
+    }
+
+    fn bounds(&self) -> (Bound<&str>, Bound<&str>) {
+        let end = self.end.as_deref().map_or(Bound::Unbounded, Bound::Excluded);
+        (Bound::Excluded(&self.start), end)
+    }
+
+    fn contains(&self, path: &str) -> bool {
+        path > self.start.as_str() && self.end.as_deref().is_none_or(|end| path < end)
+    }
+}
+
 #[derive(Default)]
 struct Collection {
     objects: BTreeMap<String, Arc<Object>>,
@@ -78,10 +108,15 @@ impl Collection {
                 break;
             }
             self.dropped = oldest.revision;
-            self.event_bytes -= oldest.json_len();
+            self.event_bytes -= memory_of(oldest);
             self.events.pop_front();
         }
     }
+}
+
+/// Returns about the bytes that an event keeps alive. A Lease's JSON is only half of them.
+fn memory_of(object: &Object) -> usize {
+    size_of::<Event>() + size_of::<Object>() + object.path().len() + object.json_len()
 }
 
 #[derive(Default)]
@@ -154,7 +189,7 @@ impl Cache {
                 true => collection.objects.remove(&key.path),
                 false => collection.objects.insert(key.path, Arc::clone(&event.object)),
             };
-            collection.event_bytes += event.object.json_len();
+            collection.event_bytes += memory_of(&event.object);
             collection.events.push_back(event);
             collection.trim(0);
             collection.changed.send_replace(());
@@ -178,7 +213,8 @@ impl Cache {
         self.read().collections.iter().map(|(name, c)| (name.clone(), c.objects.len())).collect()
     }
 
-    pub(crate) fn list(&self, range: Range<'_>) -> Result<Page> {
+    /// Returns the first `limit` objects of a range, and the number of those that follow.
+    pub(crate) fn list(&self, range: Range<'_>, limit: usize) -> Result<(Page, usize)> {
         let state = self.read();
         let revision = range.revision.unwrap_or(state.revision);
         let collection = state.collections.get(range.collection);
@@ -186,38 +222,36 @@ impl Cache {
         if revision < state.floor.max(state.compacted).max(dropped) {
             return Err(StorageError::Compacted);
         }
-        let Some(collection) = collection else {
-            return Ok(Page { objects: Vec::new(), revision });
+        let (Some(collection), Some(paths)) = (collection, Paths::of(range)) else {
+            return Ok((Page { objects: Vec::new(), revision }, 0));
         };
-        let prefix = if range.namespace.is_empty() {
-            String::new()
-        } else {
-            format!("{}/", range.namespace)
-        };
-        let start = Bound::Excluded(range.after.max(prefix.as_str()));
-        let current = collection.objects.range::<str, _>((start, Bound::Unbounded));
-        let current =
-            current.take_while(|(path, _)| path.starts_with(&prefix)).map(|(_, object)| object);
-        let mut objects: Vec<_> =
-            current.filter(|object| object.revision <= revision).cloned().collect();
+
+        // Only the objects of the page are touched. The others are counted in the map's own nodes.
+        let current = collection.objects.range::<str, _>(paths.bounds()).map(|(_, object)| object);
+        let mut total = current.clone().count();
+        let mut objects = Vec::with_capacity(total.min(limit));
+        objects.extend(current.filter(|object| object.revision <= revision).take(limit).cloned());
+
         // An older snapshot also has the versions that later events replaced.
-        let replaced =
-            collection.events_after(revision).filter_map(|event| event.previous.as_ref());
         let unchanged = objects.len();
-        objects.extend(
-            replaced
-                .filter(|old| {
-                    old.revision <= revision
-                        && old.path().starts_with(&prefix)
-                        && old.path() > range.after
-                })
-                .cloned(),
-        );
+        let later = collection.events_after(revision).rev();
+        for event in later.filter(|event| paths.contains(event.object.path())) {
+            match &event.previous {
+                None => total -= 1,
+                Some(previous) => {
+                    total += usize::from(event.deleted);
+                    objects.extend((previous.revision <= revision).then(|| Arc::clone(previous)));
+                }
+            }
+        }
         drop(state);
+
         if objects.len() > unchanged {
             objects.sort_by(|a, b| a.path().cmp(b.path()));
+            objects.truncate(limit);
         }
-        Ok(Page { objects, revision })
+        let remaining = total - objects.len();
+        Ok((Page { objects, revision }, remaining))
     }
 
     pub(crate) fn watch(self: &Arc<Self>, collection: &str, revision: Revision) -> Watch {

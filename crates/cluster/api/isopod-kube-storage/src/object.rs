@@ -2,7 +2,6 @@
 //! `resourceVersion`.
 
 use std::collections::BTreeMap;
-use std::io::Write;
 use std::sync::{Mutex, OnceLock};
 
 use bytes::Bytes;
@@ -185,9 +184,10 @@ impl Object {
         let (head, tail) = payload.bytes.split_at(self.metadata_offset + METADATA.len());
         out.extend_from_slice(&head[offset..]);
         if self.revision != 0 {
-            let comma = if tail.starts_with(b"}") { "" } else { "," };
-            write!(out, "\"resourceVersion\":\"{}\"{comma}", self.revision)
-                .expect("a vector takes every write");
+            out.extend_from_slice(b"\"resourceVersion\":\"");
+            // This is several times faster than `write!`, and a list does it for each object.
+            serde_json::to_writer(&mut *out, &self.revision).expect("a vector takes every write");
+            out.extend_from_slice(if tail.starts_with(b"}") { b"\"" } else { b"\"," });
         }
         out.extend_from_slice(tail);
     }

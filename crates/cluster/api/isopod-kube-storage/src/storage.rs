@@ -131,7 +131,13 @@ impl Storage {
 
     /// Returns a consistent snapshot of a range. Only an older revision can fail.
     pub fn list(&self, range: Range<'_>) -> Result<Page> {
-        self.mirror.cache.list(range)
+        self.list_first(range, usize::MAX).map(|(page, _)| page)
+    }
+
+    /// Like [`Self::list`] for the first `limit` objects. Also returns the number of the others.
+    #[doc(hidden)]
+    pub fn list_first(&self, range: Range<'_>, limit: usize) -> Result<(Page, usize)> {
+        self.mirror.cache.list(range, limit)
     }
 
     /// Returns the current objects of a collection in a namespace, or in all if that is empty.

@@ -6,7 +6,7 @@ use std::time::Duration;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use isopod_kube_schema::FieldPath;
-use isopod_kube_storage::{Object, Range, Revision, StorageError};
+use isopod_kube_storage::{Object, Page, Range, Revision, StorageError};
 use serde_json::{Value, json};
 
 use crate::access::NodeEpochs;
@@ -93,26 +93,41 @@ impl Reader {
             revision: exact,
         };
 
+        let limit = limit.map_or(usize::MAX, |limit| limit as usize);
+        let (mut page, remaining) = match filter.has_selectors() {
+            true => self.list_matching(call, range, &filter, limit).await?,
+            false => self.objects.storage.list_first(range, limit)?,
+        };
+        if call.served.conversion.is_some() {
+            self.converter.convert_stored(&call.served, page.objects.iter_mut().collect()).await?;
+        }
+
+        let mut metadata = json!({"resourceVersion": page.revision.to_string()});
+        if let Some(last) = page.objects.last().filter(|_| remaining > 0) {
+            metadata["continue"] = encode_token(page.revision, last.path()).into();
+            if !filter.has_selectors() {
+                metadata["remainingItemCount"] = remaining.into();
+            }
+        }
+        Ok((page.objects, metadata))
+    }
+
+    /// Returns the first `limit` objects that match, and the number that were not examined.
+    async fn list_matching(
+        &self,
+        call: &Call,
+        range: Range<'_>,
+        filter: &Filter,
+        limit: usize,
+    ) -> Result<(Page, usize)> {
         let mut page = self.objects.storage.list(range)?;
         if filter.needs_conversion() {
             self.converter.convert_stored(&call.served, page.objects.iter_mut().collect()).await?;
         }
-        let mut metadata = json!({"resourceVersion": page.revision.to_string()});
-        let mut rest = page.objects.into_iter();
-        let limit = limit.map_or(usize::MAX, |limit| limit as usize);
-        let mut objects: Vec<_> =
-            rest.by_ref().filter(|object| filter.matches(object)).take(limit).collect();
-        if call.served.conversion.is_some() {
-            self.converter.convert_stored(&call.served, objects.iter_mut().collect()).await?;
-        }
 
-        if let Some(last) = objects.last().filter(|_| rest.len() > 0) {
-            metadata["continue"] = encode_token(page.revision, last.path()).into();
-            if !filter.has_selectors() {
-                metadata["remainingItemCount"] = rest.len().into();
-            }
-        }
-        Ok((objects, metadata))
+        let mut rest = page.objects.into_iter();
+        let objects = rest.by_ref().filter(|object| filter.matches(object)).take(limit).collect();
+        Ok((Page { objects, revision: page.revision }, rest.len()))
     }
 
     /// Waits until the cache is at least at a resource version, or up to date if there is none.

@@ -55,14 +55,10 @@ async fn every_past_revision_lists_and_watches_as_it_was_even_after_a_restart() 
     storage = open(directory.path(), 1).await?;
     for (revision, model) in &snapshots {
         for (namespace, prefix, after) in
-            [("", "", ""), ("a", "a/", ""), ("", "", "a/y"), ("b", "b/", "b/x")]
+            [("", "", ""), ("a", "a/", ""), ("", "", "a/y"), ("b", "b/", "b/x"), ("a", "a/", "b/x")]
         {
-            let page = storage.list(Range {
-                collection: "things",
-                namespace,
-                after,
-                revision: Some(*revision),
-            })?;
+            let range = Range { collection: "things", namespace, after, revision: Some(*revision) };
+            let page = storage.list(range)?;
             let listed: Vec<_> =
                 page.objects.iter().map(|object| (object.path(), object.revision)).collect();
             let all = model.iter().map(|(path, revision)| (path.as_str(), *revision));
@@ -71,6 +67,13 @@ async fn every_past_revision_lists_and_watches_as_it_was_even_after_a_restart() 
                 all.filter(|(path, _)| path.starts_with(prefix) && *path > after)
                     .collect::<Vec<_>>()
             );
+
+            for limit in [1, 2, 5] {
+                let (first, remaining) = storage.list_first(range, limit)?;
+                let first = first.objects.iter().map(|object| (object.path(), object.revision));
+                assert_eq!(Vec::from_iter(first), listed[..limit.min(listed.len())]);
+                assert_eq!(remaining, listed.len().saturating_sub(limit));
+            }
         }
     }
     let mut watch = storage.watch("things", start);
