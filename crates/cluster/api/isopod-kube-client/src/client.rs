@@ -1,5 +1,6 @@
 //! The verbs of the API.
 
+use std::io;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -9,6 +10,8 @@ use http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode};
 use http_body_util::Full;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
+use serde_json::value::RawValue;
+use tokio::task::JoinSet;
 
 use crate::error::TransportError;
 use crate::page::Page;
@@ -127,22 +130,40 @@ impl Client {
         query: &Query,
         trim: fn(&mut Value),
     ) -> Result<(L, String), Error> {
-        let (mut objects, mut next) = (L::default(), String::new());
+        let fetch = |token: &str| {
+            let client = self.clone();
+            let path = query.path(resource, &[("limit", PAGE_SIZE), ("continue", token)]);
+            async move { client.exchange(Method::GET, &path, (JSON, JSON), &Value::Null).await }
+        };
+
+        let mut objects = L::default();
+        let mut page: Page<Box<RawValue>> = fetch("").await?;
         loop {
-            let path = query.path(resource, &[("limit", PAGE_SIZE), ("continue", &next)]);
-            let page: Page<T> =
-                self.exchange(Method::GET, &path, (JSON, JSON), &Value::Null).await?;
-            for mut object in page.items.into_iter().flatten().map(T::into).filter(Value::is_object)
-            {
-                object["apiVersion"] = resource.api_version.as_ref().into();
-                object["kind"] = resource.kind.as_ref().into();
-                trim(&mut object);
-                objects.extend([object]);
+            // The server writes the next page while this one is parsed.
+            let mut next = JoinSet::new();
+            let token = page.metadata["continue"].text();
+            if !token.is_empty() {
+                next.spawn(fetch(token));
+                tokio::task::yield_now().await;
             }
-            page.metadata["continue"].text().clone_into(&mut next);
-            if next.is_empty() {
-                return Ok((objects, page.metadata["resourceVersion"].text().to_owned()));
+
+            // One object at a time stays in the processor's cache. A parsed page would not.
+            for text in page.items.into_iter().flatten() {
+                let mut object: Value = serde_json::from_str::<T>(text.get())?.into();
+                if object.is_object() {
+                    object["apiVersion"] = resource.api_version.as_ref().into();
+                    object["kind"] = resource.kind.as_ref().into();
+                    trim(&mut object);
+                    objects.extend([object]);
+                }
             }
+
+            page = match next.join_next().await {
+                Some(fetched) => {
+                    fetched.map_err(|error| self.failed(io::Error::from(error).into()))??
+                }
+                None => return Ok((objects, page.metadata["resourceVersion"].text().to_owned())),
+            };
         }
     }
 

@@ -132,7 +132,7 @@ pub(crate) async fn drive(executor: &Executor, pods: &SharedReflector<Pod>, metr
                     if kind == Resource::PODS.kind {
                         metrics.forget(None);
                     }
-                    objects.sort_by_key(Observed::pod_created);
+                    objects.sort_by_cached_key(Observed::pod_created);
                     planner.replace(&kind, objects.into_iter().inspect(watch_groups_of));
                     unlisted.retain(|other| *other != kind);
                 }
