@@ -3,9 +3,9 @@
 //! A record is found by its [`Location`]. There are two kinds of segments. *History* holds records
 //! in the order of their revisions, and is read in that order by watches that catch up. A segment
 //! of history that compaction has gone through becomes part of the *base*, whose order means
-//! nothing; when half of a base segment is dead, its living records are moved together elsewhere
-//! and it is given back whole. So space comes back without a stop, and reads of sealed segments
-//! share their memory instead of copying.
+//! nothing; when a third of a base segment is dead, its living records are moved together
+//! elsewhere and it is given back whole. So space comes back without a stop, and reads of sealed
+//! segments share their memory instead of copying.
 
 use std::collections::{BTreeSet, VecDeque};
 
@@ -14,8 +14,9 @@ use bytes::Bytes;
 use crate::record::{self, Record, Stamp};
 use crate::{KeyValue, Revision};
 
-/// A segment is sealed when the next record would make it larger.
-const SEGMENT_BYTES: usize = 256 << 10;
+/// A segment is sealed when the next record would make it larger. mimalloc hands out such blocks in
+/// steps of 64 KiB and adds up to a page, so a full 256 KiB would take a fifth step.
+const SEGMENT_BYTES: usize = 252 << 10;
 /// Sealed segments that waste more than this are copied to their size.
 const WASTE_BYTES: usize = SEGMENT_BYTES / 16;
 
@@ -56,6 +57,12 @@ enum Data {
 }
 
 impl Data {
+    /// Allocates a whole segment, whose pages cost nothing until they are written. A vector that
+    /// grew by doubling would overshoot.
+    fn open() -> Self {
+        Data::Open(Vec::with_capacity(SEGMENT_BYTES))
+    }
+
     fn bytes(&self) -> &[u8] {
         match self {
             Data::Open(bytes) => bytes,
@@ -75,7 +82,7 @@ pub(crate) struct Arena {
     cleaned: Cursor,
     /// The base segment that takes what is moved.
     open_base: Option<u32>,
-    /// Base segments of which half is dead.
+    /// Base segments of which a third is dead.
     sparse: BTreeSet<u32>,
     /// The sparse segment that is being moved, and how far.
     moving: Option<(u32, usize)>,
@@ -105,7 +112,7 @@ impl Arena {
                     self.seal(full);
                 }
                 let slot = self.insert(Segment {
-                    data: Data::Open(Vec::new()),
+                    data: Data::open(),
                     dead: Vec::new(),
                     dead_bytes: 0,
                     first_revision: revision,
@@ -283,7 +290,7 @@ impl Arena {
                     self.note_sparse(full);
                 }
                 let slot = self.insert(Segment {
-                    data: Data::Open(Vec::new()),
+                    data: Data::open(),
                     dead: Vec::new(),
                     dead_bytes: 0,
                     first_revision: 0,
@@ -360,10 +367,13 @@ impl Arena {
         }
     }
 
-    /// Marks a base segment for emptying if half of it is dead.
+    /// Marks a base segment for emptying if a third of it is dead.
+    ///
+    /// That copies at most two bytes for each one freed. Half would be too much to wait for: a
+    /// pod's first two versions are together as large as its third, and would stay for good.
     fn note_sparse(&mut self, slot: u32) {
         let segment = self.segment(slot);
-        let sparse = segment.dead_bytes * 2 > segment.data.bytes().len();
+        let sparse = segment.dead_bytes * 3 > segment.data.bytes().len();
         let moving = self.moving.is_some_and(|(moving, _)| moving == slot);
         if segment.is_base && sparse && !moving && self.open_base != Some(slot) {
             self.sparse.insert(slot);

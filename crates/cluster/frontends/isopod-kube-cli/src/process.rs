@@ -15,9 +15,9 @@ use isopod_kube_storage::{Remote, RemoteOptions, RemoteTls};
 
 /// Parsers and merges recurse as deep as an object nests. Only touched pages take memory.
 const STACK_BYTES: usize = 16 << 20;
-/// The store keeps its records in blocks of 256 KiB. Mapped on their own, those that a compaction
+/// The store keeps its records in blocks of 252 KiB. Mapped on their own, those that a compaction
 /// frees go back to the system, and leave no holes between the cached objects.
-const MAPPED_FROM_BYTES: u32 = 256 << 10;
+const MAPPED_FROM_BYTES: u32 = 252 << 10;
 const DATASTORE_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Like [`run`], for the API server, which mostly parses and copies objects.
