@@ -56,7 +56,8 @@ impl<'a> Draft<'a> {
 
     /// Returns the object with all changes so far.
     pub(crate) fn json(&mut self) -> &mut Value {
-        if let Some(edit) = self.pod.take() {
+        if let Some(mut edit) = self.pod.take() {
+            edit.clear_unchanged_parts();
             edit.write_to(self.json);
         }
         self.json
@@ -97,6 +98,28 @@ impl<T: Json + Clone + PartialEq> Edit<T> {
     fn write_to(&self, object: &mut Value) {
         if self.before != self.after {
             write_difference(object, &self.before.to_json(), self.after.to_json());
+        }
+    }
+}
+
+impl Edit<Pod> {
+    /// Empties, on both sides, the large parts that no plugin has changed. The difference stays the
+    /// same, and they need not be encoded to find it.
+    fn clear_unchanged_parts(&mut self) {
+        fn clear_if_equal<T: Default + PartialEq>(before: &mut T, after: &mut T) {
+            if before == after {
+                *before = T::default();
+                *after = T::default();
+            }
+        }
+
+        let Self { before, after } = self;
+        clear_if_equal(&mut before.metadata, &mut after.metadata);
+        clear_if_equal(&mut before.status, &mut after.status);
+        for (before, after) in before.spec.containers.iter_mut().zip(&mut after.spec.containers) {
+            clear_if_equal(&mut before.env, &mut after.env);
+            clear_if_equal(&mut before.ports, &mut after.ports);
+            clear_if_equal(&mut before.resources, &mut after.resources);
         }
     }
 }

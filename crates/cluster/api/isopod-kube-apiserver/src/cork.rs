@@ -11,7 +11,8 @@ use std::task::{Context, Poll};
 use isopod_base::lock;
 use tokio::io::{AsyncRead, AsyncWrite, BufWriter, ReadBuf};
 
-const BUFFER_BYTES: usize = 32 << 10;
+/// Room for three full frames of 16 KiB with their headers. A round size would just miss the last.
+const BUFFER_BYTES: usize = 49 << 10;
 /// The most polls of a busy connection between two flushes.
 const POSTPONEMENTS_MAX: u8 = 128;
 

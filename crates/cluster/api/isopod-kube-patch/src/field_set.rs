@@ -139,8 +139,12 @@ impl FieldSet {
 
     /// Removes the field at a dotted path, with everything below it.
     pub(crate) fn remove_tree(&mut self, path: &str) {
+        if self.children.is_empty() {
+            return;
+        }
+
         let (name, rest) = path.split_once('.').unwrap_or((path, ""));
-        let step = format!("f:{name}");
+        let step = crate::schema::field_step(name);
         let Some(child) = self.children.get_mut(&step) else { return };
         if !rest.is_empty() {
             child.remove_tree(rest);

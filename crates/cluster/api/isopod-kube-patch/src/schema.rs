@@ -191,7 +191,7 @@ impl<'a> Node<'a> {
             Value::Object(entries) if self.merges_keys() => {
                 let child = |(name, value): (&String, &'v Value)| {
                     let (node, is_named) = self.member(name).unwrap_or((Self::Deduced, false));
-                    Child { step: format!("f:{name}"), value, node, is_named }
+                    Child { step: field_step(name), value, node, is_named }
                 };
                 Some(entries.iter().map(child).collect())
             }
@@ -208,6 +208,15 @@ impl<'a> Node<'a> {
             _ => None,
         }
     }
+}
+
+/// Returns the step to a named field, as `managedFields` spells it.
+pub(crate) fn field_step(name: &str) -> String {
+    // `format!` would allocate twice, and every write makes a step for each of its fields.
+    let mut step = String::with_capacity("f:".len() + name.len());
+    step.push_str("f:");
+    step.push_str(name);
+    step
 }
 
 /// Returns the zero value of a field that Go always writes. Kubernetes' schemas declare it as the

@@ -1,6 +1,6 @@
 //! Validation errors: a field's path, a reason and a detail, worded as Kubernetes words them.
 
-use std::fmt;
+use std::fmt::{self, Write};
 
 use serde_json::{Value, json};
 
@@ -17,13 +17,24 @@ impl FieldPath {
     /// Returns the path of a field below this one.
     #[must_use]
     pub fn child(&self, name: &str) -> Self {
-        Self(if self.0.is_empty() { name.to_owned() } else { [&self.0, ".", name].concat() })
+        // Validation builds hundreds of paths for a pod, and this is faster than `concat`.
+        let mut path = String::with_capacity(self.0.len() + 1 + name.len());
+        if !self.0.is_empty() {
+            path.push_str(&self.0);
+            path.push('.');
+        }
+        path.push_str(name);
+        Self(path)
     }
 
     /// Returns the path of a list's element or a map's entry.
     #[must_use]
     pub fn at(&self, index: impl fmt::Display) -> Self {
-        Self(format!("{}[{index}]", self.0))
+        const USUAL_INDEX_BYTES: usize = 16;
+        let mut path = String::with_capacity(self.0.len() + USUAL_INDEX_BYTES);
+        path.push_str(&self.0);
+        write!(path, "[{index}]").expect("a string takes every write");
+        Self(path)
     }
 
     /// Returns an error for this field that shows no value.

@@ -178,7 +178,9 @@ fn warn_of_existing_pods(request: &Request<'_>, namespace: &str, standard: Stand
 }
 
 fn label<'a>(labels: &'a Map, suffix: &str) -> Option<&'a str> {
-    labels.get_str(&format!("{LABEL_PREFIX}{suffix}"))
+    let (_, value) =
+        labels.iter().find(|(key, _)| key.strip_prefix(LABEL_PREFIX) == Some(suffix))?;
+    Some(value)
 }
 
 fn label_errors(labels: &Map) -> Vec<FieldError> {

@@ -22,7 +22,8 @@ const PREFERRED: &str = "preferredDuringSchedulingIgnoredDuringExecution";
 
 pub(super) fn warn(template: &Place<'_>, out: &mut Vec<String>) {
     scheduling(template, out);
-    for (key, advice) in ANNOTATIONS {
+    for (key, advice) in ANNOTATIONS.iter().filter(|(key, _)| template.1.annotation(key).is_some())
+    {
         out.extend(template.annotation(key, &format!("non-functional in {advice} field instead")));
     }
 
@@ -49,10 +50,10 @@ pub(super) fn warn(template: &Place<'_>, out: &mut Vec<String>) {
             ));
         }
     }
-    for kind in ["podAffinity", "podAntiAffinity"] {
-        let required = template.all(&format!("spec.affinity.{kind}.{REQUIRED}.*"));
-        let preferred =
-            template.all(&format!("spec.affinity.{kind}.{PREFERRED}.*.podAffinityTerm"));
+    let affinities = ["spec.affinity.podAffinity", "spec.affinity.podAntiAffinity"];
+    for affinity in affinities.iter().flat_map(|path| template.all(path)) {
+        let required = affinity.all(&format!("{REQUIRED}.*"));
+        let preferred = affinity.all(&format!("{PREFERRED}.*.podAffinityTerm"));
         out.extend(required.iter().chain(&preferred).filter_map(null_selector));
     }
     for path in ["spec.dnsConfig.nameservers.*", "spec.hostAliases.*.ip"] {
@@ -84,9 +85,10 @@ fn scheduling(template: &Place<'_>, out: &mut Vec<String>) {
             out.extend(deprecated_label(label).map(|advice| format!("{path}[{label}]: {advice}")));
         }
     }
-    for terms in [format!("{REQUIRED}.nodeSelectorTerms.*"), format!("{PREFERRED}.*.preference")] {
-        let terms = template.all(&format!("spec.affinity.nodeAffinity.{terms}"));
-        terms.iter().for_each(|term| node_selector_term(term, out));
+    for affinity in template.all("spec.affinity.nodeAffinity") {
+        let required = affinity.all(&format!("{REQUIRED}.nodeSelectorTerms.*"));
+        let preferred = affinity.all(&format!("{PREFERRED}.*.preference"));
+        required.iter().chain(&preferred).for_each(|term| node_selector_term(term, out));
     }
     for constraint in template.all("spec.topologySpreadConstraints.*") {
         out.extend(constraint.all("topologyKey").iter().filter_map(super::deprecated_key));
