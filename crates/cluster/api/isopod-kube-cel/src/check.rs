@@ -187,11 +187,20 @@ impl<'a> Checker<'a> {
 
 /// Returns the schema of a field; `None` if the parent is known not to have it.
 pub(crate) fn field_schema<'a>(parent: &'a Json, field: &str) -> Option<&'a Json> {
+    let is_identity = matches!(field, "apiVersion" | "kind" | "metadata");
     match parent.get("properties") {
-        Some(_) if matches!(field, "apiVersion" | "kind" | "metadata") => Some(&Json::Null),
+        Some(_) if is_identity => Some(&Json::Null),
         Some(properties) => properties.get(&*unescape(field)).or(properties.get(field)),
+        None if has_no_members(parent) => is_identity.then_some(&Json::Null),
         None => Some(&parent["additionalProperties"]),
     }
+}
+
+/// Returns whether pruning leaves an object without `properties` empty.
+fn has_no_members(schema: &Json) -> bool {
+    schema["type"] == "object"
+        && schema["additionalProperties"].is_null()
+        && schema["x-kubernetes-preserve-unknown-fields"] != true
 }
 
 /// Returns the type that a name stands for, such as `int` or `google.protobuf.Duration`.

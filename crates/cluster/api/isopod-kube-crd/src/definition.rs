@@ -301,16 +301,14 @@ fn stored_versions(definition: &Value, errors: &mut Vec<FieldError>) {
         return errors.push(path.invalid(Value::Null, "must have at least one stored version"));
     }
 
-    for storage in versions
-        .iter()
-        .filter(|version| version["storage"] == true && !stored.contains(&version["name"]))
-    {
-        errors.push(
-            path.invalid(
-                stored,
-                format!("must have the storage version {}", text(&storage["name"])),
-            ),
-        );
+    // As in Kubernetes, an entry answers for only the first version of its name.
+    let mut unclaimed: HashSet<&str> = stored.iter().map(text).collect();
+    for version in versions {
+        let name = text(&version["name"]);
+        let is_stored = unclaimed.remove(name);
+        if version["storage"] == true && !is_stored {
+            errors.push(path.invalid(stored, format!("must have the storage version {name}")));
+        }
     }
 
     for (index, name) in stored.iter().enumerate() {
@@ -352,4 +350,23 @@ pub fn definition_warnings(definition: &Value) -> Vec<String> {
             .push(format!("isopod does not check the string format {format:?}, which {name} uses"));
     }
     warnings
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_stored_version_answers_for_one_version_of_its_name() {
+        for (count, faults) in [(1, 0), (2, 1)] {
+            let versions = vec![json!({"name": "v1", "storage": true}); count];
+            let definition =
+                json!({"spec": {"versions": versions}, "status": {"storedVersions": ["v1"]}});
+            let mut errors = Vec::new();
+            stored_versions(&definition, &mut errors);
+            assert_eq!(errors.len(), faults);
+        }
+    }
 }

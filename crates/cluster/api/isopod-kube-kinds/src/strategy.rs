@@ -223,6 +223,17 @@ fn inherit_template_labels(job: &mut Value) {
     }
 }
 
+/// Returns whether a new job's labels are just a copy of those that were generated for its pods.
+pub(crate) fn has_only_generated_labels(job: &Value) -> bool {
+    let labels = &job["metadata"]["labels"];
+    let is_generated = |key: &String| {
+        let name = key.strip_prefix("batch.kubernetes.io/").unwrap_or(key);
+        matches!(name, "job-name" | "controller-uid")
+    };
+    *labels == job["spec"]["template"]["metadata"]["labels"]
+        && labels.as_object().is_some_and(|labels| labels.keys().all(is_generated))
+}
+
 fn restore_all_but_managed_fields(new: &mut Value, old: &Value) {
     let mut metadata = std::mem::replace(new, old.clone())["metadata"].take();
     for name in ["managedFields", "resourceVersion"] {

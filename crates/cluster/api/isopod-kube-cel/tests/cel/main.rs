@@ -50,6 +50,15 @@ fn deep_expressions_are_refused_on_a_servers_stack() {
 }
 
 #[test]
+fn an_object_without_properties_has_no_fields() {
+    let compiles = |source, schema| Program::compile_typed(source, &[("self", &schema)]).is_ok();
+
+    assert!(!compiles("has(self.a)", json!({"type": "object"})));
+    assert!(compiles("has(self.metadata)", json!({"type": "object"})));
+    assert!(compiles("has(self.a)", json!({"type": "object", "additionalProperties": true})));
+}
+
+#[test]
 fn operands_of_the_wrong_type_are_refused() {
     let of = |name: &str| json!({"type": name});
     let schema = json!({"type": "object", "properties": {

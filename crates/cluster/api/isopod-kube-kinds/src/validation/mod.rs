@@ -34,7 +34,7 @@ mod workloads;
 
 use std::cell::RefCell;
 
-use isopod_kube_schema::FieldError;
+use isopod_kube_schema::{FieldError, FieldPath};
 use serde_json::Value;
 
 use crate::equality::respelled;
@@ -68,7 +68,13 @@ impl Resource {
     }
 
     fn faults(&self, subresource: &str, new: &Value, old: Option<&Value>) -> Vec<FieldError> {
-        let errors = RefCell::new(validate_metadata(new, old, self.namespaced, self.name_check()));
+        let mut errors = validate_metadata(new, old, self.namespaced, self.name_check());
+        // Kubernetes gives a job these labels only after validation, so only the template has the fault.
+        if self.kind == "Job" && old.is_none() && crate::strategy::has_only_generated_labels(new) {
+            errors.retain(|error| error.field != FieldPath::new("metadata.labels"));
+        }
+
+        let errors = RefCell::new(errors);
         let object = Cursor::new(new, &errors);
         if self.needs_qualified_finalizers() {
             let before = old.and_then(|old| old["metadata"]["finalizers"].as_array());
