@@ -9,12 +9,16 @@ use std::os::unix::net::UnixListener;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
+use std::sync::Mutex;
 
 /// Starts supervisors.
 #[derive(Debug)]
 pub(crate) struct Launcher {
     /// The program, so opened that nobody can write to it by way of who executes it.
     program: OwnedFd,
+    /// Held while the init is copied. A second copy would unlink the first, and the kernel refuses
+    /// to mount an unlinked file that a starting container has opened.
+    init_copy: Mutex<()>,
 }
 
 /// A supervisor that was started.
@@ -50,7 +54,8 @@ impl Launcher {
         rustix::process::set_child_subreaper(Some(rustix::process::getpid())).map_err(|error| {
             Error::internal("become a child subreaper").because(std::io::Error::from(error))
         })?;
-        Ok(Self { program: program.map_err(Error::io("open the engine's executable"))? })
+        let program = program.map_err(Error::io("open the engine's executable"))?;
+        Ok(Self { program, init_copy: Mutex::default() })
     }
 
     /// Starts a supervisor in a container's run-time directory. Its control socket accepts
@@ -124,6 +129,7 @@ impl Launcher {
             stat.st_size,
             stat.st_mtime
         ));
+        let _copying = isopod_base::lock(&self.init_copy);
         if path.exists() {
             return Ok(path);
         }
@@ -135,6 +141,8 @@ impl Launcher {
             .map_err(failed("copy the init to"))?;
         std::fs::set_permissions(&temporary, std::fs::Permissions::from_mode(0o555))
             .map_err(failed("make executable"))?;
+        // The copy is trusted from now on, so a power cut must not leave it empty.
+        std::fs::File::open(&temporary).and_then(|file| file.sync_all()).map_err(failed("sync"))?;
         std::fs::rename(&temporary, &path).map_err(failed("rename the init to"))?;
         Ok(path)
     }
@@ -149,4 +157,31 @@ fn listen(directory: &Path) -> std::io::Result<UnixListener> {
         _ => {}
     }
     UnixListener::bind(path)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::os::unix::fs::MetadataExt;
+
+    #[test]
+    fn simultaneous_starts_never_replace_each_others_init() {
+        let data_root = tempfile::tempdir().expect("temporary directory");
+        let program = data_root.path().join("program");
+        std::fs::write(&program, vec![1; 16 << 20]).expect("writable");
+        let program = std::fs::File::open(program).expect("readable").into();
+        let launcher = Launcher { program, init_copy: Mutex::default() };
+
+        let barrier = std::sync::Barrier::new(8);
+        let open = || {
+            barrier.wait();
+            let path = launcher.init_program(data_root.path()).expect("copies");
+            std::fs::File::open(path).expect("readable")
+        };
+        let opened = std::thread::scope(|scope| {
+            [(); 8].map(|()| scope.spawn(open)).map(|thread| thread.join().expect("no panic"))
+        });
+
+        assert_eq!(opened.map(|file| file.metadata().expect("open").nlink()), [1; 8]);
+    }
 }
