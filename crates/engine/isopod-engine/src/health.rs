@@ -1,6 +1,7 @@
 //! Health checks: commands run in a container from time to time.
 
 use crate::container_store::{Container, ContainerStore, HealthMonitor};
+use crate::error::{Error, ErrorKind};
 use crate::exec::ExecService;
 use crate::{Config, CreateExec, Health, HealthResult, HealthStatus, Healthcheck, StartExec};
 use isopod_base::lock;
@@ -11,6 +12,8 @@ use tracing::Instrument;
 
 const INTERVAL: Duration = Duration::from_secs(30);
 const TIMEOUT: Duration = Duration::from_secs(30);
+/// The time in which a check's process must start. It does not count towards the check's timeout.
+const PROBE_START_TIMEOUT: Duration = Duration::from_secs(30);
 const START_INTERVAL: Duration = Duration::from_secs(5);
 const RETRIES: i64 = 3;
 /// The number of results kept, and the output limit of each.
@@ -126,17 +129,16 @@ impl HealthService {
         let start = Timestamp::now();
         let limit = duration(check.timeout_ns, TIMEOUT);
         let mut printed = Vec::new();
-        let probe = self.run_probe(container, words, &mut printed);
-        let outcome = tokio::time::timeout(limit, probe).await;
+        let outcome = self.run_probe(container, words, limit, &mut printed).await;
 
         let printed = String::from_utf8_lossy(&printed);
         let (exit_code, output) = match outcome {
-            Ok(Ok(exit_code)) => (exit_code, printed.into_owned()),
-            Ok(Err(error)) => {
+            Ok(Some(exit_code)) => (exit_code, printed.into_owned()),
+            Err(error) => {
                 tracing::debug!(error = %error.full_message(), "failed to run the health check");
                 (-1, error.full_message())
             }
-            Err(_) => {
+            Ok(None) => {
                 tracing::debug!(timeout = ?limit, "the health check timed out");
                 let limit = isopod_base::units::go_duration(limit);
                 let colon = if printed.is_empty() { "" } else { ": " };
@@ -146,12 +148,14 @@ impl HealthService {
         HealthResult { start, end: Timestamp::now(), exit_code, output }
     }
 
+    /// Returns the check's exit code, or `None` if its process ran for longer than `limit`.
     async fn run_probe(
         self: &Arc<Self>,
         container: &Container,
         words: &[String],
+        limit: Duration,
         printed: &mut Vec<u8>,
-    ) -> crate::Result<i32> {
+    ) -> crate::Result<Option<i32>> {
         let request = CreateExec {
             cmd: words.to_vec(),
             attach_stdout: true,
@@ -160,17 +164,27 @@ impl HealthService {
         };
         let id = self.execs.create_exec(&container.id, request).await?;
         let guard = Probe { service: self, id: &id };
-        if let Some(mut attached) = self.execs.start_exec(&id, StartExec::default()).await? {
+        let start = self.execs.start_exec(&id, StartExec::default());
+        let attached = tokio::time::timeout(PROBE_START_TIMEOUT, start).await.map_err(|_| {
+            let message = format!("timed out starting health check for container {}", container.id);
+            Error::new(ErrorKind::Internal, message)
+        })??;
+
+        let read = async {
+            let Some(mut attached) = attached else { return };
             while let Some(Ok(frame)) = attached.output.next().await {
                 let room = OUTPUT_BYTES - printed.len();
                 printed.extend_from_slice(&frame.data[..frame.data.len().min(room)]);
             }
+        };
+        if tokio::time::timeout(limit, read).await.is_err() {
+            return Ok(None);
         }
 
         let exit_code = self.execs.exec(&id).await?.exit_code.unwrap_or(-1);
         // The probe has ended, so there is nothing to kill.
         std::mem::forget(guard);
-        Ok(exit_code)
+        Ok(Some(exit_code))
     }
 
     fn note_health(
