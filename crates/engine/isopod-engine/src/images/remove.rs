@@ -1,5 +1,6 @@
 //! Names given and taken.
 
+use super::holds::Holds;
 use super::{ImageService, names};
 use crate::EventType;
 use crate::background::blocking;
@@ -41,7 +42,8 @@ impl ImageService {
         Ok(())
     }
 
-    /// Removes a name, or an image with all its names when it is called by its id.
+    /// Removes a name, or an image with all its names when it is called by its id. With
+    /// `prune_parents`, its layers and the untagged images that it was committed from go too.
     pub(crate) async fn remove_image(
         &self,
         name: &str,
@@ -55,8 +57,11 @@ impl ImageService {
         }
 
         let uses = self.image_uses();
-        let (image, removals) = blocking(move || {
+        let data_root = self.config.data_root.clone();
+        let journal = std::sync::Arc::clone(&self.journal);
+        let removed = blocking(move || {
             let image = names::find(&store, &name, None)?;
+            let parents = if prune_parents { store.parents()? } else { BTreeMap::new() };
             let called = called_by(&image, &name);
             let options = RemoveOptions { force, keep_unreferenced: !prune_parents };
             let users = |id: &Digest| -> Vec<ContainerUse> {
@@ -69,10 +74,20 @@ impl ImageService {
                 }
                 other => other,
             })?;
-            Ok((image, removals))
+
+            let id = image.id.clone();
+            let has_orphaned = parents.contains_key(&id) && is_deleted(&id, &removals);
+            let mut removed = vec![(image, removals)];
+            if has_orphaned {
+                let holds = Holds::read(&data_root, &store, journal);
+                removed.extend(remove_parents(&store, id, parents, &holds, &users));
+            }
+            Ok(removed)
         })
         .await?;
-        Ok(self.emit_removals(&image, removals))
+
+        let emitted = removed.into_iter().flat_map(|(image, it)| self.emit_removals(&image, it));
+        Ok(emitted.collect())
     }
 
     /// Emits the events of a removal and puts it into docker's form.
@@ -95,6 +110,45 @@ impl ImageService {
         attributes.insert("name".to_owned(), name.to_owned());
         self.events.emit(EventType::Image, action, actor, attributes);
     }
+}
+
+fn is_deleted(id: &Digest, removals: &[Removal]) -> bool {
+    removals.contains(&Removal::Deleted(id.clone()))
+}
+
+/// Removes the images from which a deleted one was committed, up to the first that has a name,
+/// another child, a container or a hold. As in Docker, a parent that cannot go is no error.
+fn remove_parents(
+    store: &Images,
+    mut child: Digest,
+    mut parents: BTreeMap<Digest, Digest>,
+    holds: &Holds,
+    users: &dyn Fn(&Digest) -> Vec<ContainerUse>,
+) -> Vec<(Image, Vec<Removal>)> {
+    let remove = |id: &Digest| -> Result<_, ImageError> {
+        let parent = store.resolve(&id.to_string(), None)?;
+        let is_wanted = |form: &Image| !form.names.is_empty() || holds.contains(form);
+        if !users(id).is_empty() || store.forms(&parent)?.iter().any(is_wanted) {
+            return Ok(None);
+        }
+        let removals = store.remove(&id.to_string(), RemoveOptions::default(), users)?;
+        Ok(Some((parent, removals)))
+    };
+
+    let mut removed = Vec::new();
+    while let Some(id) = parents.remove(&child).filter(|id| !parents.values().any(|it| it == id)) {
+        match remove(&id) {
+            Ok(Some(parent)) => removed.push(parent),
+            Ok(None) => break,
+            Err(error) => {
+                let error = isopod_base::chain(&error);
+                tracing::warn!(image = %id, %error, "cannot remove an untagged parent");
+                break;
+            }
+        }
+        child = id;
+    }
+    removed
 }
 
 /// Short names and full digests.
