@@ -650,6 +650,7 @@ impl HostNetwork {
         ports: &BTreeMap<String, String>,
     ) -> Result<()> {
         let ours = format!("isopod {} ", self.owner);
+        let addresses = links.addresses()?;
         for bridge in present.iter().filter(|link| link.alias.starts_with(&ours)) {
             for link in present.iter().filter(|link| link.master == bridge.index) {
                 if link.kind == "veth" && !ports.contains_key(&link.name) {
@@ -657,7 +658,19 @@ impl HostNetwork {
                     links.remove(&link.name)?;
                 }
             }
-            if !known.iter().any(|other| self.alias(&other.network_id) == bridge.alias) {
+
+            // After a change of `bip`, the route to the old subnet must go: that it hides a network
+            // of the host is the usual reason for the change. Running containers still need it.
+            let has = |address: &Subnet| addresses.contains(&(bridge.index, *address));
+            let is_current = |wanted: &Bridge| {
+                wanted.addresses.iter().filter(|address| !address.is_v6()).all(has)
+            };
+            let is_in_use = present.iter().any(|link| {
+                link.master == bridge.index
+                    && (link.kind != "veth" || ports.contains_key(&link.name))
+            });
+            let wanted = known.iter().find(|other| self.alias(&other.network_id) == bridge.alias);
+            if !wanted.is_some_and(|wanted| is_in_use || is_current(wanted)) {
                 tracing::debug!(bridge = bridge.name, "removing a leftover bridge");
                 links.remove(&bridge.name)?;
             }

@@ -41,6 +41,22 @@ fn defaults_of_containers() {
 }
 
 #[test]
+fn a_changed_bridge_address_frees_the_old_subnet() {
+    let Some(network) = network() else { return };
+    let Some(mut daemon) = start(&network, r#""bip":"10.71.0.1/24""#) else { return };
+    daemon.ok(&["run", "--rm", "bb", "true"]);
+
+    let file = daemon.path("daemon.json");
+    let settings = fs::read_to_string(&file).expect("readable");
+    fs::write(file, settings.replace("10.71.", "10.72.")).expect("writable");
+    daemon.crash(&network);
+    daemon.ok(&["run", "--rm", "bb", "true"]);
+
+    let addresses = daemon.ok(&["run", "--rm", "--network", "host", "bb", "ip", "-4", "address"]);
+    assert!(addresses.contains("10.72.0.1/24") && !addresses.contains("10.71."), "{addresses}");
+}
+
+#[test]
 fn budgets_are_kept() {
     let Some(network) = network() else { return };
     let settings = r#""disk-budget":{"images":"8MB","logs":"40KB"}"#;
