@@ -2,10 +2,12 @@
 
 use std::collections::BTreeMap;
 use std::io::Read;
+use std::os::unix::fs::FileTypeExt;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, anyhow, bail};
 
+use super::key_agent::KeyAgent;
 use crate::args::Parsed;
 use crate::session::open_error;
 
@@ -41,6 +43,8 @@ pub(super) struct Inputs {
     pub(super) remote: BTreeMap<String, String>,
     pub(super) secrets: BTreeMap<String, Vec<u8>>,
     pub(super) agents: BTreeMap<String, PathBuf>,
+    /// Those of the agents that run only for this build.
+    key_agents: Vec<KeyAgent>,
 }
 
 impl Inputs {
@@ -55,20 +59,48 @@ impl Inputs {
             remote: BTreeMap::new(),
             secrets: BTreeMap::new(),
             agents: BTreeMap::new(),
+            key_agents: Vec::new(),
         };
         for text in flags.list("secret") {
             let (id, value) = secret(text)?;
             inputs.secrets.insert(id, value);
         }
         for text in flags.list("ssh") {
-            let (id, socket) = agent(text)?;
-            inputs.agents.insert(id, socket);
+            inputs.agent(text)?;
         }
         for text in flags.list("build-context") {
             inputs.other_context(text)?;
         }
         inputs.context(&flags.operands[0], flags.get("file").filter(|file| !file.is_empty()))?;
         Ok(inputs)
+    }
+
+    /// Reads `default`, `ID=SOCKET` or `ID=KEY[,KEY...]`.
+    fn agent(&mut self, text: &str) -> Result<()> {
+        let (id, path) = match text.split_once('=') {
+            Some((id, path)) => (id, path.to_owned()),
+            None => {
+                let path = std::env::var("SSH_AUTH_SOCK").ok().filter(|path| !path.is_empty());
+                let path = path.ok_or_else(|| {
+                    anyhow!("invalid empty ssh agent socket: make sure SSH_AUTH_SOCK is set")
+                })?;
+                (text, path)
+            }
+        };
+
+        let socket = match std::fs::metadata(&path) {
+            Ok(data) if data.file_type().is_socket() => PathBuf::from(path),
+            Err(error) if !path.contains(',') => return Err(open_error("open", &path, &error)),
+            _ => {
+                let agent = KeyAgent::start(&Vec::from_iter(path.split(',')))?;
+                let socket = agent.socket();
+                self.key_agents.push(agent);
+                socket
+            }
+        };
+        let socket = socket.canonicalize().context("find the agent's socket")?;
+        self.agents.insert(id.to_owned(), socket);
+        Ok(())
     }
 
     fn context(&mut self, operand: &str, file: Option<&str>) -> Result<()> {
@@ -213,31 +245,6 @@ fn secret(text: &str) -> Result<(String, Vec<u8>)> {
         },
     };
     Ok((id.to_owned(), value))
-}
-
-/// `default`, or `ID=SOCKET`.
-fn agent(text: &str) -> Result<(String, PathBuf)> {
-    use std::os::unix::fs::FileTypeExt;
-    let (id, path) = match text.split_once('=') {
-        Some((id, path)) => (id, PathBuf::from(path)),
-        None => {
-            let path = std::env::var("SSH_AUTH_SOCK").ok().filter(|path| !path.is_empty());
-            let path = path.ok_or_else(|| {
-                anyhow!("invalid empty ssh agent socket: make sure SSH_AUTH_SOCK is set")
-            })?;
-            (text, PathBuf::from(path))
-        }
-    };
-    let data = std::fs::metadata(&path)
-        .map_err(|error| open_error("open", &path.to_string_lossy(), &error))?;
-    if !data.file_type().is_socket() {
-        bail!(
-            "--ssh {text}: {} is not an SSH agent socket (key files are not supported: add them with ssh-add)",
-            path.display()
-        );
-    }
-    let path = path.canonicalize().context("find the agent's socket")?;
-    Ok((id.to_owned(), path))
 }
 
 /// Whether these are the first bytes of an archive, compressed or not.

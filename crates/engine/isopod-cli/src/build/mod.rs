@@ -4,6 +4,7 @@ pub(crate) mod bundle;
 mod cache;
 mod display;
 mod inputs;
+mod key_agent;
 mod listing;
 mod output;
 mod prune;
@@ -70,7 +71,7 @@ static FLAGS: &[Flag] = &[
     list("security-opt", ' ', "Security options for RUN"),
     typed("shm-size", ' ', "bytes", "Size of /dev/shm for RUN"),
     boolean("squash", ' ', "Squash the new layers into one"),
-    list("ssh", ' ', "SSH agent for RUN --mount=type=ssh (default, or ID=SOCKET)"),
+    list("ssh", ' ', "SSH agent for RUN --mount=type=ssh (default, ID=SOCKET or ID=KEY)"),
     list("tag", 't', "Image name (NAME[:TAG])"),
     text("target", ' ', "Build stage to build"),
     list("ulimit", ' ', "Resource limit for RUN (NAME=SOFT[:HARD])")
