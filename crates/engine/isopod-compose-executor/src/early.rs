@@ -1,12 +1,14 @@
 //! Docker Compose's order of `up`: it creates all containers, and then starts them.
 //!
 //! The order shows in more than `ps -a`. An image fills an empty volume when a container is created,
-//! so a job that starts afterwards finds those files.
+//! so a job that starts afterwards finds those files. Compose also stops the dependents with
+//! `restart: true` of a service before it replaces that service.
 
 use std::path::Path;
 
-use isopod_compose::{Plan, Project, Service, Step};
+use isopod_compose::{Plan, Project, Service, Step, service_of};
 
+use crate::jobs::scheduled_service;
 use crate::observe::text;
 
 /// Changes a plan of `up` so that a new container waits for its dependencies to start, and no longer
@@ -30,6 +32,57 @@ pub fn create_early(project: &Project, plan: &mut Plan) {
         after.sort_unstable();
         after.dedup();
     }
+}
+
+/// Changes a plan of `up` so that a dependent with `restart: true` stops before its dependency is
+/// replaced, and never runs without it. Services that are updated `start-first` stay up.
+pub fn stop_dependents_first(project: &Project, plan: &mut Plan) {
+    let names: Vec<String> = (plan.steps.iter())
+        .filter_map(|(step, _)| match step {
+            Step::Restart(name) | Step::Recreate { name, .. } => Some(name.clone()),
+            _ => None,
+        })
+        .collect();
+
+    for name in names {
+        let Some(dependent) = service_of(project, &name) else { continue };
+        if dependent.starts_first() || scheduled_service(project, &name).is_some() {
+            continue;
+        }
+        let Some(&first) = replacements_below(project, dependent, plan).first() else { continue };
+
+        // The dependent runs for as long as the replacement waits for something else.
+        let after = plan.steps[first].1.clone();
+        insert(plan, first, Step::Stop(name.clone()), after);
+        for replacement in replacements_below(project, dependent, plan) {
+            plan.steps[replacement].1.push(first);
+        }
+        for (step, _) in &mut plan.steps {
+            if *step == Step::Restart(name.clone()) {
+                *step = Step::Start(name.clone());
+            }
+        }
+    }
+}
+
+/// Returns the steps that take away a container of one of a service's dependencies with `restart: true`.
+fn replacements_below(project: &Project, dependent: &Service, plan: &Plan) -> Vec<usize> {
+    let dependencies = dependent.dependencies();
+    let is_needed = |name: &str| {
+        dependencies.iter().any(|dependency| dependency.restart && dependency.service == name)
+            && project.service(name).is_some_and(|service| !service.starts_first())
+    };
+    let replaces =
+        |step: &Step| matches!(step, Step::Recreate { service, .. } if is_needed(service));
+    (0..plan.steps.len()).filter(|index| replaces(&plan.steps[*index].0)).collect()
+}
+
+/// Inserts a step, and renumbers the references to those behind it.
+fn insert(plan: &mut Plan, index: usize, step: Step, after: Vec<usize>) {
+    for earlier in plan.steps.iter_mut().flat_map(|(_, after)| after) {
+        *earlier += usize::from(*earlier >= index);
+    }
+    plan.steps.insert(index, (step, after));
 }
 
 /// Reports whether a step provides a new container's network or volume, or frees its name.

@@ -95,4 +95,6 @@ pub enum Status {
     Built,
     /// The container is being restarted.
     Restarting,
+    /// The image was pulled.
+    Pulled,
 }

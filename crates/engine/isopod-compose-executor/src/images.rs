@@ -141,7 +141,9 @@ pub async fn ensure_images<'a>(
             service: service.name.clone(),
             action: format!("pull {image}"),
             source,
-        })
+        })?;
+        executor.status(Object::Image, image, Status::Pulled);
+        Ok::<(), Error>(())
     };
     for action in plan_images(executor, services, options).await? {
         match action {

@@ -66,7 +66,7 @@ pub use disk::{current_directory, read_env_files};
 #[doc(hidden)]
 pub use drift::changed_volumes;
 #[doc(hidden)]
-pub use early::create_early;
+pub use early::{create_early, stop_dependents_first};
 pub use error::{BoxError, Error};
 pub use event::{Event, Object, Reporter, Status};
 pub use execute::Executor;

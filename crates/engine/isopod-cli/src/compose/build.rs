@@ -15,7 +15,7 @@ use isopod_compose_executor::{
 };
 use tempfile::NamedTempFile;
 
-use super::console::{Console, warn};
+use super::console::{self, Console, warn};
 use super::each;
 use super::project::{PROJECT, load_without_env};
 use super::ship::ship;
@@ -38,7 +38,7 @@ static BUILD_FLAGS: &[Flag] = &[
     boolean("quiet", 'q', "Hide the build output"),
     boolean("push", ' ', "Push the images of services that name one"),
     text("sbom", ' ', "Attach an SBOM attestation (true, or generator=IMAGE)"),
-    list("ssh", ' ', "SSH agent for RUN --mount=type=ssh: default, or ID=SOCKET"),
+    list("ssh", ' ', "SSH agent for RUN --mount=type=ssh: default, ID=SOCKET or ID=KEY"),
     typed("memory", 'm', "bytes", "Memory limit of RUN"),
     boolean("with-dependencies", ' ', "Build dependencies too"),
 ];
@@ -161,12 +161,12 @@ pub(super) struct Images<'a> {
 
 impl<'a> Images<'a> {
     pub(super) fn new(session: &'a Rc<Session>, project: &'a Project, flags: &Parsed) -> Self {
-        let quiet = flags.on("quiet") || flags.get("progress") == Some("quiet");
+        let quiet = flags.on("quiet") || console::progress(flags) == Some("quiet");
         let quiet_build = quiet || flags.on("quiet-build");
         let progress = if quiet_build {
             Some("quiet")
         } else {
-            flags.get("progress").filter(|mode| *mode != "json")
+            console::progress(flags).filter(|mode| *mode != "json")
         };
         let options = progress.map(|mode| format!("--progress={mode}")).into_iter().collect();
         let quiet_pull = quiet || flags.on("quiet-pull");

@@ -217,7 +217,12 @@ fn variables(project: &Project, format: Option<&str>) -> Result<String> {
         (name, document)
     }));
     match format {
-        Some("json") => Ok(serde_json::to_string_pretty(&documents)? + "\n"),
+        Some("json") => {
+            let formatter = serde_json::ser::PrettyFormatter::with_indent(b"    ");
+            let mut serializer = serde_json::Serializer::with_formatter(Vec::new(), formatter);
+            serde::Serialize::serialize(&documents, &mut serializer)?;
+            Ok(String::from_utf8(serializer.into_inner())? + "\n")
+        }
         Some("yaml") => Ok(documents.values().map(VariableDocument::to_yaml).collect()),
         None | Some("table") => {
             let rows = documents.values().map(|document| {

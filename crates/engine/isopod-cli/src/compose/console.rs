@@ -25,7 +25,7 @@ pub(super) struct Console {
 
 impl Console {
     pub(super) fn new(flags: &Parsed) -> Self {
-        Self { quiet: flags.get("progress") == Some("quiet"), yes: flags.on("yes"), started: None }
+        Self { quiet: progress(flags) == Some("quiet"), yes: flags.on("yes"), started: None }
     }
 
     /// Creates an executor that reports here, with the options that the flags set.
@@ -83,6 +83,14 @@ impl Reporter for Console {
         let _ = std::io::stdin().lock().take(1024).read_line(&mut answer);
         matches!(answer.trim().to_lowercase().as_str(), "y" | "yes")
     }
+}
+
+/// Returns the mode of `--progress`, or else that of `COMPOSE_PROGRESS` if it is a known one.
+pub(super) fn progress(flags: &Parsed) -> Option<&str> {
+    flags.get("progress").or_else(|| {
+        let variable = std::env::var("COMPOSE_PROGRESS").ok()?;
+        ["auto", "plain", "tty", "quiet"].into_iter().find(|mode| *mode == variable)
+    })
 }
 
 /// Prints a warning.

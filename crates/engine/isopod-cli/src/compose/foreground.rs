@@ -11,7 +11,7 @@ use isopod_base::times::Timestamp;
 use isopod_client::api::{LogOptions, optional};
 use isopod_compose::{Node, Observed, Plan, Project, ordered};
 use isopod_compose_executor::{Error, Executor, Labeled, Watcher, containers, observe};
-use isopod_docker_types::ContainerSummary;
+use isopod_docker_types::{ContainerInspect, ContainerState, ContainerSummary, Filters};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::mpsc::UnboundedReceiver;
 use tokio::task::JoinSet;
@@ -277,6 +277,46 @@ impl<'a> Foreground<'a> {
     }
 }
 
+/// The exits of a container that was restarted before its state could be read.
+struct Exits<'a> {
+    session: &'a Session,
+    id: &'a str,
+    /// The start of the last run that has been seen.
+    since: Timestamp,
+    /// Whether the exit of that run has been printed.
+    has_announced_first: bool,
+}
+
+impl Exits<'_> {
+    /// Returns the times and codes of the unprinted exits before the run that `state` describes.
+    async fn missed(&mut self, state: &ContainerState) -> Vec<(Timestamp, i64)> {
+        let started = Timestamp::parse(&state.started_at).ok();
+        let Some(started) = started.filter(|started| *started > self.since) else {
+            return Vec::new();
+        };
+        let since = logs::unix_time(std::mem::replace(&mut self.since, started));
+        let announced = usize::from(std::mem::take(&mut self.has_announced_first));
+
+        let mut filters = Filters::default();
+        filters.add("container", self.id);
+        filters.add("event", "die");
+        let until = logs::unix_time(started);
+        // A limited socket may refuse events. Only lines about the past are lost then.
+        let Ok(mut events) = self.session.client.events(&filters, &since, &until).await else {
+            return Vec::new();
+        };
+
+        let mut exits = Vec::new();
+        while let Ok(Some(event)) = events.next().await {
+            let code = event.actor.attributes.get("exitCode").and_then(|code| code.parse().ok());
+            exits.extend(
+                code.map(|code: i64| (Timestamp::from_nanos(event.time_nano.into()), code)),
+            );
+        }
+        exits.into_iter().skip(announced).collect()
+    }
+}
+
 /// Prints a container's log across its restarts. Returns its exit code, or `None` if it was removed.
 async fn follow(
     session: &Session,
@@ -286,7 +326,16 @@ async fn follow(
     timestamps: bool,
 ) -> Result<Option<i32>> {
     let containers = session.client.containers();
+    let name = logs::short_name(container);
+    let announce = |code: i64, next: &str| match prefix {
+        Some(_) => writeln!(stdout(), "{name} exited with code {code}{next}")
+            .context("write to standard output"),
+        None => Ok(()),
+    };
+
+    let mut exits = Exits { session, id: &container.id, since, has_announced_first: false };
     loop {
+        let requested = Timestamp::now();
         let options = LogOptions {
             follow: true,
             timestamps,
@@ -302,16 +351,25 @@ async fn follow(
         if !printed {
             optional(containers.wait(&container.id).await)?;
         }
-        let Some(state) =
-            optional(containers.inspect(&container.id).await)?.map(|container| container.state)
+        let Some(ContainerInspect { state, restart_count, .. }) =
+            optional(containers.inspect(&container.id).await)?
         else {
             return Ok(None);
         };
-        if prefix.is_some() && (!state.running || state.restarting) {
-            let name = logs::short_name(container);
-            let next = if state.restarting { " (restarting)" } else { "" };
-            writeln!(stdout(), "{name} exited with code {}{next}", state.exit_code)
-                .context("write to standard output")?;
+
+        let missed = if restart_count > 0 { exits.missed(&state).await } else { Vec::new() };
+        for (_, code) in &missed {
+            announce(*code, " (restarting)")?;
+        }
+        // The log has ended with the first exit after its request, so the runs since are unread.
+        if let Some((time, _)) = missed.iter().find(|(time, _)| printed && *time > requested) {
+            since = *time;
+            continue;
+        }
+
+        if !state.running || state.restarting {
+            announce(state.exit_code, if state.restarting { " (restarting)" } else { "" })?;
+            exits.has_announced_first = true;
         }
         if !state.running && !state.restarting {
             return Ok(Some(i32::try_from(state.exit_code).unwrap_or(1)));

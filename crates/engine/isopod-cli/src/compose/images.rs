@@ -6,7 +6,7 @@ use std::rc::Rc;
 use anyhow::{Context, Result, bail};
 use isopod_client::api::optional;
 use isopod_compose::ordered;
-use isopod_compose_executor::{Event, Labeled, Reporter, containers};
+use isopod_compose_executor::{Event, Labeled, Object, Reporter, Status, containers};
 
 use super::cluster::{self, CLUSTER, Location};
 use super::console::{Console, warn};
@@ -106,20 +106,25 @@ async fn pull(session: Rc<Session>, flags: Parsed) -> Result<i32> {
         let only_missing = missing
             || (matches!(policy, "missing" | "if_not_present")
                 && !with_tag(image).ends_with(":latest"));
-        if skipped
-            || !pulled.insert(image)
-            || (only_missing && optional(session.client.images().inspect(image).await)?.is_some())
-        {
+        if skipped || !pulled.insert(image) {
             continue;
         }
+        if only_missing && optional(session.client.images().inspect(image).await)?.is_some() {
+            let note = format!("Image {image} Skipped Image is already present locally");
+            console.report(Event::Watch(&note));
+            continue;
+        }
+
+        console.report(Event::Status(Object::Image, image, Status::Pulling));
         let platform = project.platform_of(service).unwrap_or_default();
-        let result = pull_image(&session, &with_tag(image), platform, !flags.on("quiet")).await;
+        let result = pull_image(&session, &with_tag(image), platform, !console.quiet).await;
         match result.with_context(|| format!("service {}: pull {image}", service.name)) {
             Err(error) if flags.on("ignore-pull-failures") || buildable => {
                 warn(isopod_base::chain(error.as_ref()));
                 to_build.extend(service.at("build").map(|_| service.name.as_str()));
             }
-            result => result?,
+            Err(error) => return Err(error),
+            Ok(()) => console.report(Event::Status(Object::Image, image, Status::Pulled)),
         }
     }
 

@@ -1,5 +1,6 @@
 //! `compose logs`, and the prefixed log lines that `up` prints too.
 
+use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
 use std::rc::Rc;
@@ -8,7 +9,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail};
 use isopod_base::times::Timestamp;
 use isopod_client::api::{LogOptions, OutputStream};
-use isopod_compose_executor::{Labeled, containers};
+use isopod_compose_executor::{Labeled, containers, label_filter};
 use isopod_docker_types::ContainerSummary;
 use isopod_log_archive::Selection;
 use tokio::task::JoinSet;
@@ -78,13 +79,20 @@ async fn run(session: Rc<Session>, flags: Parsed) -> Result<i32> {
     };
 
     let index = flags.int("index").filter(|index| *index > 0);
+    // Without `--file`, the name stands for services that have no container yet too.
+    let is_by_name = project.files.is_empty()
+        || flags.get("project-name").is_some() && flags.list("file").is_empty();
     let select = async || {
         let mut all = containers(&session.client, &project.name).await?;
         all.retain(|container| {
-            is_selected(&project, &services, container)
+            (is_by_name && services.is_empty() || is_selected(&project, &services, container))
                 && index.is_none_or(|index| i64::from(container.number()) == index)
         });
         anyhow::Ok(all)
+    };
+    let starts = match options.follow {
+        true => Starts::watch(&session, &project.name).await,
+        false => Starts::default(),
     };
     let all = select().await?;
     let width = all.iter().map(|container| short_name(container).len()).max().unwrap_or(0);
@@ -132,17 +140,18 @@ async fn run(session: Rc<Session>, flags: Parsed) -> Result<i32> {
             tokio::time::sleep(RETURN_GRACE).await;
         }
         for container in select().await? {
-            // A container's first run may begin and end between two polls.
-            let is_new = container.state != "created" && started.insert(container.id.clone());
-            if !is_new && !matches!(container.state.as_str(), "running" | "restarting") {
+            let is_first_run = container.state != "created" && started.insert(container.id.clone());
+            if ends.get(&container.id) == Some(&None) {
+                continue;
+            }
+            // A run may begin and end between two polls.
+            let has_run = starts.take(&container.id) || is_first_run;
+            if !has_run && !matches!(container.state.as_str(), "running" | "restarting") {
                 continue;
             }
 
-            let since = match ends.insert(container.id.clone(), None) {
-                Some(None) => continue,
-                Some(Some(end)) => unix_time(end),
-                None => String::new(),
-            };
+            let end = ends.insert(container.id.clone(), None).flatten();
+            let since = end.map(unix_time).unwrap_or_default();
             tasks.spawn_local(show(
                 container,
                 LogOptions { since, tail: String::new(), ..options.clone() },
@@ -150,6 +159,35 @@ async fn run(session: Rc<Session>, flags: Parsed) -> Result<i32> {
         }
     }
     Ok(0)
+}
+
+/// The containers of a project that the engine has reported as started.
+#[derive(Default)]
+struct Starts(Rc<RefCell<BTreeSet<String>>>);
+
+impl Starts {
+    /// Follows the engine's events. A limited socket may refuse them, which leaves only the polls.
+    async fn watch(session: &Session, project: &str) -> Self {
+        let mut filters = label_filter(project);
+        filters.add("type", "container");
+        filters.add("event", "start");
+
+        let starts = Self::default();
+        if let Ok(mut events) = session.client.events(&filters, "", "").await {
+            let ids = starts.0.clone();
+            tokio::task::spawn_local(async move {
+                while let Ok(Some(event)) = events.next().await {
+                    ids.borrow_mut().insert(event.actor.id);
+                }
+            });
+        }
+        starts
+    }
+
+    /// Reports whether a container has started since the last call.
+    fn take(&self, id: &str) -> bool {
+        self.0.borrow_mut().remove(id)
+    }
 }
 
 /// Prints the lines of the project's removed containers.

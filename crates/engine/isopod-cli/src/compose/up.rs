@@ -10,6 +10,7 @@ use anyhow::{Context, Result, anyhow, bail};
 use isopod_compose::{MAX_SCALE, Plan, Project, Service, UpOptions, ordered};
 use isopod_compose_executor::{
     Executor, ImageAction, Watcher, create_early, ensure_images, plan_images, plan_up, routes,
+    stop_dependents_first,
 };
 
 use super::build::{IMAGE_FLAGS, Images, image_options};
@@ -381,6 +382,7 @@ async fn plan(
     let mut plan = plan_up(executor, options, flags.on("always-recreate-deps")).await?;
     if mode == Mode::Compose {
         create_early(project, &mut plan);
+        stop_dependents_first(project, &mut plan);
     }
     Ok(plan)
 }
