@@ -17,6 +17,8 @@ use crate::{Node, cluster_ips, parse_valid, protocol_number, usable, valid_port}
 
 /// Services with this label belong to another proxy.
 const PROXY_NAME_LABEL: &str = "service.kubernetes.io/service-proxy-name";
+/// kube-proxy does not watch Services with this label.
+const HEADLESS_LABEL: &str = "service.kubernetes.io/headless";
 const SOURCE_RANGES_ANNOTATION: &str = "service.beta.kubernetes.io/load-balancer-source-ranges";
 /// The cluster IP of a Service with this annotation forwards every protocol and port.
 const ALL_PORTS_ANNOTATION: &str = "isopod.io/all-ports";
@@ -240,9 +242,9 @@ impl Routing<'_> {
     }
 }
 
-/// Returns whether another proxy than ours implements a Service.
+/// Returns whether a Service is left to another proxy than ours, or to none.
 pub(super) fn is_foreign(service: &Service) -> bool {
-    service.label(PROXY_NAME_LABEL).is_some()
+    service.label(PROXY_NAME_LABEL).or(service.label(HEADLESS_LABEL)).is_some()
 }
 
 /// Returns the load balancer's addresses that packets arrive for.
