@@ -5,7 +5,7 @@ use std::io::ErrorKind;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
-use crate::{Error, at, local, mounts};
+use crate::{Error, at, device, local, mounts};
 
 /// `ROOT/pods/UID`.
 #[derive(Debug, Clone)]
@@ -89,7 +89,8 @@ impl PodDirectory {
     /// Removes the mount points of persistent data without entering them. The kernel refuses that
     /// for one that was mounted after all, as by a `mount.nfs` that outlasted its pod.
     fn remove_mount_points(&self) -> Result<(), Error> {
-        let folders = [local::PLUGIN, "nfs"].map(|plugin| fs::read_dir(self.volume(plugin, "")));
+        let plugins = [local::PLUGIN, device::STAGING, "nfs"];
+        let folders = plugins.map(|plugin| fs::read_dir(self.volume(plugin, "")));
         for entry in folders.into_iter().flatten().flatten().flatten() {
             let removed = fs::remove_dir(entry.path());
             if removed.is_err_and(|error| error.kind() == ErrorKind::ResourceBusy) {

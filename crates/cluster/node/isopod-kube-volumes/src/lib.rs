@@ -14,6 +14,7 @@
 
 mod atomic_writer;
 pub mod csi;
+mod device;
 mod directory;
 mod group;
 mod host_path;
@@ -30,6 +31,8 @@ use std::path::{Path, PathBuf};
 #[doc(hidden)]
 pub use atomic_writer::create_mount_point;
 pub use atomic_writer::{File, Payload, write_payload};
+#[doc(hidden)]
+pub use device::LocalDevice;
 pub use directory::{Medium, PodDirectory, create_volume};
 pub use host_path::check_host_path;
 #[doc(hidden)]

@@ -36,7 +36,7 @@ pub(crate) enum Error {
     OnAnotherNode(String),
     #[error("path {0:?} does not exist")]
     NoPath(PathBuf),
-    #[error("{0:?} must be a directory, or with volumeMode Block a block device")]
+    #[error("{0:?} must be a block device, since the volume has volumeMode Block")]
     WrongFileType(PathBuf),
 
     #[error("driver name {0} not found in the list of registered CSI drivers")]

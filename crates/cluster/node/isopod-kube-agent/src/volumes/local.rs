@@ -10,10 +10,11 @@ use std::path::PathBuf;
 use isopod_kube_pods::typed::Pod;
 use isopod_kube_types::Meta;
 use isopod_kube_types::core::{self, LocalVolumeSource, PersistentVolume, PodPhase, VolumeMode};
-use isopod_kube_volumes::LocalVolume;
+use isopod_kube_volumes::{LocalDevice, LocalVolume, is_mount_point};
 
 use super::persistent::ClaimUse;
 use super::{Consumer, Error, Occasion, Volume};
+use crate::blocking;
 
 /// Sets a volume up. Containers mount its own path, so they also see the mounts inside it.
 pub(super) async fn mount(
@@ -22,14 +23,18 @@ pub(super) async fn mount(
     source: &LocalVolumeSource,
     used: &ClaimUse<'_>,
 ) -> Result<Volume, Error> {
-    // `fsType` is for a device that is to be formatted, which the check below refuses.
-    let LocalVolumeSource { path, fs_type: _, other: _ } = source;
+    let LocalVolumeSource { path, fs_type, other: _ } = source;
     let path = PathBuf::from(path);
     let is_block = persistent.spec.volume_mode == Some(VolumeMode::Block);
 
     let metadata = std::fs::metadata(&path).map_err(|_| Error::NoPath(path.clone()))?;
-    if metadata.file_type().is_block_device() != is_block {
-        return Err(Error::WrongFileType(path));
+    match (metadata.file_type().is_block_device(), is_block) {
+        (true, false) => {
+            let device = LocalDevice::new(persistent.name(), &path, fs_type.as_deref());
+            return mount_device(consumer, persistent, device, metadata.rdev(), used).await;
+        }
+        (false, true) => return Err(Error::WrongFileType(path)),
+        (true, true) | (false, false) => {}
     }
     if !persistent.spec.mount_options.is_empty() {
         let message = format!("The mountOptions of the local volume at {path:?} are not applied");
@@ -44,6 +49,38 @@ pub(super) async fn mount(
     } else if consumer.occasion == Occasion::Start {
         consumer.apply_fs_group(&volume).await?;
     }
+    Ok(volume)
+}
+
+/// Mounts the file system on a device, and then treats its root like the directory of any volume.
+async fn mount_device(
+    consumer: &Consumer<'_>,
+    persistent: &PersistentVolume,
+    device: LocalDevice,
+    device_number: u64,
+    used: &ClaimUse<'_>,
+) -> Result<Volume, Error> {
+    let worker = consumer.worker;
+    let path = device.mount_point(&worker.directory);
+    let volume = Volume { path, is_read_only: used.is_read_only, ..Volume::default() };
+    let _exclusive = worker.agent.volume_locks.lock(format!("local-device/{device_number}")).await;
+
+    if !is_mount_point(&volume.path) {
+        // These are two tasks, so that no mount follows once the pod has gone during the formatting.
+        if !used.is_read_only {
+            let device = device.clone();
+            blocking(move || device.format_if_blank()).await?;
+        }
+        let staged = blocking({
+            let (device, directory) = (device.clone(), worker.directory.clone());
+            let options = persistent.spec.mount_options.clone();
+            move || device.stage(&directory, &options)
+        });
+
+        let staged = Volume { path: staged.await?, ..volume.clone() };
+        mount_directory(consumer, persistent.name(), &used.claim.name, &staged).await?;
+    }
+    device.unstage(&worker.directory)?;
     Ok(volume)
 }
 
