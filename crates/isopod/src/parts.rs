@@ -159,6 +159,8 @@ pub(crate) const PARTS: &[Part] = &[
     Part::internal("build-step", isopod_build::step_main),
     #[cfg(feature = "engine")]
     Part::internal("port-forwarder", isopod_network::forwarder_main),
+    #[cfg(feature = "engine")]
+    Part::internal("dns-holder", isopod_network::dns::holder_main),
 ];
 
 /// Runs the engine. The registry runs inside its process, because it shares the engine's store.

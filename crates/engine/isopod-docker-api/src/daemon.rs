@@ -191,6 +191,7 @@ async fn daemon(
         engine.stop_containers_for_shutdown().await;
     } else {
         tracing::info!("containers keep running");
+        engine.hold_dns_queries().await;
     }
     engine.shutdown().await;
     tracing::info!("stopped");

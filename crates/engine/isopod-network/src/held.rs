@@ -44,7 +44,8 @@ pub(crate) fn release(file: &Path) {
     let _ = std::fs::remove_file(file);
 }
 
-fn running_pid(file: &Path) -> Option<Pid> {
+/// Returns the process of this file, if it runs.
+pub(crate) fn running_pid(file: &Path) -> Option<Pid> {
     let pid = std::fs::read_to_string(file).ok()?.trim().parse().ok()?;
     Pid::from_raw(pid).filter(|_| is_running(file))
 }

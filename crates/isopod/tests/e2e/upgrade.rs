@@ -114,3 +114,28 @@ fn an_upgrade_drops_no_connection() {
         assert_eq!(line, expected.to_string(), "the log has a gap");
     }
 }
+
+#[test]
+fn a_lookup_waits_for_the_next_engine() {
+    let name = "a_lookup_waits_for_the_next_engine";
+    let Some(machine) = Machine::new() else { return skip(name, "needs root and busybox") };
+    let shared = machine.path("shared");
+    std::fs::create_dir(&shared).expect("a directory");
+    let isopod = |arguments: &[&str]| machine.ok(&super::isopod(), arguments, &shared);
+    // A query that waits shows as the receive queue of the socket on 127.0.0.11.
+    let script = "until [ -e /shared/go ]; do usleep 10000; done
+        { ping -c 1 asker >/dev/null; echo $? >/shared/status; } &
+        while grep -q ' 0B00007F:.* 00000000:0000 07 00000000:00000000 ' /proc/net/udp; do usleep 10000; done
+        touch /shared/asked; wait; cat /shared/status";
+    let volume = format!("--volume={}:/shared", shared.display());
+    isopod(&["network", "create", "own"]);
+    isopod(&["run", "-d", "--name=asker", "--network=own", &volume, "demo", "sh", "-c", script]);
+
+    isopod(&["system", "shutdown"]);
+    std::fs::write(shared.join("go"), "").expect("writes");
+    Limited::HANG.until("the query", || shared.join("asked").exists()).expect("it is sent");
+    assert!(!shared.join("status").exists(), "the lookup has ended without an engine");
+
+    isopod(&["wait", "asker"]);
+    assert_eq!(isopod(&["logs", "asker"]).trim(), "0");
+}

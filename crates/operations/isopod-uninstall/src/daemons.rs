@@ -26,9 +26,20 @@ pub(crate) fn survey(installation: &Installation) -> Result<Vec<Step>> {
         SUPERVISING.iter().position(|part| *part == process.part).unwrap_or(SUPERVISING.len())
     });
 
-    let step =
-        |process: Process| Step::new(format!("stop {process}"), move || process.stop(GRACE_PERIOD));
+    let step = |process: Process| {
+        let exec_root = installation.exec_root.clone().filter(|_| process.part == "engine");
+        Step::new(format!("stop {process}"), move || {
+            process.stop(GRACE_PERIOD)?;
+            exec_root.as_deref().map_or(Ok(()), stop_dns_holder)
+        })
+    };
     Ok(ours.into_iter().map(step).collect())
+}
+
+/// Stops the process that an engine starts as it ends, and that the survey therefore cannot see.
+fn stop_dns_holder(exec_root: &Path) -> Result<()> {
+    let is_holder = |process: &Process| process.part == "dns-holder" && process.has_open(exec_root);
+    Process::all().into_iter().filter(is_holder).try_for_each(|holder| holder.stop(GRACE_PERIOD))
 }
 
 fn is_ours(installation: &Installation, process: &Process, all: &[Process]) -> bool {
@@ -38,6 +49,7 @@ fn is_ours(installation: &Installation, process: &Process, all: &[Process]) -> b
     match process.part.as_str() {
         "engine" => installation.is_engine(process),
         "engine-keeper" => children.any(|child| installation.is_engine(child)),
+        "dns-holder" => installation.exec_root.iter().any(|root| process.has_open(root)),
         "swarm-member" => process.names_file_in(&installation.data_root),
         "server" | "agent" => clusters().any(|cluster| runs_cluster(process, cluster, all)),
         // These would start the engine again.

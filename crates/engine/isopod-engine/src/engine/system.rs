@@ -19,6 +19,16 @@ impl Engine {
         self.networks.close_if_idle();
     }
 
+    /// Lets containers' DNS queries wait for the next engine. Call it just before the process ends.
+    #[doc(hidden)]
+    pub async fn hold_dns_queries(&self) {
+        let networks = Arc::clone(&self.networks);
+        if let Err(error) = crate::background::blocking(move || networks.hold_resolvers()).await {
+            let error = error.full_message();
+            tracing::warn!(%error, "containers' DNS queries fail until the next engine has started");
+        }
+    }
+
     /// The configuration it was opened with.
     #[must_use]
     pub fn config(&self) -> &Config {

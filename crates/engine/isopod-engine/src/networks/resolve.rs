@@ -9,10 +9,12 @@ use crate::GATEWAY_NETWORK;
 use crate::background::blocking;
 use crate::container_store::{Container, Record, split_link};
 use crate::error::Result;
+use isopod_base::lock;
 use isopod_network::Namespace;
-use isopod_network::dns::{ADDRESS, Names, Sockets, Upstream};
+use isopod_network::dns::{ADDRESS, HeldSockets, Names, Sockets, Upstream, hold_sockets};
 use std::net::IpAddr;
-use std::sync::{Arc, Weak};
+use std::path::Path;
+use std::sync::{Arc, Mutex, Weak};
 
 /// Characters of a container's id that are a name of it.
 const SHORT_ID: usize = 12;
@@ -235,8 +237,12 @@ impl NetworkService {
 
     /// Takes up the name services of containers that run.
     pub(super) async fn resume_names(self: &Arc<Self>) {
+        let service = Arc::clone(self);
+        let held = blocking(move || Ok(HeldSockets::take(&service.config.exec_root))).await;
+        let held = Arc::new(Mutex::new(held.unwrap_or_default()));
+
         for container in self.containers.all() {
-            if let Err(error) = self.resume_names_of(&container).await {
+            if let Err(error) = self.resume_names_with(&container, Arc::clone(&held)).await {
                 tracing::warn!(container = %container.id, error = %error.full_message(), "cannot start the container's DNS server");
             }
         }
@@ -247,19 +253,33 @@ impl NetworkService {
         self: &Arc<Self>,
         container: &Arc<Container>,
     ) -> Result<()> {
+        self.resume_names_with(container, Arc::default()).await
+    }
+
+    async fn resume_names_with(
+        self: &Arc<Self>,
+        container: &Arc<Container>,
+        held: Arc<Mutex<HeldSockets>>,
+    ) -> Result<()> {
         let record = container.record();
         let served = self.resolvers().contains_key(&record.id);
         if served || !record.state.status.is_alive() || !self.has_resolver(&record) {
             return Ok(());
         }
-        let service = Arc::clone(self);
+
         let sockets = blocking(move || {
             let namespace = Namespace::of_process(record.state.pid)?;
-            service.open_resolver(&record, &namespace)
+            Ok(Sockets::reopen(&namespace, record.host.privileged, &mut lock(&held))?)
         });
-        match sockets.await? {
-            Some(sockets) => self.serve_names(container, sockets),
-            None => Ok(()),
+        self.serve_names(container, sockets.await?)
+    }
+
+    /// Lets containers' queries wait for the next engine; blocks.
+    pub(crate) fn hold_resolvers(&self) -> Result<()> {
+        if self.resolvers().is_empty() {
+            return Ok(());
         }
+        let program = self.config.program.as_deref().unwrap_or(Path::new("/proc/self/exe"));
+        Ok(hold_sockets(program, &self.config.exec_root, std::process::id())?)
     }
 }

@@ -4,11 +4,14 @@
 //! of the host or to those that the container names, byte for byte as it was asked.
 
 mod answer;
+mod handover;
 mod iptables;
 mod server;
 mod sockets;
 
 pub use answer::{Answer, Names, answer};
+#[doc(hidden)]
+pub use handover::{HeldSockets, hold_sockets, holder_main};
 pub use isopod_dns_server::failure;
 pub use server::{Resolver, Upstream};
 pub use sockets::Sockets;

@@ -3,7 +3,7 @@
 //! They have ports of the kernel's choice, and a rule in the namespace sends there what is sent to
 //! port 53: so the container can run a name server of its own on all of its addresses.
 
-use super::{ADDRESS, iptables};
+use super::{ADDRESS, HeldSockets, iptables};
 use crate::error::{Error, Result};
 use crate::namespace::Namespace;
 use crate::nft::{Batch, Direction, Hook, IPV4, Rule};
@@ -30,22 +30,41 @@ pub struct Sockets {
 impl Sockets {
     /// Opens them, in the place of whatever an engine before this one has left.
     pub fn open(namespace: &Namespace) -> Result<Self> {
-        Self::bind(namespace, false)
+        Self::bind(namespace, false, None)
     }
 
     /// Like [`Self::open`], and adds Docker's iptables rules for a container that may rewrite them.
     #[doc(hidden)]
     pub fn open_with_iptables(namespace: &Namespace) -> Result<Self> {
-        Self::bind(namespace, true)
+        Self::bind(namespace, true, None)
     }
 
-    fn bind(namespace: &Namespace, has_iptables: bool) -> Result<Self> {
+    /// Like the other two, but continues with the previous engine's sockets if they were held.
+    #[doc(hidden)]
+    pub fn reopen(
+        namespace: &Namespace,
+        has_iptables: bool,
+        held: &mut HeldSockets,
+    ) -> Result<Self> {
+        Self::bind(namespace, has_iptables, held.claim(namespace))
+    }
+
+    fn bind(
+        namespace: &Namespace,
+        has_iptables: bool,
+        inherited: Option<(UdpSocket, TcpListener)>,
+    ) -> Result<Self> {
         let first_choice = if has_iptables { STABLE_PORT } else { 0 };
         let addresses = [first_choice, 0].map(|port| SocketAddr::from((ADDRESS, port)));
         namespace.run(|| {
             let failed = || Error::system("bind the container's DNS server");
-            let udp = UdpSocket::bind(&addresses[..]).map_err(failed())?;
-            let tcp = TcpListener::bind(&addresses[..]).map_err(failed())?;
+            let (udp, tcp) = match inherited {
+                Some(sockets) => sockets,
+                None => {
+                    let udp = UdpSocket::bind(&addresses[..]).map_err(failed())?;
+                    (udp, TcpListener::bind(&addresses[..]).map_err(failed())?)
+                }
+            };
             udp.set_nonblocking(true).map_err(failed())?;
             tcp.set_nonblocking(true).map_err(failed())?;
             let ports = [

@@ -221,7 +221,7 @@ upgrade_one_server() {
 
 upgrade() {
     next_package
-    with_downtime upgrade_one_server
+    without_downtime upgrade_one_server
 }
 
 add_machines() {
