@@ -193,7 +193,7 @@ impl Supervisors {
         container: &Container,
         link: &Arc<Link>,
     ) -> Result<Replaced> {
-        if let Some(exited) = recorded_exit(link) {
+        if let Some(exited) = self.finish_recorded_exit(container, link).await {
             return Ok(Replaced::Ended(exited));
         }
 
@@ -217,22 +217,36 @@ impl Supervisors {
             Ok((_, State { exited: Some(exited), .. })) => Ok(Replaced::Ended(exited)),
             Ok((control, _)) => Ok(Replaced::Running(control)),
             // A supervisor that finds the process gone records that and exits at once.
-            Err(error) => recorded_exit(link).map(Replaced::Ended).ok_or(error),
+            Err(error) => {
+                self.finish_recorded_exit(container, link).await.map(Replaced::Ended).ok_or(error)
+            }
         }
     }
 
-    /// Kills a container for which no supervisor can be started.
-    pub(super) async fn give_up(&self, container: &Container) -> Exited {
-        tracing::error!(container = %container.id, "no supervisor can be started; killing the container");
+    /// Returns the exit that a supervisor has recorded. It deletes the container only after that, so
+    /// it may still be at it, or may have died in between.
+    async fn finish_recorded_exit(&self, container: &Container, link: &Link) -> Option<Exited> {
+        let exited = recorded_exit(link)?;
+        self.remove_runtime_state(container).await;
+        Some(exited)
+    }
+
+    /// Ends a container's supervisor, and removes the state that would keep it from starting again.
+    async fn remove_runtime_state(&self, container: &Container) {
         let directory = self.config.exec_dir(&container.id);
         let runtime = self.runtime.clone();
         let id = container.id.clone();
         cleanup(move || {
             end_supervisor(&directory);
-            // Runtime state that stayed would keep the container from starting again.
             runtime.remove(&id);
         })
         .await;
+    }
+
+    /// Kills a container for which no supervisor can be started.
+    pub(super) async fn give_up(&self, container: &Container) -> Exited {
+        tracing::error!(container = %container.id, "no supervisor can be started; killing the container");
+        self.remove_runtime_state(container).await;
 
         Exited {
             exit_code: 255,
