@@ -171,6 +171,9 @@ async fn daemon(
         "starting up"
     );
     host::log_warnings();
+    if settings.has_unused_tls {
+        tracing::warn!("tlsverify has no effect: add --host tcp://ADDRESS:2376 to open a port");
+    }
     let engine = Engine::open_with(settings.engine, settings.open_options).await;
     let engine = engine.map_err(DaemonError::Open)?;
     for start in additions.front_ends {

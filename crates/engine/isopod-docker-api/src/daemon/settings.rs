@@ -39,6 +39,8 @@ pub(crate) struct Settings {
     pub(crate) raw_logs: bool,
     pub(crate) json_logs: bool,
     pub(crate) validate_only: bool,
+    /// Whether `tlsverify` is on although no address uses TLS. dockerd would open a port then.
+    pub(crate) has_unused_tls: bool,
 }
 
 impl Settings {
@@ -67,7 +69,7 @@ impl Settings {
             *directory = std::path::absolute(&*directory).map_err(DaemonError::Runtime)?;
         }
         let one = |flag: &str| values.get(flag).and_then(|values| values.last());
-        let hosts = match values.get("host") {
+        let hosts: Vec<Host> = match values.get("host") {
             Some(hosts) => {
                 let tls = Tls::new(&values, given.as_dockerd)?;
                 hosts.iter().map(|text| host(text, &tls)).collect::<Result<_, _>>()?
@@ -80,7 +82,9 @@ impl Settings {
             false => one("log-level").map_or(Ok(LevelFilter::INFO), |text| log_level(text))?,
         };
         engine.live.debug = log_level >= LevelFilter::DEBUG;
+        let has_tcp = hosts.iter().any(|host| matches!(host, Host::Tcp { .. }));
         Ok(Self {
+            has_unused_tls: on("tlsverify")? && !has_tcp,
             open_options: open_options(&values, given.as_dockerd)?,
             prefers_classic_builds: is_feature_off(&values, "buildkit"),
             hosts,
