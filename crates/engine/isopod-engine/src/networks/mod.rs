@@ -92,6 +92,8 @@ struct Entry {
     reservations: services::Reservations,
     /// The reserved addresses whose replicas run at another, with that other.
     redirects: BTreeMap<Ipv4Addr, Ipv4Addr>,
+    /// The reserved addresses that a successor is taking over, with its own.
+    handovers: BTreeMap<Ipv4Addr, Ipv4Addr>,
 }
 
 impl Entry {
@@ -109,7 +111,8 @@ impl Entry {
             })
             .collect();
         let reservations = services::Reservations::default();
-        Self { network, addresses, recorded, reservations, redirects: BTreeMap::new() }
+        let (redirects, handovers) = Default::default();
+        Self { network, addresses, recorded, reservations, redirects, handovers }
     }
 
     fn release(&mut self, address: IpAddr) {

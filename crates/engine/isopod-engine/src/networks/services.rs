@@ -133,11 +133,44 @@ impl NetworkService {
     /// Returns the address by which other containers are to know the one at `address`.
     pub(super) fn service_address(&self, network_id: &str, address: IpAddr) -> IpAddr {
         let index = self.lock();
-        let mut redirects =
-            index.by_id.get(network_id).into_iter().flat_map(|entry| &entry.redirects);
+        let entry = index.by_id.get(network_id).into_iter();
+        let mut redirects = entry.flat_map(|entry| entry.redirects.iter().chain(&entry.handovers));
         redirects
             .find(|(_, actual)| **actual == address)
             .map_or(address, |(from, _)| (*from).into())
+    }
+
+    /// Makes DNS give the predecessor's reserved addresses for its successor, before that has the
+    /// service's names.
+    ///
+    /// The redirect is then the only switch. If DNS gave the successor's own address in between, a
+    /// client could get the new release and then the old one, and nginx could keep that address.
+    pub(super) fn begin_handover(&self, predecessor: &Record, successor: &Record) {
+        for endpoint in predecessor.networks.endpoints.values() {
+            let mut others = successor.networks.endpoints.values();
+            let other = others.find(|other| other.network_id == endpoint.network_id);
+            let address = other.and_then(|other| ipv4_of(other.active.as_ref()?));
+
+            if let Some(address) = address
+                && let Some(replica) = replica_of(predecessor, endpoint)
+                && let Some(entry) = self.lock().by_id.get_mut(&endpoint.network_id)
+                && let Some(&reserved) = entry.reservations.addresses.get(&replica)
+            {
+                entry.handovers.insert(reserved, address);
+            }
+        }
+    }
+
+    /// Installs the redirects to a successor, which then need no handover.
+    pub(super) async fn finish_handover(self: &Arc<Self>, successor: &Record) {
+        self.update_services().await;
+
+        for endpoint in successor.networks.endpoints.values() {
+            let address = endpoint.active.as_ref().and_then(ipv4_of);
+            if let Some(entry) = self.lock().by_id.get_mut(&endpoint.network_id) {
+                entry.handovers.retain(|_, actual| Some(*actual) != address);
+            }
+        }
     }
 
     /// Forgets the redirects of a container whose namespace is gone.

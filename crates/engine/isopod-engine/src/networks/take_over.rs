@@ -100,6 +100,7 @@ impl NetworkService {
         let (service, records) = (Arc::clone(self), (before.clone(), after.clone()));
         let published = blocking(move || service.move_ports(&records.0, &records.1)).await?;
 
+        self.begin_handover(&before, &after);
         // For a moment both have the aliases, so that these never fail to resolve.
         let new_record = new.change(|record| {
             record.name.clone_from(&before.name);
@@ -123,18 +124,24 @@ impl NetworkService {
                 .for_each(|endpoint| endpoint.settings.aliases.clear());
         });
 
-        let mut batch = Batch::new();
-        for record in [&new_record, &old_record] {
-            self.containers.release_name(&record.name);
-            self.containers.reserve_name(&record.name, &record.id)?;
-            batch = batch.put(record.key(), record.to_bytes());
-        }
-        journal::commit(&self.journal, batch).await?;
-        self.update_services().await;
+        let committed = self.commit_renamed([&new_record, &old_record]).await;
+        self.finish_handover(&new_record).await;
+        committed?;
 
         self.containers.emit(old, "rename", &[("oldName", format!("/{}", new_record.name))]);
         self.containers.emit(new, "rename", &[("oldName", format!("/{}", old_record.name))]);
         Ok(())
+    }
+
+    /// Stores two records that have swapped their names.
+    async fn commit_renamed(&self, records: [&Record; 2]) -> Result<()> {
+        let mut batch = Batch::new();
+        for record in records {
+            self.containers.release_name(&record.name);
+            self.containers.reserve_name(&record.name, &record.id)?;
+            batch = batch.put(record.key(), record.to_bytes());
+        }
+        journal::commit(&self.journal, batch).await
     }
 
     /// Publishes the ports of `new` and withdraws those of `old`, wholly or not at all. A port of the
