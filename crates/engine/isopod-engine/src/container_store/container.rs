@@ -23,6 +23,8 @@ pub(crate) struct Container {
     pub(crate) life: watch::Sender<Life>,
     /// The way to its supervisor, while it runs.
     pub(crate) link: Mutex<Option<Arc<Link>>>,
+    /// Whether its supervisor has reported its exit. The record follows once its network is released.
+    has_exited: AtomicBool,
     /// Each consumer of its output holds a receiver.
     pub(crate) audience: watch::Sender<()>,
     /// Clients that attached before the start.
@@ -93,6 +95,7 @@ impl Container {
             signalling: tokio::sync::Mutex::new(()),
             life: watch::channel(life).0,
             link: Mutex::new(None),
+            has_exited: AtomicBool::new(false),
             audience: watch::Sender::new(()),
             waiting: Mutex::new(Vec::new()),
             health: Mutex::new(None),
@@ -147,16 +150,24 @@ impl Container {
         lock(&self.link).clone()
     }
 
-    pub(crate) fn set_link(&self, link: Option<Arc<Link>>) {
-        *lock(&self.link) = link;
+    pub(crate) fn set_link(&self, link: Arc<Link>) {
+        *lock(&self.link) = Some(link);
+        self.has_exited.store(false, Ordering::SeqCst);
+    }
+
+    /// Drops the link to a supervisor that has reported the container's exit.
+    pub(crate) fn end_link(&self) {
+        self.has_exited.store(true, Ordering::SeqCst);
+        *lock(&self.link) = None;
     }
 
     /// Returns the link to the supervisor, or an error if the container does not run.
     pub(crate) fn running_link(&self) -> Result<Arc<Link>> {
-        if !self.status().is_alive() {
+        let link = self.link();
+        if !self.status().is_alive() || self.has_exited.load(Ordering::SeqCst) {
             return Err(Error::not_running(&self.id));
         }
-        self.link().ok_or_else(|| {
+        link.ok_or_else(|| {
             Error::new(
                 crate::ErrorKind::Unavailable,
                 format_args!(
@@ -185,5 +196,22 @@ impl Container {
     /// container that keeps restarting would nest without end.
     pub(crate) fn detached_span(&self) -> Span {
         tracing::info_span!(parent: None, "container", container = %self.id)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_container_does_not_run_while_its_exit_is_recorded() {
+        let mut record = Record::default();
+        record.state.status = Status::Running;
+        let container = Container::new(record);
+        let refusal = || container.running_link().err().expect("it has no link").to_string();
+        assert!(refusal().contains("try again"), "{}", refusal());
+
+        container.end_link();
+        assert!(refusal().contains("is not running"), "{}", refusal());
     }
 }

@@ -100,7 +100,7 @@ impl TaskService {
         );
 
         let operation = container.operation.lock().await;
-        container.set_link(None);
+        container.end_link();
         self.health.end_health(container);
 
         let lived = container.record().state.started_at.map_or(Duration::ZERO, |started| {

@@ -157,7 +157,7 @@ impl TaskService {
         link: Arc<Link>,
         control: Option<Control>,
     ) {
-        container.set_link(Some(Arc::clone(&link)));
+        container.set_link(Arc::clone(&link));
         self.health.begin_health(container);
         let monitor = Arc::clone(self).monitor(Arc::clone(container), link, control, None);
         tokio::spawn(monitor.instrument(container.detached_span()));

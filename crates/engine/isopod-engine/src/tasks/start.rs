@@ -104,7 +104,7 @@ impl TaskService {
             }
             state.stopped_by_user = false;
         });
-        container.set_link(Some(Arc::clone(&started.link)));
+        container.set_link(Arc::clone(&started.link));
         container.set_alive(true);
         tracing::debug!(pid = record.state.pid, "the container's process runs");
 
