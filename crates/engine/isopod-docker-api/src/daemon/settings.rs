@@ -39,7 +39,7 @@ pub(crate) struct Settings {
     pub(crate) raw_logs: bool,
     pub(crate) json_logs: bool,
     pub(crate) validate_only: bool,
-    /// Whether `tlsverify` is on although no address uses TLS. dockerd would open a port then.
+    /// Whether `tlsverify` is on although no address uses TLS.
     pub(crate) has_unused_tls: bool,
 }
 
@@ -74,7 +74,10 @@ impl Settings {
                 let tls = Tls::new(&values, given.as_dockerd)?;
                 hosts.iter().map(|text| host(text, &tls)).collect::<Result<_, _>>()?
             }
-            None => vec![Host::Unix(default_socket(&engine, given.as_dockerd))],
+            None => {
+                let socket = Host::Unix(default_socket(&engine, given.as_dockerd));
+                [socket].into_iter().chain(default_port(&values, given.as_dockerd)).collect()
+            }
         };
         let on = |flag: &str| one(flag).map_or(Ok(false), |text| switch(flag, text));
         let log_level = match on("debug")? {
@@ -345,6 +348,13 @@ fn host(text: &str, tls: &Tls) -> Result<Host, DaemonError> {
         _ if text.starts_with('/') => Ok(Host::Unix(text.into())),
         _ => Err(invalid("host", text, "expected unix:///PATH, tcp://ADDRESS:PORT or fd://")),
     }
+}
+
+/// dockerd serves `localhost:2376` if it has `tlsverify` and no host. Without usable certificates the
+/// engine still starts on its socket, and warns.
+fn default_port(values: &Values, as_dockerd: bool) -> Option<Host> {
+    let tls = Tls::new(values, as_dockerd).ok().filter(|_| as_dockerd)?;
+    host("tcp://localhost", &tls).ok()
 }
 
 fn default_socket(engine: &Config, as_dockerd: bool) -> PathBuf {
