@@ -32,6 +32,8 @@ pub mod leases;
 pub mod network;
 mod node;
 mod placement;
+#[doc(hidden)]
+pub mod plugins;
 mod pod;
 mod record;
 pub mod rollout;

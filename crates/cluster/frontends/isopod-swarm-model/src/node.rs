@@ -19,7 +19,7 @@ use crate::json::{read_object, view};
 use crate::labels::{ATTRIBUTE_PREFIX, AVAILABILITY, ENGINE_PREFIX, HOSTNAME, PORT};
 use crate::placement::{WIREGUARD_ATTRIBUTE, attribute_label, attribute_value};
 use crate::spec::{Availability, NodeSpec, Pairs, Platform, Role};
-use crate::{Kind, Record, derive_id, status};
+use crate::{Kind, Record, derive_id, plugins, status};
 
 /// The annotation of a Node that exchanges pod traffic only through WireGuard.
 const WIREGUARD_KEY: &str = "isopod.io/wireguard-public-key";
@@ -199,6 +199,9 @@ impl Node {
     pub fn describe(&self) -> Value {
         let node = self.view();
         let capacity = |name| node.status.capacity.get(name).copied().unwrap_or_default();
+        let volumes = plugins::volume_drivers(self).map(|name| ("Volume", name));
+        let plugins = [("Network", "overlay")].into_iter().chain(volumes);
+        let plugins = plugins.map(|(kind, name)| json!({"Type": kind, "Name": name}));
         let description = NodeDescription {
             hostname: self.hostname().to_owned(),
             platform: self.platform(),
@@ -209,7 +212,7 @@ impl Node {
             engine: json!({
                 "EngineVersion": self.object.annotation("isopod.io/version"),
                 "Labels": self.labels_of_engine(),
-                "Plugins": [{"Type": "Network", "Name": "overlay"}, {"Type": "Volume", "Name": "local"}],
+                "Plugins": Vec::from_iter(plugins),
             }),
         };
 

@@ -1,6 +1,6 @@
 //! The part of a task's pod that the planners read, and the patches that they write.
 
-use isopod_kube_types::core::{Affinity, PodPhase, PodSchedulingGate};
+use isopod_kube_types::core::{Affinity, NodeSelectorOperator, PodPhase, PodSchedulingGate};
 use isopod_kube_types::meta::ObjectMeta;
 use isopod_kube_types::{Meta, message};
 
@@ -56,16 +56,19 @@ impl TaskPod {
     pub(crate) fn target_node(&self) -> Option<&str> {
         let selector = self.spec.affinity.as_ref()?.node_affinity.as_ref()?.required.as_ref()?;
         let by_name = selector.node_selector_terms.first()?.match_fields.first()?;
-        by_name.values.first().map(String::as_str)
+        let is_chosen = by_name.operator != Some(NodeSelectorOperator::NotIn);
+        by_name.values.first().filter(|_| is_chosen).map(String::as_str)
     }
 }
 
 impl PodPatch {
-    /// Removes the swarm's scheduling gate, and leaves any other.
-    pub(crate) fn open_gate(&mut self) {
+    /// Removes the swarm's scheduling gate, and leaves any other. Only until then can the pod's
+    /// affinity be narrowed.
+    pub(crate) fn open_gate(&mut self, affinity: Option<Box<Affinity>>) {
         let mut gate = PodSchedulingGate { name: GATE.to_owned(), ..Default::default() };
         gate.other.insert("$patch", "delete".into());
-        self.spec = Some(Scheduling { scheduling_gates: vec![gate], ..Default::default() });
+        self.spec =
+            Some(Scheduling { scheduling_gates: vec![gate], affinity, ..Default::default() });
     }
 
     pub(crate) fn opens_gate(&self) -> bool {

@@ -11,6 +11,7 @@ use isopod_kube_types::{Json, Meta};
 use serde_json::{Value, json};
 
 use crate::json::{read_object, view};
+use crate::plugins::Shortage;
 use crate::pod::{PodPatch, TaskPod};
 use crate::spec::{RestartCondition, RestartPolicy, TaskSpec, UpdateOrder, duration};
 use crate::status::State;
@@ -262,8 +263,14 @@ impl<'a> Planner<'a> {
             return Some(self.now.elapsed_at(due));
         }
 
+        // A change of a node's plugins makes a new plan.
+        let shortage = Shortage::of(pod, self.observed);
+        if shortage.blocked_nodes.is_some() {
+            return None;
+        }
+
         patch.metadata.finalizers.push(labels::FINALIZER.to_owned());
-        patch.open_gate();
+        patch.open_gate(shortage.narrow(pod));
         None
     }
 

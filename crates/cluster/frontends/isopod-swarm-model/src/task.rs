@@ -9,6 +9,7 @@ use serde_json::{Value, json};
 
 use crate::json::{edit, edit_metadata, read_object, view, without_nulls};
 use crate::leases::{Holder, Table};
+use crate::plugins::Shortage;
 use crate::pod::TaskPod;
 use crate::spec::{Availability, NetworkAttachment, TaskSpec};
 use crate::status::{self, State, TaskStatus};
@@ -203,7 +204,10 @@ impl<'a> Observed<'a> {
                 "shutdown".clone_into(&mut task.desired);
             }
         } else if pod.is_gated() {
-            "ready".clone_into(&mut task.desired);
+            match Shortage::of(pod, self).obstacle() {
+                Some(obstacle) => status.err = Some(obstacle),
+                None => "ready".clone_into(&mut task.desired),
+            }
         }
 
         if task.ended.is_none() && self.is_lost(&task.node) {

@@ -15,7 +15,8 @@ use crate::events::Events;
 use crate::member::{Member, Paths};
 use crate::store::Store;
 use crate::{
-    attachments, autolock, encryption, events, http, leases, lock, process, reconciler, roles,
+    attachments, autolock, encryption, events, http, leases, lock, plugins, process, reconciler,
+    roles,
 };
 
 const NOT_A_MANAGER: &str = "This node is not a swarm manager. Worker nodes can't be used to view or modify cluster state. Please run this command on a manager node or promote the current node to a manager.";
@@ -103,6 +104,7 @@ impl Daemon {
         tasks.spawn(roles::follow(Arc::clone(self), Arc::clone(&session)));
         tasks.spawn(attachments::sweep(Arc::clone(self)));
         tasks.spawn(leases::follow(self.paths.clone(), Arc::clone(&session)));
+        tasks.spawn(plugins::report(self.paths.clone(), Arc::clone(&session)));
         if session.member.is_manager {
             tasks.spawn(reconciler::run(Arc::clone(&session)));
             tasks.spawn(encryption::follow(self.paths.clone(), Arc::clone(&session)));

@@ -24,6 +24,7 @@ mod http;
 mod leases;
 mod member;
 mod membership;
+mod plugins;
 mod process;
 mod reconciler;
 mod roles;

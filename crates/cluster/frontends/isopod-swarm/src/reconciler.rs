@@ -12,6 +12,7 @@ use isopod_kube_types::core::Pod;
 use isopod_swarm_model::document::POD_RANGE;
 use isopod_swarm_model::json::{edit_metadata, read_object};
 use isopod_swarm_model::labels::{self, NAMESPACE};
+use isopod_swarm_model::plugins::VOLUME_DRIVERS;
 use isopod_swarm_model::slots::{self, Step};
 use isopod_swarm_model::{
     Error, Kind, Node, NodeView, Observed, Record, Result, Service, assignment, attachment,
@@ -136,7 +137,8 @@ async fn lead(store: Store) {
             let is_encrypted = has_wireguard(node);
             let node: NodeView = read_object(node);
             let ready = node.ready().map(|ready| ready.status.clone());
-            (node.metadata.labels, node.spec, ready, is_encrypted)
+            let drivers = node.metadata.annotations.get(VOLUME_DRIVERS).cloned();
+            (node.metadata.labels, node.spec, ready, is_encrypted, drivers)
         };
         (change.old.as_ref().map(essence) != change.new.as_ref().map(essence))
             .then_some(Work::Nodes)

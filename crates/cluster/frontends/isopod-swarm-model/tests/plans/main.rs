@@ -4,6 +4,7 @@
 mod assignments;
 mod leases;
 mod nodes;
+mod plugins;
 mod records;
 mod updates;
 
