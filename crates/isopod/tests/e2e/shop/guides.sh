@@ -174,7 +174,10 @@ ci() {
     serves | grep '"release": "3"'
 }
 
-back_up() { without_downtime follow back-up; }
+back_up() {
+    without_downtime follow back-up
+    [ "$(on a isopod backup --dry-run 2>&1 | grep -c 'not on this machine')" = 0 ]
+}
 
 # note_backup: makes the backup that the guide's placeholder stands for.
 note_backup() {

@@ -39,8 +39,8 @@ pub(super) struct Inventory {
     /// The bind mounts, by their real paths.
     pub(super) binds: BTreeMap<PathBuf, Bind>,
     links: BTreeSet<Link>,
-    /// The files that projects have read, and that do not exist.
-    pub(super) missing_files: BTreeSet<PathBuf>,
+    /// The files that projects have read, and that do not exist, each with its project.
+    pub(super) missing_files: BTreeMap<PathBuf, Option<String>>,
     patterns: Vec<String>,
     used_patterns: BTreeSet<String>,
 }
@@ -377,7 +377,7 @@ impl Inventory {
     }
 
     fn warn_of_missing_files(&mut self) {
-        for path in std::mem::take(&mut self.missing_files) {
+        for path in std::mem::take(&mut self.missing_files).into_keys() {
             if !self.is_excluded(&path.display().to_string()) {
                 warn(format!("the project's file {} is not on this machine", path.display()));
             }

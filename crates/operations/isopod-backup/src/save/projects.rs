@@ -36,7 +36,10 @@ impl Inventory {
         let inventory = &application.inventory;
         let directory = Some(inventory.directory.as_path()).filter(|it| it.is_absolute());
 
-        if !inventory.is_remote {
+        if inventory.is_remote {
+            // Its containers' labels name the client's files, which nobody expects on this machine.
+            self.missing_files.retain(|_, owner| owner.as_deref() != project);
+        } else {
             inventory.files.iter().for_each(|file| self.add_project_file(file, project));
             directory.iter().for_each(|directory| self.add_environment_files(directory, project));
         }
@@ -104,7 +107,7 @@ impl Inventory {
 
     fn add_project_file(&mut self, file: &Path, project: Option<&str>) {
         if !file.exists() {
-            self.missing_files.insert(file.to_owned());
+            self.missing_files.insert(file.to_owned(), project.map(str::to_owned));
         } else if holds_data(&resolved(file)) {
             self.add_existing_path(file, project);
         }
