@@ -13,12 +13,13 @@ use isopod_compose::{
 use isopod_compose_executor::{
     BoxError, Event, ImageOptions, ImageSource, Object, Reporter, Status,
 };
+use isopod_docker_types::Info;
 use tempfile::NamedTempFile;
 
 use super::console::{self, Console, warn};
-use super::each;
 use super::project::{PROJECT, load_without_env};
 use super::ship::ship;
+use super::{each, releases};
 use crate::args::{Flag, Parsed, boolean, list, text, typed};
 use crate::commands::{Command, Operands};
 use crate::image::pull_image;
@@ -190,6 +191,16 @@ impl<'a> Images<'a> {
     /// Builds an image for the session's engine: on this machine, if that engine is behind SSH.
     async fn provide(&self, service: &Service, platforms: &[String]) -> Result<()> {
         if let Some(local) = self.local_builder(service).await {
+            if self.is_built_on_server(&local, service).await {
+                match self.provide_on_server(service, platforms).await {
+                    Ok(()) => return Ok(()),
+                    Err(error) => warn(format!(
+                        "service {} is built here: the build failed on the server: {error:#}",
+                        service.name
+                    )),
+                }
+            }
+
             match self.build_on(&local, service, platforms, false).await {
                 Ok(id) => return self.ship_from(&local, service, &id).await,
                 // The build may need an image or a network that only the server has.
@@ -199,9 +210,35 @@ impl<'a> Images<'a> {
                 )),
             }
         }
+        self.provide_on_server(service, platforms).await
+    }
+
+    async fn provide_on_server(&self, service: &Service, platforms: &[String]) -> Result<()> {
         let id = self.build_on(self.session, service, platforms, false).await?;
         self.record(service, &id).await;
         Ok(())
+    }
+
+    /// Reports whether the server has built a service's present image itself, as it does for a push.
+    ///
+    /// Two machines give the same files different image IDs. So a build here would replace an
+    /// unchanged service, a database too, at each change between a CI job and a laptop.
+    async fn is_built_on_server(&self, local: &Session, service: &Service) -> bool {
+        let server = &self.session.client;
+        let Ok(image) = server.images().inspect(&self.project.image_of(service)).await else {
+            return false;
+        };
+        if local.client.images().inspect(&image.id).await.is_ok() {
+            return false;
+        }
+
+        // Otherwise another client may have sent it. A server that does not tell is left alone.
+        let record = releases::find_record(self.session, &self.project.name).await;
+        let (Ok(Some(record)), Ok(info)) = (record, server.get::<Info>("/info").await) else {
+            return false;
+        };
+        let on_server = format!("@{}", info.name);
+        record.releases.iter().any(|release| release.author.name.ends_with(&on_server))
     }
 
     /// Returns this machine's engine, if it should build for the session's, which is behind SSH.

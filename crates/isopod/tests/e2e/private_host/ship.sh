@@ -61,3 +61,14 @@ serves two one two
 
 remote down
 is 0 copies
+
+# Once the server has built a project, as for a CI job, this machine's `up` replaces nothing either.
+mkdir ../pushed
+cd ../pushed || exit
+printf 'FROM demo\nRUN cat /proc/sys/kernel/random/uuid >/id\nCMD ["sleep", "9999"]\n' >Dockerfile
+echo 'services: {db: {build: ., init: true}}' >compose.yaml
+remote import ../rootfs.tar demo
+ssh server.test 'isopod up --build -d'
+running=$(remote ps -q)
+for _ in 1 2; do isopod up --host ssh://server.test; done
+is "$running" remote ps -q
