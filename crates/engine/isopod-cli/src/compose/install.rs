@@ -2,7 +2,7 @@
 
 use std::io::{BufRead, Read, Write};
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, anyhow, bail, ensure};
 use isopod_client::install::{install, probe};
 use isopod_compose_executor::{Event, Reporter};
 
@@ -53,6 +53,15 @@ pub(super) async fn ensure_engine(session: &Session, flags: &Parsed) -> Result<(
         warn("the server has no systemd, so nothing starts the engine after a reboot");
     }
     Ok(())
+}
+
+/// Replaces the error of a request by its cause, if that is a server without isopod.
+pub(super) async fn explain(session: &Session, error: anyhow::Error) -> anyhow::Error {
+    let endpoint = &session.client.endpoint;
+    if endpoint.is_ssh() && probe(endpoint).await.is_ok_and(|machine| !machine.has_isopod) {
+        return anyhow!("{endpoint} has no isopod: install its package there");
+    }
+    error
 }
 
 fn is_confirmed(session: &Session) -> Result<bool> {

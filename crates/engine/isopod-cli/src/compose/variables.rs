@@ -14,7 +14,7 @@ use isopod_compose_executor::find_project;
 
 use super::project::{PROJECT_WITH_SHORT_FORMS, lookup};
 use super::pushed::{self, Source};
-use super::{application, releases, up};
+use super::{application, install, releases, up};
 use crate::args::{Flag, Parsed, boolean, reparse, spell, text};
 use crate::commands::{Command, Operands};
 use crate::output::{ago, align, stderr, stdout};
@@ -87,7 +87,11 @@ struct Row<'a> {
 async fn set(session: Rc<Session>, flags: Parsed) -> Result<i32> {
     let values = read_values(flags.operands.first())?;
     let name = project_name(&flags)?;
-    let stored = chosen(fetch(&session, &name).await?, &flags);
+    let stored = match fetch(&session, &name).await {
+        Ok(variables) => chosen(variables, &flags),
+        // This may be the first command that a new server gets.
+        Err(error) => return Err(install::explain(&session, error).await),
+    };
 
     let mut changes = BTreeMap::new();
     for (key, value) in values {

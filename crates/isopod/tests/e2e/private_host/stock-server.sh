@@ -25,6 +25,7 @@ write() {
 write 9001
 
 fails 'add --install' isopod up --host ssh://me@server.test
+fails 'has no isopod' sh -c 'echo value | isopod env set --host ssh://me@server.test --no-release KEY'
 test ! -e /usr/bin/isopod
 fails 'no such image: demo' isopod up --host ssh://me@server.test --install
 test -f /usr/lib/systemd/system/isopod.service
