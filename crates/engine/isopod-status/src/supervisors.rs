@@ -31,8 +31,9 @@ pub(crate) fn unattended(all: &[Process]) -> Option<Report> {
     let summary = format!("no engine, but {} running", count(ids.len(), "container"));
     let named = ids[..ids.len().min(IDS_NAMED_MAX)].join(" ");
     let more = if ids.len() > IDS_NAMED_MAX { " …" } else { "" };
-    let line =
-        format!("{named}{more}: no restart policy or health check applies until the engine starts");
+    let line = format!(
+        "{named}{more}: no DNS, restart policy or health check works until the engine starts: run `isopod ps`"
+    );
     let faults = vec![Fault::new("unattended containers", line)];
     Some(Report::running("containers", summary, faults, json!({"unattendedContainers": ids})))
 }
