@@ -1,4 +1,5 @@
-//! The state of scheduled services, as both targets report it. docs/jobs.md has the JSON.
+//! The state of scheduled services, as both targets report it.
+//! docs/reference/apps/jobs.md has the JSON.
 
 use isopod_base::times::Timestamp;
 use serde::{Deserialize, Serialize};
