@@ -54,6 +54,7 @@ services:
   db:
     <<: *servers
     user: postgres
+    init: true
     command: [start-postgres]
     stop_signal: SIGINT
     secrets: [db_password]

@@ -163,9 +163,9 @@ impl HealthService {
             ..CreateExec::default()
         };
         let id = self.execs.create_exec(&container.id, request).await?;
-        let guard = Probe { service: self, id: &id };
         let start = self.execs.start_exec(&id, StartExec::default());
         let attached = tokio::time::timeout(PROBE_START_TIMEOUT, start).await.map_err(|_| {
+            self.execs.kill_exec(&id);
             let message = format!("timed out starting health check for container {}", container.id);
             Error::new(ErrorKind::Internal, message)
         })??;
@@ -178,13 +178,13 @@ impl HealthService {
             }
         };
         if tokio::time::timeout(limit, read).await.is_err() {
+            // Only a timeout kills a check, and the engine's stop does not. A killed shell leaves its
+            // child to process 1, and PostgreSQL takes that child's death for a crash of its own.
+            self.execs.kill_exec(&id);
             return Ok(None);
         }
 
-        let exit_code = self.execs.exec(&id).await?.exit_code.unwrap_or(-1);
-        // The probe has ended, so there is nothing to kill.
-        std::mem::forget(guard);
-        Ok(Some(exit_code))
+        Ok(Some(self.execs.exec(&id).await?.exit_code.unwrap_or(-1)))
     }
 
     fn note_health(
@@ -248,18 +248,6 @@ fn duration(nanos: i64, usual: Duration) -> Duration {
     match u64::try_from(nanos) {
         Ok(0) | Err(_) => usual,
         Ok(nanos) => Duration::from_nanos(nanos),
-    }
-}
-
-/// Kills the process of a check that took too long.
-struct Probe<'a> {
-    service: &'a Arc<HealthService>,
-    id: &'a str,
-}
-
-impl Drop for Probe<'_> {
-    fn drop(&mut self) {
-        self.service.execs.kill_exec(self.id);
     }
 }
 

@@ -53,6 +53,16 @@ fn uninstall_leaves_alone_what_is_not_its_own() {
 }
 
 #[test]
+fn dockerd_with_tlsverify_serves_its_default_port() {
+    run("dockerd-tls");
+}
+
+#[test]
+fn the_engines_stop_kills_no_health_check() {
+    run("health-restart");
+}
+
+#[test]
 fn a_rootless_engine_deploys_and_uninstalls() {
     run("rootless");
 }

@@ -208,7 +208,7 @@ mod tests {
         let mut record = Record::default();
         record.state.status = Status::Running;
         let container = Container::new(record);
-        let refusal = || container.running_link().err().expect("it has no link").to_string();
+        let refusal = || container.running_link().expect_err("it has no link").to_string();
         assert!(refusal().contains("try again"), "{}", refusal());
 
         container.end_link();
