@@ -14,6 +14,7 @@ mod objects;
 mod plan;
 mod release;
 pub(crate) mod rollback;
+mod secrets;
 mod selection;
 mod space;
 mod transfer;

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use super::cluster::{ClaimStep, saved_claims};
 use super::selection::Selection;
 use super::transfer::Transfer;
-use super::{Outline, Session, objects};
+use super::{Outline, Session, objects, secrets};
 use crate::cluster::{
     self, Cluster, HOSTNAME_LABEL, Node, PersistentVolume, PersistentVolumeClaim, VOLUME_DATA,
 };
@@ -215,7 +215,16 @@ impl<'a> NamespacePlan<'a> {
                         .obstacles
                         .push(format!("{label}: it is being deleted; wait until it is gone"));
                 }
-                Some(_) => outline.step("keep", format!("{label}: it exists")),
+                Some(current) => {
+                    if !self.claims.is_empty() && secrets::have_changed(&object, &current) {
+                        warn(format!(
+                            "{label} keeps secrets that are newer than this backup. A restored \
+                             database expects its old password: return to that, for a compose \
+                             project with `isopod rollback RELEASE`"
+                        ));
+                    }
+                    outline.step("keep", format!("{label}: it exists"));
+                }
                 None => {
                     let volume_name = objects::text(&object, "/spec/volumeName");
                     let is_here =
