@@ -59,9 +59,24 @@ build_released() (
     rm -rf "$tree"
 )
 
+# build_last_release: makes the package of 1b831ed8 in $ISOPOD_LAST_RELEASE. It is optimised, since it
+# runs the shop under emulation.
+build_last_release() (
+    [ ! -d "$ISOPOD_LAST_RELEASE" ] || exit 0
+    tree=$ISOPOD_LAST_RELEASE-sources
+    mkdir -p "$tree"
+    git archive 1b831ed8 | tar -C "$tree" -x || exit
+    cd "$tree" || exit
+    unset CARGO_TARGET_DIR ISOPOD_BIN
+    scripts/package --fast --format deb out || exit
+    mv out "$ISOPOD_LAST_RELEASE"
+    rm -rf "$tree"
+)
+
 part_tests() {
-    export ISOPOD_RELEASED="$target/de186f59"
+    export ISOPOD_RELEASED="$target/de186f59" ISOPOD_LAST_RELEASE="$target/1b831ed8"
     step "The release that the upgrades start from builds" build_released
+    step "The release that the shop's upgrades start from builds" build_last_release
     need faketime postgresql qemu-user redis-tools tcpdump wireguard-go wireguard-tools qemu-system-arm qemu-user-static
     # Built here, where no test's time limit applies. With a test's variables, cargo would start over.
     [ "$(uname -m)" != x86_64 ] || step "The arm64 package builds" scripts/package --arch arm64 --fast "$target/arm64"

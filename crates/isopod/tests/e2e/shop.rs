@@ -1,6 +1,6 @@
 //! `examples/shop` on the engine and on the cluster: see the scripts in `shop/`.
 
-mod long {
+pub(super) mod long {
     use std::path::{Path, PathBuf};
     use std::process::Command;
 
@@ -98,7 +98,7 @@ mod long {
     }
 
     /// Returns an archive of Debian with the shop's packages, which is built once.
-    fn base_image(example: &Path) -> PathBuf {
+    pub(crate) fn base_image(example: &Path) -> PathBuf {
         let path = Path::new(env!("CARGO_TARGET_TMPDIR")).join("shop-base.tar");
         let lock = std::fs::File::create(path.with_extension("lock")).expect("a lock file");
         lock.lock().expect("the lock");

@@ -1,6 +1,8 @@
 //! The package on a stock Debian in a virtual machine: systemd, shared mounts, cgroup v2, AppArmor,
 //! a distribution's kernel and a firewall.
 
+mod repository;
+
 use std::path::Path;
 use std::process::Command;
 

@@ -1,0 +1,141 @@
+//! The signed apt repository of `scripts/release`, served on a stock Debian's loopback address.
+
+use std::io::Write;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use anyhow::{Context, Result};
+use isopod_testkit::vm::Debian;
+use isopod_testkit::{Limited, skip, temp_dir};
+
+use super::{copy_project, package, succeed};
+
+const PACKAGES: [&str; 2] = ["curl", "e2fsprogs"];
+/// Under emulation, a step with the shop takes minutes.
+const STEP_SECONDS: u64 = 3600;
+
+#[test]
+fn debian_12_installs_only_a_genuine_package() -> Result<()> {
+    install("bookworm")
+}
+
+#[test]
+fn debian_13_installs_only_a_genuine_package() -> Result<()> {
+    install("trixie")
+}
+
+#[test]
+fn an_engine_of_1b831ed8_upgrades_under_the_shops_load() -> Result<()> {
+    upgrade("engine")
+}
+
+#[test]
+fn a_cluster_of_1b831ed8_upgrades_under_the_shops_load() -> Result<()> {
+    upgrade("cluster")
+}
+
+fn install(suite: &str) -> Result<()> {
+    let Some(machine) = boot(suite, |_| Ok(()))? else { return Ok(()) };
+    machine.run("root", "bash /srv/shop/repository.sh refuse_changed_package install_and_run")?;
+    Ok(())
+}
+
+/// `target` is `engine` or `cluster`.
+fn upgrade(target: &str) -> Result<()> {
+    let Some(machine) = boot("bookworm", add_shop_and_last_release)? else { return Ok(()) };
+    let steps = |names: &str| {
+        let script = format!("TARGET={target} bash /srv/shop/repository.sh {names}");
+        machine.run_within(STEP_SECONDS, "root", &script)
+    };
+    steps("deploy_with_last_release")?;
+
+    // The client trusts only the old release's CA.
+    let work = temp_dir("client")?;
+    std::fs::write(work.path().join("ca.pem"), machine.run("root", "cat /srv/ca.pem")?)?;
+    std::fs::write(work.path().join("orders"), "")?;
+    let client = |script: &str| {
+        let mut shell = machine.network().command("sh");
+        shell.args(["-ec", script]).arg(checkout().join("examples/shop/load.py"));
+        succeed_in(work.path(), &mut shell)
+    };
+    let order_count = || {
+        let orders = std::fs::read_to_string(work.path().join("orders"));
+        orders.map_or(0, |orders| orders.lines().count())
+    };
+    let await_orders = || {
+        let wanted = order_count() + 5;
+        machine.wait_for("five more orders", || order_count() >= wanted)
+    };
+
+    let flags = "https://shop.localhost orders --address 127.0.0.1 --ca ca.pem";
+    let write = format!(
+        r#""$0" write {flags} --rate 2 & until [ -e done ]; do sleep 1; done; kill $!; wait $!"#
+    );
+    std::thread::scope(|scope| {
+        let writer = scope.spawn(|| client(&write));
+        let upgraded = await_orders().and_then(|()| {
+            steps("upgrade")?;
+            await_orders()?;
+            steps("check_certificate check_releases")?;
+            await_orders()
+        });
+        std::fs::write(work.path().join("done"), "")?;
+        let written = writer.join().expect("no panic");
+        upgraded.and(written)
+    })?;
+
+    client(&format!(r#""$0" check {flags}"#))?;
+    steps("check_backups").map(drop)
+}
+
+fn succeed_in(directory: &Path, command: &mut Command) -> Result<()> {
+    let output = Limited::seconds(STEP_SECONDS).output(command.current_dir(directory))?;
+    let text = super::super::users::text(&output);
+    anyhow::ensure!(output.status.success(), "{text}");
+    // The counts of orders belong in the test's log.
+    writeln!(std::io::stderr(), "{text}")?;
+    Ok(())
+}
+
+/// Boots a machine that serves the repository, and has the further files of `add` in `/srv`.
+fn boot(suite: &str, add: impl Fn(&Path) -> Result<()>) -> Result<Option<Debian>> {
+    if let Some(reason) = Debian::missing_prerequisite() {
+        skip("the apt repository", &reason);
+        return Ok(None);
+    }
+    let files = temp_dir("files")?;
+    let repository = files.path().join("dist");
+    package(&repository)?;
+    sign(&repository)?;
+    copy_project(files.path())?;
+    add(files.path())?;
+
+    let machine = Debian::boot(suite, &PACKAGES, &[443], files.path())?;
+    machine.run("root", "bash /srv/shop/repository.sh serve")?;
+    Ok(Some(machine))
+}
+
+/// Makes a folder of packages a repository, with a key that is then thrown away.
+fn sign(repository: &Path) -> Result<()> {
+    let keys = temp_dir("keys")?;
+    let script = r#"trap 'gpgconf --kill all' EXIT
+        gpg --batch --passphrase '' --quick-generate-key test@example.org ed25519 sign never
+        "$0" --sign-only --key test@example.org --url http://127.0.0.1:8000 "$1""#;
+    let mut shell = Command::new("sh");
+    shell.args(["-ec", script]).arg(checkout().join("scripts/release")).arg(repository);
+    succeed(shell.env("GNUPGHOME", keys.path()))
+}
+
+fn add_shop_and_last_release(files: &Path) -> Result<()> {
+    let released = std::env::var_os("ISOPOD_LAST_RELEASE")
+        .context("ISOPOD_LAST_RELEASE is not set: scripts/test --long builds that release")?;
+    std::fs::copy(Path::new(&released).join("isopod_0.1.0_amd64.deb"), files.join("last.deb"))?;
+
+    let example = checkout().join("examples/shop");
+    std::fs::copy(crate::shop::long::base_image(&example), files.join("shop-base.tar"))?;
+    succeed(Command::new("cp").arg("-r").arg(example).arg(files.join("app")))
+}
+
+fn checkout() -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../..")
+}

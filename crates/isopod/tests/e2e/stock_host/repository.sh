@@ -1,0 +1,135 @@
+#!/bin/bash
+# repository.sh STEP...: the machine's side of repository.rs. TARGET is engine or cluster.
+set -eux -o pipefail
+url=http://127.0.0.1:8000
+on_target=()
+[ "${TARGET:-}" != cluster ] || on_target=(--cluster)
+
+patiently() {
+    for _ in $(seq 300); do
+        ! "$@" >/dev/null 2>&1 || return 0
+        sleep 2
+    done
+    "$@"
+}
+
+serve() {
+    # The machine reaches no mirror.
+    rm -f /etc/apt/sources.list /etc/apt/sources.list.d/*
+    systemd-run --quiet busybox httpd -f -p 127.0.0.1:8000 -h /srv/dist
+    patiently curl -fs "$url/InRelease"
+}
+
+run_install_script() { curl -fsSL "$url/install.sh" | sh; }
+
+refuse_changed_package() {
+    deb=$(echo /srv/dist/isopod_*.deb)
+    cp "$deb" /srv/genuine.deb
+    printf changed | dd of="$deb" bs=1 seek=100000 conv=notrunc
+    if run_install_script 2>/srv/error; then return 1; fi
+    grep 'Hash Sum mismatch' /srv/error
+    [ ! -e /usr/bin/isopod ]
+    mv /srv/genuine.deb "$deb"
+}
+
+install_and_run() {
+    run_install_script
+    systemctl is-active isopod.service
+    isopod doctor
+    isopod package base --ca-bundle /dev/null
+    [ "$(isopod run --rm isopod/base echo hello)" = hello ]
+}
+
+visit() { curl -fsS --max-time 120 --cacert /srv/ca.pem "https://shop.localhost$1" "${@:2}"; }
+serves() { visit / | grep -F "\"release\": \"$1\""; }
+certificate() { visit / -o /dev/null -w '%{certs}'; }
+
+# release NAME
+release() {
+    sed -i "s/^RELEASE = .*/RELEASE = \"$1\"/" /srv/app/app/shop/settings.py
+    isopod up "${on_target[@]}" --build --wait --wait-timeout 1500 /srv/app
+}
+
+print_ca() {
+    if [ "$TARGET" = engine ]; then
+        isopod proxy ca
+    else
+        isopod kubectl -n isopod-certificates get configmap local-ca -o 'jsonpath={.data.ca\.crt}'
+    fi
+}
+
+# The data of the shop's uploads, as a backup names it.
+uploads() { if [ "$TARGET" = engine ]; then echo volume/shop_uploads; else echo claim/shop/uploads; fi; }
+
+deploy_with_last_release() {
+    dpkg --install /srv/last.deb
+    [ "$TARGET" = engine ] || systemctl enable --now isopod-server
+    isopod import /srv/shop-base.tar debian:12-slim
+    # The checks and gunicorn's limits are sized for a real processor.
+    sed -i 's/interval: 2s/interval: 30s, timeout: 10m/; s/start_period: .m/start_period: 15m/; s/--workers, "2"/--workers, "1", --timeout, "600"/' \
+        /srv/app/compose.yaml
+    release 1
+    release 2
+    # That release gives a successor another address, which nginx learns only at its start.
+    [ "$TARGET" = cluster ] || isopod restart shop-nginx-1
+    patiently print_ca
+    print_ca >/srv/ca.pem
+    patiently serves 2
+    certificate >/srv/certificate
+    visit /orders/1 -X PUT -d first
+
+    mkdir -p /etc/isopod
+    echo secret >/etc/isopod/backup.password
+    printf '%s\n' 'repo: /srv/backups' 'password-file: /etc/isopod/backup.password' 'exclude: [image/*]' >/etc/isopod/backup.yaml
+    isopod backup init
+    isopod backup
+}
+
+runs_installed_program() { [ "/proc/$(systemctl show -P MainPID "$1")/exe" -ef /usr/bin/isopod ]; }
+
+upgrade() {
+    before=$(pgrep --oldest postgres)
+    run_install_script
+    isopod --version | grep commit
+    patiently runs_installed_program isopod
+    if [ "$TARGET" = cluster ]; then
+        patiently runs_installed_program isopod-server
+        patiently isopod cluster status --check
+    fi
+    patiently isopod status --check
+    [ "$(pgrep --oldest postgres)" = "$before" ]
+}
+
+check_certificate() {
+    grep -q 'BEGIN CERTIFICATE' /srv/certificate
+    certificate | cmp - /srv/certificate
+}
+
+# The first rollback returns to a release that the old program made.
+check_releases() {
+    isopod rollback "${on_target[@]}" --wait --wait-timeout 1500 /srv/app
+    serves 1
+    release 3
+    serves 3
+}
+
+check_backups() {
+    old=$(isopod backup list | awk 'END { print $1 }')
+    visit /orders/1 -X PUT -d second
+    isopod backup
+    isopod backup check --read-data
+    [ "$(isopod backup extract "$(uploads)/1.txt" -)" = second ]
+
+    if [ "$TARGET" = engine ]; then
+        isopod restore --project shop --yes "$old"
+    else
+        isopod compose stop --cluster -p shop
+        isopod restore --namespace shop --yes "$old"
+        isopod compose start --cluster -p shop
+    fi
+    patiently visit /
+    [ "$(visit /orders)" = '[1]' ]
+    [ "$(visit /uploads/1.txt)" = first ]
+}
+
+for step; do "$step"; done
