@@ -6,7 +6,7 @@ say "Store: isopod beside $(etcd --version | head -n 1), with etcd's Go client"
 
 # etcd's own build has the client's module already.
 mkdir -p "$etcd_prefix/puts"
-cp scripts/bench.d/store/puts.go "$etcd_prefix/puts/"
+cp crates/testkit/isopod-store-suite/go-client/puts.go "$etcd_prefix/puts/"
 (cd "$etcd_prefix" && PATH="$target/go/bin:$PATH" CGO_ENABLED=0 go build -mod=mod -o bin/puts ./puts) ||
     fail "the Go client did not build"
 
