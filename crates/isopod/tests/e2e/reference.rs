@@ -65,10 +65,23 @@ fn help(words: &str) -> String {
     let output = command.output().expect("isopod runs");
     let text = String::from_utf8([output.stdout, output.stderr].concat()).expect("help is text");
 
-    let text = text.replace(env!("CARGO_PKG_VERSION"), "VERSION");
+    let text = without_version(&text);
     let text =
         text.replace(&format!("compiled for {}", std::env::consts::ARCH), "compiled for CPU");
     text.trim().lines().map(|line| without_build(line.trim_end()) + "\n").collect()
+}
+
+/// Replaces the version, except inside a longer number such as an IP address.
+fn without_version(text: &str) -> String {
+    let version = env!("CARGO_PKG_VERSION");
+    let mut parts = text.split(version);
+    let mut result = parts.next().unwrap_or_default().to_owned();
+    for part in parts {
+        let is_inside = result.ends_with(|last: char| last.is_ascii_digit() || last == '.');
+        result += if is_inside { version } else { "VERSION" };
+        result += part;
+    }
+    result
 }
 
 /// Removes from a line of help what changes with each commit.
