@@ -14,6 +14,8 @@ const STABLE_AFTER_S: i64 = 60;
 const LOOP_RESTARTS: i64 = 2;
 /// The time that a probe's Event may take to arrive.
 const EVENT_DELAY_S: i64 = 10;
+/// For this long, a startup probe's failures are taken for the program's start.
+const START_S: i64 = 60;
 
 /// A container with its pod.
 #[derive(Clone, Copy)]
@@ -207,6 +209,15 @@ impl Cluster {
         let is_init = pod.spec.init_containers.iter().any(|init| init.name == spec.name);
         if is_init && spec.restart_policy != "Always" {
             return Some(Cause::new("is an init container that has not finished", logs));
+        }
+
+        // With the pod's sockets, a wrong port can be told from a slow start.
+        let is_starting = spec.startup_probe.is_some()
+            && self.now_s - started_s < START_S
+            && self.probe_failure(member, "Readiness", started_s).is_none();
+        if is_starting && sockets.is_none() {
+            let advice = format!("If that lasts, check the startup probe's port and path. {logs}");
+            return Some(Cause::new("is still starting", advice));
         }
 
         let probes = [("Readiness", &spec.readiness_probe), ("Startup", &spec.startup_probe)];

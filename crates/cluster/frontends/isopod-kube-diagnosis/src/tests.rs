@@ -156,6 +156,21 @@ fn changed(change: Change) -> Shop {
 }
 
 #[test]
+fn a_failing_startup_probe_is_a_start_for_the_first_minute() {
+    let problems = |failed_at: &str| {
+        let mut shop = Shop::new();
+        shop.container()["startupProbe"] = json!({"tcpSocket": {"port": 8080}});
+        shop.status()["ready"] = false.into();
+        shop.status()["state"]["running"]["startedAt"] = "2026-01-01T00:00:00Z".into();
+        shop.event("Pod/web", "Unhealthy", "Startup probe failed: refused", failed_at);
+        let pod = shop.get("Pod/web").clone();
+        format!("{:?}", crate::Snapshot(shop.objects).diagnose(&pod))
+    };
+    assert!(problems("2026-01-01T00:00:10Z").contains("is still starting"));
+    assert!(problems("2026-01-01T00:01:10Z").contains("Startup probe failed: refused"));
+}
+
+#[test]
 fn the_placeholder_port_of_a_virtual_ip_is_no_problem() {
     let mut shop = Shop::new();
     let spec = json!({"selector": {"app": "db"}, "clusterIP": "10.43.0.8", "ports": [{"port": 9}]});
