@@ -123,9 +123,10 @@ pub(crate) fn report(all: &[Process]) -> Report {
 
     let (ready, pods) = count_pods(&flag);
     let nodes = items(&status["nodes"]);
+    let servers = items(&status["servers"]).len();
     let summary = format!(
         "{}, {} of {} ready, {ready} of {} ready",
-        count(items(&status["servers"]).len(), "server"),
+        count(servers, "server"),
         nodes.iter().filter(|node| node["ready"] == true).count(),
         count(nodes.len(), "node"),
         count(pods, "pod"),
@@ -134,6 +135,9 @@ pub(crate) fn report(all: &[Process]) -> Report {
 
     let mut report = Report::running("cluster", summary, faults, status);
     report.directories.push(data_directory(server));
+    if servers == 2 {
+        report.notes.push("two servers stop when either fails: isopod cluster add".to_owned());
+    }
     match survey {
         Ok(survey) => report.certificates = survey.certificates,
         Err(error) => {
