@@ -218,6 +218,16 @@ pub fn added_since(from: &Release, to: &Release) -> BTreeSet<String> {
     added.filter(|_| is_complete).cloned().collect()
 }
 
+/// Returns the warning for a rollback to release `number` that changes the secrets of some services.
+#[doc(hidden)]
+pub fn old_secrets_warning(number: u64, services: &[&str]) -> String {
+    format!(
+        "release {number} brings back earlier secrets of {}. A database keeps its present password, \
+         and refuses an earlier one",
+        services.join(", ")
+    )
+}
+
 /// Gives up the releases that no rollback needs, and returns the copies of files that only they had.
 pub fn expire(application: &mut Application) -> BTreeSet<String> {
     let mut distinct = Vec::new();

@@ -155,9 +155,33 @@ impl Worker<'_> {
             goal.removed = history::added_since(current, target);
         }
         adopt::add_missing_variables(&mut goal.model, hints);
+        // Restored data has the passwords of its release.
+        if goal.options.restore_from.is_none() {
+            self.warn_about_old_secrets(application, &goal, target.number);
+        }
 
         let replicas = goal.options.scale.clone();
         Ok(Candidate { origin: Origin::Rollback(target.number), goal, replicas, inventory: None })
+    }
+
+    fn warn_about_old_secrets(&self, application: &Application, goal: &Goal, number: u64) {
+        // A rollback must also lead away from a release whose model is damaged.
+        let Some(Ok(present)) = application.current.map(|current| self.store.model(current)) else {
+            return;
+        };
+        let differs = |variable: String| {
+            let values = present.variables.get(&variable).zip(goal.model.variables.get(&variable));
+            values.is_some_and(|(now, then)| now != then)
+        };
+        let has_other_secrets = |name: &&str| {
+            goal.model.services.get(*name).is_some_and(|it| it.needed_variables().any(differs))
+        };
+
+        let selected = goal.options.services.iter().map(String::as_str);
+        let changed = Vec::from_iter(selected.filter(has_other_secrets));
+        if !changed.is_empty() {
+            self.peer.send(&Message::Warning(history::old_secrets_warning(number, &changed)));
+        }
     }
 
     /// Returns the goal that brings back the selected services of a release, without its jobs.

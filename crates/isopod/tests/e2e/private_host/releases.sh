@@ -69,7 +69,8 @@ isopod import -c 'ENV NEW=1' ../rootfs.tar demo
 up 5
 isopod image prune --all --force
 count=$(migrations)
-(cd / && isopod rollback -p shop --wait 1)
+(cd / && isopod rollback -p shop --wait 1) 2>said
+grep -F 'release 1 brings back earlier secrets of worker.' said
 runs 1
 is "$first_image" isopod inspect -f '{{.Image}}' shop-web-1
 is "$count" migrations

@@ -10,7 +10,7 @@ use isopod_base::Digest;
 use isopod_client::api::apps::ServiceSummary;
 use isopod_kube_client::{Client, Key, Object, Resource};
 use isopod_kube_compose::Component;
-use isopod_kube_types::core::PodTemplateSpec;
+use isopod_kube_types::core::{PodTemplateSpec, Volume, VolumeMount};
 use isopod_kube_workload::object_name;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -76,6 +76,29 @@ impl ServiceRelease {
     /// Reports whether applying it would run a one-off task, such as a migration.
     pub(in crate::up) fn is_job(&self) -> bool {
         self.has_completed || is_of(self.controller(), &Resource::JOBS)
+    }
+
+    /// Reports whether a secret that both have differs. A store's name changes with its content.
+    pub(super) fn has_other_secrets(&self, other: &Self) -> bool {
+        let others = other.secret_volumes();
+        let differs =
+            |(path, volume): (&String, &Volume)| others.get(path).is_some_and(|it| it != volume);
+        self.secret_volumes().iter().any(differs)
+    }
+
+    /// Returns the volumes of the service's `secrets`, without their names, by their paths.
+    fn secret_volumes(&self) -> BTreeMap<String, Volume> {
+        let pod = ControllerSpec::of(self.controller()).template.spec;
+        let mounts = pod.containers.iter().flat_map(|container| &container.volume_mounts);
+        let with_volume = |mount: &VolumeMount| {
+            let mut volume = pod.volumes.iter().find(|volume| volume.name == mount.name)?.clone();
+            volume.name.clear();
+            Some((mount.mount_path.clone(), volume))
+        };
+        mounts
+            .filter(|mount| mount.mount_path.starts_with("/run/secrets/"))
+            .filter_map(with_volume)
+            .collect()
     }
 
     /// Returns it with another number of replicas, if it has such a number.
@@ -181,5 +204,23 @@ mod tests {
         assert!(service("Deployment", "shop", 1, "a").check_confined_to("shop").is_ok());
         assert!(service("Deployment", "kube-system", 1, "a").check_confined_to("shop").is_err());
         assert!(service("Pod", "shop", 1, "a").check_confined_to("shop").is_err());
+    }
+
+    #[test]
+    fn only_a_changed_secret_counts_as_one() {
+        let mounting = |path: &str, store: &str| {
+            let mut release = service("Deployment", "shop", 1, "web");
+            let pod = &mut release.objects[0]["spec"]["template"]["spec"];
+            pod["containers"][0]["volumeMounts"] = json!([{"name": store, "mountPath": path}]);
+            pod["volumes"] = json!([{"name": store, "secret": {"secretName": store}}]);
+            release
+        };
+        let password = mounting("/run/secrets/password", "a");
+        assert!(password.has_other_secrets(&mounting("/run/secrets/password", "b")));
+        assert!(!password.has_other_secrets(&password));
+        assert!(!password.has_other_secrets(&mounting("/run/secrets/token", "b")));
+        assert!(
+            !mounting("/etc/nginx.conf", "a").has_other_secrets(&mounting("/etc/nginx.conf", "b"))
+        );
     }
 }

@@ -111,6 +111,16 @@ impl<'a> Planner<'a> {
             wanted = self.history.present().into_iter().chain(wanted).collect();
         }
 
+        let present = self.history.present();
+        let changed = wanted.iter().filter(|(name, service)| {
+            !service.is_job()
+                && present.get(*name).is_some_and(|now| service.has_other_secrets(now))
+        });
+        let changed = Vec::from_iter(changed.map(|(_, it)| it.service.as_str()));
+        if !changed.is_empty() {
+            warn(history::old_secrets_warning(number, &changed));
+        }
+
         let Return { removed, steps, services } =
             Return::plan(application, &wanted, &self.replicas());
         // This fails if a store is gone, before anything has changed.
