@@ -57,8 +57,8 @@ struct Driver {
     session: Option<(String, String)>,
     /// The transfer and the phase whose steps have been failing, and since when.
     failing: Option<(String, Phase, Instant)>,
-    /// The transfer whose pods are being evicted, and since when.
-    stopping: Option<(String, Instant)>,
+    /// The transfer whose pods are being evicted, their dependency depth, and since when.
+    stopping: Option<(String, u32, Instant)>,
     /// The time since which the target's server has not answered.
     target_lost: Option<Instant>,
 }
@@ -74,6 +74,10 @@ struct Objects {
     volumes: Vec<Option<PersistentVolume>>,
     pods: Vec<Pod>,
 }
+
+/// On a pod: the length of the chain of services that it depends on. A drain stops the deepest pods
+/// first, so that an application does not answer without its database.
+pub const DEPENDENCY_DEPTH: &str = "isopod.io/dependency-depth";
 
 /// Takes this server's part in every transfer.
 pub async fn run(client: Client, options: Options) -> Infallible {
@@ -276,8 +280,9 @@ impl Driver {
     /// Evicts pods, and gives up if one outlasts its grace period by far. All volumes are detached
     /// meanwhile, so one such pod would keep every application of the node down.
     async fn stop_pods(&mut self, transfer: &Transfer, pods: &[Pod]) -> Result<()> {
-        self.stopping.take_if(|(id, _)| *id != transfer.id);
-        let since = self.stopping.get_or_insert((transfer.id.clone(), Instant::now())).1;
+        let (depth, pods) = deepest(pods);
+        self.stopping.take_if(|(id, last_depth, _)| *id != transfer.id || *last_depth > depth);
+        let since = self.stopping.get_or_insert((transfer.id.clone(), depth, Instant::now())).2;
 
         let periods = pods.iter().filter_map(|pod| pod.metadata.deletion_grace_period_seconds);
         let grace = Duration::from_secs(periods.max().unwrap_or(0).unsigned_abs());
@@ -287,7 +292,7 @@ impl Driver {
                 "the pod {pod} does not end, or comes back to {node}"
             )));
         }
-        evict_all(&self.client, pods).await
+        evict_all(&self.client, &pods).await
     }
 
     async fn pull(&mut self, transfer: &Transfer, seen: &Objects, pass: Pass) -> Result<()> {
@@ -422,7 +427,16 @@ fn affinity(hostname: &str) -> VolumeNodeAffinity {
     VolumeNodeAffinity { required: Some(Box::new(nodes)), ..Default::default() }
 }
 
-async fn evict_all(client: &Client, pods: &[Pod]) -> Result<()> {
+/// Returns the greatest [`DEPENDENCY_DEPTH`], and the pods that have it.
+fn deepest(pods: &[Pod]) -> (u32, Vec<&Pod>) {
+    let depth_of = |pod: &Pod| -> u32 {
+        pod.annotation(DEPENDENCY_DEPTH).and_then(|depth| depth.parse().ok()).unwrap_or(0)
+    };
+    let depth = pods.iter().map(depth_of).max().unwrap_or(0);
+    (depth, pods.iter().filter(|pod| depth_of(pod) == depth).collect())
+}
+
+async fn evict_all(client: &Client, pods: &[&Pod]) -> Result<()> {
     for pod in pods {
         if !pod.is_terminating() && !evict(client, pod).await? {
             return Err(Error::Budget(pod.key()));
@@ -454,5 +468,26 @@ fn unless_gone(outcome: std::result::Result<Value, isopod_kube_client::Error>) -
     match outcome {
         Err(error) if !matches!(error.code(), 404 | 409) => Err(error.into()),
         _ => Ok(()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn dependents_stop_before_what_they_depend_on() {
+        let pod = |(name, depth): (&str, &str)| {
+            let mut metadata = ObjectMeta::named("shop", name);
+            metadata.annotations.insert(DEPENDENCY_DEPTH, depth);
+            Pod { metadata, ..Pod::default() }
+        };
+        let all = [("db", ""), ("web", "2"), ("nginx", "10"), ("worker", "2"), ("redis", "0")];
+        let mut pods = Vec::from(all.map(pod));
+
+        for expected in [&["nginx"][..], &["web", "worker"], &["db", "redis"]] {
+            assert_eq!(Vec::from_iter(deepest(&pods).1.iter().map(|pod| pod.name())), expected);
+            pods.retain(|pod| !expected.contains(&pod.name()));
+        }
     }
 }

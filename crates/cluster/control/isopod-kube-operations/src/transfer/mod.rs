@@ -14,6 +14,8 @@ mod returned;
 mod simulation;
 
 pub use copies::backup_command;
+#[doc(hidden)]
+pub use driver::DEPENDENCY_DEPTH;
 pub use driver::{Options, evict, run};
 pub use pipe::Source;
 pub use protocol::{Kind, Phase};

@@ -33,6 +33,7 @@ use crate::Action;
 pub(crate) use compose::release::run_releases;
 use engine::Engine;
 pub(crate) use follow::COMMANDS as PROJECT_COMMANDS;
+pub(crate) use lifecycle::mark_stop_order;
 use manifests::{Folder, Manifest};
 pub(crate) use moving::{MOVE, run_moves};
 use server::{Connection, Policy};
