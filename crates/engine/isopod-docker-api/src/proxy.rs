@@ -35,8 +35,6 @@ use crate::listen::{Listener, Owner};
 
 const NAME: &str = "proxy";
 const SOCKET: &str = "api.sock";
-/// The socket of a proxy that can pass its ports to a successor.
-const HANDOVER_SOCKET: &str = "handover.sock";
 /// The time that the proxy may take to start, or to answer.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(90);
 const RESTART_MIN: Duration = Duration::from_millis(10);
@@ -132,14 +130,10 @@ async fn watch(api: &Arc<Api>) -> io::Result<()> {
     Ok(())
 }
 
-/// Starts a proxy beside the one that runs, which gives it the open ports and ends.
+/// Starts a proxy beside the one that runs, which loses its open ports to it and ends.
 async fn start_successor(api: &Api) -> io::Result<()> {
-    let config = api.engine.config();
-    if !config.exec_root.join(NAME).join(HANDOVER_SOCKET).exists() {
-        return Err(io::Error::other("the old version cannot pass them on"));
-    }
     let _starting = api.proxy.directory.lock().await;
-    timeout(REPLY_TIMEOUT, start(config)).await?
+    timeout(REPLY_TIMEOUT, start(api.engine.config())).await?
 }
 
 async fn relay(api: &Arc<Api>, request: &[u8]) -> ApiResult<Reply> {

@@ -21,6 +21,7 @@ mod health;
 mod own_certificates;
 mod plan;
 mod ports;
+mod predecessor;
 mod serve;
 mod settings;
 mod status;

@@ -17,7 +17,7 @@ use crate::directory::Directory;
 use crate::engine::{self, Engine};
 use crate::ports::Ports;
 use crate::settings::Settings;
-use crate::{certificates, control};
+use crate::{certificates, control, predecessor};
 
 /// The things that must be had before the engine is told that the proxy runs.
 struct Started {
@@ -61,10 +61,10 @@ async fn start(data: &Path, run: &Path) -> Result<Started> {
             ports,
         })
     };
-    load(Ports::new())?;
+    let settings = load(Ports::new())?.settings;
 
     let mut ports = Ports::new();
-    ports.adopt(sockets::inherit(&short).await);
+    ports.adopt(predecessor::replace(&short, &settings.addresses).await);
     let lock = directory.lock()?;
     let inheritance = load(ports)?;
 

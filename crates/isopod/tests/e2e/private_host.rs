@@ -48,6 +48,11 @@ fn uninstall_undoes_a_node_and_keeps_its_data_until_the_purge() {
 }
 
 #[test]
+fn an_upgraded_node_keeps_the_sockets_of_ingress_and_dns() {
+    run("upgrade-node");
+}
+
+#[test]
 fn uninstall_leaves_alone_what_is_not_its_own() {
     run("uninstall-neighbours");
 }

@@ -21,6 +21,7 @@ mod credentials;
 mod diff;
 mod doctor;
 mod floating_address;
+mod handover;
 mod history;
 mod host;
 mod image_holds;

@@ -108,6 +108,8 @@ pub(crate) fn edge_options(flags: &Parsed) -> Result<EdgeOptions> {
     edge.uses_external_ips = flags.on("flannel-external-ip");
     edge.directory = Some(data_directory(flags)?.join(INGRESS_DIRECTORY));
     edge.engine_exec_root = Some(crate::agent::engine_exec_root());
+    // Only a server or an agent, which supervises this process, passes a pid file.
+    edge.dns_holder = flags.given("pid-file").then(std::os::unix::process::parent_id);
     Ok(edge)
 }
 

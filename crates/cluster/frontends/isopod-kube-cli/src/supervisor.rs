@@ -16,7 +16,6 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
 use isopod_base::Backoff;
-use isopod_proxy::parent::sockets;
 use rustix::process::{
     Pid, PidfdFlags, Signal, WaitOptions, pidfd_open, pidfd_send_signal, waitpid,
 };
@@ -25,10 +24,11 @@ use tokio::signal::unix::{self, SignalKind};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
+use crate::handover::HeldPorts;
+
 const RESTART_MIN: Duration = Duration::from_millis(100);
 const RESTART_MAX: Duration = Duration::from_secs(30);
 const PID_FILE_POLL: Duration = Duration::from_secs(5);
-const HANDOVER_TIMEOUT: Duration = Duration::from_secs(60);
 const STOP_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A process of this binary.
@@ -213,27 +213,15 @@ impl Child {
         Ok(Some(Process::open(Pid::from_child(&spawned))?))
     }
 
-    /// Stops an outdated process. Its ports stay open here until its successor asks for them, since
-    /// the two cannot run at once.
+    /// Stops an outdated process. Its ports stay open here until its successor asks for them.
     async fn retire(&self, mut running: Process) {
         let Some(directory) = self.handover_directory.as_ref().filter(|_| self.arguments.is_some())
         else {
             return running.stop().await;
         };
-        let held = sockets::inherit(directory).await;
+        let held = HeldPorts::take(running.pid.as_raw_pid().unsigned_abs(), directory).await;
         running.stop().await;
-        if held.is_empty() {
-            return;
-        }
-
-        let listener = sockets::listen(directory, sockets::HANDOVER);
-        let offer = async move { sockets::send(&listener?.accept().await?.0, &held) };
-        tokio::spawn(async move {
-            let outcome = tokio::time::timeout(HANDOVER_TIMEOUT, offer).await;
-            if let Err(error) = outcome.unwrap_or_else(|elapsed| Err(elapsed.into())) {
-                tracing::warn!("cannot pass the Ingress proxy's sockets on: {error}");
-            }
-        });
+        held.offer(directory);
     }
 }
 

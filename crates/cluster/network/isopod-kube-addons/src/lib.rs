@@ -124,6 +124,9 @@ pub struct EdgeOptions {
     pub directory: Option<PathBuf>,
     /// The exec root of this machine's engine, whose proxy then shares ports 80 and 443.
     pub engine_exec_root: Option<PathBuf>,
+    /// The ID of a process that may hold the DNS sockets of earlier add-ons, with waiting queries.
+    #[doc(hidden)]
+    pub dns_holder: Option<u32>,
 }
 
 impl EdgeOptions {
@@ -168,7 +171,7 @@ pub async fn run_with(client: Client, options: Options, edge: EdgeOptions) -> Re
     let informers = Informers::new(&client);
     let context = Arc::new(Context { client, informers, events: Events(recorder), options });
 
-    let dns_sockets = dns::bind(&context);
+    let dns_sockets = dns::bind(&context, edge.dns_holder);
     let dns_slices = dns_sockets.iter().flatten().flat_map(dns::Sockets::slice).collect();
     let (policy_sender, policies) = watch::channel(None);
     let pod_network: Addon = match edge.wireguard {

@@ -10,15 +10,12 @@
 use std::collections::HashMap;
 use std::ffi::OsString;
 use std::io::{self, Read, Write};
-use std::net::{SocketAddrV4, TcpListener, UdpSocket};
+use std::net::{TcpListener, UdpSocket};
 use std::os::fd::OwnedFd;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::Duration;
-
-use rustix::net::{SocketType, sockopt};
-use rustix::process::{Pid, PidfdFlags, PidfdGetfdFlags, pidfd_getfd, pidfd_open};
 
 use super::ADDRESS;
 use crate::error::{Error, Result};
@@ -73,8 +70,7 @@ pub fn holder_main(arguments: Vec<OsString>) -> i32 {
 }
 
 fn hold(engine_pid: u32) -> io::Result<()> {
-    let pid = i32::try_from(engine_pid).ok().and_then(Pid::from_raw);
-    let sockets = take_sockets(pid.ok_or(io::ErrorKind::InvalidInput)?)?;
+    let sockets = take_sockets(engine_pid)?;
     rustix::stdio::dup2_stdout(std::fs::File::create("/dev/null")?)?;
 
     if !sockets.is_empty() {
@@ -92,7 +88,8 @@ impl HeldSockets {
     /// Takes the sockets of the holder, if one runs, and ends it.
     pub fn take(exec_root: &Path) -> Self {
         let file = file_in(exec_root);
-        let taken = held::running_pid(&file).map(take_sockets).transpose();
+        let holder = held::running_pid(&file).map(|pid| pid.as_raw_pid().unsigned_abs());
+        let taken = holder.map(take_sockets).transpose();
         held::end(&file);
 
         let sockets = taken.unwrap_or_else(|error| {
@@ -131,34 +128,12 @@ fn inodes(table: &str) -> impl Iterator<Item = u64> {
 }
 
 /// Returns copies of the sockets on which a process serves containers' queries.
-fn take_sockets(pid: Pid) -> io::Result<HashMap<u64, OwnedFd>> {
-    let process = pidfd_open(pid, PidfdFlags::empty())?;
+fn take_sockets(pid: u32) -> io::Result<HashMap<u64, OwnedFd>> {
     let mut sockets = HashMap::new();
-    for entry in std::fs::read_dir(format!("/proc/{pid}/fd"))? {
-        let entry = entry?;
-        let target = std::fs::read_link(entry.path()).unwrap_or_default();
-        let number = entry.file_name().to_str().and_then(|name| name.parse().ok());
-        let Some(number) = number.filter(|_| target.to_string_lossy().starts_with("socket:"))
-        else {
-            continue;
-        };
-
-        let socket = match pidfd_getfd(&process, number, PidfdGetfdFlags::empty()) {
-            // The process has closed it meanwhile.
-            Err(rustix::io::Errno::BADF) => continue,
-            socket => socket?,
-        };
-        if serves_queries(&socket) {
-            sockets.insert(rustix::fs::fstat(&socket)?.st_ino, socket);
+    for socket in isopod_handover::copy_from(pid)? {
+        if socket.address.ip() == ADDRESS {
+            sockets.insert(rustix::fs::fstat(&socket.descriptor)?.st_ino, socket.descriptor);
         }
     }
     Ok(sockets)
-}
-
-/// Accepted connections have the resolver's address too, and must close with their engine.
-fn serves_queries(socket: &OwnedFd) -> bool {
-    let address = rustix::net::getsockname(socket).and_then(SocketAddrV4::try_from);
-    let is_server = sockopt::socket_type(socket) == Ok(SocketType::DGRAM)
-        || sockopt::socket_acceptconn(socket) == Ok(true);
-    is_server && address.is_ok_and(|address| *address.ip() == ADDRESS)
 }

@@ -15,6 +15,7 @@ use std::net::{IpAddr, SocketAddr, TcpListener, UdpSocket};
 use std::sync::Arc;
 
 use isopod_confine::Launch;
+use isopod_handover::{ServerSocket, Transport};
 use isopod_kube_client::Key;
 use isopod_kube_types::core::{IpFamilyPolicy, Protocol, Service, ServiceSpec};
 use isopod_kube_types::discovery::{Endpoint, EndpointSlice};
@@ -43,10 +44,24 @@ pub(crate) fn service_key() -> Key {
 
 /// Binds the DNS addresses. The ports are the kernel's choice, and the kube-dns Service leads to
 /// them, so the host may run a server of its own on port 53. Without our Services, the port is 53.
-pub(crate) fn bind(context: &Context) -> io::Result<Vec<Sockets>> {
+///
+/// Sockets that the process `holder` has kept open for earlier add-ons are used again.
+pub(crate) fn bind(context: &Context, holder: Option<u32>) -> io::Result<Vec<Sockets>> {
     let port = if context.is_enabled("kube-proxy") { 0 } else { PORT };
-    let addresses = addresses(context).into_iter().filter(|_| context.is_enabled("coredns"));
-    addresses.map(|address| Sockets::bind([SocketAddr::new(address, port); 2])).collect()
+    let copied = holder.map(isopod_handover::copy_from).transpose();
+    let mut held = copied
+        .inspect_err(|error| tracing::debug!(%error, "cannot take over the last DNS sockets"))
+        .ok()
+        .flatten()
+        .unwrap_or_default();
+    // The flags may have changed.
+    held.retain(|socket| (socket.address.port() == PORT) == (port == PORT));
+
+    let open = |address| match Sockets::claim(&mut held, address) {
+        Some(sockets) => Route::Local(address).add().map(|()| sockets),
+        None => Sockets::bind([SocketAddr::new(address, port); 2]),
+    };
+    addresses(context).into_iter().filter(|_| context.is_enabled("coredns")).map(open).collect()
 }
 
 /// Returns all addresses at which this node's server answers.
@@ -95,6 +110,17 @@ fn remove_unused_routes(context: &Context) {
 }
 
 impl Sockets {
+    /// Removes the pair of an address from `held`.
+    fn claim(held: &mut Vec<ServerSocket>, address: IpAddr) -> Option<Self> {
+        let mut remove = |transport| {
+            let is_wanted =
+                |it: &ServerSocket| it.transport == transport && it.address.ip() == address;
+            let index = held.iter().position(is_wanted)?;
+            Some(held.swap_remove(index).descriptor)
+        };
+        Some(Self { udp: remove(Transport::Udp)?.into(), tcp: remove(Transport::Tcp)?.into() })
+    }
+
     /// Binds an address for UDP and one for TCP.
     fn bind([udp, tcp]: [SocketAddr; 2]) -> io::Result<Self> {
         Route::Local(udp.ip()).add()?;
@@ -155,7 +181,7 @@ async fn wait_for_port(context: &Context) -> Vec<Sockets> {
     let queue = started_queue();
     loop {
         queue.next().await;
-        match bind(context) {
+        match bind(context, None) {
             Ok(sockets) => return sockets,
             Err(error) => settle(&queue, &(), "bind port 53 for cluster DNS", Err(error)),
         }
