@@ -111,27 +111,23 @@ async fn run(session: Rc<Session>, flags: Parsed) -> Result<i32> {
 }
 
 /// Returns the first service of those that build the same image in the same way.
-///
-/// `up` chooses the same one. The service's name is a label of the image, so another choice would
-/// give the image another ID, and the next release would restart an unchanged database.
 fn distinct_builds<'a>(project: &Project, order: &[&'a Service]) -> Vec<&'a Service> {
-    let definition = |service: &'a Service| {
-        (
-            project.image_of(service),
-            service.at("build"),
-            project.platform_of(service).map(str::to_owned),
-        )
-    };
     let mut distinct: Vec<&Service> = Vec::new();
     for service in order {
         // A different build of that name in between must not have the last word.
         let image = project.image_of(service);
         let latest = distinct.iter().rfind(|other| project.image_of(other) == image);
-        if latest.is_none_or(|other| definition(other) != definition(service)) {
+        if latest.is_none_or(|other| !builds_alike(project, other, service)) {
             distinct.push(service);
         }
     }
     distinct
+}
+
+fn builds_alike(project: &Project, first: &Service, second: &Service) -> bool {
+    project.image_of(first) == project.image_of(second)
+        && first.at("build") == second.at("build")
+        && project.platform_of(first) == project.platform_of(second)
 }
 
 /// Reads [`IMAGE_FLAGS`].
@@ -190,6 +186,7 @@ impl<'a> Images<'a> {
 
     /// Builds an image for the session's engine: on this machine, if that engine is behind SSH.
     async fn provide(&self, service: &Service, platforms: &[String]) -> Result<()> {
+        let service = self.last_builder(service).await.unwrap_or(service);
         if let Some(local) = self.local_builder(service).await {
             if self.is_built_on_server(&local, service).await {
                 match self.provide_on_server(service, platforms).await {
@@ -211,6 +208,17 @@ impl<'a> Images<'a> {
             }
         }
         self.provide_on_server(service, platforms).await
+    }
+
+    /// Returns the service that has built the present image, if it builds the same as `service`.
+    ///
+    /// A service's name is a label of the image. So a build for another one would give the image
+    /// another ID, and the next release would restart an unchanged database.
+    async fn last_builder(&self, service: &Service) -> Option<&'a Service> {
+        let name = self.project.image_of(service);
+        let image = self.session.client.images().inspect(&name).await.ok()?;
+        let builder = self.project.service(image.config.as_ref()?.labels.get(labels::SERVICE)?)?;
+        builds_alike(self.project, builder, service).then_some(builder)
     }
 
     async fn provide_on_server(&self, service: &Service, platforms: &[String]) -> Result<()> {

@@ -129,3 +129,14 @@ VERSION=2 KEY=key isopod compose up --wait
 rm -r /var/lib/isopod/apps/shop
 (cd / && KEY=key isopod rollback -p shop --wait)
 runs 1
+
+# Services that share a build keep their image when another of them comes first.
+mkdir ../twins && cd ../twins || exit
+printf 'FROM demo\n' >Dockerfile
+write_twins() { { echo services: && printf '  %s: {build: ., image: twin}\n' "$@"; } >compose.yaml; }
+write_twins db
+isopod compose build
+built=$(isopod image inspect -f '{{.Id}}' twin)
+write_twins cache db
+isopod compose build
+is "$built" isopod image inspect -f '{{.Id}}' twin

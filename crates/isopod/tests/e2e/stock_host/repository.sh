@@ -123,9 +123,9 @@ check_backups() {
     if [ "$TARGET" = engine ]; then
         isopod restore --project shop --yes "$old"
     else
-        isopod compose stop --cluster -p shop
+        isopod compose -p shop stop --cluster
         isopod restore --namespace shop --yes "$old"
-        isopod compose start --cluster -p shop
+        isopod compose -p shop start --cluster --wait-timeout 1500
     fi
     patiently visit /
     [ "$(visit /orders)" = '[1]' ]
