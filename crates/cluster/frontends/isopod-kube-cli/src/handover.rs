@@ -3,7 +3,7 @@
 
 use std::fs::DirBuilder;
 use std::io;
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::os::unix::fs::DirBuilderExt;
 use std::path::Path;
 use std::time::Duration;
@@ -25,16 +25,13 @@ pub(crate) struct HeldPorts {
 impl HeldPorts {
     /// Takes the sockets of the add-ons with this process ID, whose Ingress uses `directory`.
     pub(crate) async fn take(pid: u32, directory: &Path) -> Self {
+        let (dns, others) = separate_dns(copy_from_workers(pid));
         let mut ingress = sockets::inherit(directory).await;
         if ingress.is_empty() {
-            ingress = copy_from_workers(pid);
+            // Version 0.1.0 offers none.
+            ingress = others.into_iter().filter_map(as_ingress_port).collect();
         }
-
-        let own = isopod_handover::copy_from(pid).unwrap_or_else(|error| {
-            tracing::warn!("cluster DNS refuses queries for a moment: {error}");
-            Vec::new()
-        });
-        Self { ingress, dns: dns_sockets(own) }
+        Self { ingress, dns }
     }
 
     /// Holds the sockets in the background, until a successor asks for them in `directory`.
@@ -59,32 +56,34 @@ impl HeldPorts {
     }
 }
 
-/// Returns the Ingress ports of version 0.1.0, which offers none. Only its worker has them.
-fn copy_from_workers(pid: u32) -> Sockets {
-    let workers = isopod_handover::children_of(pid).into_iter();
-    // A child that cannot be read has usually ended.
-    let copies = workers.flat_map(|worker| isopod_handover::copy_from(worker).unwrap_or_default());
-
-    let as_ingress = |copy: ServerSocket| {
-        let port = match (copy.transport, copy.address.port()) {
-            (Transport::Tcp, 80) => Port::Http,
-            (Transport::Tcp, 443) => Port::Https,
-            _ => return None,
-        };
-        let asked_for = SocketAddr::from((Ipv4Addr::UNSPECIFIED, copy.address.port()));
-        Some((port, (asked_for, copy.descriptor.into())))
-    };
-    copies.filter_map(as_ingress).collect()
+/// Returns the sockets of the add-ons' two workers, which serve Ingress and DNS.
+fn copy_from_workers(pid: u32) -> Vec<ServerSocket> {
+    let mut sockets = Vec::new();
+    for worker in isopod_handover::children_of(pid) {
+        match isopod_handover::copy_from(worker) {
+            Ok(copies) => sockets.extend(copies),
+            Err(error) => {
+                tracing::warn!(worker, "a worker's ports may close for a moment: {error}")
+            }
+        }
+    }
+    sockets
 }
 
-/// Selects DNS, the only add-on that serves UDP on an address of its own. The successor must be
-/// able to bind the ports of the others.
-fn dns_sockets(mut all: Vec<ServerSocket>) -> Vec<ServerSocket> {
+/// Returns the sockets of DNS, and the others. Only DNS serves UDP, on addresses of its own.
+fn separate_dns(all: Vec<ServerSocket>) -> (Vec<ServerSocket>, Vec<ServerSocket>) {
     let udp = all.iter().filter(|socket| socket.transport == Transport::Udp);
-    let addresses = Vec::from_iter(udp.map(|socket| socket.address.ip()));
-    all.retain(|socket| {
-        let address = socket.address.ip();
-        !address.is_unspecified() && addresses.contains(&address)
-    });
-    all
+    let mut addresses = Vec::from_iter(udp.map(|socket| socket.address.ip()));
+    addresses.retain(|address| !address.is_unspecified());
+    all.into_iter().partition(|socket| addresses.contains(&socket.address.ip()))
+}
+
+fn as_ingress_port(socket: ServerSocket) -> Option<(Port, (SocketAddr, TcpListener))> {
+    let port = match (socket.transport, socket.address.port()) {
+        (Transport::Tcp, 80) => Port::Http,
+        (Transport::Tcp, 443) => Port::Https,
+        _ => return None,
+    };
+    let asked_for = SocketAddr::from((Ipv4Addr::UNSPECIFIED, socket.address.port()));
+    Some((port, (asked_for, socket.descriptor.into())))
 }
