@@ -35,7 +35,7 @@ impl Record {
 
 /// Returns a release of the project for each `up` that replaced a service, and one before those.
 pub(super) fn migrate(records: &[Record]) -> Vec<EarlierRelease> {
-    let named = |entry: &Entry| (object_name(&entry.release.service), entry.release.clone());
+    let named = |entry: &Entry| (object_name(&entry.release.service), corrected(&entry.release));
     let changes = records.iter().filter_map(|record| record.good().nth(1));
     let changes = BTreeSet::from_iter(changes.map(|entry| entry.deployed_at_ns));
     let first = records.iter().flat_map(Record::good).map(|entry| entry.deployed_at_ns).min();
@@ -67,6 +67,23 @@ pub(super) fn migrate(records: &[Record]) -> Vec<EarlierRelease> {
         ..EarlierRelease::default()
     };
     states.into_iter().zip(1..).map(release).collect()
+}
+
+/// Those versions sent a start-first service's clients to pods that were not ready, or were ending.
+/// A rollback must not bring that back.
+fn corrected(release: &ServiceRelease) -> ServiceRelease {
+    let mut release = release.clone();
+    let surge = ["strategy", "updateStrategy"]
+        .map(|field| &release.controller()["spec"][field]["rollingUpdate"]["maxSurge"]);
+    let starts_first = surge.iter().any(|surge| !surge.is_null() && **surge != 0);
+
+    if starts_first {
+        let services = release.objects.iter_mut().filter(|object| object["kind"] == "Service");
+        for spec in services.filter_map(|service| service.get_mut("spec")?.as_object_mut()) {
+            spec.remove("publishNotReadyAddresses");
+        }
+    }
+    release
 }
 
 #[cfg(test)]
@@ -110,5 +127,23 @@ mod tests {
             ]
         );
         assert!(migrate(&[]).is_empty());
+    }
+
+    #[test]
+    fn only_ready_pods_serve_a_start_first_service() {
+        for (strategy, publishes) in [
+            (json!({"type": "Recreate"}), true),
+            (json!({"rollingUpdate": {"maxSurge": 0}}), true),
+            (json!({"rollingUpdate": {"maxSurge": 1}}), false),
+            (json!({"rollingUpdate": {"maxSurge": "100%"}}), false),
+        ] {
+            let mut stored = record("web", None, 1, true);
+            stored.current.release.objects = vec![
+                json!({"kind": "Service", "spec": {"publishNotReadyAddresses": true}}),
+                json!({"kind": "Deployment", "spec": {"strategy": strategy}}),
+            ];
+            let spec = &migrate(&[stored])[0].services["web"].objects[0]["spec"];
+            assert_eq!(spec["publishNotReadyAddresses"] == true, publishes, "{strategy}");
+        }
     }
 }
