@@ -239,6 +239,8 @@ async fn roll_back(flags: &Parsed) -> Result<()> {
     });
     release::submit(client, &name, &query, &request, &rollout::Options::from_flags(flags)).await?;
     if !flags.on("dry-run") {
+        // A release keeps the present numbers of replicas, which are zero after `stop`.
+        lifecycle::start_stopped(flags).await?;
         warn("data is not rolled back: volumes and databases are as the later release left them");
     }
     Ok(())

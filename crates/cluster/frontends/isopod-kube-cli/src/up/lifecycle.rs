@@ -36,6 +36,8 @@ pub(super) struct Controllers {
     query: Query,
     all: BTreeMap<String, Controller>,
     dependencies: BTreeMap<String, BTreeSet<String>>,
+    /// The scheduled jobs with a scale of 0, which are suspended without a stop.
+    disabled: BTreeSet<String>,
 }
 
 pub(super) async fn stop(flags: &Parsed) -> Result<()> {
@@ -58,6 +60,22 @@ pub(super) async fn restart(flags: &Parsed) -> Result<()> {
         controllers.start(client, &selected, flags).await
     })
     .await
+}
+
+/// Starts the stopped services among those that the operands name, or among all. It runs no job.
+pub(super) async fn start_stopped(flags: &Parsed) -> Result<()> {
+    let Deployed { connection, query, name, .. } = Deployed::connect(flags).await?;
+    let client = &connection.client;
+    let controllers = Controllers::read(client, &query).await?;
+
+    let named = BTreeSet::from_iter(flags.operands.iter().map(|it| object_name(it)));
+    let mut stopped = controllers.names();
+    stopped
+        .retain(|it| controllers.all[it].is_stopped() && (named.is_empty() || named.contains(it)));
+    if stopped.is_empty() {
+        return Ok(());
+    }
+    lock::hold(client, &name, &query, "start", controllers.start(client, &stopped, flags)).await
 }
 
 pub(super) async fn scale(flags: &Parsed) -> Result<()> {
@@ -126,7 +144,9 @@ impl Controllers {
         let named = |it: Controller| (it.workload().to_owned(), it);
         let controllers = volumes::Deployed::read(client, query).await?.controllers;
         let services = History::read(client, query).await?.present();
+        let disabled = services.iter().filter(|(_, it)| it.controller()["spec"]["suspend"] == true);
         Ok(Self {
+            disabled: disabled.map(|(name, _)| name.clone()).collect(),
             query: query.clone(),
             all: controllers
                 .iter()
@@ -171,7 +191,8 @@ impl Controllers {
         selected: &BTreeSet<String>,
         flags: &Parsed,
     ) -> Result<()> {
-        for layer in self.layers(selected) {
+        let selected = selected - &self.disabled;
+        for layer in self.layers(&selected) {
             let mut started = Vec::new();
             for name in &layer {
                 let controller = &self.all[*name];
@@ -291,6 +312,20 @@ impl Controller {
             _ => return Ok(()),
         }
         self.change_to(client, &new).await.map(drop)
+    }
+
+    /// Reports whether it is a service or a schedule that `stop` has suspended.
+    fn is_stopped(&self) -> bool {
+        match self.kind() {
+            ControllerKind::Deployment => {
+                self.replicas() == 0 && self.annotation(STOPPED).is_some()
+            }
+            ControllerKind::DaemonSet => {
+                self.spec.template.spec.node_selector.get(STOPPED).is_some()
+            }
+            ControllerKind::CronJob => self.spec.suspend == Some(true),
+            _ => false,
+        }
     }
 
     /// Reads it again, and undoes a stop.

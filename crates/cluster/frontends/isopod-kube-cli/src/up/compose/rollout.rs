@@ -19,6 +19,7 @@ use serde_json::{Value, json};
 
 use super::super::manifests::label;
 use super::super::{MANAGER, jobs, lifecycle, logs, readiness, wait_timeout};
+use super::model::ControllerSpec;
 use super::{removal, resource_of, warn};
 use crate::up::causes::{self, Kubectl};
 
@@ -186,6 +187,9 @@ pub(super) async fn deploy(
                 let state = match stage {
                     Stage::Completed => "has completed",
                     _ if is_scheduled(component) => "is scheduled",
+                    _ if ControllerSpec::of(controller(component)).replicas == Some(0) => {
+                        "has no replicas"
+                    }
                     _ => "is ready",
                 };
                 writeln!(stdout(), "{name} {state}")?;
