@@ -28,6 +28,9 @@ const MIDDLEWARES: Resource =
     Resource::fixed("traefik.io/v1alpha1", "Middleware", "middlewares", true);
 /// How long the first list of a new watch may delay the routing table.
 const LIST_TIMEOUT: Duration = Duration::from_secs(2);
+/// The same for Secrets before the first table. Until then clients wait in the sockets of the last
+/// process, which is better for them than a wrong certificate.
+const FIRST_SECRETS_TIMEOUT: Duration = Duration::from_secs(30);
 
 pub(super) struct Sources {
     context: Arc<Context>,
@@ -35,6 +38,7 @@ pub(super) struct Sources {
     /// The Services whose changes matter.
     services: Arc<Mutex<BTreeSet<Key>>>,
     watches: BTreeMap<Watched, Watch>,
+    has_built_config: bool,
 }
 
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -76,6 +80,7 @@ impl Sources {
             queue: queue.clone(),
             services,
             watches: BTreeMap::new(),
+            has_built_config: false,
         }
     }
 
@@ -90,6 +95,7 @@ impl Sources {
         loop {
             let (config, problems, asked) = self.build(ingresses, policies);
             if !self.watch(asked).await {
+                self.has_built_config = true;
                 return (config, problems);
             }
         }
@@ -133,8 +139,12 @@ impl Sources {
             }
         }
 
-        let deadline = tokio::time::Instant::now() + LIST_TIMEOUT;
+        let began = tokio::time::Instant::now();
         for watch in &started {
+            let deadline = match watch {
+                Watch::Secrets(_) if !self.has_built_config => began + FIRST_SECRETS_TIMEOUT,
+                _ => began + LIST_TIMEOUT,
+            };
             // One slow source must not hold up the others. Its objects arrive later.
             if tokio::time::timeout_at(deadline, watch.synced()).await.is_err() {
                 tracing::warn!("building the routes before one of their sources has been listed");
