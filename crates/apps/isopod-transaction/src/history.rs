@@ -222,8 +222,8 @@ pub fn added_since(from: &Release, to: &Release) -> BTreeSet<String> {
 #[doc(hidden)]
 pub fn old_secrets_warning(number: u64, services: &[&str]) -> String {
     format!(
-        "release {number} brings back earlier secrets of {}. A database keeps its present password, \
-         and refuses an earlier one",
+        "release {number} brings back earlier secrets of {}. A database refuses its earlier \
+         password, unless its data of that time has been restored",
         services.join(", ")
     )
 }

@@ -12,8 +12,8 @@ use super::objects;
 /// Returns whether a Secret has other data than its saved copy, or a workload uses other Secrets.
 pub(super) fn have_changed(saved: &Value, current: &Value) -> bool {
     if objects::kind(saved) == "Secret" {
-        // A compose project's record changes with each release.
-        let is_record = objects::text(saved, "/metadata/name").ends_with("--record");
+        // A compose project's record and models change with its releases.
+        let is_record = objects::text(saved, "/type").starts_with("isopod.io/");
         return !is_record && saved.get("data") != current.get("data");
     }
 
@@ -47,7 +47,8 @@ mod tests {
         let secret = |name, value| json!({"kind": "Secret", "metadata": {"name": name}, "data": {"key": value}});
         assert!(have_changed(&secret("db", "a"), &secret("db", "b")));
         assert!(!have_changed(&secret("db", "a"), &secret("db", "a")));
-        assert!(!have_changed(&secret("shop--record", "a"), &secret("shop--record", "b")));
+        let model = |value| json!({"kind": "Secret", "type": "isopod.io/release-model", "data": {"key": value}});
+        assert!(!have_changed(&model("a"), &model("b")));
 
         let workload = |image, volume, variables| {
             let container =
