@@ -14,13 +14,9 @@ use isopod_command::Parsed;
 use isopod_command::output::stdout;
 use isopod_compose::MAX_SCALE;
 use isopod_kube_client::{Client, Patch, Query, Resource};
-use isopod_kube_compose::PROJECT_LABEL;
-use isopod_kube_operations::objects;
-use isopod_kube_operations::transfer::DEPENDENCY_DEPTH;
-use isopod_kube_types::lean::Pod;
 use isopod_kube_types::{ConditionType, Meta, merge_patch};
 use isopod_kube_workload::extension::RUN_ONCE;
-use isopod_kube_workload::{WORKLOAD_LABEL, object_name};
+use isopod_kube_workload::object_name;
 use serde_json::Value;
 
 use super::causes::Kubectl;
@@ -226,7 +222,7 @@ impl Controllers {
     }
 
     /// Groups services so that each depends only on those of earlier groups.
-    fn layers<'a>(&self, selected: &'a BTreeSet<String>) -> Vec<Vec<&'a String>> {
+    pub(super) fn layers<'a>(&self, selected: &'a BTreeSet<String>) -> Vec<Vec<&'a String>> {
         let mut rest = Vec::from_iter(selected.iter().filter(|it| self.all.contains_key(*it)));
         let mut layers = Vec::new();
         while !rest.is_empty() {
@@ -244,30 +240,6 @@ impl Controllers {
         }
         layers
     }
-}
-
-/// Marks the pods of compose projects, so that a drain stops them in the order of `compose stop`.
-pub(crate) async fn mark_stop_order(client: &Client, pods: &[Pod]) -> Result<()> {
-    let project_of =
-        |pod: &Pod| Some((pod.namespace().to_owned(), pod.label(PROJECT_LABEL)?.to_owned()));
-    for project in BTreeSet::from_iter(pods.iter().filter_map(project_of)) {
-        let (namespace, label) = &project;
-        let labels = format!("{PROJECT_LABEL}={label}");
-        let controllers =
-            Controllers::read(client, &Query { labels, ..Query::in_namespace(namespace) }).await?;
-        let names = controllers.names();
-        let layers = controllers.layers(&names);
-
-        for pod in pods.iter().filter(|pod| project_of(pod).as_ref() == Some(&project)) {
-            let is_own = |name: &&String| pod.label(WORKLOAD_LABEL) == Some(name.as_str());
-            let depth = layers.iter().position(|layer| layer.iter().any(is_own)).unwrap_or(0);
-            let mark = |pod: &mut Pod| {
-                pod.metadata.annotations.insert(DEPENDENCY_DEPTH, depth.to_string());
-            };
-            objects::patch(client, pod, mark).await?;
-        }
-    }
-    Ok(())
 }
 
 /// Undoes a stop, and returns the controller as it is then.

@@ -14,6 +14,7 @@ mod one_off;
 mod pods;
 mod readiness;
 mod server;
+mod transfers;
 mod tunnel;
 mod visit;
 
@@ -33,10 +34,10 @@ use crate::Action;
 pub(crate) use compose::release::run_releases;
 use engine::Engine;
 pub(crate) use follow::COMMANDS as PROJECT_COMMANDS;
-pub(crate) use lifecycle::mark_stop_order;
 use manifests::{Folder, Manifest};
 pub(crate) use moving::{MOVE, run_moves};
 use server::{Connection, Policy};
+pub(crate) use transfers::{changed_secrets, mark_stop_order};
 
 const MANAGER: &str = "isopod-up";
 /// How often, 100 ms apart, discovery is asked for a kind whose CRD was just applied.

@@ -1,13 +1,15 @@
 //! `isopod cluster replace`: removes a machine that is gone, and restores its volumes on this one.
 
+use std::collections::BTreeSet;
 use std::net::UdpSocket;
 
 use anyhow::{Context, Result, ensure};
+use isopod_base::times::Timestamp;
 use isopod_command::output::ago;
 use isopod_command::{Operands, Parsed, boolean, text};
 use isopod_kube_client::Client;
 use isopod_kube_operations::transfer::plan::{Inventory, Survey, is_up, uses};
-use isopod_kube_operations::transfer::{Kind, Transfer};
+use isopod_kube_operations::transfer::{Kind, Transfer, Volume};
 use isopod_kube_types::Meta;
 use isopod_kube_types::core::{Node, NodeAddressType};
 use isopod_kube_types::lean::Pod;
@@ -50,6 +52,14 @@ pub(crate) static COMMAND: Action = Action {
     ..Action::DEFAULT
 };
 
+/// The backup that fills a volume.
+struct ChosenBackup {
+    volume: Volume,
+    time: Timestamp,
+    /// Its ID and age, for the user.
+    origin: String,
+}
+
 async fn run(flags: &Parsed) -> Result<()> {
     if let Some(host) = flags.get("host") {
         return remote::run(host, "replace", flags, &["allow-empty", "backup"], QUESTION).await;
@@ -91,9 +101,11 @@ async fn run(flags: &Parsed) -> Result<()> {
 
     let mut rows = Vec::from_iter(member.map(|_| format!("remove\tserver {name}")));
     rows.extend(node.map(|_| format!("remove\tnode {name}")));
-    let ages = choose_backups(flags, &survey, &mut inventory, &target, &mut rows)?;
+    let chosen = choose_backups(flags, &survey, &mut inventory, &target, &mut rows)?;
     rows.extend(other_rows(&inventory));
     print_plan(&format!("Replace {name}:"), &rows)?;
+    let advice = advice_on_secrets(client, &survey, &chosen).await;
+    advice.iter().try_for_each(|line| say(line))?;
     if flags.on("dry-run") {
         return Ok(());
     }
@@ -106,7 +118,10 @@ async fn run(flags: &Parsed) -> Result<()> {
     let mut transfer = Transfer::new(Kind::Replace, name, &target, inventory.volumes);
     transfer.submit(client, last.as_ref()).await?;
     finish_transfer(client, &transfer).await?;
-    ages.iter().try_for_each(|line| say(line))?;
+    for ChosenBackup { volume, origin, .. } in &chosen {
+        say(&format!("{} has its data from {origin}.", volume.claim()))?;
+    }
+    advice.iter().try_for_each(|line| say(line))?;
 
     // After five minutes a plain manifest's pod is terminating, and its successor waits for the volume.
     let was_evicted = |pod: &&Pod| {
@@ -116,17 +131,17 @@ async fn run(flags: &Parsed) -> Result<()> {
     await_successors(client, flags, &survey.pods, &inventory.pods).await
 }
 
-/// Gives each volume its backup, and its row of the plan. Returns the lines about their ages.
+/// Gives each volume its backup, and its row of the plan.
 fn choose_backups(
     flags: &Parsed,
     survey: &Survey,
     inventory: &mut Inventory,
     target: &str,
     rows: &mut Vec<String>,
-) -> Result<Vec<String>> {
-    let mut ages = Vec::new();
+) -> Result<Vec<ChosenBackup>> {
+    let mut chosen = Vec::new();
     if inventory.volumes.is_empty() {
-        return Ok(ages);
+        return Ok(chosen);
     }
 
     let mut repository = Repository::open(flags.get("backup"), flags.on("allow-empty"))?;
@@ -137,17 +152,35 @@ fn choose_backups(
             continue;
         };
 
-        let origin = format!("backup {} of {}", backup.short_id(), backup.time.rfc3339());
         let age = ago(backup.time).to_lowercase();
-        rows.push(format!("RESTORE\tclaim {claim}\ton {target}, from {origin}, {age}"));
-        ages.push(format!("{claim} has its data from {origin}, {age}."));
+        let origin = format!("backup {} of {}, {age}", backup.short_id(), backup.time.rfc3339());
+        rows.push(format!("RESTORE\tclaim {claim}\ton {target}, from {origin}"));
+        chosen.push(ChosenBackup { volume: volume.clone(), time: backup.time, origin });
         // A volume with a size has its room already.
         if volume.size_bytes.is_none() {
             volume.backup_bytes = repository.size_bytes(&backup, volume);
         }
         volume.backup = Some(backup.id);
     }
-    Ok(ages)
+    Ok(chosen)
+}
+
+/// Returns advice for the projects whose secrets are newer than their restored data.
+async fn advice_on_secrets(
+    client: &Client,
+    survey: &Survey,
+    chosen: &[ChosenBackup],
+) -> BTreeSet<String> {
+    let mut advice = BTreeSet::new();
+    for ChosenBackup { volume, time, .. } in chosen {
+        let users = survey.pods.iter().filter(|pod| uses(pod, std::slice::from_ref(volume)));
+        // A damaged record must not keep a machine from being replaced.
+        match crate::up::changed_secrets(client, &Vec::from_iter(users.cloned()), *time).await {
+            Ok(lines) => advice.extend(lines),
+            Err(error) => advice.extend([format!("Changed secrets cannot be found: {error:#}")]),
+        }
+    }
+    advice
 }
 
 /// Reports the outcome of a replacement whose command was interrupted.

@@ -8,6 +8,7 @@ mod per_service;
 use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Context, Result};
+use isopod_base::times::Timestamp;
 use isopod_client::api::apps::{Application, Outcome, Place, Release};
 use isopod_kube_client::{Client, Key, Object, Query, Resource};
 use isopod_kube_compose::PROJECT_LABEL;
@@ -121,6 +122,28 @@ impl History {
     /// Returns the services of the last good release, or of the last attempt if none was good.
     pub(in crate::up) fn present(&self) -> Services {
         self.present_model().cloned().unwrap_or_default()
+    }
+
+    /// Returns the release that ran at a time, if it is kept, and gave one of some services other
+    /// secrets than it has now.
+    pub(in crate::up) fn release_with_other_secrets(
+        &self,
+        time: Timestamp,
+        services: &[&str],
+    ) -> Option<u64> {
+        let ran_by_then = |release: &&Release| {
+            let began = Timestamp::parse(&release.author.time);
+            release.outcome == Outcome::Good && began.is_ok_and(|it| it.seconds() <= time.seconds())
+        };
+        let number = self.application.releases.iter().rfind(ran_by_then)?.number;
+
+        let (then, now) = (self.models.get(&number)?, self.present_model()?);
+        let differs = |name: &&str| {
+            then.get(*name)
+                .zip(now.get(*name))
+                .is_some_and(|(then, now)| then.has_other_secrets(now))
+        };
+        services.iter().any(differs).then_some(number)
     }
 
     fn present_model(&self) -> Option<&Services> {
