@@ -84,7 +84,7 @@ have_rust() {
 
 # release CARGO_ARGUMENT...: a release build. It aborts on panic, so it needs no unwind tables, which
 # would be a tenth of its size. A profile cannot say this. isopod's build.rs drops those that remain.
-# The flags also keep the folders of this machine out of the programs.
+# The programs name no folder of this machine, so the same commit builds the same bytes elsewhere.
 release() {
     rust_flags="'-Cforce-unwind-tables=no'"
     c_flags=

@@ -4,6 +4,8 @@ mod api;
 mod areas;
 mod graph;
 mod kube;
+#[cfg(test)]
+mod link_script;
 mod manual;
 mod size;
 mod sources;
