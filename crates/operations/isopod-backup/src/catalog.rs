@@ -12,6 +12,8 @@ use crate::output::warn;
 const TAG: &str = "isopod";
 pub(crate) const INCOMPLETE_TAG: &str = "isopod-incomplete";
 const RELAYED_TAG: &str = "isopod-relayed";
+/// Marks a backup that retention neither counts nor deletes.
+pub(crate) const PINNED_TAG: &str = "isopod-pinned";
 const ENGINE_TAG: &str = "isopod-engine=";
 /// Names an earlier backup that holds the last copy of something.
 const KEEPS_TAG: &str = "isopod-keeps=";
@@ -67,6 +69,12 @@ impl<S> Backup<S> {
     /// Returns whether it is a backup of all of this machine.
     pub(crate) fn is_of(&self, machine: &Machine) -> bool {
         self.machine == *machine && self.project.is_none()
+    }
+}
+
+impl Backup {
+    pub(crate) fn is_pinned(&self) -> bool {
+        self.snapshot.tags().any(|tag| tag == PINNED_TAG)
     }
 }
 
@@ -181,14 +189,15 @@ pub(crate) fn refuse_own_if_reinstalled<S>(
 /// whether its relayed backups are meant, or its own.
 ///
 /// Incomplete backups are counted apart, so that they never replace complete ones, and so are those
-/// of each project.
+/// of each project. Pinned ones are in no series.
 pub(crate) fn expired(
     backups: &[Backup],
     origins: &BTreeSet<(&Machine, bool)>,
     retention: &Retention,
 ) -> Result<Vec<Snapshot>> {
     let mut all_series: BTreeMap<_, Vec<Snapshot>> = BTreeMap::new();
-    for Backup { machine, is_complete, is_relayed, project, snapshot, id: _ } in backups {
+    let counted = backups.iter().filter(|backup| !backup.is_pinned());
+    for Backup { machine, is_complete, is_relayed, project, snapshot, id: _ } in counted {
         // A node whose server backs it up still saves its projects itself.
         let is_of_node = project.is_some() && origins.contains(&(machine, true));
         if is_of_node || origins.contains(&(machine, *is_relayed)) {

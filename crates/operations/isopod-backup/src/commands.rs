@@ -35,6 +35,7 @@ static CREATE: Action = Action {
     examples: &[
         ("create -r /mnt/backups -p password", "Back up to a folder"),
         ("create --keep-daily 7 --keep-weekly 4", "Then delete older backups of this machine"),
+        ("create --pin", "Save the present state before a restore, and keep it"),
     ],
     flags: &[
         REPOSITORY_FLAGS,
@@ -197,6 +198,7 @@ struct Row<'a> {
     complete: bool,
     /// Whether retention spares it.
     holds_last_copy: bool,
+    pinned: bool,
     /// The only project that it holds.
     #[serde(skip_serializing_if = "Option::is_none")]
     project: Option<&'a str>,
@@ -235,6 +237,7 @@ fn list(flags: &Parsed) -> Result<()> {
             host: &backup.machine.host,
             complete: backup.is_complete,
             holds_last_copy: holds_last_copy(backup),
+            pinned: backup.is_pinned(),
             project: backup.project.as_deref(),
             size_bytes: backup.snapshot.size_bytes(),
             added_bytes: backup.snapshot.added_bytes(),
@@ -248,6 +251,7 @@ fn list(flags: &Parsed) -> Result<()> {
             vec![if backup.is_complete { "complete" } else { "incomplete" }.to_owned()];
         status.extend(backup.project.as_ref().map(|name| format!("only {}", sanitize(name))));
         status.extend(holds_last_copy(backup).then(|| "last copy".to_owned()));
+        status.extend(backup.is_pinned().then(|| "pinned".to_owned()));
         let cells = [
             backup.short_id().to_owned(),
             local_time(backup.snapshot.time().seconds()),

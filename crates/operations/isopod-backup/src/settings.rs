@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, bail, ensure};
 use isopod_base::units::parse_duration;
 use isopod_base::{Backoff, user_places};
-use isopod_command::{Flag, Parsed, list, text, typed};
+use isopod_command::{Flag, Parsed, boolean, list, text, typed};
 use isopod_restic::{Access, Error, Location, Lock, Repository, Retention};
 use serde::Deserialize;
 
@@ -51,6 +51,7 @@ pub(crate) const SAVE_FLAGS: &[Flag] = &[
     ),
     typed("max-pause", ' ', "duration", "Longest time that a container stays paused (default 5m)"),
     list("path", ' ', "Also save this file or directory"),
+    boolean("pin", ' ', "Keep this backup until it is pruned by its ID, and delete no other now"),
     list("remote", ' ', "Also back up this SSH destination, to the same repository"),
     list("verify", ' ', "Afterwards verify this compose project; '*' is all that run"),
     VERIFY_TIMEOUT,
@@ -117,6 +118,8 @@ pub(crate) struct Settings {
     pub(crate) max_node_age: Duration,
     pub(crate) max_pause: Duration,
     pub(crate) paths: Vec<String>,
+    /// Whether the new backup is exempt from retention. The file cannot ask for that.
+    pub(crate) pins: bool,
     pub(crate) remotes: Vec<String>,
     pub(crate) retention: Retention,
     /// The projects to verify after a backup.
@@ -175,7 +178,10 @@ impl Settings {
         retention.yearly = count("keep-yearly", file.keep_yearly);
 
         let given = |name| flags.get(name).map(|value| format!("--{name}={value}"));
-        let remote_flags = ["max-pause", "retry-lock"].into_iter().filter_map(given).collect();
+        let mut remote_flags =
+            Vec::from_iter(["max-pause", "retry-lock"].into_iter().filter_map(given));
+        let pins = flags.on("pin");
+        remote_flags.extend(pins.then(|| "--pin".to_owned()));
 
         Ok(Self {
             repo: text("repo", file.repo).or_else(|| variable("RESTIC_REPOSITORY")),
@@ -193,6 +199,7 @@ impl Settings {
             max_node_age: duration("max-node-age", file.max_node_age, "26h")?,
             max_pause: duration("max-pause", file.max_pause, "5m")?,
             paths: list("path", file.path),
+            pins,
             remotes: list("remote", file.remote),
             retention,
             verify: list("verify", file.verify),
@@ -341,7 +348,7 @@ mod tests {
 
     #[test]
     fn mistakes_in_the_file_are_refused() {
-        for yaml in ["keep-dayly: 7", "keep-last: -1", "max-pause: soon", "[]x"] {
+        for yaml in ["keep-dayly: 7", "pin: true", "keep-last: -1", "max-pause: soon", "[]x"] {
             assert!(load(yaml, "").is_err(), "{yaml}");
         }
     }

@@ -25,11 +25,12 @@ use crate::manifest::Manifest;
 use crate::output::{note, say, warn};
 use crate::remote::Starter;
 use crate::restore::verify;
-use crate::settings::{Settings, config_directory};
+use crate::settings::{RETENTION_FLAGS, Settings, config_directory};
 use crate::state::State;
 use crate::{maintain, pause, rootless};
 
 pub(crate) fn command(flags: &Parsed, starter: Option<Starter>) -> Result<()> {
+    check_pin(flags)?;
     let settings = || anyhow::Ok(Settings::load(flags)?.with_starter(starter.clone()));
     settings().iter().for_each(rootless::enter_for_engine);
     if flags.on("dry-run") {
@@ -48,6 +49,17 @@ pub(crate) fn command(flags: &Parsed, starter: Option<Starter>) -> Result<()> {
             crate::report(&error, 1);
         }
         std::thread::sleep(interval.saturating_sub(began.elapsed()));
+    }
+}
+
+fn check_pin(flags: &Parsed) -> Result<()> {
+    if !flags.on("pin") {
+        return Ok(());
+    }
+    ensure!(!flags.given("every"), "--pin is for one backup; leave out --every");
+    match RETENTION_FLAGS.iter().find(|flag| flags.given(flag.long)) {
+        Some(flag) => bail!("--pin deletes no backup; leave out --{}", flag.long),
+        None => Ok(()),
     }
 }
 
@@ -132,6 +144,9 @@ fn run(settings: &Settings, state: &State) -> Result<String> {
 
     let id = snapshot.short_id();
     say(format!("Saved backup {id}, which added {}", human_size(snapshot.added_bytes())));
+    if settings.pins {
+        say(format!("It is pinned until `isopod backup prune {id}` deletes it."));
+    }
     if gaps.is_empty() {
         state.record_success(settings.repository_name()?, snapshot.time(), id.clone());
     }
@@ -223,7 +238,8 @@ fn apply_retention(
     own: &str,
     relayed: &[String],
 ) -> Result<()> {
-    if settings.retention == Retention::default() {
+    // A backup is pinned before a restore, whose own backup may be the next to expire.
+    if settings.pins || settings.retention == Retention::default() {
         return Ok(());
     }
     let backups = catalog::list(repository)?;

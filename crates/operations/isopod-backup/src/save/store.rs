@@ -12,7 +12,7 @@ use isopod_restic::{Content, Error, Part, Repository, Snapshot, Writer};
 use super::inventory::{DumpCommand, Inventory, matches};
 use super::losses::{self, Previous};
 use super::writers::{Survey, groups};
-use crate::catalog::{Backup, Machine};
+use crate::catalog::{Backup, Machine, PINNED_TAG};
 use crate::cluster::Cluster;
 use crate::engine::Engine;
 use crate::manifest::{Data, LastCopy, MANIFEST, Manifest, Outcome};
@@ -72,7 +72,8 @@ impl Job<'_> {
         let json = serde_json::to_vec_pretty(&manifest)?;
         writer.add(vec![Part::new(MANIFEST, Content::Bytes(json))])?;
         writer.warnings().for_each(warn);
-        let tags = machine.tags(&manifest, self.settings.is_relayed());
+        let mut tags = machine.tags(&manifest, self.settings.is_relayed());
+        tags.extend(self.settings.pins.then(|| PINNED_TAG.to_owned()));
         let snapshot = writer.commit(&machine.host, &tags)?;
         Ok((snapshot, manifest.gaps))
     }

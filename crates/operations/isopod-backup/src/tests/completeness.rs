@@ -117,6 +117,34 @@ fn another_machine_applies_retention_only_to_a_host_that_is_named() {
 }
 
 #[test]
+fn a_pinned_backup_deletes_none_and_stays_until_it_is_named() {
+    let Some(world) = World::new("pinned backup") else { return };
+    let machine = world.machine("a");
+    machine.ok("backup", "");
+    machine.ok("backup", "");
+    machine.fails("backup --pin --keep-daily 7", &["leave out --keep-daily"]);
+    machine.fails("backup --pin --every 1h", &["leave out --every"]);
+
+    // Every command reads this file.
+    world.write("empty.yaml", "keep-last: 1");
+    machine.ok("backup --pin", "");
+    let backups = machine.backups();
+    assert_eq!(Vec::from_iter(backups.iter().map(|it| &it["pinned"])), [false, false, true]);
+    assert_eq!(machine.ok("backup list", "").matches("complete, pinned").count(), 1);
+
+    // The pinned one is the newest, and does not take the place of the one before it.
+    machine.ok("backup prune", "");
+    assert_eq!(machine.backups(), backups[1..]);
+
+    machine.ok("backup", "");
+    let [oldest, newest] = &machine.backups()[..] else { panic!("expected two backups") };
+    assert_eq!(*oldest, backups[2]);
+
+    machine.ok("backup prune", oldest["id"].as_str().expect("an ID"));
+    assert_eq!(machine.backups(), std::slice::from_ref(newest));
+}
+
+#[test]
 fn a_volume_behind_a_link_is_saved_without_its_excluded_files() -> io::Result<()> {
     let Some(world) = World::new("backup of a moved volume") else { return Ok(()) };
     let machine = world.machine("a");
