@@ -68,6 +68,11 @@ pub fn modinfo(file: &[u8]) -> Option<Vec<(String, String)>> {
     Some(words.filter_map(pair).collect())
 }
 
+/// Returns the path of a program's dynamic loader, or `None` if it needs none.
+pub fn interpreter(file: &[u8]) -> Option<&[u8]> {
+    Elf::new(file)?.section(b".interp")?.strip_suffix(b"\0")
+}
+
 /// Returns the symbols that a module exports.
 pub fn symbols(file: &[u8]) -> Vec<String> {
     let names = Elf::new(file).and_then(|elf| elf.section(b".strtab")).unwrap_or_default();

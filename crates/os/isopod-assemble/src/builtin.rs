@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use isopod_base::Digest;
-use isopod_boot_image::{Node, write_tar};
+use isopod_boot_image::{Node, Tree, write_tar};
 use isopod_oci::image::Platform;
 
 use crate::error::read;
@@ -11,12 +11,13 @@ use crate::{Error, Image};
 
 /// The path of our init in a system's root.
 pub(crate) const INIT_PATH: &str = "sbin/isopod-init";
+pub(crate) const TOOLBOX_PATH: &str = "bin/isobox";
 
 /// Returns the built-in image of this name, if it is one.
 pub(crate) fn image(name: &str, platform: &Platform) -> Result<Option<Image>, Error> {
     let (program, variable, path) = match name.trim_end_matches(":latest") {
         "isopod/init" => ("isopod-init", "ISOPOD_INIT_BIN", INIT_PATH),
-        "isopod/toolbox" => ("isobox", "ISOBOX_BIN", "bin/isobox"),
+        "isopod/toolbox" => ("isobox", "ISOBOX_BIN", TOOLBOX_PATH),
         _ => return Ok(None),
     };
     if platform.architecture != isopod_images::platform::host().architecture {
@@ -51,6 +52,19 @@ pub(crate) fn blobs(image: &Image, platform: &Platform) -> Result<(Vec<u8>, Vec<
     Ok((config.to_string().into_bytes(), vec![layer]))
 }
 
+/// Fails if the program at `path` could not start in `root`, because its dynamic loader is missing.
+/// A plain `cargo install` builds such programs.
+pub fn require_loader(root: &Tree, path: &str) -> Result<(), Error> {
+    match root.read(path).and_then(isopod_kmod::interpreter) {
+        Some(loader) if root.follow(loader).is_none() => Err(Error::Input(format!(
+            "/{path} is linked dynamically, and the image lacks {}. Use static programs: those of \
+             the package, or of `cargo install --path` in a clone",
+            String::from_utf8_lossy(loader)
+        ))),
+        _ => Ok(()),
+    }
+}
+
 fn locate(program: &str, variable: &str) -> Result<PathBuf, Error> {
     let beside = std::env::current_exe()?.with_file_name(program);
     let path = std::env::var_os(variable).map_or(beside, PathBuf::from);
@@ -71,6 +85,6 @@ fn applets(toolbox: &std::path::Path) -> Result<String, Error> {
     }
     let text = String::from_utf8_lossy(&output.stdout);
     let links =
-        text.lines().filter(|link| !matches!(*link, "sbin/init" | "linuxrc" | "bin/isobox"));
+        text.lines().filter(|link| !matches!(*link, "sbin/init" | "linuxrc" | TOOLBOX_PATH));
     Ok(links.collect::<Vec<_>>().join("\n"))
 }

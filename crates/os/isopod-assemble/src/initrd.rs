@@ -5,7 +5,7 @@ use std::io::Write;
 use isopod_boot_image::{Content, Node, Tree, write_cpio};
 use isopod_kmod::{Index, IndexBuilder};
 
-use crate::builtin::INIT_PATH;
+use crate::builtin::{INIT_PATH, require_loader};
 use crate::kernel::text;
 use crate::{Error, System};
 
@@ -27,6 +27,7 @@ impl System {
         let missing = || Error::Input("a root on a disk needs isopod/init in \"init\"".into());
         let mut tree = Tree::default();
         tree.insert("init", self.root.follow(INIT_PATH).ok_or_else(missing)?.clone())?;
+        require_loader(&tree, "init")?;
         tree.insert("etc/initrd-release", Node::file([], 0o644))?;
         for release in self.root.list("lib/modules") {
             self.copy_storage_modules(

@@ -31,6 +31,8 @@ mod system;
 pub use bios::BiosFormat;
 #[doc(hidden)]
 pub use bios::{bios_iso, grub_loader};
+#[doc(hidden)]
+pub use builtin::require_loader;
 pub use cache::{Cache, Image, canonical_name};
 #[doc(hidden)]
 pub use debian::DebianPackage;

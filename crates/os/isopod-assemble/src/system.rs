@@ -7,7 +7,7 @@ use isopod_boot_image::{Architecture, Node, Tree};
 use isopod_linuxkit::{Bundle, CONFIG_LABEL, Config, ImageDefaults, Item, service_unit};
 use serde_json::Value;
 
-use crate::builtin::INIT_PATH;
+use crate::builtin::{INIT_PATH, TOOLBOX_PATH, require_loader};
 use crate::error::read;
 use crate::kernel::COMPRESSION_LABEL;
 use crate::{Cache, Error, Image, sbom};
@@ -72,10 +72,14 @@ impl System {
         }
         config.services.iter().try_for_each(|item| at(item, builder.add_service(item)))?;
         for (directory, tree) in builder.unpacked.values() {
+            require_loader(tree, TOOLBOX_PATH)?;
             builder.system.root.merge(directory, tree)?;
         }
         builder.add_base_files()?;
         config.files.iter().try_for_each(|item| at(item, builder.add_file(item)))?;
+        require_loader(&builder.system.root, INIT_PATH)?;
+        require_loader(&builder.system.root, TOOLBOX_PATH)?;
+
         let architecture = match cache.platform.architecture.as_str() {
             "amd64" => Some(Architecture::Amd64),
             "arm64" => Some(Architecture::Arm64),

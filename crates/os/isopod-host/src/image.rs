@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
-use isopod_assemble::System;
+use isopod_assemble::{System, require_loader};
 use isopod_base::Digest;
 use isopod_boot_image::{Node, Tree};
 use isopod_init_config::{Command, Kind, NETWORK_UNIT, Output, Restart, SYSTEM_UNITS, Unit};
@@ -111,6 +111,7 @@ pub(crate) fn add_programs(system: &mut System, program: &Path, version: &str) -
         root.insert("usr/lib/isopod/binary-digest", Node::file(digest, 0o644))?;
         root.insert("usr/bin/isopod", Node::file(program, 0o755))?;
     }
+    require_loader(root, "usr/bin/isopod")?;
     add(root, "usr/bin/docker", Node::symlink("isopod"))?;
     crate::fsck::install(root)?;
     // Units are written for systems on which /bin and /usr/bin are one directory.

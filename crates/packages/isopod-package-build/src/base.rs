@@ -84,7 +84,7 @@ fn missing_library(path: &Path, binary: &[u8]) -> Option<String> {
     let library = elf::linkage(binary)?.needed.into_iter().next()?;
     Some(format!(
         "{} needs {library}, which the image lacks, so no command will start in it. \
-         Install a static isobox: see docs/installation.md",
+         Use a static isobox: that of the package, or of `cargo install --path` in a clone",
         path.display()
     ))
 }

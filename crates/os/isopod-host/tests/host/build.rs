@@ -36,6 +36,32 @@ fn shell(scratch: &Scratch, script: &str) -> Result<String> {
     Ok(text)
 }
 
+/// The host's `true` stands in for the programs of a plain `cargo install`.
+#[test]
+fn a_program_whose_loader_the_image_lacks_is_refused() -> Result<()> {
+    let scratch = Scratch::new()?;
+    scratch.write("host.yml", SYSTEM)?;
+    scratch.write("stand-in", "not a program")?;
+    scratch.write("toolbox.yml", "init: [isopod/init, isopod/toolbox]")?;
+    scratch.write("service.yml", "services: [{name: a, image: isopod/toolbox, command: [sh]}]")?;
+    add_image(&scratch, "isopod/kernel:host", "kernel")?;
+    add_image(&scratch, "isopod/shell", "bin/sh")?;
+
+    let assemble = "assemble build --cache cache --format tar --name release";
+    for (variable, command, program) in [
+        ("ISOPOD_INIT_BIN", BUILD.to_owned(), "/sbin/isopod-init"),
+        ("UNUSED", BUILD.replace("stand-in", "/bin/true"), "/usr/bin/isopod"),
+        ("ISOBOX_BIN", format!("{assemble} toolbox.yml"), "/bin/isobox"),
+        ("ISOBOX_BIN", format!("{assemble} service.yml"), "/bin/isobox"),
+    ] {
+        let message = shell(&scratch, &format!("export {variable}=/bin/true; ! isopod {command}"))?;
+        let expected = format!("{program} is linked dynamically, and the image lacks /lib");
+        assert!(message.contains(&expected), "{command}: {message}");
+        assert!(!scratch.path("release").exists() && !scratch.path("release.tar").exists());
+    }
+    Ok(())
+}
+
 #[test]
 fn a_release_holds_its_images_and_becomes_a_box() -> Result<()> {
     let scratch = Scratch::new()?;
