@@ -1,6 +1,8 @@
 # Sourced by scripts/test --peers: installs the peers that Debian lacks, from conda-forge.
 
 need containernetworking-plugins haproxy knot tcpdump vagrant wireguard-go wireguard-tools
+# Debian's Vagrant rewrites a file below /usr when it first runs, and the tests mount that read-only.
+as_root env VAGRANT_HOME="$target/vagrant-home" VAGRANT_CHECKPOINT_DISABLE=1 vagrant plugin list >/dev/null
 . scripts/current-peers.sh
 use_conda_peers
 use_current_dockerd
