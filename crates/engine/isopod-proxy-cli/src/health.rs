@@ -6,7 +6,7 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
 use isopod_client::api::proxy::ProxyHealth;
-use isopod_proxy::{Fault, Middleware, Port, Probe, Protocol, Route, RouteHealth};
+use isopod_proxy::{Fault, Middleware, PROBE_TIMEOUT, Port, Probe, Protocol, Route, RouteHealth};
 use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 
@@ -72,18 +72,21 @@ pub(crate) fn redirect_of(route: &Route) -> Option<&str> {
 }
 
 /// Returns the request that goes straight to a route's endpoint.
-pub(crate) fn direct_probe(route: &Route, address: SocketAddr, is_tls: bool) -> Probe {
-    let is_stripped = route.middlewares.iter().any(|it| matches!(it, Middleware::StripPrefix(_)));
+pub(crate) fn direct_probe(
+    route: &Route,
+    address: SocketAddr,
+    path: String,
+    is_tls: bool,
+) -> Probe {
     let host = match route.host.as_str() {
         "" => "localhost".to_owned(),
         host => host.replace('*', "probe"),
     };
-    let path = if is_stripped { "/" } else { route.path.text() }.to_owned();
     Probe { address, protocol: route.protocol, host, path, is_tls, is_through_proxy: false }
 }
 
 /// Returns the request that goes through the proxy's own port, if that is open.
-pub(crate) fn routed_probe(route: &Route, direct: &Probe, ports: &Ports) -> Option<Probe> {
+pub(crate) fn routed_probe(direct: &Probe, path: String, ports: &Ports) -> Option<Probe> {
     let (wanted, protocol) = match direct.is_tls {
         true => (Port::Https, Protocol::Https),
         false => (Port::Http, Protocol::Http),
@@ -92,7 +95,6 @@ pub(crate) fn routed_probe(route: &Route, direct: &Probe, ports: &Ports) -> Opti
     if address.ip().is_unspecified() {
         address.set_ip(IpAddr::V4(Ipv4Addr::LOCALHOST));
     }
-    let path = route.path.text().to_owned();
     Some(Probe { address, protocol, path, is_through_proxy: true, ..direct.clone() })
 }
 
@@ -108,6 +110,11 @@ pub(crate) fn probe_failure(probe: &Probe, outcome: Result<u16, Fault>) -> Optio
         Err(Fault::Refused) if !probe.is_through_proxy => Some(format!(
             "cannot connect to {subject}: connection refused; the program must listen on that port, \
              and on 0.0.0.0 rather than 127.0.0.1"
+        )),
+        Err(Fault::Timeout) => Some(format!(
+            "{subject} did not answer {} within {} seconds; name a quicker page with health_path",
+            probe.path,
+            PROBE_TIMEOUT.as_secs()
         )),
         Err(fault) => Some(format!("{subject}: {fault}")),
     }

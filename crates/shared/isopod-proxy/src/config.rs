@@ -8,6 +8,7 @@ use std::time::Duration;
 use isopod_netfilter::Subnet;
 use serde::{Deserialize, Serialize};
 
+use crate::health_path::{HealthPath, ProbeTargets};
 use crate::middleware::Middleware;
 use crate::path::{self, Pattern};
 use crate::sticky::StickyCookie;
@@ -71,6 +72,10 @@ pub struct Route {
     pub is_restarting: bool,
     /// The most open requests and tunnels. The default is three quarters of the connections.
     pub requests_max: Option<usize>,
+    /// The path that a release requests.
+    #[doc(hidden)]
+    #[serde(default)]
+    pub health_path: HealthPath,
 }
 
 impl Route {
@@ -94,12 +99,21 @@ impl Route {
             hold: DEFAULT_HOLD,
             is_restarting: false,
             requests_max: None,
+            health_path: HealthPath::Route,
         }
     }
 
     /// Returns whether it keeps some clients out.
     pub fn is_guarded(&self) -> bool {
         self.middlewares.iter().any(Middleware::is_guard)
+    }
+
+    /// Returns what a release requests of it, or `None` if the probe is off.
+    #[doc(hidden)]
+    pub fn probe_targets(&self) -> Option<ProbeTargets> {
+        let strips_prefix =
+            self.middlewares.iter().any(|step| matches!(step, Middleware::StripPrefix(_)));
+        self.health_path.targets(self.path.text(), strips_prefix)
     }
 
     /// Gives the service of its forwarded authentication the addresses that the front end has found.

@@ -31,6 +31,7 @@ mod exchange;
 mod forward;
 mod forward_auth;
 mod health;
+mod health_path;
 mod hold;
 mod http2;
 mod interim;
@@ -64,12 +65,14 @@ pub use config::{Certificate, Challenge, Config, PathMatch, Protocol, Route};
 pub use forward_auth::ForwardAuth;
 #[doc(hidden)]
 pub use health::{Fault, Health, Limit, RouteHealth};
+#[doc(hidden)]
+pub use health_path::{HealthPath, ProbeTargets};
 pub use isopod_confine::Launch;
 pub use middleware::Middleware;
 pub use password::User;
 pub use path::Pattern;
 #[doc(hidden)]
-pub use probe::Probe;
+pub use probe::{PROBE_TIMEOUT, Probe};
 pub use router::Router;
 pub use server::Proxy;
 pub use settings::SettingError;

@@ -16,9 +16,11 @@ use crate::health::Fault;
 use crate::middleware::MAINTENANCE_HEADER;
 use crate::upstream::{Stream, Target};
 use crate::visitor::X_FORWARDED_PROTO;
-use crate::{Cause, Protocol, Proxy, path};
+use crate::{Cause, Protocol, Proxy};
 
-const TIMEOUT: Duration = Duration::from_secs(5);
+/// The time that a page gets to answer. A slow one is awaited, since asking again would only add to
+/// its load.
+pub const PROBE_TIMEOUT: Duration = Duration::from_secs(60);
 /// It carries the proxy's secret, by which a probe is neither held, counted nor logged. As all
 /// headers of this family, it is removed before the backend.
 pub(crate) const MARK: HeaderName = HeaderName::from_static("x-forwarded-probe");
@@ -32,7 +34,7 @@ pub struct Probe {
     pub protocol: Protocol,
     /// The request's host.
     pub host: String,
-    /// The request's path.
+    /// The request's path and query, percent-encoded.
     pub path: String,
     /// Whether visitors use TLS.
     pub is_tls: bool,
@@ -54,7 +56,8 @@ impl Proxy {
                 Fault::BadResponse
             })
         };
-        let response = tokio::time::timeout(TIMEOUT, exchange).await.or(Err(Fault::Timeout))??;
+        let answered = tokio::time::timeout(PROBE_TIMEOUT, exchange).await;
+        let response = answered.or(Err(Fault::Timeout))??;
         let status = response.status().as_u16();
         tracing::debug!(address = %probe.address, host = probe.host, status, "a probe was answered");
 
@@ -73,7 +76,7 @@ impl Proxy {
         if probe.is_through_proxy {
             request = request.header(MARK, self.probe_secret());
         }
-        let path = path::normalize_rule(&probe.path);
+        let path = &probe.path;
         let stream = TokioIo::new(stream);
 
         if probe.protocol.is_http2() {

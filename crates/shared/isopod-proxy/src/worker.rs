@@ -21,7 +21,7 @@ use tokio::net::UnixStream;
 use tokio::task::JoinSet;
 
 use crate::health::{Fault, Health, Limit, RouteHealth};
-use crate::{Config, Probe, Proxy, admission};
+use crate::{Config, PROBE_TIMEOUT, Probe, Proxy, admission};
 
 /// The time that downloads and WebSockets get once the parent has gone.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(3600);
@@ -50,7 +50,8 @@ enum Message<'a> {
     AccessLog,
     /// The answer has a flag for each limit, and then the numbers of each route.
     Health,
-    /// The answer is a status and a fault, of which one is zero.
+    /// The request is sent once a byte arrives on the socket. The answer is a status and a fault, of
+    /// which one is zero.
     Probe(Probe),
 }
 
@@ -133,7 +134,8 @@ impl Supervisor {
     #[doc(hidden)]
     pub async fn health(&mut self) -> io::Result<Health> {
         let count = Limit::ALL.len() + ROUTE_NUMBERS * self.running()?.config.routes.len();
-        let numbers = read_numbers(self.ask(&Message::Health).await?, count).await?;
+        let stream = self.ask(&Message::Health).await?;
+        let numbers = read_numbers(stream, count, ANSWER_TIMEOUT).await?;
 
         let (flags, routes) = numbers.split_at(Limit::ALL.len());
         let reached = Limit::ALL.into_iter().zip(flags).filter(|(_, flag)| **flag != 0);
@@ -148,15 +150,16 @@ impl Supervisor {
         })
     }
 
-    /// Has the worker send a request, and returns the future of its outcome.
+    /// Returns the future of a request's outcome. The worker sends it when that is first polled.
     #[doc(hidden)]
     pub async fn probe(
         &mut self,
         probe: Probe,
     ) -> io::Result<impl Future<Output = io::Result<Result<u16, Fault>>> + use<>> {
-        let stream = self.ask(&Message::Probe(probe)).await?;
+        let mut stream = self.ask(&Message::Probe(probe)).await?;
         Ok(async move {
-            let numbers = read_numbers(stream, 2).await?;
+            stream.write_u8(0).await?;
+            let numbers = read_numbers(stream, 2, PROBE_TIMEOUT + ANSWER_TIMEOUT).await?;
             let status = u16::try_from(numbers[0]).unwrap_or(u16::MAX);
             Ok(Fault::from_code(numbers[1]).map_or(Ok(status), Err))
         })
@@ -220,9 +223,10 @@ async fn serve(mut channel: Channel, threads: usize) -> io::Result<()> {
                 tokio::spawn(write_numbers(stream, health_numbers(&proxy.health())));
             }
             Message::Probe(probe) => {
-                let stream = UnixStream::from_std(channel.take_descriptor()?.into())?;
+                let mut stream = UnixStream::from_std(channel.take_descriptor()?.into())?;
                 let proxy = Arc::clone(&proxy);
                 tokio::spawn(async move {
+                    stream.read_u8().await?;
                     let outcome = proxy.probe(&probe).await;
                     let status = outcome.as_ref().map_or(0, StatusCode::as_u16);
                     write_numbers(stream, vec![status.into(), Fault::to_code(outcome.err())]).await
@@ -254,8 +258,12 @@ async fn write_numbers(mut stream: UnixStream, numbers: Vec<u64>) -> io::Result<
     stream.write_all(&Vec::from_iter(numbers.into_iter().flat_map(u64::to_le_bytes))).await
 }
 
-async fn read_numbers(mut stream: UnixStream, count: usize) -> io::Result<Vec<u64>> {
+async fn read_numbers(
+    mut stream: UnixStream,
+    count: usize,
+    limit: Duration,
+) -> io::Result<Vec<u64>> {
     let mut bytes = vec![0; count * size_of::<u64>()];
-    tokio::time::timeout(ANSWER_TIMEOUT, stream.read_exact(&mut bytes)).await??;
+    tokio::time::timeout(limit, stream.read_exact(&mut bytes)).await??;
     Ok(bytes.as_chunks().0.iter().copied().map(u64::from_le_bytes).collect())
 }

@@ -2,6 +2,7 @@
 
 use std::io;
 use std::pin::Pin;
+use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use isopod_client::api::proxy::{
@@ -10,6 +11,7 @@ use isopod_client::api::proxy::{
 use isopod_proxy::parent::{LogCursor, LogPage};
 use isopod_proxy::{Middleware, Port, Probe, Route};
 use tokio::sync::oneshot;
+use tokio::time::{Instant, timeout_at};
 
 use super::Controller;
 use crate::authorities::{Authorities, Change};
@@ -21,6 +23,8 @@ use crate::{health, own_certificates};
 
 /// Each route has its own copy of a maintenance page.
 const PAGE_BYTES_MAX: usize = 256 << 10;
+/// The time for both requests to a route. The engine waits 90 seconds for the answer to a call.
+const ROUTE_PROBE_TIMEOUT: Duration = Duration::from_secs(75);
 
 /// Work that waits for backends. It runs beside the controller, which must go on updating routes.
 type Later<T> = Pin<Box<dyn Future<Output = T> + Send>>;
@@ -221,33 +225,32 @@ impl Controller<'_> {
                 continue;
             }
             let Some(&address) = route.endpoints.first() else { continue };
+            let Some(targets) = route.probe_targets() else {
+                pending.push((url, Box::pin(std::future::ready(None))));
+                continue;
+            };
 
-            let direct = health::direct_probe(route, address, url.starts_with("https:"));
-            let routed = health::routed_probe(route, &direct, &self.ports);
-            let direct = self.send_probe(direct).await?;
-            let routed = match routed.filter(|_| !container.is_standby) {
-                Some(probe) => Some(self.send_probe(probe).await?),
+            let is_tls = url.starts_with("https:");
+            let direct = health::direct_probe(route, address, targets.backend, is_tls);
+            let public = targets.public.filter(|_| !container.is_standby);
+            let routed = public.and_then(|path| health::routed_probe(&direct, path, &self.ports));
+            let direct = self.prepare_probe(direct).await?;
+            let routed = match routed {
+                Some(probe) => Some(self.prepare_probe(probe).await?),
                 None => None,
             };
-            let first_failure = async move {
-                match direct.await {
-                    None => routed?.await,
-                    failure => failure,
-                }
-            };
-            pending.push((url, Box::pin(first_failure)));
+            pending.push((url, Box::pin(first_failure(direct, routed))));
         }
 
-        Ok(Box::pin(async move {
-            let mut report = ProxyReport::default();
-            for (url, failure) in pending {
-                report.probes.push(ProxyProbe { url, failure: failure.await });
-            }
-            report
-        }))
+        let probes = pending
+            .into_iter()
+            .map(|(url, failure)| async move { ProxyProbe { url, failure: failure.await } });
+        let probes = futures_util::future::join_all(probes);
+        Ok(Box::pin(async move { ProxyReport { probes: probes.await, ..ProxyReport::default() } }))
     }
 
-    async fn send_probe(&mut self, probe: Probe) -> io::Result<Later<Option<String>>> {
+    /// Returns the future of a probe's failure. The request is sent when that is first polled.
+    async fn prepare_probe(&mut self, probe: Probe) -> io::Result<Later<Option<String>>> {
         // The worker is needed before the first route is, as for a standby that adds a domain.
         if self.plan.routes.is_empty() {
             self.worker.configure(isopod_proxy::Config::default()).await?;
@@ -260,6 +263,21 @@ impl Controller<'_> {
             }
         }))
     }
+}
+
+/// Asks the backend, and then the proxy, so that a slow page is not rendered twice at once.
+async fn first_failure(
+    direct: Later<Option<String>>,
+    routed: Option<Later<Option<String>>>,
+) -> Option<String> {
+    let deadline = Instant::now() + ROUTE_PROBE_TIMEOUT;
+    if let Some(failure) = direct.await {
+        return Some(failure);
+    }
+
+    // The backend has answered, and the proxy reports its own faults at once. So a request that is
+    // still open only shows again that the page is slow.
+    timeout_at(deadline, routed?).await.unwrap_or(None)
 }
 
 /// Returns the reason why a route cannot work, whatever its backend answers.

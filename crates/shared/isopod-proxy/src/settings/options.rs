@@ -9,7 +9,9 @@ use isopod_netfilter::Subnet;
 use super::{SettingError, body_limit, domain, items, protocol, ranges, switch};
 use crate::exchange::is_hop_by_hop;
 use crate::issuer::CertificateOptions;
-use crate::{ForwardAuth, Middleware, Protocol, Route, StickyCookie, User};
+use crate::{
+    ForwardAuth, HealthPath, Middleware, ProbeTargets, Protocol, Route, StickyCookie, User,
+};
 
 const YEAR_S: u64 = 365 * 24 * 3600;
 const HOLD_MAX: Duration = Duration::from_secs(600);
@@ -54,6 +56,7 @@ pub struct RouteOptions {
     timeout: Option<Duration>,
     hold: Option<Duration>,
     requests_max: Option<usize>,
+    health_path: HealthPath,
     /// Whether `forward_auth` is switched off, so that inherited headers are no mistake.
     is_forward_auth_off: bool,
 }
@@ -71,6 +74,7 @@ impl RouteOptions {
         "compress",
         "forward_auth",
         "forward_auth_headers",
+        "health_path",
         "hold",
         "hsts",
         "maintenance",
@@ -122,6 +126,7 @@ impl RouteOptions {
             "trusted_proxies" => self.trusted_proxies = proxies(value)?,
             "proxy_protocol" => self.proxy_protocol = proxies(value)?,
             "timeout" => self.timeout = Some(duration(value)?).filter(|time| !time.is_zero()),
+            "health_path" => self.health_path = HealthPath::parse(value)?,
             "hold" => self.hold = Some(hold(value)?),
             other => self.certificate.set(other, value)?,
         }
@@ -156,6 +161,12 @@ impl RouteOptions {
     /// Returns the name and the port of the service that authenticates requests.
     pub fn authenticator(&self) -> Option<(&str, u16)> {
         self.forward_auth.as_ref().map(|auth| (auth.service.as_str(), auth.port))
+    }
+
+    /// Returns what a release requests of a route with this path, or `None` if the probe is off.
+    #[doc(hidden)]
+    pub fn probe_targets(&self, path: &str) -> Option<ProbeTargets> {
+        self.health_path.targets(path, self.strips_prefix)
     }
 
     pub(super) fn redirects_to_host(&self, host: &str) -> bool {
@@ -202,6 +213,7 @@ impl RouteOptions {
         route.timeout = self.timeout.or(route.timeout);
         route.hold = self.hold.unwrap_or(route.hold);
         route.requests_max = self.requests_max.or(route.requests_max);
+        route.health_path = self.health_path.clone();
         if self.is_sticky {
             let mut cookie =
                 StickyCookie::for_service(&format!("{}{}", route.name, route.path.text()));
