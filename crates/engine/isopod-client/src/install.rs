@@ -4,20 +4,26 @@
 
 use std::io;
 use std::path::Path;
+use std::sync::LazyLock;
 
 use isopod_tar::{Entry, Format, Kind, Writer};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
 
-use crate::{Endpoint, Transport};
+use crate::{Endpoint, ServiceManager, Transport};
 
 const ANSWER_MAX_BYTES: u64 = 64 << 10;
 const BLOCK_BYTES: u64 = 512;
 
 /// A login script may print anything, so the lines that count carry a mark.
-const PROBE: &str = r#"echo "isopod-probe machine $(uname -m)"
+static PROBE: LazyLock<String> = LazyLock::new(|| {
+    let has_service_manager = ServiceManager::shell_test();
+    format!(
+        r#"echo "isopod-probe machine $(uname -m)"
 for program in isopod docker; do command -v $program >/dev/null && echo "isopod-probe $program"; done
 [ "$(id -u)" = 0 ] || sudo -n true 2>/dev/null && echo "isopod-probe root"
-[ -d /run/systemd/system ] && echo "isopod-probe systemd"; exit 0"#;
+{has_service_manager} && echo "isopod-probe service-manager"; exit 0"#
+    )
+});
 
 /// Nothing is installed before the whole archive has arrived.
 const UNPACK: &str = r#"set -e; work=$(mktemp -d); trap "rm -rf \"$work\"" EXIT
@@ -44,11 +50,13 @@ macro_rules! packaged {
 }
 
 /// The script comes last, so an archive that is cut short installs nothing.
-const TEXTS: [(&str, &str); 6] = [
+const TEXTS: [(&str, &str); 8] = [
     ("units/isopod.service", packaged!("systemd/system/isopod.service")),
     ("units/isopod.socket", packaged!("systemd/system/isopod.socket")),
     ("units/isopod-server.service", packaged!("systemd/system/isopod-server.service")),
     ("units/isopod-agent.service", packaged!("systemd/system/isopod-agent.service")),
+    ("units/isopod-backup.service", packaged!("systemd/system/isopod-backup.service")),
+    ("units/isopod-backup.timer", packaged!("systemd/system/isopod-backup.timer")),
     ("postinst", packaged!("deb/postinst")),
     ("install", INSTALL),
 ];
@@ -66,7 +74,7 @@ pub struct Machine {
     pub has_isopod: bool,
     /// Whether `docker` is.
     pub has_docker: bool,
-    /// Whether systemd runs it.
+    /// Whether a service manager runs it: systemd, or the init of the container host OS.
     pub has_systemd: bool,
     /// Whether the account is root, or may use `sudo` without a password.
     pub can_be_root: bool,
@@ -98,7 +106,7 @@ pub enum InstallError {
 /// Examines the machine of an `ssh://` endpoint.
 pub async fn probe(endpoint: &Endpoint) -> Result<Machine, InstallError> {
     let failed = |source| InstallError::Io { endpoint: endpoint.clone(), source };
-    let stream = endpoint.run_over_ssh(PROBE).map_err(failed)?;
+    let stream = endpoint.run_over_ssh(&PROBE).map_err(failed)?;
     let answer = read_answer(stream).await.map_err(failed)?;
     parse(&answer).ok_or_else(|| InstallError::Script(endpoint.clone()))
 }
@@ -128,7 +136,7 @@ fn parse(answer: &str) -> Option<Machine> {
         architecture: facts.iter().find_map(|fact| fact.strip_prefix("machine "))?.to_owned(),
         has_isopod: facts.contains(&"isopod"),
         has_docker: facts.contains(&"docker"),
-        has_systemd: facts.contains(&"systemd"),
+        has_systemd: facts.contains(&"service-manager"),
         can_be_root: facts.contains(&"root"),
     })
 }
@@ -181,11 +189,22 @@ mod tests {
     #[test]
     fn the_probe_finds_this_machine_behind_a_login_message() {
         let output =
-            std::process::Command::new("sh").args(["-c", PROBE]).output().expect("sh runs");
+            std::process::Command::new("sh").args(["-c", &PROBE]).output().expect("sh runs");
         let answer = format!("Welcome\nisopod\n{}", String::from_utf8_lossy(&output.stdout));
         let machine = parse(&answer).expect("a machine");
         assert_eq!(machine.architecture, std::env::consts::ARCH);
+        assert_eq!(machine.has_systemd, ServiceManager::detect().is_some());
         assert_eq!(parse("Permission denied"), None);
+    }
+
+    #[test]
+    fn every_system_unit_of_the_package_is_installed() -> io::Result<()> {
+        let units = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../packaging/systemd/system");
+        for file in std::fs::read_dir(units)? {
+            let name = format!("units/{}", file?.file_name().display());
+            assert!(TEXTS.iter().any(|(installed, _)| *installed == name), "{name}");
+        }
+        Ok(())
     }
 
     #[test]

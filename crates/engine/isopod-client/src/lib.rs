@@ -28,6 +28,7 @@ mod frames;
 pub mod install;
 #[doc(hidden)]
 pub mod multiplex;
+mod service_manager;
 mod ssh;
 mod start;
 mod systemd;
@@ -59,6 +60,8 @@ pub use endpoint::SYSTEM_SOCKET;
 pub use endpoint::{Endpoint, PLAIN_PORT, TLS_PORT};
 pub use error::{ApiError, ClientError, StartError};
 pub use frames::{FrameError, Frames};
+#[doc(hidden)]
+pub use service_manager::ServiceManager;
 pub use start::nobody_listens;
 pub use watchdog::keeper_main;
 

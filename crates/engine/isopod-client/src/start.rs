@@ -14,6 +14,7 @@ use isopod_base::Backoff;
 use rustix::fs::FlockOperation;
 use tokio::net::UnixStream;
 
+use crate::ServiceManager;
 use crate::error::StartError;
 
 /// The timeout for a new engine's first response.
@@ -22,8 +23,7 @@ const START_MAX: Duration = Duration::from_secs(90);
 /// The length of the engine's log tail that an error shows.
 const LOG_TAIL: u64 = 4096;
 
-/// The engine's unit on isopod's host OS, and the socket that it serves.
-const HOST_UNIT: &str = "/run/isopod/units/docker.service.json";
+/// The socket of the engine's unit on isopod's host OS.
 const HOST_SOCKET: &str = "/run/isopod.sock";
 
 /// Whether `error` means that no engine runs (rather than that we may not talk to it).
@@ -46,7 +46,8 @@ pub(crate) async fn engine(socket: &Path) -> Result<UnixStream, StartError> {
     if let Ok(stream) = UnixStream::connect(socket).await {
         return Ok(stream);
     }
-    if socket == Path::new(HOST_SOCKET) && Path::new(HOST_UNIT).exists() {
+    if socket == Path::new(HOST_SOCKET) && ServiceManager::detect() == Some(ServiceManager::HostOs)
+    {
         start_host_unit(deadline).await.map_err(io_error("start the engine for", socket))?;
         return UnixStream::connect(socket).await.map_err(io_error("connect to", socket));
     }

@@ -147,7 +147,7 @@ pub struct ProxyExternalAccount {
 #[derive(Clone, Serialize, Deserialize)]
 #[serde(rename_all_fields = "PascalCase")]
 pub enum ProxyAction {
-    /// Fills [`ProxyReport::health`] and [`ProxyReport::limits`].
+    /// Fills [`ProxyReport::health`], [`ProxyReport::limits`] and [`ProxyReport::firewall`].
     Health,
     /// Fills [`ProxyReport::probes`] for the container with this ID.
     Probe(String),
@@ -192,6 +192,8 @@ pub struct ProxyReport {
     pub health: Vec<ProxyHealth>,
     /// The limits that were reached in the last minutes, as sentences.
     pub limits: Vec<String>,
+    /// Present if the firewall of the engine's machine keeps visitors from a site.
+    pub firewall: Option<ProxyFirewall>,
     /// The results of [`ProxyAction::Probe`], one for each route of the container.
     pub probes: Vec<ProxyProbe>,
     /// The domains whose retry or renewal has not ended yet.
@@ -206,6 +208,14 @@ pub struct ProxyReport {
     pub log: ProxyLogPage,
     /// The projects that may use each domain.
     pub domains: BTreeMap<String, ProxyDomain>,
+}
+
+/// The effect of the host's firewall on the proxy.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+pub struct ProxyFirewall {
+    /// The proxy's TCP ports that ufw closes.
+    pub closed_ports: Vec<u16>,
 }
 
 /// The projects that may have routes on a domain.
@@ -265,6 +275,22 @@ pub struct ProxyLogCursor {
     pub offset: u64,
 }
 
+impl ProxyFirewall {
+    /// Returns the fault as a sentence.
+    pub fn message(&self) -> String {
+        format!("ufw keeps visitors from the sites on TCP {}", self.port_list())
+    }
+
+    /// Returns the remedy.
+    pub fn advice(&self) -> String {
+        format!("on the server, run `ufw allow {}/tcp`", self.port_list())
+    }
+
+    fn port_list(&self) -> String {
+        Vec::from_iter(self.closed_ports.iter().map(ToString::to_string)).join(",")
+    }
+}
+
 impl Proxy<'_> {
     /// Like [`Self::update`], with all that this release can ask.
     pub async fn call(self, call: &ProxyCall) -> Result<ProxyReport> {
@@ -272,10 +298,28 @@ impl Proxy<'_> {
     }
 
     /// Sends one request to each route of a container, as the proxy would. Unless the container is
-    /// a standby, a second goes through the proxy's own port.
+    /// a standby, a second then goes through the proxy's own port. A slow page is awaited, so this
+    /// may take 75 seconds.
     pub async fn probe(self, container_id: &str) -> Result<Vec<ProxyProbe>> {
         let action = Some(ProxyAction::Probe(container_id.to_owned()));
         Ok(self.call(&ProxyCall { action, ..ProxyCall::default() }).await?.probes)
+    }
+
+    /// Returns the ports that the firewall of the engine's machine closes, if a site needs one. A
+    /// proxy that does not run is not started.
+    pub async fn firewall(self) -> Result<Option<ProxyFirewall>> {
+        let ask = async {
+            if self.status().await?.routes.is_empty() {
+                return Result::Ok(None);
+            }
+            let call = ProxyCall { action: Some(ProxyAction::Health), ..ProxyCall::default() };
+            Ok(self.call(&call).await?.firewall)
+        };
+        match ask.await {
+            // An earlier isopod refuses the action, a limited socket the route, and dockerd lacks it.
+            Err(error) if matches!(error.status(), Some(400 | 403 | 404)) => Ok(None),
+            result => result,
+        }
     }
 
     /// Returns the state of a proxy that runs, once its routes match the containers as they are now.
