@@ -21,6 +21,8 @@ pub(crate) struct Package {
     pub(crate) directory: PathBuf,
     /// Crates of the workspace that it needs to be built, without those for its tests.
     pub(crate) needs: Vec<String>,
+    /// Crates of the workspace that only its tests and examples need.
+    pub(crate) test_needs: Vec<String>,
     /// Crates from elsewhere that it names.
     foreign: Vec<String>,
     /// The same, with those for its tests.
@@ -70,6 +72,15 @@ impl Graph {
 
     pub(crate) fn packages(&self) -> impl Iterator<Item = (&str, &Package)> {
         self.0.iter().map(|(name, package)| (name.as_str(), package))
+    }
+
+    pub(crate) fn has(&self, name: &str) -> bool {
+        self.0.contains_key(name)
+    }
+
+    /// Returns the crates of the workspace that a crate needs to be built.
+    pub(crate) fn needs_of(&self, name: &str) -> &[String] {
+        self.0.get(name).map_or(&[], |package| &package.needs)
     }
 
     pub(crate) fn target_directory(&self) -> &Path {
@@ -202,6 +213,9 @@ fn parse(package: &Value, names: &[&str]) -> Result<(String, Package)> {
     used.dedup();
     let (needs, foreign) =
         used.into_iter().map(str::to_owned).partition(|n| names.contains(&n.as_str()));
+    let for_tests = dependencies.iter().filter(|d| d["kind"].as_str() == Some("dev"));
+    let for_tests = for_tests.filter_map(|d| d["name"].as_str());
+    let test_needs = for_tests.filter(|name| names.contains(name)).map(str::to_owned).collect();
     let directory = manifest.parent().unwrap_or(manifest).to_path_buf();
     let all = dependencies.iter().filter_map(|d| d["name"].as_str());
     let all_foreign = all.filter(|name| !names.contains(name)).map(str::to_owned).collect();
@@ -210,7 +224,19 @@ fn parse(package: &Value, names: &[&str]) -> Result<(String, Package)> {
     let mut targets = package["targets"].as_array().into_iter().flatten();
     let library = targets.find(|target| target["kind"][0] == "lib");
     let tests_library = library.map(|target| target["test"] == true);
-    Ok((name, Package { layer, directory, needs, foreign, all_foreign, features, tests_library }))
+    Ok((
+        name,
+        Package {
+            layer,
+            directory,
+            needs,
+            test_needs,
+            foreign,
+            all_foreign,
+            features,
+            tests_library,
+        },
+    ))
 }
 
 fn first_difference(golden: &str, text: &str) -> Option<String> {

@@ -25,7 +25,7 @@ Commands:
           it needs first, and its --help lists the arguments.
   tidy    Check what the compiler does not: layers, areas, features, the dependency graph,
           unsafe code, module documentation, file sizes, released items, disabled unit tests,
-          uncounted skips, the manual's links and its guides' lengths.
+          uncounted skips, the test plan's areas, the manual's links and its guides' lengths.
           UPDATE_EXPECT=1 rewrites the golden graph.
   api DIR Print the public items of the crates in the checkout DIR. After a release, they
           go into xtask/golden/released-api.txt, which tidy checks.
@@ -75,6 +75,7 @@ fn tidy() -> Result<()> {
     findings.extend(manual::check(&root)?);
     findings.extend(areas::check_dependencies(&graph));
     findings.extend(areas::check_features(&graph)?);
+    findings.extend(test::check_plan(&root, &graph)?);
     findings.extend(graph.check_golden(&root)?);
     for file in &files {
         findings.extend(file.check());

@@ -22,6 +22,13 @@ pub(super) struct Executable {
     pub(super) directory: PathBuf,
 }
 
+impl Executable {
+    /// Returns the name of its crate, which is that of the folder.
+    pub(super) fn package(&self) -> &str {
+        self.directory.file_name().and_then(|name| name.to_str()).unwrap_or_default()
+    }
+}
+
 /// The results of one or more cargo calls.
 #[derive(Default)]
 pub(super) struct Build {

@@ -11,6 +11,20 @@ use anyhow::{Context, Result, ensure};
 use super::build::Build;
 use super::options::Scope;
 
+/// The programs that tests run, each with its crate.
+pub(super) const PROGRAMS: [(&str, &str); 5] = [
+    ("isopod", "isopod"),
+    ("isobox", "isobox"),
+    ("isopod-init", "isopod-init"),
+    ("isopod-runtime", "isopod-runtime-cli"),
+    ("apk", "isopod-apk-cli"),
+];
+
+/// Returns the variable that names a program for the tests, such as `ISOPOD_INIT_BIN`.
+pub(super) fn variable_of(program: &str) -> String {
+    format!("{}_BIN", program.to_uppercase().replace('-', "_"))
+}
+
 /// Links the product's binaries into `directory`, where a later build does not replace them, and
 /// returns the variables.
 pub(super) fn prepare(
@@ -20,8 +34,8 @@ pub(super) fn prepare(
 ) -> Result<Vec<(String, OsString)>> {
     fs::create_dir_all(directory).with_context(|| format!("create {}", directory.display()))?;
     let mut variables = Vec::new();
-    for name in ["isopod", "isobox", "isopod-init", "isopod-runtime", "apk"] {
-        let variable = format!("{}_BIN", name.to_uppercase().replace('-', "_"));
+    for (name, _) in PROGRAMS {
+        let variable = variable_of(name);
         let built = build.executables.iter().find(|built| !built.is_test && built.name == name);
         if let Some(built) = built.filter(|_| std::env::var_os(&variable).is_none()) {
             let path = directory.join(name);

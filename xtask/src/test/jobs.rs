@@ -34,9 +34,8 @@ impl Job {
 
 /// Returns a job for each test of an executable, so that each has its own process and time.
 pub(super) fn tests(executable: &Executable, plan: &Plan) -> Result<Vec<Job>> {
-    let package = executable.directory.file_name().unwrap_or_default().to_string_lossy();
     let target = if executable.kind == "lib" { "lib" } else { &executable.name };
-    let prefix = format!("{package}/{target}");
+    let prefix = format!("{}/{target}", executable.package());
     let job = |name: &str, arguments: &[&str]| {
         let id = format!("{prefix}/{name}");
         let mut command = Command::new(&executable.path);
@@ -64,11 +63,19 @@ pub(super) fn format(root: &Path, crates: &[&str], plan: &Plan) -> Job {
     Job::check("format", command, plan)
 }
 
-/// Returns the checks that read the whole repository.
-pub(super) fn repository_checks(root: &Path, xtask: &Path, plan: &Plan) -> [Job; 2] {
-    let mut tidy = Command::new(xtask);
-    tidy.arg("tidy");
-    let mut shell = Command::new("sh");
-    shell.current_dir(root).args(["-ec", SHELLCHECK]);
-    [Job::check("tidy", tidy, plan), Job::check("shellcheck", shell, plan)]
+pub(super) fn tidy(xtask: &Path, plan: &Plan) -> Job {
+    let mut command = Command::new(xtask);
+    command.arg("tidy");
+    Job::check("tidy", command, plan)
+}
+
+pub(super) fn shellcheck(root: &Path, plan: &Plan) -> Job {
+    let mut command = Command::new("sh");
+    command.current_dir(root).args(["-ec", SHELLCHECK]);
+    Job::check("shellcheck", command, plan)
+}
+
+/// Returns whether shellcheck may read a file.
+pub(super) fn is_shell_script(path: &str) -> bool {
+    path.ends_with(".sh") || ["scripts/", ".ci/"].iter().any(|folder| path.starts_with(folder))
 }

@@ -3,17 +3,21 @@
 mod build;
 mod doctests;
 mod environment;
+#[cfg(test)]
+mod fixture;
+mod inputs;
 mod jobs;
 mod options;
 mod plan;
 mod record;
 mod report;
 mod schedule;
+mod selection;
 mod times;
 
 use std::cmp::Reverse;
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
@@ -21,55 +25,110 @@ use anyhow::{Context, Result, ensure};
 use crate::graph::Graph;
 use crate::print;
 use build::Build;
+use inputs::Inputs;
 use jobs::Job;
 use options::{Options, Scope};
 use plan::{Plan, Tier};
 use record::Record;
-use report::Outcome;
+use report::{Outcome, Totals};
 use schedule::Scheduler;
+use selection::{Change, Selection};
 use times::Times;
+
+/// The repository that a run tests.
+struct Workspace<'a> {
+    root: &'a Path,
+    plan: Plan,
+    graph: Graph,
+}
+
+impl<'a> Workspace<'a> {
+    fn load(root: &'a Path) -> Result<Self> {
+        Ok(Self { root, plan: Plan::read(root)?, graph: Graph::load(root)? })
+    }
+
+    fn inputs(&self) -> Result<Inputs<'_>> {
+        Inputs::load(self.root, &self.graph, &self.plan.rules)
+    }
+
+    fn crates(&self) -> Vec<&str> {
+        self.graph.packages().map(|(name, _)| name).collect()
+    }
+
+    fn times_file(&self) -> PathBuf {
+        self.graph.target_directory().join("test-times.tsv")
+    }
+}
 
 /// Runs the tests, and returns whether all of them passed.
 pub(crate) fn run(root: &Path, arguments: &[&str]) -> Result<bool> {
     let options = Options::parse(arguments)?;
+    let workspace = Workspace::load(root)?;
+    let crates = match &options.scope {
+        Scope::Workspace => workspace.crates(),
+        Scope::Area(area) => workspace.graph.packages_of(area)?,
+        Scope::Crates(names) => names.clone(),
+        Scope::Changed { base } => return run_changed(&workspace, &options, *base),
+    };
+    run_crates(&workspace, &options, &crates, None)
+}
+
+/// Returns a finding if the test plan names an area or a crate that does not exist.
+pub(crate) fn check_plan(root: &Path, graph: &Graph) -> Result<Option<String>> {
+    let plan = Plan::read(root)?;
+    Ok(inputs::check_rules(graph, &plan.rules).err().map(|error| format!("{error:#}")))
+}
+
+fn run_changed(
+    workspace: &Workspace<'_>,
+    options: &Options<'_>,
+    base: Option<&str>,
+) -> Result<bool> {
+    let change = Change::find(workspace.root, base)?;
+    let inputs = workspace.inputs()?;
+    let selection = Selection::new(&workspace.graph, &inputs, change);
+    print(&selection.describe());
+
+    if options.is_dry_run {
+        return Ok(true);
+    }
+    if selection.is_empty() {
+        print(&format!("{}\n", Totals::default()));
+        return Ok(true);
+    }
+    run_crates(workspace, options, &selection.crates_to_build(), Some(&selection))
+}
+
+/// Builds the crates, and runs their checks and tests, or only the selected ones.
+fn run_crates(
+    workspace: &Workspace<'_>,
+    options: &Options<'_>,
+    crates: &[&str],
+    selection: Option<&Selection<'_>>,
+) -> Result<bool> {
     // Asked before the build, which may replace this file.
     let xtask = std::env::current_exe().context("find xtask")?;
-    let plan =
-        fs::read_to_string(root.join("xtask/test-plan.txt")).context("read the test plan")?;
-    let plan = Plan::parse(&plan)?;
-    let graph = Graph::load(root)?;
-    let target = graph.target_directory();
-    let crates = match &options.scope {
-        Scope::Workspace => graph.packages().map(|(name, _)| name).collect(),
-        Scope::Area(area) => graph.packages_of(area)?,
-        Scope::Crates(names) => names.clone(),
-    };
-    let directories: Vec<&Path> =
-        crates.iter().map(|name| graph.directory_of(name)).collect::<Result<_>>()?;
-
     let started = Instant::now();
-    let build = compile(root, &graph, &plan, &options.scope, &crates)?;
+    let build = compile(workspace, &options.scope, crates)?;
     let build_time = started.elapsed();
 
-    let logs = target.join("test-logs");
+    let logs = workspace.graph.target_directory().join("test-logs");
     fs::remove_dir_all(&logs).ok();
     let variables = environment::prepare(&build, &options.scope, &logs.join("bin"))?;
-    let mut jobs = vec![jobs::format(root, &crates, &plan)];
-    // These take longer than the tests of most areas.
-    if matches!(options.scope, Scope::Workspace | Scope::Area("tools")) {
-        jobs.extend(jobs::repository_checks(root, &xtask, &plan));
-    }
-    let doctests = doctests::command(root, target, &directories, &build)?;
-    jobs.extend(doctests.map(|command| Job::check("doctests", command, &plan)));
-    for executable in build.executables.iter().filter(|executable| executable.is_test) {
-        jobs.extend(jobs::tests(executable, &plan)?);
-    }
+
+    let mut tests = list_tests(workspace, &build, crates)?;
     if matches!(options.scope, Scope::Workspace) {
-        plan.check_defaults(&Vec::from_iter(jobs.iter().map(|job| job.id.as_str())))?;
+        workspace.plan.check_defaults(&Vec::from_iter(tests.iter().map(|job| job.id.as_str())))?;
     }
+    tests.retain(|job| selection.is_none_or(|selection| selection.includes(&job.id)));
+
+    let mut jobs = crate_checks(workspace, &build, crates, selection)?;
+    jobs.extend(repository_checks(workspace, &xtask, &options.scope, selection));
+    jobs.extend(tests);
     jobs.retain(|job| options.includes(job));
     let reports_lints = options.tiers.contains(&Tier::Default) && options.matches(LINTS);
     ensure!(reports_lints || !jobs.is_empty(), "no test is selected");
+
     let record = options.record.map(Record::open).transpose()?;
     if let Some(record) = &record {
         let selected = jobs.len();
@@ -81,43 +140,101 @@ pub(crate) fn run(root: &Path, arguments: &[&str]) -> Result<bool> {
     }
 
     // Groups are the longest chains. After them the slowest go first, so that no core idles late.
-    let times_file = target.join("test-times.tsv");
-    let times = Times::read(&times_file);
+    let times = Times::read(&workspace.times_file());
     jobs.sort_by_key(|job| Reverse((job.group.is_some(), times.elapsed(&job.id), job.weight)));
 
     print(&format!("Running {} tests and checks\n", jobs.len()));
-    let mut outcomes = scheduler(&options, &logs, record.as_ref()).run(jobs)?;
-    times.write(&outcomes, &times_file)?;
+    let mut outcomes = scheduler(options, &logs, record.as_ref()).run(jobs)?;
+    times.write(&outcomes, &workspace.times_file())?;
     if reports_lints {
         outcomes.push(lints(&build, &logs)?);
     }
 
-    let strict = std::env::var_os("CI").is_some() && !matches!(options.scope, Scope::Crates(_));
-    let (summary, totals) = report::summarize(&outcomes, &plan, strict);
-    print(&format!(
-        "{summary}\nBuild and lints {} s, tests and checks {} s; every test's time is in {}\n\
-         {} passed, {} failed, {} skipped\n",
-        build_time.as_secs(),
-        (started.elapsed() - build_time).as_secs(),
-        times_file.display(),
-        totals.passed,
-        totals.failed,
-        totals.skipped,
-    ));
+    let totals = print_summary(workspace, &options.scope, &outcomes);
+    print_totals(workspace, &totals, build_time, started.elapsed() - build_time);
     Ok(totals.failed == 0)
 }
 
-/// Builds every target of the crates. For an area, also builds the programs that its tests run.
-fn compile(
-    root: &Path,
-    graph: &Graph,
-    plan: &Plan,
-    scope: &Scope<'_>,
+fn list_tests(workspace: &Workspace<'_>, build: &Build, crates: &[&str]) -> Result<Vec<Job>> {
+    let mut tests = Vec::new();
+    for executable in &build.executables {
+        if executable.is_test && crates.contains(&executable.package()) {
+            tests.extend(jobs::tests(executable, &workspace.plan)?);
+        }
+    }
+    Ok(tests)
+}
+
+/// Returns the checks of the crates' format and of the examples in their doc comments.
+fn crate_checks(
+    workspace: &Workspace<'_>,
+    build: &Build,
     crates: &[&str],
-) -> Result<Build> {
+    selection: Option<&Selection<'_>>,
+) -> Result<Vec<Job>> {
+    let Workspace { root, plan, graph } = workspace;
+    let documented = match selection {
+        Some(selection) => selection.reached_crates().into_keys().collect(),
+        None => crates.to_vec(),
+    };
+    let directories: Vec<&Path> =
+        documented.iter().map(|name| graph.directory_of(name)).collect::<Result<_>>()?;
+    let doctests = doctests::command(root, graph.target_directory(), &directories, build)?;
+
+    let mut checks = vec![jobs::format(root, crates, plan)];
+    checks.extend(doctests.map(|command| Job::check("doctests", command, plan)));
+    Ok(checks)
+}
+
+/// Returns the checks that read the whole repository. They take longer than most areas' tests.
+fn repository_checks(
+    workspace: &Workspace<'_>,
+    xtask: &Path,
+    scope: &Scope<'_>,
+    selection: Option<&Selection<'_>>,
+) -> Vec<Job> {
+    if !matches!(scope, Scope::Workspace | Scope::Area("tools") | Scope::Changed { .. }) {
+        return Vec::new();
+    }
+    let mut checks = vec![jobs::tidy(xtask, &workspace.plan)];
+    if selection.is_none_or(|it| it.is_everything() || it.paths().any(jobs::is_shell_script)) {
+        checks.push(jobs::shellcheck(workspace.root, &workspace.plan));
+    }
+    checks
+}
+
+fn print_summary(workspace: &Workspace<'_>, scope: &Scope<'_>, outcomes: &[Outcome]) -> Totals {
+    let strict = std::env::var_os("CI").is_some() && !matches!(scope, Scope::Crates(_));
+    let (summary, totals) = report::summarize(outcomes, &workspace.plan, strict);
+    print(&format!("{summary}\n"));
+    totals
+}
+
+fn print_totals(workspace: &Workspace<'_>, totals: &Totals, build: Duration, tests: Duration) {
+    print(&format!(
+        "Build and lints {} s, tests and checks {} s; every test's time is in {}\n{totals}\n",
+        build.as_secs(),
+        tests.as_secs(),
+        workspace.times_file().display(),
+    ));
+}
+
+/// Builds every target of the crates. For an area or a change, also builds the programs that tests run.
+fn compile(workspace: &Workspace<'_>, scope: &Scope<'_>, crates: &[&str]) -> Result<Build> {
+    let Workspace { root, plan, graph } = workspace;
+    for name in crates {
+        graph.directory_of(name)?;
+    }
+
     // Not `--all-targets`: it compiles a library again as a benchmark, even with `test = false`.
     let mut arguments = vec!["--lib", "--bins", "--tests", "--examples"];
     arguments.extend(crates.iter().flat_map(|name| ["-p", name]));
+    if matches!(scope, Scope::Changed { .. }) {
+        // In the same call, they get the features of a full run, and share its artifacts.
+        let programs = environment::PROGRAMS.into_iter().map(|(_, name)| name);
+        arguments
+            .extend(programs.filter(|name| !crates.contains(name)).flat_map(|name| ["-p", name]));
+    }
     let mut build = Build::default();
     build.run(root, &arguments)?;
 

@@ -15,6 +15,10 @@ pub(super) enum Scope<'a> {
     Area(&'a str),
     /// Single crates, without building `isopod` for them.
     Crates(Vec<&'a str>),
+    /// The crates and tests that the changes since a commit reach.
+    Changed {
+        base: Option<&'a str>,
+    },
 }
 
 pub(super) struct Options<'a> {
@@ -26,11 +30,15 @@ pub(super) struct Options<'a> {
     pub(super) max_jobs: usize,
     /// The file that lists the tests which need not run again.
     pub(super) record: Option<&'a Path>,
+    /// Whether to stop after printing what `--changed` selects.
+    pub(super) is_dry_run: bool,
 }
 
 impl<'a> Options<'a> {
     pub(super) fn parse(arguments: &[&'a str]) -> Result<Self> {
-        let mut area = None;
+        let mut operand = None;
+        let mut is_changed = false;
+        let mut is_dry_run = false;
         let mut crates = Vec::new();
         let mut filters = Vec::new();
         let mut tiers = Vec::new();
@@ -43,26 +51,31 @@ impl<'a> Options<'a> {
             match word {
                 "--long" => tiers.extend([Tier::Default, Tier::Long]),
                 "--peers" => tiers.push(Tier::Peers),
+                "--changed" => is_changed = true,
+                "--dry-run" => is_dry_run = true,
                 "--filter" => filters.push(value()?),
                 "--jobs" => max_jobs = value()?.parse().context("--jobs takes a number")?,
                 "--resume" => record = Some(Path::new(value()?)),
                 "-p" | "--package" => crates.push(value()?),
-                _ if !word.starts_with('-') && area.is_none() => area = Some(word),
+                _ if !word.starts_with('-') && operand.is_none() => operand = Some(word),
                 _ => bail!("unexpected argument {word}: see scripts/test --help"),
             }
         }
 
         ensure!(max_jobs > 0, "--jobs must be at least 1");
+        ensure!(is_changed || !is_dry_run, "--dry-run needs --changed");
         if tiers.is_empty() {
             tiers.push(Tier::Default);
         }
-        let scope = match area {
+        let scope = match operand {
+            base if is_changed && crates.is_empty() => Scope::Changed { base },
+            _ if is_changed => bail!("--changed chooses the crates itself: leave out -p"),
             None if crates.is_empty() => Scope::Workspace,
             None => Scope::Crates(crates),
             Some(area) if crates.is_empty() => Scope::Area(area),
             Some(area) => bail!("name either the area {area} or crates with -p, not both"),
         };
-        Ok(Self { scope, filters, tiers, max_jobs, record })
+        Ok(Self { scope, filters, tiers, max_jobs, record, is_dry_run })
     }
 
     pub(super) fn includes(&self, job: &Job) -> bool {
@@ -79,12 +92,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_scope_is_the_workspace_an_area_or_crates() {
+    fn the_scope_is_the_workspace_an_area_crates_or_a_change() {
         let scope = |arguments| Options::parse(arguments).map(|options| options.scope).ok();
         assert_eq!(scope(&["--long"]), Some(Scope::Workspace));
         assert_eq!(scope(&["store", "--filter", "x"]), Some(Scope::Area("store")));
         assert_eq!(scope(&["-p", "a", "--package", "b"]), Some(Scope::Crates(vec!["a", "b"])));
         assert_eq!(scope(&["store", "-p", "a"]), None);
         assert_eq!(scope(&["-p"]), None);
+        assert_eq!(scope(&["--changed"]), Some(Scope::Changed { base: None }));
+        assert_eq!(
+            scope(&["--changed", "--dry-run", "a"]),
+            Some(Scope::Changed { base: Some("a") })
+        );
+        assert_eq!(scope(&["--changed", "-p", "a"]), None);
+        assert_eq!(scope(&["--dry-run"]), None);
     }
 }

@@ -1,6 +1,10 @@
 //! The test plan, `xtask/test-plan.txt`: tiers, weights, exclusive groups and accepted skips.
 
-use anyhow::{Context, Result, bail, ensure};
+use std::path::Path;
+
+use anyhow::{Context, Result, ensure};
+
+use super::inputs::Rules;
 
 /// The weight of a test that the plan does not list. Most tests compute half of their time, and
 /// wait for disks and other processes during the rest.
@@ -22,9 +26,15 @@ pub(super) struct Plan {
     whole: Vec<String>,
     skips: Vec<String>,
     features: Vec<(String, String)>,
+    pub(super) rules: Rules,
 }
 
 impl Plan {
+    pub(super) fn read(root: &Path) -> Result<Self> {
+        let text = std::fs::read_to_string(root.join("xtask/test-plan.txt"));
+        Self::parse(&text.context("read xtask/test-plan.txt")?)
+    }
+
     pub(super) fn parse(text: &str) -> Result<Self> {
         let mut plan = Self::default();
         for (index, line) in text.lines().enumerate() {
@@ -42,7 +52,7 @@ impl Plan {
                 ("feature", Some((area, name))) => plan.features.push((area.into(), name.into())),
                 ("whole", None) => plan.whole.push(rest.to_owned()),
                 ("skip", _) => plan.skips.push(rest.to_owned()),
-                _ => bail!(unreadable()),
+                _ => ensure!(plan.rules.add(keyword, rest), unreadable()),
             }
         }
         Ok(plan)
@@ -95,9 +105,13 @@ impl Plan {
     }
 }
 
-fn matches(pattern: &str, text: &str) -> bool {
+/// Returns whether a pattern matches the whole text. `*` matches any text.
+pub(super) fn matches(pattern: &str, text: &str) -> bool {
     let Some((head, tail)) = pattern.split_once('*') else { return pattern == text };
     let Some(rest) = text.strip_prefix(head) else { return false };
+    if !tail.contains('*') {
+        return rest.ends_with(tail);
+    }
     (0..=rest.len()).filter_map(|at| rest.get(at..)).any(|rest| matches(tail, rest))
 }
 
@@ -117,7 +131,9 @@ mod tests {
         assert!(plan.allows_skip("boot: needs KVM") && !plan.allows_skip("boot: needs root"));
         let plan = Plan::parse("feature a b\nfeature c d").expect("a plan");
         assert_eq!(Vec::from_iter(plan.features("a")), ["a", "b"]);
-        assert!(Plan::parse("gruop vm x").is_err());
+        for line in ["gruop vm x", "covers a/*", "inert"] {
+            assert!(Plan::parse(line).is_err(), "{line}");
+        }
     }
 
     #[test]

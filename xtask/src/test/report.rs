@@ -1,4 +1,4 @@
-//! The summary of a run: failures, grouped skips, the slowest tests and the totals.
+//! The summary of a run: failures, grouped skips, the slowest tests, the time by crate and the totals.
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
@@ -30,6 +30,13 @@ pub(super) struct Totals {
     pub(super) passed: usize,
     pub(super) failed: usize,
     pub(super) skipped: usize,
+}
+
+impl std::fmt::Display for Totals {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let Self { passed, failed, skipped } = self;
+        write!(formatter, "{passed} passed, {failed} failed, {skipped} skipped")
+    }
 }
 
 impl Outcome {
@@ -72,6 +79,7 @@ pub(super) fn summarize(outcomes: &[Outcome], plan: &Plan, strict: bool) -> (Str
     for outcome in slowest.iter().take(SLOWEST) {
         let _ = writeln!(text, "  {:>7.1} s  {}", outcome.time.as_secs_f64(), outcome.id);
     }
+    text.push_str(&time_by_crate(outcomes));
     if !reasons.is_empty() {
         text.push_str("\nSkipped:\n");
     }
@@ -88,6 +96,35 @@ pub(super) fn summarize(outcomes: &[Outcome], plan: &Plan, strict: bool) -> (Str
         }
     }
     (text, totals)
+}
+
+/// Returns a table of the time that each crate's tests took, with the longest first.
+fn time_by_crate(outcomes: &[Outcome]) -> String {
+    #[derive(Default)]
+    struct Sum {
+        elapsed: Duration,
+        processor: Duration,
+        jobs: usize,
+    }
+
+    let mut sums = BTreeMap::<&str, Sum>::new();
+    for outcome in outcomes {
+        let sum = sums.entry(outcome.id.split('/').next().unwrap_or_default()).or_default();
+        sum.elapsed += outcome.time;
+        sum.processor += outcome.processor_time;
+        sum.jobs += 1;
+    }
+    let mut rows = Vec::from_iter(sums);
+    rows.sort_by_key(|(_, sum)| std::cmp::Reverse(sum.elapsed));
+
+    let mut text =
+        String::from("\nTime by crate (tests overlap, so these add up to more than the run):\n");
+    text.push_str("    elapsed  processor  tests\n");
+    for (name, Sum { elapsed, processor, jobs }) in rows {
+        let [elapsed, processor] = [elapsed, processor].map(|time| time.as_secs_f64());
+        let _ = writeln!(text, "  {elapsed:>7.1} s  {processor:>7.1} s  {jobs:>5}  {name}");
+    }
+    text
 }
 
 #[cfg(test)]
@@ -114,5 +151,16 @@ mod tests {
         let totals = |strict| summarize(&outcomes, &plan, strict).1;
         assert_eq!(totals(false), Totals { passed: 9, failed: 3, skipped: 2 });
         assert_eq!(totals(true), Totals { passed: 9, failed: 4, skipped: 2 });
+    }
+
+    #[test]
+    fn times_add_up_by_crate() {
+        let outcomes = [("a/lib/x", 2), ("b/lib/x", 4), ("b/t/y", 6)].map(|(id, seconds)| {
+            let time = Duration::from_secs(seconds);
+            Outcome { id: id.into(), time, processor_time: time / 2, ..Outcome::default() }
+        });
+        let table = time_by_crate(&outcomes);
+        let rows = ["     10.0 s      5.0 s      2  b", "      2.0 s      1.0 s      1  a"];
+        assert_eq!(Vec::from_iter(table.lines().skip(3)), rows);
     }
 }

@@ -1,0 +1,238 @@
+//! Says which files each test depends on, without building anything.
+//!
+//! Files are gathered into units, and a test depends on units. `--changed` runs the tests that depend
+//! on a changed unit. Where in doubt, a file counts for more tests rather than for fewer.
+
+pub(super) mod git;
+mod manifests;
+mod programs;
+mod references;
+mod rules;
+mod snapshot;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
+
+use anyhow::{Context, Result, ensure};
+
+use super::plan::matches;
+use crate::graph::Graph;
+use references::{References, folders_above};
+pub(super) use rules::Rules;
+pub(super) use snapshot::Snapshot;
+
+/// The crate of the main program. It needs nearly every crate, so its tests go by their declarations.
+const PRODUCT: &str = "isopod";
+
+/// A set of files that the same tests depend on.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Unit {
+    /// Files that every test depends on, and files of which nothing is known.
+    Everything,
+    /// The files that are compiled into a crate, and so into its dependents.
+    Code(String),
+    /// The files that only the tests with this pattern use.
+    Tests(String),
+}
+
+/// The units that one test depends on.
+pub(super) struct Dependencies<'a> {
+    crates: BTreeSet<&'a str>,
+    id: String,
+    /// Whether it is an end-to-end test that does not say what it exercises.
+    pub(super) is_undeclared: bool,
+}
+
+impl Dependencies<'_> {
+    pub(super) fn includes(&self, unit: &Unit) -> bool {
+        match unit {
+            Unit::Everything => true,
+            Unit::Code(name) => self.crates.contains(name.as_str()),
+            Unit::Tests(pattern) => matches(pattern, &self.id),
+        }
+    }
+}
+
+/// The tests of a crate that run the product's programs.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum EndToEnd {
+    IntegrationTests,
+    AllTests,
+}
+
+/// The dependencies of all tests of a checkout.
+pub(super) struct Inputs<'a> {
+    graph: &'a Graph,
+    rules: &'a Rules,
+    /// Crates by their folders, relative to the root.
+    folders: BTreeMap<&'a str, &'a str>,
+    references: References,
+    end_to_end: BTreeMap<&'a str, EndToEnd>,
+}
+
+impl<'a> Inputs<'a> {
+    pub(super) fn load(root: &Path, graph: &'a Graph, rules: &'a Rules) -> Result<Self> {
+        check_rules(graph, rules)?;
+
+        let mut folders = BTreeMap::new();
+        for (name, package) in graph.packages() {
+            let folder = package.directory.strip_prefix(root).ok().and_then(Path::to_str);
+            let outside = || format!("{name} lies outside {}", root.display());
+            folders.insert(folder.with_context(outside)?, name);
+        }
+        let references = References::find(root, |path| Some(locate(&folders, path)?.folder))?;
+
+        let mut end_to_end = BTreeMap::from([(PRODUCT, EndToEnd::AllTests)]);
+        for path in programs::callers(root)? {
+            let Some(place) = locate(&folders, &path) else { continue };
+            let is_integration = path[place.folder.len()..].starts_with("/tests/");
+            let tests =
+                if is_integration { EndToEnd::IntegrationTests } else { EndToEnd::AllTests };
+            let known = end_to_end.entry(place.name).or_insert(tests);
+            *known = tests.max(*known);
+        }
+        Ok(Self { graph, rules, folders, references, end_to_end })
+    }
+
+    /// Returns the units that a file belongs to. There are none if only the checks read it.
+    pub(super) fn units_of(&self, path: &str) -> BTreeSet<Unit> {
+        let mut units = self.own_units(path);
+
+        // A file that another includes reaches whatever that one reaches.
+        let mut seen = BTreeSet::new();
+        let mut pending = Vec::from_iter(self.references.to(path));
+        while let Some(referrer) = pending.pop() {
+            if !seen.insert(referrer) {
+                continue;
+            }
+            let inherited = match locate(&self.folders, &referrer.path) {
+                Some(place) if referrer.is_unit_test => Some([place.tests()].into()),
+                _ => {
+                    pending.extend(self.references.to(&referrer.path));
+                    self.own_units(&referrer.path)
+                }
+            };
+            if let Some(inherited) = inherited {
+                units.get_or_insert_default().extend(inherited);
+            }
+        }
+        units.unwrap_or_else(|| [Unit::Everything].into())
+    }
+
+    /// Returns the units that a file's place and the plan give it, if they say anything about it.
+    fn own_units(&self, path: &str) -> Option<BTreeSet<Unit>> {
+        if let Some(name) = manifests::crate_of_part(path) {
+            return Some([Unit::Code(name.into())].into());
+        }
+
+        let mut units = BTreeSet::from_iter(self.rules.owners(path).into_iter().map(Unit::Tests));
+        let is_inert = self.rules.is_inert(path);
+        if units.is_empty() && !is_inert {
+            units.extend(self.rules.embedders(path).into_iter().map(Unit::Code));
+            units.extend(locate(&self.folders, path).map(|place| place.unit_of(path)));
+        }
+        units.extend(self.rules.readers(path).into_iter().map(Unit::Tests));
+
+        (is_inert || !units.is_empty()).then_some(units)
+    }
+
+    /// Returns what a test depends on.
+    pub(super) fn of(&self, id: &str) -> Dependencies<'a> {
+        let mut parts = id.split('/');
+        let name = parts.next().unwrap_or_default();
+        let is_unit_test = parts.next() == Some("lib");
+        let declared = self.rules.covered_by(id);
+        let is_end_to_end = match self.end_to_end.get(name) {
+            Some(EndToEnd::AllTests) => true,
+            Some(EndToEnd::IntegrationTests) => !is_unit_test,
+            None => !is_unit_test && !declared.is_empty(),
+        };
+
+        let mut crates = self.compiled_for_tests_of(name);
+        if is_end_to_end {
+            crates.extend(self.exercised(&declared));
+        }
+        Dependencies { crates, id: id.into(), is_undeclared: is_end_to_end && declared.is_empty() }
+    }
+
+    /// Returns the crates that are compiled into a crate's tests. The dev-dependencies of its
+    /// dependencies are not among them.
+    pub(super) fn compiled_for_tests_of(&self, name: &str) -> BTreeSet<&'a str> {
+        let own = self.graph.packages().filter(|(own, _)| *own == name);
+        let roots = own.flat_map(|(name, package)| {
+            package.test_needs.iter().map(String::as_str).chain([name])
+        });
+        self.with_needs(roots.collect())
+    }
+
+    /// Returns the crates that run when a test exercises these areas, or all if it names none.
+    fn exercised(&self, areas: &[&str]) -> BTreeSet<&'a str> {
+        let mut roots = vec![PRODUCT];
+        for (name, package) in self.graph.packages() {
+            let is_named = areas.contains(&name) || areas.contains(&package.folder());
+            if is_named || (areas.is_empty() && !package.is_top_level()) {
+                roots.push(name);
+            }
+        }
+        self.with_needs(roots)
+    }
+
+    fn with_needs(&self, mut pending: Vec<&'a str>) -> BTreeSet<&'a str> {
+        let mut crates = BTreeSet::new();
+        while let Some(name) = pending.pop() {
+            if crates.insert(name) && name != PRODUCT {
+                pending.extend(self.graph.needs_of(name).iter().map(String::as_str));
+            }
+        }
+        crates
+    }
+
+    /// Returns the patterns of the `covers` lines, each with the crates that it exercises.
+    pub(super) fn declarations(&self) -> BTreeMap<&'a str, BTreeSet<&'a str>> {
+        let mut areas = BTreeMap::<&str, Vec<&str>>::new();
+        for (pattern, area) in &self.rules.covers {
+            areas.entry(pattern).or_default().push(area);
+        }
+        areas.into_iter().map(|(pattern, areas)| (pattern, self.exercised(&areas))).collect()
+    }
+}
+
+/// Fails if a line names an area or a crate that does not exist: it would select nothing.
+pub(super) fn check_rules(graph: &Graph, rules: &Rules) -> Result<()> {
+    for (pattern, area) in &rules.covers {
+        let exists = graph.packages().any(|(name, own)| name == area || own.folder() == area);
+        ensure!(exists, "xtask/test-plan.txt: `covers {pattern}`: {area} is no area and no crate");
+    }
+    for (name, _) in &rules.embeds {
+        graph
+            .directory_of(name)
+            .with_context(|| format!("xtask/test-plan.txt: `embeds {name}`"))?;
+    }
+    Ok(())
+}
+
+/// The crate that holds a file.
+struct Place<'a> {
+    name: &'a str,
+    folder: &'a str,
+}
+
+impl Place<'_> {
+    fn tests(&self) -> Unit {
+        Unit::Tests(format!("{}/*", self.name))
+    }
+
+    fn unit_of(&self, path: &str) -> Unit {
+        let inside = &path[self.folder.len()..];
+        let is_target = ["/examples/", "/benches/"].iter().any(|top| inside.starts_with(top));
+        if is_target || inside.contains("/tests/") || inside.ends_with("/tests.rs") {
+            return self.tests();
+        }
+        Unit::Code(self.name.into())
+    }
+}
+
+fn locate<'a>(folders: &BTreeMap<&'a str, &'a str>, path: &str) -> Option<Place<'a>> {
+    let (folder, name) = folders_above(path).find_map(|folder| folders.get_key_value(folder))?;
+    Some(Place { name, folder })
+}

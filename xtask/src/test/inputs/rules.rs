@@ -1,0 +1,82 @@
+//! The lines of the test plan that say what tests depend on, beyond what cargo knows.
+
+use crate::test::plan::matches;
+
+/// Stands for a name in a path, and for the same name in the tests' pattern.
+const STEM: char = '%';
+
+/// A line's first argument, paired with one of its further arguments.
+type Pairs = Vec<(String, String)>;
+
+#[derive(Debug, Default)]
+pub(in crate::test) struct Rules {
+    /// Tests, and an area or a crate that they exercise through the product's programs.
+    pub(super) covers: Pairs,
+    /// Tests, and a path that they read.
+    reads: Pairs,
+    /// Tests, and a path that no other test of its crate reads.
+    only: Pairs,
+    /// A crate, and a path that is compiled into it.
+    pub(super) embeds: Pairs,
+    inert: Vec<String>,
+}
+
+impl Rules {
+    /// Adds a line. Returns whether it was understood.
+    pub(in crate::test) fn add(&mut self, keyword: &str, arguments: &str) -> bool {
+        let words = Vec::from_iter(arguments.split_whitespace().map(str::to_owned));
+        let pairs = match keyword {
+            "covers" => &mut self.covers,
+            "reads" => &mut self.reads,
+            "only" => &mut self.only,
+            "embeds" => &mut self.embeds,
+            "inert" if !words.is_empty() => {
+                self.inert.extend(words);
+                return true;
+            }
+            _ => return false,
+        };
+
+        let Some((first, rest)) = words.split_first() else { return false };
+        pairs.extend(rest.iter().map(|word| (first.clone(), word.clone())));
+        !rest.is_empty()
+    }
+
+    /// Returns the areas and crates that a test declares.
+    pub(super) fn covered_by<'a>(&'a self, id: &str) -> Vec<&'a str> {
+        let lines = self.covers.iter().filter(|(tests, _)| matches(tests, id));
+        lines.map(|(_, area)| area.as_str()).collect()
+    }
+
+    /// Returns the patterns of the tests that read a file.
+    pub(super) fn readers(&self, path: &str) -> Vec<String> {
+        tests_of(&self.reads, path)
+    }
+
+    /// Returns the patterns of the tests that have a file to themselves.
+    pub(super) fn owners(&self, path: &str) -> Vec<String> {
+        tests_of(&self.only, path)
+    }
+
+    /// Returns the crates that a file is compiled into.
+    pub(super) fn embedders(&self, path: &str) -> Vec<String> {
+        let lines = self.embeds.iter().filter(|(_, pattern)| matches(pattern, path));
+        lines.map(|(name, _)| name.clone()).collect()
+    }
+
+    pub(super) fn is_inert(&self, path: &str) -> bool {
+        self.inert.iter().any(|pattern| matches(pattern, path))
+    }
+}
+
+fn tests_of(lines: &Pairs, path: &str) -> Vec<String> {
+    let tests = |(tests, pattern): &(String, String)| {
+        let Some((head, tail)) = pattern.split_once(STEM) else {
+            return matches(pattern, path).then(|| tests.clone());
+        };
+        let rest = path.strip_prefix(head)?;
+        let (stem, rest) = rest.split_at(rest.find(['.', '/'])?);
+        matches(tail, rest).then(|| tests.replace(STEM, stem))
+    };
+    lines.iter().filter_map(tests).collect()
+}
