@@ -50,14 +50,6 @@ pub struct Lock {
 }
 
 impl Apps<'_> {
-    /// Reports whether the engine understands all of this program's operations.
-    pub async fn is_current(self) -> Result<bool> {
-        match self.0.get::<ServiceInfo>("/isopod/service").await {
-            Err(error) if is_unsupported(&error) || error.status() == Some(405) => Ok(false),
-            info => Ok(info?.protocol >= PROTOCOL),
-        }
-    }
-
     /// Returns all records. An engine that keeps no records has none.
     pub async fn list(self) -> Result<Vec<Application>> {
         match self.0.get(PATH).await {
