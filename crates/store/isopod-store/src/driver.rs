@@ -393,8 +393,13 @@ impl Driver {
 
     /// Forgets entries up to `index` that the state has.
     pub fn forget_to(&mut self, index: u64) {
+        self.forget_to_keeping(index, 0);
+    }
+
+    /// Like [`Driver::forget_to`], but leaves up to `keep_bytes` of entries.
+    pub(crate) fn forget_to_keeping(&mut self, index: u64, keep_bytes: u64) {
         let applied = self.node.raft.raft_log.applied;
-        self.node.mut_store().forget(applied.min(index), 0);
+        self.node.mut_store().forget(applied.min(index), keep_bytes);
     }
 
     /// Index and term of the last entry that was forgotten.

@@ -8,6 +8,7 @@ mod peers;
 mod pending;
 mod questions;
 mod snapshots;
+mod tail;
 mod witness;
 
 use std::collections::BTreeMap;
@@ -378,9 +379,7 @@ impl MemberLoop {
         if self.config.witness {
             self.forget_as_witness();
         } else {
-            let alone = self.replica.membership.members.len() == 1;
-            let kept = if alone { 0 } else { self.snapshots.kept_bytes() };
-            self.replica.driver.forget(kept);
+            self.trim_tail();
         }
 
         let membership = &self.replica.membership;

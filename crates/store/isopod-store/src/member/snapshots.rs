@@ -15,10 +15,6 @@ use crate::network::{Network, Offer, Outgoing, StateId};
 
 /// A snapshot pins the memory of its moment, so it is offered only for this long.
 const OFFERED: Duration = Duration::from_secs(10);
-/// Entries kept in memory for members that lag, in bytes; a sole member keeps none.
-const KEPT_BYTES: u64 = 64 << 20;
-/// The same while a state is on its way: what happens meanwhile must follow it.
-const KEPT_WHILE_SENDING_BYTES: u64 = 1 << 30;
 
 #[derive(Default)]
 pub(super) struct Snapshots {
@@ -110,9 +106,8 @@ impl Snapshots {
         self.sending = self.sending.saturating_sub(1);
     }
 
-    /// Bytes of entries to keep for others.
-    pub(super) fn kept_bytes(&self) -> u64 {
-        if self.sending > 0 { KEPT_WHILE_SENDING_BYTES } else { KEPT_BYTES }
+    pub(super) fn is_sending(&self) -> bool {
+        self.sending > 0
     }
 
     /// Passes a received snapshot to Raft, as the `MsgSnapshot` that it stands for. Raft may refuse
