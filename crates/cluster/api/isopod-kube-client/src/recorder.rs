@@ -1,18 +1,20 @@
 //! Events about objects, written in the background.
 
-use std::collections::HashMap;
+mod correlator;
+
+use std::time::Instant;
 
 use serde_json::{Value, json};
 use tokio::sync::mpsc;
 
-use crate::{Client, Error, Key, Object, Patch, Resource};
+use self::correlator::{Correlator, Limit, Write};
+use crate::{Client, Error, Object, Patch, Resource};
 
 /// Events beyond this many unwritten ones are dropped.
 const QUEUE_LENGTH: usize = 1000;
-/// The number of distinct events whose repeats are counted in place.
-const REMEMBERED_MAX: usize = 4096;
 
-/// A source of Events. A repeated Event raises the count of the first.
+/// A source of Events. As in client-go, a repeated Event raises the count of the first, similar
+/// Events are combined, and a flood about one object is cut off after 25.
 #[derive(Clone)]
 pub struct Recorder {
     sender: mpsc::Sender<Value>,
@@ -22,8 +24,19 @@ pub struct Recorder {
 impl Recorder {
     /// Starts a recorder for a component, such as `kubelet`. `host` may be empty.
     pub fn start(client: &Client, component: &str, host: &str) -> Self {
+        Self::with_limit(client, component, host, Limit::Standard)
+    }
+
+    /// Like [`Self::start`], but only counts repeats. It is for a component that limits its own
+    /// rate, and whose newest Event is read as its state.
+    #[doc(hidden)]
+    pub fn start_unlimited(client: &Client, component: &str, host: &str) -> Self {
+        Self::with_limit(client, component, host, Limit::None)
+    }
+
+    fn with_limit(client: &Client, component: &str, host: &str, limit: Limit) -> Self {
         let (sender, receiver) = mpsc::channel(QUEUE_LENGTH);
-        tokio::spawn(write_all(client.clone(), receiver));
+        tokio::spawn(write_all(client.clone(), receiver, Correlator::new(limit)));
         Self { sender, source: json!({"component": component, "host": host}) }
     }
 
@@ -73,33 +86,34 @@ impl Recorder {
     }
 }
 
-async fn write_all(client: Client, mut receiver: mpsc::Receiver<Value>) {
-    let mut written = HashMap::new();
+async fn write_all(
+    client: Client,
+    mut receiver: mpsc::Receiver<Value>,
+    mut correlator: Correlator,
+) {
     while let Some(event) = receiver.recv().await {
-        if written.len() >= REMEMBERED_MAX {
-            written.clear();
-        }
-        if let Err(error) = write(&client, &mut written, &event).await {
+        let Some(write) = correlator.correlate(event, Instant::now()) else { continue };
+        let (written, event) = match &write {
+            Write::Create(event) => (create(&client, event).await, event),
+            Write::Update(event) => (update(&client, event).await, event),
+        };
+        if let Err(error) = written {
             tracing::debug!(reason = event["reason"].text(), "cannot record an event: {error}");
         }
     }
 }
 
-async fn write(
-    client: &Client,
-    written: &mut HashMap<String, (Key, i64)>,
-    event: &Value,
-) -> Result<(), Error> {
-    let identity = format!("{} {} {}", event["involvedObject"], event["reason"], event["message"]);
-    if let Some((key, count)) = written.get_mut(&identity) {
-        *count += 1;
-        let patch = json!({"count": count, "lastTimestamp": event["lastTimestamp"]});
-        match client.patch(&Resource::EVENTS.path(key), Patch::Merge, &patch).await {
-            Err(error) if error.is_not_found() => {}
-            patched => return patched.map(drop),
-        }
+async fn create(client: &Client, event: &Value) -> Result<(), Error> {
+    client.create(&Resource::EVENTS, event).await.map(drop)
+}
+
+async fn update(client: &Client, event: &Value) -> Result<(), Error> {
+    let patch = json!({
+        "count": event["count"], "lastTimestamp": event["lastTimestamp"], "message": event["message"],
+    });
+    match client.patch(&Resource::EVENTS.path(&event.key()), Patch::Merge, &patch).await {
+        // It has expired, or its creation failed.
+        Err(error) if error.is_not_found() => create(client, event).await,
+        patched => patched.map(drop),
     }
-    client.create(&Resource::EVENTS, event).await?;
-    written.insert(identity, (event.key(), 1));
-    Ok(())
 }

@@ -132,7 +132,11 @@ impl Cluster {
         }
     }
 
-    fn add_event(&mut self, event: Event) {
+    fn add_event(&mut self, mut event: Event) {
+        // A recorder marks the latest of many similar Events in this way.
+        if let Some(message) = event.message.strip_prefix("(combined from similar events): ") {
+            event.message = message.to_owned();
+        }
         self.events.entry(event.involved_object.uid.clone()).or_default().push(event);
     }
 

@@ -166,8 +166,11 @@ pub async fn run(client: Client, options: Options) -> Result<()> {
 
 /// Like [`run`], with settings for the Ingress proxy and DNS.
 pub async fn run_with(client: Client, options: Options, edge: EdgeOptions) -> Result<()> {
-    let recorder =
-        Recorder::start(&client, "isopod-addons", options.node_name.as_deref().unwrap_or_default());
+    let recorder = Recorder::start_unlimited(
+        &client,
+        "isopod-addons",
+        options.node_name.as_deref().unwrap_or_default(),
+    );
     let informers = Informers::new(&client);
     let context = Arc::new(Context { client, informers, events: Events(recorder), options });
 
