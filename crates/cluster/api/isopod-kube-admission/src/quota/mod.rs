@@ -97,6 +97,12 @@ fn charge(quota: &mut ResourceQuota, before: &Usage, after: Usage) -> Verdict {
 
 /// Refuses containers without an amount of CPU or memory that the quota bounds.
 fn check_specified(quota: &ResourceQuota, spec: &PodSpec) -> Verdict {
+    // kube-apiserver asks nothing of the containers once the pod has any amount of its own.
+    let own = spec.resources.as_ref();
+    if own.is_some_and(|own| !own.requests.is_empty() || !own.limits.is_empty()) {
+        return Ok(());
+    }
+
     let mut missing = Vec::new();
     for key in quota.status.hard.keys() {
         let (list, resource) = match key.split_once('.').unwrap_or(("requests", key)) {
@@ -104,10 +110,6 @@ fn check_specified(quota: &ResourceQuota, spec: &PodSpec) -> Verdict {
             ("limits", resource @ ("cpu" | "memory")) => (Amounts::Limits, resource),
             _ => continue,
         };
-        // An amount for the whole pod covers its containers.
-        if spec.resources.as_ref().is_some_and(|own| list.of(own).contains_key(resource)) {
-            continue;
-        }
 
         let lacking = containers(spec)
             .filter(|container| !list.of(container.resources).contains_key(resource));

@@ -145,7 +145,7 @@ fn pod(spec: &mut Value) {
     }
     if !spec["resources"]["limits"].is_null() {
         for name in ["cpu", "memory"] {
-            let request = total_request(spec, name)
+            let request = container_total(spec, "requests", name)
                 .map_or(spec["resources"]["limits"][name].clone(), |total| {
                     total.to_string().into()
                 });
@@ -156,18 +156,18 @@ fn pod(spec: &mut Value) {
     }
 }
 
-/// Returns the most of a resource that a pod's containers request at one time.
-fn total_request(spec: &Value, name: &str) -> Option<Quantity> {
+/// Returns the most of a resource that a pod's containers have at one time. `amounts` is
+/// `requests` or `limits`.
+pub(crate) fn container_total(spec: &Value, amounts: &str, name: &str) -> Option<Quantity> {
     let list = |list: &str| spec[list].as_array().into_iter().flatten();
-    let request =
-        |own: &Value| own["resources"]["requests"][name].as_str()?.parse::<Quantity>().ok();
+    let amount = |own: &Value| own["resources"][amounts][name].as_str()?.parse::<Quantity>().ok();
     let mut running = None;
     let mut peak = None;
     for (container, stays) in list("initContainers")
         .map(|own| (own, own["restartPolicy"] == "Always"))
         .chain(list("containers").map(|own| (own, true)))
     {
-        let total = running.into_iter().chain(request(container)).reduce(|sum, own| sum + own);
+        let total = running.into_iter().chain(amount(container)).reduce(|sum, own| sum + own);
         peak = peak.max(total);
         if stays {
             running = total;

@@ -9,7 +9,7 @@ use std::sync::LazyLock;
 use isopod_kube_schema::{Message, Quantity, Shape, Type};
 use serde_json::Value;
 
-pub(crate) use computed::{autoscaler, items};
+pub(crate) use computed::{autoscaler, container_total, items};
 
 use crate::Resource;
 

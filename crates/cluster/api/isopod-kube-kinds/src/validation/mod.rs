@@ -21,6 +21,7 @@ mod network;
 mod pod;
 mod pod_annotations;
 mod pod_os;
+mod pod_resources;
 mod quota;
 mod rbac;
 mod scheduling;
@@ -212,6 +213,43 @@ mod tests {
         assert_eq!(resource.validate("", &stored, None).len(), 1);
         assert_eq!(resource.validate("", &cron_job("@every 1d", true), Some(&stored)), []);
         assert_eq!(resource.validate("", &cron_job("@every 2d", false), Some(&stored)).len(), 1);
+    }
+
+    #[test]
+    fn containers_stay_within_the_resources_of_their_pod() {
+        let resource = Resource::of_kind("v1", "Pod").unwrap();
+        for (own, each, expected) in [
+            (
+                json!({"limits": {"cpu": "3"}}),
+                json!({"limits": {"cpu": "2"}, "requests": {"cpu": "1"}}),
+                vec![],
+            ),
+            (
+                json!({"requests": {"memory": "1Gi"}}),
+                json!({"requests": {"memory": "600Mi"}}),
+                vec![
+                    r#"spec.resources.requests[memory]: Invalid value: "1Gi": must be greater than or equal to aggregate container requests of 1200Mi"#,
+                ],
+            ),
+            (
+                json!({"limits": {"cpu": "1"}}),
+                json!({"limits": {"cpu": "2"}, "requests": {"cpu": "100m"}}),
+                vec![
+                    r#"spec.resources.containers[0][cpu].limits: Invalid value: "2": must be less than or equal to pod limits of 1"#,
+                    r#"spec.resources.containers[1][cpu].limits: Invalid value: "2": must be less than or equal to pod limits of 1"#,
+                ],
+            ),
+        ] {
+            let containers =
+                ["a", "b"].map(|name| json!({"name": name, "image": "i", "resources": each}));
+            let mut pod = json!({"metadata": {"name": "p", "namespace": "n"},
+                "spec": {"resources": own, "containers": containers}});
+            resource.renormalize(&mut pod);
+            resource.set_defaults(&mut pod);
+
+            let errors = resource.validate("", &pod, None);
+            assert_eq!(Vec::from_iter(errors.iter().map(ToString::to_string)), expected);
+        }
     }
 
     #[test]

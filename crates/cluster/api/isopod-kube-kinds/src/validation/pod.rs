@@ -5,7 +5,7 @@ use std::collections::HashSet;
 use serde_json::Value;
 
 use super::cursor::Cursor;
-use super::{addresses, container, scheduling, security, volume};
+use super::{addresses, container, pod_resources, scheduling, security, volume};
 use crate::names;
 
 const LISTS: [&str; 3] = ["containers", "initContainers", "ephemeralContainers"];
@@ -260,28 +260,7 @@ fn spec(spec: &Cursor<'_>) {
     spec.get("overhead").entries().for_each(|(name, amount)| {
         container::resource(name, &amount.moved(spec.path.child("overhead.limits").at(name)))
     });
-    spec.find("resources").inspect(|own| pod_resources(own, spec));
-}
-
-fn pod_resources(resources: &Cursor<'_>, spec: &Cursor<'_>) {
-    resources
-        .find("claims")
-        .inspect(|claims| claims.forbidden("claims may not be set for Resources at pod-level"));
-    container::claims(spec, spec);
-    for (name, amount) in
-        resources.get("limits").entries().chain(resources.get("requests").entries())
-    {
-        if !name.contains('/')
-            && !["cpu", "memory", "ephemeral-storage", "storage"].contains(&name)
-            && !name.starts_with("hugepages-")
-        {
-            amount.invalid_as(name, "must be a standard resource type or fully qualified");
-        } else if !["cpu", "memory"].contains(&name) && !name.starts_with("hugepages-") {
-            amount.report([amount.path.not_supported(name, &["cpu", "hugepages-", "memory"])]);
-        }
-        amount.non_negative();
-    }
-    container::requests_within_limits(resources);
+    spec.find("resources").inspect(|own| pod_resources::validate(own, spec));
 }
 
 fn ephemeral_container(own: &Cursor<'_>, spec: &Cursor<'_>) {
