@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::num::NonZeroUsize;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use isopod_base::times::Timestamp;
 use isopod_kube_client::{
@@ -27,6 +27,27 @@ use crate::requests::Executor;
 const WORKERS: NonZeroUsize = NonZeroUsize::new(16).expect("it is not zero");
 /// The longest sleep before a deadline, since the clock may be set or the host suspended.
 const SLEEP_MAX_MS: Millis = 60_000;
+
+/// A monotonic clock that begins at the wall clock's time.
+struct Clock {
+    started: Instant,
+    start_ms: Millis,
+}
+
+impl Clock {
+    fn start() -> Self {
+        Self { started: Instant::now(), start_ms: wall_time() }
+    }
+
+    fn now(&self) -> Millis {
+        self.start_ms + self.started.elapsed().as_millis() as Millis
+    }
+
+    /// Returns how far the wall clock has been set ahead since the start.
+    fn offset(&self) -> Millis {
+        wall_time() - self.now()
+    }
+}
 
 enum Outcome {
     Answers(Vec<(Query, Answer)>),
@@ -169,7 +190,10 @@ pub(crate) async fn drive(
     watches.unlisted = watches.running.keys().cloned().collect();
 
     let mut running: JoinSet<(Task, Outcome)> = JoinSet::new();
+    let clock = Clock::start();
+    let now = || clock.now();
     loop {
+        manager.set_clock_offset(clock.offset());
         let can_run = watches.unlisted.is_empty();
         while can_run && let Some((task, work)) = manager.poll(now()) {
             let lane = executor.lane(task.component());
@@ -229,6 +253,6 @@ fn record(recorder: &Recorder, task: &Task, events: Vec<isopod_kube_reconcile::E
     }
 }
 
-fn now() -> Millis {
+fn wall_time() -> Millis {
     (Timestamp::now().nanos() / 1_000_000) as Millis
 }

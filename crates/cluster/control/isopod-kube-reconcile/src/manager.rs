@@ -25,6 +25,8 @@ const BACKOFF_MAX: Duration = Duration::from_secs(60);
 const UNANSWERED_DELAY: Millis = 2 * SECOND;
 /// A barrier ends after this time, in case the store went back to an older revision.
 const BARRIER_MAX: Millis = 300 * SECOND;
+/// A change of the wall clock from this size on makes the waiting tasks run again.
+const CLOCK_STEP_MIN: Millis = SECOND;
 
 /// One controller's work on one object.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -113,6 +115,7 @@ pub struct Manager {
     timers: BTreeSet<(Millis, Task)>,
     blocked: BTreeSet<Task>,
     queue_log: QueueLog,
+    clock_offset: Millis,
 }
 
 impl Manager {
@@ -131,6 +134,7 @@ impl Manager {
             timers: BTreeSet::new(),
             blocked: BTreeSet::new(),
             queue_log: QueueLog::default(),
+            clock_offset: 0,
         }
     }
 
@@ -157,6 +161,22 @@ impl Manager {
     #[doc(hidden)]
     pub fn queue_log(&mut self) -> &mut QueueLog {
         &mut self.queue_log
+    }
+
+    /// Reports the wall clock's lead over the times that the driver passes, which are then those of
+    /// a monotonic clock. A step of the wall clock moves schedules, but no timeout or back-off.
+    #[doc(hidden)]
+    pub fn set_clock_offset(&mut self, offset: Millis) {
+        let step = offset - std::mem::replace(&mut self.clock_offset, offset);
+        if step.abs() < CLOCK_STEP_MIN {
+            return;
+        }
+
+        // A timer does not say whether it stands for a date, so each task plans its own again.
+        tracing::info!(step_s = step / SECOND, "the wall clock has changed");
+        for task in Vec::from_iter(self.timers.iter().map(|(_, task)| task.clone())) {
+            self.enqueue(task);
+        }
     }
 
     /// Returns the cache.
@@ -394,6 +414,7 @@ impl Manager {
             limits: &self.limits,
             helm: self.helm.as_ref(),
             now,
+            clock_offset: self.clock_offset,
             subject,
             last_failure: state.last_failure.as_ref(),
             answers: &state.answers,

@@ -19,7 +19,10 @@ pub(crate) struct Plan<'a> {
     pub(crate) limits: &'a Limits,
     /// The settings of the Helm controller, unless it is disabled.
     pub(crate) helm: Option<&'a HelmOptions>,
+    /// The time on the monotonic clock, which measures durations. It is no date: see [`Plan::time`].
     pub(crate) now: Millis,
+    /// The wall clock's lead over the monotonic one.
+    pub(crate) clock_offset: Millis,
     /// The object that is reconciled.
     pub(crate) subject: &'a dyn Object,
     /// The write that failed in the previous run, unless that was a lost race.
@@ -94,15 +97,30 @@ impl Planned<'_> {
 impl<'a> Plan<'a> {
     /// Returns the time of this run, as objects record it.
     pub(crate) fn time(&self) -> Time {
-        Time::from_millis(self.now)
+        Time::from_millis(self.date())
     }
 
-    /// Runs the reconciler again at this time, unless something runs it earlier.
+    /// Returns the time on the wall clock.
+    pub(crate) fn date(&self) -> Millis {
+        self.now + self.clock_offset
+    }
+
+    /// Like [`Self::wake`], for a time on the wall clock.
+    pub(crate) fn wake_on(&mut self, date: Millis) {
+        self.wake(date.saturating_sub(self.clock_offset));
+    }
+
+    /// Like [`Self::has_passed`], for a time on the wall clock, such as one from an object.
+    pub(crate) fn has_date_passed(&mut self, date: Millis) -> bool {
+        self.has_passed(date.saturating_sub(self.clock_offset))
+    }
+
+    /// Runs the reconciler again at this monotonic time, unless something runs it earlier.
     pub(crate) fn wake(&mut self, time: Millis) {
         self.wake_at = Some(self.wake_at.map_or(time, |earlier| earlier.min(time)));
     }
 
-    /// Whether a time has come. If not, the reconciler runs again then.
+    /// Whether a monotonic time has come. If not, the reconciler runs again then.
     pub(crate) fn has_passed(&mut self, time: Millis) -> bool {
         if time > self.now {
             self.wake(time);

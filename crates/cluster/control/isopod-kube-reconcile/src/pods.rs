@@ -23,7 +23,7 @@ pub(crate) fn readiness_changed(pod: &Pod) -> Option<Time> {
 /// Whether a pod has been ready for its owner's `minReadySeconds`. If that is only a matter of
 /// time, the reconciler runs again then.
 pub(crate) fn is_available(plan: &mut Plan<'_>, pod: &Pod, min_ready_s: i64) -> bool {
-    let has_lasted = |since: Time| plan.has_passed(since.millis() + min_ready_s * SECOND);
+    let has_lasted = |since: Time| plan.has_date_passed(since.millis() + min_ready_s * SECOND);
     pod.is_ready() && (min_ready_s == 0 || readiness_changed(pod).is_some_and(has_lasted))
 }
 

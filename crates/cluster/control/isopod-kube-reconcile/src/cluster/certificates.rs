@@ -31,7 +31,7 @@ fn reconcile<'a>(plan: &mut Plan<'a>, request: &'a CertificateSigningRequest) {
         request.created().millis() + 24 * HOUR
     };
 
-    if plan.has_passed(expires) {
+    if plan.has_date_passed(expires) {
         plan.delete(request);
     } else if !is_settled
         && plan.settings.signs_certificates

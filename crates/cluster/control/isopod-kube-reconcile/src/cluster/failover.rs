@@ -1,4 +1,5 @@
-//! Moves the stateless services of compose projects off a node that has fallen silent.
+//! Moves the stateless services of compose projects off a node that has fallen silent, and fails
+//! their scheduled runs there, which would otherwise block the later ones.
 //!
 //! Kubernetes waits about six minutes, which suits clusters with spare replicas. A project on three
 //! machines has none. So a node that runs pods of `isopod up` renews its Lease more often, and
@@ -6,6 +7,7 @@
 
 use isopod_kube_planner::NodeRules;
 use isopod_kube_types::ConditionType::Ready;
+use isopod_kube_types::batch::Job;
 use isopod_kube_types::coordination::Lease;
 use isopod_kube_types::core::{
     Node, NodeSelectorOperator, PersistentVolume, PersistentVolumeClaim, Taint, TaintEffect,
@@ -20,6 +22,8 @@ use crate::{Cache, Millis, SECOND};
 /// Keeps the replacements off the node, which still counts as ready.
 const SILENT: &str = "isopod.io/silent";
 const PROJECT_LABEL: &str = "isopod.io/project";
+/// The label of a Job that is one run of a scheduled service.
+const RUN_LABEL: &str = "isopod.io/run-of";
 const HOSTNAME_LABEL: &str = "kubernetes.io/hostname";
 /// The time before a Lease expires at which the other nodes' renewals begin to count.
 const WATCH_LEAD: Millis = 10 * SECOND;
@@ -132,7 +136,10 @@ pub(super) fn set_taint(taints: &mut Vec<Taint>, is_silent: bool) {
 pub(super) fn evict(plan: &mut Plan<'_>, node: &Node) {
     let cache = plan.cache;
     for pod in cache.pods_on(node.name()).into_iter().filter(|pod| can_move(cache, node, pod)) {
-        let message = format!("Moving Pod {} off the silent node {}", pod.key(), node.name());
+        let message = match is_scheduled_run(cache, pod) {
+            true => format!("Failing Pod {} on the silent node {}", pod.key(), node.name()),
+            false => format!("Moving Pod {} off the silent node {}", pod.key(), node.name()),
+        };
         plan.delete_at_once(pod).report("Failover", message);
     }
 }
@@ -153,10 +160,11 @@ pub(super) fn has_local_volume(cache: &Cache, pod: &Pod) -> bool {
 /// be down, so a pod that has nowhere to go is left to serve.
 pub(super) fn can_move(cache: &Cache, silent: &Node, pod: &Pod) -> bool {
     let rules = NodeRules::of_pod(&pod.spec);
-    is_stateless(pod) && other_open_nodes(cache, silent).any(|node| rules.accepts(&node.metadata))
+    is_stateless(cache, pod)
+        && other_open_nodes(cache, silent).any(|node| rules.accepts(&node.metadata))
 }
 
-fn is_stateless(pod: &Pod) -> bool {
+fn is_stateless(cache: &Cache, pod: &Pod) -> bool {
     // A service that mounts a path of one machine is tied to it by its name.
     let required =
         pod.spec.affinity.as_ref().and_then(|it| it.node_affinity.as_ref()?.required.as_ref());
@@ -164,7 +172,16 @@ fn is_stateless(pod: &Pod) -> bool {
     let is_pinned = terms
         .flat_map(|term| &term.match_expressions)
         .any(|rule| rule.key == HOSTNAME_LABEL && rule.operator == Some(NodeSelectorOperator::In));
-    let is_replaced = pod.metadata.owner_references.iter().any(|owner| owner.kind == "ReplicaSet");
+    let is_replaced = pod.metadata.owner_references.iter().any(|owner| owner.kind == "ReplicaSet")
+        || is_scheduled_run(cache, pod);
 
     pod.label(PROJECT_LABEL).is_some() && is_replaced && !is_pinned && pod.claims().next().is_none()
+}
+
+/// Reports whether a pod is an unfinished run of a scheduled service. A release's Job is none: a
+/// migration that is only cut off must not start a second time.
+fn is_scheduled_run(cache: &Cache, pod: &Pod) -> bool {
+    let owners = pod.metadata.owner_references.iter().filter(|owner| owner.kind == "Job");
+    let mut jobs = owners.filter_map(|owner| cache.object::<Job>(pod.namespace(), &owner.name));
+    !pod.is_terminal() && jobs.any(|job| job.label(RUN_LABEL).is_some())
 }

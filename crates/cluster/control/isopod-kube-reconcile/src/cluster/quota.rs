@@ -80,7 +80,7 @@ fn holds_resources(plan: &mut Plan<'_>, pod: &Pod) -> bool {
     match (metadata.deletion_timestamp, metadata.deletion_grace_period_seconds) {
         _ if pod.is_terminal() => false,
         (Some(due), Some(grace_s)) => {
-            !plan.has_passed(due.millis().saturating_add(grace_s.saturating_mul(SECOND)))
+            !plan.has_date_passed(due.millis().saturating_add(grace_s.saturating_mul(SECOND)))
         }
         _ => true,
     }

@@ -116,7 +116,7 @@ fn due_run(plan: &mut Plan<'_>, cron: &CronJob) -> Option<Run> {
     let since = cron.status.last_schedule_time.unwrap_or(cron.created());
     let (last_s, next_s) = Timetable::new(schedule, zone).around(since.seconds(), now_s);
     if let Some(next_s) = next_s {
-        plan.wake(next_s.saturating_mul(SECOND));
+        plan.wake_on(next_s.saturating_mul(SECOND));
     }
     let last_s = last_s?;
     let time = Time::from_seconds(last_s);

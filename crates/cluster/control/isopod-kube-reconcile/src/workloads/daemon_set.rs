@@ -200,7 +200,7 @@ fn changes<'a>(
 
         let (mut ended, live): (Vec<&Pod>, Vec<&Pod>) =
             undeleted.partition(|pod| pod.is_terminal());
-        ended.retain(|pod| plan.has_passed(pod.created().millis() + REPLACEMENT_DELAY));
+        ended.retain(|pod| plan.has_date_passed(pod.created().millis() + REPLACEMENT_DELAY));
         changes.surplus.extend(ended);
         let (new, old): (Vec<&Pod>, Vec<&Pod>) =
             live.into_iter().partition(|pod| !is_rolling || pod.label(REVISION_LABEL) == hash);

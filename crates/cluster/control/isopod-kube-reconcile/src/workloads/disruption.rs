@@ -72,7 +72,7 @@ fn reconcile<'a>(plan: &mut Plan<'a>, budget: &'a PodDisruptionBudget) {
     // not count, or the same disruption would be granted twice.
     for pod in selected.iter().filter(|pod| !pod.is_terminating()) {
         match budget.status.disrupted_pods.get(pod.name()) {
-            Some(&granted) if !plan.has_passed(granted.millis() + DELETION_TIMEOUT) => {
+            Some(&granted) if !plan.has_date_passed(granted.millis() + DELETION_TIMEOUT) => {
                 status.disrupted_pods.insert(pod.name(), granted);
             }
             _ => status.current_healthy += i64::from(pod.is_ready()),
@@ -171,7 +171,7 @@ fn stale_target(pod: &Pod) -> Option<&Condition> {
 
 fn clear_target<'a>(plan: &mut Plan<'a>, pod: &'a Pod) {
     let since = stale_target(pod).and_then(|target| target.last_transition_time);
-    if plan.has_passed(since.unwrap_or(pod.created()).millis() + DELETION_TIMEOUT) {
+    if plan.has_date_passed(since.unwrap_or(pod.created()).millis() + DELETION_TIMEOUT) {
         let mut status = pod.status.clone();
         let cleared = Condition::new(ConditionType::DisruptionTarget, false, "", "");
         status.conditions.set(cleared, plan.time());

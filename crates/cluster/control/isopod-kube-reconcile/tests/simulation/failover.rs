@@ -42,6 +42,17 @@ fn with_claim(name: &str, source: Value) -> [Value; 3] {
     ]
 }
 
+/// Returns a Job of a project with its pod.
+fn with_job(name: &str, labels: Value, phase: &str) -> [Value; 2] {
+    let mut pod = pod(name, true, json!({}));
+    pod["metadata"]["ownerReferences"] =
+        json!([{"apiVersion": "batch/v1", "kind": "Job", "name": name, "uid": name}]);
+    pod["status"] = json!({"phase": phase});
+    let job = json!({"apiVersion": "batch/v1", "kind": "Job", "spec": {"managedBy": "example.org/test"},
+        "metadata": {"namespace": "n", "name": name, "uid": name, "labels": labels}});
+    [pod, job]
+}
+
 /// Fifty seconds in which node `a` has pods of every kind. Both nodes have renewed their Leases at 0 s.
 struct Scenario {
     duration_s: i64,
@@ -50,6 +61,9 @@ struct Scenario {
     a_renews: fn(i64) -> bool,
     b_renews: fn(i64) -> bool,
     api_is_down: fn(i64) -> bool,
+    /// The seconds by which the wall clock has been set ahead.
+    clock_offset_s: fn(i64) -> i64,
+    further_objects: Vec<Value>,
 }
 
 impl Default for Scenario {
@@ -60,6 +74,8 @@ impl Default for Scenario {
             a_renews: |_| false,
             b_renews: |second| second % 2 == 0,
             api_is_down: |_| false,
+            clock_offset_s: |_| 0,
+            further_objects: Vec::new(),
         }
     }
 }
@@ -86,6 +102,7 @@ impl Scenario {
         objects.extend(with_claim("host-path", json!({"hostPath": {"path": "/data"}})));
         objects.extend(with_claim("csi", json!({"csi": {"driver": "d", "volumeHandle": "h"}})));
         objects.extend(with_claim("nfs", json!({"nfs": {"server": "nas", "path": "/"}})));
+        objects.extend(self.further_objects.iter().cloned());
         objects
     }
 
@@ -96,6 +113,7 @@ impl Scenario {
         let mut deleted = BTreeMap::new();
 
         for second in 0..50 {
+            manager.set_clock_offset((self.clock_offset_s)(second) * 1000);
             let is_down = (self.api_is_down)(second);
             if !is_down && (self.a_renews)(second) {
                 own_lease = lease("a", self.duration_s, second);
@@ -161,4 +179,31 @@ fn only_a_local_volume_keeps_a_pod_on_an_unreachable_node() {
     let taints = json!([{"key": "node.kubernetes.io/unreachable", "effect": "NoExecute"}]);
     let evicted = Scenario { taints, ..Scenario::default() }.deletions();
     assert_eq!(evicted, ["constrained@0", "csi@0", "nfs@0", "pinned@0", "plain@0", "web@0"]);
+}
+
+#[test]
+fn a_scheduled_run_ends_with_its_node_and_a_migration_does_not() {
+    let run = || json!({"isopod.io/run-of": "invoices"});
+    let jobs = [
+        with_job("run", run(), "Running"),
+        with_job("earlier-run", run(), "Succeeded"),
+        with_job("migration", json!({}), "Running"),
+    ];
+    let scenario = Scenario { further_objects: jobs.concat(), ..Scenario::default() };
+    assert_eq!(scenario.deletions(), ["run@13", "web@13"]);
+}
+
+#[test]
+fn a_step_of_the_wall_clock_moves_dates_but_no_timeout() {
+    // The Job is due for deletion an hour after the start.
+    let finished = format_time(START_S).unwrap_or_default();
+    let job = json!({"apiVersion": "batch/v1", "kind": "Job", "spec": {"ttlSecondsAfterFinished": 3600},
+        "metadata": {"namespace": "n", "name": "done", "uid": "done"},
+        "status": {"conditions": [{"type": "Complete", "status": "True", "lastTransitionTime": finished}]}});
+    let scenario = || Scenario { further_objects: vec![job.clone()], ..Scenario::default() };
+
+    let ahead = Scenario { clock_offset_s: |at| if at < 5 { 0 } else { 3580 }, ..scenario() };
+    assert_eq!(ahead.deletions(), ["done@20", "web@13"]);
+    let back = Scenario { clock_offset_s: |at| if at < 5 { 0 } else { -3580 }, ..scenario() };
+    assert_eq!(back.deletions(), ["web@13"]);
 }

@@ -238,7 +238,7 @@ impl Target<'_> {
                     .filter(|own| container.is_none_or(|it| it == own.name));
                 meant.map(|own| own.usage.get(resource).map(amount)).sum()
             });
-            let is_starting = resource == "cpu" && is_warming_up(pod, plan.now);
+            let is_starting = resource == "cpu" && is_warming_up(pod, plan.date());
             let usage = if is_starting { Usage::Starting } else { Usage::of(pod, used) };
 
             shares.push(match goal.average_utilization {

@@ -142,7 +142,7 @@ fn track_progress(
     let current = status.conditions.get(Progressing).filter(|own| own.reason != TIMED_OUT);
     // The stored time was rounded down to a second.
     if let Some(updated) = current.and_then(|own| own.last_update_time)
-        && plan.has_passed(updated.millis() + deadline + SECOND)
+        && plan.has_date_passed(updated.millis() + deadline + SECOND)
     {
         set(status, progress(false, TIMED_OUT, "has timed out progressing"), now);
     }

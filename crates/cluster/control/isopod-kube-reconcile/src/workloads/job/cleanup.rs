@@ -47,7 +47,7 @@ fn release<'a>(plan: &mut Plan<'a>, pod: &'a Pod) {
 
 fn expire<'a>(plan: &mut Plan<'a>, job: &'a Job) {
     let ttl_s = job.spec.ttl_seconds_after_finished.unwrap_or_default();
-    if finished_at(job).is_some_and(|time| plan.has_passed(time + ttl_s * SECOND)) {
+    if finished_at(job).is_some_and(|time| plan.has_date_passed(time + ttl_s * SECOND)) {
         // The precondition protects a Job whose time to live was extended meanwhile.
         plan.delete_unchanged(job, DeletionPropagation::Foreground);
     }

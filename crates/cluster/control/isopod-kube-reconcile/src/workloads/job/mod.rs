@@ -207,13 +207,15 @@ fn changes<'a>(
 
     // With a limit for each index, each has its own back-off.
     let is_per_index = job.spec.backoff_limit_per_index.is_some();
-    let missing = if room == 0 || !(is_per_index || plan.has_passed(failures::retry_time(owned))) {
+    let missing = if room == 0
+        || !(is_per_index || plan.has_date_passed(failures::retry_time(owned)))
+    {
         Vec::new()
     } else if is_indexed(job) {
         let open =
             (0..index_bound(job)).filter(|own| !taken.contains(own) && !tally.is_settled(*own));
-        let due =
-            open.filter(|own| tally.retries.get(own).is_none_or(|it| plan.has_passed(it.time)));
+        let due = open
+            .filter(|own| tally.retries.get(own).is_none_or(|it| plan.has_date_passed(it.time)));
         due.take(room).map(Some).collect()
     } else {
         vec![None; room]

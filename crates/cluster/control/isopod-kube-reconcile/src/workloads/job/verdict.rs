@@ -76,7 +76,7 @@ fn exceeds_backoff_limit(tally: &Tally<'_>, active: &[&Pod]) -> bool {
 fn is_past_deadline(plan: &mut Plan<'_>, job: &Job, status: &JobStatus) -> bool {
     match (status.start_time, job.spec.active_deadline_seconds) {
         (Some(start), Some(seconds)) if !is_suspended(job) => {
-            plan.has_passed(start.millis().saturating_add(seconds.saturating_mul(SECOND)))
+            plan.has_date_passed(start.millis().saturating_add(seconds.saturating_mul(SECOND)))
         }
         _ => false,
     }
