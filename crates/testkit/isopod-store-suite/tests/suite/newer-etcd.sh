@@ -3,7 +3,7 @@ folder=$1
 mirror=$(apt-get indextargets --format '$(REPO_URI)' 'Created-By: Packages' | head -n 1)
 rm -rf "$folder"
 mkdir -p "$folder/lists/partial" "$folder/cache/archives/partial"
-cd "$folder"
+cd "$folder" || exit
 echo "deb $mirror trixie main" >sources.list
 apt() {
     apt-get -qq -o APT::Sandbox::User=root -o Dir::Etc::SourceList="$PWD/sources.list" \

@@ -6,14 +6,14 @@ here=$(cd "$(dirname "$0")" && pwd)
 [ "$1" != airflow ] || FLAGS="--offers-trust-user root"
 # shellcheck source=../cluster.sh
 . "$here/../cluster.sh"
-cd "$2"
+cd "$2" || exit
 export PYTHONPATH="$PWD/python"
 
 # through_restart COMMAND...: kills the server and the master while the command's task runs.
 through_restart() {
     rm -rf work
     mkdir work
-    cd work
+    cd work || exit
     on a env -u PYTHONDONTWRITEBYTECODE -u PYTHONPATH timeout 1000 "$@" &
     client=$!
     until [ -e started ]; do
