@@ -1,17 +1,14 @@
 //! Runs the issuer on the data directory, beside the controller.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
+use std::collections::BTreeMap;
 
 use isopod_base::times::Timestamp;
-use isopod_proxy::issuer::{self, AcmeOptions, Hosts, Issued, Report, State, Store};
+use isopod_proxy::issuer::{self, Demand, Issued, Outcome, Retry, State, Store};
 use isopod_proxy::{Cause, Challenge};
 use tokio::sync::{mpsc, oneshot, watch};
 
 use crate::directory::Directory;
 
-/// The pause after the data directory could not be used.
-const RETRY: Duration = Duration::from_secs(60);
 const PARALLEL_ORDERS: usize = 8;
 
 /// The issuer's request to serve the stored certificates and these challenges. The sender learns
@@ -21,18 +18,13 @@ pub(crate) type Update = (Vec<Challenge>, oneshot::Sender<()>);
 /// The reason for each host why it got no new certificate.
 pub(crate) type Failures = BTreeMap<String, String>;
 
-/// The user's wish to have a host ordered at once.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Retry {
-    replaces: bool,
-    /// It tells a wish that arrives during a pass from the one that the pass fulfils.
-    serial: u64,
-}
-
 /// The controller's ends of the channels.
 pub(crate) struct Link {
-    /// The hosts that need certificates. `None` pauses the issuer, which keeps its back-off.
-    hosts: watch::Sender<Option<Hosts>>,
+    /// The last demand. It stays while the issuer is paused.
+    demand: Demand,
+    /// `None` pauses the issuer, which keeps its back-off.
+    sender: watch::Sender<Option<Demand>>,
+    /// The requests that the issuer has not acted on yet.
     retries: watch::Sender<BTreeMap<String, Retry>>,
     last_serial: u64,
     pub(crate) failures: watch::Sender<Failures>,
@@ -41,7 +33,7 @@ pub(crate) struct Link {
 
 pub(crate) struct Issuer<'a> {
     store: FileStore<'a>,
-    hosts: watch::Receiver<Option<Hosts>>,
+    demands: watch::Receiver<Option<Demand>>,
     retries: watch::Sender<BTreeMap<String, Retry>>,
     failures: watch::Sender<Failures>,
 }
@@ -56,7 +48,8 @@ struct FileStore<'a> {
 pub(crate) fn new(directory: &Directory) -> (Issuer<'_>, Link) {
     let (sender, updates) = mpsc::channel(1);
     let link = Link {
-        hosts: watch::Sender::default(),
+        demand: Demand::default(),
+        sender: watch::Sender::default(),
         retries: watch::Sender::default(),
         last_serial: 0,
         failures: watch::Sender::default(),
@@ -64,7 +57,7 @@ pub(crate) fn new(directory: &Directory) -> (Issuer<'_>, Link) {
     };
     let issuer = Issuer {
         store: FileStore { directory, updates: sender, challenges: BTreeMap::new() },
-        hosts: link.hosts.subscribe(),
+        demands: link.sender.subscribe(),
         retries: link.retries.clone(),
         failures: link.failures.clone(),
     };
@@ -72,105 +65,82 @@ pub(crate) fn new(directory: &Directory) -> (Issuer<'_>, Link) {
 }
 
 impl Link {
-    pub(crate) fn set_hosts(&self, hosts: Option<Hosts>) {
-        if *self.hosts.borrow() == hosts {
+    /// Gives the issuer its hosts, or with `None` pauses it.
+    pub(crate) fn set_demand(&mut self, demand: Option<Demand>) {
+        let was_paused = self.sender.borrow().is_none();
+        let Some(demand) = demand else {
+            if !was_paused {
+                self.sender.send_replace(None);
+            }
+            return;
+        };
+        if !was_paused && demand == self.demand {
             return;
         }
+
         // A failure says nothing about other settings.
-        if let (Some(old), Some(new)) = (&*self.hosts.borrow(), &hosts) {
-            self.failures.send_modify(|all| all.retain(|host, _| old.get(host) == new.get(host)));
-        }
-        self.hosts.send_replace(hosts);
+        let is_unchanged = |host: &String| self.demand.hosts.get(host) == demand.hosts.get(host);
+        self.failures.send_modify(|all| all.retain(|host, _| is_unchanged(host)));
+        self.retries.send_modify(|all| all.retain(|host, _| demand.hosts.contains_key(host)));
+        self.demand = demand;
+        self.send();
     }
 
     /// Has a host ordered at once, as far as the CA's limits allow.
     pub(crate) fn retry(&mut self, host: &str, replaces: bool) {
         self.last_serial += 1;
-        let serial = self.last_serial;
+        let mark = self.last_serial.to_string();
         self.retries.send_modify(|retries| {
             let replaces = replaces || retries.get(host).is_some_and(|it| it.replaces);
-            retries.insert(host.to_owned(), Retry { replaces, serial });
+            retries.insert(host.to_owned(), Retry::new(mark, replaces));
         });
+
+        let is_paused = self.sender.borrow().is_none();
+        if !is_paused {
+            self.send();
+        }
     }
 
     /// Returns the hosts whose retry has not ended.
     pub(crate) fn ordering(&self) -> Vec<String> {
         self.retries.borrow().keys().cloned().collect()
     }
+
+    fn send(&self) {
+        let mut demand = self.demand.clone();
+        demand.retries.clone_from(&self.retries.borrow());
+        self.sender.send_replace(Some(demand));
+    }
 }
 
 impl Issuer<'_> {
-    pub(crate) async fn run(mut self) {
-        let mut retries = self.retries.subscribe();
-        loop {
-            let wishes = retries.borrow_and_update().clone();
-            let hosts = self.hosts.borrow_and_update().clone();
-            let mut pause = Duration::MAX;
-            if let Some(hosts) = hosts {
-                // A CA that the user has withdrawn gets no further request.
-                let mut later = self.hosts.clone();
-                let is_withdrawn = |later: &Option<Hosts>| {
-                    later
-                        .as_ref()
-                        .is_some_and(|it| !directories(it).is_superset(&directories(&hosts)))
-                };
-                pause = tokio::select! {
-                    biased;
-                    _ = later.wait_for(is_withdrawn) => continue,
-                    pause = self.pass(&hosts, &wishes) => pause,
-                };
-            }
-
-            tokio::select! {
-                _ = self.hosts.changed() => {}
-                _ = retries.changed() => {}
-                () = tokio::time::sleep(pause) => {}
-            }
-        }
-    }
-
-    /// Makes one pass, and returns the time until the next.
-    async fn pass(&mut self, hosts: &Hosts, wishes: &BTreeMap<String, Retry>) -> Duration {
-        let (failures, pause) = match self.reconcile(hosts, wishes).await {
-            Ok(report) => {
-                for host in &report.issued {
-                    tracing::info!("issued a certificate for {host}");
+    pub(crate) async fn run(self) {
+        let Self { mut store, demands, retries, failures } = self;
+        let report = |host: &str, outcome: &Outcome| {
+            failures.send_modify(|failures| record(failures, host, outcome));
+            // A request that has arrived during the turn is left for the next.
+            retries.send_modify(|retries| {
+                if retries.get(host) == outcome.retry.as_ref() {
+                    retries.remove(host);
                 }
-                (report.failures, report.pause)
-            }
-            Err(error) => {
-                let reason = isopod_base::chain(&*error).to_string();
-                (hosts.keys().map(|host| (host.clone(), reason.clone())).collect(), RETRY)
-            }
+            });
         };
-
-        let earlier = self.failures.send_replace(failures.clone());
-        for (host, reason) in failures.iter().filter(|(host, it)| earlier.get(*host) != Some(it)) {
-            tracing::warn!("no new certificate for {host}: {reason}");
-        }
-        // Removing a wish must not start another pass.
-        self.retries.send_if_modified(|retries| {
-            retries.retain(|host, retry| wishes.get(host) != Some(retry));
-            false
-        });
-        pause
-    }
-
-    async fn reconcile(
-        &mut self,
-        hosts: &Hosts,
-        wishes: &BTreeMap<String, Retry>,
-    ) -> Result<Report, Cause> {
-        let clock = || Timestamp::now().seconds();
-        for (host, retry) in wishes {
-            issuer::retry(&mut self.store, host, retry.replaces, clock()).await?;
-        }
-        issuer::reconcile_hosts(&mut self.store, hosts, &clock).await
+        issuer::run(&mut store, demands, &|| Timestamp::now().seconds(), &report).await;
     }
 }
 
-fn directories(hosts: &Hosts) -> BTreeSet<&str> {
-    hosts.values().flatten().flat_map(AcmeOptions::directories).collect()
+/// Logs the outcome of a host's turn, and keeps its failure.
+fn record(failures: &mut Failures, host: &str, outcome: &Outcome) {
+    if outcome.is_issued {
+        tracing::info!("issued a certificate for {host}");
+    }
+
+    let earlier = failures.remove(host);
+    let Some(reason) = &outcome.failure else { return };
+    if earlier.as_ref() != Some(reason) {
+        tracing::warn!("no new certificate for {host}: {reason}");
+    }
+    failures.insert(host.to_owned(), reason.clone());
 }
 
 impl FileStore<'_> {

@@ -1,6 +1,6 @@
 //! Reads the engine's containers, and follows their changes.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::Path;
 use std::time::Duration;
@@ -29,6 +29,7 @@ const EVENTS: [&str; 10] = [
     "unpause",
 ];
 const NETWORK_LABELS: [&str; 2] = ["isopod.proxy.network", "traefik.docker.network"];
+const PREDEFINED_NETWORKS: [&str; 3] = ["bridge", "host", "none"];
 const RETRY_MIN: Duration = Duration::from_millis(100);
 const RETRY_MAX: Duration = Duration::from_secs(2);
 /// The time for a list of the containers. The worker is not looked after meanwhile.
@@ -208,11 +209,24 @@ fn describe(
         is_distrusted: image_labels.is_none()
             && summary.labels.keys().any(|name| plan::is_setting(name) && plan::publishes(name)),
         address: None,
+        dns_names: dns_names(owner),
         network_fault: None,
         published,
         public,
         exposed: tcp.map(|port| port.private_port).collect(),
     })
+}
+
+/// Returns a container's names on each network that has a DNS server.
+fn dns_names(summary: &ContainerSummary) -> BTreeMap<String, BTreeSet<String>> {
+    let mut all = BTreeMap::new();
+    for (network, endpoint) in &summary.network_settings.networks {
+        if !PREDEFINED_NETWORKS.contains(&network.as_str()) {
+            let names = endpoint.dns_names.iter().map(|name| name.to_ascii_lowercase());
+            all.insert(network.clone(), names.collect());
+        }
+    }
+    all
 }
 
 #[cfg(test)]

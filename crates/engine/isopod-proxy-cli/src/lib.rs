@@ -17,6 +17,7 @@ mod control;
 mod controller;
 mod directory;
 mod engine;
+mod firewall;
 mod health;
 mod own_certificates;
 mod plan;

@@ -49,6 +49,12 @@ impl OwnCertificates {
     pub(crate) fn get(&self, host: &str) -> Option<&Own> {
         self.0.get(host)
     }
+
+    /// Returns the certificates of the wildcard hosts.
+    pub(crate) fn wildcards(&self) -> BTreeMap<String, Certificate> {
+        let wildcards = self.0.iter().filter(|(host, _)| host.starts_with("*."));
+        wildcards.filter_map(|(host, own)| Some((host.clone(), own.certificate.clone()?))).collect()
+    }
 }
 
 /// Reads a certificate that must be valid for a host, and serves no other.

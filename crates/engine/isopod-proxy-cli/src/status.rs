@@ -61,12 +61,9 @@ impl Snapshot<'_> {
 
     /// Returns a route's address for a browser.
     pub(crate) fn url(&self, route: &Route) -> String {
-        let has_certificate = self.plan.certificates.contains_key(&route.host);
-        let (scheme, port, usual) = if route.serves_https && (has_certificate || !route.serves_http)
-        {
-            ("https", self.settings.port(Port::Https), DEFAULT_HTTPS_PORT)
-        } else {
-            ("http", self.settings.port(Port::Http), DEFAULT_HTTP_PORT)
+        let (scheme, port, usual) = match self.plan.port_of(route) {
+            Port::Https => ("https", self.settings.port(Port::Https), DEFAULT_HTTPS_PORT),
+            _ => ("http", self.settings.port(Port::Http), DEFAULT_HTTP_PORT),
         };
         let port = if port == usual || port == 0 { String::new() } else { format!(":{port}") };
         format!("{scheme}://{}{port}{}", route.host, route.path.text())

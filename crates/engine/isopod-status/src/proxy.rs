@@ -39,8 +39,8 @@ async fn report(client: &Client, action: Option<ProxyAction>) -> Result<ProxyRep
     }
 }
 
-/// Returns the routes that are down, each with its service. A limit that the proxy has reached, or
-/// its own failure to answer, comes with an empty service.
+/// Returns the routes that are down, each with its service. A port that the firewall closes, a limit
+/// that the proxy has reached, or its own failure to answer, comes with an empty service.
 pub(crate) async fn route_faults(client: &Client) -> Vec<(String, Fault)> {
     let of_proxy = |line: String| (String::new(), Fault::plain(line));
     let report = match report(client, Some(ProxyAction::Health)).await {
@@ -54,8 +54,12 @@ pub(crate) async fn route_faults(client: &Client) -> Vec<(String, Fault)> {
         let line = format!("{} is down: {}", route.url, health.fault?);
         Some((route.service, Fault::new(route.url, line)))
     });
-    down.chain(report.limits.iter().map(|limit| of_proxy(format!("in its proxy, {limit}"))))
-        .collect()
+    let closed = report.firewall.map(|firewall| {
+        let line = format!("{}; {}", firewall.message(), firewall.advice());
+        (String::new(), Fault::new("firewall", line))
+    });
+    let limits = report.limits.iter().map(|limit| of_proxy(format!("in its proxy, {limit}")));
+    down.chain(closed).chain(limits).collect()
 }
 
 /// Returns the domains whose last order of a certificate failed, each with its service.

@@ -9,7 +9,7 @@ use flate2::Compression;
 use flate2::write::GzEncoder;
 use http::header::{
     ACCEPT_ENCODING, ACCEPT_RANGES, CACHE_CONTROL, CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_TYPE,
-    ETAG, VARY,
+    ETAG, IF_MATCH, IF_NONE_MATCH, VARY,
 };
 use http::request::Parts;
 use http::{HeaderMap, HeaderName, HeaderValue, Method, Response, StatusCode};
@@ -23,6 +23,16 @@ const BODY_BYTES_MIN: u64 = 1024;
 /// Higher levels cost much more time than they save bytes.
 const LEVEL: Compression = Compression::new(4);
 const TYPE_ENDINGS: [&str; 7] = ["/javascript", "/json", "+json", "/xml", "+xml", "/wasm", "/ttf"];
+/// The end of the strong ETag of a compressed response. Apache and Caddy add `-gzip`, and a backend
+/// that is one of those must get its own tags back.
+const TAG_ENDING: &str = "-isopod-gzip\"";
+
+/// The tags in a request's `If-None-Match`.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum CachedForm {
+    Compressed,
+    Other,
+}
 
 struct Gzip {
     source: Body,
@@ -32,8 +42,33 @@ struct Gzip {
     trailers: Option<Frame<Bytes>>,
 }
 
+/// Gives a request's preconditions the ETags that the backend knows. `If-Range` keeps ours, since a
+/// range of the backend's bytes does not continue compressed ones.
+pub(crate) fn restore_tags(headers: &mut HeaderMap) -> CachedForm {
+    let mut cached = CachedForm::Other;
+    for (name, value) in headers.iter_mut() {
+        // `If` is WebDAV's (RFC 4918, section 10.4).
+        let is_precondition = name == IF_MATCH || name == IF_NONE_MATCH || name == "if";
+        if is_precondition
+            && let Ok(text) = value.to_str()
+            && text.contains(TAG_ENDING)
+            && let Ok(restored) = text.replace(TAG_ENDING, "\"").try_into()
+        {
+            *value = restored;
+            if name == IF_NONE_MATCH {
+                cached = CachedForm::Compressed;
+            }
+        }
+    }
+    cached
+}
+
 /// Compresses a response if that is allowed and worth it.
-pub(crate) fn apply(request: &Parts, response: &mut Response<Body>) {
+pub(crate) fn apply(request: &Parts, cached: CachedForm, response: &mut Response<Body>) {
+    // A cache updates only the response whose tag a 304 repeats (RFC 9111, section 4.3.4).
+    if response.status() == StatusCode::NOT_MODIFIED && cached == CachedForm::Compressed {
+        return mark_tag(response.headers_mut());
+    }
     if !is_compressible(response) {
         return;
     }
@@ -48,16 +83,27 @@ pub(crate) fn apply(request: &Parts, response: &mut Response<Body>) {
     headers.insert(CONTENT_ENCODING, HeaderValue::from_static("gzip"));
     headers.remove(CONTENT_LENGTH);
     headers.remove(ACCEPT_RANGES);
-    // A strong validator stands for the exact bytes (RFC 9110, section 8.8.1).
-    if let Some(tag) = headers.get_mut(ETAG).filter(|tag| !tag.as_bytes().starts_with(b"W/"))
-        && let Ok(weak) = HeaderValue::from_bytes(&[b"W/", tag.as_bytes()].concat())
-    {
-        *tag = weak;
-    }
+    mark_tag(headers);
 
     let source = std::mem::take(response.body_mut());
     let encoder = Some(GzEncoder::new(Vec::new(), LEVEL));
     *response.body_mut() = Body::new(Gzip { source, encoder, is_flushed: true, trailers: None });
+}
+
+/// Gives the compressed bytes a strong ETag of their own (RFC 9110, section 8.8.1). A weak one would
+/// fail every `If-Match`.
+fn mark_tag(headers: &mut HeaderMap) {
+    let Some(tag) = headers.get_mut(ETAG).filter(|tag| !tag.as_bytes().starts_with(b"W/")) else {
+        return;
+    };
+    let marked = match tag.to_str().ok().and_then(|text| text.strip_suffix('"')) {
+        Some(start) => [start, TAG_ENDING].concat().into_bytes(),
+        // A malformed tag could not be restored.
+        None => [b"W/", tag.as_bytes()].concat(),
+    };
+    if let Ok(marked) = HeaderValue::try_from(marked) {
+        *tag = marked;
+    }
 }
 
 fn is_compressible(response: &Response<Body>) -> bool {

@@ -58,7 +58,7 @@ pub struct Route {
     pub endpoints: Vec<SocketAddr>,
     /// The cookie that keeps a client with one endpoint.
     pub sticky: Option<StickyCookie>,
-    /// The peers whose `X-Forwarded-For` and `X-Forwarded-Proto` are believed.
+    /// The peers whose `X-Forwarded-*` headers are believed.
     pub trusted_proxies: Vec<Subnet>,
     /// The peers whose PROXY header is believed.
     pub proxy_protocol: Vec<Subnet>,
@@ -72,6 +72,10 @@ pub struct Route {
     pub is_restarting: bool,
     /// The most open requests and tunnels. The default is three quarters of the connections.
     pub requests_max: Option<usize>,
+    /// The name among the routes of one service. Those that differ only in their host share a rate limit.
+    #[doc(hidden)]
+    #[serde(default)]
+    pub part: String,
     /// The path that a release requests.
     #[doc(hidden)]
     #[serde(default)]
@@ -99,6 +103,7 @@ impl Route {
             hold: DEFAULT_HOLD,
             is_restarting: false,
             requests_max: None,
+            part: String::new(),
             health_path: HealthPath::Route,
         }
     }

@@ -7,8 +7,8 @@ use std::task::{Context, Poll};
 
 use bytes::Bytes;
 use http::header::{
-    CONNECTION, CONTENT_LENGTH, CONTENT_TYPE, EXPECT, HOST, MAX_FORWARDS, TE, TRANSFER_ENCODING,
-    UPGRADE,
+    CONNECTION, CONTENT_LENGTH, CONTENT_TYPE, EXPECT, FORWARDED, HOST, MAX_FORWARDS, TE,
+    TRANSFER_ENCODING, UPGRADE, VIA,
 };
 use http::request::Parts;
 use http::uri::Authority;
@@ -19,8 +19,10 @@ use hyper::upgrade::OnUpgrade;
 
 use crate::health::Incident;
 use crate::interim::Interim;
-use crate::visitor::{self, Origin, Visitor};
-use crate::{Body, Cause, HEADERS_MAX, Middleware, Route, body_of, path};
+use crate::visitor::{
+    self, Origin, Visitor, X_FORWARDED_FOR, X_FORWARDED_HOST, X_FORWARDED_PORT, X_FORWARDED_PROTO,
+};
+use crate::{Body, Cause, HEADERS_MAX, Middleware, Route, body_of, path, probe};
 
 /// A request. Once it is admitted to a route, its headers can be trusted to name its true visitor.
 pub(crate) struct Exchange<'a> {
@@ -46,6 +48,11 @@ pub(crate) struct Exchange<'a> {
     pub(crate) rewritten: Option<String>,
     /// Whether the headers that describe the visitor are not in `head` yet.
     defers_forwarded: bool,
+    /// Whether a trusted proxy has sent it, whose `X-Forwarded-*` headers are in `head`.
+    pub(crate) is_relayed: bool,
+    /// The host and the port that this proxy has named. They replace ours.
+    relayed_host: Option<HeaderValue>,
+    relayed_port: Option<HeaderValue>,
     /// The endpoint that was tried last.
     pub(crate) backend: Option<SocketAddr>,
     /// Whether the proxy has sent it itself.
@@ -129,6 +136,9 @@ impl<'a> Exchange<'a> {
             keeps_path: false,
             rewritten: None,
             defers_forwarded: false,
+            is_relayed: false,
+            relayed_host: None,
+            relayed_port: None,
             backend: None,
             is_probe: false,
         })
@@ -143,7 +153,19 @@ impl<'a> Exchange<'a> {
         let protocol = asked_upgrade(headers);
         let is_trailers = |item: &[u8]| item.eq_ignore_ascii_case(b"trailers");
         let takes_trailers = headers.get_all(TE).iter().flat_map(list_items).any(is_trailers);
-        remove_hop_by_hop(headers, is_forged);
+
+        self.is_relayed = self.origin.is_trusted(route);
+        if self.is_relayed {
+            let keeps_forwarded =
+                visitor::is_forwarded_credible(headers, self.visitor.address, route);
+            let is_kept =
+                |name: &HeaderName| is_relayable(name) || keeps_forwarded && name == FORWARDED;
+            remove_hop_by_hop(headers, |name| is_forged(name) && !is_kept(name));
+            self.relayed_host = take_list(headers, X_FORWARDED_HOST);
+            self.relayed_port = take_list(headers, X_FORWARDED_PORT);
+        } else {
+            remove_hop_by_hop(headers, is_forged);
+        }
 
         // There must be room for the proxy's own headers.
         if headers.len() > HEADERS_MAX {
@@ -191,12 +213,11 @@ impl<'a> Exchange<'a> {
             false => (const { HeaderValue::from_static("http") }, 80),
         };
         // The port of a proxy in front is not ours.
-        let (address, port) = match visitor == origin.direct() {
-            true => (None, self.authority.port_u16()),
-            false => (
-                Some(visitor::text(visitor.address)),
-                self.authority.port_u16().or(Some(usual_port)),
-            ),
+        let address = (visitor != origin.direct()).then(|| visitor::text(visitor.address));
+        let port = match &self.relayed_host {
+            Some(host) => first_port(host).or(Some(usual_port)),
+            None if address.is_some() => self.authority.port_u16().or(Some(usual_port)),
+            None => self.authority.port_u16(),
         };
         let address = address.as_ref().unwrap_or(&origin.peer_text);
         let port = port.filter(|&port| port != origin.port).map(HeaderValue::from);
@@ -209,8 +230,9 @@ impl<'a> Exchange<'a> {
         visit("X-Forwarded-For", address);
         visit("X-Real-Ip", address);
         visit("X-Forwarded-Proto", &protocol);
-        visit("X-Forwarded-Host", &self.host_text);
-        visit("X-Forwarded-Port", port.as_ref().unwrap_or(&origin.port_text));
+        visit("X-Forwarded-Host", self.relayed_host.as_ref().unwrap_or(&self.host_text));
+        let port = self.relayed_port.as_ref().or(port.as_ref());
+        visit("X-Forwarded-Port", port.unwrap_or(&origin.port_text));
         visit("Via", &via);
     }
 
@@ -229,25 +251,32 @@ impl<'a> Exchange<'a> {
         Ok(())
     }
 
-    /// Returns a GET request for an absolute URI, with this one's headers and without its body.
-    pub(crate) fn subrequest(&self, uri: Uri) -> Option<Self> {
-        let authority = uri.authority()?.clone();
-        let (mut head, ()) = http::Request::get(uri).body(()).ok()?.into_parts();
+    /// Returns a GET request for another target, with this one's host and headers and without its body.
+    ///
+    /// It has only this proxy's own `X-Forwarded-*` headers. A CDN passes a visitor's
+    /// `X-Forwarded-Host` on, by which an authenticator would apply the rules of another site.
+    pub(crate) fn subrequest(&self, target: Uri) -> Self {
+        let (mut head, ()) = http::Request::new(()).into_parts();
+        head.uri = target;
         head.headers = self.head.headers.clone();
-        for name in [CONNECTION, CONTENT_LENGTH, EXPECT, TE, UPGRADE] {
-            head.headers.remove(name);
-        }
-        Some(Self {
+        let is_left_out =
+            |name: &HeaderName| is_forged(name) || [CONTENT_LENGTH, EXPECT, VIA].contains(name);
+        remove_hop_by_hop(&mut head.headers, is_left_out);
+
+        Self {
             head,
-            authority,
+            authority: self.authority.clone(),
             host_text: self.host_text.clone(),
             interim: Interim::Discard,
             body: None,
             upgrade: None,
             normalized: None,
             rewritten: None,
+            defers_forwarded: true,
+            relayed_host: None,
+            relayed_port: None,
             ..*self
-        })
+        }
     }
 
     /// Returns the lowercase host, without a port.
@@ -426,6 +455,26 @@ pub(crate) fn is_forged(name: &HeaderName) -> bool {
     name == "forwarded"
         || is_known(name)
         || name.starts_with('x') && name.contains('_') && is_known(&name.replace('_', "-"))
+}
+
+/// Returns whether a header is passed on from a trusted proxy. The visitor's address and scheme are
+/// not, since they are worked out from it.
+fn is_relayable(name: &HeaderName) -> bool {
+    name.as_str().starts_with("x-forwarded-")
+        && ![X_FORWARDED_FOR, X_FORWARDED_PROTO, probe::MARK].contains(name)
+}
+
+/// Removes a header, and returns its lines as one list, unless they are all empty.
+fn take_list(headers: &mut HeaderMap, name: HeaderName) -> Option<HeaderValue> {
+    let lines = headers.get_all(&name).iter().map(HeaderValue::as_bytes);
+    let list = Vec::from_iter(lines.filter(|line| !line.is_empty())).join(&b", "[..]);
+    headers.remove(name);
+    HeaderValue::try_from(list).ok().filter(|list| !list.is_empty())
+}
+
+/// Returns the port of the first host in a list.
+fn first_port(hosts: &HeaderValue) -> Option<u16> {
+    Authority::try_from(list_items(hosts).next()?).ok()?.port_u16()
 }
 
 /// Removes the hop-by-hop headers, those that `Connection` names, and those that `also` selects.

@@ -127,6 +127,8 @@ impl Session {
         );
         describe(delivery, active, &exchange);
 
+        let cached =
+            active.route.compresses.then(|| compress::restore_tags(&mut exchange.head.headers));
         let result = self.forward(active, &mut exchange, &mut delivery.request).await;
         let fault = match &result {
             Ok(response) => response.status().is_server_error().then_some(Fault::ServerError),
@@ -148,8 +150,8 @@ impl Session {
         for middleware in active.route.middlewares.iter().rev() {
             middleware.on_response(response.headers_mut(), exchange.visitor.is_tls);
         }
-        if active.route.compresses {
-            compress::apply(&exchange.head, &mut response);
+        if let Some(cached) = cached {
+            compress::apply(&exchange.head, cached, &mut response);
         }
         if !is_probe {
             self.proxy.metrics.observe(began.elapsed());
@@ -173,7 +175,7 @@ impl Session {
 
         let cookie = route.sticky.as_ref().and_then(|sticky| sticky.read(&exchange.head.headers));
         for middleware in &route.middlewares {
-            if let Err(refusal) = middleware.on_request(exchange, self, &active.state).await {
+            if let Err(refusal) = middleware.on_request(exchange, self, &active.rate).await {
                 tracing::debug!(
                     step = middleware.name(),
                     "a step of the route answers the request"

@@ -43,8 +43,14 @@ impl ForwardAuth {
         let authority = authority.ok_or_else(invalid)?.as_str();
 
         let (service, port) = authority.split_once(':').unwrap_or((authority, "80"));
-        let is_name = !service.is_empty()
-            && service.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte));
+        let is_label = |label: &str| {
+            !label.is_empty()
+                && label.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte))
+        };
+        let is_name = match split_namespace(service) {
+            Some((name, namespace)) => is_label(name) && is_label(namespace),
+            None => is_label(service),
+        };
         let port = crate::settings::port(port).ok().filter(|_| is_name).ok_or_else(invalid)?;
 
         let query = uri.query().map(|query| format!("?{query}")).unwrap_or_default();
@@ -92,9 +98,8 @@ impl ForwardAuth {
     }
 
     async fn ask(&self, exchange: &Exchange<'_>, session: &Session) -> Result<Reply, Refusal> {
-        let uri = format!("http://{}:{}{}", self.service, self.port, self.target);
-        let question = uri.parse().ok().and_then(|uri| exchange.subrequest(uri));
-        let mut question = question.ok_or_else(|| self.failure("its URL is invalid"))?;
+        let target = self.target.parse().map_err(|_| self.failure("its URL is invalid"))?;
+        let mut question = exchange.subrequest(target);
 
         for (name, value) in [
             ("x-forwarded-method", exchange.head.method.as_str()),
@@ -119,4 +124,10 @@ impl ForwardAuth {
         let cause = format!("forward_auth to {}: {cause}", self.service);
         Incident { fault: Fault::Authenticator, cause }.into()
     }
+}
+
+/// Returns the Service and the namespace in a cluster's name of the form `NAME.NAMESPACE.svc`.
+pub fn split_namespace(service: &str) -> Option<(&str, &str)> {
+    let short = service.strip_suffix(".cluster.local").unwrap_or(service);
+    short.strip_suffix(".svc")?.split_once('.')
 }

@@ -8,7 +8,6 @@ use http::StatusCode;
 
 use crate::Cause;
 use crate::clock::{Throttle, now_ms};
-use crate::rate::RateLimiter;
 
 /// The minutes that count as recent.
 const MINUTES: usize = 5;
@@ -85,7 +84,6 @@ pub(crate) struct Incident {
 pub(crate) struct RouteState {
     pub(crate) open_requests: AtomicUsize,
     pub(crate) held_requests: AtomicUsize,
-    pub(crate) rate: RateLimiter,
     pub(crate) log: Throttle,
     has_answered: AtomicBool,
     /// The first failure to reach any backend since the last answer, or zero.

@@ -64,6 +64,8 @@ pub use certificates::CertificateError;
 pub use config::{Certificate, Challenge, Config, PathMatch, Protocol, Route};
 pub use forward_auth::ForwardAuth;
 #[doc(hidden)]
+pub use forward_auth::split_namespace;
+#[doc(hidden)]
 pub use health::{Fault, Health, Limit, RouteHealth};
 #[doc(hidden)]
 pub use health_path::{HealthPath, ProbeTargets};

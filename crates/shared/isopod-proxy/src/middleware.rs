@@ -12,14 +12,15 @@ use serde::{Deserialize, Serialize};
 
 use crate::clock::now_ms;
 use crate::exchange::{Exchange, Refusal};
-use crate::health::RouteState;
 use crate::password::User;
 use crate::path::{self, Pattern};
+use crate::rate::RateLimiter;
 use crate::server::Session;
 use crate::{ForwardAuth, body_of, visitor};
 
 /// It tells the maintenance page from an outage.
 pub(crate) const MAINTENANCE_HEADER: &str = "isopod-maintenance";
+const X_FORWARDED_PREFIX: &str = "x-forwarded-prefix";
 const MAINTENANCE_MESSAGE: &str = "This site is down for maintenance, and will be back soon.";
 
 /// One step of a route.
@@ -146,7 +147,7 @@ impl Middleware {
         &self,
         exchange: &mut Exchange<'_>,
         session: &Session,
-        state: &RouteState,
+        rate: &RateLimiter,
     ) -> Result<(), Refusal> {
         let address = exchange.visitor.address;
         let is_listed = |ranges: &[Subnet]| visitor::is_listed(ranges, address);
@@ -180,7 +181,7 @@ impl Middleware {
             }
             Self::RateLimit { requests, period } => {
                 let now = Duration::from_millis(now_ms());
-                if let Err(wait) = state.rate.admit(address, *requests, *period, now) {
+                if let Err(wait) = rate.admit(address, *requests, *period, now) {
                     let seconds = wait.as_millis().div_ceil(1000).to_string();
                     return Err(Refusal::with(StatusCode::TOO_MANY_REQUESTS, RETRY_AFTER, seconds));
                 }
@@ -268,7 +269,13 @@ fn strip_prefix(exchange: &mut Exchange<'_>, prefixes: &[String]) -> Result<(), 
         let spelled = exchange.path().strip_prefix(&prefix).filter(|rest| rest.starts_with('/'));
         let spelled = spelled.filter(|_| exchange.keeps_path).map(String::from);
 
-        set(&mut exchange.head.headers, "x-forwarded-prefix", &prefix);
+        // A proxy in front may have removed a prefix of its own.
+        let headers = &mut exchange.head.headers;
+        let outer = headers.get(X_FORWARDED_PREFIX).filter(|_| exchange.is_relayed);
+        let outer = outer.and_then(|value| value.to_str().ok()).unwrap_or_default();
+        let whole = format!("{}{prefix}", outer.trim_end_matches('/'));
+        set(headers, X_FORWARDED_PREFIX, &whole);
+
         replace_path(exchange, &rest)?;
         exchange.rewritten = spelled.or(exchange.rewritten.take());
         break;

@@ -15,11 +15,14 @@ use crate::health::RouteState;
 use crate::hold::Restarts;
 use crate::metrics::Responses;
 use crate::middleware::Middleware;
+use crate::rate::RateLimiter;
 use crate::router::Router;
 use crate::{certificates, path};
 
 /// The name, host and path by which a route is recognised in the next configuration.
 type Identity = (String, String, String);
+/// The name, part and path that the domains of one route have in common.
+type Family = (String, String, String);
 
 #[derive(Default)]
 pub(crate) struct Table {
@@ -30,6 +33,8 @@ pub(crate) struct Table {
     pub(crate) challenges: Vec<Challenge>,
     /// The counts by route name, which carry over from table to table.
     pub(crate) responses: BTreeMap<String, Arc<Responses>>,
+    /// The visitors' allowances, which carry over too.
+    rates: HashMap<Family, Arc<RateLimiter>>,
     pub(crate) logs_requests: bool,
     /// The peers from which any route takes a PROXY header.
     pub(crate) proxy_protocol: Vec<Subnet>,
@@ -39,6 +44,7 @@ pub(crate) struct ActiveRoute {
     pub(crate) route: Route,
     pub(crate) responses: Arc<Responses>,
     pub(crate) state: Arc<RouteState>,
+    pub(crate) rate: Arc<RateLimiter>,
     pub(crate) restarts: Restarts,
     pub(crate) requests_max: usize,
     /// The sticky cookie's value for each endpoint.
@@ -85,6 +91,10 @@ impl Table {
         };
         let cookies = route.sticky.iter().flat_map(values).collect();
 
+        let family = (route.name.clone(), route.part.clone(), route.path.text().to_owned());
+        let earlier_rate = previous.rates.get(&family).cloned();
+        let rate = self.rates.entry(family).or_insert_with(|| earlier_rate.unwrap_or_default());
+
         for range in &route.proxy_protocol {
             if !self.proxy_protocol.contains(range) {
                 self.proxy_protocol.push(*range);
@@ -94,6 +104,7 @@ impl Table {
         self.routes.push(Arc::new(ActiveRoute {
             responses: Arc::clone(responses),
             state: earlier.map(|old| Arc::clone(&old.state)).unwrap_or_default(),
+            rate: Arc::clone(rate),
             restarts: restarts.unwrap_or_default(),
             requests_max: route.requests_max.unwrap_or(requests_max),
             cookies,

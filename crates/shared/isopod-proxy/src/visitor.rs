@@ -2,6 +2,7 @@
 
 use std::net::{IpAddr, SocketAddr};
 
+use http::header::FORWARDED;
 use http::{HeaderMap, HeaderName, HeaderValue};
 use isopod_netfilter::Subnet;
 
@@ -10,6 +11,8 @@ use crate::exchange::list_items;
 
 pub(crate) const X_FORWARDED_FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
 pub(crate) const X_FORWARDED_PROTO: HeaderName = HeaderName::from_static("x-forwarded-proto");
+pub(crate) const X_FORWARDED_HOST: HeaderName = HeaderName::from_static("x-forwarded-host");
+pub(crate) const X_FORWARDED_PORT: HeaderName = HeaderName::from_static("x-forwarded-port");
 
 /// The connection that a request arrived on.
 #[derive(Debug)]
@@ -42,18 +45,23 @@ impl Origin {
         Visitor { address: self.peer, is_tls: self.is_tls }
     }
 
+    /// Returns whether a route believes the HTTP headers of this connection.
+    pub(crate) fn is_trusted(&self, route: &Route) -> bool {
+        // A peer with a PROXY header passes bytes on, so the HTTP headers are not its own.
+        let is_own_word = self.announced.is_none() || is_listed(&route.proxy_protocol, self.peer);
+        is_own_word && is_listed(&route.trusted_proxies, self.sender(route))
+    }
+
+    /// Returns the address that has opened the connection, as far as a route believes it.
+    fn sender(&self, route: &Route) -> IpAddr {
+        self.announced.filter(|_| is_listed(&route.proxy_protocol, self.peer)).unwrap_or(self.peer)
+    }
+
     /// Returns the nearest sender that a route does not trust, or `None` if a trusted one names
     /// something that is no address. As in nginx, one that names nothing is the visitor itself.
     pub(crate) fn visitor(&self, headers: &HeaderMap, route: &Route) -> Option<Visitor> {
-        let mut visitor = self.direct();
-        if let Some(announced) = self.announced {
-            // The peer passes bytes on, so the HTTP headers are not its own.
-            if !is_listed(&route.proxy_protocol, self.peer) {
-                return Some(visitor);
-            }
-            visitor.address = announced;
-        }
-        if !is_listed(&route.trusted_proxies, visitor.address) {
+        let mut visitor = Visitor { address: self.sender(route), is_tls: self.is_tls };
+        if !self.is_trusted(route) {
             return Some(visitor);
         }
 
@@ -72,6 +80,24 @@ impl Origin {
         }
         Some(visitor)
     }
+}
+
+/// Returns whether a trusted proxy's `Forwarded` (RFC 7239) names no other visitor than its
+/// `X-Forwarded-For` does. A proxy that sets only the latter passes a visitor's forgery on.
+pub(crate) fn is_forwarded_credible(headers: &HeaderMap, visitor: IpAddr, route: &Route) -> bool {
+    let is_known = |node: &[u8]| {
+        let bare = Vec::from_iter(node.iter().copied().filter(|&byte| byte != b'"'));
+        let unbracketed = bare.strip_prefix(b"[").and_then(|rest| rest.strip_suffix(b"]"));
+        let address = parse_hop(unbracketed.unwrap_or(&bare));
+        address.is_some_and(|it| it == visitor || is_listed(&route.trusted_proxies, it))
+    };
+    let elements = headers.get_all(FORWARDED).iter().flat_map(list_items);
+    let pairs = elements.flat_map(|element| element.split(|&byte| byte == b';'));
+    let mut nodes = pairs.filter_map(|pair| {
+        let (name, value) = pair.split_at(pair.iter().position(|&byte| byte == b'=')?);
+        name.trim_ascii().eq_ignore_ascii_case(b"for").then(|| value[1..].trim_ascii())
+    });
+    !headers.contains_key(X_FORWARDED_FOR) || nodes.all(is_known)
 }
 
 pub(crate) fn is_listed(ranges: &[Subnet], address: IpAddr) -> bool {

@@ -31,5 +31,7 @@ pub use middlewares::TraefikMiddleware;
 pub use proxy::{Proxy, Source};
 pub use references::{Cluster, referenced_secrets, referenced_services};
 #[doc(hidden)]
-pub use references::{Reach, automatic_hosts, certificate_options, renewal_mark, secret_text};
+pub use references::{
+    Reach, automatic_hosts, certificate_options, renewal_mark, secret_text, wildcard_secrets,
+};
 pub use routes::{Problem, Routes};

@@ -8,6 +8,7 @@ use isopod_kube_types::discovery::EndpointSlice;
 use isopod_kube_types::networking::Ingress;
 use isopod_kube_types::{Key, Meta};
 use isopod_proxy::issuer::CertificateOptions;
+use isopod_proxy::split_namespace;
 
 use crate::TraefikMiddleware;
 use crate::annotations::{self, Annotations};
@@ -49,9 +50,15 @@ pub enum Reach {
 pub fn referenced_services(ingress: &Ingress) -> Vec<Key> {
     let services = Spec::of(ingress).paths.into_iter().filter_map(|path| path.service);
     let options = Annotations::of(ingress).options(&["forward_auth"]);
-    let authenticator = options.authenticator().map(|(name, _)| name);
-    let names = services.map(|service| service.name).chain(authenticator);
-    names.map(|name| Key::new(ingress.namespace(), name)).collect()
+    let authenticator = options.authenticator().map(|(name, _)| authenticator_key(ingress, name));
+    let backends = services.map(|service| Key::new(ingress.namespace(), service.name));
+    backends.chain(authenticator).collect()
+}
+
+/// Returns the Service that the host in the URL of `forward-auth` stands for.
+pub(crate) fn authenticator_key(ingress: &Ingress, host: &str) -> Key {
+    let (name, namespace) = split_namespace(host).unwrap_or((host, ingress.namespace()));
+    Key::new(namespace, name)
 }
 
 /// Returns the Secrets that an Ingress refers to.
@@ -73,6 +80,20 @@ pub fn automatic_hosts(ingress: &Ingress) -> Vec<String> {
         |host: &str| spec.certificates.iter().any(|entry| entry.hosts.iter().any(|it| it == host));
     let hosts = spec.paths.iter().map(|path| path.host);
     hosts.filter(|host| !host.is_empty() && !has_secret(host)).map(String::from).collect()
+}
+
+/// Returns the wildcard hosts for which an Ingress names a Secret, each with that.
+pub fn wildcard_secrets(ingress: &Ingress) -> Vec<(String, Key)> {
+    let spec = Spec::of(ingress);
+    let mut all = Vec::new();
+    for entry in &spec.certificates {
+        let listed = entry.hosts.iter().map(String::as_str);
+        let implied = spec.paths.iter().map(|path| path.host).filter(|_| entry.hosts.is_empty());
+        let wildcards = listed.chain(implied).filter(|host| host.starts_with("*."));
+        let secret = Key::new(ingress.namespace(), entry.secret);
+        all.extend(wildcards.map(|host| (host.to_owned(), secret.clone())));
+    }
+    all
 }
 
 /// Returns an Ingress's wishes for its automatic certificates.

@@ -3,16 +3,20 @@
 use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
 
+use isopod_kube_types::core::Service;
 use isopod_kube_types::networking::Ingress;
 use isopod_kube_types::{Key, Meta};
+use isopod_proxy::settings::items;
 use isopod_proxy::{Certificate, Config, Middleware, PathMatch, Pattern, Route, Router};
 
 use crate::annotations::{self, Annotations, Fault, Settings};
 use crate::backend::{self, Backend, Resolved};
-use crate::references::{Cluster, Reach, secret_text};
+use crate::references::{Cluster, Reach, authenticator_key, secret_text};
 use crate::spec::{CertificateSource, Path, PathKind, PortReference, ServiceBackend, Spec};
 
 const HTTPS_PORT: u16 = 443;
+/// The annotation of a Service with the namespaces whose Ingresses it may authenticate.
+const SHARE_WITH: &str = "proxy.isopod.io/share-with";
 
 /// A fault in an Ingress, to be reported as an Event.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -100,10 +104,10 @@ impl Routes {
         let has_patterns = annotations.has_patterns();
         let priority = annotations.priority();
 
-        let authenticators = settings.options.authenticator().and_then(|(name, port)| {
-            let service = ServiceBackend { name, port: PortReference::Number(port.into()) };
-            Some(self.resolve(ingress, Some(service), cluster)?.endpoints)
-        });
+        let authenticators = settings
+            .options
+            .authenticator()
+            .and_then(|(host, port)| self.authenticator_endpoints(ingress, host, port, cluster));
 
         let mut routes = Vec::new();
         for path in &spec.paths {
@@ -134,6 +138,34 @@ impl Routes {
         Ok(routes)
     }
 
+    /// Returns the endpoints of the Service that `forward-auth` names.
+    ///
+    /// Visitors see its refusals, so a Service of another namespace must agree to that.
+    fn authenticator_endpoints(
+        &mut self,
+        ingress: &Ingress,
+        host: &str,
+        port: u16,
+        cluster: &dyn Cluster,
+    ) -> Option<Vec<SocketAddr>> {
+        let key = authenticator_key(ingress, host);
+        let own = ingress.namespace();
+        let is_shared = |service: &Service| {
+            let mut guests = items(service.annotation(SHARE_WITH).unwrap_or_default());
+            guests.any(|guest| guest == own || guest == "*")
+        };
+        if key.namespace != own && !cluster.service(&key).is_some_and(|(it, _)| is_shared(&it)) {
+            let message = format!(
+                "Service {key} does not exist, or its annotation {SHARE_WITH} does not name {own}"
+            );
+            self.report(ingress, "InvalidBackend", message);
+            return None;
+        }
+
+        let service = ServiceBackend { name: &key.name, port: PortReference::Number(port.into()) };
+        Some(self.resolve(ingress, &key.namespace, Some(service), cluster)?.endpoints)
+    }
+
     /// Gives a route its endpoints, and returns the settings of their Service.
     fn add_backend(
         &mut self,
@@ -142,7 +174,8 @@ impl Routes {
         path: &Path<'_>,
         cluster: &dyn Cluster,
     ) -> Result<Settings, Fault> {
-        let Some(resolved) = self.resolve(ingress, path.service, cluster) else {
+        let Some(resolved) = self.resolve(ingress, ingress.namespace(), path.service, cluster)
+        else {
             return Ok(Settings::default());
         };
         route.protocol = resolved.protocol;
@@ -158,16 +191,17 @@ impl Routes {
     fn resolve(
         &mut self,
         ingress: &Ingress,
+        namespace: &str,
         service: Option<ServiceBackend<'_>>,
         cluster: &dyn Cluster,
     ) -> Option<Resolved> {
-        let resolved = backend::resolve(ingress.namespace(), service, cluster);
+        let resolved = backend::resolve(namespace, service, cluster);
         let mut resolved = resolved
             .map_err(|error| self.report(ingress, "InvalidBackend", error.to_string()))
             .ok()?;
 
         let name = resolved.service.name();
-        resolved.endpoints.retain(|&endpoint: &SocketAddr| match cluster.reach(ingress.namespace(), endpoint) {
+        resolved.endpoints.retain(|&endpoint: &SocketAddr| match cluster.reach(namespace, endpoint) {
             Reach::Open => true,
             Reach::Undecided => false,
             Reach::Blocked(policy) => {

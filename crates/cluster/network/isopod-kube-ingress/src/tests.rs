@@ -23,7 +23,10 @@ struct Shop;
 
 impl Cluster for Shop {
     fn service(&self, key: &Key) -> Option<(Arc<Service>, Vec<Arc<EndpointSlice>>)> {
-        let service = json!({"metadata": {"name": key.name}, "spec": {"ports": [{"port": 80}]}});
+        // A Service is shared with the namespace that has its name.
+        let annotations = json!({"proxy.isopod.io/share-with": format!("x, {}", key.name)});
+        let metadata = json!({"name": key.name, "annotations": annotations});
+        let service = json!({"metadata": metadata, "spec": {"ports": [{"port": 80}]}});
         let slice = json!({"ports": [{"port": 8080}], "endpoints": [{"addresses": ["10.42.0.2"]}]});
         Some((typed(service), vec![typed(slice)]))
     }
@@ -93,6 +96,11 @@ fn annotations_become_steps() {
         ("own/rate-limit=5/s own/maintenance=true own/renew=1", "Maintenance RateLimit", ""),
         ("own/forward-auth=http://web/check own/trusted-proxies=::1", "ForwardAuth", ""),
         ("own/forward-auth=http://web:9/check", "ForwardAuth", "InvalidBackend"),
+        ("own/forward-auth=http://shop.sso.svc/check", "ForwardAuth", ""),
+        ("own/forward-auth=http://web.shop.svc.cluster.local/check", "ForwardAuth", ""),
+        ("own/forward-auth=http://blog.sso.svc/check", "ForwardAuth", "InvalidBackend"),
+        ("own/forward-auth=http://shop.closed.svc/", "ForwardAuth", "BlockedByNetworkPolicy"),
+        ("own/health-path=/up", "", ""),
         ("own/forward-auth-headers=Remote-User", "Refuse", "InvalidAnnotation"),
         ("own/tls=auto own/certificate=/etc/a.pem", "Refuse", "InvalidAnnotation"),
         ("own/tls=auto own/redirect-to=b.test", "Redirect", ""),

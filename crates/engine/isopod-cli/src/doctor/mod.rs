@@ -96,6 +96,9 @@ async fn doctor(session: Rc<Session>, flags: Parsed) -> Result<i32> {
         advice: found.advice,
     }));
     findings.push(engine_finding);
+    if engine.is_some() {
+        findings.extend(sites(&session).await);
+    }
     findings.extend(volumes::check(engine.as_ref().map(|info| info.docker_root_dir.as_str())));
     findings.extend(cluster::check());
 
@@ -136,6 +139,22 @@ async fn engine(session: &Session) -> (Finding, Option<EngineInfo>) {
             let message = format!("no answer from {endpoint}: {error:#}");
             let advice = "check the socket's permissions, and read `journalctl -u isopod` (with --user in rootless mode)";
             (Finding::error(CHECK, message, advice), None)
+        }
+    }
+}
+
+/// Asks the engine's proxy whether the firewall lets its visitors in.
+async fn sites(session: &Session) -> Option<Finding> {
+    const CHECK: &str = "sites";
+    let asked = async {
+        let firewall = session.client.proxy().firewall();
+        anyhow::Ok(tokio::time::timeout(ENGINE_TIMEOUT, firewall).await??)
+    };
+    match asked.await {
+        Ok(closed) => closed.map(|it| Finding::error(CHECK, it.message(), it.advice())),
+        Err(error) => {
+            let message = format!("their ports were not checked: {error:#}");
+            Some(Finding::warning(CHECK, message, "see `isopod proxy ls`"))
         }
     }
 }

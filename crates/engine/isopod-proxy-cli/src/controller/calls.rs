@@ -16,6 +16,7 @@ use tokio::time::{Instant, timeout_at};
 use super::Controller;
 use crate::authorities::{Authorities, Change};
 use crate::control::Answer;
+use crate::firewall::PublicPorts;
 use crate::plan::{self, Plan, owner_of};
 use crate::settings::Settings;
 use crate::status::Snapshot;
@@ -194,7 +195,9 @@ impl Controller<'_> {
         report.limits = recent.limits.iter().map(ToString::to_string).collect();
 
         let routes = self.plan.routes.clone();
+        let ports = PublicPorts::of(&self.plan, &self.settings.addresses);
         Box::pin(async move {
+            report.firewall = ports.examine().await;
             report.health = health::judge_all(&routes, &recent.routes).await;
             report
         })

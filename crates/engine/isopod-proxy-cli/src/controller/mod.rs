@@ -11,6 +11,7 @@ use anyhow::{Context, Result};
 use isopod_base::Backoff;
 use isopod_base::times::Timestamp;
 use isopod_http::server::next_client;
+use isopod_proxy::issuer::Demand;
 use isopod_proxy::parent::{Overview, link, sockets};
 use isopod_proxy::{Challenge, Config, Launch, Port, Supervisor};
 use tokio::net::UnixListener;
@@ -264,8 +265,15 @@ impl<'a> Controller<'a> {
 
         // An order that no CA could validate would only count against its limits.
         let may_order = self.plan.routes.is_empty() || self.is_reachable();
-        self.issuer
-            .set_hosts(may_order.then(|| self.authorities.hosts(&self.settings, &self.plan)));
+        let demand = may_order.then(|| self.demand());
+        self.issuer.set_demand(demand);
+    }
+
+    fn demand(&self) -> Demand {
+        let mut demand = Demand::default();
+        demand.hosts = self.authorities.hosts(&self.settings, &self.plan);
+        demand.supplied_wildcards = self.own_certificates.wildcards();
+        demand
     }
 
     /// Records the owners of the domains. A full disk must not stop the sites, so it only warns.

@@ -1,5 +1,6 @@
 //! From the labels of containers to routes. It does no IO.
 
+mod authenticator;
 mod claims;
 mod own;
 mod rule;
@@ -13,7 +14,7 @@ use std::net::{IpAddr, SocketAddr};
 use isopod_client::api::apps::FORWARD_LABEL;
 use isopod_proxy::issuer::CertificateOptions;
 use isopod_proxy::settings::domain;
-use isopod_proxy::{Middleware, Route};
+use isopod_proxy::{Middleware, Port, Route};
 
 pub(crate) use self::claims::{Claim, Tenancy, owner_of};
 
@@ -37,6 +38,8 @@ pub(crate) struct Container {
     /// Whether labels that publish it were left out, because its image's labels are unknown.
     pub(crate) is_distrusted: bool,
     pub(crate) address: Option<IpAddr>,
+    /// The lowercase names by which its neighbours find it, on each network that resolves names.
+    pub(crate) dns_names: BTreeMap<String, BTreeSet<String>>,
     /// The reason why the network that it names cannot be used.
     pub(crate) network_fault: Option<String>,
     /// The host's side of each published TCP port.
@@ -84,6 +87,8 @@ struct Service<'a> {
     name: &'a str,
     labels: &'a Labels,
     ready: Vec<&'a Container>,
+    /// All of its containers, ready or not.
+    members: Vec<&'a Container>,
     is_starting: bool,
     created_s: i64,
 }
@@ -163,11 +168,13 @@ fn services(containers: &[Container]) -> Vec<Service<'_>> {
         };
         let newest: &Container = ready.iter().copied().max_by_key(rank)?;
         let is_starting = ready.iter().any(|container| container.is_starting);
+        let members = ready.clone();
         ready.retain(|container| container.is_ready && container.labels == newest.labels);
         Some(Service {
             name,
             labels: &newest.labels,
             ready,
+            members,
             is_starting,
             created_s: newest.created_s,
         })
@@ -195,6 +202,13 @@ impl Plan {
                 route.middlewares.insert(position, Middleware::maintenance(page));
             }
         }
+    }
+
+    /// Returns the port that a route's visitors are meant to use.
+    pub(crate) fn port_of(&self, route: &Route) -> Port {
+        let has_certificate = self.certificates.contains_key(&route.host);
+        let is_tls = route.serves_https && (has_certificate || !route.serves_http);
+        if is_tls { Port::Https } else { Port::Http }
     }
 
     fn report(&mut self, service: &Service<'_>, problem: impl std::fmt::Display) {

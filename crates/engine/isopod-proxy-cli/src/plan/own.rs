@@ -7,7 +7,7 @@ use isopod_proxy::settings::{self, RouteSpec};
 use isopod_proxy::{Middleware, PathMatch, Protocol, Route};
 
 use super::claims::Invitation;
-use super::{Plan, Service, Wish, owner_of};
+use super::{Plan, Service, Wish, authenticator, owner_of};
 use crate::settings::{DEFAULT_HTTP_PORT, DEFAULT_HTTPS_PORT};
 
 pub(super) const PREFIX: &str = "isopod.proxy.";
@@ -63,6 +63,7 @@ pub(super) fn add_routes(
     for spec in &specs {
         for host in &spec.hosts {
             let mut route = Route::new(service.name, host, PathMatch::Prefix(spec.path.clone()));
+            route.part.clone_from(&spec.name);
             plan.invitations.push(Invitation {
                 host: host.clone(),
                 owner: owner_of(service.name).to_owned(),
@@ -126,16 +127,11 @@ fn add_backends(
     plan.check_bypass(service, spec.port, route);
 
     let Some((name, port)) = spec.options.authenticator() else { return };
-    // A service of the same project comes first, and then a container outside compose.
-    let own = format!("{}/{name}", owner_of(service.name));
-    let find = |wanted: &str| all.iter().find(|other| other.name == wanted);
-    match find(&own).or_else(|| find(name)) {
-        Some(authenticator) => {
+    match authenticator::find(name, service, all) {
+        Ok(authenticator) => {
             let endpoints = plan.endpoints(authenticator, Some(port), "forward_auth");
             route.set_authenticator_endpoints(&endpoints);
         }
-        None => {
-            plan.report(service, format!("forward_auth: there is no service or container {name}"))
-        }
+        Err(reason) => plan.report(service, format!("forward_auth: {reason}")),
     }
 }

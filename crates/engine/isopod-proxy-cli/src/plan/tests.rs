@@ -254,11 +254,38 @@ fn further_routes_have_their_own_ports_and_guards() {
         ["a.test/ 172.18.0.2:80", "www.a.test/ Redirect", "a.test/admin ForwardAuth 172.18.0.2:81"];
     let bypass = "p/web: the published port 8081 bypasses its guards; remove it from ports, or \
                   publish it on 127.0.0.1";
-    let missing = "p/web: forward_auth: there is no service or container sso";
+    let missing = "p/web: forward_auth: there is no service or container sso; one of another \
+                   project must be on a network of this service";
 
     check(&[web.clone(), container("q/sso", 3, "")], &[&routes[..], &[missing, bypass]].concat());
     let containers = [web, container("p/sso", 3, "")];
     check(&containers, &[&routes[..], &[bypass]].concat());
     let plan = plan(&containers, Options { reads_traefik_labels: false, https_port: 443 }, None);
     assert_eq!(plan.routes[2].all_endpoints().last(), Some(([172, 18, 0, 3], 90).into()));
+}
+
+#[test]
+fn an_authenticator_of_another_project_is_found_on_a_shared_network() {
+    let on = |network: &str, names: &[&str], container: Container| {
+        let names = names.iter().map(|name| (*name).to_owned()).collect();
+        Container { dns_names: [(network.to_owned(), names)].into(), ..container }
+    };
+    let found = |name: &str, others: &[Container]| {
+        let labels = format!("x.domain=a.test; x.forward_auth=http://{name}:90/");
+        let web = on("edge", &["web"], container("wiki/web", 2, &labels));
+        let options = Options { reads_traefik_labels: false, https_port: 443 };
+        let plan = plan(&[&[web], others].concat(), options, None);
+        let endpoints = plan.routes[0].all_endpoints().skip(1).map(|it| it.to_string());
+        Vec::from_iter(endpoints.chain(plan.problems.clone())).join(" ")
+    };
+    let sso = on("edge", &["sso-auth-1", "auth"], container("sso/auth", 3, ""));
+    let rival = on("edge", &["shop-auth-1", "auth"], container("shop/auth", 4, ""));
+    let apart = on("other", &["auth"], container("blog/auth", 5, ""));
+    let own = container("wiki/auth", 6, "");
+
+    assert_eq!(found("Auth", &[sso.clone(), apart.clone()]), "172.18.0.3:90");
+    assert_eq!(found("sso-auth-1", &[sso.clone(), rival.clone()]), "172.18.0.3:90");
+    assert_eq!(found("auth", &[sso.clone(), own]), "172.18.0.6:90");
+    assert!(found("auth", &[sso, rival]).starts_with("wiki/web: forward_auth: auth may be"));
+    assert!(found("auth", &[apart]).starts_with("wiki/web: forward_auth: there is no"));
 }

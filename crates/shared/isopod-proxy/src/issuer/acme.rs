@@ -1,6 +1,5 @@
 //! One order at an ACME CA (RFC 8555).
 
-use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::time::Duration;
 
@@ -12,13 +11,15 @@ use isopod_base::chain;
 use rcgen::{CertificateParams, DistinguishedName, KeyPair};
 
 use super::dns::{DnsError, DnsProvider, Record};
-use super::pass::{Job, Pass};
+use super::options::RouteChoice;
+use super::shared::{Providers, Shared};
 use super::state::{self, Penalty};
 use super::transport::Transport;
-use super::{AcmeOptions, Store};
+use super::{AcmeOptions, Issued, Store};
 use crate::{Cause, Certificate, Challenge, lock};
 
 const POLLING: RetryPolicy = RetryPolicy::new().backoff(1.5).timeout(Duration::from_secs(120));
+const NO_DOMAIN: &str = "only domain names get certificates; use one, such as app.localhost";
 const ACCOUNT_IS_UNKNOWN: &str = "urn:ietf:params:acme:error:accountDoesNotExist";
 const RATE_LIMITED: &str = "urn:ietf:params:acme:error:rateLimited";
 
@@ -34,61 +35,101 @@ pub(super) struct Session {
     transport: Transport,
 }
 
+/// A host that an ACME CA looks after.
+pub(super) struct Job<'a> {
+    pub(super) host: &'a str,
+    pub(super) options: &'a AcmeOptions,
+    pub(super) dns: Option<DnsProvider>,
+    /// Its certificate from that CA, or from the fallback.
+    pub(super) current: Option<Issued>,
+    /// The name of its failures in the state.
+    pub(super) failure_key: String,
+}
+
 /// The way in which control of a name is proven.
-pub(super) enum Proof<'a> {
+pub(super) enum Method<'a> {
+    Port(ChallengeType),
+    Dns(&'a DnsProvider),
+}
+
+/// A [`Method`] in use.
+pub(super) enum Proof {
     /// By the proxy, with the challenge in this slot of the store.
     Port(ChallengeType, usize),
     /// By a record, which is kept here once it may exist.
-    Dns(&'a DnsProvider, Option<Record>),
+    Dns(DnsProvider, Option<Record>),
 }
 
-/// Returns a host's CA and DNS provider, or the reason why the host is not worth an order.
-pub(super) fn prepare<'a>(
-    host: &str,
-    options: Option<&'a AcmeOptions>,
-    providers: &Result<BTreeMap<String, String>, Cause>,
-) -> Result<(&'a AcmeOptions, Option<DnsProvider>), String> {
-    if !host.contains('.') {
-        return Err("only domain names get certificates; use one, such as app.localhost".into());
-    }
-    let options = options.ok_or("no CA is set; choose one with --acme-server letsencrypt")?;
-    if is_address(host) {
-        let refusal = || "an IP address needs the HTTP-01 challenge".to_owned();
-        return options.uses_http.then_some((options, None)).ok_or_else(refusal);
-    }
-
-    let needs_dns = host.starts_with("*.") || !options.uses_http && !options.uses_tls_alpn;
-    let provider = match providers {
-        Ok(providers) if options.uses_dns || needs_dns => DnsProvider::for_host(host, providers)?,
-        Err(error) if needs_dns => return Err(chain(&**error).to_string()),
-        _ => None,
-    };
-    if needs_dns && provider.is_none() {
-        return Err("it needs the DNS-01 challenge, and its zone has no DNS provider; see \
-                    `isopod proxy dns --help`"
-            .into());
-    }
-    Ok((options, provider))
-}
-
-fn is_address(host: &str) -> bool {
-    host.parse::<IpAddr>().is_ok()
-}
-
-impl<'a> Proof<'a> {
-    /// `attempt` counts the host's earlier failures.
-    pub(super) fn choose(job: &'a Job<'_>, slot: usize, attempt: u32) -> Self {
-        match &job.dns {
-            Some(provider) => Self::Dns(provider, None),
-            None if is_address(job.host) => Self::Port(ChallengeType::Http01, slot),
-            None => Self::Port(job.options.challenge(attempt), slot),
+impl<'a> Job<'a> {
+    /// Finds a host's DNS provider, or the reason why the host is not worth an order.
+    pub(super) fn new(
+        host: &'a str,
+        options: &'a AcmeOptions,
+        current: Option<Issued>,
+        providers: &Providers,
+    ) -> Result<Self, String> {
+        // A company's own CA may certify a single label.
+        if !host.contains('.') && options.route_choice != RouteChoice::Authority {
+            return Err(NO_DOMAIN.into());
         }
+        let mut job = Self { host, options, dns: None, current, failure_key: host.to_owned() };
+        let needs_dns = job.port_method(0).is_none();
+        if job.is_address() {
+            let refusal = || "an IP address needs the HTTP-01 challenge".to_owned();
+            return (!needs_dns).then_some(job).ok_or_else(refusal);
+        }
+
+        job.dns = match providers {
+            Ok(all) if options.uses_dns || needs_dns => DnsProvider::for_host(host, all)?,
+            Err(reason) if needs_dns => return Err(reason.clone()),
+            _ => None,
+        };
+        if needs_dns && job.dns.is_none() {
+            return Err("it needs the DNS-01 challenge, and its zone has no DNS provider; see \
+                        `isopod proxy dns --help`"
+                .into());
+        }
+        Ok(job)
+    }
+
+    /// Returns the reason why a host without a CA gets no certificate.
+    pub(super) fn without_authority(host: &str) -> String {
+        let advice = "no CA is set; choose one with --acme-server letsencrypt";
+        if host.contains('.') { advice } else { NO_DOMAIN }.to_owned()
+    }
+
+    /// Returns the method for the attempt after some failures. One failed challenge ends an order,
+    /// so the others get their turn with the next: DNS-01, HTTP-01, DNS-01, TLS-ALPN-01. DNS-01 has
+    /// every second attempt, since a site with a provider may keep its ports closed.
+    pub(super) fn method(&self, failures: u32) -> Method<'_> {
+        let Some(provider) = &self.dns else {
+            return self.port_method(failures).expect("a job without a provider has a port");
+        };
+        let port = self.port_method(failures / 2).filter(|_| !failures.is_multiple_of(2));
+        port.unwrap_or(Method::Dns(provider))
+    }
+
+    /// Returns one of the challenges that the proxy itself may answer for the host, in turn.
+    pub(super) fn port_method(&self, turn: u32) -> Option<Method<'_>> {
+        let uses_tls_alpn = self.options.uses_tls_alpn && !self.is_address();
+        let kind = match (self.options.uses_http, uses_tls_alpn) {
+            _ if self.host.starts_with("*.") => return None,
+            (false, false) => return None,
+            (true, false) => ChallengeType::Http01,
+            (true, true) if turn.is_multiple_of(2) => ChallengeType::Http01,
+            (_, true) => ChallengeType::TlsAlpn01,
+        };
+        Some(Method::Port(kind))
+    }
+
+    fn is_address(&self) -> bool {
+        self.host.parse::<IpAddr>().is_ok()
     }
 }
 
 /// Loads or creates the account. Whatever is wrong with that is wrong for every host of the CA.
 pub(super) async fn sign_in<S: Store>(
-    pass: &Pass<'_, S>,
+    shared: &Shared<'_, S>,
     options: &AcmeOptions,
 ) -> Result<Session, Failed> {
     let outage = |asked, error: Cause| Failed {
@@ -96,14 +137,14 @@ pub(super) async fn sign_in<S: Store>(
         message: format!("cannot use the CA {}: {}", options.directory, chain(&*error)),
     };
     let transport = Transport::new(options).map_err(|error| outage(None, error))?;
-    match account(pass, options, &transport).await {
+    match account(shared, options, &transport).await {
         Ok(account) => Ok(Session { account, transport }),
         Err(error) => Err(outage(transport.penalty().and_then(Penalty::asked_wait), error)),
     }
 }
 
 async fn account<S: Store>(
-    pass: &Pass<'_, S>,
+    shared: &Shared<'_, S>,
     options: &AcmeOptions,
     transport: &Transport,
 ) -> Result<Account, Cause> {
@@ -111,7 +152,7 @@ async fn account<S: Store>(
     let contact = options.email.as_ref().map(|email| format!("mailto:{email}"));
     let contact = Vec::from_iter(contact.as_deref());
 
-    let stored = lock(&pass.state).accounts.get(&options.directory).cloned();
+    let stored = lock(&shared.state).accounts.get(&options.directory).cloned();
     let (account, credentials) = match stored {
         Some(stored) => {
             let credentials = serde_json::from_value(stored.credentials.clone())?;
@@ -140,8 +181,8 @@ async fn account<S: Store>(
     };
 
     let stored = state::Account { email: options.email.clone(), credentials };
-    lock(&pass.state).accounts.insert(options.directory.clone(), stored);
-    pass.save_state().await?;
+    lock(&shared.state).accounts.insert(options.directory.clone(), stored);
+    shared.save_state().await?;
     Ok(account)
 }
 
@@ -149,15 +190,15 @@ impl Session {
     /// Returns a chain and its key, in PEM. `replaced` identifies the certificate that it renews.
     pub(super) async fn order<S: Store>(
         &self,
-        pass: &Pass<'_, S>,
+        shared: &Shared<'_, S>,
         job: &Job<'_>,
-        mut proof: Proof<'_>,
+        mut proof: Proof,
         replaced: Option<String>,
     ) -> Result<(String, String), Failed> {
-        let result = self.obtain(pass, job, &mut proof, replaced).await;
+        let result = self.obtain(shared, job, &mut proof, replaced).await;
         match proof {
             // A challenge that stays is harmless, and the next one replaces it.
-            Proof::Port(_, slot) => drop(pass.present(slot, None).await),
+            Proof::Port(_, slot) => drop(shared.withdraw(slot).await),
             Proof::Dns(provider, Some(record)) => provider.withdraw(record).await,
             Proof::Dns(_, None) => {}
         }
@@ -173,7 +214,7 @@ impl Session {
                 (Some(penalty), _) => penalty,
                 (None, Some(RATE_LIMITED)) => Penalty::RateLimit(None),
                 (None, Some(ACCOUNT_IS_UNKNOWN)) => {
-                    lock(&pass.state).accounts.remove(&job.options.directory);
+                    lock(&shared.state).accounts.remove(&job.options.directory);
                     Penalty::Outage(None)
                 }
                 // The CA has validated nothing, so no failure counts against its limits.
@@ -186,13 +227,13 @@ impl Session {
 
     async fn obtain<S: Store>(
         &self,
-        pass: &Pass<'_, S>,
+        shared: &Shared<'_, S>,
         job: &Job<'_>,
-        proof: &mut Proof<'_>,
+        proof: &mut Proof,
         replaced: Option<String>,
     ) -> Result<(String, String), Cause> {
         let mut order = self.new_order(job, replaced).await?;
-        answer_challenge(pass, &mut order, job.host, proof).await?;
+        answer_challenge(shared, &mut order, job.host, proof).await?;
 
         let status = order.poll_ready(&POLLING).await;
         if !matches!(status, Ok(OrderStatus::Ready)) {
@@ -245,10 +286,10 @@ impl Session {
 }
 
 async fn answer_challenge<S: Store>(
-    pass: &Pass<'_, S>,
+    shared: &Shared<'_, S>,
     order: &mut Order,
     host: &str,
-    proof: &mut Proof<'_>,
+    proof: &mut Proof,
 ) -> Result<(), Cause> {
     // The order has one name, and so one authorization.
     let mut authorizations = order.authorizations();
@@ -273,10 +314,11 @@ async fn answer_challenge<S: Store>(
                 token: challenge.token.clone(),
                 key_authorization: challenge.key_authorization().as_str().to_owned(),
             };
-            pass.present(*slot, Some(answer)).await?;
+            shared.present(*slot, answer).await?;
         }
         Proof::Dns(provider, published) => {
             let record = Record::new(host, challenge.key_authorization().dns_value());
+            provider.find_zone(&record).await?;
             *published = Some(record.clone());
             provider.publish(record).await?;
         }
@@ -289,4 +331,34 @@ async fn challenge_error(order: &mut Order) -> Option<Error> {
     let mut authorization = authorizations.next().await?.ok()?;
     let challenges = &authorization.refresh().await.ok()?.challenges;
     challenges.iter().find_map(|challenge| challenge.error.clone()).map(Error::Api)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::issuer::options::ChallengeChoice;
+
+    #[test]
+    fn the_challenges_take_turns() {
+        let settings = "provider=command\ncommand=/bin/true".to_owned();
+        let providers = Ok([("x.org".to_owned(), settings)].into());
+        for (host, only, expected) in [
+            ("a.x.org", None, "Dns Http01 Dns TlsAlpn01"),
+            ("a.y.org", None, "Http01 TlsAlpn01 Http01 TlsAlpn01"),
+            ("*.x.org", None, "Dns Dns Dns Dns"),
+            ("192.0.2.1", None, "Http01 Http01 Http01 Http01"),
+            ("a.x.org", Some(ChallengeChoice::Dns), "Dns Dns Dns Dns"),
+            ("a.x.org", Some(ChallengeChoice::Http), "Http01 Http01 Http01 Http01"),
+        ] {
+            let mut options = AcmeOptions::new("https://ca");
+            only.into_iter().for_each(|choice| options.restrict_to(choice));
+            let job = Job::new(host, &options, None, &providers).unwrap();
+
+            let names = [0, 1, 2, 3].map(|failures| match job.method(failures) {
+                Method::Port(kind) => format!("{kind:?}"),
+                Method::Dns(_) => "Dns".to_owned(),
+            });
+            assert_eq!(names.join(" "), expected, "{host}");
+        }
+    }
 }

@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use super::options::{self, AcmeOptions, ChallengeChoice};
+use super::options::{self, AcmeOptions, ChallengeChoice, RouteChoice};
 use crate::SettingError;
 
 /// A route's wishes for its certificate. The default leaves all to the proxy's own settings.
@@ -106,6 +106,12 @@ impl CertificateOptions {
 
         let fallback = self.fallback_directory().filter(|&it| it != directory);
         options.fallback = fallback.map(|directory| Box::new(self.at(directory, for_fallback)));
+
+        options.route_choice = match self.directory {
+            Some(_) => RouteChoice::Authority,
+            None if *self != Self::default() => RouteChoice::Details,
+            None => RouteChoice::None,
+        };
         Some(options)
     }
 

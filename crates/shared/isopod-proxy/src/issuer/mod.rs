@@ -1,19 +1,24 @@
 //! Gets and renews certificates: from a private CA for local names, and by ACME for the others.
 //!
-//! The issuer keeps nothing in memory. The engine's [`Store`] is a directory, and the cluster's is
-//! a set of Secrets.
+//! Each name takes turns of its own. All that must last is in a [`Store`]: on the engine a
+//! directory, and in a cluster a set of Secrets.
 
 mod acme;
+mod attempts;
 mod certificate_options;
 mod dns;
 mod options;
-mod pass;
 mod private;
 mod renewal;
+mod schedule;
+mod shared;
+mod source;
 mod state;
 mod transport;
+mod turn;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::pin::Pin;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
@@ -24,7 +29,13 @@ pub use certificate_options::CertificateOptions;
 pub use dns::DnsProvider;
 pub use options::{AcmeOptions, ExternalAccount, FLAGS, OptionsError};
 pub use private::is_local_name;
+#[doc(hidden)]
+pub use schedule::{Demand, Retry, run};
+#[doc(hidden)]
+pub use source::wildcard_of;
 pub use state::State;
+#[doc(hidden)]
+pub use turn::Outcome;
 
 use crate::{Cause, Certificate, Challenge};
 
@@ -33,6 +44,9 @@ const SHORT_LIFE_S: i64 = 10 * 24 * 3600;
 
 /// The hosts that need certificates, each with its CA. A local name needs none.
 pub type Hosts = BTreeMap<String, Option<AcmeOptions>>;
+
+/// A function that returns the Unix time.
+type Clock<'a> = dyn Fn() -> i64 + Sync + 'a;
 
 /// The durable place of certificates and of the issuer's state.
 pub trait Store: Send {
@@ -56,7 +70,7 @@ pub trait Store: Send {
         challenge: Option<Challenge>,
     ) -> impl Future<Output = Result<(), Cause>> + Send;
 
-    /// Returns the number of orders that may run at once. Each has a slot for its challenge.
+    /// Returns the number of slots for challenges. As many orders of each DNS zone may run besides.
     fn parallel_orders(&self) -> usize {
         1
     }
@@ -67,6 +81,15 @@ pub trait Store: Send {
         challenge: Option<Challenge>,
     ) -> impl Future<Output = Result<(), Cause>> + Send {
         self.present(challenge)
+    }
+    /// Returns the wait until every proxy answers a challenge, if [`Self::present_in`] leaves that
+    /// out. The store is free for other names meanwhile.
+    #[doc(hidden)]
+    fn propagation(
+        &mut self,
+        _challenge: Challenge,
+    ) -> Pin<Box<dyn Future<Output = Result<(), Cause>> + Send>> {
+        Box::pin(std::future::ready(Ok(())))
     }
     /// Returns the settings of each zone's DNS provider.
     fn dns_providers(
@@ -80,7 +103,7 @@ pub trait Store: Send {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Issued {
-    /// The URL of the ACME directory, or `private`.
+    /// The URL of the ACME directory, `private`, or `supplied` for a copy of the user's wildcard.
     pub issuer: String,
     /// The certificate, which has one host.
     pub certificate: Certificate,
@@ -107,6 +130,24 @@ impl Issued {
     /// Returns the certificate's host.
     pub fn host(&self) -> &str {
         self.certificate.hosts.first().map_or("", String::as_str)
+    }
+
+    /// Returns a wildcard's certificate as that of a name below it.
+    fn copy_for(self, host: &str) -> Self {
+        let hosts = vec![host.to_owned()];
+        let certificate = Certificate { hosts, is_only_for_hosts: true, ..self.certificate };
+        Self { issuer: self.issuer, certificate }
+    }
+
+    /// Returns whether it comes from [`Self::copy_for`].
+    fn is_copy(&self) -> bool {
+        let Some(wildcard) = wildcard_of(self.host()) else { return false };
+        self.certificate.check().is_ok_and(|description| description.names.contains(&wildcard))
+    }
+
+    /// Returns whether it can be served, and is not near its end.
+    fn is_lasting(&self, now_s: i64) -> bool {
+        self.certificate.check().is_ok() && self.certificate.expiry_warning(now_s).is_none()
     }
 
     /// Returns the Unix time at which two thirds of its life are over, or half of a short one.
@@ -136,7 +177,7 @@ pub async fn reconcile_hosts(
     hosts: &Hosts,
     clock: &(dyn Fn() -> i64 + Sync),
 ) -> Result<Report, Cause> {
-    pass::run(store, hosts, clock).await
+    schedule::run_once(store, hosts, clock).await
 }
 
 /// Ends a host's back-off as far as the CA's limits allow, so that the next pass orders it. With

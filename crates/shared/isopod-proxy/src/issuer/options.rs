@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use instant_acme::{ChallengeType, ExternalAccountKey, LetsEncrypt};
+use instant_acme::{ExternalAccountKey, LetsEncrypt};
 use isopod_command::{Flag, Parsed, text};
 use isopod_http::{Scheme, Url};
 
@@ -48,6 +48,16 @@ pub struct AcmeOptions {
     pub external_account: Option<ExternalAccount>,
     /// The CA that is asked while this one gives no certificate. Its own fallback is not.
     pub fallback: Option<Box<AcmeOptions>>,
+    pub(super) route_choice: RouteChoice,
+}
+
+/// The part of the settings that a host's route has chosen itself.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum RouteChoice {
+    None,
+    /// The challenge, the profile or the fallback, and not the CA.
+    Details,
+    Authority,
 }
 
 /// The credentials of an external account binding (RFC 8555, section 7.3.4).
@@ -155,6 +165,7 @@ impl AcmeOptions {
             profile: None,
             external_account: None,
             fallback: None,
+            route_choice: RouteChoice::None,
         }
     }
 
@@ -193,16 +204,13 @@ impl AcmeOptions {
         [self].into_iter().chain(self.fallback.as_deref()).map(|it| it.directory.as_str())
     }
 
+    pub(super) fn is_lets_encrypt(&self) -> bool {
+        [LetsEncrypt::Production, LetsEncrypt::Staging].iter().any(|it| it.url() == self.directory)
+    }
+
     pub(super) fn restrict_to(&mut self, choice: ChallengeChoice) {
         self.uses_http = choice == ChallengeChoice::Http;
         self.uses_tls_alpn = choice == ChallengeChoice::TlsAlpn;
         self.uses_dns = choice == ChallengeChoice::Dns;
-    }
-
-    /// Returns the challenge for a host's attempt. One failed challenge ends an order, so the other
-    /// port gets its turn with the next.
-    pub(super) fn challenge(&self, attempt: u32) -> ChallengeType {
-        let is_http = self.uses_http && (!self.uses_tls_alpn || attempt.is_multiple_of(2));
-        if is_http { ChallengeType::Http01 } else { ChallengeType::TlsAlpn01 }
     }
 }

@@ -25,7 +25,7 @@ const CERTIFICATE_LIFE_S: i64 = 90 * DAY_S;
 /// How far back validity reaches, for clocks that are late.
 const CLOCK_SKEW_S: i64 = 3600;
 
-/// Returns whether a host gets its certificate from the private CA.
+/// Returns whether a host gets its certificate from the private CA, unless its route names another.
 pub fn is_local_name(host: &str) -> bool {
     let is_in =
         |domain| host.strip_suffix(domain).is_some_and(|it| it.is_empty() || it.ends_with('.'));

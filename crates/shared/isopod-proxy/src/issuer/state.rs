@@ -65,7 +65,7 @@ pub(super) struct Failure {
     pub(super) count: u32,
     pub(super) retry_s: i64,
     is_rate_limit: bool,
-    message: String,
+    pub(super) message: String,
     /// The CA. Another one may be asked at once.
     #[serde(default)]
     directory: String,

@@ -15,7 +15,7 @@ use isopod_proxy::{Config, Proxy};
 
 use crate::issuer::{DAY_S, Memory, PEM_END, Pebble, verifies, with_pebble};
 
-fn store_with_port_80() -> Memory {
+pub(crate) fn store_with_port_80() -> Memory {
     let store = Memory::default();
     let listener = Listener::bind(([127, 0, 0, 1], 80).into(), None).unwrap();
     tokio::spawn(Arc::clone(&store.proxy).serve(listener));

@@ -31,6 +31,7 @@ pub(crate) struct Memory {
     state: Option<Vec<u8>>,
     pub(crate) certificates: BTreeMap<String, Issued>,
     unreadable_host: Option<&'static str>,
+    challenge: Option<Challenge>,
     pub(crate) proxy: Arc<Proxy>,
     pub(crate) dns_providers: BTreeMap<String, String>,
 }
@@ -54,13 +55,14 @@ impl Store for Memory {
 
     async fn save_certificate(&mut self, issued: &Issued) -> Result<(), Cause> {
         self.certificates.insert(issued.host().into(), issued.clone());
-        self.present(None).await
+        self.present(self.challenge.clone()).await
     }
 
     async fn present(&mut self, challenge: Option<Challenge>) -> Result<(), Cause> {
         let mut config = Config::default();
         config.certificates.extend(self.certificates.values().map(|it| it.certificate.clone()));
-        config.challenges.extend(challenge);
+        self.challenge = challenge;
+        config.challenges.extend(self.challenge.clone());
         self.proxy.configure(config);
         Ok(())
     }

@@ -8,3 +8,4 @@ mod interim;
 mod issuer;
 mod requests;
 mod serving;
+mod sources;

@@ -326,3 +326,52 @@ async fn a_route_can_redirect_or_show_a_maintenance_page() {
     running.expect("GET /closed", "", "", ">Q&amp;A</p>").await;
     assert_eq!(running.proxy.health().routes[2].errors, 0);
 }
+
+#[tokio::test]
+async fn a_trusted_proxys_forwarded_headers_are_kept() {
+    let trusting = "trusted_proxies=127.0.0.1";
+    let stripping = route("/app", &format!("{trusting} strip_prefix=true"));
+    let running = Running::start(vec![route("/", trusting), route("/direct", ""), stripping]);
+
+    for (path, sent, name, expected) in [
+        ("/", "X-Forwarded-Host: www.test", "x-forwarded-host", "www.test"),
+        ("/", "X-Forwarded-Host: www.test:81", "x-forwarded-port", "81"),
+        ("/", "X-Forwarded-Host: www.test|X-Forwarded-Proto: https", "x-forwarded-port", "443"),
+        ("/", "X-Forwarded-Host:", "x-forwarded-host", "a.test"),
+        ("/", "X-Forwarded-Port: 8443", "x-forwarded-port", "8443"),
+        ("/", "X-Forwarded-User: ann", "x-forwarded-user", "ann"),
+        ("/", "X_Forwarded_User: ann", "x_forwarded_user", ""),
+        ("/", "X-Forwarded-For: 192.0.2.9, 192.0.2.1", "x-forwarded-for", "192.0.2.1"),
+        ("/", "X-Forwarded-For: 192.0.2.1|Forwarded: for=192.0.2.1", "forwarded", "for=192.0.2.1"),
+        ("/", "X-Forwarded-For: 192.0.2.1|Forwarded: by=a;For=192.0.2.9", "forwarded", ""),
+        ("/app", "X-Forwarded-Prefix: /outer/", "x-forwarded-prefix", "/outer/app"),
+        ("/direct", "X-Forwarded-Host: www.test", "x-forwarded-host", "a.test"),
+        ("/direct", "X-Forwarded-User: ann", "x-forwarded-user", ""),
+    ] {
+        let headers = format!("{}\r\n", sent.replace('|', "\r\n"));
+        let response = running.ask(&format!("GET {path}"), &headers, "").await;
+        let start = format!("\"{name}\": \"");
+        let values = response.split(&start).skip(1).filter_map(|rest| rest.split('"').next());
+        assert_eq!(Vec::from_iter(values).join(" and "), expected, "{path} {sent}");
+    }
+}
+
+#[tokio::test]
+async fn the_domains_of_a_route_share_its_rate_limit() {
+    let first = route("/", "rate_limit=1/h");
+    let with_host = |host: &str, part: &str| {
+        let mut route = first.clone();
+        route.host = host.into();
+        route.part = part.into();
+        route
+    };
+    let routes = vec![with_host("a.test", ""), with_host("b.test", ""), with_host("c.test", "api")];
+    let running = Running::start(routes.clone());
+
+    for (host, status) in [("a.test", "200"), ("b.test", "429"), ("c.test", "200")] {
+        let request = format!("GET / HTTP/1.0\r\nHost: {host}\r\n\r\n");
+        let response = exchange(running.address, &request).await;
+        assert_eq!(response.split(' ').nth(1), Some(status), "{host}");
+        running.configure(routes.clone());
+    }
+}

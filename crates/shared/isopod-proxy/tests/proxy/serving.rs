@@ -243,7 +243,7 @@ async fn text_is_compressed_as_it_streams() {
     let (mut client, mut server, _) = fixture.open(request).await;
     server.send("HTTP/1.0 200 OK|Content-Type: text/html; charset=utf-8|ETag: \"1\"||first ").await;
     let head = client.until("||").await;
-    for field in ["Content-Encoding: gzip", "Vary: Accept-Encoding", "Etag: W/\"1\""] {
+    for field in ["Content-Encoding: gzip", "Vary: Accept-Encoding", "Etag: \"1-isopod-gzip\""] {
         assert!(head.contains(field), "{head}");
     }
 
@@ -283,6 +283,7 @@ async fn another_service_decides_about_each_request() {
     let fixture = Fixture::start().await;
     let mut guarded =
         route("/", "forward_auth=http://sso:9/check?a forward_auth_headers=Remote-User");
+    let mut relayed = guarded.clone();
     let unresolved = guarded.clone();
     guarded.set_authenticator_endpoints(&fixture.route.endpoints);
     fixture.proxy.configure(vec![guarded]);
@@ -291,7 +292,7 @@ async fn another_service_decides_about_each_request() {
                    X-Forwarded-Uri: evil|Content-Length: 1||z";
     let (mut client, mut sso, head) = fixture.open(request).await;
     assert!(
-        head.starts_with("GET /check?a HTTP/1.1|Host: sso:9|") && !head.contains("evil"),
+        head.starts_with("GET /check?a HTTP/1.1|Host: a.test|") && !head.contains("evil"),
         "{head}"
     );
     for field in [
@@ -312,6 +313,37 @@ async fn another_service_decides_about_each_request() {
     let seen = client.rest().await;
     assert!(seen.contains("|Location: /login|") && seen.ends_with("||go"), "{seen}");
 
+    // A CDN passes a visitor's own headers on, so the authenticator gets none of the family.
+    relayed.set_authenticator_endpoints(&fixture.route.endpoints);
+    relayed.trusted_proxies = isopod_proxy::settings::ranges("127.0.0.1").unwrap();
+    fixture.proxy.configure(vec![relayed]);
+    let request =
+        "GET / HTTP/1.0|Host: a.test|X-Forwarded-Host: b.test|X-Forwarded-Server: b.test||";
+    let (mut client, mut sso, head) = fixture.open(request).await;
+    assert!(head.contains("X-Forwarded-Host: a.test") && !head.contains("b.test"), "{head}");
+    sso.send("HTTP/1.0 200 OK|Content-Length: 0||").await;
+    let seen = client.rest().await;
+    assert!(seen.contains(r#""x-forwarded-host": "b.test""#), "{seen}");
+
     fixture.proxy.configure(vec![unresolved]);
     fixture.proxy.expect("GET /", "", "", "HTTP/1.1 502 ").await;
+}
+
+#[tokio::test]
+async fn the_etag_of_a_compressed_response_meets_the_backends_preconditions() {
+    let fixture = Fixture::with_options("compress=true").await;
+    let tag = "\"1-isopod-gzip\"";
+    for (header, sent, response, returned) in [
+        ("If-Match", "\"1\"", "204 Stored", "\"1\""),
+        ("If-None-Match", "\"1\"", "304 Same", tag),
+        ("If-Range", tag, "200 OK", "\"1\""),
+    ] {
+        let request = format!("GET / HTTP/1.0|Host: a.test|{header}: {tag}||");
+        let (mut client, mut server, head) = fixture.open(&request).await;
+        assert!(head.contains(&format!("|{header}: {sent}|")), "{head}");
+
+        server.send(&format!("HTTP/1.0 {response}|ETag: \"1\"|Content-Length: 0||")).await;
+        let seen = client.rest().await;
+        assert!(seen.contains(&format!("|Etag: {returned}|")), "{seen}");
+    }
 }

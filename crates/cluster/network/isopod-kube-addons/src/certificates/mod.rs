@@ -2,29 +2,21 @@
 //!
 //! The server that holds a Lease runs the issuer. A cluster without such an Ingress has no Lease.
 
+mod leader;
 pub mod orders;
 pub(crate) mod secrets;
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Instant;
 
 use isopod_base::Digest;
-use isopod_base::times::Timestamp;
-use isopod_kube_auth::CERTIFICATES_NAMESPACE;
-use isopod_kube_client::{
-    Client, Key, Leadership, LeaseTerm, Query, Resource, TypedInformer, WorkQueue,
-};
+use isopod_kube_client::{Key, Leadership, LeaseTerm};
 use isopod_kube_ingress::{automatic_hosts, certificate_options, renewal_mark};
-use isopod_kube_types::{Json, Kind, Meta};
-use isopod_proxy::Cause;
-use isopod_proxy::issuer::{self, AcmeOptions, Hosts, Report};
+use isopod_kube_types::Meta;
+use isopod_proxy::issuer::{AcmeOptions, Hosts};
 
-use self::orders::{Marks, Orders};
-use self::secrets::SecretStore;
-use crate::context::{Context, settle, started_queue};
-use crate::error::{Error, Result};
+use self::orders::Marks;
+use crate::context::{Context, started_queue};
+use crate::error::Result;
 use crate::{builtin, ingress};
 
 const LEASE: &str = "isopod-certificates";
@@ -53,9 +45,9 @@ pub(crate) async fn run(context: Arc<Context>, acme: Option<AcmeOptions>) -> Res
         let leadership = Leadership::acquire_for(client, &lease, &identity, term).await;
         tokio::select! {
             next = leadership.hold() => term = next,
-            () = issue_while_needed(&context, client, acme.as_ref(), &queue) => {}
+            () = leader::issue_while_needed(&context, client, acme.as_ref(), &queue) => {}
         }
-        // A pass may have been cut short.
+        // A round may have been cut short.
         queue.done(&());
     }
 }
@@ -76,111 +68,4 @@ fn wanted_hosts(context: &Context, acme: Option<&AcmeOptions>) -> (Hosts, Marks)
         }
     }
     (hosts, marks)
-}
-
-async fn issue_while_needed(
-    context: &Context,
-    client: &Client,
-    acme: Option<&AcmeOptions>,
-    queue: &WorkQueue<()>,
-) {
-    // A certificate that is deleted is issued again.
-    let is_missing = Arc::new(AtomicBool::new(false));
-    let query = Query::in_namespace(CERTIFICATES_NAMESPACE);
-    let stored = TypedInformer::start(client, &Resource::SECRETS, query, drop);
-    let on_deletion = queue.clone();
-    let missing = Arc::clone(&is_missing);
-    stored.on_change(move |change| {
-        if change.new.is_none() {
-            missing.store(true, Ordering::Relaxed);
-            on_deletion.add(());
-        }
-    });
-
-    // A new DNS provider may be all that a wildcard has lacked.
-    let query = Query::named(&secrets::dns_providers_key());
-    let providers = TypedInformer::start(client, &Resource::SECRETS, query, drop);
-    let on_provider = queue.clone();
-    let missing = Arc::clone(&is_missing);
-    providers.on_change(move |_| {
-        missing.store(true, Ordering::Relaxed);
-        on_provider.add(());
-    });
-
-    let mut store = SecretStore { context, client };
-    let mut done: Option<(Hosts, Instant)> = None;
-    let mut published: Option<Orders> = None;
-    queue.add(());
-    loop {
-        queue.next().await;
-        let (hosts, marks) = wanted_hosts(context, acme);
-        let has_requests = published.as_ref().is_none_or(|orders| orders.marks != marks);
-        let is_stale = is_missing.swap(false, Ordering::Relaxed) || has_requests;
-        done.take_if(|(earlier, due)| is_stale || *earlier != hosts || *due <= Instant::now());
-
-        let mut result = Ok(());
-        if done.is_none() {
-            result = pass(&mut store, &hosts, marks, &mut published).await.map(|report| {
-                done = Some((hosts.clone(), Instant::now() + report.pause));
-            });
-        }
-        if let Some((_, due)) = &done {
-            queue.add_after((), due.saturating_duration_since(Instant::now()));
-        }
-        settle(queue, &(), "issue certificates", result.map_err(Error::Issuer));
-        if hosts.is_empty() {
-            return;
-        }
-    }
-}
-
-/// Makes one pass, in which the hosts with a new mark are ordered at once, and publishes its outcome.
-async fn pass(
-    store: &mut SecretStore<'_>,
-    hosts: &Hosts,
-    marks: Marks,
-    published: &mut Option<Orders>,
-) -> std::result::Result<Report, Cause> {
-    let earlier = match published {
-        Some(orders) => orders,
-        None => published.insert(take_over(store, &marks).await?),
-    };
-
-    let clock = || Timestamp::now().seconds();
-    for (host, mark) in marks.iter().filter(|(host, it)| earlier.marks.get(*host) != Some(it)) {
-        issuer::retry(store, host, orders::replaces(mark), clock()).await?;
-    }
-    let report = issuer::reconcile_hosts(store, hosts, &clock).await?;
-    record_events(store.context, &report);
-
-    let orders = Orders::new(marks, report.failures.clone());
-    if orders != *earlier {
-        store.publish(&Resource::CONFIG_MAPS, &orders.to_object().to_json()).await?;
-        *earlier = orders;
-    }
-    Ok(report)
-}
-
-/// Returns the last issuer's orders. An earlier version kept none, and has acted on every mark.
-async fn take_over(store: &SecretStore<'_>, marks: &Marks) -> std::result::Result<Orders, Cause> {
-    if let Some(orders) = Orders::read(store.client).await? {
-        return Ok(orders);
-    }
-    let orders = Orders::new(marks.clone(), Default::default());
-    store.publish(&Resource::CONFIG_MAPS, &orders.to_object().to_json()).await?;
-    Ok(orders)
-}
-
-fn record_events(context: &Context, report: &Report) {
-    for ingress in ingress::served(context) {
-        for host in BTreeSet::from_iter(automatic_hosts(&ingress)) {
-            if let Some(reason) = report.failures.get(&host) {
-                let message = format!("No new certificate for {host}: {reason}");
-                context.events.warning(&ingress.reference(), "CertificateFailed", &message);
-            } else if report.issued.contains(&host) {
-                let message = format!("Issued a certificate for {host}");
-                context.events.normal(&ingress.reference(), "CertificateIssued", &message);
-            }
-        }
-    }
 }

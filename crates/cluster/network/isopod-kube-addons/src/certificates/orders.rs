@@ -12,7 +12,7 @@ use isopod_kube_types::core::{ConfigMap, Secret};
 use isopod_kube_types::meta::ObjectMeta;
 use isopod_kube_types::networking::Ingress;
 use isopod_kube_types::{Json, Meta};
-use isopod_proxy::issuer::Issued;
+use isopod_proxy::issuer::{Hosts, Issued, Outcome, Retry};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
@@ -30,13 +30,13 @@ const ONLY_FOR: &str = " for hosts ";
 /// The value of the annotation, by host.
 pub(super) type Marks = BTreeMap<String, String>;
 
-/// The outcome of the issuer's last pass.
+/// The outcome of each host's last turn at the issuer.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Orders {
     version: u32,
     /// The requests that the issuer has acted on.
-    pub(super) marks: Marks,
+    marks: Marks,
     /// The reason why a host that needs a certificate got none.
     failures: BTreeMap<String, String>,
 }
@@ -69,6 +69,24 @@ impl Orders {
             data: [(KEY, text.as_str())].into(),
             ..ConfigMap::default()
         }
+    }
+
+    pub(super) fn record(&mut self, host: &str, outcome: &Outcome) {
+        self.failures.remove(host);
+        self.failures.extend(outcome.failure.clone().map(|reason| (host.to_owned(), reason)));
+        self.marks.extend(outcome.retry.clone().map(|retry| (host.to_owned(), retry.mark)));
+    }
+
+    /// Forgets the hosts and the requests that are gone.
+    pub(super) fn retain(&mut self, hosts: &Hosts, marks: &Marks) {
+        self.failures.retain(|host, _| hosts.contains_key(host));
+        self.marks.retain(|host, _| marks.contains_key(host));
+    }
+
+    /// Returns the requests among `marks` that the issuer has not acted on.
+    pub(super) fn pending(&self, marks: &Marks) -> BTreeMap<String, Retry> {
+        let new = marks.iter().filter(|(host, mark)| self.marks.get(*host) != Some(mark));
+        new.map(|(host, mark)| (host.clone(), Retry::new(mark.clone(), replaces(mark)))).collect()
     }
 
     /// Returns the reason why a host got no new certificate.
@@ -111,7 +129,7 @@ pub(super) fn covers(mark: &str, host: &str) -> bool {
 }
 
 /// Returns whether a mark also asks for certificates that are not due.
-pub(super) fn replaces(mark: &str) -> bool {
+fn replaces(mark: &str) -> bool {
     mark.starts_with(FORCE)
 }
 

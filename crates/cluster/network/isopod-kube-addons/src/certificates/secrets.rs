@@ -1,7 +1,8 @@
 //! The issuer's store in the cluster: Secrets, which the serving nodes watch.
 
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
+use std::pin::Pin;
 use std::time::Duration;
 
 use isopod_base::Digest;
@@ -150,13 +151,22 @@ impl Store for SecretStore<'_> {
         let name = if slot == 0 { CHALLENGE.to_owned() } else { format!("{CHALLENGE}-{slot}") };
         let key = Key::new(CERTIFICATES_NAMESPACE, &name);
         let secret = secret(&key, [(CHALLENGE_KEY, &serde_json::to_vec(&challenge)?)]);
-        self.publish(&Resource::SECRETS, &secret.to_json()).await?;
+        self.publish(&Resource::SECRETS, &secret.to_json()).await
+    }
 
-        if let Some(challenge) = challenge {
-            let everywhere = self.wait_until_answered(&challenge);
-            tokio::time::timeout(PROPAGATION_TIMEOUT, everywhere).await.unwrap_or(Ok(()))?;
+    fn propagation(
+        &mut self,
+        challenge: Challenge,
+    ) -> Pin<Box<dyn Future<Output = Result<()>> + Send>> {
+        let mut addresses = Vec::new();
+        for object in ingress::serving_nodes(self.context) {
+            let node = Node::of(&object);
+            addresses.extend(node.addresses.first().copied().filter(|_| !node.is_lost));
         }
-        Ok(())
+        Box::pin(async move {
+            let everywhere = wait_until_answered(addresses, challenge);
+            tokio::time::timeout(PROPAGATION_TIMEOUT, everywhere).await.unwrap_or(Ok(()))
+        })
     }
 }
 
@@ -174,27 +184,25 @@ impl SecretStore<'_> {
         self.client.apply(resource, object, MANAGER).await?;
         Ok(())
     }
+}
 
-    /// Asks each serving node for the challenge, since the CA may reach any and asks only once.
-    async fn wait_until_answered(&self, challenge: &Challenge) -> Result<()> {
-        let client = isopod_http::Client::new(&isopod_http::Options::default())?;
-        for object in ingress::serving_nodes(self.context) {
-            let node = Node::of(&object);
-            let Some(&address) = node.addresses.first().filter(|_| !node.is_lost) else { continue };
-            let url = format!("http://{}{}", SocketAddr::new(address, 80), challenge.path());
-            let request = isopod_http::Request::get(&url)?;
-            let expected = challenge.key_authorization.as_bytes();
-            loop {
-                if let Ok(mut response) = client.send(&request).await
-                    && response.body.read_beginning(expected.len()).await == expected
-                {
-                    break;
-                }
-                tokio::time::sleep(PROPAGATION_INTERVAL).await;
+/// Asks each serving node for the challenge, since the CA may reach any and asks only once.
+async fn wait_until_answered(nodes: Vec<IpAddr>, challenge: Challenge) -> Result<()> {
+    let client = isopod_http::Client::new(&isopod_http::Options::default())?;
+    for address in nodes {
+        let url = format!("http://{}{}", SocketAddr::new(address, 80), challenge.path());
+        let request = isopod_http::Request::get(&url)?;
+        let expected = challenge.key_authorization.as_bytes();
+        loop {
+            if let Ok(mut response) = client.send(&request).await
+                && response.body.read_beginning(expected.len()).await == expected
+            {
+                break;
             }
+            tokio::time::sleep(PROPAGATION_INTERVAL).await;
         }
-        Ok(())
     }
+    Ok(())
 }
 
 pub(super) fn certificate_key(host: &str) -> Key {

@@ -54,6 +54,7 @@ impl Api for Hetzner {
             Change::Remove => ("remove_records", json!({"records": records})),
         };
         let name = record.name.strip_suffix(zone).unwrap_or(&record.name).trim_end_matches('.');
+        let name = if name.is_empty() { "@" } else { name };
         let path = format!("/zones/{zone}/rrsets/{name}/TXT/actions/{verb}");
 
         let Answer { mut action } = self.0.call("POST", &path, Some(body))?;

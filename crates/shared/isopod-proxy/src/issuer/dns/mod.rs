@@ -22,6 +22,10 @@ use crate::Cause;
 
 /// Short, so that a resolver does not keep the record of a failed attempt.
 const TTL_S: u32 = 60;
+/// Hetzner's `conflict` and `locked`, which two orders of one zone can cause.
+const CONFLICT_STATUSES: [u16; 2] = [409, 423];
+const CONFLICT_RETRIES: u32 = 8;
+const CONFLICT_WAIT: Duration = Duration::from_millis(500);
 const KINDS: &str = "cloudflare, command, hetzner, rfc2136 or route53";
 
 /// The way to change one zone. It holds secrets, and shows none.
@@ -115,6 +119,15 @@ impl DnsProvider {
         Self::parse(zone, text)
             .map(Some)
             .map_err(|why| format!("the DNS provider of {zone}: {why}"))
+    }
+
+    /// Turns to the zone that really holds a record. A subdomain may be a zone of its own, and the
+    /// name that the settings were given for may be none.
+    pub(super) async fn find_zone(&mut self, record: &Record) -> Result<(), Cause> {
+        if let Some(zone) = self.propagation.zone_of(&record.name, &self.zone).await? {
+            self.zone = zone;
+        }
+        Ok(())
     }
 
     pub(super) async fn publish(&self, record: Record) -> Result<(), DnsError> {
@@ -213,7 +226,7 @@ impl JsonApi {
         Ok(Self { endpoint: settings.endpoint(usual_endpoint), token })
     }
 
-    /// Sends a request. After 429 or a server's error it is repeated, as `Retry-After` allows.
+    /// Sends a request. After 429, a server's error or a conflict with another change, it is repeated.
     fn call<T: DeserializeOwned>(
         &self,
         method: &str,
@@ -226,7 +239,18 @@ impl JsonApi {
         ];
         let body = body.map(|body| body.to_string()).unwrap_or_default();
         let url = format!("{}{path}", self.endpoint);
-        let answer = Http::new(None, None, false)?.send(method, &url, &headers, body.as_bytes());
+        let http = Http::new(None, None, false)?;
+        let send = || http.send(method, &url, &headers, body.as_bytes());
+
+        let mut answer = send();
+        for attempt in 1..=CONFLICT_RETRIES {
+            if !answer.as_ref().is_ok_and(|it| CONFLICT_STATUSES.contains(&it.status)) {
+                break;
+            }
+            std::thread::sleep(CONFLICT_WAIT * attempt);
+            answer = send();
+        }
+
         // An error page may echo the request.
         let hide = |error: Cause| error.to_string().replace(&self.token, "***").into();
         answer.and_then(|answer| answer.json()).map_err(hide)

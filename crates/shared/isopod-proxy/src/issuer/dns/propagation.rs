@@ -61,6 +61,27 @@ impl Propagation {
         Ok(())
     }
 
+    /// Returns the zone of a name, if the servers of the `configured` zone know it.
+    ///
+    /// The system's resolvers are asked only if that has no servers, since they may show another
+    /// zone than the CA sees.
+    pub(super) async fn zone_of(
+        &self,
+        name: &str,
+        configured: &str,
+    ) -> Result<Option<String>, Cause> {
+        let servers = self.servers(configured).await.ok();
+        let name = name.to_owned();
+        let search = move || {
+            let candidates = match servers {
+                Some(servers) => addresses(servers.first()?).ok()?,
+                None => isopod_dns::Settings::of_system().servers,
+            };
+            candidates.into_iter().find_map(|server| closest_zone(server, &name))
+        };
+        Ok(spawn_blocking(search).await?)
+    }
+
     async fn servers(&self, zone: &str) -> Result<Vec<String>, Cause> {
         if let Some(servers) = &self.servers {
             return Ok(servers.clone());
@@ -99,6 +120,22 @@ fn name_servers(zone: &str) -> Option<Vec<String>> {
             });
         Some(Vec::from_iter(names.take(NAME_SERVERS_MAX))).filter(|names| !names.is_empty())
     })
+}
+
+/// Returns the longest ending of a name for which a server has an SOA record, or a delegation. A
+/// top-level domain is nobody's zone to change.
+fn closest_zone(server: SocketAddr, name: &str) -> Option<String> {
+    let is_zone = |candidate: &&str| {
+        let Some(Records { answers, authorities, .. }) = ask(server, candidate, kinds::SOA) else {
+            return false;
+        };
+        answers.iter().chain(&authorities).any(|record| {
+            [kinds::SOA, kinds::NS].contains(&record.kind)
+                && record.name.trim_end_matches('.').eq_ignore_ascii_case(candidate)
+        })
+    };
+    let endings = std::iter::successors(Some(name), |name| Some(name.split_once('.')?.1));
+    endings.take_while(|ending| ending.contains('.')).find(is_zone).map(String::from)
 }
 
 /// One address of a server is enough, since this machine may lack IPv6.

@@ -8,10 +8,7 @@ use isopod_aws::{Arguments, Aws, Call, variable, xml_texts};
 use super::{Api, Change, Record, Settings, TTL_S};
 use crate::Cause;
 
-const ENDPOINT: &str = "https://route53.amazonaws.com";
 const VERSION: &str = "2013-04-01";
-/// The service is global, and its requests are signed for this region.
-const REGION: &str = "us-east-1";
 const CREDENTIALS: [&str; 4] = ["access_key", "secret_key", "token", "profile"];
 /// An account may send five requests in a second.
 const POLL_INTERVAL: Duration = Duration::from_secs(4);
@@ -46,9 +43,14 @@ impl Route53 {
         if credentials.contains_key("access_key") != credentials.contains_key("secret_key") {
             return Err("access_key and secret_key must be given together".into());
         }
-        credentials.insert("region", REGION.into());
 
-        let endpoint = settings.endpoint(ENDPOINT);
+        let region = settings.take("region");
+        let (usual_endpoint, usual_region) = partition(region.as_deref().unwrap_or_default());
+        let endpoint = settings.endpoint(usual_endpoint);
+        // Another service with this API has regions of its own.
+        let region = region.filter(|_| endpoint != usual_endpoint);
+        credentials.insert("region", region.unwrap_or_else(|| usual_region.into()));
+
         Ok(Self {
             endpoint,
             zone_id: settings.take("zone_id"),
@@ -141,6 +143,18 @@ impl Client<'_> {
     }
 }
 
+/// Returns the endpoint of a region's partition, and the region that requests to it are signed for.
+/// The service is global within a partition.
+fn partition(region: &str) -> (&'static str, &'static str) {
+    if region.starts_with("cn-") {
+        ("https://route53.amazonaws.com.cn", "cn-northwest-1")
+    } else if region.starts_with("us-gov-") {
+        ("https://route53.us-gov.amazonaws.com", "us-gov-west-1")
+    } else {
+        ("https://route53.amazonaws.com", "us-east-1")
+    }
+}
+
 fn change_batch(action: &str, name: &str, ttl: &str, values: &[String]) -> String {
     let record = |value: &String| {
         let value = value.replace('&', "&amp;").replace('<', "&lt;");
@@ -157,4 +171,23 @@ fn change_batch(action: &str, name: &str, ttl: &str, values: &[String]) -> Strin
 
 fn first(document: &str, tag: &str) -> String {
     xml_texts(document, tag).into_iter().next().unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_region_chooses_its_partition() {
+        for (settings, expected) in [
+            ("", "https://route53.amazonaws.com us-east-1"),
+            ("region=eu-west-1", "https://route53.amazonaws.com us-east-1"),
+            ("region=cn-north-1", "https://route53.amazonaws.com.cn cn-northwest-1"),
+            ("region=us-gov-east-1", "https://route53.us-gov.amazonaws.com us-gov-west-1"),
+            ("region=here\nendpoint=https://dns.test", "https://dns.test here"),
+        ] {
+            let api = Route53::parse(&mut Settings::parse(settings).unwrap()).unwrap();
+            assert_eq!(format!("{} {}", api.endpoint, api.credentials.0["region"]), expected);
+        }
+    }
 }

@@ -1,7 +1,7 @@
 //! The providers' settings, and their requests to servers that follow a script.
 
 use std::io::{BufRead, BufReader, Read, Write};
-use std::net::TcpListener;
+use std::net::{SocketAddr, TcpListener, UdpSocket};
 
 use super::*;
 
@@ -76,6 +76,7 @@ fn cloudflare_changes_only_our_record() {
 #[test]
 fn hetzner_waits_for_its_actions() {
     let script = &[
+        ("POST /zones/example.com/rrsets/", "", 409, r#"{"error":{"code":"conflict"}}"#),
         (
             "POST /zones/example.com/rrsets/_acme-challenge.a/TXT/actions/add_records ",
             r#"[{"value":"\"v\""}]"#,
@@ -162,5 +163,56 @@ fn the_longest_zone_of_a_host_counts() {
     ] {
         let provider = DnsProvider::for_host(host, &zones).unwrap();
         assert_eq!(provider.as_ref().map(DnsProvider::zone), expected, "{host}");
+    }
+}
+
+/// Starts a name server that has the zone `example.com`, and delegates `dev.example.com`.
+fn start_name_server() -> SocketAddr {
+    const HEADER_BYTES: usize = 12;
+    /// A pointer to the question's name, the type NS, the class, a TTL, and the name `ns`.
+    const DELEGATION: &[u8] = b"\xc0\x0c\0\x02\0\x01\0\0\0\x3c\0\x04\x02ns\0";
+
+    let socket = UdpSocket::bind("127.0.0.1:0").unwrap();
+    let address = socket.local_addr().unwrap();
+    std::thread::spawn(move || {
+        let mut query = [0; 512];
+        while let Ok((_, client)) = socket.recv_from(&mut query) {
+            let name = query[HEADER_BYTES..].split(|&byte| byte == 0).next().unwrap();
+            let is_zone =
+                [&b"\x07example\x03com"[..], b"\x03dev\x07example\x03com"].contains(&name);
+
+            let mut answer = query[..HEADER_BYTES + name.len() + 5].to_vec();
+            answer[2..HEADER_BYTES].copy_from_slice(&[
+                0x80,
+                0,
+                0,
+                1,
+                0,
+                0,
+                0,
+                is_zone.into(),
+                0,
+                0,
+            ]);
+            answer.extend(if is_zone { DELEGATION } else { &[] });
+            socket.send_to(&answer, client).unwrap();
+        }
+    });
+    address
+}
+
+#[tokio::test]
+async fn a_record_goes_to_the_zone_that_holds_it() {
+    let settings =
+        format!("provider=command\ncommand=/bin/true\nnameservers={}", start_name_server());
+    for (configured, host, expected) in [
+        ("example.com", "*.a.example.com", "example.com"),
+        ("example.com", "a.dev.example.com", "dev.example.com"),
+        ("a.example.com", "b.a.example.com", "example.com"),
+        ("example.org", "a.example.org", "example.org"),
+    ] {
+        let mut provider = DnsProvider::parse(configured, &settings).unwrap();
+        provider.find_zone(&Record::new(host, "v".into())).await.unwrap();
+        assert_eq!(provider.zone(), expected, "{host}");
     }
 }

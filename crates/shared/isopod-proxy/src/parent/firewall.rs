@@ -1,27 +1,33 @@
-//! Finds the Ingress's ports that ufw closes on this machine.
+//! Finds the proxy's ports that ufw closes on this machine. Unlike a container's published port, they
+//! are ordinary sockets, which its input rules apply to.
 //!
-//! ufw's files say what it enforces with either backend of iptables. The check errs towards silence:
-//! a port counts as open if any rule allows it, from whichever source.
+//! The check errs towards silence: a port counts as open if any rule allows it, from whichever source.
 
+use std::io;
 use std::path::Path;
+use std::process::{Command, Stdio};
 
-/// The ports of the Ingress.
-const PORTS: [u16; 2] = [80, 443];
+const USER_CHAIN: &str = "ufw-user-input";
+/// ufw runs it from here, and a daemon's `PATH` may lack the directory.
+const IPTABLES: [&str; 2] = ["/usr/sbin/iptables", "/sbin/iptables"];
 
-/// Returns the closed ports, or none if ufw is off or its files, below `etc`, cannot be read.
-pub(super) fn closed_ports(etc: &Path) -> Vec<u16> {
-    let read = |name: &str| std::fs::read_to_string(etc.join(name)).ok();
-    let (Some(state), Some(rules)) = (read("ufw/ufw.conf"), read("ufw/user.rules")) else {
-        return Vec::new();
-    };
+/// Returns those of some TCP ports that are closed, or none if ufw is off or its rules cannot be read.
+pub fn closed_ports(ports: &[u16]) -> Vec<u16> {
+    closed_by(Path::new("/etc"), loaded_rules, ports)
+}
+
+/// `loaded` returns the kernel's rules, which count if ufw's chain is among them. Otherwise its files
+/// below `etc` say what it will enforce.
+fn closed_by(etc: &Path, loaded: impl FnOnce() -> Option<String>, ports: &[u16]) -> Vec<u16> {
+    let state = std::fs::read_to_string(etc.join("ufw/ufw.conf")).unwrap_or_default();
     if !setting(&state, "ENABLED").is_some_and(|value| value.eq_ignore_ascii_case("yes")) {
         return Vec::new();
     }
 
-    let defaults = read("default/ufw").unwrap_or_default();
-    let accepts_by_default = setting(&defaults, "DEFAULT_INPUT_POLICY") == Some("ACCEPT");
-    let rules = [read("ufw/before.rules").unwrap_or_default(), rules].join("\n");
-    let rules = Vec::from_iter(rules.lines().filter_map(InputRule::parse));
+    let loaded = loaded().filter(|rules| rules.contains(USER_CHAIN));
+    let Some(text) = loaded.or_else(|| stored_rules(etc).ok()) else { return Vec::new() };
+    let accepts_by_default = text.lines().any(|line| line == "-P INPUT ACCEPT");
+    let rules = Vec::from_iter(text.lines().filter_map(InputRule::parse));
 
     let is_open = |port: u16| {
         // A denial of some clients leaves the port to the later rules.
@@ -29,7 +35,26 @@ pub(super) fn closed_ports(etc: &Path) -> Vec<u16> {
             rules.iter().find(|rule| rule.covers(port) && (rule.accepts || !rule.is_narrow));
         deciding.map_or(accepts_by_default, |rule| rule.accepts)
     };
-    PORTS.into_iter().filter(|port| !is_open(*port)).collect()
+    ports.iter().copied().filter(|port| !is_open(*port)).collect()
+}
+
+/// Returns the rules as `iptables -S` prints them, which needs root.
+fn loaded_rules() -> Option<String> {
+    let program = IPTABLES.into_iter().find(|path| Path::new(path).exists())?;
+    let output =
+        Command::new(program).args(["-w", "2", "-S"]).stdin(Stdio::null()).output().ok()?;
+    output.status.success().then(|| String::from_utf8_lossy(&output.stdout).into_owned())
+}
+
+/// Returns the rules in ufw's files, in the same form.
+fn stored_rules(etc: &Path) -> io::Result<String> {
+    let read = |name: &str| std::fs::read_to_string(etc.join(name));
+    let own = read("ufw/user.rules")?;
+    let before = read("ufw/before.rules").unwrap_or_default();
+
+    let defaults = read("default/ufw").unwrap_or_default();
+    let policy = setting(&defaults, "DEFAULT_INPUT_POLICY").unwrap_or("DROP");
+    Ok(format!("-P INPUT {policy}\n{before}\n{own}"))
 }
 
 /// Returns the value of `NAME=VALUE` in a shell-style file.
@@ -57,8 +82,8 @@ impl<'a> InputRule<'a> {
 
         // ufw's own rules in before.rules are for loopback and for known connections.
         let is_input = match after("-A")? {
-            "ufw-user-input" => true,
-            "ufw-before-input" => ports.is_some(),
+            USER_CHAIN => true,
+            "INPUT" | "ufw-before-input" => ports.is_some(),
             _ => false,
         };
         if !is_input || !matches!(after("-p"), None | Some("tcp" | "all")) {
@@ -91,11 +116,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_port_is_closed_unless_a_rule_or_the_policy_opens_it() -> std::io::Result<()> {
-        let etc = tempfile::tempdir()?;
+    fn a_port_is_closed_unless_a_rule_or_the_policy_opens_it() -> io::Result<()> {
+        let etc = isopod_testkit::temp_dir("ufw")?;
+        let closed = |loaded: Option<String>| closed_by(etc.path(), || loaded, &[80, 443]);
         std::fs::create_dir(etc.path().join("ufw"))?;
         std::fs::create_dir(etc.path().join("default"))?;
-        assert_eq!(closed_ports(etc.path()), [0; 0]);
+        assert_eq!(closed(None), [0; 0]);
 
         let cases: [(&str, &str, &[&str], &[u16]); 10] = [
             ("no", "DROP", &[], &[]),
@@ -126,8 +152,17 @@ mod tests {
             std::fs::write(etc.path().join("ufw/user.rules"), format!("*filter\n{lines}COMMIT\n"))?;
             let defaults = format!("DEFAULT_INPUT_POLICY=\"{policy}\"\n");
             std::fs::write(etc.path().join("default/ufw"), defaults)?;
-            assert_eq!(closed_ports(etc.path()), expected, "{enabled} {policy} {rules:?}");
+            assert_eq!(closed(None), expected, "{enabled} {policy} {rules:?}");
+
+            std::fs::remove_file(etc.path().join("ufw/user.rules"))?;
+            let loaded =
+                format!("-P INPUT {policy}\n-N ufw-user-input\n-A INPUT -i lo -j ACCEPT\n{lines}");
+            assert_eq!(closed(Some(loaded)), expected, "loaded: {enabled} {policy} {rules:?}");
         }
+
+        let by_hand =
+            "-P INPUT DROP\n-N ufw-user-input\n-A INPUT -p tcp -m tcp --dport 443 -j ACCEPT";
+        assert_eq!(closed(Some(by_hand.to_owned())), [80]);
         Ok(())
     }
 }

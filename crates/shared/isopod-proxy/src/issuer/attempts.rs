@@ -1,0 +1,202 @@
+//! The attempts to get a name's certificate by ACME: the CA and the challenge of each, and the
+//! back-off between them.
+
+use isopod_base::chain;
+
+use super::acme::{self, Failed, Job, Method, Proof};
+use super::shared::Resource;
+use super::state::{Failure, Penalty, fallback_key};
+use super::turn::{PATIENCE, Turn};
+use super::{Issued, Store};
+use crate::{Cause, lock};
+
+impl<S: Store> Turn<'_, '_, S> {
+    /// Orders at the name's CA, and at its fallback if that one fails or must be left alone.
+    pub(super) async fn order_anywhere(&mut self, job: &Job<'_>) -> Result<Option<Issued>, Cause> {
+        let issued = self.order(job).await?;
+        let Some(options) = job.options.fallback.as_deref().filter(|_| issued.is_none()) else {
+            return Ok(issued);
+        };
+
+        let host = job.host;
+        let first_reason = self.outcome.failure.take().unwrap_or_default();
+        tracing::warn!("asking the fallback CA for {host}: {first_reason}");
+        let failure_key = fallback_key(host);
+        let second = Job { host, options, dns: job.dns.clone(), current: None, failure_key };
+        let issued = self.order(&second).await?;
+
+        if let Some(reason) = &mut self.outcome.failure {
+            *reason = format!("{first_reason}. At the fallback CA: {reason}");
+        }
+        Ok(issued)
+    }
+
+    /// Orders at one CA, by the challenge whose turn it is.
+    async fn order(&mut self, job: &Job<'_>) -> Result<Option<Issued>, Cause> {
+        if self.is_waiting(job) {
+            return Ok(None);
+        }
+        let failures = self.last_failure(job).map_or(0, |failure| failure.count);
+        let method = job.method(failures);
+
+        // While the zone keeps another name waiting, a port may be much quicker. If it is closed,
+        // the attempt must not delay DNS-01.
+        if failures == 0
+            && let (Method::Dns(_), Some(port)) = (&method, job.port_method(0))
+            && self.is_zone_slow(job).await
+        {
+            if let Some(issued) = self.attempt(job, port).await? {
+                return Ok(Some(issued));
+            }
+            lock(&self.shared.state).retry(job.host, false, self.shared.now_s());
+        }
+        self.attempt(job, method).await
+    }
+
+    async fn is_zone_slow(&self, job: &Job<'_>) -> bool {
+        let record = self.shared.acquire(record_of(job.host));
+        self.is_wildcard_late || tokio::time::timeout(PATIENCE, record).await.is_err()
+    }
+
+    async fn attempt(
+        &mut self,
+        job: &Job<'_>,
+        method: Method<'_>,
+    ) -> Result<Option<Issued>, Cause> {
+        let shared = self.shared;
+        let Job { host, options, .. } = *job;
+        let directory = &options.directory;
+
+        let (mut dns_permits, mut slot) = (Vec::new(), None);
+        let proof = match method {
+            Method::Port(kind) => {
+                Proof::Port(kind, slot.insert(shared.acquire_slot().await).number)
+            }
+            Method::Dns(provider) => {
+                dns_permits.push(shared.acquire(record_of(host)).await);
+                dns_permits.push(shared.acquire(Resource::Zone(provider.zone().into())).await);
+                Proof::Dns(provider.clone(), None)
+            }
+        };
+        let follows_dns = job.dns.is_some() && slot.is_some();
+
+        // The CA may have failed for another name meanwhile.
+        let account = shared.acquire(Resource::Account(directory.clone())).await;
+        if self.is_waiting(job) {
+            return Ok(None);
+        }
+        let earlier = self.count_attempt(job).await?;
+
+        tracing::debug!(host, ca = directory, "ordering a certificate");
+        let result = match acme::sign_in(shared, options).await {
+            Ok(session) => {
+                lock(&shared.state).outages.remove(directory);
+                drop(account);
+                session.order(shared, job, proof, self.replaced_id(job)).await
+            }
+            Err(failed) => Err(failed),
+        };
+
+        let issued = match result {
+            Ok((chain, key)) => {
+                let issued = Issued::new(host, directory, chain, key);
+                self.keep_ordered(job, &issued).await?;
+                Some(issued)
+            }
+            Err(failed) => {
+                self.record_failure(job, failed, earlier, follows_dns);
+                None
+            }
+        };
+        shared.save_state().await?;
+        Ok(issued)
+    }
+
+    /// Counts an attempt as failed before it is made, so that neither a crash nor a store that cannot
+    /// be written makes us order in a loop. Returns the failure before it.
+    async fn count_attempt(&self, job: &Job<'_>) -> Result<Option<Failure>, Cause> {
+        let earlier = self.last_failure(job);
+        self.penalize(job, Penalty::Order, "the last order was interrupted".to_owned());
+
+        let saved = self.shared.save_state().await;
+        saved.inspect_err(|_| self.restore_failure(job, earlier.clone()))?;
+        Ok(earlier)
+    }
+
+    /// Keeps a certificate from a CA. If it cannot be stored, that counts as a failed order.
+    async fn keep_ordered(&mut self, job: &Job<'_>, issued: &Issued) -> Result<(), Cause> {
+        let kept = self.keep(issued).await;
+        self.restore_failure(job, None);
+        kept.inspect_err(|error| {
+            self.penalize(job, Penalty::Order, format!("cannot store it: {}", chain(&**error)));
+        })
+    }
+
+    fn record_failure(
+        &mut self,
+        job: &Job<'_>,
+        failed: Failed,
+        earlier: Option<Failure>,
+        follows_dns: bool,
+    ) {
+        let Failed { penalty, mut message } = failed;
+        tracing::debug!(
+            host = job.host,
+            ca = job.options.directory,
+            "the order has failed: {message}"
+        );
+
+        // With closed ports, the failure of DNS-01 is the one to correct.
+        if let Some(earlier) = earlier.as_ref().filter(|_| follows_dns && penalty == Penalty::Order)
+        {
+            message = format!("{message}. Before that: {}", earlier.message);
+        }
+        self.restore_failure(job, earlier);
+        self.penalize(job, penalty, message);
+        self.is_waiting(job);
+    }
+
+    /// Returns the identifier of the certificate that an order replaces, if its CA takes those.
+    fn replaced_id(&self, job: &Job<'_>) -> Option<String> {
+        let is_replaced = |it: &&Issued| it.issuer == job.options.directory && !it.is_copy();
+        let current = job.current.as_ref().filter(is_replaced)?;
+
+        let state = lock(&self.shared.state);
+        let renewal = state.renewal_of(current)?;
+        renewal.renew_s.map(|_| renewal.id.clone())
+    }
+
+    /// Returns whether the name must not be ordered yet, and if so reports why.
+    fn is_waiting(&mut self, job: &Job<'_>) -> bool {
+        let now_s = self.shared.now_s();
+        let directory = &job.options.directory;
+        let failure = lock(&self.shared.state).failure_of(&job.failure_key, directory).cloned();
+        let Some(failure) = failure.filter(|it| it.retry_s > now_s) else { return false };
+
+        let wait_s = failure.retry_s - now_s;
+        tracing::debug!(host = job.host, wait_s, "the next order waits for the back-off");
+        self.wake_at(failure.retry_s);
+        self.fail(failure.to_string());
+        true
+    }
+
+    fn last_failure(&self, job: &Job<'_>) -> Option<Failure> {
+        lock(&self.shared.state).failures.get(&job.failure_key).cloned()
+    }
+
+    fn restore_failure(&self, job: &Job<'_>, failure: Option<Failure>) {
+        let failures = &mut lock(&self.shared.state).failures;
+        failures.remove(&job.failure_key);
+        failures.extend(failure.map(|failure| (job.failure_key.clone(), failure)));
+    }
+
+    fn penalize(&self, job: &Job<'_>, penalty: Penalty, message: String) {
+        let now_s = self.shared.now_s();
+        let mut state = lock(&self.shared.state);
+        state.penalize(&job.failure_key, &job.options.directory, penalty, message, now_s);
+    }
+}
+
+fn record_of(host: &str) -> Resource {
+    Resource::Record(host.trim_start_matches("*.").to_owned())
+}
