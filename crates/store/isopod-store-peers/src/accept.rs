@@ -69,6 +69,7 @@ async fn serve(
     secure: bool,
 ) -> Result<(), PeerError> {
     let tls = if secure { inner.tls.server() } else { None };
+    let caller = socket.peer_addr()?.ip();
     let (mut stream, hello) = connection::accept(socket, tls).await?;
 
     let Some(store) = inner.store() else {
@@ -97,6 +98,7 @@ async fn serve(
             snapshot::receive(stream, &store, hello.from).await
         }
         Purpose::Messages => {
+            inner.note_caller(hello.from, caller);
             reply(&mut stream, None).await?;
             let listening = tokio::spawn(listen(Arc::clone(inner), stream, store, hello.from));
             let newest = listening.abort_handle();

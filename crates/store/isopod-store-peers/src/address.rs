@@ -1,6 +1,7 @@
 //! Where a member is reached: `http://HOST:PORT` or `https://HOST:PORT`.
 
 use std::fmt;
+use std::net::{IpAddr, SocketAddr};
 
 /// A member's address.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -35,6 +36,12 @@ impl Address {
     pub(crate) fn host(&self) -> &str {
         let host = self.authority.rsplit_once(':').map_or("", |(host, _)| host);
         host.trim_start_matches('[').trim_end_matches(']')
+    }
+
+    /// Returns the same port at another IP address.
+    pub(crate) fn at(&self, ip: IpAddr) -> Option<Self> {
+        let port = self.authority.rsplit_once(':')?.1.parse().ok()?;
+        Some(Self { authority: SocketAddr::new(ip, port).to_string(), secure: self.secure })
     }
 }
 

@@ -125,6 +125,8 @@ pub(crate) async fn connect_for(
         let Some(hello) = inner.hello(purpose, id) else { break };
         match connection::connect(&address, &inner.tls, hello).await {
             Ok(stream) => return Ok(stream),
+            // No other address can give a better answer.
+            Err(error @ PeerError::Refused(Refusal::Removed)) => return Err(error),
             Err(error) => {
                 let cause = isopod_base::chain(&error).to_string();
                 tracing::debug!(peer = format!("{id:x}"), %address, "cannot connect: {cause}");

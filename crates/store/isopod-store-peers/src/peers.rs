@@ -1,6 +1,7 @@
 //! All other members, as one member reaches them.
 
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use bytes::Bytes;
@@ -31,6 +32,8 @@ pub(crate) struct Inner {
     links: Mutex<Links>,
     /// The members, for connections that must end when one is removed.
     pub(crate) membership: watch::Sender<Arc<Membership>>,
+    /// The address from which each member has last called, if moves are followed.
+    callers: Mutex<Option<BTreeMap<u64, IpAddr>>>,
 }
 
 #[derive(Debug, Default)]
@@ -49,8 +52,18 @@ impl Peers {
             store: watch::Sender::default(),
             links: Mutex::default(),
             membership: watch::Sender::default(),
+            callers: Mutex::default(),
         };
         Self { inner: Arc::new(inner) }
+    }
+
+    /// Also dials a member at the address from which it has called, when its recorded address does
+    /// not answer. Members that have moved can then form the quorum that records their addresses.
+    ///
+    /// Use it only with verified certificates: the member's must name the new address.
+    #[doc(hidden)]
+    pub fn follow_moves(&self) {
+        lock(&self.inner.callers).get_or_insert_default();
     }
 
     /// Begins to speak with the others on behalf of `store`, whose network this is. Those who call
@@ -114,11 +127,24 @@ impl Inner {
         Some(Hello { purpose, cluster_id, from, to })
     }
 
-    /// The member's addresses.
+    /// Notes the address from which a member has connected.
+    pub(crate) fn note_caller(&self, id: u64, ip: IpAddr) {
+        let is_member = self.membership.borrow().members.contains_key(&id);
+        if is_member && let Some(callers) = lock(&self.callers).as_mut() {
+            callers.insert(id, ip.to_canonical());
+        }
+    }
+
+    /// The member's addresses, the recorded ones first.
     pub(crate) fn addresses(&self, id: u64) -> Vec<Address> {
+        let caller = lock(&self.callers).as_ref().and_then(|callers| callers.get(&id).copied());
         let membership = self.membership.borrow();
-        let urls = membership.members.get(&id).map(|member| member.peer_urls.as_slice());
-        urls.unwrap_or_default().iter().filter_map(|url| Address::parse(url).ok()).collect()
+        let urls = membership.members.get(&id).into_iter().flat_map(|member| &member.peer_urls);
+        let mut addresses = Vec::from_iter(urls.filter_map(|url| Address::parse(url).ok()));
+
+        let moved = caller.and_then(|ip| addresses.first()?.at(ip));
+        addresses.extend(moved.filter(|moved| !addresses.contains(moved)));
+        addresses
     }
 }
 

@@ -117,6 +117,7 @@ impl Enrollment {
                 ca: self.ca.current().trust.ca.clone(),
             }),
             ("GET", ["join", "servers"]) => servers(server, request).await,
+            ("GET", ["join", "generation"]) => self.generation(request),
             ("POST", ["join", "trust", id]) => self.await_other_trust(server, request, id).await,
             ("POST", ["join", "node"]) => self.join_node(server, request).await,
             ("POST", ["join", "server"]) => self.join_server(server, decode(request)?).await,
@@ -130,6 +131,13 @@ impl Enrollment {
             _ => return Ok(None),
         };
         answer.map(Some)
+    }
+
+    /// Returns the embedded store's generation: its cluster ID, which each restore replaces.
+    fn generation(&self, request: &RouteRequest) -> Result<Value> {
+        require_authentication(request)?;
+        let id = self.options.member.as_ref().map(|member| member.store().membership().cluster_id);
+        Ok(json!({"generation": id.map(|id| format!("{id:x}"))}))
     }
 
     /// Records the ID that a node reports, and returns the cluster's once that differs.
@@ -146,6 +154,11 @@ impl Enrollment {
             return Err(ApiError::bad_request("the ID is too long"));
         }
         self.authorities(server).await?;
+        // The store was restored from before this node joined. An ID that is not its own makes it
+        // renew its certificates, which claims its name again. Without that, nothing revokes them.
+        if !nodes::is_claimed(server.storage(), node) {
+            return Ok(json!({"id": "unclaimed"}));
+        }
         ca::agents::report(server.storage(), node, id).await?;
 
         let mut authorities = self.ca.subscribe();
@@ -319,9 +332,7 @@ fn tokens<'a>(server: &'a Server, authorities: &'a Authorities) -> TokenRecords<
 
 /// Returns the URLs of the servers, once they differ from those in the query.
 async fn servers(server: &Server, request: &RouteRequest) -> Result<Value> {
-    if !request.user.groups.iter().any(|group| group == "system:authenticated") {
-        return Err(ApiError::new(401, "Unauthorized", "Unauthorized"));
-    }
+    require_authentication(request)?;
     let mut urls = server.server_urls();
     let changed = urls.wait_for(|urls| crate::joiner::known_query(urls) != request.query);
     tokio::select! {
@@ -329,6 +340,13 @@ async fn servers(server: &Server, request: &RouteRequest) -> Result<Value> {
         () = server.stopped() => {}
     }
     Ok(json!({"servers": *urls.borrow()}))
+}
+
+fn require_authentication(request: &RouteRequest) -> Result<()> {
+    match request.user.groups.iter().any(|group| group == "system:authenticated") {
+        true => Ok(()),
+        false => Err(ApiError::new(401, "Unauthorized", "Unauthorized")),
+    }
 }
 
 pub(crate) fn conflict(message: impl Into<String>) -> ApiError {

@@ -10,6 +10,7 @@
 //! # Ok::<(), isopod_kube_join::JoinError>(())
 //! ```
 
+mod address;
 #[doc(hidden)]
 pub mod ca;
 mod enrollment;
@@ -20,6 +21,8 @@ mod protocol;
 mod token;
 mod token_records;
 
+#[doc(hidden)]
+pub use address::choose_address;
 pub use enrollment::{Enrollment, EnrollmentOptions};
 #[doc(hidden)]
 pub use joiner::wait_for_other_trust;

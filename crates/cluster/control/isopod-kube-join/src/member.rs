@@ -4,6 +4,7 @@
 //! themselves once they have caught up, so a join that fails halfway never costs the quorum. Peers
 //! have a CA of their own.
 
+use std::convert::Infallible;
 use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
@@ -18,6 +19,7 @@ use serde_json::Value;
 use tokio::net::TcpStream;
 use tokio::time::{sleep, timeout};
 
+use crate::address::{Standing, may_record, peer_address, peer_urls};
 use crate::enrollment::conflict;
 use crate::protocol::{MoveRequest, Proven, ServerRequest};
 use crate::token::{self, Side};
@@ -25,6 +27,8 @@ use crate::{CA, Cluster, JoinError, PEER_CA, PEER_CA_KEY, Result, read_file, sha
 
 const STEP_INTERVAL: Duration = Duration::from_millis(50);
 const REPORT_INTERVAL: Duration = Duration::from_secs(10);
+/// The time between two checks that the group can reach this member.
+const ANNOUNCE_INTERVAL: Duration = Duration::from_secs(2);
 const DIAL_TIMEOUT: Duration = Duration::from_secs(3);
 const STEP_ASIDE_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -98,6 +102,7 @@ impl Member {
             revoked: None,
         })?;
         let peers = Peers::new(tokio::runtime::Handle::current(), tls);
+        peers.follow_moves();
         let mut config = StoreConfig {
             name: options.name.clone(),
             client_urls: vec![options.api_url.clone()],
@@ -129,7 +134,29 @@ impl Member {
 
     /// Waits until the group has a leader, and knows this member's present name and addresses.
     pub async fn settle(&self) -> Result<()> {
-        self.retry(async || self.introduce().await).await
+        tokio::select! {
+            outcome = self.retry(async || self.introduce().await) => outcome,
+            never = self.stay_reachable() => match never {},
+        }
+    }
+
+    /// Announces this member's address whenever the group has another, or no leader is heard.
+    #[doc(hidden)]
+    pub async fn stay_reachable(&self) -> Infallible {
+        loop {
+            sleep(ANNOUNCE_INTERVAL).await;
+            let Some(address) = *isopod_base::lock(&self.listening) else { continue };
+            match self.standing(address) {
+                Standing::Moved => drop(self.record_move(address).await),
+                Standing::Unheard => self.announce(address).await,
+                Standing::Recorded | Standing::Unroutable => {}
+            }
+        }
+    }
+
+    fn standing(&self, address: SocketAddr) -> Standing {
+        let has_leader = self.store.status().leader != 0;
+        Standing::of(self.store.member_id(), address, &self.store.membership(), has_leader)
     }
 
     /// Makes a learner a voter. Call it once nothing else can keep the server from starting.
@@ -202,14 +229,19 @@ impl Member {
     async fn introduce(&self) -> Result<()> {
         // The members are known only as the log is replayed, so they are read after each wait.
         let is_ready = matches!(timeout(STEP_INTERVAL, self.store.wait_ready()).await, Ok(Ok(())));
-        let (id, membership) = (self.store.member_id(), self.store.membership());
+        let membership = self.store.membership();
         if membership.members.len() > 1 {
             let address = self.listen(None)?;
-            if membership.members.get(&id).is_some_and(|own| own.peer_urls != peer_urls(address)) {
-                self.announce(address, &membership).await;
-                return Err(JoinError::Unavailable(format!(
-                    "this server moved to {address}, and a quorum of the others must record that"
-                )));
+            match self.standing(address) {
+                Standing::Unroutable => {
+                    return Err(JoinError::Unavailable(format!(
+                        "this machine has only the address {}, at which they cannot reach it; it \
+                         needs a default route, or --node-ip",
+                        address.ip()
+                    )));
+                }
+                Standing::Moved => self.record_move(address).await?,
+                Standing::Recorded | Standing::Unheard => {}
             }
         }
         if !membership.removed.is_empty() {
@@ -238,9 +270,30 @@ impl Member {
         Ok(*listening.insert(port.address))
     }
 
-    /// Reports a new address through the others' APIs, because the leader still calls the old one.
-    async fn announce(&self, peer: SocketAddr, membership: &Membership) {
+    /// Makes one attempt to have the group record a new address.
+    async fn record_move(&self, address: SocketAddr) -> Result<()> {
+        if self.store.status().leader != 0 {
+            let update = self.store.member_update(self.store.member_id(), peer_urls(address));
+            match timeout(DIAL_TIMEOUT, update).await {
+                Ok(Ok(())) => return Ok(()),
+                // Two members that have swapped addresses each wait for the other's to be free. The
+                // leader reaches this one all the same.
+                Ok(Err(StoreError::PeerUrlExists)) => return Ok(()),
+                Ok(Err(error)) => tracing::debug!(%error, "cannot record the new address"),
+                Err(_) => tracing::debug!("recording the new address has timed out"),
+            }
+        }
+
+        self.announce(address).await;
+        Err(JoinError::Unavailable(format!(
+            "this server moved to {address}, and a quorum of the servers must record that"
+        )))
+    }
+
+    /// Reports the address through the others' APIs, because the leader may call another.
+    async fn announce(&self, peer: SocketAddr) {
         let member = self.store.member_id();
+        let membership = self.store.membership();
         let others = membership.members.values().filter(|other| other.id != member);
         for url in others.flat_map(|other| &other.client_urls) {
             // A witness learns of no rotation of the CA, so the server names its own. The proof
@@ -276,6 +329,16 @@ impl Member {
             return Err(ApiError::new(401, "Unauthorized", "Unauthorized"));
         }
         let MoveRequest { member, peer } = request.content;
+        let membership = self.store.membership();
+        if !may_record(peer, &membership) {
+            return Err(unavailable(format!("the other servers cannot reach {peer}")));
+        }
+        // A member that hears no leader announces itself again and again.
+        if membership.members.get(&member).is_some_and(|known| known.peer_urls == peer_urls(peer)) {
+            return Ok(());
+        }
+
+        tracing::info!(member = format!("{member:x}"), %peer, "a server has a new address");
         self.store.member_update(member, peer_urls(peer)).await.map_err(unavailable)
     }
 
@@ -308,8 +371,7 @@ impl Member {
         }
         // The group takes one learner at a time, so one that has given up must not stay.
         if let Some(learner) = members.iter().find(|member| member.learner) {
-            let address =
-                learner.peer_urls.iter().find_map(|url| url.strip_prefix("https://")?.parse().ok());
+            let address = learner.peer_urls.iter().find_map(|url| peer_address(url));
             if let Some(address) = address.filter(|address| *address != peer)
                 && is_open(address).await
             {
@@ -349,10 +411,6 @@ fn check_newcomer(
 
 async fn is_open(address: SocketAddr) -> bool {
     matches!(timeout(DIAL_TIMEOUT, TcpStream::connect(address)).await, Ok(Ok(_)))
-}
-
-fn peer_urls(address: SocketAddr) -> Vec<String> {
-    vec![format!("https://{address}")]
 }
 
 fn unavailable(cause: impl ToString) -> ApiError {

@@ -46,6 +46,10 @@ pub(crate) fn check_name(name: &str) -> Result<(), ApiError> {
     }
 }
 
+pub(crate) fn is_claimed(storage: &Storage, name: &str) -> bool {
+    storage.get(&Key::new(NODE_PASSWORDS, "", name)).is_some()
+}
+
 /// Gives a name to the machine with this password, or refuses it.
 pub(crate) async fn claim(
     storage: &Storage,

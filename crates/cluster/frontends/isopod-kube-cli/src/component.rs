@@ -9,7 +9,7 @@ use isopod_daemon::signals;
 use isopod_kube_client::{Client, Config};
 
 use crate::process::{self, addresses};
-use crate::{host, supervisor};
+use crate::{host, identity, supervisor};
 
 /// A component's result.
 pub(crate) type Outcome = Result<(), Box<dyn std::error::Error + Send + Sync>>;
@@ -29,7 +29,7 @@ pub(crate) const NODE_FLAGS: &[Flag] = &[
     text("flannel-iface", ' ', "Interface for traffic between nodes; sets the default --node-ip"),
     list("node-ip", 'i', "IP addresses of this host (default: that of the default route)")
         .named("ip"),
-    text("node-name", ' ', "Name of this node (default: the host name)"),
+    text("node-name", ' ', "Name of this node (default: its earlier name, or the host name)"),
     text("resolv-conf", ' ', "Resolver configuration to use in place of the host's"),
 ];
 
@@ -86,8 +86,11 @@ pub(crate) fn node_ips(flags: &Parsed) -> Result<Vec<IpAddr>> {
     if let Some(interface) = flags.get("flannel-iface") {
         return crate::network::addresses_on(interface, given);
     }
-    let default = || vec![host::advertise_address(std::net::Ipv4Addr::UNSPECIFIED.into())];
-    Ok(if given.is_empty() { default() } else { given })
+    if !given.is_empty() {
+        return Ok(given);
+    }
+    let confirmed = identity::confirmed_address(flags)?;
+    Ok(vec![isopod_kube_join::choose_address(confirmed, host::address_of_default_route())])
 }
 
 pub(crate) fn cluster_dns(flags: &Parsed) -> Result<Vec<IpAddr>> {

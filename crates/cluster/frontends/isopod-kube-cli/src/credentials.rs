@@ -109,9 +109,13 @@ impl Credentials<'_> {
 
     /// Renews all certificates before they expire and when the CAs change, and keeps the
     /// kubeconfigs' servers current. Everything that uses them follows their files. It does not return.
-    pub(crate) async fn maintain(&self, server: &Server, enrollment: &Enrollment) -> Error {
-        let (mut urls, mut renewal) =
-            (server.server_urls(), Renewal::of_new_certificates(self.lifetime));
+    pub(crate) async fn maintain(
+        &self,
+        server: &Server,
+        enrollment: &Enrollment,
+        mut renewal: Renewal,
+    ) -> Error {
+        let mut urls = server.server_urls();
         let mut cas = self.ca.subscribe();
         let mut attempted = self.ca.installed();
         loop {

@@ -1,6 +1,8 @@
 //! Defaults that depend on the host.
 
-use std::net::{IpAddr, Ipv4Addr};
+use std::net::{IpAddr, Ipv4Addr, UdpSocket};
+
+const DISCARD_PORT: u16 = 9;
 
 pub(crate) fn is_host_name(name: &str) -> bool {
     name.split('.').all(|label| {
@@ -19,10 +21,22 @@ pub(crate) fn advertise_address(bind: IpAddr) -> IpAddr {
     if !bind.is_unspecified() {
         return bind;
     }
+    address_of_default_route().unwrap_or(Ipv4Addr::LOCALHOST.into())
+}
+
+/// Returns the address of the interface with the default IPv4 route.
+pub(crate) fn address_of_default_route() -> Option<IpAddr> {
     let read = |name| std::fs::read_to_string(format!("/proc/net/{name}")).unwrap_or_default();
     let floating = isopod_kube_overlay::floating::held().unwrap_or_default();
-    let own = default_route_address(&read("route"), &read("fib_trie"), &floating);
-    own.unwrap_or(Ipv4Addr::LOCALHOST).into()
+    default_route_address(&read("route"), &read("fib_trie"), &floating).map(IpAddr::from)
+}
+
+/// Returns whether the machine has an address, and that is not loopback.
+pub(crate) fn has_address(address: IpAddr) -> bool {
+    // The kernel refuses a foreign source in `connect`, even where `ip_nonlocal_bind` lets `bind`
+    // pass. Nothing is sent.
+    let is_local = |socket: UdpSocket| socket.connect((address, DISCARD_PORT)).is_ok();
+    !address.is_loopback() && UdpSocket::bind((address, 0)).is_ok_and(is_local)
 }
 
 fn default_route_address(routes: &str, trie: &str, floating: &[IpAddr]) -> Option<Ipv4Addr> {

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use anyhow::{Context, Result, anyhow, ensure};
 use isopod_base::files;
-use isopod_command::{Dialect, Flag, Kind, Parsed, Syntax, text};
+use isopod_command::{Dialect, Flag, Kind, Parsed, Problem, Syntax, text};
 use isopod_http::{Scheme, Url};
 use isopod_kube_join::{Settings, Token};
 
@@ -95,15 +95,36 @@ pub(crate) fn inherit(
     tables: &[&'static [Flag]],
     settings: &Settings,
 ) -> Result<Parsed> {
+    let inherited = |name: &str| {
+        let is_inherited = !flags.given(name) && CLUSTER_FLAGS.contains(&name);
+        settings.get(name).filter(|_| is_inherited).cloned()
+    };
+    replace_values(flags, tables, inherited)
+        .map_err(|problem| anyhow!("this version cannot use the cluster's settings: {problem:?}"))
+}
+
+/// Returns a copy of the flags, in which one of them has `value` if that is given.
+pub(crate) fn with_value(
+    flags: &Parsed,
+    tables: &[&'static [Flag]],
+    flag: &str,
+    value: Option<&str>,
+) -> Result<Parsed> {
+    let replaced = |name: &str| value.filter(|_| name == flag).map(|value| vec![value.to_owned()]);
+    replace_values(flags, tables, replaced).map_err(|problem| anyhow!("--{flag}: {problem:?}"))
+}
+
+fn replace_values(
+    flags: &Parsed,
+    tables: &[&'static [Flag]],
+    replacement: impl Fn(&str) -> Option<Vec<String>>,
+) -> Result<Parsed, Problem> {
     let mut words = Vec::new();
     for name in tables.iter().copied().flatten().map(|flag| flag.long) {
-        let is_inherited = !flags.given(name) && CLUSTER_FLAGS.contains(&name);
-        let values =
-            settings.get(name).filter(|_| is_inherited).map_or(flags.list(name), Vec::as_slice);
+        let values = replacement(name).unwrap_or_else(|| flags.list(name).to_vec());
         words.extend(values.iter().map(|value| format!("--{name}={value}")));
     }
     isopod_command::parse(Syntax::new(Dialect::Pflag), tables, &words, true)
-        .map_err(|problem| anyhow!("this version cannot use the cluster's settings: {problem:?}"))
 }
 
 /// Reads a JSON file of format version 1, if it exists.

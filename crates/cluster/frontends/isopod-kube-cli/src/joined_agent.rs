@@ -23,6 +23,7 @@ use rustls::pki_types::pem::PemObject;
 use serde::{Deserialize, Serialize};
 
 use crate::children::{self, NodeProcesses};
+use crate::identity::{self, Evidence};
 use crate::kubeconfig::Access;
 use crate::machine::{self, Machine};
 use crate::renewal::Renewal;
@@ -74,6 +75,7 @@ pub(crate) fn check_absent(data: &Path, is_joining: bool) -> Result<()> {
 }
 
 pub(crate) async fn run(flags: &Parsed) -> Result<()> {
+    let flags = &identity::with_node_name(flags, agent::ALL_FLAGS)?;
     let data = process::data_directory(flags)?;
     ensure!(children::has_node(flags) || flags.on("disable-agent"), "a node needs root: use sudo");
     ensure!(
@@ -104,7 +106,9 @@ pub(crate) async fn run(flags: &Parsed) -> Result<()> {
     let (credentials, renewal) = match saved {
         Some(saved) if node.can_use(&saved) => (saved, Renewal::in_seconds(0)),
         saved => {
-            let joined = node.join(saved).await.context("cannot join the cluster")?;
+            let joined = machine::following_address(flags, &node.addresses, node.join(saved)).await;
+            let joined = joined.context("cannot join the cluster")?;
+            identity::confirm(flags, &node.addresses, Evidence::Contact);
             let renewal = joined.renewal();
             (joined, renewal)
         }
@@ -125,7 +129,7 @@ pub(crate) async fn run(flags: &Parsed) -> Result<()> {
         Machine { client: &client, flags, data: &data, role: Role::Agent, store: None, addresses };
     let work = process::until_signal(async {
         tokio::select! {
-            error = node.maintain(credentials, renewal, &client) => error,
+            error = node.maintain(credentials, renewal, &client, flags) => error,
             error = machine.run() => error,
         }
     })?;
@@ -293,6 +297,7 @@ impl Node<'_> {
         mut credentials: Credentials,
         mut renewal: Renewal,
         client: &Client,
+        flags: &Parsed,
     ) -> Error {
         let (settings, mut reported) = (credentials.grant.settings.clone(), String::new());
         // The ID to report. There is none while the files are behind the cluster's CAs.
@@ -312,6 +317,7 @@ impl Node<'_> {
                 () = renewal.due() => match self.renew(&credentials).await {
                     Ok(renewed) => {
                         (renewal, credentials, reported) = (renewed.renewal(), renewed, String::new());
+                        identity::confirm(flags, &self.addresses, Evidence::Contact);
                         tracing::info!("renewed the node's certificates");
                     }
                     Err(error) => {

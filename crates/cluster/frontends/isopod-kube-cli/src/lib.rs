@@ -24,6 +24,7 @@ mod floating_address;
 mod handover;
 mod history;
 mod host;
+mod identity;
 mod image_holds;
 mod image_imports;
 mod join;

@@ -1,6 +1,6 @@
 //! The work that the supervisor of every server and joined agent does for its machine.
 
-use std::net::{IpAddr, UdpSocket};
+use std::net::IpAddr;
 use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::Command;
@@ -16,7 +16,7 @@ use serde_json::json;
 use tokio::sync::Notify;
 use tokio::time::sleep;
 
-use crate::component;
+use crate::{component, host, identity};
 
 const ADDRESS_POLL: Duration = Duration::from_secs(2);
 const RETRY_DELAY: Duration = Duration::from_secs(1);
@@ -99,24 +99,49 @@ impl Machine<'_> {
     }
 }
 
-/// Restarts the supervisor once the machine has lost its address and has another.
+/// Restarts the supervisor once the machine has a better address than those that it started with.
 pub(crate) async fn follow_address(flags: &Parsed, addresses: &[IpAddr]) -> Error {
-    // Binding is a cheap test of whether the machine still has an address.
-    let is_usable = |ip: &IpAddr| !ip.is_loopback() && UdpSocket::bind((*ip, 0)).is_ok();
-    if flags.given("node-ip") {
-        return std::future::pending().await;
-    }
     loop {
         sleep(ADDRESS_POLL).await;
-        if addresses.iter().all(is_usable) {
-            continue;
-        }
-        let present = component::node_ips(flags).unwrap_or_default();
-        if present != addresses && present.first().is_some_and(is_usable) {
-            tracing::info!("the machine's address is now {}; restarting", present[0]);
-            return restart();
+        if let Some(error) = restart_if_moved(flags, addresses) {
+            return error;
         }
     }
+}
+
+/// Awaits a step of the start that needs other machines, and follows the address meanwhile.
+pub(crate) async fn following_address<T>(
+    flags: &Parsed,
+    addresses: &[IpAddr],
+    step: impl Future<Output = Result<T>>,
+) -> Result<T> {
+    tokio::select! {
+        // The network may have come up a moment ago, and the old address have been refused.
+        outcome = step => outcome.map_err(|error| restart_if_moved(flags, addresses).unwrap_or(error)),
+        error = follow_address(flags, addresses) => Err(error),
+    }
+}
+
+/// Returns only if the addresses are still the best, or with the failure of the restart.
+fn restart_if_moved(flags: &Parsed, addresses: &[IpAddr]) -> Option<Error> {
+    let is_held = addresses.iter().copied().all(host::has_address);
+    // An address that is still unconfirmed gives way to a better one.
+    let is_final = || {
+        flags.given("flannel-iface")
+            || identity::confirmed_address(flags).ok().flatten() == addresses.first().copied()
+    };
+    if flags.given("node-ip") || is_held && is_final() {
+        return None;
+    }
+
+    // An interface that is missing may come later.
+    let present = component::node_ips(flags).ok()?;
+    let first = *present.first()?;
+    if present == addresses || !host::has_address(first) {
+        return None;
+    }
+    tracing::info!("the machine's address is now {first}; restarting");
+    Some(restart())
 }
 
 /// Replaces this process with a new run of the same command, and returns only if that fails. The

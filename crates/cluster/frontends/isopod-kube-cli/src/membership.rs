@@ -4,7 +4,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
 use std::time::Duration;
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Error, Result, bail, ensure};
 use isopod_base::{Digest, files};
 use isopod_command::{Flag, Parsed, boolean, list, text, typed};
 use isopod_kube_apiserver::Server;
@@ -15,6 +15,7 @@ use isopod_kube_join::{
 };
 use serde::{Deserialize, Serialize};
 
+use crate::identity::{self, Evidence};
 use crate::pki::{self, Pki};
 use crate::renewal::Renewal;
 use crate::{children, component, join, machine, outage, process};
@@ -139,19 +140,47 @@ impl Membership<'_> {
                 self.check_own_token(&ca::known_hashes(&options.directory)?)?;
             }
         }
-        self.issue_peer_certificate()?;
+        let renewal = self.issue_peer_certificate()?;
         let (port, membership) = joins.unzip();
         let member = Member::open(options, port.zip(membership.as_deref()))?;
-        member.settle().await?;
+        tokio::select! {
+            settled = member.settle() => settled?,
+            error = self.renew_peer_certificate(renewal) => return Err(error),
+        }
         Ok(member)
     }
 
-    /// Writes the certificate that the member shows to its peers, and returns its lifetime.
-    pub(crate) fn issue_peer_certificate(&self) -> Result<Duration> {
+    /// Makes a learner a voter.
+    pub(crate) async fn promote(&self, member: &Member, renewal: Renewal) -> Result<()> {
+        tokio::select! {
+            biased;
+            promoted = member.promote() => Ok(promoted?),
+            error = self.renew_peer_certificate(renewal) => Err(error),
+            never = member.stay_reachable() => match never {},
+        }
+    }
+
+    /// Keeps the peer certificate valid, also when the clock is corrected. The others refuse one
+    /// that was issued by a wrong clock, so this cannot wait for a quorum.
+    async fn renew_peer_certificate(&self, mut renewal: Renewal) -> Error {
+        loop {
+            renewal.due().await;
+            match self.issue_peer_certificate() {
+                Ok(next) => renewal = next,
+                Err(error) => return error,
+            }
+            tracing::info!("renewed the peer certificate");
+        }
+    }
+
+    /// Writes the certificate that the member shows to its peers, and returns its renewal.
+    pub(crate) fn issue_peer_certificate(&self) -> Result<Renewal> {
         let lifetime = pki::lifetime(&self.inherited_flags()?)?;
+        // Planned first, so that a step of the clock in between is noticed.
+        let renewal = Renewal::of_new_certificates(lifetime);
         let pki = Pki::open(&self.data.join("server/pki/peer"))?.with_lifetime(lifetime);
         pki.issue_peer(&component::machine_name(self.flags)?, self.address)?;
-        Ok(lifetime)
+        Ok(renewal)
     }
 
     async fn join(&self, url: &str, peer: Option<SocketAddr>) -> Result<ServerGrant> {
@@ -279,20 +308,22 @@ impl Membership<'_> {
     }
 
     /// Runs a witness, which serves no API and has no children.
-    pub(crate) async fn run_witness(&self) -> Result<()> {
-        let addresses = component::node_ips(self.flags)?;
-        let member = self.open_member().await?;
-        member.promote().await?;
-        let renew = async || -> Result<()> {
-            loop {
-                Renewal::of_new_certificates(self.issue_peer_certificate()?).due().await;
-            }
+    pub(crate) async fn run_witness(&self, addresses: &[IpAddr]) -> Result<()> {
+        let start = async {
+            let member = self.open_member().await?;
+            let renewal = self.issue_peer_certificate()?;
+            self.promote(&member, renewal).await?;
+            Ok((member, renewal))
         };
+        let (member, renewal) = machine::following_address(self.flags, addresses, start).await?;
+        identity::confirm(self.flags, addresses, Evidence::Contact);
+
         let work = process::until_signal(async {
             tokio::select! {
                 error = member.failed() => error.into(),
-                error = machine::follow_address(self.flags, &addresses) => error,
-                Err(error) = renew() => error,
+                never = member.stay_reachable() => match never {},
+                error = machine::follow_address(self.flags, addresses) => error,
+                error = self.renew_peer_certificate(renewal) => error,
             }
         })?;
         tracing::info!("voting as a witness");

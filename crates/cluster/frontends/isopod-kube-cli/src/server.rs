@@ -13,11 +13,13 @@ use isopod_kube_storage::{Embedded, Storage, StorageError};
 
 use crate::access_flags::AccessFlags;
 use crate::credentials::{Credentials, FOREIGN_DATASTORE, OWN_KUBECONFIG};
-use crate::machine::Machine;
+use crate::identity::{self, Evidence};
+use crate::machine::{self, Machine};
 use crate::membership::{self, Membership};
 use crate::operations::service;
 use crate::pki::{self, Pki};
 use crate::process::{self, addresses, split};
+use crate::renewal::Renewal;
 use crate::supervisor::{self, Supervisor};
 use crate::{
     Action, agent, children, component, control, host, join, joined_agent, k3s, kubeconfig,
@@ -107,6 +109,7 @@ pub(crate) static COMMAND: Action = Action {
 };
 
 async fn run(flags: &Parsed) -> Result<()> {
+    let flags = &identity::with_node_name(flags, FLAGS)?;
     let outcome = start(flags).await;
     let is_removed =
         |error: &anyhow::Error| matches!(error.downcast_ref(), Some(JoinError::Removed(_)));
@@ -120,6 +123,8 @@ async fn run(flags: &Parsed) -> Result<()> {
 
 async fn start(flags: &Parsed) -> Result<()> {
     let bind = process::bind_address(flags, "https-listen-port", 6443)?;
+    // This is read first, so that an address which arrives during the start causes a restart.
+    let node_ips = component::node_ips(flags)?;
     // Mistakes are reported before anything is joined or written.
     let (address, mode) = (config(flags, bind)?.advertise_address, kubeconfig_mode(flags)?);
     pki::lifetime(flags)?;
@@ -133,7 +138,7 @@ async fn start(flags: &Parsed) -> Result<()> {
     if children::has_node(flags) && !flags.on("witness") {
         agent::check_flags(flags)?;
     }
-    let (data, addresses) = (process::data_directory(flags)?, component::node_ips(flags)?);
+    let data = process::data_directory(flags)?;
     let directory = data.join("server");
     ensure!(
         !directory.join("db").exists(),
@@ -144,13 +149,22 @@ async fn start(flags: &Parsed) -> Result<()> {
     pki::create_private_directory(&directory)?;
     let mut membership = Membership { flags, data: &data, address, api_port: 0 };
     if flags.on("witness") && !flags.given("datastore-endpoint") {
-        return membership.run_witness().await;
+        return membership.run_witness(&node_ips).await;
     }
     let listener = process::listen(bind)?;
     membership.api_port = listener.address().port();
-    let (storage, member) = open_storage(&membership).await?;
+    let (storage, member) =
+        machine::following_address(flags, &node_ips, open_storage(&membership)).await?;
+    let has_peers = member.as_ref().is_some_and(|member| member.store().members().len() > 1);
+    let evidence = if has_peers { Evidence::Contact } else { Evidence::Alone };
+    identity::confirm(flags, &node_ips, evidence);
 
     let flags = &membership.inherited_flags()?;
+    // Planned before any certificate is issued, so that no step of the clock goes unnoticed.
+    let renewal = Renewal::of_new_certificates(pki::lifetime(flags)?);
+    if member.is_some() {
+        membership.issue_peer_certificate()?;
+    }
     let mut config = Config { port: membership.api_port, ..config(flags, bind)? };
     let local = if bind.ip().is_unspecified() { Ipv4Addr::LOCALHOST.into() } else { bind.ip() };
     Pki::create(&directory.join("pki"))?;
@@ -183,7 +197,7 @@ async fn start(flags: &Parsed) -> Result<()> {
     let store = member.as_deref().map(Member::store);
     service::serve(&server, store, Arc::clone(&ca), flags, &data)?;
     if let Some(member) = &member {
-        member.promote().await?;
+        machine::following_address(flags, &node_ips, membership.promote(member, renewal)).await?;
     }
 
     if !children::has_node(flags) && !flags.on("disable-agent") {
@@ -197,12 +211,19 @@ async fn start(flags: &Parsed) -> Result<()> {
     let own = isopod_kube_client::Config::load(Some(&directory.join(OWN_KUBECONFIG)), None)?;
     let client = Client::new(&own, "isopod-server")?;
     service::start_transfers(&client, flags, &data)?;
-    let machine =
-        Machine { client: &client, flags, data: &data, role: Role::Server, store, addresses };
+    let machine = Machine {
+        client: &client,
+        flags,
+        data: &data,
+        role: Role::Server,
+        store,
+        addresses: node_ips,
+    };
     let end = process::until_signal(async {
         tokio::select! {
             Some(error) = async { Some(member.as_ref()?.failed().await) } => error.into(),
-            error = credentials.maintain(&server, &enrollment) => error,
+            Some(never) = async { Some(member.as_ref()?.stay_reachable().await) } => match never {},
+            error = credentials.maintain(&server, &enrollment, renewal) => error,
             error = machine.run() => error,
         }
     })?;

@@ -1,5 +1,6 @@
 //! The Node object: its registration, its status and its Lease.
 
+mod generation;
 mod machine;
 mod pressure;
 mod replaced;
@@ -104,8 +105,13 @@ pub(crate) async fn report(agent: Arc<Agent>) {
 
     let mut reporter = status::Reporter::default();
     let mut is_registered = false;
+    let mut generation = generation::Generation::default();
     let mut backoff = Backoff::without_jitter(RETRY_FIRST, CHECK_INTERVAL / 5);
     loop {
+        if is_registered && agent.node().is_none() && generation.has_changed(&agent).await {
+            tracing::info!("the cluster was restored from a snapshot that lacks this Node");
+            is_registered = false;
+        }
         // Like the kubelet, the agent registers only when it starts. A Node that came back by itself
         // would have lost its cordon, and would get pods while its machine is being retired.
         if is_registered && agent.node().is_none() {
@@ -124,6 +130,7 @@ pub(crate) async fn report(agent: Arc<Agent>) {
                 known => Arc::new(register(&agent, known.as_deref()).await?),
             };
             is_registered = true;
+            generation.observe(&agent, &node).await?;
             reporter.report(&agent, &node).await
         };
         let result: Result<bool, Error> = result.await;
