@@ -219,6 +219,7 @@ impl Search<'_> {
                 if !agent.images.markers.is_private(&image.id) {
                     agent.images.markers.record(&image.id, None, true)?;
                 }
+                agent.images.markers.record_name(&image.id, &self.reference)?;
                 Ok(true)
             }
             Outcome::Outranked(node) => {
@@ -269,6 +270,9 @@ impl Search<'_> {
 
         let is_new = before.is_none_or(|old| old.id != image.id);
         markers.record(&image.id, login.as_ref(), is_new)?;
+        if is_new {
+            markers.record_name(&image.id, &self.reference)?;
+        }
 
         let millis = |time: Duration| {
             go_duration(Duration::new(time.as_secs(), time.subsec_millis() * 1_000_000))
@@ -359,9 +363,8 @@ pub(crate) async fn collect(agent: &Agent, bytes: u64) -> Result<u64, CallError>
         call(agent.runtime.images().list_images(v1::ListImagesRequest::default())).await?.images
     {
         let Some(last_use) = agent.images.markers.last_use(&image.id) else { continue };
-        // A second tag means that a user of the engine has claimed it.
         if image.pinned
-            || image.repo_tags.len() > 1
+            || agent.images.markers.is_claimed(&image.id, &image.repo_tags)
             || image.repo_digests.iter().chain([&image.id]).any(|name| used.contains(name))
         {
             agent.images.markers.touch(&image.id);

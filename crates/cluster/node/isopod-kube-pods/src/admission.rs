@@ -170,7 +170,7 @@ fn ports_conflict(a: &ContainerPort, b: &ContainerPort) -> bool {
         && (is_wildcard(a) || is_wildcard(b) || a.host_ip == b.host_ip)
 }
 
-fn matches_node(pod: &Pod, node: &ObjectMeta) -> bool {
+pub(crate) fn matches_node(pod: &Pod, node: &ObjectMeta) -> bool {
     let affinity = pod.spec().affinity.as_ref().and_then(|it| it.node_affinity.as_ref());
     let required = affinity.and_then(|it| it.required.as_ref());
     node.labels.includes(&pod.spec().node_selector)

@@ -2,8 +2,10 @@
 
 use std::cmp::Reverse;
 
-use isopod_kube_types::Quantity;
+use isopod_kube_types::core::{Node, PersistentVolume, TaintEffect};
+use isopod_kube_types::{ConditionType, Quantity};
 
+use crate::admission::matches_node;
 use crate::pod::Pod;
 
 /// A measure of what the node has left.
@@ -124,4 +126,26 @@ pub fn eviction_victim(signal: Signal, usage: &[(Pod, u64)]) -> Option<&Pod> {
         (excess <= 0, pod.priority(), Reverse(excess))
     });
     victim.map(|(pod, _)| pod)
+}
+
+/// Returns whether another node could take a pod with these volumes, if it has the room.
+pub fn can_run_on(pod: &Pod, volumes: &[PersistentVolume], other: &Node) -> bool {
+    let is_open =
+        other.status.conditions.is_true(ConditionType::Ready) && !other.spec.unschedulable;
+    let is_tolerated = other.spec.taints.iter().all(|taint| {
+        taint.effect == Some(TaintEffect::PreferNoSchedule)
+            || pod.spec().tolerations.iter().any(|own| own.tolerates(taint))
+    });
+    let is_reachable = |volume: &PersistentVolume| {
+        match volume.spec.node_affinity.as_ref().and_then(|affinity| affinity.required.as_ref()) {
+            Some(selector) => selector.matches(&other.metadata),
+            // Another node would show the pod an empty directory.
+            None => volume.spec.host_path.is_none(),
+        }
+    };
+
+    is_open
+        && is_tolerated
+        && matches_node(pod, &other.metadata)
+        && volumes.iter().all(is_reachable)
 }

@@ -50,7 +50,7 @@ pub mod typed {
     pub use crate::admission::Admission;
     pub use crate::downward::Downward;
     pub use crate::environment::{EnvironmentError, environment_sources};
-    pub use crate::eviction::{InvalidThreshold, eviction_victim};
+    pub use crate::eviction::{InvalidThreshold, can_run_on, eviction_victim};
     pub use crate::id_ranges::{IDS_PER_POD, IdPool, InvalidIdPool};
     pub use crate::observation::{Container, Observation};
     pub use crate::plan::plan;

@@ -14,6 +14,8 @@ const BACKOFF_FIRST: Duration = Duration::from_secs(10);
 const BACKOFF_MAX: Duration = Duration::from_secs(300);
 /// A run of this length resets the back-off.
 const STABLE_RUN: Duration = Duration::from_secs(600);
+/// A container that loses its sandbox sooner than this after its start may have caused that.
+const SANDBOX_LOSS_MIN: Duration = Duration::from_secs(3);
 
 /// One step of a plan. The agent takes the steps in order, then observes and plans again.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -181,6 +183,14 @@ fn container_step(
         // A restart that the container did not cause needs no back-off.
         State::Exited if changed || (run.health.replace && run.health.failed.is_none()) => {
             start(run.attempt + 1, 0)
+        }
+        // It has ended with its sandbox, as in a reboot.
+        State::Exited if in_old_sandbox && run.started_at.elapsed_at(now) >= SANDBOX_LOSS_MIN => {
+            start(run.attempt + 1, 0)
+        }
+        // The clock has gone back, and the delay would last until it has caught up.
+        State::Exited if now.elapsed_at(run.finished_at) > BACKOFF_FIRST => {
+            start(run.attempt + 1, run.crashes + 1)
         }
         State::Exited => {
             let stable = run.started_at.nanos() > 0

@@ -1,7 +1,7 @@
 //! A file for each image that the agent has pulled or copied, with the time of its last use.
 //!
 //! The file of a private image lists a hash of each login that has pulled it, one in a line. That
-//! of any other image is empty.
+//! of any other image is empty. A second file lists the names under which the agent got the image.
 
 use std::fs;
 use std::io::{self, Write};
@@ -10,6 +10,8 @@ use std::time::SystemTime;
 
 use isopod_base::Digest;
 use isopod_cri::v1::AuthConfig;
+
+use super::reference::{repository, split};
 
 pub(super) struct Markers(pub(super) PathBuf);
 
@@ -31,6 +33,32 @@ impl Markers {
 
     pub(super) fn remove(&self, id: &str) {
         crate::remove_file(&self.path(id));
+        crate::remove_file(&self.names_path(id));
+    }
+
+    fn names_path(&self, id: &str) -> PathBuf {
+        self.path(id).with_extension("names-v1")
+    }
+
+    /// Records that the agent has given an image a name that it did not have.
+    pub(super) fn record_name(&self, id: &str, reference: &str) -> io::Result<()> {
+        if self.has_name(id, reference) {
+            return Ok(());
+        }
+        fs::create_dir_all(&self.0)?;
+        let mut file = fs::File::options().create(true).append(true).open(self.names_path(id))?;
+        writeln!(file, "{}", full_name(reference))
+    }
+
+    /// Returns whether a user of the engine has claimed an image, by giving it a further tag.
+    pub(super) fn is_claimed(&self, id: &str, tags: &[String]) -> bool {
+        // An earlier release recorded no names, so a sole tag is taken for the agent's.
+        tags.len() > 1 && !tags.iter().all(|tag| self.has_name(id, tag))
+    }
+
+    fn has_name(&self, id: &str, reference: &str) -> bool {
+        let name = full_name(reference);
+        fs::read_to_string(self.names_path(id)).is_ok_and(|text| text.lines().any(|it| it == name))
     }
 
     /// Records that a login, or nobody in particular, obtained an image. `is_new` says that the
@@ -73,6 +101,13 @@ impl Markers {
     }
 }
 
+/// Returns a reference with its registry and its tag, and without its digest.
+fn full_name(reference: &str) -> String {
+    let (_, suffix) = split(reference);
+    let tag = suffix.split('@').next().unwrap_or_default();
+    format!("{}{tag}", repository(reference))
+}
+
 fn hash(id: &str, login: &AuthConfig) -> String {
     let mut identity = format!("{id}\0{}\0{}", login.username, login.password);
     // A login without tokens keeps the hash that earlier releases stored.
@@ -85,6 +120,20 @@ fn hash(id: &str, login: &AuthConfig) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_image_is_the_agents_while_it_has_pulled_all_of_its_tags() {
+        let directory = tempfile::tempdir().unwrap();
+        let markers = Markers(directory.path().into());
+        let tags = ["docker.io/library/web:c1", "web:c2", "web:mine"].map(String::from);
+        markers.record_name("sha256:a", "web:c1").unwrap();
+        markers.record_name("sha256:a", "docker.io/library/web:c2@sha256:b").unwrap();
+
+        assert!(!markers.is_claimed("sha256:a", &tags[..2]));
+        assert!(markers.is_claimed("sha256:a", &tags));
+        markers.remove("sha256:a");
+        assert!(markers.is_claimed("sha256:a", &tags[..2]));
+    }
 
     #[test]
     fn a_login_is_known_by_its_password_or_its_token() {

@@ -5,16 +5,17 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use isopod_base::lock;
-use isopod_kube_pods::typed::{ContainerSpec, Pod, Reason, Signal, eviction_victim};
-use isopod_kube_types::core::{EventType, Volume};
+use isopod_kube_client::{Key, Resource};
+use isopod_kube_pods::typed::{ContainerSpec, Pod, Reason, Signal, can_run_on, eviction_victim};
+use isopod_kube_types::core::{EventType, PersistentVolume, PersistentVolumeClaim, Volume};
 use isopod_kube_types::{Meta, Quantity};
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
-use super::{FileSystem, machine, meminfo};
+use super::{FileSystem, PROJECT_LABEL, machine, meminfo};
 use crate::agent::Agent;
 use crate::stats::{self, PodUsage};
 use crate::worker::Worker;
-use crate::{describe, images, logs};
+use crate::{api, describe, images, logs};
 
 const INTERVAL: Duration = Duration::from_secs(10);
 const IMAGE_GC_INTERVAL: Duration = Duration::from_secs(300);
@@ -128,7 +129,9 @@ async fn evict_one(agent: &Agent, shortage: &Shortage) {
             }
             _ => PodUsage::measure(&worker, &containers).await.total().inodes,
         };
-        usage.push((pod, used));
+        if is_worth_evicting(agent, shortage, &pod, used).await {
+            usage.push((pod, used));
+        }
     }
 
     if let Some(worker) = eviction_victim(signal, &usage).and_then(|pod| agent.worker(pod.uid())) {
@@ -142,10 +145,51 @@ async fn evict_one(agent: &Agent, shortage: &Shortage) {
     }
 }
 
+/// Spares a pod that could run nowhere else when the disk is short. The node's taint would keep its
+/// successor pending, so the eviction would be an outage that lasts until someone frees space.
+///
+/// The exception is a pod whose own files are the shortage, since it can then start here again. A
+/// project's pod is spared even then, as it is on the engine.
+async fn is_worth_evicting(agent: &Agent, shortage: &Shortage, pod: &Pod, used: u64) -> bool {
+    // Without peers this is another cluster's node, which evicts as the kubelet does.
+    let is_disk = shortage.signal.condition() == "DiskPressure";
+    let Some(peers) = agent.peers.as_ref().filter(|_| is_disk) else { return true };
+    if pod.label(PROJECT_LABEL).is_none() && used >= shortage.minimum - shortage.available {
+        return true;
+    }
+
+    let volumes = match timeout(INTERVAL, persistent_volumes(agent, pod)).await {
+        Ok(Ok(volumes)) => volumes,
+        // Without the API, nothing would replace the pod either.
+        Ok(Err(error)) => {
+            tracing::debug!(pod = pod.describe(), "cannot read the pod's volumes: {error}");
+            return false;
+        }
+        Err(_) => return false,
+    };
+    let nodes = peers.nodes().await;
+    let mut others = nodes.iter().filter(|node| node.name() != agent.options.node_name);
+    others.any(|node| can_run_on(pod, &volumes, node))
+}
+
+/// Returns the volumes that a pod's successor would need. An ephemeral one goes with the pod.
+async fn persistent_volumes(agent: &Agent, pod: &Pod) -> Result<Vec<PersistentVolume>, api::Error> {
+    let mut volumes = Vec::new();
+    for source in pod.spec().volumes.iter().filter_map(|it| it.persistent_volume_claim.as_ref()) {
+        let key = Key::new(pod.namespace(), &source.claim_name);
+        let claim: PersistentVolumeClaim =
+            api::get(&agent.client, &Resource::PERSISTENT_VOLUME_CLAIMS, &key).await?;
+
+        let key = Key::new("", &claim.spec.volume_name);
+        volumes.push(api::get(&agent.client, &Resource::PERSISTENT_VOLUMES, &key).await?);
+    }
+    Ok(volumes)
+}
+
 async fn evict(worker: &Worker, message: String, disrupted: bool) {
     worker.warning("", "Evicted", &message);
     let evicted = worker.evict(Reason::new("Evicted", message), EVICTION_GRACE_S, disrupted);
-    if tokio::time::timeout(INTERVAL * 3, evicted).await.is_err() {
+    if timeout(INTERVAL * 3, evicted).await.is_err() {
         tracing::warn!(parent: &worker.span, "the evicted pod has not stopped yet");
     }
 }

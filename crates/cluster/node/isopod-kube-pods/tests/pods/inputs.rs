@@ -342,3 +342,32 @@ fn a_pod_gets_the_lowest_range_that_nobody_has() {
     }
     assert_eq!(IdPool::parse("kubelet:65536:65536", ""), Err(InvalidIdPool));
 }
+
+#[test]
+fn a_pod_can_run_on_an_open_node_that_has_its_volumes() {
+    let on = |name: &str| {
+        let rule = json!({"key": "kubernetes.io/hostname", "operator": "In", "values": [name]});
+        json!({"nodeAffinity": {"required": {"nodeSelectorTerms": [{"matchExpressions": [rule]}]}}})
+    };
+    let taint = json!({"taints": [{"key": "full", "effect": "NoSchedule"}]});
+    let tolerant = json!({"tolerations": [{"operator": "Exists"}]});
+
+    for (spec, volume, node_spec, ready, expected) in [
+        (json!({}), json!({"nfs": {}}), json!({}), "True", true),
+        (json!({}), on("b"), json!({}), "True", true),
+        (json!({}), on("a"), json!({}), "True", false),
+        (json!({}), json!({"hostPath": {"path": "/data"}}), json!({}), "True", false),
+        (json!({"nodeSelector": {"disk": "ssd"}}), json!({}), json!({}), "True", false),
+        (json!({}), json!({}), json!({}), "Unknown", false),
+        (json!({}), json!({}), json!({"unschedulable": true}), "True", false),
+        (json!({}), json!({}), taint.clone(), "True", false),
+        (tolerant, json!({}), taint, "True", true),
+    ] {
+        let case = format!("{spec} {volume} {node_spec} {ready}");
+        let node =
+            typed(json!({"metadata": {"name": "b", "labels": {"kubernetes.io/hostname": "b"}},
+            "spec": node_spec, "status": {"conditions": [{"type": "Ready", "status": ready}]}}));
+        let volumes = [typed(json!({"spec": volume}))];
+        assert_eq!(can_run_on(&pod(spec), &volumes, &node), expected, "{case}");
+    }
+}
