@@ -133,7 +133,9 @@ pub(crate) fn report(all: &[Process]) -> Report {
     );
     status["pods"] = json!({"ready": ready, "total": pods});
 
+    let advice = Vec::from_iter(items(&status["advice"]).iter().map(|it| text(it).to_owned()));
     let mut report = Report::running("cluster", summary, faults, status);
+    report.notes.extend(advice);
     report.directories.push(data_directory(server));
     if servers == 2 {
         report.notes.push("two servers stop when either fails: isopod cluster add".to_owned());

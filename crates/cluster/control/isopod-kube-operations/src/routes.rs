@@ -25,6 +25,8 @@ pub const PREFIX: &str = "/v1-isopod/";
 /// The start of the paths, after [`PREFIX`], whose callers are checked here.
 pub const MACHINE_ROUTES: &str = "machine/";
 pub(crate) const MEMBERS: &str = "members";
+/// The route at which a server gives its own name.
+pub(crate) const SERVER_NAME: &str = "server-name";
 
 pub(crate) const LEASES: &str = "leases.coordination.k8s.io";
 const QUORUM_TIMEOUT: Duration = Duration::from_secs(3);
@@ -77,6 +79,7 @@ impl Routes {
         let path: Vec<&str> = request.path.split('/').collect();
         Some(match (request.method, &path[..]) {
             ("GET", [MEMBERS]) => encode(&self.members(storage).await),
+            ("GET", [SERVER_NAME]) => encode(&self.name),
             ("DELETE", [MEMBERS, name]) => self.remove_member(storage, name, request.user).await,
             (method, ["snapshots", rest @ ..]) => self.snapshots(storage, method, rest).await,
             (_, ["machine", ..]) if request.node.is_none() && !request.is_master => {

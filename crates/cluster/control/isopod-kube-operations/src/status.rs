@@ -9,7 +9,7 @@ use isopod_kube_client::{Client, Config, Error, Object, Query, Resource};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use crate::routes::{MEMBERS, PREFIX};
+use crate::routes::{MEMBERS, PREFIX, SERVER_NAME};
 use crate::simulate::SIMULATED;
 
 const SERVER_LABEL: &str = "isopod.io/server";
@@ -182,7 +182,16 @@ async fn is_up(server: &Server, access: &Config) -> bool {
     }
     let config = Config { server: server.address.clone(), ..access.clone() };
     let Ok(client) = Client::new(&config, "isopod-status") else { return false };
-    client.request(Method::GET, "/readyz", Default::default(), Default::default()).await.is_ok()
+    if client.request(Method::GET, "/readyz", Default::default(), Default::default()).await.is_err()
+    {
+        return false;
+    }
+
+    // Another server may have the address by now. One of an earlier release gives no name.
+    match client.send(Method::GET, &format!("{PREFIX}{SERVER_NAME}"), &Value::Null).await {
+        Ok(name) => name == server.name.as_str(),
+        Err(error) => error.is_not_found(),
+    }
 }
 
 /// Returns a member's name, or its ID if it has never started.

@@ -104,10 +104,10 @@ impl Cluster {
         }
 
         // A node that is down has a taint. A pod that tolerated it would be placed there.
-        let has_lost_node = self.all("Node").any(|node| !node.is("Ready"));
+        let lost_node = self.all("Node").find(|node| !node.is("Ready"));
         let remedies = SCHEDULING.iter().filter(|(phrase, _)| message.contains(phrase));
-        let mut advice = String::from_iter(remedies.map(|(phrase, advice)| match *phrase {
-            TAINT if has_lost_node => "Start the agent of each node that is not ready. ".to_owned(),
+        let mut advice = String::from_iter(remedies.map(|(phrase, advice)| match lost_node {
+            Some(node) if *phrase == TAINT => format!("{} ", lost_node_advice(node.name())),
             _ => format!("{advice} "),
         }));
         advice += &format!("{} shows the nodes.", self.kubectl(pod.object, "describe nodes"));
@@ -127,10 +127,15 @@ impl Cluster {
 
         let problem =
             format!("the data of the claim {} is on the node {node}, which is down", claim.name());
+        let repair = match self.find("Node", "", node) {
+            Some(_) => format!("isopod cluster replace {node}"),
+            None => {
+                format!("isopod restore --from-host {node} --namespace {}", pod.object.namespace())
+            }
+        };
         let advice = format!(
-            "Bring {node} back. If it is gone for good, delete the node, and run `isopod restore \
-             --from-host {node} --namespace {}` on a server. Do not delete the claim: a new one is empty.",
-            pod.object.namespace()
+            "Bring {node} back. If it is gone for good, run `{repair}` on a server, which restores \
+             the data from a backup. Do not delete the claim: a new one is empty."
         );
         Some(pod.object.problem(problem, advice))
     }
@@ -138,12 +143,13 @@ impl Cluster {
     /// Reports that the pod's node is not ready.
     pub(crate) fn node_trouble(&self, pod: Typed<'_, Pod>) -> Option<Problem> {
         let node = self.find("Node", "", &pod.spec.node_name).filter(|node| !node.is("Ready"))?;
-        let advice = match pod.claim_names().next() {
-            Some(_) => {
-                "Start its agent. If the machine is gone for good, delete the node, and restore its local volumes from a backup."
-            }
-            None => "Start its agent. If the machine is gone for good, delete the node.",
-        };
-        Some(node.problem("the pod's node is not ready", advice))
+        Some(node.problem("the pod's node is not ready", lost_node_advice(node.name())))
     }
+}
+
+pub(crate) fn lost_node_advice(node: &str) -> String {
+    format!(
+        "Start the agent of {node}. If the machine is gone for good, run `isopod cluster replace \
+         {node}` on a server, which also restores its local volumes from a backup."
+    )
 }

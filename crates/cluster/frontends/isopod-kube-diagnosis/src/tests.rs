@@ -464,7 +464,7 @@ fn the_advice_for_a_lost_node_keeps_its_taint_and_its_claims() {
     for (others, expected) in [
         (
             "1 node(s) had volume node affinity conflict",
-            "`isopod restore --from-host a --namespace shop`",
+            "run `isopod cluster replace a` on a server, which restores the data",
         ),
         ("1 Insufficient cpu", "Start the agent"),
     ] {
@@ -476,7 +476,11 @@ fn the_advice_for_a_lost_node_keeps_its_taint_and_its_claims() {
         let findings = Snapshot(vec![node.clone(), claim.clone()]).diagnose(&pod);
         let advice = &findings[0].advice;
         assert!(advice.contains(expected) && !advice.contains("toleration"), "{advice}");
+        assert!(advice.contains("`isopod cluster replace a`"), "{advice}");
     }
+
+    let advice = &Snapshot(Vec::new()).diagnose(&node)[0].advice;
+    assert!(advice.contains("`isopod cluster replace a`"), "{advice}");
 }
 
 #[test]

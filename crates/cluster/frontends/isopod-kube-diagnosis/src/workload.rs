@@ -94,6 +94,9 @@ impl Cluster {
             ("MemoryPressure" | "DiskPressure" | "PIDPressure", "True") => {
                 "Free that resource on the node.".into()
             }
+            ("Ready", "Unknown") if object.kind == "Node" => {
+                crate::pod::lost_node_advice(object.name())
+            }
             ("Ready" | "ScalingActive" | "AbleToScale" | "Established", "False" | "Unknown") => {
                 let describe = command("describe");
                 format!("Read {describe}, and the log of the component that manages it.")

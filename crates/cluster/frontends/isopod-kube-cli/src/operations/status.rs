@@ -55,17 +55,20 @@ async fn status(flags: &Parsed) -> Result<()> {
     let mut problems = members.problems();
     let unready = nodes.iter().filter(|node| !node.ready);
     problems.extend(unready.map(|node| format!("node {} is not Ready", node.name)));
+    let advice = advice(&members, &nodes);
     if is_json {
         let upgrade = overview.upgrade.as_ref().map(|upgrade| {
             json!({"phase": upgrade.phase, "target": upgrade.target.to_string(),
                 "done": overview.done(), "total": upgrade.total, "error": upgrade.error})
         });
-        print_json(&json!({"healthy": problems.is_empty(), "problems": problems,
-            "servers": members.servers, "nodes": nodes, "upgrade": upgrade}))?;
+        print_json(
+            &json!({"healthy": problems.is_empty(), "problems": problems, "advice": advice,
+            "servers": members.servers, "nodes": nodes, "upgrade": upgrade}),
+        )?;
     } else {
         print_tables(&members, &nodes)?;
         let notes = problems.iter().map(|problem| format!("Problem: {problem}"));
-        let notes = Vec::from_iter(notes.chain(upgrade_note(&overview)));
+        let notes = Vec::from_iter(notes.chain(advice).chain(upgrade_note(&overview)));
         if !notes.is_empty() {
             say("")?;
         }
@@ -73,6 +76,30 @@ async fn status(flags: &Parsed) -> Result<()> {
     }
     ensure!(problems.is_empty() || !flags.on("check"), "the cluster is not healthy");
     Ok(())
+}
+
+/// Returns the command that repairs each machine that is down.
+fn advice(members: &Members, nodes: &[Node]) -> Vec<String> {
+    if !members.has_quorum {
+        let advice = "Start the servers that are down. If they are gone for good, see \
+                      `isopod cluster recover --help`.";
+        return vec![advice.into()];
+    }
+
+    let is_up = |name: &str| members.servers.iter().any(|it| it.name == name && it.healthy);
+    let has_node = |name: &str| nodes.iter().any(|node| node.name == name);
+    let lost_nodes = nodes.iter().filter(|it| !it.ready && !it.simulated && !is_up(&it.name));
+    let lost_servers = members.servers.iter().filter(|it| !it.healthy && !has_node(&it.name));
+
+    let repairs = (lost_nodes.map(|node| (&node.name, "replace")))
+        .chain(lost_servers.map(|server| (&server.name, "remove")));
+    let sentence = |(name, verb): (&String, &str)| {
+        let name = sanitize(name);
+        format!(
+            "Start {name}. If it is gone for good, run `isopod cluster {verb} {name}` on a server."
+        )
+    };
+    repairs.map(sentence).collect()
 }
 
 fn print_tables(members: &Members, nodes: &[Node]) -> Result<()> {
@@ -141,4 +168,30 @@ async fn remove(flags: &Parsed) -> Result<()> {
     say(&format!(
         "Removed {name}. Once its machine is off, free its pods with: isopod kubectl delete node {name}"
     ))
+}
+
+#[cfg(test)]
+mod tests {
+    use isopod_kube_operations::status::{Role, Server};
+
+    use super::*;
+
+    #[test]
+    fn each_lost_machine_gets_the_command_that_repairs_it() {
+        let server = |(name, healthy): (&str, bool)| Server {
+            name: name.into(),
+            role: Role::Follower,
+            address: String::new(),
+            version: String::new(),
+            healthy,
+        };
+        let servers = [("up", true), ("lost", false), ("witness", false)].map(server).into();
+        let nodes =
+            ["up", "lost", "agent"].map(|name| Node { name: name.into(), ..Node::default() });
+
+        let advice = advice(&Members { servers, has_quorum: true }, &nodes);
+        let commands = Vec::from_iter(advice.iter().filter_map(|text| text.split('`').nth(1)));
+        let expected = ["replace lost", "replace agent", "remove witness"];
+        assert_eq!(commands, expected.map(|words| format!("isopod cluster {words}")));
+    }
 }
