@@ -65,12 +65,21 @@ pub enum Error {
 #[error("it was written by a newer isopod ({0}); upgrade isopod to use this data")]
 struct NewerFormat(String);
 
+pub(crate) fn is_disk_full(error: &io::Error) -> bool {
+    matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
+}
+
 impl Error {
     /// Returns whether the journal is intact, but was written by a newer version of isopod.
     #[must_use]
     pub fn is_newer_format(&self) -> bool {
         matches!(self, Self::Io { source, .. }
             if source.get_ref().is_some_and(|inner| inner.is::<NewerFormat>()))
+    }
+
+    /// Returns whether the disk, or the user's quota on it, is full.
+    pub(crate) fn is_disk_full(&self) -> bool {
+        matches!(self, Self::Io { source, .. } if is_disk_full(source))
     }
 
     pub(crate) fn newer(path: &Path, found: String) -> Self {

@@ -161,7 +161,9 @@ impl Journal {
         let group = frame::take_group(&mut queue.waiting);
         drop(queue);
         let durable = group.iter().any(|caller| caller.durable);
-        let outcome = log.append(durable, group.iter().map(|caller| &caller.batch));
+        let outcome = self
+            .renew_when_torn(&mut log)
+            .and_then(|()| log.append(durable, group.iter().map(|caller| &caller.batch)));
         if outcome.is_ok() {
             let mut map = self.map.write().unwrap_or_else(PoisonError::into_inner);
             for caller in &group {
@@ -188,6 +190,14 @@ impl Journal {
         queue.log = Some(log);
         self.done.notify_all();
         queue
+    }
+
+    fn renew_when_torn(&self, log: &mut Log) -> Result<(), Error> {
+        if log.is_torn() {
+            let map = self.map.read().unwrap_or_else(PoisonError::into_inner);
+            *log = renew(&self.dir, log.generation() + 1, log.sequence(), &map)?;
+        }
+        Ok(())
     }
 
     fn renew_when_large(&self, log: &mut Log) -> Result<(), Error> {
@@ -255,12 +265,15 @@ fn recover(dir: &Path) -> Result<(Map, Log), Error> {
         return Ok((map, log));
     };
     let (mut map, last_sequence) = checkpoint::read(dir, generation)?;
-    let replayed = Log::open(dir, generation, last_sequence, |ops| apply(&mut map, &ops))?;
-    let log = if replayed.torn {
-        renew(dir, generation + 1, replayed.log.sequence(), &map)?
-    } else {
-        replayed.log
-    };
+    let mut log = Log::open(dir, generation, last_sequence, |ops| apply(&mut map, &ops))?;
+    if log.is_torn() {
+        match renew(dir, generation + 1, log.sequence(), &map) {
+            Ok(renewed) => log = renewed,
+            // The records can be read meanwhile, and each commit tries again.
+            Err(error) if error.is_disk_full() => {}
+            Err(error) => return Err(error),
+        }
+    }
     checkpoint::remove_others(dir, log.generation())?;
     Ok((map, log))
 }
@@ -269,6 +282,7 @@ fn recover(dir: &Path) -> Result<(Map, Log), Error> {
 fn renew(dir: &Path, generation: u64, sequence: u64, map: &Map) -> Result<Log, Error> {
     let log = Log::create(dir, generation, sequence)?;
     checkpoint::write(dir, generation, sequence, map)?;
-    checkpoint::remove_others(dir, generation)?;
+    // The new generation is in force, so its log must be used. The next opening removes what stays.
+    checkpoint::remove_others(dir, generation).ok();
     Ok(log)
 }

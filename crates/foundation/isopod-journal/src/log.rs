@@ -1,10 +1,12 @@
 //! The log of one generation: frames in a file whose space is laid out beforehand.
 
 use std::fs::{self, File, OpenOptions};
+use std::io;
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
 use crate::Error;
+use crate::error::is_disk_full;
 use crate::format::refuse_newer;
 use crate::frame::{self, Batch, HEADER_BYTES, Op, Unreadable};
 
@@ -26,13 +28,8 @@ pub(crate) struct Log {
     end: u64,
     capacity: u64,
     buffer: Vec<u8>,
-}
-
-/// A log read back.
-pub(crate) struct Replayed {
-    pub(crate) log: Log,
-    /// Whether bytes of an unfinished frame follow the last whole one.
-    pub(crate) torn: bool,
+    /// Whether bytes of an unfinished frame may follow the last whole one. No frame may be added then.
+    is_torn: bool,
 }
 
 pub(crate) fn path(dir: &Path, generation: u64) -> PathBuf {
@@ -76,6 +73,7 @@ impl Log {
             end: START,
             capacity: START,
             buffer,
+            is_torn: false,
         };
         log.extend(START + 1)?;
         Ok(log)
@@ -87,7 +85,7 @@ impl Log {
         generation: u64,
         sequence: u64,
         mut apply: impl FnMut(Vec<Op>),
-    ) -> Result<Replayed, Error> {
+    ) -> Result<Self, Error> {
         let path = path(dir, generation);
         let bytes = fs::read(&path).map_err(Error::io("read", &path))?;
         refuse_newer(&path, &bytes, MAGIC)?;
@@ -112,8 +110,8 @@ impl Log {
             sequence = frame.sequence;
             end += frame.len;
         }
-        let torn = bytes[end..].iter().any(|byte| *byte != 0);
-        if torn && later_frame(&bytes[end..], sequence) {
+        let is_torn = bytes[end..].iter().any(|byte| *byte != 0);
+        if is_torn && later_frame(&bytes[end..], sequence) {
             return Err(damaged(end as u64, "a frame is bad and later ones are not"));
         }
         let file = OpenOptions::new()
@@ -124,8 +122,7 @@ impl Log {
         let capacity = bytes.len() as u64;
         let end = end as u64;
         let buffer = Vec::new();
-        let log = Self { file, path, generation, sequence, synced, end, capacity, buffer };
-        Ok(Replayed { log, torn })
+        Ok(Self { file, path, generation, sequence, synced, end, capacity, buffer, is_torn })
     }
 
     /// Appends the batches as one frame; `durable` waits until it and all before it are on the disk.
@@ -147,14 +144,25 @@ impl Log {
         let end = self.end + frame.len() as u64;
         // A header's worth of zeros stays behind the last frame, to end the next reading.
         self.extend(end + HEADER_BYTES as u64)?;
-        self.file.write_all_at(frame, self.end).map_err(Error::unknown("write", &self.path))?;
+        self.file.write_all_at(frame, self.end).map_err(|error| self.fail("write", error))?;
         if durable {
-            self.file.sync_data().map_err(Error::unknown("sync", &self.path))?;
+            self.file.sync_data().map_err(|error| self.fail("sync", error))?;
             self.synced = self.sequence + 1;
         }
         self.end = end;
         self.sequence += 1;
         Ok(())
+    }
+
+    /// Notes that a frame may be half written. A copy-on-write file system needs new blocks even to
+    /// overwrite zeros, so a full disk can fail a write. That passes, unlike a fault of the disk.
+    fn fail(&mut self, action: &'static str, error: io::Error) -> Error {
+        self.is_torn = true;
+        if is_disk_full(&error) {
+            Error::io(action, &self.path)(error)
+        } else {
+            Error::unknown(action, &self.path)(error)
+        }
     }
 
     /// Zeroes the file up to at least `needed` bytes. On failure the space in use is untouched.
@@ -175,6 +183,10 @@ impl Log {
         self.file.sync_all().map_err(Error::io("extend", &self.path))?;
         self.capacity = target;
         Ok(())
+    }
+
+    pub(crate) fn is_torn(&self) -> bool {
+        self.is_torn
     }
 
     pub(crate) fn generation(&self) -> u64 {
@@ -201,4 +213,29 @@ fn later_frame(bytes: &[u8], sequence: u64) -> bool {
         expected.contains(&number)
             && frame::decode(&bytes[at..]).is_some_and(|frame| frame.synced > sequence)
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::Journal;
+
+    #[test]
+    fn commits_go_on_after_a_full_disk_has_failed_a_write() {
+        let dir = tempfile::tempdir().expect("directory");
+        let journal = Journal::open(dir.path()).expect("opens");
+        let put = |key: &str| journal.commit(Batch::new().put(key, *b"value"));
+        put("before").expect("commits");
+
+        let full = File::options().write(true).open("/dev/full").expect("opens");
+        journal.lock_queue().log.as_mut().expect("idle").file = full;
+        let error = put("refused").expect_err("the disk is full");
+        assert!(error.is_disk_full(), "{error}");
+        put("after").expect("a new generation takes it");
+        drop(journal);
+
+        let reopened = Journal::open(dir.path()).expect("opens");
+        let keys = Vec::from_iter(reopened.scan("").into_iter().map(|(key, _)| key));
+        assert_eq!(keys, ["after", "before"]);
+    }
 }
