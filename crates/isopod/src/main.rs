@@ -20,7 +20,7 @@ fn main() -> ExitCode {
     isopod_command::version::set(env!("ISOPOD_VERSION"), env!("ISOPOD_COMMIT"));
     #[cfg(any(feature = "engine", feature = "cluster"))]
     isopod_compose::jobs::set_cron(|expression, zone, since_s, now_s| {
-        let timetable = isopod_kube_cron::Timetable::parse(expression, zone);
+        let timetable = isopod_kube_cron::Timetable::parse_crontab(expression, zone);
         timetable
             .map(|timetable| timetable.around(since_s, now_s))
             .map_err(|error| error.to_string())

@@ -6,6 +6,11 @@
 //! # Ok::<(), isopod_kube_cron::TimetableError>(())
 //! ```
 
+mod crontab;
+
+#[doc(hidden)]
+pub use crontab::with_sunday_as_zero;
+
 use chrono::{DateTime, Datelike, Timelike};
 use chrono_tz::Tz;
 use isopod_kube_schema::{Calendar, Schedule, ScheduleError};
@@ -30,19 +35,29 @@ pub enum TimetableError {
 pub struct Timetable {
     schedule: Schedule,
     zone: Tz,
+    /// Whether a local time has one run even if the clocks skip or repeat it.
+    has_fixed_times: bool,
 }
 
 impl Timetable {
     /// Puts a schedule in a time zone.
     pub fn new(schedule: Schedule, zone: Tz) -> Self {
-        Self { schedule, zone }
+        Self { schedule, zone, has_fixed_times: false }
     }
 
     /// Parses a cron expression and the IANA name of a time zone.
     pub fn parse(expression: &str, zone: &str) -> Result<Self, TimetableError> {
         let schedule = expression.parse()?;
         let zone = zone.parse().map_err(|_| TimetableError::Zone(zone.to_owned()))?;
-        Ok(Self { schedule, zone })
+        Ok(Self::new(schedule, zone))
+    }
+
+    /// Like [`Self::parse`], with two rules of Debian's cron that Kubernetes lacks. Sunday may be 7.
+    /// A fixed time of day that the clocks skip runs when they change, and one that they repeat
+    /// runs only the first time.
+    pub fn parse_crontab(expression: &str, zone: &str) -> Result<Self, TimetableError> {
+        let timetable = Self::parse(&with_sunday_as_zero(expression), zone)?;
+        Ok(Self { has_fixed_times: crontab::has_fixed_times(expression), ..timetable })
     }
 
     /// Returns the latest time in `(since, now]` and the first one after `now`.
@@ -52,31 +67,35 @@ impl Timetable {
                 let last = since + (now - since).max(0) / period * period;
                 ((last > since).then_some(last), last.checked_add(*period))
             }
+            Schedule::Calendar(calendar) if self.has_fixed_times => {
+                crontab::around(calendar, self.zone, since, now)
+            }
             Schedule::Calendar(calendar) => {
                 let minute = now - now.rem_euclid(60);
-                let last = self.search(calendar, minute, -1, (now - since).min(SEARCH_S));
-                (last.filter(|time| *time > since), self.search(calendar, minute + 60, 1, SEARCH_S))
+                let last = search(calendar, self.zone, minute, -1, (now - since).min(SEARCH_S));
+                let next = search(calendar, self.zone, minute + 60, 1, SEARCH_S);
+                (last.filter(|time| *time > since), next)
             }
         }
     }
+}
 
-    /// Walks real minutes, so that a skipped local time never matches and a repeated one matches twice.
-    fn search(&self, calendar: &Calendar, start: i64, direction: i64, span: i64) -> Option<i64> {
-        let mut time = start;
-        while (time - start).abs() <= span {
-            let local = DateTime::from_timestamp(time, 0)?.with_timezone(&self.zone);
-            let weekday = local.weekday().num_days_from_sunday();
-            let is_day = calendar.has_date(local.month(), local.day(), weekday);
-            let minutes = match is_day && calendar.has_hour(local.hour()) {
-                true if calendar.has_minute(local.minute()) => return Some(time),
-                true => 1,
-                false if direction > 0 => 60 - local.minute(),
-                false => local.minute() + 1,
-            };
-            time += direction * 60 * i64::from(minutes);
-        }
-        None
+/// Walks real minutes, so that a skipped local time never matches and a repeated one matches twice.
+fn search(calendar: &Calendar, zone: Tz, start: i64, direction: i64, span: i64) -> Option<i64> {
+    let mut time = start;
+    while (time - start).abs() <= span {
+        let local = DateTime::from_timestamp(time, 0)?.with_timezone(&zone);
+        let weekday = local.weekday().num_days_from_sunday();
+        let is_day = calendar.has_date(local.month(), local.day(), weekday);
+        let minutes = match is_day && calendar.has_hour(local.hour()) {
+            true if calendar.has_minute(local.minute()) => return Some(time),
+            true => 1,
+            false if direction > 0 => 60 - local.minute(),
+            false => local.minute() + 1,
+        };
+        time += direction * 60 * i64::from(minutes);
     }
+    None
 }
 
 #[cfg(test)]
@@ -101,7 +120,7 @@ mod tests {
             ("@every 7h30m", Tz::UTC, "03-28T10:37", "2026-03-28T18:07"),
         ] {
             let schedule = text.parse().unwrap();
-            let found = Timetable { schedule, zone }.around(now - 86_400, now);
+            let found = Timetable::new(schedule, zone).around(now - 86_400, now);
             let show = |time: Option<i64>, from| {
                 time.and_then(format_time).map_or(String::new(), |own| own[from..16].into())
             };
