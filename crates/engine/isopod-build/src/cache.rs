@@ -3,6 +3,10 @@
 //! The layers are in the image store, each held by a lease; this is the index over them, in a
 //! journal of its own. An entry whose layer is gone counts for nothing.
 
+mod images;
+
+pub use images::ReleaseError;
+
 use isopod_base::times::Timestamp;
 use isopod_base::{Digest, lock};
 use isopod_images::{ContentError, Images};
@@ -289,13 +293,15 @@ impl Cache {
             pruned.ids.push(usage.id);
         }
         if !pruned.ids.is_empty() {
-            let sums = self.journal.scan(SUM);
-            let batch = sums.into_iter().fold(Batch::new(), |batch, (key, _)| batch.delete(key));
-            if !batch.is_empty() {
-                self.commit(batch)?;
-            }
+            self.forget_sums()?;
         }
         Ok(pruned)
+    }
+
+    /// Drops the digests of files, since the trees that they are from may be gone.
+    fn forget_sums(&self) -> Result<(), CacheError> {
+        let sums = self.journal.scan(SUM);
+        self.commit(sums.into_iter().fold(Batch::new(), |batch, (key, _)| batch.delete(key)))
     }
 
     /// The path of a cache mount's directory, which need not exist.

@@ -36,6 +36,8 @@ mod request;
 mod step;
 
 pub use border::{BorderError, Exit, Fetched, MountSource, Mounted, Sandbox, Sandboxes, Unpack};
+#[doc(hidden)]
+pub use cache::ReleaseError;
 pub use cache::{Cache, CacheEntry, CacheError, CacheUsage, PruneCache, Pruned};
 pub use cancel::Cancel;
 pub use error::BuildError;

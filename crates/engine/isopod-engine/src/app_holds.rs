@@ -62,6 +62,11 @@ impl AppHolds {
         holds
     }
 
+    /// Returns the IDs that the readable files name.
+    pub(crate) fn image_ids(&self) -> &BTreeSet<String> {
+        &self.image_ids
+    }
+
     pub(crate) fn has_image(&self, id: &str) -> bool {
         self.holds_all || self.image_ids.contains(id)
     }

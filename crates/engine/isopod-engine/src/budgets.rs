@@ -2,7 +2,8 @@
 //! first, and nothing that is in use.
 //!
 //! Of images those can go that no container was made of, names and all; of logs the files that
-//! were rotated out; of the build cache what no build uses at the moment.
+//! were rotated out; of the build cache what no build uses at the moment. The images of expired
+//! releases go whatever the budgets are.
 
 use crate::background::blocking;
 use crate::builds::BuildService;
@@ -21,6 +22,10 @@ const PERIOD: Duration = Duration::from_secs(300);
 
 /// The debounce delay, so that a burst causes one check.
 const BURST: Duration = Duration::from_secs(1);
+
+/// The first of the doubling pauses after a requested check. A release gives up old images when it
+/// ends, some time after it has last touched a container.
+const FOLLOW_UP: Duration = Duration::from_secs(2);
 
 /// A file of a log that nothing is written to any more.
 #[derive(Debug)]
@@ -62,19 +67,30 @@ impl BudgetService {
         let service = Arc::downgrade(self);
         let requests = self.settings.budget_check_requests();
         tokio::spawn(async move {
-            let mut wait = PERIOD;
+            let mut wait = FOLLOW_UP;
+            let mut follow_up = PERIOD;
             loop {
                 if tokio::time::timeout(wait, requests.notified()).await.is_ok() {
                     tokio::time::sleep(BURST).await;
+                    follow_up = FOLLOW_UP;
                 }
                 let Some(service) = Weak::upgrade(&service) else { return };
                 wait = if service.enforce().await { PERIOD } else { crate::images::EVICTION_GRACE };
+
+                if service.images.has_released_images() {
+                    wait = wait.min(follow_up);
+                }
+                follow_up = (follow_up * 2).min(PERIOD);
             }
         });
     }
 
     /// Evicts what exceeds the budgets. Returns `false` if more can be evicted soon.
     async fn enforce(&self) -> bool {
+        if let Err(error) = self.expire_releases().await {
+            tracing::warn!(error = %error.full_message(), "failed to remove the images of expired releases");
+        }
+
         let budgets = self.settings.live_config().budgets;
         let images = self.images.limit_images(budgets.images).await;
         let is_done = *images.as_ref().unwrap_or(&true);
@@ -91,12 +107,23 @@ impl BudgetService {
         is_done
     }
 
+    /// Removes the images of expired releases, with their build cache.
+    async fn expire_releases(&self) -> Result<()> {
+        let removed = self.images.expire_images().await?;
+        if removed.is_empty() {
+            return Ok(());
+        }
+        self.builds.release_cache_of(removed).await
+    }
+
     /// Returns each budget's usage, and the part that is reclaimable.
     pub(crate) async fn budget_usage(&self) -> Result<Vec<BudgetUsage>> {
         let budgets = self.settings.live_config().budgets;
         let images = self.images.image_budget(u64::MAX, Duration::ZERO).await?;
         let cache = self.builds.build_cache().await?;
         let (log_bytes, old_logs) = self.logs().await?;
+        let cached = cache.iter().map(|usage| usage.size).sum();
+        let cache_limit = budgets.build_cache.map(|budget| self.builds.cache_limit(budget, cached));
         let free = cache.iter().filter(|usage| !usage.in_use);
         Ok(vec![
             BudgetUsage {
@@ -107,8 +134,8 @@ impl BudgetService {
             },
             BudgetUsage {
                 name: "build-cache",
-                limit_bytes: budgets.build_cache,
-                used_bytes: cache.iter().map(|usage| usage.size).sum(),
+                limit_bytes: cache_limit.transpose()?,
+                used_bytes: cached,
                 freeable_bytes: free.map(|usage| usage.size).sum(),
             },
             BudgetUsage {

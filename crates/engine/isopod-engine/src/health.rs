@@ -1,9 +1,12 @@
 //! Health checks: commands run in a container from time to time.
 
+mod early;
+
 use crate::container_store::{Container, ContainerStore, HealthMonitor};
 use crate::error::{Error, ErrorKind};
 use crate::exec::ExecService;
 use crate::{Config, CreateExec, Health, HealthResult, HealthStatus, Healthcheck, StartExec};
+use early::EarlyChecks;
 use isopod_base::lock;
 use isopod_base::times::Timestamp;
 use std::sync::Arc;
@@ -46,11 +49,11 @@ impl HealthService {
     /// Starts a container's health checks. After an engine restart they resume from the stored
     /// status.
     pub(crate) fn begin_health(self: &Arc<Self>, container: &Arc<Container>) {
-        let config = container.record().config;
-        let Some(check) = config.healthcheck else {
+        let record = container.record();
+        let Some(check) = record.config.healthcheck.clone() else {
             return;
         };
-        let Some(words) = command(&check, &config.shell) else {
+        let Some(words) = command(&check, &record.config.shell) else {
             return;
         };
 
@@ -60,8 +63,11 @@ impl HealthService {
             log: Vec::new(),
         });
 
+        let early = EarlyChecks::of(&record, &self.config.data_root)
+            .filter(|_| health.status == HealthStatus::Starting);
+
         let mut monitor = lock(&container.health);
-        let checks = Arc::clone(self).check_health(Arc::clone(container), check, words);
+        let checks = Arc::clone(self).check_health(Arc::clone(container), check, words, early);
         let task = tokio::spawn(checks.instrument(container.detached_span()));
         *monitor = Some(HealthMonitor { health, task: Some(task.abort_handle()) });
     }
@@ -97,20 +103,37 @@ impl HealthService {
         container: Arc<Container>,
         check: Healthcheck,
         words: Vec<String>,
+        mut early: Option<EarlyChecks>,
     ) {
         let began = Instant::now();
         let start_period = duration(check.start_period_ns, Duration::ZERO);
         loop {
-            let starting = began.elapsed() < start_period
-                && container
-                    .health_now()
-                    .is_some_and(|health| health.status == HealthStatus::Starting);
-            let wait = if starting {
+            let status = container.health_now().map(|health| health.status);
+            let is_starting = status == Some(HealthStatus::Starting);
+            let wait = if is_starting && began.elapsed() < start_period {
                 duration(check.start_interval_ns, START_INTERVAL)
             } else {
                 duration(check.interval_ns, INTERVAL)
             };
-            tokio::time::sleep(wait).await;
+
+            if status == Some(HealthStatus::Healthy) {
+                early = None;
+            }
+            let early_time = match is_starting {
+                true => wait,
+                false => wait.min(early::UNHEALTHY_LIMIT.saturating_sub(began.elapsed())),
+            };
+
+            // One task runs both kinds of checks, so they never overlap.
+            let waiting_since = Instant::now();
+            if let Some(early) = &mut early
+                && let Some(success) =
+                    self.check_early(&container, &check, &words, early, early_time).await
+            {
+                self.note_health(&container, &check, success, false);
+                continue;
+            }
+            tokio::time::sleep(wait.saturating_sub(waiting_since.elapsed())).await;
 
             let result = self.run_check(&container, &check, &words).await;
             // The output is the container's own, and stays out of the log.
@@ -118,6 +141,28 @@ impl HealthService {
             let in_start_period = began.elapsed() < start_period;
             self.note_health(&container, &check, result, in_start_period);
         }
+    }
+
+    /// Begins early checks for as long as `time`. Returns the result that makes the container healthy.
+    async fn check_early(
+        self: &Arc<Self>,
+        container: &Container,
+        check: &Healthcheck,
+        words: &[String],
+        early: &mut EarlyChecks,
+        time: Duration,
+    ) -> Option<HealthResult> {
+        let began = Instant::now();
+        while began.elapsed() + early.pause() < time {
+            tokio::time::sleep(early.pause()).await;
+
+            let result = self.run_check(container, check, words).await;
+            tracing::debug!(exit_code = result.exit_code, "ran an early health check");
+            if early.note(result.exit_code == 0) {
+                return Some(result);
+            }
+        }
+        None
     }
 
     async fn run_check(

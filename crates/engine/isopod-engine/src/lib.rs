@@ -54,6 +54,7 @@ mod pattern;
 mod plugins;
 mod readiness;
 mod removal;
+mod reserve;
 pub mod rootless;
 mod runtime;
 mod signal;

@@ -10,6 +10,7 @@ use crate::directory::{names_in, remove_tree};
 use crate::error::Result;
 use crate::exec::ExecService;
 use crate::images::ImageService;
+use crate::reserve::Reserve;
 use crate::runtime::RuntimeService;
 use crate::supervision::end_supervisor;
 use crate::volumes::VolumeService;
@@ -28,6 +29,7 @@ const AUDIENCE: Duration = Duration::from_secs(2);
 pub(crate) struct ContainerRemover {
     config: Arc<Config>,
     journal: Arc<Journal>,
+    reserve: Arc<Reserve>,
     containers: Arc<ContainerStore>,
     runtime: Arc<RuntimeService>,
     images: Arc<ImageService>,
@@ -36,9 +38,11 @@ pub(crate) struct ContainerRemover {
 }
 
 impl ContainerRemover {
+    #[expect(clippy::too_many_arguments, reason = "one for each dependency")]
     pub(crate) fn new(
         config: &Arc<Config>,
         journal: &Arc<Journal>,
+        reserve: &Arc<Reserve>,
         containers: &Arc<ContainerStore>,
         runtime: &Arc<RuntimeService>,
         images: &Arc<ImageService>,
@@ -48,6 +52,7 @@ impl ContainerRemover {
         Arc::new(Self {
             config: Arc::clone(config),
             journal: Arc::clone(journal),
+            reserve: Arc::clone(reserve),
             containers: Arc::clone(containers),
             runtime: Arc::clone(runtime),
             images: Arc::clone(images),
@@ -64,6 +69,7 @@ impl ContainerRemover {
     ) -> Result<()> {
         let before = container.status();
         let record = container.change(|record| record.state.status = Status::Removing);
+        self.reserve.make_room().await;
 
         let anonymous = if volumes { self.volumes.own_volumes(&record) } else { Vec::new() };
         tracing::debug!(volumes = ?anonymous, "deleting the container");
@@ -81,6 +87,9 @@ impl ContainerRemover {
             return Err(error);
         }
         crate::failpoint::reach("remove.unrecorded");
+        if record.is_of_release() {
+            self.images.request_expiry();
+        }
 
         // Nobody has to wait for the files of one that removes itself. But who hears that it is gone
         // may rely on having all output, even if the engine ends now.

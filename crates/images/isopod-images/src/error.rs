@@ -409,3 +409,21 @@ impl ImageError {
         move |source| Self::Stream { action, source }
     }
 }
+
+/// Returns whether an error or one of its causes says that a disk, or a quota on it, is full.
+#[doc(hidden)]
+#[must_use]
+pub fn is_disk_full(error: &(dyn std::error::Error + 'static)) -> bool {
+    use std::io::ErrorKind::{QuotaExceeded, StorageFull};
+
+    if let Some(error) = error.downcast_ref::<std::io::Error>() {
+        // An `io::Error` leaves the error that it wraps out of its chain of sources.
+        return matches!(error.kind(), StorageFull | QuotaExceeded)
+            || error.get_ref().is_some_and(|inner| is_disk_full(inner));
+    }
+    // The journal shares one error among all callers of a commit.
+    if let Some(shared) = error.downcast_ref::<std::sync::Arc<std::io::Error>>() {
+        return is_disk_full(&**shared);
+    }
+    error.source().is_some_and(is_disk_full)
+}

@@ -38,6 +38,8 @@ pub mod tar;
 
 pub use content::{Blob, BlobInfo, ContentStore, Ingest, Sealed};
 pub use disk::Disk;
+#[doc(hidden)]
+pub use error::is_disk_full;
 pub use error::{ContentError, ImageError, LayerError, RecordError, SnapshotError};
 pub use image::{
     CollectPolicy, Collected, CommitOptions, Configuration, ContainerUse, DiskUsage, Evict, Fault,

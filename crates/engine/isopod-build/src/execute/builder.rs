@@ -122,6 +122,7 @@ impl Builder {
         let mut steps = StepKeys::default();
         let (state, _) = self.run(&transaction, &build, &mut steps, contexts, on_event, cancel)?;
         let image = self.publish(&transaction, &state, request)?;
+        self.cache.record_image(&image.id, &steps.all_stages)?;
         self.publish_caches(&transaction, &build, &steps)?;
         Ok(Outcome { image })
     }
@@ -384,11 +385,20 @@ pub fn clean(images: &Images, scratch: &Path) {
     if let Err(error) = forget_mounts(images) {
         tracing::warn!(error = %isopod_base::chain(&error), "cannot remove a layer of cache mounts");
     }
-    remove_scratch(scratch);
+    // The directory itself stays, since a full disk may not have room for a new one.
+    for entry in std::fs::read_dir(scratch).into_iter().flatten().flatten() {
+        remove_scratch(&entry.path());
+    }
 }
 
 fn remove_scratch(path: &Path) {
-    if let Err(error) = std::fs::remove_dir_all(path)
+    let removed = match std::fs::remove_dir_all(path) {
+        Err(error) if error.kind() == std::io::ErrorKind::NotADirectory => {
+            std::fs::remove_file(path)
+        }
+        removed => removed,
+    };
+    if let Err(error) = removed
         && error.kind() != std::io::ErrorKind::NotFound
     {
         tracing::warn!(path = %path.display(), %error, "cannot remove a build's temporary files");

@@ -59,6 +59,7 @@ impl Builder {
 
         let (target, shown) = package.finish(is_index, &first.request.build_platform)?;
         let image = transaction.commit(&target, &shown, &first.request.names)?;
+        self.cache.record_image(&image.id, &steps.all_stages)?;
         self.publish_caches(&transaction, first, &steps)?;
         Ok(Outcome { image })
     }

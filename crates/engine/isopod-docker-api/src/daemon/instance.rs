@@ -3,8 +3,8 @@
 use crate::daemon::error::DaemonError;
 use rustix::fs::{FlockOperation, flock};
 use std::fs::{DirBuilder, File};
-use std::io::{self, Read, Seek, Write};
-use std::os::unix::fs::DirBuilderExt;
+use std::io::{self, Read};
+use std::os::unix::fs::{DirBuilderExt, FileExt};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
@@ -33,7 +33,7 @@ impl Instance {
             let path = path.clone();
             move |source| DaemonError::Io { path, action, source }
         };
-        let mut file = File::options()
+        let file = File::options()
             .read(true)
             .write(true)
             .create(true)
@@ -53,13 +53,14 @@ impl Instance {
             }
             Err(errno) => return Err(fail("lock it")(errno.into())),
         }
-        // For the error message of another engine only.
-        let note = |file: &mut File| -> io::Result<()> {
-            file.set_len(0)?;
-            file.rewind()?;
-            writeln!(file, "{}", std::process::id())
-        };
-        note(&mut file).map_err(fail("write the lock file"))?;
+
+        // The PID is only for the error message of another engine, so a full disk may refuse it.
+        let note = format!("{}\n", std::process::id());
+        let written = file.write_all_at(note.as_bytes(), 0);
+        let length = if written.is_ok() { note.len() } else { 0 };
+        if let Err(error) = written.and(file.set_len(length as u64)) {
+            tracing::warn!(path = %path.display(), %error, "failed to write the PID into the lock file");
+        }
         Ok(Self { _lock: file })
     }
 }
@@ -71,13 +72,18 @@ pub(crate) struct PidFile {
 }
 
 impl PidFile {
-    /// Writes it.
+    /// Writes it. On a full disk the engine goes without, since it is needed to free space.
     pub(crate) fn write(path: &Path) -> Result<Self, DaemonError> {
         let fail = |action| move |source| DaemonError::Io { path: path.to_owned(), action, source };
         if let Some(parent) = path.parent().filter(|parent| !parent.as_os_str().is_empty()) {
             std::fs::create_dir_all(parent).map_err(fail("create its directory"))?;
         }
-        std::fs::write(path, std::process::id().to_string()).map_err(fail("write the pid file"))?;
+        match std::fs::write(path, std::process::id().to_string()) {
+            Err(error) if error.kind() == io::ErrorKind::StorageFull => {
+                tracing::warn!(path = %path.display(), %error, "failed to write the pid file");
+            }
+            written => written.map_err(fail("write the pid file"))?,
+        }
         Ok(Self { path: path.to_owned() })
     }
 }

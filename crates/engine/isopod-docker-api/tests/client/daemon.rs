@@ -137,6 +137,11 @@ impl Daemon {
     /// Kills the daemon, as a crash would, and starts it again.
     pub(crate) fn crash(&mut self, network: &NetworkSandbox) {
         self.kill();
+        self.restart_in(network);
+    }
+
+    /// Starts a killed daemon again, in the network that it had.
+    pub(crate) fn restart_in(&mut self, network: &NetworkSandbox) {
         self.process =
             spawn(self.directory.path(), self.peer, Some(network)).expect("it ran before");
         self.await_ready();

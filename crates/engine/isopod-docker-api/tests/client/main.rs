@@ -12,6 +12,7 @@ mod builds;
 mod containers;
 mod contexts;
 mod copy;
+mod disk;
 mod errors;
 mod exec;
 mod exports;

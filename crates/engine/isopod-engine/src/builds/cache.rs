@@ -4,10 +4,16 @@ use super::BuildService;
 use crate::EventType;
 use crate::background::blocking;
 use crate::error::{Error, Result};
+use crate::reserve::DiskSpace;
 use isopod_build::{CacheUsage, PruneCache, Pruned};
 use isopod_images::{CollectPolicy, Images};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+
+/// The cache shrinks to keep a fifth of the disk free, but no more than this.
+const WANTED_FREE_MAX_BYTES: u64 = 10 << 30;
+/// It can always have a fiftieth of the disk, but no more than this.
+const GUARANTEED_MAX_BYTES: u64 = 512 << 20;
 
 /// Bounds on the build cache that a prune leaves.
 #[derive(Clone, Copy, Debug, Default)]
@@ -32,14 +38,42 @@ impl CacheBounds {
     }
 }
 
+fn wanted_free_bytes(disk_bytes: u64) -> u64 {
+    (disk_bytes / 5).min(WANTED_FREE_MAX_BYTES)
+}
+
+/// Returns the bytes that a disk can spare for a cache that has `cached_bytes` now.
+fn affordable_bytes(cached_bytes: u64, free_bytes: u64, disk_bytes: u64) -> u64 {
+    let guaranteed = (disk_bytes / 50).min(GUARANTEED_MAX_BYTES);
+    let available = cached_bytes.saturating_add(free_bytes);
+    available.saturating_sub(wanted_free_bytes(disk_bytes)).max(guaranteed)
+}
+
 impl BuildService {
     /// Returns the bytes of build cache that a prune leaves.
     pub(crate) async fn cache_to_keep(&self, bounds: CacheBounds) -> Result<u64> {
         let cached = self.build_cache().await?.iter().map(|usage| usage.size).sum();
-        let root = &self.config.data_root;
-        let disk = rustix::fs::statvfs(root)
-            .map_err(|errno| Error::io(format_args!("look at {}", root.display()))(errno.into()))?;
-        Ok(bounds.to_keep(cached, disk.f_bavail.saturating_mul(disk.f_frsize)))
+        Ok(bounds.to_keep(cached, DiskSpace::of(&self.config.data_root)?.free_bytes))
+    }
+
+    /// Returns the cache's budget, lowered to what the disk can spare.
+    pub(crate) fn cache_limit(&self, budget: u64, cached_bytes: u64) -> Result<u64> {
+        let disk = DiskSpace::of(&self.config.data_root)?;
+        Ok(budget.min(affordable_bytes(cached_bytes, disk.free_bytes, disk.total_bytes)))
+    }
+
+    /// Gives up the steps that only these removed images were built with.
+    pub(crate) async fn release_cache_of(&self, image_ids: BTreeSet<String>) -> Result<()> {
+        let cache = Arc::clone(&self.storage.cache);
+        let images = Images::clone(self.images.store());
+        blocking(move || {
+            let failed = |source| Error::internal("prune the build cache").because(source);
+            if cache.release_images(&images, &image_ids).map_err(failed)? > 0 {
+                images.collect(&CollectPolicy::default())?;
+            }
+            Ok(())
+        })
+        .await
     }
 
     /// Lists the build cache.
@@ -66,7 +100,7 @@ impl BuildService {
         let cache = Arc::clone(&self.storage.cache);
         let mirrors = Arc::clone(&self.storage.mirrors);
         let images = Images::clone(self.images.store());
-        blocking(move || {
+        let pruned = blocking(move || {
             let failed = |source| Error::internal("prune the build cache").because(source);
             let mut pruned = cache.prune(&images, &what).map_err(failed)?;
             if !pruned.ids.is_empty() {
@@ -79,14 +113,30 @@ impl BuildService {
             pruned.bytes += contexts.bytes;
             Ok(pruned)
         })
-        .await
+        .await?;
+
+        // This drops the cache's records of images that are gone.
+        if !pruned.ids.is_empty() {
+            self.release_cache_of(BTreeSet::new()).await?;
+        }
+        Ok(pruned)
     }
 
-    /// Keeps the build cache within its budget.
-    pub(crate) async fn limit_build_cache(&self, limit: Option<u64>) -> Result<()> {
-        let Some(limit) = limit else { return Ok(()) };
-        let cache = Arc::clone(&self.storage.cache);
-        if blocking(move || Ok(cache.step_bytes())).await? + self.kept_context_bytes() > limit {
+    /// Keeps the build cache within its budget, and within what the disk can spare.
+    pub(crate) async fn limit_build_cache(&self, budget: Option<u64>) -> Result<()> {
+        let Some(budget) = budget else { return Ok(()) };
+
+        // Measuring the cache mounts walks their files, so they count only when space is short.
+        let disk = DiskSpace::of(&self.config.data_root)?;
+        let cached = if disk.free_bytes < wanted_free_bytes(disk.total_bytes) {
+            self.build_cache().await?.iter().map(|usage| usage.size).sum()
+        } else {
+            let cache = Arc::clone(&self.storage.cache);
+            blocking(move || Ok(cache.step_bytes())).await? + self.kept_context_bytes()
+        };
+
+        let limit = self.cache_limit(budget, cached)?;
+        if cached > limit {
             // Nothing kept at all is another request to the cache than one without a limit.
             let what = PruneCache { keep_bytes: limit.max(1), ..PruneCache::default() };
             self.prune_cache(what).await?;
@@ -97,7 +147,22 @@ impl BuildService {
 
 #[cfg(test)]
 mod tests {
-    use super::CacheBounds;
+    use super::{CacheBounds, affordable_bytes};
+
+    #[test]
+    fn the_limit_follows_the_free_space() {
+        for (cached_mib, free_mib, disk_mib, expected_mib) in [
+            (0, 15_000, 20_000, 11_000),
+            (6_000, 4_000, 20_000, 6_000),
+            (6_000, 1_000, 20_000, 3_000),
+            (1_000, 0, 20_000, 400),
+            (1_000, 20_240, 1_000_000, 11_000),
+            (1_000, 0, 1_000_000, 512),
+        ] {
+            let bytes = affordable_bytes(cached_mib << 20, free_mib << 20, disk_mib << 20);
+            assert_eq!(bytes >> 20, expected_mib, "{cached_mib} {free_mib} {disk_mib}");
+        }
+    }
 
     #[test]
     fn bounds_say_what_stays() {

@@ -15,6 +15,10 @@ use std::sync::Arc;
 
 pub(super) const PREFIX: &str = "container/";
 
+/// The annotations in which compose records a container's definition, and that of its predecessor.
+const RELEASE_ANNOTATION: &str = "io.isopod.compose.release";
+const PREVIOUS_RELEASE_ANNOTATION: &str = "io.isopod.compose.previous-release";
+
 /// A container's durable record, in the journal under `container/ID`.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
@@ -51,6 +55,17 @@ impl Record {
     /// Returns whether it runs a swarm task.
     pub(crate) fn is_task(&self) -> bool {
         self.pod.as_ref().is_some_and(|member| member.is_task)
+    }
+
+    /// Returns whether a release of a compose project created it. No image can supply an annotation.
+    pub(crate) fn is_of_release(&self) -> bool {
+        self.host.annotations.contains_key(RELEASE_ANNOTATION)
+    }
+
+    /// Returns whether a rollback from this container's annotations would use an image.
+    pub(crate) fn rolls_back_to(&self, image_id: &str) -> bool {
+        let previous = self.host.annotations.get(PREVIOUS_RELEASE_ANNOTATION);
+        previous.is_some_and(|definition| definition.contains(image_id))
     }
 
     pub(crate) fn to_bytes(&self) -> Vec<u8> {

@@ -140,6 +140,12 @@ impl ContainerCreator {
             Ok(container) => {
                 self.containers.insert(Arc::clone(&container));
                 self.containers.emit(&container, "create", &[]);
+
+                // A release that fails at once may hold its image only until the next one.
+                if container.look(Record::is_of_release) {
+                    self.images.record_released_images().await;
+                    self.images.request_expiry();
+                }
                 Ok(CreatedContainer { id: id.clone(), warnings })
             }
             Err(error) => {

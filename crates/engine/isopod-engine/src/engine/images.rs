@@ -149,6 +149,7 @@ impl Engine {
     /// Removes images without a name, or with `dangling=false` all that no container was made
     /// of, and frees what they held. The only copy of an image that a cluster needs stays.
     pub async fn prune_images(&self, filters: &Filters) -> Result<ImagesPruned> {
+        self.reserve.make_room().await;
         self.images.prune_images(filters).await
     }
 
@@ -206,6 +207,7 @@ impl Engine {
         force: bool,
         prune_parents: bool,
     ) -> Result<Vec<ImageRemoval>> {
+        self.reserve.make_room().await;
         self.images.remove_image(name, force, prune_parents).await
     }
 
@@ -226,6 +228,7 @@ impl Engine {
 
     /// Gives parts of the build cache up.
     pub async fn prune_build_cache(&self, what: PruneCache) -> Result<Pruned> {
+        self.reserve.make_room().await;
         self.builds.prune_build_cache(what).await
     }
 

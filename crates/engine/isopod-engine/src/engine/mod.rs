@@ -30,6 +30,7 @@ use crate::live::LiveSettings;
 use crate::logs::LogService;
 use crate::networks::NetworkService;
 use crate::removal::ContainerRemover;
+use crate::reserve::Reserve;
 use crate::runtime::RuntimeService;
 use crate::spec::SpecService;
 use crate::supervision::Launcher;
@@ -50,6 +51,7 @@ pub struct Engine {
     config: Arc<Config>,
     journal: Arc<Journal>,
     launcher: Arc<Launcher>,
+    reserve: Arc<Reserve>,
     events: Arc<EventService>,
     settings: Arc<LiveSettings>,
 
@@ -117,6 +119,7 @@ impl Engine {
                 tracing::error!(error = %error.full_message(), "failed to create the default bridge");
             }
         }
+        engine.reserve.keep_filled().await;
         engine.budgets.watch_budgets();
         Ok(engine)
     }
@@ -143,6 +146,8 @@ impl Engine {
         // Claim the directories, and load the records.
         prepare_directories(&config)?;
         let journal = Arc::new(journal::open(&config)?);
+        let reserve = Reserve::new(&config.data_root);
+        reserve.make_room_to_start();
         data_root::declare_formats(&journal)?;
         let volume_records = crate::volumes::load(&journal, &config)?;
         let store = ContainerStore::load(&journal, &events, &volume_records)?;
@@ -178,13 +183,14 @@ impl Engine {
         let execs = ExecService::new(&store, &specs);
         let health = HealthService::new(&config, &store, &execs);
         let logs = LogService::new(&config, &store);
-        let remover =
-            ContainerRemover::new(&config, &journal, &store, &runtime, &images, &volumes, &execs);
+        let remover = ContainerRemover::new(
+            &config, &journal, &reserve, &store, &runtime, &images, &volumes, &execs,
+        );
         let supervisors =
             Supervisors::new(&config, &launcher, &store, &runtime, &images, &networks, &specs);
         let tasks = TaskService::new(
-            &config, &settings, &store, &runtime, &volumes, &networks, &execs, &health, &remover,
-            &supervisors,
+            &config, &reserve, &settings, &store, &runtime, &volumes, &networks, &execs, &health,
+            &remover, &supervisors,
         );
 
         // The services that only clients call.
@@ -206,9 +212,9 @@ impl Engine {
         );
 
         Ok(Arc::new(Self {
-            id, config, journal, launcher, events, settings, container_store: store, images,
-            volumes, networks, specs, execs, health, logs, tasks, creator, containers, files,
-            inspector, builds, budgets, system, sockets,
+            id, config, journal, launcher, reserve, events, settings, container_store: store,
+            images, volumes, networks, specs, execs, health, logs, tasks, creator, containers,
+            files, inspector, builds, budgets, system, sockets,
         }))
     }
 }

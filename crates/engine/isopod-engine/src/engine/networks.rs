@@ -72,12 +72,14 @@ impl Engine {
 
     /// Removes a network that no running container is in.
     pub async fn remove_network(self: &Arc<Self>, name: &str) -> Result<()> {
+        self.reserve.make_room().await;
         self.networks.remove_network(name).await
     }
 
     /// Removes networks that no container names, by the filters `label label! until`; returns
     /// their names.
     pub async fn prune_networks(self: &Arc<Self>, filters: &Filters) -> Result<Vec<String>> {
+        self.reserve.make_room().await;
         self.networks.prune_networks(filters).await
     }
 

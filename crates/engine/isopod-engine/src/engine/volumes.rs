@@ -22,12 +22,14 @@ impl Engine {
 
     /// Removes a volume that no container has. With `force` one that does not exist is fine.
     pub async fn remove_volume(&self, name: &str, force: bool) -> Result<()> {
+        self.reserve.make_room().await;
         self.volumes.remove_volume(name, force).await
     }
 
     /// Removes volumes that no container has: anonymous ones, with the filter `all=true` also
     /// those with a name.
     pub async fn prune_volumes(&self, filters: &Filters) -> Result<Pruned> {
+        self.reserve.make_room().await;
         self.volumes.prune_volumes(filters).await
     }
 }

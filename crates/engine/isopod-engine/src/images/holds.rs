@@ -32,7 +32,7 @@ pub(crate) struct Holds {
     ids: BTreeSet<String>,
     /// Whether every image with a name is held.
     all_named: bool,
-    applications: AppHolds,
+    pub(super) applications: AppHolds,
 }
 
 impl Holds {

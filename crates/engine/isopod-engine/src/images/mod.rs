@@ -6,6 +6,7 @@ mod archives;
 mod budget;
 mod builds;
 mod details;
+mod expiry;
 mod failures;
 mod files;
 mod holds;

@@ -8,6 +8,7 @@ use crate::error::{Error, Result};
 use isopod_base::lock;
 use std::fmt::Write as _;
 use std::io::Read;
+use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::sync::{Arc, Mutex};
 
@@ -17,13 +18,20 @@ const NAMES: [&str; 3] = ["hostname", "hosts", "resolv.conf"];
 /// Beside them, what the engine last had to say in each: the rest is the container's own.
 const WRITTEN: &str = "names.json";
 
-/// Writes in place, since the file may be mounted.
+/// Writes in place, since the file may be mounted. It keeps its block, which a full disk might not
+/// give back.
 fn write(path: &Path, content: &[u8]) -> Result<()> {
     let same_size = path.metadata().is_ok_and(|present| present.len() == content.len() as u64);
     if same_size && std::fs::read(path).is_ok_and(|present| present == content) {
         return Ok(());
     }
-    std::fs::write(path, content).map_err(Error::io(format_args!("write {}", path.display())))
+
+    let overwrite = || {
+        let file = std::fs::File::options().write(true).create(true).truncate(false).open(path)?;
+        file.write_all_at(content, 0)?;
+        file.set_len(content.len() as u64)
+    };
+    overwrite().map_err(Error::io(format_args!("write {}", path.display())))
 }
 
 /// The lines of a file that the engine did not write. A container can make it as large as it likes.

@@ -137,8 +137,11 @@ impl Launcher {
         make_directory(&directory, 0o711)?;
         let failed = |what: &str| Error::io(format!("{what} {}", path.display()));
         let temporary = directory.join(format!(".{}", isopod_base::id::full()));
-        std::fs::copy(format!("/proc/self/fd/{}", self.program.as_raw_fd()), &temporary)
-            .map_err(failed("copy the init to"))?;
+        if let Err(error) = std::fs::copy(self.program_path(), &temporary) {
+            // Half a copy would keep the disk full. There is none if it could not be created.
+            std::fs::remove_file(&temporary).ok();
+            return Err(failed("copy the init to")(error));
+        }
         std::fs::set_permissions(&temporary, std::fs::Permissions::from_mode(0o555))
             .map_err(failed("make executable"))?;
         // The copy is trusted from now on, so a power cut must not leave it empty.

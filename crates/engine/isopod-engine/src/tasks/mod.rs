@@ -25,6 +25,7 @@ use crate::health::HealthService;
 use crate::live::LiveSettings;
 use crate::networks::NetworkService;
 use crate::removal::ContainerRemover;
+use crate::reserve::Reserve;
 use crate::runtime::RuntimeService;
 use crate::volumes::VolumeService;
 use std::sync::Arc;
@@ -34,6 +35,7 @@ use std::sync::atomic::AtomicBool;
 #[derive(Debug)]
 pub(crate) struct TaskService {
     config: Arc<Config>,
+    reserve: Arc<Reserve>,
     settings: Arc<LiveSettings>,
     containers: Arc<ContainerStore>,
     runtime: Arc<RuntimeService>,
@@ -55,6 +57,7 @@ impl TaskService {
     #[expect(clippy::too_many_arguments, reason = "one for each dependency")]
     pub(crate) fn new(
         config: &Arc<Config>,
+        reserve: &Arc<Reserve>,
         settings: &Arc<LiveSettings>,
         containers: &Arc<ContainerStore>,
         runtime: &Arc<RuntimeService>,
@@ -67,6 +70,7 @@ impl TaskService {
     ) -> Arc<Self> {
         Arc::new(Self {
             config: Arc::clone(config),
+            reserve: Arc::clone(reserve),
             settings: Arc::clone(settings),
             containers: Arc::clone(containers),
             runtime: Arc::clone(runtime),

@@ -17,6 +17,8 @@ const GOOD_RUN: Duration = Duration::from_secs(10);
 /// Longest wait for dependencies: more than their own longest back-off.
 const DEPENDENCY_WAIT: Duration = Duration::from_secs(120);
 const DEPENDENCY_POLL: Duration = Duration::from_millis(20);
+/// The pause between the attempts to restart a container on a full disk.
+pub(super) const FULL_DISK_WAIT: Duration = Duration::from_secs(5);
 
 impl Restarts {
     fn next_wait(&mut self, lived: Duration) -> Duration {
@@ -136,6 +138,7 @@ impl TaskService {
 
         tracing::debug!("cancelling the pending restart");
         self.forget_restart(container);
+        self.reserve.make_room().await;
         let record = container.change(|record| {
             record.state.status = Status::Exited;
             record.state.stopped_by_user = true;

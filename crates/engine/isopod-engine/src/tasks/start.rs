@@ -4,6 +4,7 @@
 //! between leaves a supervisor that has not started anything (it is ended) or one whose container
 //! runs (it is taken up as running).
 
+use super::restart::FULL_DISK_WAIT;
 use super::supervisors::Started;
 use super::{TaskService, hold};
 use crate::Status;
@@ -78,10 +79,28 @@ impl TaskService {
             Ok(started) => self.note_start(container, started, by_user).await,
             Err(error) => {
                 self.networks.release_network(container).await;
-                self.note_failed_start(container, &error).await;
+                if !by_user && self.is_for_lack_of_space(&error).await {
+                    // Docker gives up after a failed start, so its containers stay down when the
+                    // space has returned. Nothing is committed: removals need the journal's room.
+                    container.change(|record| record.state.error = error.full_message());
+                    self.schedule_restart(container, FULL_DISK_WAIT);
+                } else {
+                    self.note_failed_start(container, &error).await;
+                }
                 Err(error)
             }
         }
+    }
+
+    /// Returns whether a full disk may have failed a start. A supervisor reports only a text, so
+    /// the disk is looked at too.
+    async fn is_for_lack_of_space(&self, error: &Error) -> bool {
+        if isopod_images::is_disk_full(error) {
+            return true;
+        }
+        let reserve = Arc::clone(&self.reserve);
+        error.kind() == ErrorKind::Internal
+            && matches!(blocking(move || Ok(reserve.is_disk_full())).await, Ok(true))
     }
 
     /// Records a start, reports it, and begins to watch the container.

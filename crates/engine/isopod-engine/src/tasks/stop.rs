@@ -167,6 +167,7 @@ impl TaskService {
         if container.record().state.stopped_by_user {
             return Ok(());
         }
+        self.reserve.make_room().await;
         let record = container.change(|record| record.state.stopped_by_user = true);
         self.containers.commit(&record).await
     }

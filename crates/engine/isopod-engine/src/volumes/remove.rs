@@ -135,6 +135,12 @@ impl VolumeService {
             return Ok(());
         }
         crate::failpoint::reach("volume.unrecorded");
+
+        // The name of a volume that stayed in place must not be created again before its files are gone.
+        let mut name_guards = Vec::new();
+        for (name, _) in moved.iter().filter(|(name, path)| *path == self.directory(name)) {
+            name_guards.push(self.name_lock(name).lock_owned().await);
+        }
         for name in &names {
             self.lock().remove(name);
         }
@@ -169,16 +175,22 @@ impl VolumeService {
         names
     }
 
-    /// Moves a volume's directory to where nothing finds it, before its record goes.
+    /// Moves a volume's directory to where nothing finds it, before its record goes. Returns its
+    /// path, which is the old one if a full disk has no room for the move.
     fn move_aside(&self, name: &str) -> Result<PathBuf> {
         let trash = self.root.join(TRASH);
         let moved = trash.join(name);
-        make_directory(&trash, 0o700)?;
-        match std::fs::rename(self.directory(name), &moved) {
-            Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
-                Err(Error::io(format_args!("remove volume {name}"))(error))
+        let renamed = make_directory(&trash, 0o700).and_then(|()| {
+            match std::fs::rename(self.directory(name), &moved) {
+                Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(()),
+                renamed => renamed.map_err(Error::io(format_args!("remove volume {name}"))),
             }
-            _ => Ok(moved),
+        });
+
+        match renamed {
+            Ok(()) => Ok(moved),
+            Err(error) if isopod_images::is_disk_full(&error) => Ok(self.directory(name)),
+            Err(error) => Err(error),
         }
     }
 

@@ -5,6 +5,7 @@
 mod access;
 mod bench;
 mod crashes;
+mod health;
 mod images;
 mod lifecycle;
 #[path = "../../../../images/isopod-registry/tests/registry/peer.rs"]

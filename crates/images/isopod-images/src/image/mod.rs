@@ -36,7 +36,7 @@ use isopod_oci::image::{Descriptor, ImageConfig, Platform};
 use serde::{Deserialize, Serialize};
 
 use crate::content::ContentStore;
-use crate::error::ImageError;
+use crate::error::{ImageError, is_disk_full};
 use crate::layer::Slots;
 use crate::lease::Leases;
 use crate::limits::Limits;
@@ -401,6 +401,13 @@ fn open_snapshots(
         SnapshotterKind::Auto | SnapshotterKind::Overlay => {
             match OverlaySnapshotter::open(table, root.join("empty")) {
                 Ok(overlay) => Box::new(overlay),
+                Err((table, error)) if is_disk_full(&error) => {
+                    // A new store must not settle on copies for a reason that passes.
+                    if before.is_none() {
+                        return Err(FileError::at("try overlayfs in", root)(error).into());
+                    }
+                    Box::new(OverlaySnapshotter::reopen(table, root.join("empty")))
+                }
                 Err((table, error)) if kind == SnapshotterKind::Auto => {
                     tracing::info!(%error, "overlayfs is unavailable; copying layers instead");
                     Box::new(CopySnapshotter::open(table))

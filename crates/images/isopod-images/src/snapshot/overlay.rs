@@ -13,6 +13,7 @@ use std::os::unix::fs::{FileTypeExt, MetadataExt};
 use std::path::{Path, PathBuf};
 
 use rustix::fs::{AtFlags, FileType, Mode, OFlags, linkat, mkdirat, mknodat, openat};
+use rustix::io::Errno;
 
 use super::changes::{self, Change};
 use super::mounts::{Mounts, OverlayMount};
@@ -20,7 +21,7 @@ use super::staged::{StagedLayer, WhiteoutStyle};
 use super::table::{Record, Table};
 use super::tree::{make_dir, open_dir};
 use super::{MountOptions, SnapshotKind, Snapshotter, tree, xattr};
-use crate::error::SnapshotError;
+use crate::error::{SnapshotError, is_disk_full};
 use crate::tar::{self, TreeOptions};
 
 /// Keeps snapshots as overlay layers.
@@ -38,6 +39,15 @@ impl OverlaySnapshotter {
             Ok(userxattr) => Ok(Self { table, empty, userxattr }),
             Err(error) => Err((table, error)),
         }
+    }
+
+    /// Opens snapshots that were overlays before, without the probe, which must write.
+    pub(crate) fn reopen(table: Table, empty: PathBuf) -> Self {
+        // The kernel checks the right to use the namespace before it looks for the attribute.
+        let removed = rustix::fs::removexattr(&empty, "trusted.overlay.opaque");
+        let is_refused = matches!(removed, Err(Errno::PERM | Errno::ACCESS | Errno::OPNOTSUPP));
+        let userxattr = !rustix::process::geteuid().is_root() || is_refused;
+        Self { table, empty, userxattr }
     }
 
     /// Gives directories that the layer does not list the attributes they have below.
@@ -282,8 +292,12 @@ fn probe_in(scratch: &Path, empty: &Path) -> io::Result<bool> {
         return Err(io::Error::other("the file system keeps no whiteouts"));
     }
     let opaque = open_dir(&scratch.join("fs/opaque")).map_err(io::Error::other)?;
-    let userxattr =
-        !rustix::process::geteuid().is_root() || xattr::set_opaque(&opaque, false).is_err();
+    let userxattr = !rustix::process::geteuid().is_root()
+        || match xattr::set_opaque(&opaque, false) {
+            Ok(()) => false,
+            Err(error) if is_disk_full(&error) => return Err(error),
+            Err(_) => true,
+        };
     if userxattr {
         xattr::set_opaque(&opaque, true)?;
     }
