@@ -11,17 +11,30 @@
 //! assert!(application.current_release().is_none());
 //! ```
 
+mod journal;
 mod operation;
+mod policy;
 mod record;
+mod source;
 mod variables;
 
 #[doc(hidden)]
-pub use operation::{Message, Operation, Options, Request, Submission};
+pub use journal::{Baseline, Phase, Scrutiny, ServiceBaseline, Transaction};
 #[doc(hidden)]
-pub use record::{
-    Application, Author, Bind, DIRECTORY, FORWARD_LABEL, Inventory, MOVE_FILE, Origin, Outcome,
-    Phase, Place, RECORD_FILE, Release, ReleaseBackup, ServiceSummary, Transaction, VERSION,
-    Volume,
+pub use operation::{
+    Message, Operation, Options, PROTOCOL, Request, ServiceInfo, Submission, VariableUpdate,
 };
 #[doc(hidden)]
-pub use variables::{PREVIEW_INFIX, VARIABLES_FILE, Variable, VariableChanges, Variables};
+pub use policy::{OnFailure, Patience, Policy, ServiceKind};
+#[doc(hidden)]
+pub use record::{
+    Application, Author, Bind, Commit, DIRECTORY, FORWARD_LABEL, Inventory, MOVE_FILE, Origin,
+    Outcome, Place, RECORD_FILE, Release, ReleaseBackup, ServiceSummary, VERSION, Volume,
+};
+#[doc(hidden)]
+pub use source::{DataPaths, Source};
+#[doc(hidden)]
+pub use variables::{
+    PENDING_FILE, PREVIEW_INFIX, PendingVariables, StoredVariables, VARIABLES_FILE, Variable,
+    VariableChanges, Variables, conceal_values,
+};

@@ -5,7 +5,19 @@ use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
 
-use crate::record::{Author, Inventory, Place};
+use crate::record::{Author, Commit, Inventory, Place};
+use crate::source::Source;
+use crate::variables::VariableChanges;
+
+/// The version of this module's messages. A server refuses the fields of a later one.
+pub const PROTOCOL: u32 = 2;
+
+/// The answer to `GET /isopod/service`. An engine without that route speaks version 1.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub struct ServiceInfo {
+    /// See [`PROTOCOL`].
+    pub protocol: u32,
+}
 
 /// An operation with its sender.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -38,6 +50,15 @@ pub enum Operation {
         /// Whether the plan is only reported.
         is_dry_run: bool,
     },
+    /// Changes stored variables, and releases the running services with them. Since version 2.
+    ChangeVariables(Box<VariableUpdate>),
+    /// Changes the numbers of replicas of the release that runs. Since version 2.
+    Scale(Options),
+    /// Notes that the client has stopped these services, so that their exit is not taken for the
+    /// end of a job. It does not wait for the lock. Since version 2.
+    NoteStop(BTreeSet<String>),
+    /// Answers with the sources of the kept releases by ID, as JSON. Since version 2.
+    ReadSources,
     /// Makes the release that is under way fail.
     Cancel,
     /// Holds the lock for as long as the client keeps the answer open.
@@ -67,6 +88,27 @@ pub struct Submission {
     pub bound_files: BTreeSet<PathBuf>,
     /// The flags of `up`.
     pub options: Options,
+    /// The files that it was loaded from. Since version 2.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub source: Option<Source>,
+    /// The commit that has those files. Since version 2.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub commit: Option<Commit>,
+}
+
+/// The request of `env set` or `env unset`.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct VariableUpdate {
+    /// The changes.
+    pub changes: VariableChanges,
+    /// `--no-release`
+    pub is_deferred: bool,
+    /// Whether a limited key asks, which must not gain privileges through a variable.
+    pub is_limited: bool,
+    /// The project as the client has it, for a release that has no source. The server uses it only
+    /// if it gives exactly the services that run.
+    pub stand_in: Option<Submission>,
 }
 
 /// The flags of `up` and `rollback`.

@@ -6,6 +6,10 @@ use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
 
+use crate::journal::Transaction;
+use crate::policy::Policy;
+use crate::source::DataPaths;
+
 /// The version of the record's format.
 pub const VERSION: u32 = 1;
 /// The directory of the applications, in an engine's data root.
@@ -72,6 +76,9 @@ pub struct Inventory {
     pub binds: BTreeSet<Bind>,
     /// The domains.
     pub domains: BTreeSet<String>,
+    /// The location that each relative writable path has got. See [`Self::data_paths`].
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub data: DataPaths,
 }
 
 /// A named volume.
@@ -119,6 +126,27 @@ pub struct Release {
     /// The backup that was taken before it began.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub backup: Option<ReleaseBackup>,
+    /// The commit of its code, if that came from Git.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub commit: Option<Commit>,
+    /// The request that has brought its code, if that is not its own, as after `env set`.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub deployment_id: String,
+    /// Whether it has failed and was left running. The releases before it may not fit the data.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub has_stayed: bool,
+}
+
+/// A commit of the project's repository.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Commit {
+    /// Its full ID.
+    pub id: String,
+    /// The first line of its message.
+    pub subject: String,
+    /// Its author's name.
+    pub author: String,
 }
 
 /// A backup that `up --backup` has taken.
@@ -182,31 +210,41 @@ pub struct ServiceSummary {
     pub config_hash: String,
     /// The number of containers.
     pub replicas: u32,
-    /// Whether other services wait for it to complete.
+    /// Whether other services wait for it to complete, or it was seen to complete.
     pub is_job: bool,
+    /// The terms on which it is judged.
+    pub policy: Policy,
+    /// The ID of the [`Source`](crate::Source) that defines it, if the server has that.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub source_id: String,
 }
 
-/// The journal of the release that is under way, which is the last of the history.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Transaction {
-    /// The step to do next.
-    pub phase: Phase,
-    /// The release to return to after a failure.
-    pub fallback: Option<u64>,
-    /// The number of times that the phase has begun.
-    pub attempts: u32,
+impl ServiceSummary {
+    /// Reports whether both have the same definition and image.
+    #[must_use]
+    pub fn is_same(&self, other: &Self) -> bool {
+        self.config_hash == other.config_hash && self.image_id == other.image_id
+    }
 }
 
-/// A step of a transaction.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum Phase {
-    /// Runs the jobs, and replaces the containers.
-    Apply,
-    /// Checks that the services stay up and their domains answer.
-    Verify,
-    /// Returns to the fallback.
-    Revert,
+impl Inventory {
+    /// Returns the locations of the project's data. For a record that lacks them, those are the
+    /// writable bind mounts below the project's directory.
+    #[must_use]
+    pub fn data_paths(&self) -> DataPaths {
+        let mut paths = DataPaths::new();
+        for bind in self.binds.iter().filter(|bind| bind.is_writable) {
+            // A mount of the whole project is its code, and not its data.
+            if let Ok(relative) = bind.source.strip_prefix(&self.directory)
+                && relative.is_relative()
+                && relative.file_name().is_some()
+            {
+                paths.insert(relative.to_owned(), bind.source.clone());
+            }
+        }
+        paths.extend(self.data.clone());
+        paths
+    }
 }
 
 impl Application {
@@ -226,6 +264,14 @@ impl Application {
     #[must_use]
     pub fn current_release(&self) -> Option<&Release> {
         self.release(self.current?)
+    }
+}
+
+impl Release {
+    /// Returns the ID of the request that has brought its code.
+    #[must_use]
+    pub fn deployment(&self) -> &str {
+        if self.deployment_id.is_empty() { &self.request_id } else { &self.deployment_id }
     }
 }
 

@@ -8,8 +8,13 @@ use serde::{Deserialize, Serialize};
 
 /// The file of the variables, in an application's directory.
 pub const VARIABLES_FILE: &str = "variables.json";
+/// The file of the [`PendingVariables`], in an application's directory.
+pub const PENDING_FILE: &str = "pending.json";
 /// The text between an application's name and a branch's, in the name of a preview.
 pub const PREVIEW_INFIX: &str = "--";
+
+/// The variables that one application or preview gets, by name.
+pub type StoredVariables = BTreeMap<String, Variable>;
 
 /// An application's variables.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -35,13 +40,22 @@ pub struct Variable {
 }
 
 /// The body of `POST /isopod/variables/NAME`.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct VariableChanges {
     /// Whether they are for [`Variables::previews`].
     pub is_for_previews: bool,
     /// The new values. `None` removes a variable.
     pub values: BTreeMap<String, Option<Variable>>,
+}
+
+/// Changes that are stored only once their release has succeeded.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PendingVariables {
+    /// The ID of the release's request.
+    pub request_id: String,
+    /// The changes.
+    pub changes: VariableChanges,
 }
 
 impl Variables {
@@ -60,6 +74,53 @@ impl Variables {
         }
         undo
     }
+}
+
+/// Returns a text with `<stored NAME>` in place of each stored value.
+///
+/// A short value, such as `0` or `true`, is in many texts by chance. It counts only as a whole
+/// text, or as a word between blanks, quotes and the signs that set off a password.
+///
+/// ```
+/// use isopod_app::{Variable, conceal_values};
+///
+/// let stored = [("DEBUG", "0"), ("KEY", "s3cr3t")].map(|(name, value)| {
+///     (name.into(), Variable { value: value.into(), revision: "".into(), time: "".into() })
+/// });
+/// let text = conceal_values("mysql -h 127.0.0.1 -ps3cr3t debug=0", &stored.into());
+/// assert_eq!(text, "mysql -h 127.0.0.1 -p<stored KEY> debug=<stored DEBUG>");
+/// ```
+#[must_use]
+pub fn conceal_values(text: &str, stored: &StoredVariables) -> String {
+    const DISTINCT_BYTES_MIN: usize = 6;
+    let is_delimiter = |c: char| c.is_whitespace() || "\"'=:@,[]".contains(c);
+
+    // A value that contains another would not be found after that one's replacement.
+    let mut values = Vec::from_iter(stored.iter().filter(|(_, it)| !it.value.is_empty()));
+    values.sort_by_key(|(_, variable)| std::cmp::Reverse(variable.value.len()));
+
+    let mut concealed = String::new();
+    let mut rest = text;
+    while let Some(next) = rest.chars().next() {
+        let starts_word =
+            text[..text.len() - rest.len()].chars().next_back().is_none_or(is_delimiter);
+        let found = values.iter().find_map(|(name, Variable { value, .. })| {
+            let after = rest.strip_prefix(value.as_str())?;
+            let is_word = starts_word && after.chars().next().is_none_or(is_delimiter);
+            (is_word || value.len() >= DISTINCT_BYTES_MIN).then_some((name, after))
+        });
+        match found {
+            Some((name, after)) => {
+                concealed += &format!("<stored {name}>");
+                rest = after;
+            }
+            None => {
+                concealed.push(next);
+                rest = &rest[next.len_utf8()..];
+            }
+        }
+    }
+    concealed
 }
 
 impl fmt::Debug for Variable {

@@ -16,7 +16,10 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use http::{Response, StatusCode};
-use isopod_app::{Application, Author, DIRECTORY, MOVE_FILE, Operation, RECORD_FILE, Request};
+use isopod_app::{
+    Application, Author, DIRECTORY, MOVE_FILE, Operation, PENDING_FILE, PROTOCOL, RECORD_FILE,
+    Request, ServiceInfo,
+};
 use isopod_base::lock;
 use isopod_engine::Engine;
 use serde::Serialize;
@@ -49,6 +52,11 @@ pub(crate) struct Workers(Mutex<Option<File>>);
 enum Entry {
     Record(Box<Application>),
     Unreadable { name: String, unreadable: String },
+}
+
+/// `GET /isopod/service`
+pub(crate) async fn describe(_: Call) -> ApiResult<Reply> {
+    Reply::ok(&ServiceInfo { protocol: PROTOCOL })
 }
 
 /// `GET /isopod/apps`, with `name` for one application. With `partial`, a record that cannot be
@@ -120,7 +128,8 @@ pub(crate) fn resume(api: &Arc<Api>) {
                 false
             }
         };
-        if is_releasing || data_root.join(DIRECTORY).join(&name).join(MOVE_FILE).exists() {
+        let has_file = |file: &str| data_root.join(DIRECTORY).join(&name).join(file).exists();
+        if is_releasing || has_file(MOVE_FILE) || has_file(PENDING_FILE) {
             tokio::spawn(recover(Arc::clone(api), name));
         }
     }

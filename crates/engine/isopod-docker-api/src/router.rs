@@ -75,6 +75,7 @@ const ROUTES: &[Route] = routes! {
     DELETE "/isopod/sockets/{name}" sockets::remove => Closed;
     GET "/isopod/proxy" proxy::status => Closed;
     POST "/isopod/proxy" proxy::update => Closed;
+    GET "/isopod/service" apps::describe => Closed;
     GET "/isopod/apps" apps::list => Closed;
     POST "/isopod/apps/{name}" apps::operate => Closed;
     GET "/isopod/logs/{name}" log_archive::read => Closed;

@@ -50,6 +50,14 @@ pub struct Lock {
 }
 
 impl Apps<'_> {
+    /// Reports whether the engine understands all of this program's operations.
+    pub async fn is_current(self) -> Result<bool> {
+        match self.0.get::<ServiceInfo>("/isopod/service").await {
+            Err(error) if is_unsupported(&error) || error.status() == Some(405) => Ok(false),
+            info => Ok(info?.protocol >= PROTOCOL),
+        }
+    }
+
     /// Returns all records. An engine that keeps no records has none.
     pub async fn list(self) -> Result<Vec<Application>> {
         match self.0.get(PATH).await {
@@ -104,6 +112,27 @@ impl Apps<'_> {
         changes: &VariableChanges,
     ) -> Result<VariableChanges> {
         self.0.post(&format!("{VARIABLES_PATH}/{}", segment(name)), changes).await
+    }
+
+    /// Returns the sources of an application's kept releases, by ID. An earlier isopod has none.
+    pub async fn sources(self, name: &str) -> Result<BTreeMap<String, Source>> {
+        if !self.is_current().await? {
+            return Ok(BTreeMap::new());
+        }
+
+        let failed = |message: String| ApiError { status: 500, message }.into();
+        let mut answer = self.start(name, &request("move", Operation::ReadSources)).await?;
+        loop {
+            match answer.next().await?.ok_or(ClientError::Cut)? {
+                // The parser's message may quote a secret.
+                Message::Output(text) => {
+                    return serde_json::from_str(&text)
+                        .map_err(|_| failed("the sources cannot be read".to_owned()));
+                }
+                Message::Failed(message) => return Err(failed(message)),
+                _ => {}
+            }
+        }
     }
 
     /// Returns the logs of an application's removed containers, unless the engine keeps none.

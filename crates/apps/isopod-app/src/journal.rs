@@ -1,0 +1,74 @@
+//! The journal of the release that is under way.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
+
+/// The state of the release that is under way, which is the last of the history.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Transaction {
+    /// The step to do next.
+    pub phase: Phase,
+    /// The release to return to after a failure.
+    pub fallback: Option<u64>,
+    /// The number of times that the phase has begun.
+    pub attempts: u32,
+    /// The services as they were before. A transaction that an earlier isopod has begun lacks it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub baseline: Option<Baseline>,
+    /// The services that the return leaves alone.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub spared: BTreeSet<String>,
+}
+
+/// A step of a transaction.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Phase {
+    /// Runs the jobs, and replaces the containers.
+    #[default]
+    Apply,
+    /// Checks that the services stay up and their domains answer.
+    Verify,
+    /// Returns to the fallback, and verifies that.
+    Revert,
+}
+
+/// The state in which a release has found the application, and the terms of its verdict.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Baseline {
+    /// The services of the new release.
+    pub services: BTreeMap<String, ServiceBaseline>,
+    /// `--wait-timeout`
+    pub timeout_s: Option<u64>,
+}
+
+/// One service at the beginning of a release.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct ServiceBaseline {
+    /// Its part in the verdict.
+    pub scrutiny: Scrutiny,
+    /// Whether the release gives it another definition or image, or adds it.
+    pub is_changed: bool,
+    /// Whether its containers could write to data that outlives them.
+    pub writes_data: bool,
+    /// The run of each of its containers, by ID. It tells apart those that the release starts.
+    pub runs: BTreeMap<String, String>,
+}
+
+/// The part that a service has in the verdict.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Scrutiny {
+    /// It must work, or the release returns.
+    #[default]
+    Required,
+    /// It was broken before. It must work, but a return would not repair it.
+    Attempted,
+    /// It was broken before, and the release is about other services. It only gets a warning.
+    Excused,
+    /// It does not run, and the release does not start it.
+    Ignored,
+}

@@ -1,0 +1,65 @@
+//! The terms on which a release judges a service.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+/// The purpose of a service, which decides what its exit means.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum ServiceKind {
+    /// It has a domain or a published port, so any exit is a failure.
+    Server,
+    /// It may run for good. If it ends with 0, it turns out to be a job.
+    #[default]
+    Worker,
+    /// It must end with 0.
+    Job,
+    /// It runs on a schedule, and no run decides a release.
+    Schedule,
+}
+
+/// The treatment of a service's new containers after its release has failed.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum OnFailure {
+    /// They return, unless they still run on data that their predecessors have given up.
+    #[default]
+    SpareData,
+    /// They return in any case: `update_config.failure_action: rollback`.
+    Return,
+    /// They stay in any case: `update_config.failure_action: pause`.
+    Stay,
+}
+
+/// The parts of a service's definition that matter to the verdict.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Policy {
+    /// Its kind.
+    pub kind: ServiceKind,
+    /// `update_config.monitor`: the least time that it gets to become ready.
+    pub patience_s: u64,
+    /// Its fate after a failed release.
+    pub on_failure: OnFailure,
+    /// Whether it is a job that every dependent can do without.
+    pub is_optional: bool,
+    /// The services that it depends on.
+    pub dependencies: BTreeSet<String>,
+}
+
+/// The time for which each sign of trouble means "not ready yet", and not "has failed".
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Patience {
+    /// Its health check has no result yet, or it is a job that still runs.
+    pub starting: Duration,
+    /// Its health check fails.
+    pub unhealthy: Duration,
+    /// It keeps restarting.
+    pub crashing: Duration,
+    /// It has no health check, and does not run or does not answer its routes.
+    pub silent: Duration,
+    /// Its health check passes, and it does not answer its routes.
+    pub unreachable: Duration,
+}
