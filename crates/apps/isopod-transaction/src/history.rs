@@ -3,43 +3,17 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use isopod_app::{Application, Origin, Outcome, Release, ServiceSummary};
+use isopod_app::{Application, Origin, Outcome, Release, ServiceKind};
+
+use crate::verdict::Health;
 
 /// The number of different working releases whose images and files stay.
 const KEPT_RELEASES: usize = 5;
 /// The length of the history.
 const ENTRIES_MAX: usize = 100;
 
-/// The state of a service's containers. The worst one counts, which is the last here.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Health {
-    /// It has exited with code 0, and has no restart policy.
-    Completed,
-    /// It runs, and is healthy if it has a check.
-    Ready,
-    /// It runs, and is not ready yet.
-    Starting,
-    /// Somebody has stopped it, or never started it.
-    Stopped,
-    /// It has failed, keeps restarting, or is unhealthy.
-    Crashing,
-}
-
-/// A service that has containers.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Observed {
-    /// The hash of its containers' definition.
-    pub config_hash: String,
-    /// The ID of their image.
-    pub image_id: String,
-    /// Their number.
-    pub replicas: u32,
-    /// Their state.
-    pub health: Health,
-}
-
-/// An application's containers, by service.
-pub type Survey = BTreeMap<String, Observed>;
+/// The state of each service that has containers.
+pub type Healths = BTreeMap<String, Health>;
 
 /// The reason why there is no release to return to.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
@@ -55,13 +29,6 @@ pub enum RollbackError {
     Expired(u64),
     #[error("release {0} has no service {1:?} to return to, and jobs are not rolled back")]
     NoService(u64, String),
-}
-
-impl Observed {
-    /// Reports whether its containers have this definition and image.
-    pub fn runs(&self, config_hash: &str, image_id: &str) -> bool {
-        self.config_hash == config_hash && self.image_id == image_id
-    }
 }
 
 /// Appends a release under the next number.
@@ -87,6 +54,8 @@ pub(crate) fn commit(application: &mut Application) -> u64 {
         && content(before, &[]) == content(last, &[])
     {
         before.request_id = std::mem::take(&mut last.request_id);
+        before.deployment_id = std::mem::take(&mut last.deployment_id);
+        before.commit = last.commit.take().or(before.commit.take());
         before.services = std::mem::take(&mut last.services);
         if last.outcome == Outcome::Good {
             before.outcome = Outcome::Good;
@@ -106,39 +75,43 @@ fn content<'a>(release: &'a Release, named: &[String]) -> Vec<[&'a str; 3]> {
     selected.map(|(name, it)| [name.as_str(), &it.config_hash, &it.image_id]).collect()
 }
 
-/// Reports whether a release explains all containers. A job's container says nothing, since no
-/// rollback replaces it. Containers that the release does not know are judged by the caller.
-pub fn describes(release: &Release, survey: &Survey) -> bool {
-    let matches = |summary: &ServiceSummary, observed: &Observed| {
-        summary.is_job || observed.runs(&summary.config_hash, &summary.image_id)
-    };
-    let mut services = survey.iter();
-    services.all(|(name, it)| release.services.get(name).is_none_or(|known| matches(known, it)))
-}
-
-/// Judges the current release by its containers, if nobody has waited for them.
-pub fn judge_current(application: &mut Application, survey: &Survey) {
+/// Judges the current release by its containers, if nobody has waited for them, or if it was left
+/// running after it had taken too long.
+pub fn judge_current(application: &mut Application, healths: &Healths) {
     let current = application.current;
     let Some(release) = application.releases.iter_mut().find(|it| Some(it.number) == current)
     else {
         return;
     };
-    for (name, summary) in &mut release.services {
-        summary.replicas = survey.get(name).map_or(summary.replicas, |it| it.replicas);
-    }
-    if release.outcome != Outcome::Unchecked {
+    if release.outcome != Outcome::Unchecked && !release.has_stayed {
         return;
     }
 
-    let crashing = serving(release, survey).find(|(_, health)| *health == Some(Health::Crashing));
-    if let Some(name) = crashing.map(|(name, _)| name.clone()) {
-        release.cause = format!("service {name} was found crashing or unhealthy");
-        release.outcome = Outcome::Failed;
-    } else if works(release, survey) {
-        release.outcome = Outcome::Good;
-        // A service that ends by itself beside running ones is a job that nobody waits for.
-        for (name, summary) in &mut release.services {
-            summary.is_job |= survey.get(name).is_some_and(|it| it.health == Health::Completed);
+    let crashing = serving(release, healths).find(|(_, health)| *health == Some(Health::Crashing));
+    match crashing.map(|(name, _)| name.clone()) {
+        Some(_) if release.has_stayed => {}
+        Some(name) => {
+            release.cause = format!("service {name} was found crashing or unhealthy");
+            release.outcome = Outcome::Failed;
+        }
+        None if works(release, healths) => {
+            release.outcome = Outcome::Good;
+            release.has_stayed = false;
+            release.cause.clear();
+            note_jobs(release, healths);
+        }
+        None => {}
+    }
+}
+
+/// Marks the services that have ended by themselves as jobs, which no return runs again.
+pub fn note_jobs(release: &mut Release, healths: &Healths) {
+    for (name, summary) in &mut release.services {
+        if healths.get(name) == Some(&Health::Completed)
+            && summary.policy.kind != ServiceKind::Server
+        {
+            summary.is_job = true;
+            summary.policy.kind = ServiceKind::Job;
         }
     }
 }
@@ -146,14 +119,14 @@ pub fn judge_current(application: &mut Application, survey: &Survey) {
 /// Returns the services of a release that should run, each with its state if it has containers.
 fn serving<'a>(
     release: &'a Release,
-    survey: &'a Survey,
+    healths: &'a Healths,
 ) -> impl Iterator<Item = (&'a String, Option<Health>)> {
     let services = release.services.iter().filter(|(_, it)| !it.is_job && it.replicas > 0);
-    services.map(|(name, _)| (name, survey.get(name).map(|it| it.health)))
+    services.map(|(name, _)| (name, healths.get(name).copied()))
 }
 
-fn works(release: &Release, survey: &Survey) -> bool {
-    let worst = serving(release, survey).map(|(_, it)| it.unwrap_or(Health::Stopped)).max();
+fn works(release: &Release, healths: &Healths) -> bool {
+    let worst = serving(release, healths).map(|(_, it)| it.unwrap_or(Health::Stopped)).max();
     worst == Some(Health::Ready)
 }
 
@@ -163,14 +136,16 @@ pub fn is_usable(release: &Release) -> bool {
 }
 
 /// Returns the release to go back to if the next one fails. Call it before that one begins.
-pub fn fallback(application: &Application, survey: &Survey) -> Option<u64> {
+pub fn fallback(application: &Application, healths: &Healths) -> Option<u64> {
     // An application that is down, or that others have replaced, has no state to return to.
     let current = application.current_release()?;
     let last_good = application.releases.iter().rfind(|release| is_usable(release));
 
     // A first release that was only too slow for its `up` is better than none.
-    let recovered = Some(current).filter(|it| it.is_kept && works(it, survey));
-    Some(current).filter(|it| is_usable(it)).or(last_good).or(recovered).map(|it| it.number)
+    let recovered = Some(current).filter(|it| it.is_kept && works(it, healths));
+    // One that was left running may have migrated the data, so no earlier one starts unasked.
+    let present = Some(current).filter(|it| is_usable(it) || it.has_stayed && it.is_kept);
+    present.or(last_good).or(recovered).map(|it| it.number)
 }
 
 /// Returns the release that `rollback` goes to, for the `named` services or all.
@@ -264,11 +239,13 @@ pub fn expire_all(application: &mut Application) -> BTreeSet<String> {
 }
 
 #[cfg(test)]
-pub(crate) mod tests {
+mod tests {
+    use isopod_app::ServiceSummary;
+
     use super::*;
 
     /// Returns a release of one service whose definition is `version`.
-    pub(crate) fn release(version: &str, outcome: Outcome) -> Release {
+    fn release(version: &str, outcome: Outcome) -> Release {
         let web = ServiceSummary { config_hash: version.into(), replicas: 1, ..Default::default() };
         let copies = [format!("copy-{version}")].into();
         Release {
@@ -298,10 +275,8 @@ pub(crate) mod tests {
         application
     }
 
-    fn survey(health: Health) -> Survey {
-        let web =
-            Observed { config_hash: String::new(), image_id: String::new(), replicas: 1, health };
-        [("web".to_owned(), web)].into()
+    fn survey(health: Health) -> Healths {
+        [("web".to_owned(), health)].into()
     }
 
     #[test]

@@ -1,24 +1,25 @@
-//! The release transaction of an application, and the rules of its history.
+//! The decisions of a release: its state machine, its verdict, and the rules of the history.
 //!
-//! The crate does no IO. The engine and the cluster each implement [`Target`], and [`drive`] runs
-//! the same transaction on both. Its items are plumbing between isopod's crates.
+//! The crate does no IO. `isopod-app-service` drives it, on the engine and on the cluster alike. Its
+//! items are plumbing between isopod's crates.
 //!
 //! ```
-//! use isopod_app::{Application, Phase, Release};
+//! use isopod_app::{Application, Baseline, Phase, Release};
 //!
 //! let mut application = Application::new("shop");
-//! isopod_transaction::begin(&mut application, Release::default(), None);
+//! let release = Release::default();
+//! isopod_transaction::machine::begin(&mut application, release, None, Baseline::default());
 //! assert_eq!(application.transaction.map(|open| open.phase), Some(Phase::Apply));
 //! ```
 
-mod driver;
+#[doc(hidden)]
+pub mod baseline;
 #[doc(hidden)]
 pub mod history;
-mod machine;
-#[cfg(test)]
-mod simulation;
+#[doc(hidden)]
+pub mod machine;
+#[doc(hidden)]
+pub mod verdict;
 
 #[doc(hidden)]
-pub use driver::{Conclusion, PhaseOutcome, Target, drive};
-#[doc(hidden)]
-pub use machine::{Verdict, begin, summary};
+pub use machine::summary;

@@ -1,0 +1,204 @@
+//! Compares a release with what ran before it: which services count in its verdict, how long each
+//! may take, and which ones a return must leave alone.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use isopod_app::{
+    Application, Baseline, OnFailure, Outcome, Patience, Release, Scrutiny, ServiceBaseline,
+    ServiceSummary,
+};
+
+use crate::verdict::{Health, Instance, Observation, State, healths};
+
+/// The time for a service that gives no sign either way.
+const DEFAULT_PATIENCE: Duration = Duration::from_secs(60);
+/// The time to answer its routes for a service whose health check has passed.
+const PATIENCE_WHEN_HEALTHY: Duration = Duration::from_secs(10);
+/// The time to recover for a crashing service that may be waiting for another new one, and for one
+/// that has nothing to wait for.
+const CRASH_PATIENCE_IN_COMPANY: Duration = Duration::from_secs(20);
+const CRASH_PATIENCE_ALONE: Duration = Duration::from_secs(5);
+
+/// The application as a command finds it.
+#[derive(Clone, Debug, Default)]
+pub struct Findings {
+    /// Its instances.
+    pub observation: Observation,
+    /// The services that run, and do not answer their routes.
+    pub unreachable: BTreeSet<String>,
+}
+
+/// The limits that depend on how a runtime reports health.
+#[derive(Clone, Copy, Debug)]
+pub struct RuntimeLimits {
+    /// See [`Patience::starting`].
+    pub starting: Duration,
+    /// See [`Patience::unhealthy`]. It is zero if the health check has its own retries.
+    pub unhealthy: Duration,
+}
+
+impl Findings {
+    /// Returns the state of each service. One that does not answer its routes may be slow, so it
+    /// counts as starting.
+    #[must_use]
+    pub fn healths(&self) -> BTreeMap<String, Health> {
+        let mut all = healths(&self.observation);
+        for (name, health) in &mut all {
+            if self.unreachable.contains(name) {
+                *health = Health::Starting.max(*health);
+            }
+        }
+        all
+    }
+}
+
+/// Returns the baseline of a release that has these `services`, and starts the `applied` ones.
+#[must_use]
+pub fn take(
+    application: &Application,
+    findings: &Findings,
+    services: &BTreeMap<String, ServiceSummary>,
+    applied: &BTreeSet<String>,
+    fallback: Option<u64>,
+) -> Baseline {
+    let healths = healths(&findings.observation);
+    let has = |release: &Release, name: &String| {
+        release.services.get(name).is_some_and(|known| known.is_same(&services[name]))
+    };
+    let is_changed = |name: &String| application.current_release().is_none_or(|it| !has(it, name));
+    // An `up` that changes nothing is asked only for its verdict, which must then be whole.
+    let changes_something = services.keys().any(is_changed);
+    // A return to any other release than the present one may well repair a broken service.
+    let returns_to_present = fallback.is_some() && fallback == application.current;
+
+    let mut baseline = Baseline::default();
+    for name in services.keys() {
+        let health = healths.get(name).copied();
+        let is_broken = health == Some(Health::Crashing) || findings.unreachable.contains(name);
+        let is_applied = applied.contains(name);
+        let has_worked =
+            || application.releases.iter().any(|it| it.outcome == Outcome::Good && has(it, name));
+
+        let scrutiny = match is_broken {
+            false if is_applied || health == Some(Health::Ready) => Scrutiny::Required,
+            false => Scrutiny::Ignored,
+            true if !is_applied => Scrutiny::Excused,
+            // A job that has failed before is run again, and its dependents need it.
+            true if services[name].is_job => Scrutiny::Required,
+            true if !is_changed(name) && changes_something && has_worked() => Scrutiny::Excused,
+            true if returns_to_present => Scrutiny::Attempted,
+            true => Scrutiny::Required,
+        };
+
+        let instances = findings.observation.get(name).map_or(&[][..], Vec::as_slice);
+        let before = ServiceBaseline {
+            scrutiny,
+            is_changed: is_changed(name),
+            writes_data: instances.iter().any(|it| it.writes_data),
+            runs: instances.iter().map(|it| (it.id.clone(), it.run.clone())).collect(),
+        };
+        baseline.services.insert(name.clone(), before);
+    }
+    baseline
+}
+
+/// Returns the time that each service of a release gets.
+///
+/// `--wait-timeout` replaces the defaults, and a service's `monitor` extends either.
+#[must_use]
+pub fn patience(
+    release: &Release,
+    baseline: &Baseline,
+    has_fallback: bool,
+    limits: RuntimeLimits,
+) -> BTreeMap<String, Patience> {
+    let timeout = baseline.timeout_s.map(Duration::from_secs);
+    let is_new = |name: &String| baseline.services.get(name).is_some_and(|it| it.is_changed);
+    let may_migrate = |name: &String| {
+        baseline.services.get(name).is_some_and(|it| it.is_changed && it.writes_data)
+    };
+
+    let of = |name: &String, service: &ServiceSummary| {
+        let own = Duration::from_secs(service.policy.patience_s);
+        let limit = |default: Duration| timeout.unwrap_or(default).max(own);
+        let dependencies = &service.policy.dependencies;
+
+        let crashing = if dependencies.iter().any(is_new) {
+            limit(DEFAULT_PATIENCE)
+        } else if !has_fallback || release.services.keys().any(|it| it != name && is_new(it)) {
+            limit(CRASH_PATIENCE_IN_COMPANY)
+        } else {
+            // All that it could wait for is as it was, and the site is down meanwhile.
+            CRASH_PATIENCE_ALONE.max(own)
+        };
+        // Many images report "unhealthy", or an error page, while they migrate their data.
+        let is_migrating = may_migrate(name) || dependencies.iter().any(may_migrate);
+        Patience {
+            starting: limit(limits.starting),
+            unhealthy: limit(if is_migrating { DEFAULT_PATIENCE } else { limits.unhealthy }),
+            crashing,
+            silent: limit(DEFAULT_PATIENCE),
+            unreachable: limit(if is_migrating { DEFAULT_PATIENCE } else { PATIENCE_WHEN_HEALTHY }),
+        }
+    };
+    release.services.iter().map(|(name, service)| (name.clone(), of(name, service))).collect()
+}
+
+/// Returns the services of a failed release that its return must leave alone.
+///
+/// A new instance that runs on its predecessor's data may be migrating that. Killing it could
+/// damage the data, and the old image may refuse what the new one has written.
+#[must_use]
+pub fn spared(
+    release: &Release,
+    baseline: &Baseline,
+    observation: &Observation,
+) -> BTreeSet<String> {
+    let is_spared = |name: &String, service: &ServiceSummary| {
+        let (Some(before), Some(instances)) = (baseline.services.get(name), observation.get(name))
+        else {
+            return false;
+        };
+        if !before.is_changed || before.runs.is_empty() || service.is_job {
+            return false;
+        }
+
+        let is_new = |instance: &Instance| !before.runs.contains_key(&instance.id);
+        match service.policy.on_failure {
+            OnFailure::Return => false,
+            OnFailure::Stay => instances.iter().all(is_new),
+            OnFailure::SpareData => {
+                let has_data = |it: &Instance| it.writes_data && it.runs_steadily();
+                // While a predecessor is there, the data has not been given up.
+                before.writes_data && instances.iter().all(is_new) && instances.iter().any(has_data)
+            }
+        }
+    };
+    let services = release.services.iter();
+    services.filter(|(name, it)| is_spared(name, it)).map(|(name, _)| name.clone()).collect()
+}
+
+/// Returns the jobs that an interrupted attempt at a release has run to their end.
+#[must_use]
+pub fn finished_jobs(
+    application: &Application,
+    baseline: &Baseline,
+    observation: &Observation,
+) -> BTreeSet<String> {
+    // A server that a shutdown has stopped may have exited with 0 too.
+    let is_job = |name: &String| {
+        let mut latest_first = application.releases.iter().rev().take(2);
+        latest_first.any(|release| release.services.get(name).is_some_and(|it| it.is_job))
+    };
+    let has_finished = |name: &String, instances: &[Instance]| {
+        let Some(before) = baseline.services.get(name) else { return false };
+        let is_done = |it: &Instance| {
+            it.state == State::Exited(0) && before.runs.get(&it.id) != Some(&it.run)
+        };
+        !instances.is_empty() && instances.iter().all(is_done)
+    };
+
+    let finished = observation.iter().filter(|(name, all)| is_job(name) && has_finished(name, all));
+    finished.map(|(name, _)| name.clone()).collect()
+}
