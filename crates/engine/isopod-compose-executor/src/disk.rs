@@ -1,10 +1,11 @@
 //! The file system and the process's environment as the source of a project.
 
 use std::cell::RefCell;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Read};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex};
 
 use isopod_compose::{FILE_LIMIT_BYTES, LoadOptions, Source, join_path, load_environment};
 
@@ -17,6 +18,8 @@ pub(crate) struct Disk {
     pub(crate) cache: RefCell<BTreeMap<PathBuf, String>>,
     /// The directory that every file must be in, without symbolic links.
     pub(crate) root: Option<PathBuf>,
+    /// The optional files that this and its clones have looked for in vain.
+    pub(crate) absent: Arc<Mutex<BTreeSet<PathBuf>>>,
 }
 
 impl Disk {
@@ -24,7 +27,8 @@ impl Disk {
         let variables = std::env::vars_os().filter_map(|(name, value)| {
             Some((name.into_string().ok()?, value.into_string().ok()?))
         });
-        Self { variables: variables.collect(), cache: RefCell::default(), root: None }
+        let variables = variables.collect();
+        Self { variables, cache: RefCell::default(), root: None, absent: Arc::default() }
     }
 }
 
@@ -57,7 +61,11 @@ impl Source for Disk {
     }
 
     fn exists(&self, path: &Path) -> bool {
-        path.metadata().is_ok_and(|metadata| !metadata.is_dir())
+        let exists = path.metadata().is_ok_and(|metadata| !metadata.is_dir());
+        if !exists {
+            isopod_base::lock(&self.absent).insert(path.to_owned());
+        }
+        exists
     }
 
     fn variable(&self, name: &str) -> Option<String> {

@@ -74,7 +74,8 @@ impl<'a> Executor<'a> {
         self.canceled.store(true, Ordering::Relaxed);
     }
 
-    /// Executes all steps. After a failure no new step starts, and the first error is returned.
+    /// Executes all steps. After a failure no new step starts, apart from the start of a container
+    /// whose predecessor is gone. The first error is returned.
     pub async fn execute(&self, plan: &Plan) -> Result<()> {
         self.canceled.store(false, Ordering::Relaxed);
         let limits = self.limits();
@@ -84,12 +85,17 @@ impl<'a> Executor<'a> {
         let mut pending: Vec<usize> = (0..plan.steps.len()).collect();
         let mut done = vec![false; plan.steps.len()];
         let mut running = FuturesUnordered::new();
-        let (mut changes, mut failure) = (0, None);
+        let mut changes = 0;
+        let mut failure = None;
         loop {
             pending.retain(|&index| {
                 let (step, after) = &plan.steps[index];
                 let blocked = is_change(index) && changes >= MAX_CONCURRENT_STEPS;
-                if blocked || limits.is_canceled() || !after.iter().all(|before| done[*before]) {
+                let is_owed = failure.is_some()
+                    && !self.supervision.is_undone_on_failure
+                    && completes_replacement(plan, step, after);
+                let is_called_off = limits.is_canceled() && !is_owed;
+                if blocked || is_called_off || !after.iter().all(|before| done[*before]) {
                     return true;
                 }
                 changes += usize::from(is_change(index));
@@ -103,12 +109,20 @@ impl<'a> Executor<'a> {
             match result {
                 Ok(()) => done[index] = true,
                 Err(Error::Canceled) => {}
+                Err(Error::Failed(cause))
+                    if self.supervision.outlasts_failures && !is_change(index) =>
+                {
+                    self.warn(cause);
+                    done[index] = true;
+                }
                 Err(error) => {
                     failure.get_or_insert(Error::Step {
                         step: plan.steps[index].0.clone().into(),
                         source: error.into(),
                     });
-                    self.cancel();
+                    if !self.supervision.outlasts_failures {
+                        self.cancel();
+                    }
                 }
             }
         }
@@ -135,7 +149,7 @@ impl<'a> Executor<'a> {
         rollouts: &Rollouts<'_>,
         limits: Limits<'_>,
     ) -> Result<()> {
-        if self.perform_on_schedule(step).await? {
+        if self.is_left_out(step) || self.perform_on_schedule(step).await? {
             return Ok(());
         }
 
@@ -269,4 +283,11 @@ impl<'a> Executor<'a> {
     pub(crate) fn warn(&self, message: String) {
         self.reporter.report(Event::Warning(&message));
     }
+}
+
+/// Reports whether a step starts a container that one of the steps `after` has put in another's place.
+fn completes_replacement(plan: &Plan, step: &Step, after: &[usize]) -> bool {
+    let Step::Start(started) = step else { return false };
+    let mut earlier = after.iter().map(|index| &plan.steps[*index].0);
+    earlier.any(|step| matches!(step, Step::Recreate { name, .. } if name == started))
 }

@@ -25,6 +25,8 @@
 mod archive;
 mod container;
 mod copies;
+#[doc(hidden)]
+pub mod data;
 mod devices;
 mod discover;
 mod disk;
@@ -61,7 +63,10 @@ pub use container::{ContainerSpec, container_spec, create_container, start_conta
 pub use copies::{mark_copies, remove_copies};
 pub use discover::{FoundProject, ProjectLookup, find_project};
 #[doc(hidden)]
-pub use discover::{find_project_on, find_project_with_files, stored_variables};
+pub use discover::{
+    LoadedProject, ProjectFiles, find_project_on, find_project_with_files, load_source,
+    stored_variables,
+};
 pub use disk::{current_directory, read_env_files};
 #[doc(hidden)]
 pub use drift::changed_volumes;
@@ -83,5 +88,7 @@ pub use release::{Rollback, find_rollback};
 #[doc(hidden)]
 pub use rollout::is_standby;
 #[doc(hidden)]
-pub use supervision::{SETTLE_TIME, Supervision};
+pub use supervision::Supervision;
 pub use watch::Watcher;
+#[doc(hidden)]
+pub use {probe::route_fault, rollout::last_output, wait::last_check};

@@ -121,7 +121,9 @@ impl Model {
 }
 
 impl ServiceModel {
-    pub(crate) fn of(project: &Project, service: &Service) -> Self {
+    /// Describes a service of a project. Its image has no ID yet.
+    #[must_use]
+    pub fn of(project: &Project, service: &Service) -> Self {
         // Build arguments and build secrets stay with the client, which has built the image.
         let mut service = service.clone();
         if let Kind::Map(fields) = &mut service.node.kind {

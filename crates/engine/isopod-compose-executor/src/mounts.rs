@@ -48,7 +48,9 @@ fn mount(project: &Project, node: &Node) -> Mount {
             let recursive = text(node, "bind.recursive");
             mount.bind_options = Some(BindOptions {
                 propagation: text(node, "bind.propagation"),
-                create_mountpoint: on("bind.create_host_path"),
+                // Compose creates the path unless the file forbids that, in the long syntax too.
+                create_mountpoint: node.at("bind.create_host_path").and_then(Node::as_bool)
+                    != Some(false),
                 non_recursive: recursive == "disabled",
                 read_only_non_recursive: recursive == "writable",
                 read_only_force_recursive: recursive == "readonly",

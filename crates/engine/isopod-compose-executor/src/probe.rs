@@ -6,6 +6,7 @@
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
+use isopod_client::Client;
 use isopod_compose::Service;
 use isopod_docker_types::ContainerInspect;
 
@@ -24,22 +25,26 @@ pub(crate) async fn await_reachable(
     executor: &Executor<'_>,
     service: &Service,
     id: &str,
-    predecessor: Option<&ContainerInspect>,
+    predecessor: &ContainerInspect,
     limits: Limits<'_>,
 ) -> Result<Option<String>> {
     let began = Instant::now();
     loop {
         let container = executor.client.containers().inspect(id).await?;
         // Process IDs mean something only on the engine's machine.
-        let predecessor = predecessor.filter(|_| executor.supervision.is_on_server);
+        let predecessor = Some(predecessor).filter(|_| executor.supervision.is_on_server);
         let fault = match predecessor.and_then(|old| port_fault(old, &container)) {
             Some(fault) => Some(fault),
-            None => route_fault(executor, &container).await?,
+            None => route_fault(executor.client, &container).await?,
         };
         let Some(fault) = fault else { return Ok(None) };
 
         let has_check = container.state.health.as_ref().is_some_and(|it| it.status != "none");
-        let default = if has_check { GRACE_WHEN_HEALTHY } else { GRACE_WITHOUT_CHECK };
+        let patience = executor.patience(&service.name);
+        let default = match has_check {
+            true => GRACE_WHEN_HEALTHY.max(patience.unreachable),
+            false => GRACE_WITHOUT_CHECK.max(patience.silent),
+        };
         let grace = service.duration("deploy.update_config.monitor").unwrap_or_default();
         let is_late = began.elapsed() > grace.max(default)
             || limits.deadline.is_some_and(|deadline| Instant::now() > deadline);
@@ -53,16 +58,13 @@ pub(crate) async fn await_reachable(
     }
 }
 
-/// Lets the proxy send a request for each of the container's routes.
-async fn route_fault(
-    executor: &Executor<'_>,
-    container: &ContainerInspect,
-) -> Result<Option<String>> {
+/// Lets the proxy send a request for each of a container's routes, and returns the first failure.
+pub async fn route_fault(client: &Client, container: &ContainerInspect) -> Result<Option<String>> {
     if !container.config.labels.keys().any(|label| label.starts_with("isopod.proxy.")) {
         return Ok(None);
     }
 
-    let probes = match executor.client.proxy().probe(&container.id).await {
+    let probes = match client.proxy().probe(&container.id).await {
         // An earlier isopod refuses the field, a limited socket the route, and dockerd lacks it.
         Err(error) if matches!(error.status(), Some(400 | 403 | 404)) => return Ok(None),
         probes => probes?,

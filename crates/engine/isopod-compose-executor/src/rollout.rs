@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 use isopod_base::lock;
 use isopod_client::api::{LogOptions, RemoveOptions, optional};
-use isopod_client::{Payload, segment};
+use isopod_client::{Client, Payload, segment};
 use isopod_compose::{Condition, Node, Service, service_of};
 use isopod_docker_types::{ContainerInspect, DeviceMapping, Filters, NetworkInspect, PortMap};
 use serde::Serialize;
@@ -130,7 +130,7 @@ impl<'a> Rollouts<'a> {
             executor.reporter.report(Event::Waiting(name, service.readiness()));
             let fault = match await_health(executor, service, &successor, limits).await? {
                 Some(fault) => Some(fault),
-                None => await_reachable(executor, service, &successor, Some(&old), limits).await?,
+                None => await_reachable(executor, service, &successor, &old, limits).await?,
             };
             let Some(fault) = fault else { return Ok(()) };
             let output = output_of(executor, &successor).await;
@@ -295,7 +295,8 @@ async fn await_health(
         let has_check = state.health.as_ref().is_some_and(|health| health.status != "none");
         let period = monitor.unwrap_or(if has_check { Duration::ZERO } else { MONITOR });
 
-        match judge(state, Condition::Started) {
+        let is_patient = began.elapsed() < executor.patience(&service.name).unhealthy;
+        match judge(state, Condition::Started, is_patient) {
             Err(reason) => break reason,
             // A restart policy would hide that it crashes.
             _ if state.restarting => break format!("exited ({})", state.exit_code),
@@ -346,15 +347,16 @@ pub(crate) async fn drain_surplus(executor: &Executor<'_>, name: &str) -> Result
 
 /// Returns the end of a container's log as the last part of an error message, if it can be read.
 pub(crate) async fn output_of(executor: &Executor<'_>, id: &str) -> String {
-    match last_output(executor, id).await {
+    match last_output(executor.client, id).await {
         Ok(text) if !text.is_empty() => format!(". Its last output:\n{text}"),
         _ => String::new(),
     }
 }
 
-pub(crate) async fn last_output(executor: &Executor<'_>, id: &str) -> Result<String> {
+/// Returns the last lines of a container's log.
+pub async fn last_output(client: &Client, id: &str) -> Result<String> {
     let options = LogOptions { tail: LOG_LINES.to_string(), ..LogOptions::default() };
-    let mut log = executor.client.containers().logs(id, &options).await?;
+    let mut log = client.containers().logs(id, &options).await?;
     let mut bytes = Vec::new();
     while let Some((_, chunk)) = log.next().await? {
         bytes.extend_from_slice(&chunk);

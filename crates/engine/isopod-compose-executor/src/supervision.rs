@@ -1,20 +1,16 @@
 //! The parts of an executor that only a server's release transaction uses.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
+use isopod_client::api::apps::Patience;
 use isopod_client::api::{RemoveOptions, optional};
-use isopod_compose::Service;
+use isopod_compose::{Service, Step, service_of};
 
 use crate::error::{Error, Result};
 use crate::execute::Executor;
 use crate::observe::{Labeled, containers};
-use crate::probe::await_reachable;
-use crate::rollout::{last_output, output_of};
-use crate::wait::{Limits, POLL_INTERVAL};
 
-/// The time that a container without a health check must have run to count as working.
-pub const SETTLE_TIME: Duration = Duration::from_secs(3);
 /// The restarts after which a container may count as crashing.
 const CRASH_LOOP_RESTARTS: i64 = 3;
 
@@ -31,6 +27,15 @@ pub struct Supervision {
     pub renews_unstarted: bool,
     /// The time after which a wait for a container that keeps restarting fails.
     pub crash_loop_limit: Option<Duration>,
+    /// The time that each service gets to become ready, where that is longer than Compose's.
+    pub patience: BTreeMap<String, Patience>,
+    /// The services whose containers are neither replaced nor started.
+    pub untouched: BTreeSet<String>,
+    /// Whether the caller undoes a plan that fails. A new container is then better left unstarted,
+    /// since it may migrate the data.
+    pub is_undone_on_failure: bool,
+    /// Does every step that does not need a failed one. A wait that fails is only a warning.
+    pub outlasts_failures: bool,
 }
 
 /// Tells a container that keeps crashing from one that waits for its database by restarting.
@@ -41,8 +46,9 @@ pub(crate) struct CrashLoop {
 }
 
 impl CrashLoop {
-    pub(crate) fn new(executor: &Executor<'_>) -> Self {
-        let limit = executor.supervision.crash_loop_limit;
+    pub(crate) fn new(executor: &Executor<'_>, service: &str) -> Self {
+        let patience = executor.patience(service).crashing;
+        let limit = executor.supervision.crash_loop_limit.map(|limit| limit.max(patience));
         Self { began: Instant::now(), first_count: None, limit }
     }
 
@@ -54,6 +60,23 @@ impl CrashLoop {
 }
 
 impl Executor<'_> {
+    /// Returns the patience that a release has with a service. Compose has none.
+    pub(crate) fn patience(&self, service: &str) -> Patience {
+        self.supervision.patience.get(service).copied().unwrap_or_default()
+    }
+
+    /// Reports whether a step would replace or start a container of [`Supervision::untouched`].
+    pub(crate) fn is_left_out(&self, step: &Step) -> bool {
+        let service = match step {
+            Step::Recreate { service, .. } => Some(service),
+            Step::Start(name) | Step::Restart(name) => {
+                service_of(self.project, name).map(|service| &service.name)
+            }
+            _ => None,
+        };
+        service.is_some_and(|name| self.supervision.untouched.contains(name))
+    }
+
     /// Returns the reference by which a service's containers get their image.
     pub(crate) fn image_reference(&self, service: &Service) -> String {
         let pinned = self.supervision.image_ids.get(&service.name);
@@ -72,66 +95,6 @@ impl Executor<'_> {
         };
         self.uploads.provide(self, service, &image.id).await?;
         Ok(image.id)
-    }
-
-    /// Checks that the containers of services stay up, and that their domains answer.
-    #[doc(hidden)]
-    pub async fn verify(&self, services: &[&Service]) -> Result<()> {
-        let limits = self.limits();
-        let all = containers(self.client, &self.project.name).await?;
-        let own = Vec::from_iter(all.iter().filter_map(|container| {
-            Some((*services.iter().find(|it| it.name == container.service())?, container))
-        }));
-
-        // A crash is the better explanation, also for a front that answers 502 because of it.
-        let mut running = Vec::new();
-        for (service, container) in own {
-            if self.await_settled(container.name(), limits).await? {
-                running.push((service, container));
-            }
-        }
-        for (service, container) in running {
-            let name = container.name();
-            if let Some(fault) = await_reachable(self, service, name, None, limits).await? {
-                let output = output_of(self, name).await;
-                return Err(Error::Failed(format!("container {name} {fault}{output}")));
-            }
-        }
-        Ok(())
-    }
-
-    /// Waits until a container has run for a while. Returns `false` if it has completed instead.
-    async fn await_settled(&self, name: &str, limits: Limits<'_>) -> Result<bool> {
-        let mut crash_loop = CrashLoop::new(self);
-        let reason = loop {
-            let container = self.client.containers().inspect(name).await?;
-            let state = &container.state;
-            let is_healthy = state.health.as_ref().is_some_and(|it| it.status == "healthy");
-            let started = isopod_base::times::Timestamp::parse(&state.started_at).ok();
-            let age = started.map(|time| time.elapsed_at(isopod_base::times::Timestamp::now()));
-            let is_late = limits.deadline.is_some_and(|deadline| Instant::now() > deadline);
-            let has_settled = is_healthy
-                || age.is_none_or(|age| age >= SETTLE_TIME)
-                || is_late && container.restart_count == 0;
-
-            match (state.running || state.restarting, state.exit_code) {
-                (false, 0) => return Ok(false),
-                (false, code) => break format!("exited ({code})"),
-                _ if !state.restarting && has_settled => return Ok(true),
-                _ if is_late || crash_loop.is_hopeless(container.restart_count) => {
-                    break "keeps restarting".to_owned();
-                }
-                _ if limits.is_canceled() => return Err(Error::Canceled),
-                _ => tokio::time::sleep(POLL_INTERVAL).await,
-            }
-        };
-        Err(Error::Failed(format!("container {name} {reason}{}", output_of(self, name).await)))
-    }
-
-    /// Returns the last lines of a container's log.
-    #[doc(hidden)]
-    pub async fn last_output(&self, container: &str) -> Result<String> {
-        last_output(self, container).await
     }
 
     /// Undoes the replacements that were interrupted while the old container had its interim name.

@@ -49,12 +49,13 @@ pub(crate) async fn wait(
     for name in containers {
         let began = Instant::now();
         let mut explain_at = Some(began + EXPLAIN_AFTER);
-        let mut crash_loop = CrashLoop::new(executor);
+        let mut crash_loop = CrashLoop::new(executor, service);
         for attempt in 0_u64.. {
             let container = executor.client.containers().inspect(name).await?;
             let is_crashing = crash_loop.is_hopeless(container.restart_count);
             let state = container.state;
-            match judge(&state, condition) {
+            let is_patient = began.elapsed() < executor.patience(service).unhealthy;
+            match judge(&state, condition, is_patient) {
                 Ok(Some(status)) => {
                     executor.status(Object::Container, name, status);
                     break;
@@ -130,9 +131,11 @@ fn timeout_heading(executor: &Executor<'_>) -> String {
 }
 
 /// Returns the status that meets the condition, `None` to keep waiting, or why it cannot be met.
+/// A caller that `is_patient` keeps waiting for an unhealthy container.
 pub(crate) fn judge(
     state: &ContainerState,
     condition: Condition,
+    is_patient: bool,
 ) -> std::result::Result<Option<Status>, String> {
     let health = state
         .health
@@ -146,7 +149,7 @@ pub(crate) fn judge(
         (Condition::Completed, _) => Ok(None),
         _ if !state.running || state.restarting => Ok(None),
         (_, Some("healthy")) => Ok(Some(Status::Healthy)),
-        (_, Some("unhealthy")) => Err(format!("is unhealthy{}", last_check(state))),
+        (_, Some("unhealthy")) if !is_patient => Err(format!("is unhealthy{}", last_check(state))),
         (_, Some(_)) => Ok(None),
         (Condition::Started, None) => Ok(Some(Status::Running)),
         (Condition::Healthy, None) => Err("has no healthcheck configured".to_owned()),
@@ -163,7 +166,8 @@ fn obstacle(state: &ContainerState) -> Option<String> {
 }
 
 /// Describes the result of the last health check, if there was one.
-pub(crate) fn last_check(state: &ContainerState) -> String {
+#[must_use]
+pub fn last_check(state: &ContainerState) -> String {
     let Some(check) = state.health.as_ref().and_then(|health| health.log.last()) else {
         return String::new();
     };

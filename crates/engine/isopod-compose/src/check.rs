@@ -71,6 +71,10 @@ pub fn check_runnable(project: &Project, service: &Service) -> Result<()> {
     Ok(())
 }
 
+/// The fields of `update_config` that a release honours in either order of updating.
+const RELEASE_FIELDS: [&str; 2] =
+    ["deploy.update_config.monitor", "deploy.update_config.failure_action"];
+
 /// Warns about fields without effect, and about resources that no service uses.
 pub(crate) fn warn_about_ignored(project: &Project, whole: &Node, context: &mut Context) {
     if let Some(version) = whole.get("version") {
@@ -79,7 +83,7 @@ pub(crate) fn warn_about_ignored(project: &Project, whole: &Node, context: &mut 
     let mut found = Vec::new();
     for service in project.services.values() {
         let mut own = limitations(&service.node, SERVICE, &format!("services.{}", service.name));
-        if service.starts_first() {
+        if service.starts_first() || RELEASE_FIELDS.iter().any(|it| service.at(it).is_some()) {
             own.retain(|(field, ..)| !field.ends_with(".deploy.update_config"));
             warn_about_update_config(service, context);
         }
@@ -125,7 +129,7 @@ pub(crate) fn warn_about_ignored(project: &Project, whole: &Node, context: &mut 
     }
 }
 
-/// Warns about the settings of a start-first update that an engine does not apply.
+/// Warns about the settings of an update that an engine does not apply.
 fn warn_about_update_config(service: &Service, context: &mut Context) {
     for (key, node) in service.at("deploy.update_config").map(Node::entries).unwrap_or_default() {
         let count = node.as_int().or_else(|| node.as_str()?.parse().ok());
@@ -136,10 +140,17 @@ fn warn_about_update_config(service: &Service, context: &mut Context) {
             {
                 "expected a duration such as 10s"
             }
-            "order" | "parallelism" | "delay" | "monitor" => continue,
-            "failure_action" | "max_failure_ratio" => {
-                "the first failure ends an update, and the old container stays"
+            "parallelism" | "delay" if !service.starts_first() => {
+                "on an engine it applies only with order: start-first"
             }
+            "order" if !matches!(node.as_str(), Some("start-first" | "stop-first")) => {
+                "expected start-first or stop-first"
+            }
+            "failure_action" if !matches!(node.as_str(), Some("rollback" | "pause")) => {
+                "expected rollback or pause"
+            }
+            "order" | "parallelism" | "delay" | "monitor" | "failure_action" => continue,
+            "max_failure_ratio" => "the first failure ends an update, and the old container stays",
             _ if key.starts_with("x-") => continue,
             _ => "unknown field",
         };

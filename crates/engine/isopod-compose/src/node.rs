@@ -155,7 +155,9 @@ impl Node {
         }
     }
 
-    pub(crate) fn set(&mut self, name: &str, value: Node) {
+    /// Replaces or adds a field of a map.
+    #[doc(hidden)]
+    pub fn set(&mut self, name: &str, value: Node) {
         if let Kind::Map(entries) = &mut self.kind {
             match entries.iter_mut().find(|(key, _)| key == name) {
                 Some((_, known)) => *known = value,
@@ -164,7 +166,9 @@ impl Node {
         }
     }
 
-    pub(crate) fn remove(&mut self, name: &str) -> Option<Node> {
+    /// Takes a field out of a map.
+    #[doc(hidden)]
+    pub fn remove(&mut self, name: &str) -> Option<Node> {
         let Kind::Map(entries) = &mut self.kind else { return None };
         let index = entries.iter().position(|(key, _)| key == name)?;
         Some(entries.remove(index).1)
@@ -196,7 +200,8 @@ impl Node {
     }
 
     /// Calls `action` on each node at a dotted path, in which `*` matches any field or item.
-    pub(crate) fn visit(&mut self, path: &str, action: &mut dyn FnMut(&mut Node)) {
+    #[doc(hidden)]
+    pub fn visit(&mut self, path: &str, action: &mut dyn FnMut(&mut Node)) {
         if path.is_empty() {
             return action(self);
         }

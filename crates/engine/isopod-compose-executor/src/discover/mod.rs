@@ -1,5 +1,6 @@
 //! Finds a project's files as docker compose does, and loads it.
 
+mod source;
 mod stored;
 
 use std::collections::BTreeMap;
@@ -9,7 +10,8 @@ use isopod_compose::{
     FILE_NAMES, LoadOptions, Project, Skip, Warning, join_path, load_environment, load_partly,
 };
 
-pub use self::stored::{find_project_on, stored_variables};
+pub use self::source::load_source;
+pub use self::stored::{LoadedProject, ProjectFiles, find_project_on, stored_variables};
 use crate::disk::{Disk, current_directory};
 use crate::error::{Error, Result};
 
@@ -63,8 +65,16 @@ pub fn find_project(lookup: &ProjectLookup) -> Result<FoundProject> {
 /// Like [`find_project`], and also returns the regular files that loading has read.
 pub fn find_project_with_files(lookup: &ProjectLookup) -> Result<(FoundProject, Vec<PathBuf>)> {
     let mut cache = BTreeMap::new();
-    let found = find_in(lookup, Disk::new(), &mut cache)?;
+    let (found, _) = find_in(lookup, Disk::new(), &mut cache)?;
     Ok((found, regular_files(cache)))
+}
+
+/// The outcome of the search for a project's files.
+struct Location {
+    options: LoadOptions,
+    /// The directory whose `.env` was read first.
+    start_directory: PathBuf,
+    working_directory: PathBuf,
 }
 
 /// Loads a project from `disk`. `cache` has the files that were read, before and after.
@@ -72,7 +82,7 @@ fn find_in(
     lookup: &ProjectLookup,
     mut disk: Disk,
     cache: &mut BTreeMap<PathBuf, String>,
-) -> Result<FoundProject> {
+) -> Result<(FoundProject, Location)> {
     let current = current_directory()?;
     disk.cache.get_mut().clone_from(cache);
 
@@ -87,9 +97,12 @@ fn find_in(
         finder.options.services.clone_from(&services);
     }
 
+    let start_directory = finder.options.directory.clone();
     let project = finder.load();
     *cache = finder.disk.cache.into_inner();
-    Ok(FoundProject { project: project?, services, warnings: finder.warnings })
+
+    let found = FoundProject { project: project?, services, warnings: finder.warnings };
+    Ok((found, Location { options: finder.options, start_directory, working_directory: current }))
 }
 
 fn regular_files(cache: BTreeMap<PathBuf, String>) -> Vec<PathBuf> {

@@ -7,17 +7,107 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use isopod_client::Client;
-use isopod_client::api::apps::{PREVIEW_INFIX, Variable};
-use isopod_compose::{Kind, Node, Project, Warning};
+use isopod_client::api::apps::{PREVIEW_INFIX, Source, StoredVariables};
+use isopod_compose::{Kind, Node, Project, Warning, normalize_name};
 
-use super::{FoundProject, ProjectLookup, find_in, regular_files};
+use super::{FoundProject, Location, ProjectLookup, find_in, regular_files, source};
 use crate::disk::Disk;
-use crate::error::Result;
+use crate::error::{Error, Result};
 
 /// The field of a secret or config that changes with its variable, and with it the services' hashes.
 const REVISION: &str = "x-isopod-revision";
 
-type Stored = BTreeMap<String, Variable>;
+/// A project's files, read as far as is possible without its stored variables.
+pub struct ProjectFiles {
+    lookup: ProjectLookup,
+    disk: Disk,
+    /// The texts so far. Standard input cannot be read again.
+    cache: BTreeMap<PathBuf, String>,
+    plain: Result<(FoundProject, Location)>,
+    name: Option<String>,
+}
+
+/// A project with its stored variables.
+pub struct LoadedProject {
+    /// The project.
+    pub found: FoundProject,
+    /// The regular files that loading has read.
+    pub files: Vec<PathBuf>,
+    /// The inputs from which a server can load it again.
+    pub source: Source,
+}
+
+impl ProjectFiles {
+    /// Reads the files. With a `root`, no file outside that directory is read.
+    #[must_use]
+    pub fn read(lookup: &ProjectLookup, root: Option<&Path>) -> Self {
+        let disk = Disk { root: root.map(Path::to_owned), ..Disk::new() };
+        let mut cache = BTreeMap::new();
+        let plain = find_in(lookup, disk.clone(), &mut cache);
+
+        // The project may need a stored variable to load at all. If it has another fault, `load`
+        // reports that.
+        let name = match &plain {
+            Ok((found, _)) => Some(found.project.name.clone()),
+            Err(_) => {
+                let unresolved = ProjectLookup { no_interpolate: true, ..lookup.clone() };
+                let found = find_in(&unresolved, disk.clone(), &mut cache);
+                found.ok().map(|(found, _)| found.project.name).or_else(|| lookup.name.clone())
+            }
+        };
+        let name = name.filter(|name| normalize_name(name) == *name);
+        Self { lookup: lookup.clone(), disk, cache, plain, name }
+    }
+
+    /// Returns the project's name, if the files or the command line give a valid one.
+    #[must_use]
+    pub fn name(&self) -> Option<&str> {
+        self.name.as_deref()
+    }
+
+    /// Returns the project without its stored variables, or why it does not load so.
+    pub fn without_variables(&self) -> std::result::Result<&FoundProject, &Error> {
+        self.plain.as_ref().map(|(found, _)| found)
+    }
+
+    /// Loads the project with an engine's variables.
+    pub async fn load_on(self, client: &Client) -> Result<LoadedProject> {
+        let stored = match self.name() {
+            Some(name) => stored_variables(client, name).await?,
+            None => StoredVariables::new(),
+        };
+        self.load(stored)
+    }
+
+    /// Loads the project with these variables.
+    pub fn load(self, stored: StoredVariables) -> Result<LoadedProject> {
+        let Self { lookup, mut disk, mut cache, plain, name } = self;
+        let shell = disk.variables.clone();
+
+        let (mut found, location) = if stored.is_empty() {
+            plain?
+        } else {
+            disk.variables.extend(stored.iter().map(|(name, it)| (name.clone(), it.value.clone())));
+            let mut lookup = ProjectLookup { name, ..lookup };
+            let (mut found, location) = find_in(&lookup, disk.clone(), &mut cache)?;
+            lookup.skip.env_files = true;
+            let (without_files, _) = find_in(&lookup, disk.clone(), &mut cache)?;
+
+            complete(&mut found.project, &without_files.project, &stored);
+            (found, location)
+        };
+
+        let absent = isopod_base::lock(&disk.absent).clone();
+        let source = source::capture(&found.project, location, &cache, absent, shell, stored);
+        found.warnings.extend(unused_variables(&source).map(|name| Warning {
+            place: None,
+            message: format!(
+                "the stored variable {name} reaches no service: name it under `environment`"
+            ),
+        }));
+        Ok(LoadedProject { found, files: regular_files(cache), source })
+    }
+}
 
 /// Like [`find_project_with_files`](super::find_project_with_files), with an engine's variables.
 /// With a `root`, no file outside that directory is read.
@@ -26,52 +116,13 @@ pub async fn find_project_on(
     lookup: &ProjectLookup,
     root: Option<&Path>,
 ) -> Result<(FoundProject, Vec<PathBuf>)> {
-    let mut disk = Disk { root: root.map(Path::to_owned), ..Disk::new() };
-    let mut cache = BTreeMap::new();
-    let plain = find_in(lookup, disk.clone(), &mut cache);
-
-    // The project may need a stored variable to load at all.
-    let name = match &plain {
-        Ok(found) => Some(found.project.name.clone()),
-        Err(_) => {
-            let unresolved = ProjectLookup { no_interpolate: true, ..lookup.clone() };
-            let found = find_in(&unresolved, disk.clone(), &mut cache);
-            found.ok().map(|found| found.project.name).or_else(|| lookup.name.clone())
-        }
-    };
-    let stored = match &name {
-        Some(name) if isopod_compose::normalize_name(name) == *name => {
-            stored_variables(client, name).await?
-        }
-        _ => Stored::new(),
-    };
-    if stored.is_empty() {
-        return Ok((plain?, regular_files(cache)));
-    }
-
-    disk.variables.extend(stored.iter().map(|(name, it)| (name.clone(), it.value.clone())));
-    let mut lookup = ProjectLookup { name, ..lookup.clone() };
-    let mut found = find_in(&lookup, disk.clone(), &mut cache)?;
-    lookup.skip.env_files = true;
-    let without_files = find_in(&lookup, disk, &mut cache)?.project;
-
-    replace_entries_of_files(&mut found.project, &without_files, &stored);
-    add_revisions(&mut found.project, &stored);
-    let is_unused = |name: &&String| {
-        !name.starts_with("COMPOSE_") && cache.values().all(|text| !text.contains(name.as_str()))
-    };
-    found.warnings.extend(stored.keys().filter(is_unused).map(|name| Warning {
-        place: None,
-        message: format!(
-            "the stored variable {name} reaches no service: name it under `environment`"
-        ),
-    }));
-    Ok((found, regular_files(cache)))
+    let loaded = ProjectFiles::read(lookup, root).load_on(client).await?;
+    Ok((loaded.found, loaded.files))
 }
 
 /// Returns an application's variables. A preview has those for previews, and none of production's.
-pub async fn stored_variables(client: &Client, name: &str) -> Result<Stored> {
-    let mut stored = Stored::new();
+pub async fn stored_variables(client: &Client, name: &str) -> Result<StoredVariables> {
+    let mut stored = StoredVariables::new();
     if let Some((application, _branch)) = name.split_once(PREVIEW_INFIX) {
         stored = client.apps().variables(application).await?.unwrap_or_default().previews;
     }
@@ -79,8 +130,23 @@ pub async fn stored_variables(client: &Client, name: &str) -> Result<Stored> {
     Ok(stored)
 }
 
+fn unused_variables(source: &Source) -> impl Iterator<Item = &String> {
+    source.stored.keys().filter(|name| !source::is_mentioned(name, &source.texts))
+}
+
+/// Adds the effects of stored variables that interpolation does not have. `without_files` is the
+/// same project with its services' `env_file` unread.
+pub(super) fn complete(project: &mut Project, without_files: &Project, stored: &StoredVariables) {
+    replace_entries_of_files(project, without_files, stored);
+    add_revisions(project, stored);
+}
+
 /// Replaces the values that services have from an `env_file`.
-fn replace_entries_of_files(project: &mut Project, without_files: &Project, stored: &Stored) {
+fn replace_entries_of_files(
+    project: &mut Project,
+    without_files: &Project,
+    stored: &StoredVariables,
+) {
     for (name, service) in &mut project.services {
         let inline = without_files.service(name).and_then(|it| it.at("environment"));
         let Kind::Map(fields) = &mut service.node.kind else { continue };
@@ -96,14 +162,12 @@ fn replace_entries_of_files(project: &mut Project, without_files: &Project, stor
     }
 }
 
-fn add_revisions(project: &mut Project, stored: &Stored) {
+fn add_revisions(project: &mut Project, stored: &StoredVariables) {
     for resource in project.secrets.values_mut().chain(project.configs.values_mut()) {
         let Some(source) = resource.get("environment") else { continue };
         let Some(variable) = source.as_str().and_then(|name| stored.get(name)) else { continue };
 
         let revision = Node { kind: Kind::Text(variable.revision.clone()), ..source.clone() };
-        if let Kind::Map(fields) = &mut resource.kind {
-            fields.push((REVISION.to_owned(), revision));
-        }
+        resource.set(REVISION, revision);
     }
 }

@@ -1,0 +1,179 @@
+//! Captures the inputs of a project, and loads it from them without a file system.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::path::{Path, PathBuf};
+
+use isopod_client::api::apps::{Source, StoredVariables};
+use isopod_compose::{LoadOptions, Project, Skip, load_environment, load_partly};
+
+use super::{Location, stored};
+use crate::data::relocate;
+use crate::error::Result;
+
+/// The variables that count although no file mentions them, beside those of `COMPOSE_*`.
+const IMPLICIT_VARIABLES: [&str; 2] = ["DOCKER_DEFAULT_PLATFORM", "HOME"];
+
+/// Returns the inputs of a project that has just been loaded. `texts` are the files that were read.
+pub(super) fn capture(
+    project: &Project,
+    location: Location,
+    texts: &BTreeMap<PathBuf, String>,
+    absent: BTreeSet<PathBuf>,
+    mut shell: BTreeMap<String, String>,
+    stored: StoredVariables,
+) -> Source {
+    let Location { options, start_directory, working_directory } = location;
+    shell.insert("PWD".to_owned(), working_directory.display().to_string());
+    // The rest of the shell may hold the user's own secrets, and stays on her machine.
+    shell.retain(|name, _| is_mentioned(name, texts) || IMPLICIT_VARIABLES.contains(&&**name));
+
+    Source {
+        name: project.name.clone(),
+        directory: options.directory,
+        start_directory,
+        compose_files: options.files,
+        env_files: options.env_files,
+        profiles: options.profiles,
+        services: options.services,
+        texts: texts.clone(),
+        absent,
+        shell,
+        stored,
+        ..Source::default()
+    }
+}
+
+/// Loads a project from its source alone, with the variables of [`Source::stored`].
+///
+/// # Errors
+/// The project is invalid with those variables, or they make it name a file that was not sent.
+pub fn load_source(source: &Source) -> Result<Project> {
+    let mut variables = source.shell.clone();
+    variables.extend(source.stored.iter().map(|(name, it)| (name.clone(), it.value.clone())));
+    let mut files = Files { source, variables };
+
+    let mut options = LoadOptions {
+        directory: source.start_directory.clone(),
+        files: source.compose_files.clone(),
+        name: Some(source.name.clone()),
+        profiles: source.profiles.clone(),
+        env_files: source.env_files.clone(),
+        services: source.services.clone(),
+        no_interpolate: false,
+    };
+    // As on the client, the first `.env` has precedence over the project's own.
+    (files.variables, _) = load_environment(&files, &options)?;
+    options.directory.clone_from(&source.directory);
+
+    let mut skip = Skip::default();
+    let (mut project, _) = load_partly(&files, &options, skip)?;
+    skip.env_files = true;
+    let (without_files, _) = load_partly(&files, &options, skip)?;
+
+    stored::complete(&mut project, &without_files, &source.stored);
+    relocate(&mut project, &source.data);
+    Ok(project)
+}
+
+/// Reports whether loading may use a variable: a file has its name as a whole word.
+pub(super) fn is_mentioned(name: &str, texts: &BTreeMap<PathBuf, String>) -> bool {
+    let is_in_name = |c: char| c.is_ascii_alphanumeric() || c == '_';
+    let has_word = |text: &String| {
+        text.match_indices(name).any(|(start, _)| {
+            !text[..start].ends_with(is_in_name)
+                && !text[start + name.len()..].starts_with(is_in_name)
+        })
+    };
+    name.starts_with("COMPOSE_") || texts.values().any(has_word)
+}
+
+/// The files and variables of a source, as the loader asks for them.
+struct Files<'a> {
+    source: &'a Source,
+    variables: BTreeMap<String, String>,
+}
+
+impl isopod_compose::Source for Files<'_> {
+    fn read(&self, path: &Path) -> io::Result<String> {
+        let text = self.source.texts.get(path).cloned();
+        text.ok_or_else(|| io::Error::other("it was not sent with the release"))
+    }
+
+    fn exists(&self, path: &Path) -> bool {
+        // Nothing is known of any other path. Reading it fails, where "absent" would drop an
+        // optional file in silence.
+        !self.source.absent.contains(path)
+    }
+
+    fn variable(&self, name: &str) -> Option<String> {
+        self.variables.get(name).cloned()
+    }
+
+    fn variables(&self) -> BTreeMap<String, String> {
+        self.variables.clone()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use isopod_client::api::apps::Variable;
+
+    use super::*;
+    use crate::{Model, ProjectFiles, ProjectLookup};
+
+    fn stored(pairs: &[(&str, &str)]) -> StoredVariables {
+        let variable = |value: &str| Variable {
+            value: value.to_owned(),
+            revision: format!("r-{}", value.len()),
+            time: String::new(),
+        };
+        pairs.iter().map(|(name, value)| ((*name).to_owned(), variable(value))).collect()
+    }
+
+    #[test]
+    fn a_source_loads_as_its_files_do_with_any_variables() {
+        let root = tempfile::tempdir().unwrap();
+        for (name, text) in [
+            (
+                "a.yaml",
+                "name: shop\ninclude: [part/b.yaml]\nservices:\n  web:\n    image: web:${TAG:-1}\n    \
+                 environment: [KEY, 'URL=${URL}']\n    secrets: [key]\n    \
+                 env_file: [web.env, {path: '${STAGE:-dev}.env', required: false}]\n  \
+                 tool: {image: a, profiles: [tools]}\nsecrets: {key: {environment: SECRET}}",
+            ),
+            ("prod.yaml", "services: {web: {environment: [MODE=production]}}"),
+            ("part/b.yaml", "services: {db: {image: 'db:${DB}'}}"),
+            ("part/.env", "DB=15"),
+            (".env", "URL=https://${HOST:-local}/\nSECRET=default"),
+            ("web.env", "TITLE=default"),
+        ] {
+            let path = root.path().join(name);
+            std::fs::create_dir_all(path.parent().unwrap()).unwrap();
+            std::fs::write(path, text).unwrap();
+        }
+        let files = ["a.yaml", "prod.yaml"].map(|it| root.path().join(it).display().to_string());
+        let lookup = ProjectLookup {
+            files: files.to_vec(),
+            profiles: vec!["tools".to_owned()],
+            ..ProjectLookup::default()
+        };
+        let from_disk = |stored| ProjectFiles::read(&lookup, None).load(stored).unwrap();
+
+        let source = from_disk(stored(&[("KEY", "old")])).source;
+        assert!(!source.shell.contains_key("PATH"), "the shell is not sent");
+        for pairs in [
+            &[][..],
+            &[("KEY", "new"), ("TAG", "2")],
+            &[("HOST", "shop.test"), ("TITLE", "stored"), ("SECRET", "hush"), ("DB", "16")],
+        ] {
+            let replayed = load_source(&Source { stored: stored(pairs), ..source.clone() });
+            let expected = from_disk(stored(pairs)).found.project;
+            assert_eq!(Model::of(&replayed.unwrap()), Model::of(&expected), "{pairs:?}");
+        }
+
+        let other_file = Source { stored: stored(&[("STAGE", "live")]), ..source };
+        let error = isopod_base::chain(&load_source(&other_file).unwrap_err()).to_string();
+        assert!(error.contains("live.env") && error.contains("not sent"), "{error}");
+    }
+}
