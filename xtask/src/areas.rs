@@ -53,6 +53,7 @@ const SERVICES: &[(&str, &[&str])] = &[
         "cluster",
         &[
             "isopod-app",
+            "isopod-app-service",
             "isopod-cgroups",
             "isopod-cli-extension",
             "isopod-client",

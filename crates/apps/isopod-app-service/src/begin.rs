@@ -1,0 +1,213 @@
+//! The steps before a transaction: looking at the application, and journaling a release.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::pin::pin;
+use std::time::Duration;
+
+use futures_util::future::{Either, join_all, select};
+use isopod_app::{
+    Application, Origin, PendingVariables, Release, ServiceSummary, Source, VariableChanges,
+};
+use isopod_compose::Project;
+use isopod_transaction::baseline::{self, Findings};
+use isopod_transaction::verdict::{Instance, State};
+use isopod_transaction::{history, machine};
+
+use crate::error::Error;
+use crate::policy::policy;
+use crate::site::{Probe, Runtime, Store};
+use crate::variables::{effective_variables, settle_variables};
+
+/// The time for a route to answer before a release. A hotfix must not wait for a site that hangs.
+const BASELINE_PROBE_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// A release that is ready to begin.
+pub struct Proposal<Model, Work> {
+    /// Its entry in the history, with all services that it has.
+    pub release: Release,
+    /// Their definitions.
+    pub model: Model,
+    /// The runtime's instructions.
+    pub work: Work,
+    /// The services that it starts, or replaces if they differ.
+    pub applied: BTreeSet<String>,
+    /// The projects that define services anew. Any other service is as in an earlier release.
+    pub deployments: Vec<Deployment>,
+    /// `--wait-timeout`
+    pub timeout_s: Option<u64>,
+    /// The changes that are stored if it succeeds.
+    pub variables: Option<VariableChanges>,
+}
+
+/// A project, as the origin of some of a release's services.
+pub struct Deployment {
+    /// The project.
+    pub project: Project,
+    /// Its inputs, unless an earlier isopod has sent it.
+    pub source: Option<Source>,
+    /// The names of those services.
+    pub services: BTreeSet<String>,
+}
+
+/// Observes and probes the application, and judges a release whose outcome was still open.
+///
+/// # Errors
+/// The site was lost.
+pub async fn assess<R: Runtime>(
+    site: &mut R,
+    application: &mut Application,
+) -> Result<Findings, R::Error> {
+    let observation = site.observe().await?;
+    let probes =
+        observation.iter().map(|(name, instances)| is_unreachable(&*site, name, instances));
+    let answers = join_all(probes).await;
+
+    let mut unreachable = BTreeSet::new();
+    for (name, answer) in observation.keys().zip(answers) {
+        if answer? {
+            tracing::debug!(service = name, "a service does not answer before the release");
+            unreachable.insert(name.clone());
+        }
+    }
+
+    let findings = Findings { observation, unreachable };
+    history::judge_current(application, &findings.healths());
+    settle_variables(site, application).await?;
+    Ok(findings)
+}
+
+async fn is_unreachable<R: Runtime>(
+    site: &R,
+    service: &str,
+    instances: &[Instance],
+) -> Result<bool, R::Error> {
+    if !instances.iter().any(|instance| matches!(instance.state, State::Running(_))) {
+        return Ok(false);
+    }
+
+    let probe = pin!(site.probe(service, instances));
+    match select(probe, pin!(site.sleep(BASELINE_PROBE_TIMEOUT))).await {
+        Either::Left((probed, _)) => Ok(matches!(probed?, Probe::Fault(..))),
+        Either::Right(_) => Ok(true),
+    }
+}
+
+/// Stores all that a release needs, and opens its transaction in `application`. The release has
+/// begun once the caller, or [`conclude`](crate::conclude), has saved that.
+///
+/// # Errors
+/// The variables have changed since the proposal's project was loaded, or the site was lost.
+pub async fn begin<R: Runtime>(
+    site: &mut R,
+    application: &mut Application,
+    findings: &Findings,
+    proposal: Proposal<R::Model, R::Work>,
+) -> Result<(), R::Error> {
+    let Proposal { mut release, model, work, applied, deployments, timeout_s, variables } =
+        proposal;
+    if variables.is_none() {
+        check_variables(site, application, &deployments).await?;
+    }
+
+    // A release without a project of its own has the code of an earlier one.
+    let base = match release.origin {
+        Origin::Rollback(number) => application.release(number),
+        _ if deployments.is_empty() || variables.is_some() => application.current_release(),
+        _ => None,
+    };
+    if let Some(base) = base {
+        base.deployment().clone_into(&mut release.deployment_id);
+        release.commit.clone_from(&base.commit);
+    }
+    let preferred = base.map(|it| it.number);
+    describe(site, application, preferred, &mut release.services, deployments).await?;
+
+    let fallback = history::fallback(application, &findings.healths());
+    let mut baseline = baseline::take(application, findings, &release.services, &applied, fallback);
+    baseline.timeout_s = timeout_s;
+
+    let number = history::next_number(application);
+    tracing::info!(release = number, origin = ?release.origin, fallback, "beginning a release");
+    site.set_model(number, model)?;
+    site.set_work(work)?;
+    if let Some(changes) = variables {
+        let request_id = release.request_id.clone();
+        site.set_pending(Some(PendingVariables { request_id, changes })).await?;
+    }
+    machine::begin(application, release, fallback, baseline);
+    Ok(())
+}
+
+/// Fails if a project was loaded before another command changed the variables. It would undo that.
+async fn check_variables<S: Store>(
+    store: &S,
+    application: &Application,
+    deployments: &[Deployment],
+) -> Result<(), S::Error> {
+    for source in deployments.iter().filter_map(|deployment| deployment.source.as_ref()) {
+        if source.stored != effective_variables(store).await? {
+            return Err(Error::VariablesChanged(application.name.clone()).into());
+        }
+    }
+    Ok(())
+}
+
+/// Gives each service its policy and its source: those of its deployment, or else those that the
+/// same definition has in the `preferred` release or in the latest that has it.
+///
+/// # Errors
+/// The site was lost.
+pub async fn describe<S: Store>(
+    store: &mut S,
+    application: &Application,
+    preferred: Option<u64>,
+    services: &mut BTreeMap<String, ServiceSummary>,
+    deployments: Vec<Deployment>,
+) -> Result<(), S::Error> {
+    let first = [preferred, application.current].into_iter().flatten();
+    let first = first.filter_map(|number| application.release(number));
+    let earlier =
+        Vec::from_iter(first.chain(application.releases.iter().rev()).filter(|it| it.is_kept));
+    for (name, summary) in services.iter_mut() {
+        let mut same = earlier.iter().filter_map(|release| release.services.get(name));
+        if let Some(known) = same.find(|known| known.is_same(summary)) {
+            summary.policy.clone_from(&known.policy);
+            summary.source_id.clone_from(&known.source_id);
+        }
+    }
+
+    for Deployment { project, source, services: names } in deployments {
+        let source_id = match &source {
+            Some(source) => keep_source(store, application, source).await?,
+            None => None,
+        };
+        for (name, summary) in services.iter_mut().filter(|(name, _)| names.contains(*name)) {
+            let Some(service) = project.service(name) else { continue };
+            summary.policy = policy(&project, service);
+            if let Some(id) = &source_id {
+                summary.source_id.clone_from(id);
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Stores a source unless the current release has it, and returns its ID.
+///
+/// The ID is random. A hash in the record would let its readers test guesses at a password.
+async fn keep_source<S: Store>(
+    store: &mut S,
+    application: &Application,
+    source: &Source,
+) -> Result<Option<String>, S::Error> {
+    let services = application.current_release().into_iter().flat_map(|it| it.services.values());
+    let known = BTreeSet::from_iter(services.map(|it| &it.source_id).filter(|id| !id.is_empty()));
+    for id in known {
+        if store.source(id).await?.as_ref() == Some(source) {
+            return Ok(Some(id.clone()));
+        }
+    }
+
+    let id = isopod_base::id::full()[..16].to_owned();
+    Ok(store.add_source(&id, source).await?.then_some(id))
+}

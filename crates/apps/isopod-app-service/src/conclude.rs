@@ -1,0 +1,284 @@
+//! Runs an open transaction to its end: saves the record, performs a phase, and repeats.
+
+use std::collections::BTreeSet;
+
+use isopod_app::{Application, Baseline, Phase, Release, Scrutiny, ServiceBaseline, Transaction};
+use isopod_transaction::machine::{self, Next, Remains, Return, Verdict};
+use isopod_transaction::verdict::{Health, Instance, SETTLE_TIME, State, healths};
+use isopod_transaction::{baseline, history, summary};
+
+use crate::conclusion::Conclusion;
+use crate::site::{Event, Guidance, Runtime};
+use crate::variables::settle_variables;
+use crate::verify::{Outcome, POLL_INTERVAL, Watch};
+
+const GIVEN_UP: &str = "it was interrupted three times";
+const CANCELED: &str = "the release was canceled";
+
+/// The failure of a release.
+struct Failure {
+    cause: String,
+    /// Whether a return would repair none of the services that have failed.
+    is_for_good: bool,
+}
+
+/// Runs the record's transaction to its end. Returns `None` if none is open.
+///
+/// # Errors
+/// The site was lost. The transaction then stays open.
+pub async fn conclude<R: Runtime>(
+    site: &mut R,
+    application: &mut Application,
+    is_verified: bool,
+) -> Result<Option<Conclusion>, R::Error> {
+    let Some(release) = application.releases.last() else { return Ok(None) };
+    // After an interruption, only the record has the cause.
+    let mut conclusion = Conclusion::new(release);
+
+    conclusion.verdict = loop {
+        let Some(next) = machine::start(application) else { return Ok(None) };
+        site.save(application).await?;
+        tracing::info!(?next, "beginning a phase");
+
+        let result = match next {
+            Next::Perform(Phase::Apply) => apply(site, application, is_verified).await?,
+            Next::Perform(Phase::Verify) => verify(site, application).await?,
+            Next::GiveUp(Phase::Apply | Phase::Verify) => Err(Failure::from(GIVEN_UP.to_owned())),
+            Next::Perform(Phase::Revert) | Next::GiveUp(Phase::Revert) => {
+                let (result, cause) = match next {
+                    Next::Perform(_) => revert(site, application).await?,
+                    Next::GiveUp(_) => (Return::Incomplete, GIVEN_UP.to_owned()),
+                };
+                conclusion.return_cause = cause;
+                keep_spared_definitions(site, application)?;
+                break machine::end_return(application, result).unwrap_or(Verdict::Failed);
+            }
+        };
+
+        let verdict = match result {
+            Ok(()) => machine::succeed(application, is_verified),
+            Err(failure) => {
+                tracing::warn!(?next, "the phase has failed: {}", without_checks(&failure.cause));
+                let remains = remains(site, application, &failure, &mut conclusion).await?;
+                conclusion.cause = failure.cause;
+                machine::fail(application, &conclusion.cause, remains)
+            }
+        };
+        if let Some(verdict) = verdict {
+            break verdict;
+        }
+    };
+
+    if let Verdict::Committed(committed) = conclusion.verdict {
+        // A release that has merged with its predecessor may still have new values of secrets.
+        if committed != conclusion.number {
+            site.set_model(committed, site.model(conclusion.number)?)?;
+        }
+        site.commit(application);
+    }
+    conclusion.unused_copies = history::expire(application);
+    site.save(application).await?;
+    settle_variables(site, application).await?;
+    Ok(Some(conclusion))
+}
+
+async fn apply<R: Runtime>(
+    site: &mut R,
+    application: &Application,
+    is_verified: bool,
+) -> Result<Result<(), Failure>, R::Error> {
+    let (release, open) = parts(application);
+    let baseline = baseline_of(release, open);
+    let mut guidance = guidance::<R>(release, open, &baseline);
+    if guidance.is_resumed && open.baseline.is_some() {
+        guidance.finished = baseline::finished_jobs(application, &baseline, &site.observe().await?);
+    }
+
+    let mut result = site.apply(application, &guidance).await?;
+    if result.is_ok() && !is_verified {
+        result = site.complete(application).await?;
+    }
+    Ok(result.map_err(Failure::from))
+}
+
+async fn verify<R: Runtime>(
+    site: &mut R,
+    application: &mut Application,
+) -> Result<Result<(), Failure>, R::Error> {
+    let (release, open) = parts(application);
+    let baseline = baseline_of(release, open);
+    let mut services = with_scrutiny(&baseline, &[Scrutiny::Required, Scrutiny::Attempted]);
+    if open.baseline.is_none() {
+        // Nothing says which services an earlier isopod meant to start, so those count that it has.
+        let healths = healths(&site.observe().await?);
+        services.retain(|name| healths.get(name).is_some_and(|it| *it != Health::Stopped));
+    }
+
+    let patience = guidance::<R>(release, open, &baseline).patience;
+    let watched = services.clone();
+    let watch = Watch { release, baseline: &baseline, patience, services, is_new: true };
+    let observation = match watch.run(site).await? {
+        Outcome::Works(observation) => observation,
+        Outcome::Failed(cause) => return Ok(Err(cause.into())),
+        Outcome::FailedForGood(cause) => return Ok(Err(Failure { cause, is_for_good: true })),
+        Outcome::Canceled => return Ok(Err(CANCELED.to_owned().into())),
+    };
+
+    for name in with_scrutiny(&baseline, &[Scrutiny::Excused]) {
+        let text =
+            format!("service {name} was failing before this release, and does not count in it");
+        site.report(Event::Warning(&text));
+    }
+    if let Some(release) = application.releases.last_mut() {
+        // A service that the release has not started may have been stopped from outside.
+        let mut healths = healths(&observation);
+        healths.retain(|name, _| watched.contains(name));
+        history::note_jobs(release, &healths);
+    }
+    Ok(site.complete(application).await?.map_err(Failure::from))
+}
+
+/// Decides which part of a failed release is left running.
+async fn remains<R: Runtime>(
+    site: &R,
+    application: &Application,
+    failure: &Failure,
+    conclusion: &mut Conclusion,
+) -> Result<Remains, R::Error> {
+    let (release, open) = parts(application);
+    // Whoever cancels a release has asked for its return.
+    let may_stay = open.fallback.is_some() && !site.is_canceled(&release.request_id).await;
+    let Some(baseline) = open.baseline.as_ref().filter(|_| may_stay) else {
+        return Ok(Remains::Services(BTreeSet::new()));
+    };
+
+    // An instance that is about to crash at its start is not worth sparing.
+    let deadline = site.now() + SETTLE_TIME;
+    conclusion.spared = loop {
+        let observation = site.observe().await?;
+        let spared = baseline::spared(release, baseline, &observation);
+        let is_young = |it: &Instance| matches!(it.state, State::Running(age) if age < SETTLE_TIME);
+        let mut instances = spared.iter().filter_map(|name| observation.get(name)).flatten();
+        if !instances.any(is_young) || site.now() >= deadline {
+            break spared;
+        }
+        site.sleep(POLL_INTERVAL).await;
+    };
+
+    Ok(match failure.is_for_good {
+        true => Remains::Whole,
+        false => Remains::Services(conclusion.spared.clone()),
+    })
+}
+
+/// Returns to the fallback, and verifies that. The text is the cause of a failure.
+async fn revert<R: Runtime>(
+    site: &mut R,
+    application: &Application,
+) -> Result<(Return, String), R::Error> {
+    let (failed, open) = parts(application);
+    let Some(fallback) = open.fallback.and_then(|number| application.release(number)) else {
+        return Ok((Return::Incomplete, "its record is gone".to_owned()));
+    };
+    site.report(Event::Returning { from: failed.number, to: fallback.number });
+
+    // The user's --wait-timeout may be the very cause of the failure.
+    let baseline = Baseline { timeout_s: None, ..baseline_of(failed, open) };
+    let guidance = Guidance { is_resumed: true, ..guidance::<R>(fallback, open, &baseline) };
+    if let Err(cause) = site.revert(application, &guidance).await? {
+        return Ok((Return::Incomplete, cause));
+    }
+
+    // The return answers for the services that had containers, and were not broken already.
+    let healths = healths(&site.observe().await?);
+    let must_work =
+        |name: &String| match open.baseline.as_ref().and_then(|it| it.services.get(name)) {
+            Some(before) => before.scrutiny == Scrutiny::Required && !before.runs.is_empty(),
+            None => healths.get(name).is_some_and(|health| *health != Health::Stopped),
+        };
+    let is_serving = |name: &String| !fallback.services[name].is_job && !open.spared.contains(name);
+    let services = fallback.services.keys().filter(|name| is_serving(name) && must_work(name));
+    let services = services.cloned().collect();
+
+    for name in guidance.broken.iter().filter(|name| fallback.services.contains_key(*name)) {
+        let text =
+            format!("service {name} was failing before this release, and is not checked again");
+        site.report(Event::Warning(&text));
+    }
+    let patience = guidance.patience;
+    let watch = Watch { release: fallback, baseline: &baseline, patience, services, is_new: false };
+    Ok(match watch.run(site).await? {
+        Outcome::Works(_) => (Return::Works, String::new()),
+        Outcome::Failed(cause) | Outcome::FailedForGood(cause) => (Return::Broken, cause),
+        Outcome::Canceled => (Return::Broken, CANCELED.to_owned()),
+    })
+}
+
+/// Makes the failed release's model describe what runs after a return that has spared services.
+fn keep_spared_definitions<R: Runtime>(
+    site: &mut R,
+    application: &Application,
+) -> Result<(), R::Error> {
+    let (failed, open) = parts(application);
+    let Some(fallback) = open.fallback.filter(|_| !open.spared.is_empty()) else { return Ok(()) };
+
+    let mixed = R::mix(site.model(fallback)?, &site.model(failed.number)?, &open.spared);
+    site.set_model(failed.number, mixed)
+}
+
+fn guidance<R: Runtime>(release: &Release, open: &Transaction, baseline: &Baseline) -> Guidance {
+    Guidance {
+        is_resumed: open.attempts > 1,
+        patience: baseline::patience(release, baseline, open.fallback.is_some(), R::LIMITS),
+        finished: BTreeSet::new(),
+        broken: with_scrutiny(baseline, &[Scrutiny::Attempted, Scrutiny::Excused]),
+    }
+}
+
+/// Returns the transaction's baseline. In one that an earlier isopod has begun, all services are new.
+fn baseline_of(release: &Release, open: &Transaction) -> Baseline {
+    open.baseline.clone().unwrap_or_else(|| {
+        let new = ServiceBaseline { is_changed: true, ..ServiceBaseline::default() };
+        let services = release.services.keys().map(|name| (name.clone(), new.clone()));
+        Baseline { services: services.collect(), timeout_s: None }
+    })
+}
+
+fn with_scrutiny(baseline: &Baseline, kinds: &[Scrutiny]) -> BTreeSet<String> {
+    let services = baseline.services.iter().filter(|(_, it)| kinds.contains(&it.scrutiny));
+    services.map(|(name, _)| name.clone()).collect()
+}
+
+/// Returns the release that is under way, and its journal.
+fn parts(application: &Application) -> (&Release, &Transaction) {
+    let both = application.releases.last().zip(application.transaction.as_ref());
+    both.expect("a phase is performed only while its transaction is open")
+}
+
+/// Returns a failure's cause for a log: without the output of containers and their health checks.
+#[must_use]
+pub fn without_checks(cause: &str) -> &str {
+    let summary = summary(cause);
+    summary.split_once(" (last health check").map_or(summary, |(before, _)| before)
+}
+
+impl From<String> for Failure {
+    fn from(cause: String) -> Self {
+        Self { cause, is_for_good: false }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::without_checks;
+
+    #[test]
+    fn no_output_of_a_container_is_logged() {
+        let checked = "web is unhealthy (last health check exited with 1: password=x)";
+        assert_eq!(without_checks(checked), "web is unhealthy");
+        assert_eq!(
+            without_checks("web has exited. Its last output:\npassword=x"),
+            "web has exited"
+        );
+    }
+}

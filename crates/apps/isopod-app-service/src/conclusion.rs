@@ -1,0 +1,93 @@
+//! The end of a transaction, and the message that says what runs now.
+
+use std::collections::BTreeSet;
+
+use isopod_app::{Origin, Release};
+use isopod_transaction::machine::{Return, Verdict};
+
+const CHOICES: &str = "Wait and run `isopod up` again, deploy a fix, or return with `isopod rollback`.\n\
+    `deploy.update_config.failure_action: rollback` lets a service return by itself.";
+
+/// A transaction that has ended.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Conclusion {
+    /// The number under which the release began.
+    pub number: u64,
+    /// Its end.
+    pub verdict: Verdict,
+    /// The copies of files that no kept release uses any more.
+    pub unused_copies: BTreeSet<String>,
+    pub(crate) cause: String,
+    pub(crate) return_cause: String,
+    /// The services that were left running on their data.
+    pub(crate) spared: BTreeSet<String>,
+    origin: Origin,
+}
+
+impl Conclusion {
+    pub(crate) fn new(release: &Release) -> Self {
+        Self {
+            number: release.number,
+            verdict: Verdict::Failed,
+            unused_copies: BTreeSet::new(),
+            cause: release.cause.clone(),
+            return_cause: String::new(),
+            spared: BTreeSet::new(),
+            origin: release.origin,
+        }
+    }
+
+    /// Returns the line that reports a success.
+    ///
+    /// # Errors
+    /// The release has failed. The message has the cause, and says what runs now.
+    pub fn message(&self) -> Result<String, String> {
+        let Self { number, cause, .. } = self;
+        let ending = match (&self.verdict, self.origin) {
+            (Verdict::Committed(same), _) if same != number => {
+                return Ok(format!("Release {same}  Unchanged"));
+            }
+            (Verdict::Committed(_), Origin::Rollback(to)) => {
+                return Ok(format!("Release {number}  Returned to {to}"));
+            }
+            (Verdict::Committed(_), _) => return Ok(format!("Release {number}  Deployed")),
+            (Verdict::Failed, _) => ", and there is none to return to.".to_owned(),
+            (Verdict::Stayed, _) if self.spared.is_empty() => {
+                ", and is left running: what fails now was failing before it too.".to_owned()
+            }
+            (Verdict::Stayed, _) => {
+                format!(", and is left running: {}.\n{CHOICES}", reason_to_spare(&self.spared))
+            }
+            (Verdict::Returned { to, result, spared }, _) => {
+                self.after_return(*to, *result, spared)
+            }
+        };
+        Err(format!("{cause}\nRelease {number} has failed{ending}"))
+    }
+
+    fn after_return(&self, to: u64, result: Return, spared: &BTreeSet<String>) -> String {
+        let cause = &self.return_cause;
+        let mut text = match (result, spared.is_empty()) {
+            (Return::Works, true) => {
+                format!(", and the services run release {to}. Data is not rolled back.")
+            }
+            (Return::Works, false) => format!(", and has returned to release {to} in part."),
+            (Return::Broken, _) => format!(
+                ", and so has the return to release {to}: {cause}\n\
+                 Release {to} may not fit the data any more. Deploy a fix, or restore the data."
+            ),
+            (Return::Incomplete, _) => format!(
+                ", and so has the return to release {to}: {cause}\n`isopod rollback` tries that again."
+            ),
+        };
+        if !spared.is_empty() {
+            text += &format!("\nThe rest is left running: {}.\n{CHOICES}", reason_to_spare(spared));
+        }
+        text
+    }
+}
+
+fn reason_to_spare(services: &BTreeSet<String>) -> String {
+    let names = Vec::from_iter(services.iter().map(String::as_str)).join(", ");
+    format!("{names} may have changed the data already")
+}

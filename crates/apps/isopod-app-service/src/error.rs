@@ -1,0 +1,36 @@
+//! The reasons for which the service refuses an operation. Nothing has changed then.
+
+/// A refusal.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+#[allow(missing_docs, reason = "the messages describe the variants")]
+pub enum Error {
+    #[error("the stored variables of {0} have changed since this command read them: run it again")]
+    VariablesChanged(String),
+    #[error("{application} has no stored variable {name:?}")]
+    UnknownVariable { application: String, name: String },
+    #[error(
+        "the server lacks the files with which {service} was deployed: run this in the directory \
+         of the last `up`, with its -f flags and unchanged files, or add --no-release and deploy as \
+         usual"
+    )]
+    NoSource { service: String },
+    #[error("the project does not load with this change")]
+    Invalid(#[source] Box<isopod_compose_executor::Error>),
+    #[error(
+        "the change {0}, which takes a whole deployment: add --no-release, and deploy as usual"
+    )]
+    NeedsDeployment(String),
+    #[error(
+        "{service} has its data at {target} in {old}, and this release would give it {new}, which is \
+         empty: mount the former, or copy the data over. To start without the data, run `isopod \
+         down -p {application} {service}` first"
+    )]
+    DataLeftBehind {
+        application: String,
+        service: String,
+        target: String,
+        old: String,
+        new: String,
+    },
+}

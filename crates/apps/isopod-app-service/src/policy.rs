@@ -1,0 +1,37 @@
+//! Reads the terms of a service's verdict from its definition.
+
+use isopod_app::{OnFailure, Policy, ServiceKind};
+use isopod_compose::jobs::is_scheduled;
+use isopod_compose::{Condition, Node, Project, Service};
+
+pub(crate) fn policy(project: &Project, service: &Service) -> Policy {
+    let name = &service.name;
+    let has_route =
+        ["x-isopod.domain", "x-isopod.routes"].iter().any(|it| service.at(it).is_some());
+    let kind = if is_scheduled(service) {
+        ServiceKind::Schedule
+    } else if project.is_job(name) {
+        ServiceKind::Job
+    } else if has_route || !service.items("ports").is_empty() {
+        ServiceKind::Server
+    } else {
+        ServiceKind::Worker
+    };
+
+    // Whoever lets two releases use one volume at once has said that both can read it.
+    let shares_volumes = service.at("deploy.update_config.x-share-volumes").and_then(Node::as_bool);
+    let on_failure = match service.text("deploy.update_config.failure_action") {
+        Some("rollback") => OnFailure::Return,
+        Some("pause") => OnFailure::Stay,
+        _ if shares_volumes == Some(true) => OnFailure::Return,
+        _ => OnFailure::SpareData,
+    };
+
+    Policy {
+        kind,
+        patience_s: service.duration("deploy.update_config.monitor").unwrap_or_default().as_secs(),
+        on_failure,
+        is_optional: project.is_optional(name, Condition::Completed),
+        dependencies: service.dependencies().into_iter().map(|it| it.service).collect(),
+    }
+}

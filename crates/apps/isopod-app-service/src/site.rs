@@ -1,0 +1,172 @@
+//! The two things that the service needs of a site: a store for documents, and a runtime.
+//!
+//! A value of either trait stands for one application, whose lock the caller holds. An error means
+//! that the site was lost or that the operation is refused, and says nothing of a release. An open
+//! transaction then stays open, and a later [`conclude`](crate::conclude) continues it.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use isopod_app::{
+    Application, Patience, PendingVariables, Source, StoredVariables, VariableChanges, Variables,
+};
+use isopod_transaction::baseline::RuntimeLimits;
+use isopod_transaction::verdict::{Instance, Observation};
+
+use crate::begin::Proposal;
+use crate::error::Error;
+use crate::revision::Revision;
+
+/// The documents of an application. Whatever is stored before the record is durable with it.
+#[allow(async_fn_in_trait, reason = "an operation runs on one thread")]
+pub trait Store {
+    /// The loss of the site, or a refusal.
+    type Error: From<Error>;
+    /// The definitions of a release's services, in the runtime's form.
+    type Model;
+    /// The runtime's instructions for the open transaction.
+    type Work;
+
+    /// Stores the record durably. Documents that it no longer names may be deleted.
+    async fn save(&mut self, application: &Application) -> Result<(), Self::Error>;
+
+    /// Returns the model of a kept release.
+    fn model(&self, number: u64) -> Result<Self::Model, Self::Error>;
+
+    /// Stores the model of a release.
+    fn set_model(&mut self, number: u64, model: Self::Model) -> Result<(), Self::Error>;
+
+    /// Stores the instructions for the transaction that is about to open.
+    fn set_work(&mut self, work: Self::Work) -> Result<(), Self::Error>;
+
+    /// Returns a source, if the store has it.
+    async fn source(&self, id: &str) -> Result<Option<Source>, Self::Error>;
+
+    /// Stores a source. Returns `false` if it cannot be kept, and has then warned of that.
+    async fn add_source(&mut self, id: &str, source: &Source) -> Result<bool, Self::Error>;
+
+    /// Returns the application's variables.
+    async fn variables(&self) -> Result<Variables, Self::Error>;
+
+    /// Returns the variables that a preview gets from its application, and none for any other.
+    async fn inherited_variables(&self) -> Result<StoredVariables, Self::Error>;
+
+    /// Changes the application's variables durably.
+    async fn change_variables(&mut self, changes: &VariableChanges) -> Result<(), Self::Error>;
+
+    /// Returns the changes that wait for the outcome of their release.
+    async fn pending(&self) -> Result<Option<PendingVariables>, Self::Error>;
+
+    /// Stores or deletes those durably.
+    async fn set_pending(&mut self, pending: Option<PendingVariables>) -> Result<(), Self::Error>;
+}
+
+/// The place where an application runs.
+#[allow(async_fn_in_trait, reason = "an operation runs on one thread")]
+pub trait Runtime: Store {
+    /// The word for an instance, such as `container`.
+    const INSTANCE: &'static str;
+    /// The limits that follow from its health checks.
+    const LIMITS: RuntimeLimits;
+
+    /// Returns the application's instances.
+    async fn observe(&self) -> Result<Observation, Self::Error>;
+
+    /// Sends a request through each route of a service, as a visitor would.
+    async fn probe(&self, service: &str, instances: &[Instance]) -> Result<Probe, Self::Error>;
+
+    /// Returns what else is known of a failed instance, such as its last output, as the end of a
+    /// sentence. It may hold secrets.
+    async fn explain(&self, service: &str, instance: &Instance) -> String;
+
+    /// Brings the services to the last release. It waits only as far as their order requires.
+    async fn apply(
+        &mut self,
+        application: &Application,
+        guidance: &Guidance,
+    ) -> Result<StepResult, Self::Error>;
+
+    /// Does the steps of the last release that only follow its success.
+    async fn complete(&mut self, application: &Application) -> Result<StepResult, Self::Error>;
+
+    /// Brings the services back to the transaction's fallback, apart from those that it spares. It
+    /// does every step that does not need a failed one, and runs no job.
+    async fn revert(
+        &mut self,
+        application: &Application,
+        guidance: &Guidance,
+    ) -> Result<StepResult, Self::Error>;
+
+    /// Returns `model` with the definitions that some `services` have in `other`.
+    fn mix(model: Self::Model, other: &Self::Model, services: &BTreeSet<String>) -> Self::Model;
+
+    /// Plans a release that differs from the current one only by these revisions. It builds
+    /// nothing, keeps the numbers of replicas, and leaves stopped services stopped.
+    async fn plan_revisions(
+        &mut self,
+        application: &Application,
+        revisions: &[Revision],
+    ) -> Result<Proposal<Self::Model, Self::Work>, Self::Error>;
+
+    /// Adds what the runtime records of a release that has succeeded.
+    fn commit(&self, application: &mut Application);
+
+    /// Reports whether `rollback --cancel` has named this request.
+    async fn is_canceled(&self, request_id: &str) -> bool;
+
+    /// Returns the time since some instant in the past, by a monotonic clock.
+    fn now(&self) -> Duration;
+
+    /// Waits.
+    async fn sleep(&self, duration: Duration);
+
+    /// Passes progress on to the user.
+    fn report(&self, event: Event<'_>);
+}
+
+/// The result of a step that has ended. A failure's first line is its cause, and the others may be a
+/// container's output.
+pub type StepResult = Result<(), String>;
+
+/// The service's part in applying a release, or in returning from one.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct Guidance {
+    /// Whether an earlier attempt was interrupted.
+    pub is_resumed: bool,
+    /// The time that each service gets while another waits for it.
+    pub patience: BTreeMap<String, Patience>,
+    /// The jobs that an earlier attempt has finished, and which must not run again.
+    pub finished: BTreeSet<String>,
+    /// The services that were broken before. Nothing waits for them, unless a dependent needs that.
+    pub broken: BTreeSet<String>,
+}
+
+/// The result of asking a service's routes.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Probe {
+    /// All of them answer, or it has none.
+    Answers,
+    /// The instance with this index has this problem.
+    Fault(usize, String),
+    /// No request reaches the proxy, for a reason that no release repairs.
+    Unknown(String),
+}
+
+/// Progress.
+#[derive(Clone, Copy, Debug)]
+pub enum Event<'a> {
+    /// An instance is not ready yet.
+    Waiting(&'a Instance),
+    /// An instance works, or has completed.
+    Ready(&'a Instance),
+    /// The release has failed, and returns.
+    Returning {
+        /// Its number.
+        from: u64,
+        /// That of the fallback.
+        to: u64,
+    },
+    /// A problem that does not stop the operation.
+    Warning(&'a str),
+}

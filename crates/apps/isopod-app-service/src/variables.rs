@@ -1,0 +1,181 @@
+//! `env set` and `env unset`: a change of variables as a transaction on the release that runs.
+//!
+//! The change is journaled with its release, and stored only after that has succeeded. Whoever is
+//! killed meanwhile, a value that breaks the application is never kept.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use isopod_app::{
+    Application, Outcome, PREVIEW_INFIX, Release, Source, StoredVariables, VariableChanges,
+    VariableUpdate,
+};
+use isopod_transaction::history;
+
+use crate::begin::{Deployment, Proposal};
+use crate::error::Error;
+use crate::revision::Revision;
+use crate::site::{Event, Runtime, Store};
+
+/// The line that follows the failure of a [`VariablePlan::Release`].
+pub const NOT_STORED: &str = "The change of variables is not stored.";
+
+/// The way in which a change of variables takes effect.
+pub enum VariablePlan<Model, Work> {
+    /// It is stored, and needs no release. The text tells the user so.
+    Stored(String),
+    /// It takes this release.
+    Release(Box<Proposal<Model, Work>>),
+}
+
+/// Stores a change of variables, or plans the release that must succeed first.
+///
+/// `stand_in` is for services whose source the server lacks: a source, with the services of the
+/// current release that the runtime has found it to reproduce exactly.
+///
+/// # Errors
+/// The change cannot be released without the project's other files, or the site was lost.
+pub async fn plan_variables<R: Runtime>(
+    site: &mut R,
+    application: &Application,
+    update: &VariableUpdate,
+    stand_in: Option<(Source, BTreeSet<String>)>,
+) -> Result<VariablePlan<R::Model, R::Work>, R::Error> {
+    let mut variables = site.variables().await?;
+    let stored = if update.changes.is_for_previews { &variables.previews } else { &variables.own };
+    // A release that was left running has values that are not stored, and those must go too.
+    let changes = match site.pending().await? {
+        Some(_) => update.changes.clone(),
+        None => real_changes(&application.name, &update.changes, stored)?,
+    };
+    if changes.values.is_empty() {
+        return Ok(VariablePlan::Stored("Nothing has changed.".to_owned()));
+    }
+    let names = Vec::from_iter(changes.values.keys().map(String::as_str)).join(", ");
+
+    let is_released = !update.is_deferred && !changes.is_for_previews;
+    let Some(current) = application.current_release().filter(|it| is_released && it.is_kept) else {
+        store_now(site, &changes).await?;
+        return Ok(VariablePlan::Stored(format!("Changed {names}, for the next deployment.")));
+    };
+
+    variables.change(changes.clone());
+    let mut wanted = site.inherited_variables().await?;
+    wanted.extend(variables.own);
+    // A preview is held to its own data as a limited key is, whoever asks.
+    let is_confined = update.is_limited || application.name.contains(PREVIEW_INFIX);
+
+    let mut revisions = Vec::new();
+    for (source, services) in sources_of(site, current, stand_in).await? {
+        let revision = Revision::new(source, services, &wanted, is_confined)?;
+        for service in revision.with_other_builds() {
+            let text = format!("the image of {service} gets the change with the next deployment");
+            site.report(Event::Warning(&text));
+        }
+        revisions.push(revision);
+    }
+    if revisions.iter().all(|revision| revision.changed.is_empty()) {
+        store_now(site, &changes).await?;
+        return Ok(VariablePlan::Stored(format!("Changed {names}, which changes no service.")));
+    }
+
+    let mut proposal = site.plan_revisions(application, &revisions).await?;
+    proposal.variables = Some(changes);
+    proposal.deployments.extend(revisions.into_iter().map(|revision| Deployment {
+        project: revision.after,
+        source: Some(revision.source),
+        services: revision.services,
+    }));
+    Ok(VariablePlan::Release(Box::new(proposal)))
+}
+
+/// Stores changes, and keeps those that still wait for a release from undoing them later.
+async fn store_now<S: Store>(store: &mut S, changes: &VariableChanges) -> Result<(), S::Error> {
+    if let Some(mut pending) = store.pending().await?.filter(|_| !changes.is_for_previews) {
+        pending.changes.values.retain(|name, _| !changes.values.contains_key(name));
+        store.set_pending(Some(pending)).await?;
+    }
+    store.change_variables(changes).await
+}
+
+/// Leaves out the values that are stored already, so that their revisions stay.
+fn real_changes(
+    application: &str,
+    changes: &VariableChanges,
+    stored: &StoredVariables,
+) -> Result<VariableChanges, Error> {
+    let mut real = VariableChanges { values: BTreeMap::new(), ..changes.clone() };
+    for (name, value) in &changes.values {
+        match (value, stored.get(name)) {
+            (None, None) => {
+                let (application, name) = (application.to_owned(), name.clone());
+                return Err(Error::UnknownVariable { application, name });
+            }
+            (Some(new), Some(old)) if new.value == old.value => {}
+            _ => drop(real.values.insert(name.clone(), value.clone())),
+        }
+    }
+    Ok(real)
+}
+
+/// Returns the sources of a release, each with the services that it defines. There are several
+/// after `up SERVICE` or `rollback SERVICE`.
+async fn sources_of<S: Store>(
+    store: &S,
+    release: &Release,
+    stand_in: Option<(Source, BTreeSet<String>)>,
+) -> Result<Vec<(Source, BTreeSet<String>)>, S::Error> {
+    let mut by_id = BTreeMap::<&str, BTreeSet<String>>::new();
+    for (name, summary) in &release.services {
+        by_id.entry(&summary.source_id).or_default().insert(name.clone());
+    }
+
+    let mut sources = Vec::new();
+    let mut lacking = BTreeSet::new();
+    for (id, services) in by_id {
+        let source = if id.is_empty() { None } else { store.source(id).await? };
+        match source {
+            Some(source) => sources.push((source, services)),
+            None => lacking.extend(services),
+        }
+    }
+
+    let (source, reproduced) = stand_in.unwrap_or_default();
+    if let Some(service) = lacking.difference(&reproduced).next() {
+        return Err(Error::NoSource { service: service.clone() }.into());
+    }
+    if !lacking.is_empty() {
+        sources.push((source, lacking));
+    }
+    Ok(sources)
+}
+
+/// Stores or drops the changes that wait for a release, as the record says that it has ended.
+///
+/// # Errors
+/// The site was lost.
+pub async fn settle_variables<S: Store>(
+    store: &mut S,
+    application: &Application,
+) -> Result<(), S::Error> {
+    let Some(pending) = store.pending().await? else { return Ok(()) };
+    let release = application.releases.iter().find(|it| it.request_id == pending.request_id);
+    let is_last = |release: &Release| release.number + 1 == history::next_number(application);
+
+    match release {
+        Some(release) if matches!(release.outcome, Outcome::Good | Outcome::Unchecked) => {
+            store.change_variables(&pending.changes).await?;
+        }
+        Some(release) if is_last(release) && application.transaction.is_some() => return Ok(()),
+        // It runs with the new values, and may only have been slow.
+        Some(release) if is_last(release) && release.has_stayed => return Ok(()),
+        _ => tracing::info!("dropping the variables of a release that has not succeeded"),
+    }
+    store.set_pending(None).await
+}
+
+/// Returns the variables that the application's next deployment gets.
+pub(crate) async fn effective_variables<S: Store>(store: &S) -> Result<StoredVariables, S::Error> {
+    let mut all = store.inherited_variables().await?;
+    all.extend(store.variables().await?.own);
+    Ok(all)
+}

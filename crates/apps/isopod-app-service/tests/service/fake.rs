@@ -1,0 +1,349 @@
+//! A runtime in memory, with a virtual clock. It can lose the site before or after any effect.
+
+use std::cell::Cell;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use isopod_app::{
+    Application, PendingVariables, Release, ServiceSummary, Source, StoredVariables,
+    VariableChanges, Variables,
+};
+use isopod_app_service::{
+    Error, Event, Guidance, Probe, Proposal, Revision, Runtime, StepResult, Store,
+};
+use isopod_compose::Project;
+use isopod_transaction::baseline::RuntimeLimits;
+use isopod_transaction::verdict::{Check, Instance, Observation, State};
+
+/// The time after which a `slow` program is healthy, and a `glacial` one.
+const SLOW_START: Duration = Duration::from_secs(40);
+pub const GLACIAL_START: Duration = Duration::from_secs(300);
+
+/// A service, as far as the fake runs it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Definition {
+    pub image: String,
+    /// Its behaviour: `ok`, `crash`, `slow`, `glacial`, `stuck` or `mute`.
+    pub mode: String,
+    pub greeting: String,
+    pub has_data: bool,
+    pub is_job: bool,
+}
+
+pub type Model = BTreeMap<String, Definition>;
+
+#[derive(Clone, Debug)]
+pub struct Container {
+    pub id: u32,
+    pub definition: Definition,
+    started: Duration,
+    /// Whether something outside the release makes it crash.
+    pub is_sabotaged: bool,
+}
+
+#[derive(Debug)]
+pub enum Fault {
+    Lost,
+    Refused(Error),
+}
+
+#[derive(Default)]
+pub struct Fake {
+    pub record: Application,
+    pub models: BTreeMap<u64, Model>,
+    pub variables: Variables,
+    pub pending: Option<PendingVariables>,
+    sources: BTreeMap<String, Source>,
+    /// The services that the open transaction starts.
+    work: BTreeSet<String>,
+
+    pub containers: BTreeMap<String, Container>,
+    pub created: u32,
+    pub job_runs: u32,
+    /// The services whose running containers a return has replaced on their data.
+    pub interrupted_holders: Vec<String>,
+    pub clock: Cell<Duration>,
+    /// The number of steps after which the site is lost.
+    pub steps_left: Cell<Option<u32>>,
+    pub is_canceling: bool,
+}
+
+impl Definition {
+    pub fn hash(&self) -> String {
+        format!("{} {}", self.mode, self.greeting)
+    }
+}
+
+pub fn model_of(project: &Project) -> Model {
+    let define = |name: &String| {
+        let service = &project.services[name];
+        let text = |path| service.text(path).unwrap_or_default().to_owned();
+        Definition {
+            image: text("image"),
+            mode: text("environment.MODE"),
+            greeting: text("environment.GREETING"),
+            has_data: !service.items("volumes").is_empty(),
+            is_job: project.is_job(name),
+        }
+    };
+    project.services.keys().map(|name| (name.clone(), define(name))).collect()
+}
+
+pub fn propose(model: Model, applied: BTreeSet<String>) -> Proposal<Model, BTreeSet<String>> {
+    let summarize = |definition: &Definition| ServiceSummary {
+        image_id: definition.image.clone(),
+        config_hash: definition.hash(),
+        replicas: 1,
+        is_job: definition.is_job,
+        ..ServiceSummary::default()
+    };
+    let services = model.iter().map(|(name, it)| (name.clone(), summarize(it))).collect();
+    Proposal {
+        release: Release { services, ..Release::default() },
+        model,
+        work: applied.clone(),
+        applied,
+        deployments: Vec::new(),
+        timeout_s: None,
+        variables: None,
+    }
+}
+
+impl Fake {
+    fn step(&self) -> Result<(), Fault> {
+        let Some(left) = self.steps_left.get() else { return Ok(()) };
+        self.steps_left.set(left.checked_sub(1));
+        if left == 0 { Err(Fault::Lost) } else { Ok(()) }
+    }
+
+    /// Has an effect. The site may be lost before it, or before its answer.
+    fn effect(&mut self, change: impl FnOnce(&mut Self)) -> Result<(), Fault> {
+        self.step()?;
+        change(self);
+        self.step()
+    }
+
+    fn create(&mut self, name: &str, definition: &Definition) -> Result<(), Fault> {
+        self.effect(|fake| drop(fake.containers.remove(name)))?;
+        self.effect(|fake| {
+            fake.created += 1;
+            fake.job_runs += u32::from(definition.is_job);
+            let container = Container {
+                id: fake.created,
+                definition: definition.clone(),
+                started: fake.clock.get(),
+                is_sabotaged: false,
+            };
+            fake.containers.insert(name.to_owned(), container);
+        })
+    }
+
+    fn has(&self, name: &str, definition: &Definition) -> bool {
+        self.containers.get(name).is_some_and(|it| it.definition == *definition)
+    }
+
+    fn instance(&self, name: &str, container: &Container) -> Instance {
+        let Definition { mode, is_job, has_data, .. } = &container.definition;
+        let age = self.clock.get() - container.started;
+        let healthy_after = |time| match age >= time {
+            true => (State::Running(age), Check::Passing),
+            false => (State::Running(age), Check::Failing(String::new())),
+        };
+        let (state, check) = match mode.as_str() {
+            _ if *is_job => (State::Exited(i64::from(mode == "crash")), Check::Absent),
+            _ if container.is_sabotaged => (State::Restarting(1), Check::Absent),
+            "crash" => (State::Restarting(1), Check::Absent),
+            "slow" => healthy_after(SLOW_START),
+            "glacial" => healthy_after(GLACIAL_START),
+            "stuck" => healthy_after(Duration::MAX),
+            _ => healthy_after(Duration::ZERO),
+        };
+        Instance {
+            name: format!("shop-{name}-1"),
+            id: container.id.to_string(),
+            run: container.id.to_string(),
+            restarts: if state == State::Restarting(1) { 5 } else { 0 },
+            state,
+            check,
+            writes_data: *has_data,
+            is_outdated: false,
+        }
+    }
+
+    /// Returns whether a service is healthy and answers, by the fake's own account.
+    pub fn works(&self, name: &str) -> bool {
+        self.containers.get(name).is_some_and(|container| {
+            self.instance(name, container).check == Check::Passing
+                && container.definition.mode != "mute"
+        })
+    }
+}
+
+impl From<Error> for Fault {
+    fn from(error: Error) -> Self {
+        Self::Refused(error)
+    }
+}
+
+impl Store for Fake {
+    type Error = Fault;
+    type Model = Model;
+    type Work = BTreeSet<String>;
+
+    async fn save(&mut self, application: &Application) -> Result<(), Fault> {
+        // The record goes through its stored form, as on a real site.
+        let stored = serde_json::to_string(application).unwrap();
+        self.effect(|fake| {
+            fake.record = serde_json::from_str(&stored).unwrap();
+            let is_kept = |number: &u64| application.release(*number).is_some_and(|it| it.is_kept);
+            fake.models.retain(|number, _| is_kept(number));
+        })
+    }
+
+    fn model(&self, number: u64) -> Result<Model, Fault> {
+        Ok(self.models[&number].clone())
+    }
+
+    fn set_model(&mut self, number: u64, model: Model) -> Result<(), Fault> {
+        self.effect(|fake| drop(fake.models.insert(number, model)))
+    }
+
+    fn set_work(&mut self, work: Self::Work) -> Result<(), Fault> {
+        self.effect(|fake| fake.work = work)
+    }
+
+    async fn source(&self, id: &str) -> Result<Option<Source>, Fault> {
+        Ok(self.sources.get(id).cloned())
+    }
+
+    async fn add_source(&mut self, id: &str, source: &Source) -> Result<bool, Fault> {
+        self.effect(|fake| drop(fake.sources.insert(id.to_owned(), source.clone())))?;
+        Ok(true)
+    }
+
+    async fn variables(&self) -> Result<Variables, Fault> {
+        Ok(self.variables.clone())
+    }
+
+    async fn inherited_variables(&self) -> Result<StoredVariables, Fault> {
+        Ok(StoredVariables::new())
+    }
+
+    async fn change_variables(&mut self, changes: &VariableChanges) -> Result<(), Fault> {
+        self.effect(|fake| drop(fake.variables.change(changes.clone())))
+    }
+
+    async fn pending(&self) -> Result<Option<PendingVariables>, Fault> {
+        Ok(self.pending.clone())
+    }
+
+    async fn set_pending(&mut self, pending: Option<PendingVariables>) -> Result<(), Fault> {
+        self.effect(|fake| fake.pending = pending)
+    }
+}
+
+impl Runtime for Fake {
+    const INSTANCE: &'static str = "container";
+    const LIMITS: RuntimeLimits =
+        RuntimeLimits { starting: Duration::from_secs(600), unhealthy: Duration::ZERO };
+
+    async fn observe(&self) -> Result<Observation, Fault> {
+        self.step()?;
+        let all = self.containers.iter();
+        Ok(all.map(|(name, it)| (name.clone(), vec![self.instance(name, it)])).collect())
+    }
+
+    async fn probe(&self, service: &str, _: &[Instance]) -> Result<Probe, Fault> {
+        Ok(match self.containers.get(service).is_some_and(|it| it.definition.mode == "mute") {
+            true => Probe::Fault(0, "answers 502".to_owned()),
+            false => Probe::Answers,
+        })
+    }
+
+    async fn explain(&self, _: &str, _: &Instance) -> String {
+        ". Its last output:\npassword=hunter2".to_owned()
+    }
+
+    async fn apply(
+        &mut self,
+        application: &Application,
+        guidance: &Guidance,
+    ) -> Result<StepResult, Fault> {
+        let mut model = self.model(application.releases.last().unwrap().number)?;
+        model.retain(|name, _| self.work.contains(name));
+
+        for (name, job) in model.iter().filter(|(_, it)| it.is_job) {
+            if !guidance.finished.contains(name) {
+                self.create(name, job)?;
+            }
+            if job.mode == "crash" {
+                return Ok(Err(format!("job {name} has failed")));
+            }
+        }
+        for (name, service) in model.iter().filter(|(_, it)| !it.is_job) {
+            if !self.has(name, service) {
+                self.create(name, service)?;
+            }
+        }
+        Ok(Ok(()))
+    }
+
+    async fn complete(&mut self, _: &Application) -> Result<StepResult, Fault> {
+        self.step().map(Ok)
+    }
+
+    async fn revert(
+        &mut self,
+        application: &Application,
+        _: &Guidance,
+    ) -> Result<StepResult, Fault> {
+        let open = application.transaction.as_ref().unwrap();
+        for (name, service) in &self.model(open.fallback.unwrap())? {
+            if service.is_job || open.spared.contains(name) || self.has(name, service) {
+                continue;
+            }
+            let holder = self.containers.get(name).filter(|it| it.definition.has_data);
+            if holder.is_some_and(|it| matches!(self.instance(name, it).state, State::Running(_))) {
+                self.interrupted_holders.push(name.clone());
+            }
+            self.create(name, service)?;
+        }
+        Ok(Ok(()))
+    }
+
+    fn mix(mut model: Model, other: &Model, services: &BTreeSet<String>) -> Model {
+        model.extend(services.iter().map(|name| (name.clone(), other[name].clone())));
+        model
+    }
+
+    async fn plan_revisions(
+        &mut self,
+        application: &Application,
+        revisions: &[Revision],
+    ) -> Result<Proposal<Model, Self::Work>, Fault> {
+        let mut model = self.model(application.current.unwrap())?;
+        for revision in revisions {
+            model = Self::mix(model, &model_of(&revision.after), &revision.changed);
+        }
+        let servers = model.iter().filter(|(_, it)| !it.is_job).map(|(name, _)| name.clone());
+        let applied = servers.collect();
+        Ok(propose(model, applied))
+    }
+
+    fn commit(&self, _: &mut Application) {}
+
+    async fn is_canceled(&self, _: &str) -> bool {
+        self.is_canceling
+    }
+
+    fn now(&self) -> Duration {
+        self.clock.get()
+    }
+
+    async fn sleep(&self, duration: Duration) {
+        // Longer steps keep a minute's patience cheap.
+        self.clock.set(self.clock.get() + duration.max(Duration::from_secs(2)));
+    }
+
+    fn report(&self, _: Event<'_>) {}
+}

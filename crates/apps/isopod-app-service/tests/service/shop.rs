@@ -1,0 +1,165 @@
+//! An application of three services, and the commands that a team runs on it.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+
+use futures_util::FutureExt;
+use isopod_app::{Application, Origin, Source, Variable, VariableChanges, VariableUpdate};
+use isopod_app_service::{
+    Conclusion, Deployment, Proposal, Store, VariablePlan, assess, begin, conclude, plan_variables,
+    settle_variables,
+};
+use isopod_compose_executor::load_source;
+use isopod_transaction::baseline::Findings;
+use isopod_transaction::history;
+
+use crate::fake::{Fake, Fault, Model, model_of, propose};
+
+/// The compose file: each service's tag and mode, and further keys of `db`.
+#[derive(Clone, Debug)]
+pub struct Version {
+    pub migrate: &'static str,
+    pub web: (u32, &'static str),
+    pub db: (u32, &'static str),
+    pub db_keys: &'static str,
+}
+
+pub const FIRST: Version = Version { migrate: "ok", web: (1, "ok"), db: (1, "ok"), db_keys: "" };
+
+#[derive(Clone, Debug)]
+pub enum Command {
+    Up(Version),
+    Rollback,
+    Set(&'static str, String),
+}
+
+impl Version {
+    fn text(&self) -> String {
+        let Self { migrate, web: (web_tag, web), db: (db_tag, db), db_keys } = self;
+        format!(
+            r#"
+services:
+  migrate: {{image: "app:{web_tag}", environment: {{MODE: {migrate}}}}}
+  db: {{image: "db:{db_tag}", environment: {{MODE: {db}}}, volumes: ["data:/data"], {db_keys}}}
+  web:
+    image: "app:{web_tag}"
+    environment: {{MODE: "${{WEB_MODE:-{web}}}", GREETING: "${{GREETING:-}}"}}
+    ports: ["80:80"]
+    depends_on: {{migrate: {{condition: service_completed_successfully}}}}
+volumes: {{data: {{}}}}
+"#
+        )
+    }
+
+    /// Returns its source, as a client that has read the stored variables sends it.
+    pub fn source(&self, fake: &Fake) -> Source {
+        let file = PathBuf::from("/shop/compose.yaml");
+        Source {
+            name: "shop".to_owned(),
+            directory: "/shop".into(),
+            start_directory: "/shop".into(),
+            compose_files: vec![file.clone()],
+            texts: BTreeMap::from([(file, self.text())]),
+            absent: [PathBuf::from("/shop/.env")].into(),
+            stored: fake.variables.own.clone(),
+            ..Source::default()
+        }
+    }
+}
+
+/// Returns a site that runs the first version.
+pub fn deployed() -> Fake {
+    let mut fake = Fake::default();
+    fake.record = Application::new("shop");
+    fake.up(FIRST).message().unwrap();
+    fake
+}
+
+/// Runs a future that never waits, as all of the fake's are.
+pub fn now<T>(future: impl Future<Output = T>) -> T {
+    future.now_or_never().expect("the fake never waits")
+}
+
+impl Fake {
+    pub fn up(&mut self, version: Version) -> Conclusion {
+        now(self.run(&Command::Up(version))).unwrap().unwrap()
+    }
+
+    pub fn set(&mut self, name: &'static str, value: &str) -> Option<Conclusion> {
+        now(self.run(&Command::Set(name, value.to_owned()))).unwrap()
+    }
+
+    pub fn stored(&self, name: &str) -> Option<&str> {
+        self.variables.own.get(name).map(|variable| variable.value.as_str())
+    }
+
+    pub fn image(&self, service: &str) -> &str {
+        &self.containers[service].definition.image
+    }
+
+    /// Does what a site does for a command. There is no conclusion if that needs no release.
+    pub async fn run(&mut self, command: &Command) -> Result<Option<Conclusion>, Fault> {
+        let mut application = self.record.clone();
+        let findings = assess(self, &mut application).await?;
+
+        let proposal = match command {
+            Command::Up(version) => proposal_of(version.source(self)),
+            Command::Rollback => {
+                let Ok(target) = history::rollback_target(&application, None, &[]) else {
+                    return Ok(None);
+                };
+                let model = self.model(target.number)?;
+                let mut proposal = propose(model, ["db", "web"].map(String::from).into());
+                proposal.release.origin = Origin::Rollback(target.number);
+                proposal
+            }
+            Command::Set(name, value) => {
+                match plan_variables(self, &application, &update(name, value), None).await? {
+                    VariablePlan::Stored(_) => return Ok(None),
+                    VariablePlan::Release(proposal) => *proposal,
+                }
+            }
+        };
+        self.transact(application, &findings, proposal).await
+    }
+
+    pub async fn transact(
+        &mut self,
+        mut application: Application,
+        findings: &Findings,
+        mut proposal: Proposal<Model, <Self as Store>::Work>,
+    ) -> Result<Option<Conclusion>, Fault> {
+        proposal.release.request_id = isopod_base::id::full();
+        begin(self, &mut application, findings, proposal).await?;
+        conclude(self, &mut application, true).await
+    }
+
+    /// Does what a site does when it finds that a command has died.
+    pub async fn recover(&mut self) -> Result<Option<Conclusion>, Fault> {
+        let mut application = self.record.clone();
+        if application.transaction.is_none() {
+            return settle_variables(self, &application).await.map(|()| None);
+        }
+        conclude(self, &mut application, true).await
+    }
+}
+
+pub fn proposal_of(source: Source) -> Proposal<Model, <Fake as Store>::Work> {
+    let project = load_source(&source).unwrap();
+    let mut proposal = propose(model_of(&project), project.services.keys().cloned().collect());
+    let services = proposal.applied.clone();
+    proposal.deployments.push(Deployment { project, source: Some(source), services });
+    proposal
+}
+
+fn update(name: &str, value: &str) -> VariableUpdate {
+    let variable =
+        Variable { value: value.to_owned(), revision: value.to_owned(), time: String::new() };
+    let values = BTreeMap::from([(name.to_owned(), Some(variable))]);
+    VariableUpdate {
+        changes: VariableChanges { values, is_for_previews: false },
+        is_deferred: false,
+        is_limited: false,
+        stand_in: None,
+    }
+}

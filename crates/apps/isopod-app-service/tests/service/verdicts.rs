@@ -1,0 +1,114 @@
+//! Which releases succeed, which return, and which are left running.
+
+use isopod_app::Outcome;
+use isopod_transaction::machine::{Return, Verdict};
+
+use crate::fake::GLACIAL_START;
+use crate::shop::{Command, FIRST, Version, deployed, now};
+
+fn returned(result: Return, spared: &[&str]) -> Verdict {
+    Verdict::Returned { to: 1, result, spared: spared.iter().map(|it| (*it).to_owned()).collect() }
+}
+
+#[test]
+fn a_broken_release_returns() {
+    for mode in ["crash", "stuck", "mute"] {
+        let mut fake = deployed();
+        let conclusion = fake.up(Version { web: (2, mode), ..FIRST });
+
+        assert_eq!(conclusion.verdict, returned(Return::Works, &[]), "{mode}");
+        assert_eq!((fake.image("web"), fake.record.current), ("app:1", Some(1)));
+        assert!(conclusion.message().unwrap_err().contains("hunter2"));
+        assert!(!fake.record.releases[1].cause.contains("hunter2"));
+    }
+}
+
+#[test]
+fn a_failed_job_changes_no_service() {
+    let mut fake = deployed();
+    let web = fake.containers["web"].id;
+    let conclusion = fake.up(Version { migrate: "crash", web: (2, "ok"), ..FIRST });
+
+    assert_eq!(conclusion.verdict, returned(Return::Works, &[]));
+    assert_eq!(fake.containers["web"].id, web);
+}
+
+#[test]
+fn a_service_that_was_broken_does_not_undo_a_fix_to_another() {
+    let mut fake = deployed();
+    fake.containers.get_mut("db").unwrap().is_sabotaged = true;
+
+    assert_eq!(fake.up(Version { web: (2, "ok"), ..FIRST }).verdict, Verdict::Committed(2));
+    // An `up` that changes nothing is only a question, and the answer is no.
+    assert!(fake.up(Version { web: (2, "ok"), ..FIRST }).message().is_err());
+}
+
+#[test]
+fn a_fix_that_does_not_help_is_not_replaced_by_the_broken_release() {
+    let mut fake = deployed();
+    fake.containers.get_mut("web").unwrap().is_sabotaged = true;
+
+    assert_eq!(fake.up(Version { web: (2, "stuck"), ..FIRST }).verdict, Verdict::Stayed);
+    assert_eq!(fake.image("web"), "app:2");
+}
+
+#[test]
+fn a_database_gets_time_to_migrate() {
+    let mut fake = deployed();
+    assert_eq!(fake.up(Version { db: (2, "slow"), ..FIRST }).verdict, Verdict::Committed(2));
+
+    let db_keys = "deploy: {update_config: {monitor: 6m}}";
+    let conclusion = fake.up(Version { db: (3, "glacial"), db_keys, ..FIRST });
+    assert_eq!(conclusion.verdict, Verdict::Committed(3));
+}
+
+#[test]
+fn a_database_that_takes_longer_is_left_running_and_counts_once_it_works() {
+    let mut fake = deployed();
+    let version = Version { db: (2, "glacial"), ..FIRST };
+    assert_eq!(fake.up(version.clone()).verdict, Verdict::Stayed);
+    let db = fake.containers["db"].id;
+
+    fake.clock.set(fake.clock.get() + GLACIAL_START);
+    assert_eq!(fake.up(version).verdict, Verdict::Committed(2));
+    assert_eq!((fake.containers["db"].id, fake.record.releases[1].outcome), (db, Outcome::Good));
+}
+
+#[test]
+fn a_return_spares_the_holder_of_data() {
+    let mut fake = deployed();
+    let conclusion = fake.up(Version { web: (2, "crash"), db: (2, "ok"), ..FIRST });
+
+    assert_eq!(conclusion.verdict, returned(Return::Works, &["db"]));
+    assert_eq!([fake.image("web"), fake.image("db")], ["app:1", "db:2"]);
+    assert_eq!([&fake.models[&2]["web"].image, &fake.models[&2]["db"].image], ["app:1", "db:2"]);
+
+    now(fake.run(&Command::Rollback)).unwrap();
+    assert_eq!(fake.image("db"), "db:1");
+}
+
+#[test]
+fn the_holder_of_data_returns_if_it_crashes_or_the_user_has_asked() {
+    let db_keys = "deploy: {update_config: {failure_action: rollback}}";
+    for (version, is_canceling) in [
+        (Version { db: (2, "crash"), ..FIRST }, false),
+        (Version { db: (2, "stuck"), db_keys, ..FIRST }, false),
+        (Version { db: (2, "stuck"), ..FIRST }, true),
+    ] {
+        let mut fake = deployed();
+        fake.is_canceling = is_canceling;
+        assert_eq!(fake.up(version).verdict, returned(Return::Works, &[]));
+        assert_eq!(fake.image("db"), "db:1");
+    }
+}
+
+#[test]
+fn a_return_that_does_not_work_is_not_called_a_success() {
+    let mut fake = deployed();
+    // The first release no longer starts, as after a migration that it does not understand.
+    fake.models.get_mut(&1).unwrap().get_mut("web").unwrap().mode = "crash".to_owned();
+    let conclusion = fake.up(Version { web: (2, "crash"), ..FIRST });
+
+    assert_eq!(conclusion.verdict, returned(Return::Broken, &[]));
+    assert!(conclusion.message().unwrap_err().contains("so has the return to release 1"));
+}
