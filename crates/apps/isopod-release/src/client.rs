@@ -6,10 +6,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use isopod_app::{Message, Request};
+use isopod_app_service::without_checks;
 use isopod_compose_executor::{Event, Reporter};
 use serde::Deserialize;
 
-use crate::error::{Error, Result, for_log};
+use crate::error::{Error, Result};
 
 /// The client. Standard input ends when it leaves.
 #[derive(Default)]
@@ -48,9 +49,19 @@ impl Peer {
         self.send(&Message::Progress(format!(" {text}\n")));
     }
 
+    /// Sends a line of progress in Compose's words.
+    pub(crate) fn progress(&self, event: Event<'_>) {
+        let text = String::from_utf8_lossy(&event.text()).into_owned();
+        // A hook's output may hold secrets.
+        if !matches!(event, Event::Output(_)) {
+            tracing::debug!("{}", text.trim());
+        }
+        self.send(&Message::Progress(text));
+    }
+
     pub(crate) fn warn(&self, text: impl Into<String>) {
         let text = text.into();
-        tracing::warn!("{}", for_log(&text));
+        tracing::warn!("{}", without_checks(&text));
         self.send(&Message::Warning(text));
     }
 }
@@ -68,13 +79,7 @@ impl Reporter for Progress<'_> {
         match (self.peer, event) {
             (None, _) => {}
             (Some(peer), Event::Warning(text)) => peer.warn(text),
-            (Some(peer), event) => {
-                // A hook's output may hold secrets.
-                if !matches!(event, Event::Output(_)) {
-                    tracing::debug!("{}", String::from_utf8_lossy(&event.text()).trim());
-                }
-                peer.send(&Message::Progress(String::from_utf8_lossy(&event.text()).into_owned()));
-            }
+            (Some(peer), event) => peer.progress(event),
         }
     }
 

@@ -2,6 +2,7 @@
 
 use std::path::PathBuf;
 
+use isopod_app_service::without_checks;
 use isopod_base::files::FileError;
 use isopod_client::ClientError;
 use isopod_transaction::history::RollbackError;
@@ -16,6 +17,8 @@ pub(crate) enum Error {
     File(#[from] FileError),
     #[error(transparent)]
     Rollback(#[from] RollbackError),
+    #[error(transparent)]
+    Refused(#[from] isopod_app_service::Error),
     #[error("{} is damaged: restore it from a backup, or delete its directory to forget the application's history", path.display())]
     Damaged { path: PathBuf, source: serde_json::Error },
     #[error("{} was written by a newer isopod: upgrade this one", path.display())]
@@ -40,26 +43,8 @@ impl Error {
         match self {
             // A parser's message may quote a value.
             Self::Damaged { .. } | Self::Request(_) => self.to_string(),
-            _ => for_log(&isopod_base::chain(self).to_string()).to_owned(),
+            Self::Refused(_) => self.to_string(),
+            _ => without_checks(&isopod_base::chain(self).to_string()).to_owned(),
         }
-    }
-}
-
-/// Returns a failure's text without the output of containers and their health checks, which may hold
-/// secrets.
-pub(crate) fn for_log(text: &str) -> &str {
-    let summary = isopod_transaction::summary(text);
-    summary.split_once(" (last health check").map_or(summary, |(before, _)| before)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::for_log;
-
-    #[test]
-    fn no_output_of_a_container_is_logged() {
-        let checked = "web is unhealthy (last health check exited with 1: password=x)";
-        assert_eq!(for_log(checked), "web is unhealthy");
-        assert_eq!(for_log("web has exited. Its last output:\npassword=x"), "web has exited");
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! The engine starts one worker for each operation. The worker takes the application's lock, and
 //! from then on needs neither its client nor its own survival: the record is the journal, from
-//! which the next worker continues. `isopod-transaction` makes the decisions.
+//! which the next worker continues. `isopod-app-service` makes the decisions.
 //!
 //! ```no_run
 //! let code = isopod_release::worker_main(std::env::args_os().skip(1).collect());
@@ -14,6 +14,7 @@ mod engine;
 mod error;
 mod lock;
 mod operations;
+mod site;
 mod store;
 mod worker;
 

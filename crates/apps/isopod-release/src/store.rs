@@ -1,13 +1,14 @@
 //! An application's files in the engine's data root. DESIGN.md has their formats and order.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{DirBuilder, File};
 use std::io::ErrorKind;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
 use isopod_app::{
-    Application, DIRECTORY, Inventory, Options, Place, RECORD_FILE, VARIABLES_FILE, VERSION,
+    Application, DIRECTORY, Inventory, Options, PENDING_FILE, PendingVariables, Place, RECORD_FILE,
+    Source, VARIABLES_FILE, VERSION,
 };
 use isopod_base::files::{self, FileError};
 use isopod_compose_executor::Model;
@@ -17,6 +18,8 @@ use serde::{Deserialize, Serialize};
 use crate::error::{Error, Result};
 
 const MODELS: &str = "models";
+const SOURCES: &str = "sources";
+const STOPS_FILE: &str = "stops.json";
 const TASK_FILE: &str = "task.json";
 const HOLDS_FILE: &str = "holds.json";
 
@@ -29,6 +32,9 @@ pub(crate) struct Task {
     /// The services that had containers before, and those of them that had ended by themselves.
     pub(crate) present: BTreeSet<String>,
     pub(crate) completed: BTreeSet<String>,
+    /// The services that neither the release nor its return starts.
+    #[serde(default)]
+    pub(crate) left_stopped: BTreeSet<String>,
 }
 
 /// A state to bring the containers to.
@@ -38,6 +44,9 @@ pub(crate) struct Goal {
     pub(crate) options: Options,
     /// The services whose containers are removed first.
     pub(crate) removed: BTreeSet<String>,
+    /// The services that get new containers which are not started, with their numbers.
+    #[serde(default)]
+    pub(crate) idle: BTreeMap<String, u32>,
     /// Whether it returns to an earlier release, and so runs no job and no `pre_start` hook.
     pub(crate) is_return: bool,
 }
@@ -105,9 +114,12 @@ impl Store {
             &Application { place, ..application.clone() },
         )?;
 
-        let needed = Vec::from_iter(kept().map(|release| self.model_path(release.number)));
-        let models = self.directory.join(MODELS).read_dir().into_iter().flatten().flatten();
-        let stale = models.map(|entry| entry.path()).filter(|path| !needed.contains(path));
+        let mut needed = Vec::from_iter(kept().map(|release| self.model_path(release.number)));
+        let services = kept().flat_map(|release| release.services.values());
+        needed.extend(services.map(|service| self.source_path(&service.source_id)));
+        let directories = [MODELS, SOURCES].map(|name| self.directory.join(name).read_dir());
+        let entries = directories.into_iter().flatten().flatten().flatten();
+        let stale = entries.map(|entry| entry.path()).filter(|path| !needed.contains(path));
         let task = application.transaction.is_none().then(|| self.directory.join(TASK_FILE));
         for path in stale.chain(task) {
             match std::fs::remove_file(&path) {
@@ -164,6 +176,51 @@ impl Store {
         self.write(&self.directory.join(TASK_FILE), &Versioned { version: VERSION, content: task })
     }
 
+    pub(crate) fn source(&self, id: &str) -> Result<Option<Source>> {
+        Ok(read::<Versioned<Source>>(&self.source_path(id))?.map(|file| file.content))
+    }
+
+    pub(crate) fn save_source(&self, id: &str, source: &Source) -> Result<()> {
+        self.write(&self.source_path(id), &Versioned { version: VERSION, content: source })
+    }
+
+    pub(crate) fn pending(&self) -> Result<Option<PendingVariables>> {
+        let file = read::<Versioned<PendingVariables>>(&self.directory.join(PENDING_FILE))?;
+        Ok(file.map(|file| file.content))
+    }
+
+    pub(crate) fn set_pending(&self, pending: Option<&PendingVariables>) -> Result<()> {
+        let path = self.directory.join(PENDING_FILE);
+        if let Some(content) = pending {
+            return self.write(&path, &Versioned { version: VERSION, content });
+        }
+
+        // If the file came back after a power cut, it would undo later changes of the same names.
+        std::fs::remove_file(&path).map_err(FileError::at("delete", &path))?;
+        Ok(files::sync_directory(&self.directory)?)
+    }
+
+    /// Returns the runs of containers that a user has stopped.
+    pub(crate) fn stops(&self) -> BTreeSet<String> {
+        // Without them a stopped service may pass for a job, which must not prevent a release.
+        match read::<Versioned<BTreeSet<String>>>(&self.directory.join(STOPS_FILE)) {
+            Ok(file) => file.map(|file| file.content).unwrap_or_default(),
+            Err(error) => {
+                tracing::warn!(error = error.summary(), "cannot read the stopped services");
+                BTreeSet::new()
+            }
+        }
+    }
+
+    pub(crate) fn save_stops(&self, content: &BTreeSet<String>) -> Result<()> {
+        let _lock = self.lock()?;
+        self.write(&self.directory.join(STOPS_FILE), &Versioned { version: VERSION, content })
+    }
+
+    fn source_path(&self, id: &str) -> PathBuf {
+        self.directory.join(SOURCES).join(format!("{id}.json"))
+    }
+
     fn model_path(&self, number: u64) -> PathBuf {
         self.directory.join(MODELS).join(format!("{number}.json"))
     }
@@ -181,10 +238,10 @@ impl Store {
             return Ok(());
         }
 
-        let models = self.directory.join(MODELS);
-        if !models.exists() {
-            let created = DirBuilder::new().recursive(true).mode(0o700).create(&models);
-            created.map_err(FileError::at("create", &models))?;
+        let parent = path.parent().unwrap_or(&self.directory);
+        if !parent.exists() {
+            let created = DirBuilder::new().recursive(true).mode(0o700).create(parent);
+            created.map_err(FileError::at("create", parent))?;
             // The application's directory, that of all applications, and the data root.
             self.directory.ancestors().take(3).try_for_each(files::sync_directory)?;
         }

@@ -28,7 +28,7 @@ struct Publication<'a> {
 }
 
 impl Engine<'_> {
-    /// Checks the session, the disk, bind mounts, ports and domains.
+    /// Checks the session, the disk, bind mounts, data, ports and domains.
     pub(crate) async fn check_host(&self, goal: &Goal, submission: &Submission) -> Result<()> {
         if submission.inventory.is_remote {
             self.check_lingering().await?;
@@ -39,6 +39,9 @@ impl Engine<'_> {
         let services = Vec::from_iter(running(&project, goal));
         for service in &services {
             check_binds(service, submission)?;
+        }
+        if !goal.options.no_recreate {
+            self.check_data(&project, &services).await?;
         }
         self.check_ports(&project, &services).await?;
         routes::check_domains(self.client, &project).await?;
@@ -142,8 +145,8 @@ fn check_binds(service: &Service, submission: &Submission) -> Result<()> {
 
         let advice = if submission.bound_files.contains(source) {
             "copy the file there, or keep it in the project and mount it with :ro, so that it is sent"
-        } else if mount.at("bind.create_host_path").and_then(Node::as_bool) != Some(true) {
-            "create it, or set bind.create_host_path"
+        } else if mount.at("bind.create_host_path").and_then(Node::as_bool) == Some(false) {
+            "create it, or remove `create_host_path: false`"
         } else {
             continue;
         };

@@ -1,28 +1,29 @@
-//! The engine as the target of a transaction. Its plans are those of `compose up`.
+//! The engine's side of a release. Its plans are those of `compose up`.
 
+mod apply;
 mod checks;
+mod mounts;
 mod survey;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::Duration;
 
 use isopod_app::ServiceSummary;
 use isopod_client::{Client, ClientError};
-use isopod_compose::jobs::is_scheduled;
 use isopod_compose::{Plan, Project, Service, Step, UpOptions, ordered};
-use isopod_compose_executor::{self as executor, Executor, Labeled, Model, containers, plan_up};
-use isopod_transaction::history::Health;
+use isopod_compose_executor::{
+    self as executor, Executor, Labeled, Model, containers, last_output, plan_up,
+};
 
+pub(crate) use self::apply::Role;
+pub(crate) use self::survey::{Survey, describes};
 use crate::client::{Peer, Progress};
 use crate::error::{Error, Result};
 use crate::store::Goal;
 
 /// The limit of a phase without `--wait-timeout`. The lock must come free in the end.
-const PHASE_TIMEOUT: Duration = Duration::from_secs(60 * 60);
-/// The time for a crashing container to recover, while the last good release waits to return.
-const CRASH_LOOP_LIMIT: Duration = Duration::from_secs(20);
-const CANCEL_POLL: Duration = Duration::from_millis(100);
+pub(crate) const PHASE_TIMEOUT: Duration = Duration::from_secs(60 * 60);
 
 pub(crate) struct Engine<'a> {
     pub(crate) client: &'a Client,
@@ -43,7 +44,7 @@ impl<'a> Engine<'a> {
     /// Fails if a goal lacks an image, a file or a secret, or cannot be planned.
     pub(crate) async fn check_goal(&self, goal: &Goal) -> Result<()> {
         let project = self.project(goal);
-        let progress = Progress { peer: None, ..self.progress(goal) };
+        let progress = self.quiet_progress(goal);
         let executor = self.executor(&project, goal, &progress);
 
         for service in running(&project, goal) {
@@ -73,65 +74,6 @@ impl<'a> Engine<'a> {
         Ok(text)
     }
 
-    /// Brings the containers to a goal.
-    pub(crate) async fn apply(
-        &self,
-        goal: &Goal,
-        is_resumed: bool,
-        has_fallback: bool,
-        is_canceled: &dyn Fn() -> bool,
-    ) -> Result<()> {
-        let project = self.project(goal);
-        let progress = self.progress(goal);
-        let mut executor = self.executor(&project, goal, &progress);
-        executor.supervision.renews_unstarted = is_resumed;
-        // Without a fallback, giving up early gains nothing: a first start may wait long for its
-        // database by restarting.
-        executor.supervision.crash_loop_limit = has_fallback.then_some(CRASH_LOOP_LIMIT);
-
-        let work = async {
-            executor.undo_interrupted_replacements().await?;
-            // These go first: a renamed service has the ports and volumes of its former self.
-            executor.execute(&self.removals(goal).await?).await?;
-
-            let plan = plan(&executor, &project, goal).await?;
-            for (step, _) in &plan.steps {
-                tracing::debug!("planned: {step}");
-            }
-            Ok(executor.execute(&plan).await?)
-        };
-        cancelable(&executor, work, is_canceled).await
-    }
-
-    /// Checks that the services of a goal stay up, and that they and their fronts answer.
-    pub(crate) async fn verify(&self, goal: &Goal, is_canceled: &dyn Fn() -> bool) -> Result<()> {
-        let project = self.project(goal);
-        let progress = self.progress(goal);
-        let mut executor = self.executor(&project, goal, &progress);
-        executor.supervision.crash_loop_limit = Some(CRASH_LOOP_LIMIT);
-
-        let mut names =
-            BTreeSet::from_iter(running(&project, goal).map(|service| service.name.clone()));
-        let survey = self.survey().await?;
-        // Dependents come later in this order, so one pass finds the fronts of fronts too.
-        for service in ordered(&project, &[], false) {
-            let is_front =
-                service.dependencies().iter().any(|needed| names.contains(&needed.service));
-            let health = survey.get(&service.name).map(|observed| observed.health);
-            if is_front && health == Some(Health::Ready) {
-                names.insert(service.name.clone());
-            }
-        }
-
-        let mut services = Vec::from_iter(names.iter().filter_map(|name| project.service(name)));
-        services.retain(|service| !project.is_job(&service.name) && !is_scheduled(service));
-        tracing::debug!(
-            services = ?Vec::from_iter(services.iter().map(|service| &service.name)),
-            "verifying that the services stay up and their domains answer"
-        );
-        cancelable(&executor, async { Ok(executor.verify(&services).await?) }, is_canceled).await
-    }
-
     /// Reports whether a failure comes from the loss of the engine, and says nothing of the release.
     pub(crate) async fn was_lost(&self, error: &Error) -> bool {
         let mut cause = match error {
@@ -150,18 +92,15 @@ impl<'a> Engine<'a> {
     }
 
     /// Describes a failure, with the output of the containers that were waited for in vain.
-    pub(crate) async fn explain(&self, goal: &Goal, error: &Error) -> String {
+    pub(crate) async fn explain(&self, error: &Error) -> String {
         let mut text = isopod_base::chain(error).to_string();
         let Error::Executor(executor::Error::Step { step, .. }) = error else { return text };
         let Step::Wait { containers, .. } = &**step else { return text };
 
-        let project = self.project(goal);
-        let progress = self.progress(goal);
-        let executor = self.executor(&project, goal, &progress);
         let named = containers.iter().find(|name| text.contains(&format!("container {name} ")));
         // Without the log, the cause is still worth reporting.
         if let Some(name) = named.or(containers.first())
-            && let Ok(output) = executor.last_output(name).await
+            && let Ok(output) = last_output(self.client, name).await
             && !output.is_empty()
         {
             text += &format!(". Its last output:\n{output}");
@@ -189,6 +128,11 @@ impl<'a> Engine<'a> {
 
     fn progress(&self, goal: &'a Goal) -> Progress<'a> {
         Progress { peer: Some(self.peer), recreate_volumes: &goal.options.recreate_volumes }
+    }
+
+    /// Returns a reporter for a plan whose warnings are printed another time.
+    fn quiet_progress(&self, goal: &'a Goal) -> Progress<'a> {
+        Progress { peer: None, ..self.progress(goal) }
     }
 
     fn executor(
@@ -228,6 +172,7 @@ pub(crate) fn summarize(
             config_hash: service.config_hash.clone(),
             replicas: *replicas.get(name)?,
             is_job: project.is_job(name),
+            ..ServiceSummary::default()
         };
         Some((name.clone(), summary))
     });
@@ -265,31 +210,11 @@ async fn plan(executor: &Executor<'_>, project: &Project, goal: &Goal) -> Result
         remove_orphans: options.remove_orphans,
         no_deps: options.no_deps,
         no_start: false,
-        wait: options.wait,
+        // The service verifies the release, and knows what was broken before.
+        wait: false,
         prepare: false,
     };
     Ok(plan_up(executor, &up, options.recreate_dependencies).await?)
-}
-
-/// Runs work of an executor, and cancels that between two steps once `is_canceled` holds.
-async fn cancelable(
-    executor: &Executor<'_>,
-    work: impl Future<Output = Result<()>>,
-    is_canceled: &dyn Fn() -> bool,
-) -> Result<()> {
-    let watch = async {
-        // Each plan begins uncanceled, so once is not enough.
-        loop {
-            if is_canceled() {
-                executor.cancel();
-            }
-            tokio::time::sleep(CANCEL_POLL).await;
-        }
-    };
-    tokio::select! {
-        result = work => result,
-        never = watch => never,
-    }
 }
 
 fn is_transport(error: &ClientError) -> bool {

@@ -6,12 +6,16 @@
 use std::collections::BTreeMap;
 
 use isopod_app::{Application, Author, Inventory, Origin, Outcome, Release};
+use isopod_app_service::{self as service, Deployment, Runtime};
 use isopod_compose_executor::{Model, read_recorded};
-use isopod_transaction::history::{self, Observed, Survey};
+use isopod_transaction::baseline::Findings;
+use isopod_transaction::history;
+use isopod_transaction::verdict::healths;
 
 use super::Worker;
-use crate::engine::summarize;
+use crate::engine::{Survey, describes, summarize};
 use crate::error::Result;
+use crate::site::EngineSite;
 
 impl Worker<'_> {
     /// Returns the record, whose current release describes the containers as far as they can be
@@ -23,19 +27,27 @@ impl Worker<'_> {
     ) -> Result<(Application, Survey)> {
         let mut application = self.store.load()?;
         let survey = self.engine.survey().await?;
-        for (service, Observed { replicas, health, .. }) in &survey {
-            tracing::debug!(service, replicas, ?health, "found a service's containers");
+        for (service, deployed) in &survey {
+            tracing::debug!(service, deployed.replicas, "found a service's containers");
         }
         let current = application.current_release().filter(|release| release.is_kept).cloned();
 
         let is_known = current.as_ref().is_some_and(|release| {
-            history::describes(release, &survey)
+            describes(release, &survey)
                 && survey.keys().all(|name| release.services.contains_key(name))
         });
         if survey.is_empty() {
             application.current = None;
         } else if !is_known {
             self.adopt_containers(&mut application, current, &survey, author, hints).await?;
+        }
+
+        // Scaling is no release, so the current one follows the containers.
+        let current = application.current;
+        for release in application.releases.iter_mut().filter(|it| Some(it.number) == current) {
+            for (name, summary) in &mut release.services {
+                summary.replicas = survey.get(name).map_or(summary.replicas, |it| it.replicas);
+            }
         }
         Ok((application, survey))
     }
@@ -45,10 +57,31 @@ impl Worker<'_> {
         &self,
         author: &Author,
         hints: &Model,
-    ) -> Result<(Application, Survey)> {
+    ) -> Result<(Application, Survey, Findings)> {
         let (mut application, survey) = self.adopt(author, hints).await?;
-        history::judge_current(&mut application, &survey);
-        Ok((application, survey))
+        let findings = service::assess(&mut EngineSite::new(self), &mut application).await?;
+        Ok((application, survey, findings))
+    }
+
+    /// Gives the services of the current release their policies and sources.
+    pub(super) async fn describe_current(
+        &self,
+        application: &mut Application,
+        deployments: Vec<Deployment>,
+    ) -> Result<()> {
+        let Some(current) = application.current_release() else { return Ok(()) };
+        let number = current.number;
+        let mut services = current.services.clone();
+        // The release before it has described the services that have not changed since.
+        let before = application.releases.iter().rfind(|it| it.number < number && it.is_kept);
+        let preferred = before.map(|it| it.number).filter(|_| deployments.is_empty());
+
+        let mut site = EngineSite::new(self);
+        service::describe(&mut site, application, preferred, &mut services, deployments).await?;
+        if let Some(current) = application.releases.iter_mut().find(|it| it.number == number) {
+            current.services = services;
+        }
+        Ok(())
     }
 
     /// Judges a release that nobody has waited for, before a client replaces its containers.
@@ -57,9 +90,9 @@ impl Worker<'_> {
         let unchecked = application.current_release().filter(|it| it.outcome == Outcome::Unchecked);
         let Some(release) = unchecked else { return Ok(()) };
 
-        let survey = self.engine.survey().await?;
-        if history::describes(release, &survey) {
-            history::judge_current(&mut application, &survey);
+        if describes(release, &self.engine.survey().await?) {
+            let observation = EngineSite::new(self).observe().await?;
+            history::judge_current(&mut application, &healths(&observation));
             self.store.save(&application)?;
         }
         Ok(())
@@ -99,7 +132,7 @@ impl Worker<'_> {
             return Ok(());
         }
         if current.is_some_and(|release| {
-            history::describes(&release, survey)
+            describes(&release, survey)
                 && model.services.keys().all(|name| release.services.contains_key(name))
         }) {
             return Ok(());
@@ -124,12 +157,12 @@ impl Worker<'_> {
             application.current = Some(number);
             tracing::debug!(release = number, "adopted the containers as a release");
         }
-        Ok(())
+        self.describe_current(application, Vec::new()).await
     }
 }
 
 /// Gives a model the values of secrets that it needs and lacks, as far as `source` has them.
-pub(super) fn add_missing_variables(model: &mut Model, source: &Model) {
+pub(crate) fn add_missing_variables(model: &mut Model, source: &Model) {
     for name in model.needed_variables() {
         if let Some(value) = source.variables.get(&name) {
             model.variables.entry(name).or_insert_with(|| value.clone());
@@ -139,14 +172,20 @@ pub(super) fn add_missing_variables(model: &mut Model, source: &Model) {
 
 /// Adds the files, data and domains of a release whose outcome is open.
 pub(super) fn widen(inventory: &mut Inventory, new: &Inventory) {
-    let Inventory { directory, is_remote, files, volumes, binds, domains } = new.clone();
-    // Paths of two machines do not mix.
-    if inventory.is_remote != is_remote {
-        inventory.files.clear();
+    let Inventory { directory, is_remote, files, volumes, binds, domains, data: _ } = new.clone();
+    let mut data = new.data_paths();
+    data.extend(inventory.data_paths());
+    inventory.data = data;
+
+    // The directory stays that of the release which runs: if this one fails, the data is still there.
+    if inventory.directory.as_os_str().is_empty() {
+        inventory.directory = directory;
+        inventory.is_remote = is_remote;
     }
-    inventory.directory = directory;
-    inventory.is_remote = is_remote;
-    inventory.files.extend(files);
+    // Paths of two machines do not mix.
+    if inventory.is_remote == is_remote {
+        inventory.files.extend(files);
+    }
     inventory.volumes.extend(volumes);
     inventory.binds.extend(binds);
     inventory.domains.extend(domains);

@@ -1,24 +1,31 @@
-//! The operations on an application. Each reads the record, asks `history`, and saves the record.
+//! The operations on an application: each takes the lock, and hands a plan to the service.
 
 mod adopt;
 mod data;
-mod drive;
+mod plan;
+mod transact;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 
 use isopod_app::{
-    Application, Author, Inventory, Message, Operation, Options, Origin, Place, Release, Request,
-    Submission,
+    Application, Author, Message, Operation, Options, Origin, Place, Request, Submission,
+    VariableUpdate,
 };
+use isopod_app_service::{self as service, Deployment, NOT_STORED, VariablePlan};
 use isopod_compose_executor::{Model, remove_copies};
-use isopod_transaction::history::{self, Health, Survey};
+use isopod_transaction::history;
+use isopod_transaction::verdict::healths;
 
+pub(crate) use self::adopt::add_missing_variables;
+use self::plan::{Situation, defined_by};
+use self::transact::Requester;
 use crate::client::Peer;
-use crate::engine::{Engine, summarize};
+use crate::engine::Engine;
 use crate::error::{Error, Result};
 use crate::lock::{LockFiles, POLL_INTERVAL};
-use crate::store::{Goal, Store, Task};
+use crate::site::EngineSite;
+use crate::store::{Goal, Store};
 
 pub(crate) struct Worker<'a> {
     pub(crate) engine: Engine<'a>,
@@ -27,35 +34,31 @@ pub(crate) struct Worker<'a> {
     pub(crate) peer: &'a Peer,
 }
 
-/// A release that is ready to begin.
-struct Candidate {
-    origin: Origin,
-    goal: Goal,
-    /// The services that it brings up, with their numbers of containers.
-    replicas: BTreeMap<String, u32>,
-    inventory: Option<Inventory>,
-}
-
 impl Worker<'_> {
     pub(crate) async fn serve(&self, request: Request) -> Result<()> {
         let Request { id, author, operation } = request;
+        let requester = Requester { id, author: author.clone() };
         match operation {
             Operation::Check(submission) => self.check(&submission).await.map(drop),
             Operation::Release(submission) => {
                 let _lock = self.lock_in_place(&author).await?;
-                self.release(id, author, *submission).await
+                self.release(requester, *submission).await
             }
             Operation::Rollback { to, options, variables, is_dry_run } => {
                 let _lock = self.lock_in_place(&author).await?;
                 let hints = Model { variables, ..Model::default() };
-                let (application, survey) = self.assess(&author, &hints).await?;
-                let candidate = self.plan_rollback(&application, &survey, to, options, &hints)?;
-                if is_dry_run {
-                    self.peer.send(&Message::Output(self.plan(&candidate.goal).await?));
-                    return Ok(());
-                }
-                self.transact(application, &survey, candidate, id, author).await
+                self.roll_back(requester, to, options, &hints, is_dry_run).await
             }
+            Operation::ChangeVariables(update) => {
+                let _lock = self.lock_in_place(&author).await?;
+                self.change_variables(requester, &update).await
+            }
+            Operation::Scale(options) => {
+                let _lock = self.lock_in_place(&author).await?;
+                self.scale(requester, options).await
+            }
+            Operation::NoteStop(services) => self.note_stop(&services).await,
+            Operation::ReadSources => self.send_sources(),
             Operation::Cancel => self.cancel(&author).await,
             Operation::Lock => {
                 let _lock = self.lock(&author).await?;
@@ -116,178 +119,103 @@ impl Worker<'_> {
             model: model_of(submission)?,
             options: submission.options.clone(),
             removed: BTreeSet::new(),
+            idle: BTreeMap::new(),
             is_return: false,
         };
         self.engine.check_host(&goal, submission).await?;
         Ok(goal)
     }
 
-    async fn release(&self, id: String, author: Author, submission: Submission) -> Result<()> {
+    async fn release(&self, requester: Requester, submission: Submission) -> Result<()> {
         let goal = self.check(&submission).await?;
-        let (application, survey) = self.assess(&author, &goal.model).await?;
+        let (application, survey, findings) = self.assess(&requester.author, &goal.model).await?;
 
-        let replicas = self.engine.replicas(&goal);
-        let inventory = Some(submission.inventory);
-        let candidate = Candidate { origin: Origin::Up, goal, replicas, inventory };
-        self.transact(application, &survey, candidate, id, author).await
+        let healths = healths(&findings.observation);
+        let situation = Situation { application: &application, survey: &survey, healths: &healths };
+        let proposal = self.plan_release(&situation, goal, submission).await?;
+        self.transact(application, &findings, proposal, requester).await
     }
 
-    fn plan_rollback(
+    async fn roll_back(
         &self,
-        application: &Application,
-        survey: &Survey,
+        requester: Requester,
         to: Option<u64>,
         options: Options,
         hints: &Model,
-    ) -> Result<Candidate> {
-        let named = options.services.clone();
-        let target = history::rollback_target(application, to, &named)?;
-        let is_selected = |name: &String| named.is_empty() || named.contains(name);
-        let restore_from = options.restore_from.clone();
-        let mut goal = self.return_to(target, is_selected, options)?;
-        goal.options.restore_from = restore_from;
-
-        // Scaling is no release, so a rollback leaves the present numbers.
-        for (name, count) in &mut goal.options.scale {
-            *count = survey.get(name).map_or(*count, |observed| observed.replicas);
-        }
-        if let Some(current) = application.current_release().filter(|_| named.is_empty()) {
-            goal.removed = history::added_since(current, target);
-        }
-        adopt::add_missing_variables(&mut goal.model, hints);
-        // Restored data has the passwords of its release.
-        if goal.options.restore_from.is_none() {
-            self.warn_about_old_secrets(application, &goal, target.number);
+        is_dry_run: bool,
+    ) -> Result<()> {
+        let (application, survey, findings) = self.assess(&requester.author, hints).await?;
+        let healths = healths(&findings.observation);
+        let situation = Situation { application: &application, survey: &survey, healths: &healths };
+        let (goal, number) = self.rollback_goal(&situation, to, options, hints)?;
+        if is_dry_run {
+            self.peer.send(&Message::Output(self.plan(&goal).await?));
+            return Ok(());
         }
 
         let replicas = goal.options.scale.clone();
-        Ok(Candidate { origin: Origin::Rollback(target.number), goal, replicas, inventory: None })
+        let proposal = self.propose(&situation, goal, &replicas, Origin::Rollback(number)).await?;
+        self.transact(application, &findings, proposal, requester).await
     }
 
-    fn warn_about_old_secrets(&self, application: &Application, goal: &Goal, number: u64) {
-        // A rollback must also lead away from a release whose model is damaged.
-        let Some(Ok(present)) = application.current.map(|current| self.store.model(current)) else {
-            return;
-        };
-        let differs = |variable: String| {
-            let values = present.variables.get(&variable).zip(goal.model.variables.get(&variable));
-            values.is_some_and(|(now, then)| now != then)
-        };
-        let has_other_secrets = |name: &&str| {
-            goal.model.services.get(*name).is_some_and(|it| it.needed_variables().any(differs))
-        };
+    async fn scale(&self, requester: Requester, options: Options) -> Result<()> {
+        let (application, survey, findings) =
+            self.assess(&requester.author, &Model::default()).await?;
+        let goal = self.scale_goal(&application, options)?;
 
-        let selected = goal.options.services.iter().map(String::as_str);
-        let changed = Vec::from_iter(selected.filter(has_other_secrets));
-        if !changed.is_empty() {
-            self.peer.send(&Message::Warning(history::old_secrets_warning(number, &changed)));
-        }
+        let healths = healths(&findings.observation);
+        let situation = Situation { application: &application, survey: &survey, healths: &healths };
+        let replicas = goal.options.scale.clone();
+        let proposal = self.propose(&situation, goal, &replicas, Origin::Up).await?;
+        self.transact(application, &findings, proposal, requester).await
     }
 
-    /// Returns the goal that brings back the selected services of a release, without its jobs.
-    fn return_to(
-        &self,
-        release: &Release,
-        is_selected: impl Fn(&String) -> bool,
-        flags: Options,
-    ) -> Result<Goal> {
-        let mut model = self.store.model(release.number)?;
-        // Services that the release does not know are none of its business.
-        model.variables.insert("COMPOSE_IGNORE_ORPHANS".to_owned(), "true".to_owned());
+    async fn change_variables(&self, requester: Requester, update: &VariableUpdate) -> Result<()> {
+        let hints = update.stand_in.as_ref().map(model_of).transpose()?.unwrap_or_default();
+        let (application, _, findings) = self.assess(&requester.author, &hints).await?;
 
-        let services = release.services.iter().filter(|(name, it)| !it.is_job && is_selected(name));
-        let scale = BTreeMap::from_iter(services.map(|(name, it)| (name.clone(), it.replicas)));
-        let options = Options {
-            services: scale.keys().cloned().collect(),
-            scale,
-            no_deps: true,
-            wait: flags.wait,
-            wait_timeout_s: flags.wait_timeout_s,
-            stop_timeout_s: flags.stop_timeout_s,
-            ..Options::default()
-        };
-        Ok(Goal { model, options, removed: BTreeSet::new(), is_return: true })
-    }
-
-    /// Journals a release, and runs its transaction.
-    async fn transact(
-        &self,
-        mut application: Application,
-        survey: &Survey,
-        candidate: Candidate,
-        request_id: String,
-        author: Author,
-    ) -> Result<()> {
-        let Candidate { origin, goal, replicas, inventory } = candidate;
-        self.engine.check_goal(&goal).await?;
-        let (model, services) = self.result_of(&application, survey, &goal, &replicas, origin)?;
-
-        let completed = survey.iter().filter(|(_, it)| it.health == Health::Completed);
-        let task = Task {
-            goal,
-            inventory,
-            present: survey.keys().cloned().collect(),
-            completed: completed.map(|(name, _)| name.clone()).collect(),
-        };
-        // A release that fails may have written to its volumes too.
-        if let Some(inventory) = &task.inventory {
-            adopt::widen(&mut application.inventory, inventory);
-        }
-
-        let backup = self.back_up(&application, &task.goal).await?;
-        let copies = model.copies();
-        let release =
-            Release { request_id, author, origin, services, copies, backup, ..Release::default() };
-        let fallback = history::fallback(&application, survey);
-        let number = history::next_number(&application);
-        tracing::info!(release = number, ?origin, fallback, "beginning a release");
-        self.store.save_model(number, &model)?;
-        self.store.save_task(&task)?;
-        isopod_transaction::begin(&mut application, release, fallback);
-        self.drive(application, &task).await
-    }
-
-    /// Returns the model and the summary of all services after a goal is reached.
-    fn result_of(
-        &self,
-        application: &Application,
-        survey: &Survey,
-        goal: &Goal,
-        replicas: &BTreeMap<String, u32>,
-        origin: Origin,
-    ) -> Result<(Model, BTreeMap<String, isopod_app::ServiceSummary>)> {
-        let mut model = goal.model.clone();
-        model.services.retain(|name, _| replicas.contains_key(name));
-        let mut services = summarize(&application.name, &goal.model, replicas);
-
-        let mut inherit = |release: &Release, stays: &dyn Fn(&String) -> bool| -> Result<()> {
-            let earlier = self.store.model(release.number)?;
-            for (name, summary) in release.services.iter().filter(|(name, _)| stays(name)) {
-                let Some(definition) = earlier.services.get(name) else { continue };
-                services.insert(name.clone(), summary.clone());
-                model.services.insert(name.clone(), definition.clone());
-            }
-            adopt::add_missing_variables(&mut model, &earlier);
-            Ok(())
-        };
-
-        // The services that the command leaves alone keep their definitions.
-        if let Some(current) = application.current_release().filter(|it| it.is_kept) {
-            let Options { no_recreate, remove_orphans, .. } = goal.options;
-            inherit(current, &|name| {
-                let is_orphan = !goal.model.services.contains_key(name);
-                let goes = goal.removed.contains(name) || remove_orphans && is_orphan;
-                survey.contains_key(name) && !goes && (no_recreate || !replicas.contains_key(name))
-            })?;
-        }
-        // A whole rollback equals its target, though it runs none of its jobs.
-        if let Origin::Rollback(number) = origin
-            && let Some(target) = application.release(number)
-            && target.services.iter().all(|(name, it)| it.is_job || replicas.contains_key(name))
+        let source = update.stand_in.as_ref().and_then(|stand_in| stand_in.source.clone());
+        let reproduced = application.current_release().map(|it| defined_by(&hints, &it.services));
+        let mut site = EngineSite::new(self);
+        match service::plan_variables(&mut site, &application, update, source.zip(reproduced))
+            .await?
         {
-            inherit(target, &|name| !replicas.contains_key(name))?;
+            VariablePlan::Stored(note) => {
+                self.peer.send(&Message::Progress(format!("{note}\n")));
+                Ok(())
+            }
+            VariablePlan::Release(proposal) => {
+                match self.transact(application, &findings, *proposal, requester).await {
+                    Err(Error::Failed(text)) => Err(Error::Failed(format!("{text}\n{NOT_STORED}"))),
+                    result => result,
+                }
+            }
         }
-        Ok((model, services))
+    }
+
+    fn send_sources(&self) -> Result<()> {
+        let application = self.store.load()?;
+        let kept = application.releases.iter().filter(|release| release.is_kept);
+        let mut sources = BTreeMap::new();
+        for id in kept.flat_map(|it| it.services.values()).map(|it| &it.source_id) {
+            sources.extend(self.store.source(id)?.map(|source| (id, source)));
+        }
+
+        let text =
+            serde_json::to_string(&sources).map_err(|error| Error::Failed(error.to_string()))?;
+        self.peer.send(&Message::Output(text));
+        Ok(())
+    }
+
+    /// Remembers the present runs of services that the client has just stopped.
+    async fn note_stop(&self, services: &BTreeSet<String>) -> Result<()> {
+        let earlier = self.store.stops();
+        let mut stops = BTreeSet::new();
+        for (service, instances) in self.engine.observe(&earlier).await? {
+            let runs = instances.into_iter().map(|instance| instance.run);
+            stops.extend(runs.filter(|run| services.contains(&service) || earlier.contains(run)));
+        }
+        self.store.save_stops(&stops)
     }
 
     async fn cancel(&self, author: &Author) -> Result<()> {
@@ -313,8 +241,12 @@ impl Worker<'_> {
     async fn record(&self, author: &Author, submission: Option<Submission>) -> Result<()> {
         let hints = submission.as_ref().map(model_of).transpose()?.unwrap_or_default();
         let (mut application, _) = self.adopt(author, &hints).await?;
-        if let Some(submission) = submission {
-            application.inventory = submission.inventory;
+        if let Some(Submission { inventory, source, .. }) = submission {
+            application.inventory = inventory;
+            let project = hints.project(self.engine.name, &[]);
+            let services = application.current_release().map(|it| defined_by(&hints, &it.services));
+            let deployment = services.map(|services| Deployment { project, source, services });
+            self.describe_current(&mut application, Vec::from_iter(deployment)).await?;
         }
         let unused = history::expire(&mut application);
         self.store.save(&application)?;

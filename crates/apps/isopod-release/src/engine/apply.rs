@@ -1,0 +1,185 @@
+//! Brings an application's containers to a goal.
+
+use std::collections::BTreeSet;
+use std::time::{Duration, Instant};
+
+use isopod_app_service::Guidance;
+use isopod_compose::jobs::is_scheduled;
+use isopod_compose::{Project, UpOptions};
+use isopod_compose_executor::{Executor, Labeled, jobs, plan_up};
+
+use super::{Engine, PHASE_TIMEOUT, plan, running};
+use crate::error::Result;
+use crate::store::Goal;
+
+/// The least time for a crashing dependency to recover, while the last good release waits to return.
+const CRASH_LOOP_LIMIT: Duration = Duration::from_secs(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+/// The part that a goal has in its transaction.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Role {
+    /// A release with nothing to return to.
+    First,
+    /// A release that is undone if it fails.
+    Update,
+    /// The return from one that has failed.
+    Return,
+}
+
+impl Engine<'_> {
+    /// Brings the containers to a goal, apart from those of scheduled runs that are under way.
+    pub(crate) async fn apply(
+        &self,
+        goal: &Goal,
+        role: Role,
+        guidance: &Guidance,
+        is_canceled: &dyn Fn() -> bool,
+    ) -> Result<()> {
+        let project = self.project(goal);
+        let progress = self.progress(goal);
+        let mut executor = self.executor(&project, goal, &progress);
+        let longest = guidance.patience.values().map(|patience| patience.starting).max();
+        executor.wait_timeout = longest.or(executor.wait_timeout);
+
+        let supervision = &mut executor.supervision;
+        supervision.renews_unstarted = guidance.is_resumed;
+        supervision.patience.clone_from(&guidance.patience);
+        supervision.is_undone_on_failure = role == Role::Update;
+        supervision.outlasts_failures = role == Role::Return;
+        // Without a fallback, giving up early gains nothing: a first start may wait long for its
+        // database by restarting.
+        supervision.crash_loop_limit = (role != Role::First).then_some(CRASH_LOOP_LIMIT);
+        supervision.untouched.clone_from(&guidance.finished);
+        if !goal.options.force_recreate {
+            supervision.untouched.extend(self.runs_under_way().await?);
+        }
+
+        let work = async {
+            executor.undo_interrupted_replacements().await?;
+            // These go first: a renamed service has the ports and volumes of its former self.
+            let removed = executor.execute(&self.removals(goal).await?).await;
+            // A return starts all that it can, also beside a container that cannot be removed.
+            let removed = match removed {
+                Err(error) if role != Role::Return => return Err(error.into()),
+                removed => removed,
+            };
+
+            let plan = plan(&executor, &project, goal).await?;
+            for (step, _) in &plan.steps {
+                tracing::debug!("planned: {step}");
+            }
+            executor.execute(&plan).await?;
+            self.replace_idle(&executor, &project, goal).await?;
+            Ok(removed?)
+        };
+        cancelable(&executor, work, is_canceled).await
+    }
+
+    /// Gives the stopped services of a goal their new definitions, and starts none of them.
+    async fn replace_idle(
+        &self,
+        executor: &Executor<'_>,
+        project: &Project,
+        goal: &Goal,
+    ) -> Result<()> {
+        if goal.idle.is_empty() {
+            return Ok(());
+        }
+
+        let options = UpOptions {
+            services: goal.idle.keys().cloned().collect(),
+            scale: goal.idle.clone(),
+            no_deps: true,
+            no_start: true,
+            ..UpOptions::default()
+        };
+        executor.execute(&plan_up(executor, &options, false).await?).await?;
+
+        // The schedule of a new container is active from its creation.
+        for name in goal.idle.keys().filter(|name| project.service(name).is_some_and(is_scheduled))
+        {
+            jobs::set_suspended(self.client, self.name, name, true).await?;
+        }
+        Ok(())
+    }
+
+    /// Updates the scheduled services that [`Self::apply`] has left, once their runs have ended.
+    pub(crate) async fn update_schedules(
+        &self,
+        goal: &Goal,
+        is_canceled: &dyn Fn() -> bool,
+    ) -> Result<()> {
+        let project = self.project(goal);
+        let scheduled = running(&project, goal).filter(|service| is_scheduled(service));
+        let services = Vec::from_iter(scheduled.map(|service| service.name.clone()));
+        if services.is_empty() {
+            return Ok(());
+        }
+
+        let quiet = self.quiet_progress(goal);
+        let options = UpOptions {
+            services,
+            scale: goal.options.scale.clone(),
+            no_recreate: goal.options.no_recreate,
+            no_deps: true,
+            ..UpOptions::default()
+        };
+        let plan = plan_up(&self.executor(&project, goal, &quiet), &options, false).await?;
+
+        let replaced = plan.steps.iter().filter_map(|(step, _)| match step {
+            isopod_compose::Step::Recreate { service, .. } => Some(service),
+            _ => None,
+        });
+        let limit = goal.options.wait_timeout_s.map_or(PHASE_TIMEOUT, Duration::from_secs);
+        let began = Instant::now();
+        for service in replaced {
+            if self.runs_under_way().await?.contains(service) {
+                self.peer.note(format_args!("Job {service}  Waiting for its run to end"));
+            }
+            while self.runs_under_way().await?.contains(service) {
+                if is_canceled() {
+                    return Err(isopod_compose_executor::Error::Canceled.into());
+                }
+                if began.elapsed() > limit {
+                    self.peer.warn(format!(
+                        "the run of {service} has not ended in time, and is stopped"
+                    ));
+                    break;
+                }
+                tokio::time::sleep(POLL_INTERVAL).await;
+            }
+        }
+
+        let progress = self.progress(goal);
+        Ok(self.executor(&project, goal, &progress).execute(&plan).await?)
+    }
+
+    /// Returns the scheduled services that run at this moment.
+    async fn runs_under_way(&self) -> Result<BTreeSet<String>> {
+        let mut all = self.members().await?;
+        all.retain(|container| jobs::is_scheduled(container) && container.state == "running");
+        Ok(all.iter().map(|container| container.service().to_owned()).collect())
+    }
+}
+
+/// Runs work of an executor, and cancels that between two steps once `is_canceled` holds.
+async fn cancelable(
+    executor: &Executor<'_>,
+    work: impl Future<Output = Result<()>>,
+    is_canceled: &dyn Fn() -> bool,
+) -> Result<()> {
+    let watch = async {
+        // Each plan begins uncanceled, so once is not enough.
+        loop {
+            if is_canceled() {
+                executor.cancel();
+            }
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+    };
+    tokio::select! {
+        result = work => result,
+        never = watch => never,
+    }
+}

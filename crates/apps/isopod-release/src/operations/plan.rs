@@ -1,0 +1,352 @@
+//! Turns an `up`, a rollback, a scaling or a change of variables into a proposal for the service.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use isopod_app::{
+    Application, Inventory, Message, Options, Origin, Release, ServiceSummary, Submission,
+};
+use isopod_app_service::{Deployment, Proposal, Revision};
+use isopod_client::api::optional;
+use isopod_compose::ordered;
+use isopod_compose_executor::{Model, ServiceModel, data};
+use isopod_transaction::history::{self, Healths};
+use isopod_transaction::verdict::{Health, Observation, healths};
+
+use super::{Worker, add_missing_variables};
+use crate::engine::{Survey, summarize};
+use crate::error::{Error, Result};
+use crate::store::{Goal, Task};
+
+/// The variable that keeps a plan from warning of services that its goal does not know.
+const IGNORE_ORPHANS: &str = "COMPOSE_IGNORE_ORPHANS";
+
+/// The application as an operation finds it.
+pub(super) struct Situation<'a> {
+    pub(super) application: &'a Application,
+    pub(super) survey: &'a Survey,
+    pub(super) healths: &'a Healths,
+}
+
+impl Worker<'_> {
+    /// Plans `up`.
+    pub(super) async fn plan_release(
+        &self,
+        situation: &Situation<'_>,
+        goal: Goal,
+        submission: Submission,
+    ) -> Result<Proposal<Model, Task>> {
+        let replicas = self.engine.replicas(&goal);
+        let mut proposal = self.propose(situation, goal, &replicas, Origin::Up).await?;
+
+        let sent = &proposal.work.goal.model;
+        let services = defined_by(sent, &proposal.release.services);
+        let project = sent.project(self.engine.name, &[]);
+        proposal.deployments.push(Deployment { project, source: submission.source, services });
+        proposal.release.commit = submission.commit;
+        proposal.work.inventory = Some(submission.inventory);
+        Ok(proposal)
+    }
+
+    /// Returns the goal of `rollback`, and the number of the release that it goes to.
+    pub(super) fn rollback_goal(
+        &self,
+        situation: &Situation<'_>,
+        to: Option<u64>,
+        options: Options,
+        hints: &Model,
+    ) -> Result<(Goal, u64)> {
+        let Situation { application, survey, .. } = situation;
+        let named = options.services.clone();
+        let target = history::rollback_target(application, to, &named)?;
+        let is_selected = |name: &String| named.is_empty() || named.contains(name);
+        let restore_from = options.restore_from.clone();
+        let mut goal = self.return_to(target, is_selected, options)?;
+        goal.options.restore_from = restore_from;
+
+        // Scaling is no release, so a rollback leaves the present numbers.
+        for (name, count) in &mut goal.options.scale {
+            *count = survey.get(name).map_or(*count, |deployed| deployed.replicas);
+        }
+        if let Some(current) = application.current_release().filter(|_| named.is_empty()) {
+            goal.removed = history::added_since(current, target);
+        }
+        add_missing_variables(&mut goal.model, hints);
+        // Restored data has the passwords of its release.
+        if goal.options.restore_from.is_none() {
+            self.warn_about_old_secrets(application, &goal, target.number);
+        }
+        Ok((goal, target.number))
+    }
+
+    /// Returns the goal of `compose scale`: the release that runs, with other numbers of replicas.
+    pub(super) fn scale_goal(&self, application: &Application, options: Options) -> Result<Goal> {
+        let current = application.current_release().filter(|release| release.is_kept);
+        let is_known = |name: &&String| current.is_some_and(|it| it.services.contains_key(*name));
+        if let Some(name) = options.scale.keys().find(|name| !is_known(name)) {
+            return Err(Error::Failed(format!("the release that runs has no service {name}")));
+        }
+        let current = current.ok_or_else(|| Error::Failed("name a service to scale".to_owned()))?;
+
+        let project = self.store.model(current.number)?.project(self.engine.name, &[]);
+        let needed = ordered(&project, &options.services, options.no_deps);
+        let is_needed = |name: &String| needed.iter().any(|service| service.name == *name);
+        let mut goal = self.return_to(current, is_needed, options.clone())?;
+        goal.options.scale.extend(options.scale);
+        goal.options.services = goal.options.scale.keys().cloned().collect();
+        goal.options.no_recreate = true;
+        Ok(goal)
+    }
+
+    /// Plans a change of variables.
+    pub(crate) async fn plan_revisions(
+        &self,
+        application: &Application,
+        observation: &Observation,
+        revisions: &[Revision],
+    ) -> Result<Proposal<Model, Task>> {
+        let current = application.current_release().cloned().unwrap_or_default();
+        let mut model = self.store.model(current.number)?;
+        let survey = self.engine.survey().await?;
+        let healths = healths(observation);
+
+        let mut replicas = BTreeMap::new();
+        for (name, summary) in &current.services {
+            replicas
+                .insert(name.clone(), survey.get(name).map_or(summary.replicas, |it| it.replicas));
+        }
+        let mut changed = BTreeSet::new();
+        for revision in revisions {
+            for name in &revision.changed {
+                self.revise(&mut model, revision, name).await?;
+                replicas.extend(revision.new_scale(name).map(|count| (name.clone(), count)));
+                changed.insert(name);
+            }
+        }
+
+        // A service without containers only gets its new definition recorded.
+        let is_up = |name: &String| {
+            healths.get(name).is_some_and(|it| !matches!(it, Health::Stopped | Health::Completed))
+        };
+        let mut scale = BTreeMap::new();
+        let mut idle = BTreeMap::new();
+        for (name, summary) in
+            current.services.iter().filter(|(name, _)| survey.contains_key(*name))
+        {
+            let is_met = |other: &String| {
+                is_up(other) || current.services.get(other).is_none_or(|it| it.is_job)
+            };
+            // A job runs again only if it has changed: it may write a variable into a file.
+            let starts = match summary.is_job {
+                true => changed.contains(name) && summary.policy.dependencies.iter().all(is_met),
+                false => is_up(name),
+            };
+            if starts {
+                scale.insert(name.clone(), replicas[name]);
+            } else if changed.contains(name) {
+                idle.insert(name.clone(), replicas[name]);
+            }
+        }
+
+        model.variables.insert(IGNORE_ORPHANS.to_owned(), "true".to_owned());
+        let services = Vec::from_iter(scale.keys().cloned());
+        // For a goal that is no return, naming no service would mean all of them.
+        let is_return = services.is_empty();
+        let options = Options { services, scale, no_deps: true, wait: true, ..Options::default() };
+        let goal = Goal { model, options, removed: BTreeSet::new(), idle, is_return };
+        self.engine.check_host(&goal, &Submission::default()).await?;
+
+        let situation = Situation { application, survey: &survey, healths: &healths };
+        let mut proposal = self.propose(&situation, goal, &replicas, Origin::Up).await?;
+        for (name, summary) in &mut proposal.release.services {
+            summary.is_job |= current.services.get(name).is_some_and(|it| it.is_job);
+        }
+
+        let project = proposal.model.project(self.engine.name, &[]);
+        let mut inventory: Inventory = application.inventory.clone();
+        inventory.volumes.extend(data::volumes(&project));
+        inventory.binds.extend(data::binds(&project));
+        proposal.work.inventory = Some(inventory);
+        proposal.work.left_stopped = current.services.into_keys().filter(|it| !is_up(it)).collect();
+        Ok(proposal)
+    }
+
+    /// Gives one service of a model the definition that it has in a revision.
+    async fn revise(&self, model: &mut Model, revision: &Revision, name: &String) -> Result<()> {
+        let mut project = model.project(self.engine.name, std::slice::from_ref(name));
+        revision.carry_over(name, &mut project)?;
+        let (Some(service), Some(old)) = (project.service(name), model.services.get(name)) else {
+            return Ok(());
+        };
+
+        let mut new = ServiceModel::of(&project, service);
+        new.image_id = match revision.new_image(name) {
+            Some(image) => self.fetch(&image, project.platform_of(service)).await?,
+            None => old.image_id.clone(),
+        };
+        for variable in new.needed_variables() {
+            match revision.after.environment.get(&variable) {
+                Some(value) => model.variables.insert(variable, value.clone()),
+                None => model.variables.remove(&variable),
+            };
+        }
+        model.services.insert(name.clone(), new);
+        Ok(())
+    }
+
+    /// Returns the ID of an image, and pulls it if the engine lacks it. Logins stay with clients.
+    async fn fetch(&self, image: &str, platform: Option<&str>) -> Result<String> {
+        let images = self.engine.client.images();
+        if let Some(known) = optional(images.inspect(image).await)? {
+            return Ok(known.id);
+        }
+
+        self.peer.note(format_args!("Image {image} Pulling"));
+        let pull =
+            async { images.pull(image, platform.unwrap_or_default(), "").await?.finish().await };
+        pull.await.map_err(|error| {
+            Error::Failed(format!(
+                "cannot pull {image}: {}: pull it with your login first, or add --no-release and \
+                 deploy as usual",
+                isopod_base::chain(&error)
+            ))
+        })?;
+        Ok(images.inspect(image).await?.id)
+    }
+
+    fn warn_about_old_secrets(&self, application: &Application, goal: &Goal, number: u64) {
+        // A rollback must also lead away from a release whose model is damaged.
+        let Some(Ok(present)) = application.current.map(|current| self.store.model(current)) else {
+            return;
+        };
+        let differs = |variable: String| {
+            let values = present.variables.get(&variable).zip(goal.model.variables.get(&variable));
+            values.is_some_and(|(now, then)| now != then)
+        };
+        let has_other_secrets = |name: &&str| {
+            goal.model.services.get(*name).is_some_and(|it| it.needed_variables().any(differs))
+        };
+
+        let selected = goal.options.services.iter().map(String::as_str);
+        let changed = Vec::from_iter(selected.filter(has_other_secrets));
+        if !changed.is_empty() {
+            self.peer.send(&Message::Warning(history::old_secrets_warning(number, &changed)));
+        }
+    }
+
+    /// Returns the goal that brings back the selected services of a release, without its jobs.
+    pub(crate) fn return_to(
+        &self,
+        release: &Release,
+        is_selected: impl Fn(&String) -> bool,
+        flags: Options,
+    ) -> Result<Goal> {
+        let mut model = self.store.model(release.number)?;
+        // Services that the release does not know are none of its business.
+        model.variables.insert(IGNORE_ORPHANS.to_owned(), "true".to_owned());
+
+        let services = release.services.iter().filter(|(name, it)| !it.is_job && is_selected(name));
+        let scale = BTreeMap::from_iter(services.map(|(name, it)| (name.clone(), it.replicas)));
+        let options = Options {
+            services: scale.keys().cloned().collect(),
+            scale,
+            no_deps: true,
+            wait: flags.wait,
+            wait_timeout_s: flags.wait_timeout_s,
+            stop_timeout_s: flags.stop_timeout_s,
+            ..Options::default()
+        };
+        Ok(Goal {
+            model,
+            options,
+            removed: BTreeSet::new(),
+            idle: BTreeMap::new(),
+            is_return: true,
+        })
+    }
+
+    /// Checks a goal, and describes the release that it makes. `replicas` has the services that
+    /// take their definitions from the goal.
+    pub(super) async fn propose(
+        &self,
+        situation: &Situation<'_>,
+        goal: Goal,
+        replicas: &BTreeMap<String, u32>,
+        origin: Origin,
+    ) -> Result<Proposal<Model, Task>> {
+        self.engine.check_goal(&goal).await?;
+        let (model, services) = self.result_of(situation, &goal, replicas, origin)?;
+
+        let completed = situation.healths.iter().filter(|(_, it)| **it == Health::Completed);
+        Ok(Proposal {
+            release: Release { origin, services, copies: model.copies(), ..Release::default() },
+            model,
+            applied: self.engine.replicas(&goal).into_keys().collect(),
+            deployments: Vec::new(),
+            timeout_s: goal.options.wait_timeout_s,
+            variables: None,
+            work: Task {
+                goal,
+                inventory: None,
+                present: situation.survey.keys().cloned().collect(),
+                completed: completed.map(|(name, _)| name.clone()).collect(),
+                left_stopped: BTreeSet::new(),
+            },
+        })
+    }
+
+    /// Returns the model and the summary of all services after a goal is reached.
+    fn result_of(
+        &self,
+        Situation { application, survey, .. }: &Situation<'_>,
+        goal: &Goal,
+        replicas: &BTreeMap<String, u32>,
+        origin: Origin,
+    ) -> Result<(Model, BTreeMap<String, ServiceSummary>)> {
+        let mut model = goal.model.clone();
+        model.services.retain(|name, _| replicas.contains_key(name));
+        let mut services = summarize(&application.name, &goal.model, replicas);
+
+        let mut inherit = |release: &Release, stays: &dyn Fn(&String) -> bool| -> Result<()> {
+            let earlier = self.store.model(release.number)?;
+            for (name, summary) in release.services.iter().filter(|(name, _)| stays(name)) {
+                let Some(definition) = earlier.services.get(name) else { continue };
+                let replicas = replicas.get(name).copied().unwrap_or(summary.replicas);
+                services.insert(name.clone(), ServiceSummary { replicas, ..summary.clone() });
+                model.services.insert(name.clone(), definition.clone());
+            }
+            add_missing_variables(&mut model, &earlier);
+            Ok(())
+        };
+
+        // The services that the command leaves alone keep their definitions.
+        if let Some(current) = application.current_release().filter(|it| it.is_kept) {
+            let Options { no_recreate, remove_orphans, .. } = goal.options;
+            inherit(current, &|name| {
+                let is_orphan = !goal.model.services.contains_key(name);
+                let goes = goal.removed.contains(name) || remove_orphans && is_orphan;
+                // Scaling keeps a service that has no containers too.
+                let is_there = survey.contains_key(name) || goal.is_return && no_recreate;
+                is_there && !goes && (no_recreate || !replicas.contains_key(name))
+            })?;
+        }
+        // A whole rollback equals its target, though it runs none of its jobs.
+        if let Origin::Rollback(number) = origin
+            && let Some(target) = application.release(number)
+            && target.services.iter().all(|(name, it)| it.is_job || replicas.contains_key(name))
+        {
+            inherit(target, &|name| !replicas.contains_key(name))?;
+        }
+        Ok((model, services))
+    }
+}
+
+/// Returns the services of a release that have exactly the definitions of a client's model.
+pub(super) fn defined_by(
+    model: &Model,
+    services: &BTreeMap<String, ServiceSummary>,
+) -> BTreeSet<String> {
+    let is_same = |name: &String, summary: &ServiceSummary| {
+        model.services.get(name).is_some_and(|it| it.config_hash == summary.config_hash)
+    };
+    services.iter().filter(|(name, it)| is_same(name, it)).map(|(name, _)| name.clone()).collect()
+}

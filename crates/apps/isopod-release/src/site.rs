@@ -1,0 +1,289 @@
+//! The engine and its files as a site of the application service.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::{Duration, Instant};
+
+use isopod_app::{
+    Application, Options, PREVIEW_INFIX, PendingVariables, Source, StoredVariables,
+    VariableChanges, Variables,
+};
+use isopod_app_service::{Event, Guidance, Probe, Proposal, Revision, Runtime, StepResult, Store};
+use isopod_client::api::optional;
+use isopod_compose::Condition;
+use isopod_compose_executor::{self as executor, Model, Object, Status, last_output, route_fault};
+use isopod_transaction::baseline::RuntimeLimits;
+use isopod_transaction::history::RollbackError;
+use isopod_transaction::verdict::{Check, Instance, Observation, State};
+
+use crate::engine::{PHASE_TIMEOUT, Role};
+use crate::error::{Error, Result};
+use crate::operations::{Worker, add_missing_variables};
+use crate::store::{Goal, Task};
+
+pub(crate) struct EngineSite<'a> {
+    pub(crate) worker: &'a Worker<'a>,
+    /// The work of the open transaction.
+    pub(crate) task: Option<Task>,
+    has_changed_containers: bool,
+    created: Instant,
+}
+
+impl<'a> EngineSite<'a> {
+    pub(crate) fn new(worker: &'a Worker<'a>) -> Self {
+        Self { worker, task: None, has_changed_containers: false, created: Instant::now() }
+    }
+
+    pub(crate) fn task(&self) -> Result<&Task> {
+        self.task.as_ref().ok_or_else(|| Error::Failed("the release has no task".to_owned()))
+    }
+
+    /// Tells the failure of a step from the loss of the engine.
+    async fn judge_step(&self, result: Result<()>) -> Result<StepResult> {
+        let engine = &self.worker.engine;
+        match result {
+            Ok(()) => Ok(Ok(())),
+            Err(error) if engine.was_lost(&error).await => {
+                tracing::warn!("the engine was lost: {}", error.summary());
+                Err(Error::Interrupted)
+            }
+            Err(error) => Ok(Err(engine.explain(&error).await)),
+        }
+    }
+
+    fn cancellation(&self, application: &Application) -> impl Fn() -> bool {
+        let request_id = application.releases.last().map(|release| release.request_id.clone());
+        move || request_id.as_ref().is_some_and(|id| self.worker.locks.is_canceled(id))
+    }
+
+    /// Returns the goal that undoes the open transaction's release.
+    fn plan_return(&self, application: &Application) -> Result<Goal> {
+        let task = self.task()?;
+        let open = application.transaction.clone().unwrap_or_default();
+        let number = open.fallback.unwrap_or_default();
+        let release = application.release(number).ok_or(RollbackError::Unknown(number))?;
+
+        // One that had completed may be a job that nobody waits for.
+        let returns = |name: &String| {
+            task.present.contains(name)
+                && !task.completed.contains(name)
+                && !open.spared.contains(name)
+        };
+        let starts = |name: &String| returns(name) && !task.left_stopped.contains(name);
+        let flags = Options { wait_timeout_s: None, ..task.goal.options.clone() };
+        let mut goal = self.worker.return_to(release, starts, flags)?;
+
+        goal.idle.clone_from(&task.goal.idle);
+        goal.idle.retain(|name, _| release.services.contains_key(name));
+        let attempted = application.releases.last().into_iter().flat_map(|it| &it.services);
+        // A failed job's container stays, for its logs.
+        let added = attempted.filter(|(name, it)| !it.is_job && !task.present.contains(*name));
+        goal.removed = added.map(|(name, _)| name.clone()).collect();
+        add_missing_variables(&mut goal.model, &task.goal.model);
+        Ok(goal)
+    }
+}
+
+impl Store for EngineSite<'_> {
+    type Error = Error;
+    type Model = Model;
+    type Work = Task;
+
+    async fn save(&mut self, application: &Application) -> Result<()> {
+        match self.worker.store.save(application) {
+            // A disk that fills up midway must not keep the application half replaced.
+            Err(error) if self.has_changed_containers && application.transaction.is_some() => {
+                self.worker.peer.warn(isopod_base::chain(&error).to_string());
+                Ok(())
+            }
+            saved => saved,
+        }
+    }
+
+    fn model(&self, number: u64) -> Result<Model> {
+        self.worker.store.model(number)
+    }
+
+    fn set_model(&mut self, number: u64, model: Model) -> Result<()> {
+        self.worker.store.save_model(number, &model)
+    }
+
+    fn set_work(&mut self, task: Task) -> Result<()> {
+        self.worker.store.save_task(&task)?;
+        self.task = Some(task);
+        Ok(())
+    }
+
+    async fn source(&self, id: &str) -> Result<Option<Source>> {
+        self.worker.store.source(id)
+    }
+
+    async fn add_source(&mut self, id: &str, source: &Source) -> Result<bool> {
+        self.worker.store.save_source(id, source).map(|()| true)
+    }
+
+    // The engine's API process writes the variables, since an earlier isopod's clients ask it to.
+    async fn variables(&self) -> Result<Variables> {
+        let engine = &self.worker.engine;
+        Ok(engine.client.apps().variables(engine.name).await?.unwrap_or_default())
+    }
+
+    async fn inherited_variables(&self) -> Result<StoredVariables> {
+        let engine = &self.worker.engine;
+        let Some((application, _branch)) = engine.name.split_once(PREVIEW_INFIX) else {
+            return Ok(BTreeMap::new());
+        };
+        Ok(engine.client.apps().variables(application).await?.unwrap_or_default().previews)
+    }
+
+    async fn change_variables(&mut self, changes: &VariableChanges) -> Result<()> {
+        let engine = &self.worker.engine;
+        engine.client.apps().change_variables(engine.name, changes).await?;
+        Ok(())
+    }
+
+    async fn pending(&self) -> Result<Option<PendingVariables>> {
+        self.worker.store.pending()
+    }
+
+    async fn set_pending(&mut self, pending: Option<PendingVariables>) -> Result<()> {
+        self.worker.store.set_pending(pending.as_ref())
+    }
+}
+
+impl Runtime for EngineSite<'_> {
+    const INSTANCE: &'static str = "container";
+    const LIMITS: RuntimeLimits =
+        RuntimeLimits { starting: PHASE_TIMEOUT, unhealthy: Duration::ZERO };
+
+    async fn observe(&self) -> Result<Observation> {
+        self.worker.engine.observe(&self.worker.store.stops()).await
+    }
+
+    async fn probe(&self, _service: &str, instances: &[Instance]) -> Result<Probe> {
+        let client = self.worker.engine.client;
+        for (index, instance) in instances.iter().enumerate() {
+            if !matches!(instance.state, State::Running(_)) {
+                continue;
+            }
+            let Some(container) = optional(client.containers().inspect(&instance.id).await)? else {
+                return Ok(Probe::Fault(index, "was removed".to_owned()));
+            };
+
+            match route_fault(client, &container).await.map_err(Error::from) {
+                Ok(None) => {}
+                Ok(Some(fault)) => return Ok(Probe::Fault(index, fault)),
+                Err(error) if self.worker.engine.was_lost(&error).await => return Err(error),
+                Err(error) => {
+                    let problem = format!("cannot be asked: {}", isopod_base::chain(&error));
+                    return Ok(Probe::Fault(index, problem));
+                }
+            }
+        }
+        Ok(Probe::Answers)
+    }
+
+    async fn explain(&self, _service: &str, instance: &Instance) -> String {
+        // Without the log, the cause is still worth reporting.
+        match last_output(self.worker.engine.client, &instance.id).await {
+            Ok(output) if !output.is_empty() => format!(". Its last output:\n{output}"),
+            _ => String::new(),
+        }
+    }
+
+    async fn apply(
+        &mut self,
+        application: &Application,
+        guidance: &Guidance,
+    ) -> Result<StepResult> {
+        self.has_changed_containers = true;
+        let has_fallback = application.transaction.as_ref().is_some_and(|it| it.fallback.is_some());
+        let role = if has_fallback { Role::Update } else { Role::First };
+
+        let is_canceled = self.cancellation(application);
+        let applied = self.worker.engine.apply(&self.task()?.goal, role, guidance, &is_canceled);
+        self.judge_step(applied.await).await
+    }
+
+    async fn complete(&mut self, application: &Application) -> Result<StepResult> {
+        let is_canceled = self.cancellation(application);
+        let updated = self.worker.engine.update_schedules(&self.task()?.goal, &is_canceled);
+        self.judge_step(updated.await).await
+    }
+
+    async fn revert(
+        &mut self,
+        application: &Application,
+        guidance: &Guidance,
+    ) -> Result<StepResult> {
+        self.has_changed_containers = true;
+        let reverted = match self.plan_return(application) {
+            Ok(goal) => self.worker.engine.apply(&goal, Role::Return, guidance, &|| false).await,
+            Err(error) => Err(error),
+        };
+        self.judge_step(reverted).await
+    }
+
+    fn mix(mut model: Model, other: &Model, services: &BTreeSet<String>) -> Model {
+        for (name, service) in other.services.iter().filter(|(name, _)| services.contains(*name)) {
+            model.services.insert(name.clone(), service.clone());
+            let values =
+                service.needed_variables().filter_map(|it| other.variables.get_key_value(&it));
+            model.variables.extend(values.map(|(name, value)| (name.clone(), value.clone())));
+        }
+        model
+    }
+
+    async fn plan_revisions(
+        &mut self,
+        application: &Application,
+        revisions: &[Revision],
+    ) -> Result<Proposal<Model, Task>> {
+        self.worker.plan_revisions(application, &self.observe().await?, revisions).await
+    }
+
+    fn commit(&self, application: &mut Application) {
+        if let Some(inventory) = self.task.as_ref().and_then(|task| task.inventory.as_ref()) {
+            // A path that a release drops keeps its location, for the one that brings it back.
+            let mut data = application.inventory.data_paths();
+            data.extend(inventory.data_paths());
+            application.inventory = isopod_app::Inventory { data, ..inventory.clone() };
+        }
+    }
+
+    async fn is_canceled(&self, request_id: &str) -> bool {
+        self.worker.locks.is_canceled(request_id)
+    }
+
+    fn now(&self) -> Duration {
+        self.created.elapsed()
+    }
+
+    async fn sleep(&self, duration: Duration) {
+        tokio::time::sleep(duration).await;
+    }
+
+    fn report(&self, event: Event<'_>) {
+        let peer = self.worker.peer;
+        match event {
+            Event::Waiting(instance) => {
+                let has_check = instance.check != Check::Absent;
+                let condition = if has_check { Condition::Healthy } else { Condition::Started };
+                peer.progress(executor::Event::Waiting(&instance.name, condition));
+            }
+            Event::Ready(instance) => {
+                let status = match (&instance.state, &instance.check) {
+                    (State::Scheduled, _) => return,
+                    (State::Exited(_), _) => Status::Exited,
+                    (_, Check::Passing) => Status::Healthy,
+                    _ => Status::Running,
+                };
+                peer.progress(executor::Event::Status(Object::Container, &instance.name, status));
+            }
+            Event::Returning { from, to } => {
+                tracing::info!(to, "returning to the last good release");
+                peer.note(format_args!("Release {from}  Failed: returning to {to}"));
+            }
+            Event::Warning(text) => peer.warn(text),
+        }
+    }
+}
