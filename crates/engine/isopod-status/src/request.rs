@@ -13,16 +13,6 @@ use isopod_http::{
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(20);
 const PAGE_BYTES_MAX: usize = 16 << 10;
-/// The pages with which frameworks refuse a request's `Host`, each with its status. The status alone
-/// says nothing, since many APIs answer a bare GET with it.
-const HOST_REFUSALS: [(u16, &str); 5] = [
-    (400, "DisallowedHost"),             // Django with DEBUG
-    (400, "<h1>Bad Request (400)</h1>"), // Django
-    (400, "Invalid host header"),        // Starlette
-    (403, "Blocked host"),               // Rails
-    (403, "Blocked request. This host"), // Vite
-];
-
 /// nginx's welcome page is shorter. A longer response, or an endless one, is not read.
 const WELCOME_BYTES_MAX: u64 = 1024;
 
@@ -188,10 +178,8 @@ impl Outcome {
 
         let page = response.body.read_beginning(PAGE_BYTES_MAX).await;
         let page = String::from_utf8_lossy(&page);
-        let refuses_host =
-            HOST_REFUSALS.iter().any(|(own, text)| *own == status && page.contains(text));
         match status {
-            _ if refuses_host => Self::RefusedHost(status),
+            _ if isopod_diagnosis::refuses_host(status, &page) => Self::RefusedHost(status),
             403 if page.contains("<hr><center>nginx") => Self::Forbidden,
             200 if page.contains("<title>Welcome to nginx!</title>") => Self::Welcome,
             _ => Self::Status(status),

@@ -29,5 +29,8 @@ pub use {
     sockets::{Listeners, PortState},
     startup::startup_cause,
     storage::{Mount, SHARED_MEMORY, Usage, storage_cause},
-    symptoms::{Refusal, format_error, refused_on_loopback, refused_peer, unknown_host},
+    symptoms::{
+        Refusal, format_error, may_refuse_host, refused_on_loopback, refused_peer, refuses_host,
+        unknown_host,
+    },
 };

@@ -105,6 +105,28 @@ fn has_refusal(line: &str) -> bool {
     REFUSALS.iter().any(|phrase| line.contains(phrase))
 }
 
+/// The pages with which frameworks refuse a request's `Host`, each with its status. The status alone
+/// says nothing, since many APIs answer a bare GET with it.
+const HOST_REFUSALS: [(u16, &str); 5] = [
+    (400, "DisallowedHost"),             // Django with DEBUG
+    (400, "<h1>Bad Request (400)</h1>"), // Django
+    (400, "Invalid host header"),        // Starlette
+    (403, "Blocked host"),               // Rails
+    (403, "Blocked request. This host"), // Vite
+];
+
+/// Returns whether a response with this status is worth reading for [`refuses_host`].
+#[must_use]
+pub fn may_refuse_host(status: u16) -> bool {
+    HOST_REFUSALS.iter().any(|(own, _)| *own == status)
+}
+
+/// Returns whether a response says that the program does not accept the request's host name.
+#[must_use]
+pub fn refuses_host(status: u16, page: &str) -> bool {
+    HOST_REFUSALS.iter().any(|(own, text)| *own == status && page.contains(text))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -36,6 +36,8 @@ pub enum Fault {
     Authenticator,
     /// The backend itself answered with a status from 500 on.
     ServerError,
+    /// The backend answered a probe with a framework's refusal of the host name.
+    RefusedHost,
 }
 
 /// A bound of the proxy.
@@ -120,7 +122,7 @@ impl RouteHealth {
 }
 
 impl Fault {
-    const ALL: [Self; 8] = [
+    const ALL: [Self; 9] = [
         Self::NoBackend,
         Self::Refused,
         Self::Unreachable,
@@ -129,6 +131,7 @@ impl Fault {
         Self::Overloaded,
         Self::Authenticator,
         Self::ServerError,
+        Self::RefusedHost,
     ];
 
     pub(crate) fn to_code(fault: Option<Self>) -> u64 {
@@ -169,6 +172,9 @@ impl fmt::Display for Fault {
             Self::Overloaded => "too many open requests",
             Self::Authenticator => "the service of forward_auth does not answer",
             Self::ServerError => "the backend answers with a server error",
+            Self::RefusedHost => {
+                "the program refuses this host name; add the domain to its allowed hosts"
+            }
         })
     }
 }

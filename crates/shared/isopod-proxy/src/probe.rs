@@ -6,10 +6,11 @@ use std::time::Duration;
 use bytes::Bytes;
 use http::header::{HOST, USER_AGENT};
 use http::{HeaderName, Request, Response, StatusCode};
-use http_body_util::Empty;
+use http_body_util::{BodyExt, Empty};
 use hyper::body::Incoming;
 use hyper::client::conn::{http1, http2};
 use hyper_util::rt::{TokioExecutor, TokioIo};
+use isopod_diagnosis::{may_refuse_host, refuses_host};
 use serde::{Deserialize, Serialize};
 
 use crate::health::Fault;
@@ -21,6 +22,9 @@ use crate::{Cause, Protocol, Proxy};
 /// The time that a page gets to answer. A slow one is awaited, since asking again would only add to
 /// its load.
 pub const PROBE_TIMEOUT: Duration = Duration::from_secs(60);
+/// The start of a page that is searched for a refusal of the host name, and the time that it may take.
+const PAGE_BYTES_MAX: usize = 16 << 10;
+const PAGE_TIMEOUT: Duration = Duration::from_secs(2);
 /// It carries the proxy's secret, by which a probe is neither held, counted nor logged. As all
 /// headers of this family, it is removed before the backend.
 pub(crate) const MARK: HeaderName = HeaderName::from_static("x-forwarded-probe");
@@ -61,8 +65,14 @@ impl Proxy {
         let status = response.status().as_u16();
         tracing::debug!(address = %probe.address, host = probe.host, status, "a probe was answered");
 
-        let is_maintenance = response.headers().contains_key(MAINTENANCE_HEADER);
-        Ok(if is_maintenance { StatusCode::OK } else { response.status() })
+        if response.headers().contains_key(MAINTENANCE_HEADER) {
+            return Ok(StatusCode::OK);
+        }
+        let (head, body) = response.into_parts();
+        if may_refuse_host(status) && refuses_host(status, &read_beginning(body).await) {
+            return Err(Fault::RefusedHost);
+        }
+        Ok(head.status)
     }
 
     async fn send_probe(
@@ -95,4 +105,18 @@ impl Proxy {
         tokio::spawn(connection);
         Ok(sender.send_request(request).await?)
     }
+}
+
+/// Returns the part of a page that arrives soon, however the rest ends.
+async fn read_beginning(mut body: Incoming) -> String {
+    let mut page = Vec::new();
+    let read = async {
+        while page.len() < PAGE_BYTES_MAX
+            && let Some(Ok(frame)) = body.frame().await
+        {
+            page.extend_from_slice(&frame.into_data().unwrap_or_default());
+        }
+    };
+    tokio::time::timeout(PAGE_TIMEOUT, read).await.ok();
+    String::from_utf8_lossy(&page).into_owned()
 }
