@@ -27,6 +27,11 @@ fn main() -> ExitCode {
     });
 
     let mut arguments: Vec<OsString> = std::env::args_os().collect();
+    #[cfg(feature = "engine")]
+    if !isopod_cli::enter_account(&arguments) {
+        return ExitCode::FAILURE;
+    }
+
     let code = match isopod_command::find_part(PARTS, &mut arguments) {
         Some(part) => (part.main)(arguments),
         None => commands(arguments),

@@ -16,6 +16,8 @@
 //! ```
 
 #[doc(hidden)]
+#[doc(hidden)]
+pub mod account;
 pub mod engine;
 
 use std::pin::Pin;

@@ -113,6 +113,17 @@ pub fn main_with_extension(
     }
 }
 
+/// Gives a command that arrives over SSH the system's engine. Returns `false` after reporting
+/// a failure.
+#[doc(hidden)]
+#[must_use]
+pub fn enter_account(args: &[OsString]) -> bool {
+    let Err(error) = isopod_cli_extension::account::enter(args) else { return true };
+    // A closed standard error leaves nowhere to report that.
+    let _ = writeln!(stderr(), "{}", isopod_base::chain(error.as_ref()));
+    false
+}
+
 /// `docker` if called so, else `isopod`.
 fn program_name(argument: Option<&OsString>) -> String {
     let name = argument.and_then(|path| Path::new(path).file_name());
