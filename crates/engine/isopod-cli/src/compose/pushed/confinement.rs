@@ -11,16 +11,22 @@ use isopod_compose::{Node, Project, Service, is_remote_context, is_true, join_pa
 use crate::session::Session;
 
 const SERVICE_FIELDS: &str = "attach build cap_drop command configs cpu_period cpu_quota cpu_shares \
-    cpus depends_on deploy develop dns dns_opt dns_search domainname entrypoint environment expose \
+    container_name cpus depends_on deploy develop dns dns_opt dns_search domainname entrypoint environment expose \
     extra_hosts group_add healthcheck hostname image init labels links mem_limit mem_reservation \
     memswap_limit network_mode networks pids_limit platform ports post_start pre_start pre_stop \
     profiles pull_policy pull_refresh_after read_only restart scale secrets shm_size stdin_open \
-    stop_grace_period stop_signal tmpfs tty ulimits user volumes working_dir logging";
+    stop_grace_period stop_signal tmpfs tty ulimits user volumes working_dir logging \
+    security_opt";
 const BUILD_FIELDS: &str = "additional_contexts args context dockerfile dockerfile_inline labels \
     no_cache no_cache_filter platforms pull secrets shm_size target";
 const HOOK_FIELDS: &str = "command environment image per_replica user working_dir";
 const ATTACHMENT_FIELDS: &str = "aliases gw_priority interface_name priority";
-const NETWORK_FIELDS: &str = "enable_ipv4 enable_ipv6 internal name";
+const NETWORK_FIELDS: &str = "driver enable_ipv4 enable_ipv6 internal name";
+/// The log drivers that write only the engine's own files.
+const LOG_DRIVERS: [&str; 3] = ["json-file", "local", "none"];
+/// The values of `security_opt` that only take privileges away.
+const HARDENING: [&str; 3] =
+    ["no-new-privileges", "no-new-privileges:true", "no-new-privileges=true"];
 const LIMIT_FIELDS: &str = "cpus memory pids";
 /// The starts of the labels on which the engine and the proxy act.
 const RESERVED_LABELS: [&str; 4] = ["com.docker.", "io.isopod.", "isopod.", "traefik."];
@@ -110,7 +116,8 @@ pub(super) fn check_privileges(project: &Project, tree: &Path) -> Result<()> {
         allow_only(node, &format!("networks.{key}"), NETWORK_FIELDS)?;
     }
     for (key, node) in &project.volumes {
-        allow_only(node, &format!("volumes.{key}"), "name")?;
+        // `check_names` has refused any driver but the built-in one.
+        allow_only(node, &format!("volumes.{key}"), "driver name")?;
     }
     services(project).try_for_each(|service| check_service(project, service, tree))
 }
@@ -123,10 +130,11 @@ fn check_service(project: &Project, service: &Service, tree: &Path) -> Result<()
         ("build", BUILD_FIELDS),
         ("deploy.resources.limits", LIMIT_FIELDS),
         ("deploy.resources.reservations", LIMIT_FIELDS),
-        ("logging", "options"),
+        ("logging", "driver options"),
     ] {
         service.at(field).map_or(Ok(()), |node| allow_only(node, &place(field), allowed))?;
     }
+    check_values(project, service)?;
     for field in ["post_start", "pre_start", "pre_stop"] {
         service
             .items(field)
@@ -170,6 +178,33 @@ fn check_service(project: &Project, service: &Service, tree: &Path) -> Result<()
         refuse_prefixes(service, "x-isopod", Some(route), &RESERVED_ROUTE_KEYS)?;
     }
     service.at("build").map_or(Ok(()), |build| check_build(project, service, build, tree))
+}
+
+/// Judges the fields that are harmless only with some values.
+fn check_values(project: &Project, service: &Service) -> Result<()> {
+    let is_one_of =
+        |node: &Node, values: &[&str]| node.as_str().is_some_and(|it| values.contains(&it));
+    if let Some(option) = service.items("security_opt").iter().find(|it| !is_one_of(it, &HARDENING))
+    {
+        return refuse_field(service, "security_opt", option, PRIVILEGED);
+    }
+    if let Some(driver) = service.at("logging.driver").filter(|it| !is_one_of(it, &LOG_DRIVERS)) {
+        return refuse_field(service, "logging.driver", driver, PRIVILEGED);
+    }
+
+    // Any other name might be one that another application needs, or is reached by.
+    let is_own = |node: &&Node| {
+        let rest = node.as_str().and_then(|name| name.strip_prefix(&project.name));
+        rest.is_some_and(|rest| rest.is_empty() || rest.starts_with(['-', '_']))
+    };
+    match service.at("container_name").filter(|node| !is_own(node)) {
+        Some(node) => {
+            let reason =
+                format!("a limited key's containers have names that start with {}-", project.name);
+            refuse_field(service, "container_name", node, &reason)
+        }
+        None => Ok(()),
+    }
 }
 
 fn check_build(project: &Project, service: &Service, build: &Node, tree: &Path) -> Result<()> {
@@ -219,7 +254,7 @@ fn allow_only(node: &Node, place: &str, allowed: &str) -> Result<()> {
     for (field, value) in node.entries() {
         // Of isopod's own extensions, only these are the user's to write.
         let is_extension = field.starts_with("x-") && !field.starts_with("x-isopod-")
-            || field == "x-isopod-publish-all";
+            || ["x-isopod-publish-all", "x-isopod-run-once"].contains(&field.as_str());
         if !is_extension && !allowed.split_whitespace().any(|name| name == field) {
             return refuse(value, &format!("{place}.{field}"), PRIVILEGED);
         }
@@ -305,6 +340,16 @@ mod tests {
             ("volumes: ['./data:/d']", "", "only with :ro"),
             ("privileged: true", "", PRIVILEGED),
             ("pid: host", "", PRIVILEGED),
+            ("security_opt: ['no-new-privileges:true'], x-isopod-run-once: true", "", ""),
+            ("security_opt: [no-new-privileges, 'seccomp=unconfined']", "", PRIVILEGED),
+            ("logging: {driver: json-file, options: {max-size: 1m}}", "", ""),
+            ("logging: {driver: syslog}", "", PRIVILEGED),
+            ("volumes: ['data:/d']", "volumes: {data: {driver: local}}", ""),
+            ("volumes: ['data:/d']", "volumes: {data: {driver: nfs}}", FOREIGN),
+            ("networks: [n]", "networks: {n: {driver: bridge}}", ""),
+            ("networks: [n]", "networks: {n: {driver: macvlan}}", FOREIGN),
+            ("container_name: shop-front", "", ""),
+            ("container_name: bank-db-1", "", "start with shop-"),
             ("post_start: [{command: id, privileged: true}]", "", PRIVILEGED),
             ("labels: {isopod.proxy.domain: a.test}", "", PRIVILEGED),
             ("labels: {isopod.io/backup-command: pg_dumpall}", "", ""),

@@ -7,14 +7,15 @@ use std::io::{BufRead, BufReader, Write};
 use std::path::{Path, PathBuf};
 use std::process::{Command as Process, Stdio};
 use std::rc::Rc;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
 use isopod_base::files;
 use isopod_client::api::apps::Place;
 
-use super::source::{Deployment, Source};
+use super::source::{AcceptedPush, Deployment, Source};
 use super::tree::Version;
-use super::{check_name, deploy, preview};
+use super::{check_name, deploy, preview, read_commit, warn_about_missing_objects};
 use crate::args::{Flag, Parsed, boolean, text};
 use crate::commands::{Command, Operands};
 use crate::compose::application;
@@ -27,6 +28,8 @@ const CLUSTER_SETTING: &str = "isopod.cluster";
 /// Production's branches, unless one is chosen.
 const USUAL_BRANCHES: [&str; 2] = ["main", "master"];
 const HOOK_MARK: &str = "isopod deploy receive";
+/// The time for Git to move a branch after its hook has accepted the push.
+const BRANCH_PATIENCE: Duration = Duration::from_secs(10);
 
 static INIT_FLAGS: &[Flag] = &[
     text("branch", 'b', "Branch that production runs (default: main or master)"),
@@ -62,6 +65,8 @@ pub(in crate::compose) static RECEIVE: Command = Command {
 /// A reference that a push changes.
 struct Update {
     reference: String,
+    /// The commit that the client has seen there, unless it is new.
+    base: Option<String>,
     /// Its new commit, unless it is deleted.
     commit: Option<String>,
 }
@@ -134,15 +139,15 @@ async fn receive(session: Rc<Session>, flags: Parsed) -> Result<i32> {
 
     let updates = read_updates(std::io::stdin().lock())?;
     let mut branches = Vec::new();
-    for Update { reference, commit } in &updates {
+    for update @ Update { reference, .. } in &updates {
         match reference.strip_prefix("refs/heads/") {
-            Some(branch) => branches.push((branch, commit)),
+            Some(branch) => branches.push((branch, update)),
             None => writeln!(stderr(), "{reference} is no branch, so it is only stored.")?,
         }
     }
     // Git accepts all of a push or nothing, and a release cannot be taken back with it.
     ensure!(branches.len() <= 1, "each branch is a release of its own: push one at a time");
-    let Some(&(branch, commit)) = branches.first() else { return Ok(0) };
+    let Some(&(branch, update)) = branches.first() else { return Ok(0) };
 
     let has_moved =
         matches!(application::place(&session, name).await?, Some(Place::Cluster { .. }));
@@ -155,26 +160,72 @@ async fn receive(session: Rc<Session>, flags: Parsed) -> Result<i32> {
     let has_record = crate::compose::releases::find_record(&session, &project).await?.is_some();
     let words = Vec::from_iter((is_on_cluster && !has_record).then(|| "--cluster".to_owned()));
 
-    let Some(commit) = commit else {
+    let Some(commit) = &update.commit else {
         ensure!(preview.is_some(), "{branch} runs production; `isopod down -p {name}` stops that");
         return remove_preview(&session, &project).await;
     };
     let source = Source::open(&project)?;
-    let deployment = Deployment { version: source.add(export(commit)?)?, words, preview };
+    check_base(&source, update).await?;
+    let is_new_preview = preview.is_some() && update.base.is_none() && !has_record;
+    let version = source.add(export(commit)?)?;
+    let deployment =
+        Deployment { version, words, preview, commit: Some(read_commit(Path::new("."), commit)?) };
     writeln!(stderr(), "Deploying {commit:.12} as {project}")?;
-    deploy(&session, &source, &deployment).await
+
+    let outcome = deploy(&session, &source, &deployment).await;
+    if matches!(outcome, Ok(0)) {
+        let Update { reference, base, .. } = update;
+        source.note_push(AcceptedPush { reference: reference.clone(), base: base.clone() })?;
+    } else if is_new_preview {
+        // Git does not create the branch, so no deletion of it would ever remove the preview.
+        drop(source);
+        if let Err(error) = remove_preview(&session, &project).await {
+            warn(format!("{error:#}"));
+        }
+    }
+    outcome
+}
+
+/// Fails if another push has moved the branch while this one waited for its turn. Git would reject
+/// this one only after its release.
+async fn check_base(source: &Source, update: &Update) -> Result<()> {
+    let tip = || {
+        let listing = ["for-each-ref", "--format=%(refname) %(objectname)", &update.reference];
+        let lines = git(Path::new("."), &listing)?;
+        let own =
+            lines.lines().find_map(|it| it.strip_prefix(&update.reference)?.strip_prefix(' '));
+        anyhow::Ok(own.map(str::to_owned))
+    };
+
+    // The hook of the last push ends, and frees the source, a moment before Git moves the branch.
+    let last = source.last_push()?.filter(|it| it.reference == update.reference);
+    let began = Instant::now();
+    while let Some(last) = &last
+        && last.base == tip()?
+        && began.elapsed() < BRANCH_PATIENCE
+    {
+        tokio::time::sleep(Duration::from_millis(50)).await;
+    }
+
+    ensure!(
+        tip()? == update.base,
+        "another push has changed {} meanwhile: fetch it, and push again",
+        update.reference
+    );
+    Ok(())
 }
 
 fn read_updates(input: impl BufRead) -> Result<Vec<Update>> {
     let mut updates = Vec::new();
     for line in input.lines() {
         let line = line.context("read the push")?;
-        let [_old, new, reference] = line.splitn(3, ' ').collect::<Vec<_>>()[..] else {
+        let [old, new, reference] = line.splitn(3, ' ').collect::<Vec<_>>()[..] else {
             bail!("expected the input of Git's hook pre-receive");
         };
         ensure!(new.bytes().all(|byte| byte.is_ascii_hexdigit()), "{new:?} is no commit");
-        let commit = Some(new.to_owned()).filter(|id| id.bytes().any(|digit| digit != b'0'));
-        updates.push(Update { reference: reference.to_owned(), commit });
+        let existing = |id: &str| id.bytes().any(|digit| digit != b'0').then(|| id.to_owned());
+        let reference = reference.to_owned();
+        updates.push(Update { reference, base: existing(old), commit: existing(new) });
     }
     Ok(updates)
 }
@@ -188,9 +239,7 @@ fn export(commit: &str) -> Result<Version> {
     let status = child.wait()?;
     let version = version?;
     ensure!(status.success(), "git cannot export {commit}");
-    if version.directory().join(".gitmodules").exists() {
-        warn("the repository's submodules are not fetched");
-    }
+    warn_about_missing_objects(&version.directory());
     Ok(version)
 }
 
@@ -222,7 +271,7 @@ async fn remove_preview(session: &Session, project: &str) -> Result<i32> {
     Ok(0)
 }
 
-fn git(repository: &Path, words: &[&str]) -> Result<String> {
+pub(super) fn git(repository: &Path, words: &[&str]) -> Result<String> {
     let output = Process::new("git").arg("--git-dir").arg(repository).args(words).output();
     let output = output.context("cannot run git: install it on this machine")?;
     ensure!(output.status.success(), "git: {}", String::from_utf8_lossy(&output.stderr).trim());

@@ -3,6 +3,7 @@
 //! Both give a version to the application's [`Source`], and run `up` on its tree. The laptop needs
 //! only `git` or `tar`, and `ssh`.
 
+mod commit;
 mod confinement;
 mod git;
 mod keys;
@@ -14,13 +15,14 @@ use std::path::PathBuf;
 use std::rc::Rc;
 
 use anyhow::{Context, Result, ensure};
-use isopod_client::api::apps::PREVIEW_INFIX;
+use isopod_client::api::apps::{Application, PREVIEW_INFIX};
 use isopod_compose::{FILE_NAMES, normalize_name};
 use isopod_compose_executor::{Error, ProjectLookup, find_project, find_project_on};
 
+pub(super) use self::commit::{read_commit, warn_about_missing_objects};
 pub(super) use self::git::{INIT, RECEIVE};
 pub(super) use self::keys::{ALLOW, KEYS, REVOKE, SHELL, is_limited};
-pub(super) use self::source::{Deployment, Source};
+use self::source::{Deployment, Source};
 use self::tree::Version;
 use super::console::warn;
 use super::project::lookup;
@@ -60,7 +62,8 @@ pub(super) async fn up(session: &Rc<Session>, flags: &Parsed) -> Result<Option<i
         let name =
             flags.get("project-name").map_or_else(|| name_in(&version), |it| Ok(it.into()))?;
         let source = Source::open(&name)?;
-        let deployment = Deployment { version: source.add(version)?, words, preview: None };
+        let version = source.add(version)?;
+        let deployment = Deployment { version, words, preview: None, commit: None };
         return deploy(session, &source, &deployment).await.map(Some);
     }
 
@@ -94,11 +97,7 @@ pub(super) fn tree_without_file(lookup: &ProjectLookup) -> Result<Option<PathBuf
 
 /// Releases a version. After a failure the tree has the former version again, since writable bind
 /// mounts show it to the containers that still run.
-pub(super) async fn deploy(
-    session: &Rc<Session>,
-    source: &Source,
-    deployment: &Deployment,
-) -> Result<i32> {
+async fn deploy(session: &Rc<Session>, source: &Source, deployment: &Deployment) -> Result<i32> {
     let former = source.check_out(&deployment.version)?;
     let outcome = release(session, source, deployment).await;
 
@@ -116,7 +115,41 @@ pub(super) async fn deploy(
     outcome
 }
 
+/// The version of a pushed project that runs, in its tree. No push changes that while this lives.
+pub(super) struct RunningVersion {
+    /// The flags of `up` that load it.
+    pub(super) flags: Parsed,
+    pub(super) tree: PathBuf,
+    _source: Source,
+}
+
+/// Returns the version of an application that runs, if that was pushed to this account.
+pub(super) async fn running_version(
+    session: &Session,
+    name: &str,
+    record: &Application,
+) -> Result<Option<RunningVersion>> {
+    let Some(source) = Source::open_existing(name)? else { return Ok(None) };
+    let Some(deployment) = source.running(record)? else { return Ok(None) };
+
+    source.check_out(&deployment.version)?;
+    let (flags, tree) = enter(session, &source, &deployment).await?;
+    Ok(Some(RunningVersion { flags, tree, _source: source }))
+}
+
 async fn release(session: &Rc<Session>, source: &Source, deployment: &Deployment) -> Result<i32> {
+    let (flags, tree) = enter(session, source, deployment).await?;
+    let flags = up::as_deployment(&flags)?;
+    let commit = deployment.commit.as_ref();
+    up::deploy(session.clone(), flags, up::Mode::Release, Some(&tree), commit).await
+}
+
+/// Changes to the tree and checks its project. Returns the flags of `up` that load it, and the tree.
+async fn enter(
+    session: &Session,
+    source: &Source,
+    deployment: &Deployment,
+) -> Result<(Parsed, PathBuf)> {
     let tree = source.tree().canonicalize()?;
     // `${PWD}` and relative paths must mean the same for a push, `up -` and `env set`.
     std::env::set_current_dir(&tree).with_context(|| format!("enter {}", tree.display()))?;
@@ -158,7 +191,7 @@ async fn release(session: &Rc<Session>, source: &Source, deployment: &Deployment
             confinement::check_privileges(&project, &tree)?;
         }
     }
-    up::deploy(session.clone(), up::as_deployment(&flags)?, up::Mode::Release, Some(&tree)).await
+    Ok((flags, tree))
 }
 
 fn flags_for(tree: &std::path::Path, words: &[String]) -> Result<Parsed> {

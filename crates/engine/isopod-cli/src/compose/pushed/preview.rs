@@ -90,8 +90,18 @@ fn overrides(project: &Project, branch: &str) -> String {
             let own = format!("{}:{}", project.name, Digest::sha256(image.as_bytes()).short());
             fields.push(format!("image: {}", literal(&own.into())));
         }
-        if service.at("build.tags").is_some() {
-            fields.push("build: {tags: !reset []}".to_owned());
+        for field in ["command", "entrypoint"] {
+            let moved = service.at(field).and_then(|node| moved_value(node, &domains));
+            fields.extend(moved.map(|value| format!("{field}: !override {}", literal(&value))));
+        }
+        if let Some(test) = service.at("healthcheck.test").and_then(|it| moved_value(it, &domains))
+        {
+            fields.push(format!("healthcheck: {{test: !override {}}}", literal(&test)));
+        }
+        if service.at("build").is_some() {
+            let arguments = moved_entries(service.at("build.args"), &domains);
+            fields
+                .push(format!("build: {{tags: !reset [], args: {}}}", literal(&json!(arguments))));
         }
         text += &format!("  {}:\n    {}\n", json!(service.name), fields.join("\n    "));
     }
@@ -102,7 +112,12 @@ fn overrides(project: &Project, branch: &str) -> String {
         let names = Value::from_iter(own.map(|(key, _)| (key.clone(), own_name(key))));
         text += &format!("{section}: {}\n", literal(&names));
     }
-    text
+
+    let moved_config = |(key, node): (&String, &Node)| {
+        Some((key.clone(), json!({"content": moved_value(node.get("content")?, &domains)?})))
+    };
+    let configs = Value::Object(project.configs.iter().filter_map(moved_config).collect());
+    text + &format!("configs: {}\n", literal(&configs))
 }
 
 /// Changes the keys of `x-isopod` to the preview's domains, and notes each beside production's.
@@ -128,21 +143,44 @@ fn move_domains(route: &mut Value, label: &str, domains: &mut BTreeMap<String, S
 /// Returns the variables that change. An application often checks the host of a request, or writes
 /// its own URL into pages.
 fn environment(service: &Service, branch: &str, domains: &BTreeMap<String, String>) -> Value {
+    let mut changed = moved_entries(service.at("environment"), domains);
+    changed.insert("ISOPOD_PREVIEW", branch.into());
+    json!(changed)
+}
+
+/// Returns the entries of a map that name one of production's domains, with the preview's.
+fn moved_entries<'a>(
+    node: Option<&'a Node>,
+    domains: &BTreeMap<String, String>,
+) -> BTreeMap<&'a str, Value> {
+    let entries = node.map(Node::entries).unwrap_or_default().iter();
+    entries
+        .filter_map(|(name, value)| Some((name.as_str(), moved_value(value, domains)?)))
+        .collect()
+}
+
+/// Returns a text or a list of texts with the preview's domains, if it names one of production's.
+fn moved_value(node: &Node, domains: &BTreeMap<String, String>) -> Option<Value> {
     let is_in_name = |c: char| c.is_ascii_alphanumeric() || "-.@_".contains(c);
-    let mut changed = BTreeMap::from([("ISOPOD_PREVIEW", branch.to_owned())]);
-    for (name, value) in service.at("environment").map(Node::entries).unwrap_or_default() {
-        let Some(old) = value.as_str() else { continue };
+    let moved = |old: &str| {
         let mut new = String::new();
         for piece in old.split_inclusive(|c| !is_in_name(c)) {
             let word = piece.trim_end_matches(|c| !is_in_name(c));
             new += domains.get(word).map_or(word, String::as_str);
             new += &piece[word.len()..];
         }
-        if new != old {
-            changed.insert(name, new);
+        Value::from(new)
+    };
+
+    let old = node.to_json();
+    let new = match &old {
+        Value::String(text) => moved(text),
+        Value::Array(items) => {
+            items.iter().map(|it| it.as_str().map_or(it.clone(), moved)).collect()
         }
-    }
-    json!(changed)
+        _ => return None,
+    };
+    (new != old).then_some(new)
 }
 
 /// Returns a value as YAML in which nothing is interpolated.
@@ -173,13 +211,16 @@ mod tests {
         let compose = "
 services:
   web:
-    build: {context: ., tags: [shop:latest]}
+    build: {context: ., tags: [shop:latest], args: {API: 'https://shop.test/api', B: b}}
+    command: [serve, '--url=https://shop.test']
+    configs: [site]
     image: shop-app
     container_name: web
     ports: ['80:80']
     environment: {URL: 'https://shop.test/$$x', MAIL: me@shop.test, CDN: cdn.shop.test}
     x-isopod: {domain: shop.test, redirect_from: www.shop.test, routes: {a: {domain: ['*.api.test']}}}
   worker: {image: shop-app, volumes: ['data:/data']}
+configs: {site: {content: 'server_name shop.test;'}}
 volumes: {data: {name: production}}";
         std::fs::write(tree.path().join("compose.yaml"), compose).unwrap();
         let load = |files: Vec<PathBuf>| {
@@ -195,6 +236,13 @@ volumes: {data: {name: production}}";
         assert!(["container_name", "ports", "build.tags"].iter().all(|it| web.at(it).is_none()));
         assert!(web.text("image").unwrap().starts_with("shop--x:"));
         assert_eq!(web.text("image"), worker.text("image"));
+        assert_eq!(
+            web.at("build.args").unwrap().to_json(),
+            json!({"API": "https://x.preview.shop.test/api", "B": "b"})
+        );
+        assert_eq!(web.words("command"), ["serve", "--url=https://x.preview.shop.test"]);
+        let content = preview.configs["site"].get("content").unwrap();
+        assert_eq!(content.as_str(), Some("server_name x.preview.shop.test;"));
         assert_eq!(preview.volumes["data"].get("name").unwrap().as_str(), Some("shop--x_data"));
         assert_eq!(
             web.at("x-isopod").unwrap().to_json(),

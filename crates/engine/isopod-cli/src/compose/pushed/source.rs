@@ -16,7 +16,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
 use isopod_base::{files, user_places};
-use isopod_client::api::apps::{Application, Origin};
+use isopod_client::api::apps::{Application, Commit, Origin};
 use isopod_compose::normalize_name;
 use serde::{Deserialize, Serialize};
 
@@ -26,7 +26,7 @@ const SOURCES: &str = "isopod/sources";
 const FORMAT: u32 = 1;
 
 /// The locked directory of one application.
-pub(in crate::compose) struct Source {
+pub(super) struct Source {
     pub(super) name: String,
     home: PathBuf,
     _lock: File,
@@ -34,12 +34,23 @@ pub(in crate::compose) struct Source {
 
 /// A version, and the way in which it is deployed.
 #[derive(Clone, Serialize, Deserialize)]
-pub(in crate::compose) struct Deployment {
+pub(super) struct Deployment {
     pub(super) version: String,
     /// The flags of `up`.
     pub(super) words: Vec<String>,
     /// The branch, if this is a preview.
     pub(super) preview: Option<String>,
+    /// The commit, if Git has brought it.
+    #[serde(default)]
+    pub(super) commit: Option<Commit>,
+}
+
+/// A push whose release has succeeded.
+#[derive(Clone, Serialize, Deserialize)]
+pub(super) struct AcceptedPush {
+    pub(super) reference: String,
+    /// The commit that the branch had before.
+    pub(super) base: Option<String>,
 }
 
 #[derive(Default, Serialize, Deserialize)]
@@ -52,6 +63,7 @@ struct State {
     releases: BTreeMap<String, Deployment>,
     /// The last one that has succeeded.
     last: Option<Deployment>,
+    last_push: Option<AcceptedPush>,
 }
 
 /// Returns the directory of all sources, which only this account can read.
@@ -80,7 +92,7 @@ impl Source {
         Ok(Self { name: name.to_owned(), home, _lock: lock })
     }
 
-    pub(in crate::compose) fn open_existing(name: &str) -> Result<Option<Self>> {
+    pub(super) fn open_existing(name: &str) -> Result<Option<Self>> {
         Self::find_tree(name).map(|_| Self::open(name)).transpose()
     }
 
@@ -140,10 +152,7 @@ impl Source {
     }
 
     /// Returns the deployment of the release that runs, if that was pushed here.
-    pub(in crate::compose) fn running(
-        &self,
-        application: &Application,
-    ) -> Result<Option<Deployment>> {
+    pub(super) fn running(&self, application: &Application) -> Result<Option<Deployment>> {
         let id = application.current.and_then(|number| origin_of(application, number));
         let mut releases = self.state()?.releases;
         Ok(id.and_then(|id| releases.remove(id)))
@@ -151,6 +160,14 @@ impl Source {
 
     pub(super) fn last(&self) -> Result<Option<Deployment>> {
         Ok(self.state()?.last)
+    }
+
+    pub(super) fn last_push(&self) -> Result<Option<AcceptedPush>> {
+        Ok(self.state()?.last_push)
+    }
+
+    pub(super) fn note_push(&self, push: AcceptedPush) -> Result<()> {
+        self.save(&State { last_push: Some(push), ..self.state()? })
     }
 
     /// Deletes the versions that nothing needs. One that stays costs only space.
@@ -202,8 +219,11 @@ fn origin_of(application: &Application, mut number: u64) -> Option<&str> {
     loop {
         let release = application.release(number)?;
         match release.origin {
-            Origin::Rollback(earlier) if earlier < number => number = earlier,
-            _ => return Some(release.request_id.as_str()).filter(|id| !id.is_empty()),
+            // A rollback by an earlier isopod names only the release that it went to.
+            Origin::Rollback(earlier) if earlier < number && release.deployment_id.is_empty() => {
+                number = earlier;
+            }
+            _ => return Some(release.deployment()).filter(|id| !id.is_empty()),
         }
     }
 }
