@@ -2,78 +2,74 @@
 
 use std::collections::BTreeSet;
 use std::io::Write;
-use std::path::PathBuf;
 
 use anyhow::{Context, Result, anyhow, bail};
 use isopod_base::times::Timestamp;
 use isopod_client::api::apps::{
-    self, Author, Bind, Inventory, Lock, Lookup, Message, Operation, Options, Outcome, Place,
-    Submission, Volume,
+    self, Application, Author, Commit, Inventory, Lock, Lookup, Message, Operation, Options,
+    Outcome, Place, Submission,
 };
 use isopod_client::{ClientError, Endpoint};
 use isopod_command::output::sanitize;
-use isopod_compose::{Node, Project};
-use isopod_compose_executor::{Model, routes};
+use isopod_compose::Node;
+use isopod_compose_executor::{Model, data, routes};
 
 use super::console::{Console, warn};
+use super::project::Loaded;
 use crate::output::{ago, stderr, stdout};
 use crate::session::Session;
 
 /// The attempts to reach the server again after it has begun a release, a second apart.
 const RECONNECTIONS: u32 = 10;
 
-/// Describes a project for the engine. `files` are those that loading it has read.
-pub(super) fn submission(
+/// Describes a project for the engine. An earlier isopod does not get the fields that it would refuse.
+pub(super) async fn submission(
     session: &Session,
-    project: &Project,
+    loaded: &Loaded,
     model: &Model,
-    files: &[PathBuf],
+    commit: Option<&Commit>,
     options: Options,
 ) -> Result<Submission> {
-    let inventory = inventory(session, project, files)?;
+    let inventory = inventory(session, loaded)?;
     let sources = inventory.binds.iter().map(|bind| bind.source.clone());
+    let is_current = session.client.apps().is_current().await?;
     Ok(Submission {
         model: serde_json::to_value(model).context("encode the project")?,
         bound_files: sources.filter(|source| source.is_file()).collect(),
         inventory,
         options,
+        source: is_current.then(|| loaded.source.clone()),
+        commit: commit.filter(|_| is_current).cloned(),
     })
 }
 
-fn inventory(session: &Session, project: &Project, files: &[PathBuf]) -> Result<Inventory> {
-    let text = |node: &Node, field: &str| node.get(field)?.as_str().map(str::to_owned);
-
+fn inventory(
+    session: &Session,
+    Loaded { project, files, source, .. }: &Loaded,
+) -> Result<Inventory> {
+    let file = |node: &Node| Some(project.directory.join(node.get("file")?.as_str()?));
     let grants = project.secrets.values().chain(project.configs.values());
     // The path of a copy is relative.
-    let granted = grants
-        .filter_map(|node| std::path::absolute(project.directory.join(text(node, "file")?)).ok());
+    let granted = grants.filter_map(|node| std::path::absolute(file(node)?).ok());
     let files = files.iter().cloned().chain(granted.filter(|path| path.is_file() || path.is_dir()));
-
-    let volumes = project.volumes.values().filter_map(|node| {
-        Some(Volume { name: text(node, "name")?, is_external: node.get("external").is_some() })
-    });
-
-    let mut binds = BTreeSet::new();
-    for service in project.services.values().chain(project.disabled.values()) {
-        let is_bind = |mount: &&Node| {
-            text(mount, "type").as_deref() == Some("bind") && mount.get("x-isopod-copy").is_none()
-        };
-        binds.extend(service.items("volumes").iter().filter(is_bind).filter_map(|mount| {
-            Some(Bind {
-                source: text(mount, "source")?.into(),
-                service: service.name.clone(),
-                is_writable: mount.get("read_only").and_then(Node::as_bool) != Some(true),
-            })
-        }));
-    }
 
     Ok(Inventory {
         directory: project.directory.clone(),
         is_remote: !matches!(session.client.endpoint, Endpoint::Unix(_)),
         files: files.collect(),
-        volumes: volumes.collect(),
-        binds,
+        volumes: data::volumes(project),
+        binds: data::binds(project),
         domains: routes::domains(project)?,
+        data: source.data.clone(),
+    })
+}
+
+/// Returns the record of an application whose engine understands all operations.
+pub(super) async fn current_record(session: &Session, name: &str) -> Result<Option<Application>> {
+    let apps = session.client.apps();
+    Ok(match apps.find(name).await? {
+        Lookup::Known(record) if apps.is_current().await? => Some(*record),
+        Lookup::Known(_) | Lookup::Unknown | Lookup::Unsupported => None,
     })
 }
 
@@ -103,7 +99,17 @@ pub(super) async fn check_not_moved(
 pub(super) fn has_returned(application: &apps::Application) -> bool {
     let Some(current) = application.current_release() else { return false };
     let is_last = application.releases.last().is_some_and(|last| last.number == current.number);
-    !is_last || matches!(current.origin, apps::Origin::Rollback(_))
+    // `env set` keeps the code of the release before it, which may be a rollback's.
+    let is_later_code = |it: &&apps::Release| it.deployment_id.is_empty();
+    let last_code = application.releases.iter().rfind(is_later_code);
+    let has_earlier_code = last_code.is_some_and(|it| !has_same_images(it, current));
+    !is_last || has_earlier_code || matches!(current.origin, apps::Origin::Rollback(_))
+}
+
+fn has_same_images(one: &apps::Release, other: &apps::Release) -> bool {
+    let mut services = one.services.iter();
+    services
+        .all(|(name, own)| other.services.get(name).is_none_or(|it| it.image_id == own.image_id))
 }
 
 /// Waits for the application's lock, if the engine has one, for a command that changes containers.
@@ -115,6 +121,15 @@ pub(super) async fn lock(session: &Session, name: &str, command: &str) -> Result
 pub(super) async fn record(session: &Session, name: &str, command: &str, operation: Operation) {
     if let Err(error) = session.client.apps().run(name, &apps::request(command, operation)).await {
         warn(format!("the record of {name} is out of date: {}", isopod_base::chain(&error)));
+    }
+}
+
+/// Records that the user has stopped services, if the engine has a record to keep that in.
+pub(super) async fn record_stop(session: &Session, name: &str, services: BTreeSet<String>) {
+    match current_record(session, name).await {
+        Ok(Some(_)) => record(session, name, "compose stop", Operation::NoteStop(services)).await,
+        Ok(None) => {}
+        Err(error) => warn(format!("the record of {name} is out of date: {error:#}")),
     }
 }
 
@@ -136,8 +151,13 @@ pub(super) async fn operate(
     command: &str,
     operation: Operation,
 ) -> Result<()> {
-    let is_release =
-        matches!(operation, Operation::Release(_) | Operation::Rollback { is_dry_run: false, .. });
+    let is_release = matches!(
+        operation,
+        Operation::Release(_)
+            | Operation::Rollback { is_dry_run: false, .. }
+            | Operation::ChangeVariables(_)
+            | Operation::Scale(_)
+    );
     let request = apps::request(command, operation);
     let mut messages = session.client.apps().start(name, &request).await?;
 

@@ -15,15 +15,16 @@ use isopod_client::api::RemoveOptions;
 use isopod_client::api::apps::{Application, FORWARD_LABEL, Place};
 use isopod_client::api::optional;
 use isopod_client::{Endpoint, PLAIN_PORT};
-use isopod_compose::{LoadOptions, Project};
+use isopod_compose::Project;
 use isopod_compose_executor::{ClusterListing, Error, Labeled, all_containers};
 use isopod_docker_types::ContainerSummary;
 use serde::Deserialize;
+use tokio::io::AsyncWriteExt;
 use tokio::process::Command;
 
 use self::place::Effect;
 use super::console::warn;
-use super::project::Existing;
+use super::project::{Existing, named};
 use crate::args::{Flag, Parsed, boolean, spell, text};
 use crate::session::Session;
 
@@ -176,10 +177,10 @@ pub(super) async fn find_without_file(
     flags: &Parsed,
     error: anyhow::Error,
 ) -> Result<ClusterProject> {
-    let Some(Error::NoComposeFile { name: name @ Some(_), .. }) = error.downcast_ref() else {
+    let Some(Error::NoComposeFile { name: Some(name), .. }) = error.downcast_ref() else {
         return Err(error);
     };
-    let project = Project::empty(&LoadOptions { name: name.clone(), ..LoadOptions::default() });
+    let project = named(name.clone());
     find_loaded(session, flags, &project).await?.ok_or(error)
 }
 
@@ -428,6 +429,24 @@ impl ClusterProject {
 
         let answer = output.status.success().then(|| serde_json::from_slice(&output.stdout));
         answer.transpose().context("read the cluster's answer")
+    }
+
+    /// Runs a command of [`PART`] that reads a request as JSON, and returns its exit code.
+    pub(super) async fn send(
+        &self,
+        session: &Session,
+        name: &str,
+        request: &impl serde::Serialize,
+    ) -> Result<i32> {
+        let mut command = program(session)?;
+        command.args([PART, name]).args(&self.address).stdin(Stdio::piped());
+        let mut child = command.spawn().context("run the cluster's command")?;
+
+        let mut input = child.stdin.take().expect("it was piped");
+        // A command that ends without reading has said why.
+        input.write_all(&serde_json::to_vec(request)?).await.ok();
+        drop(input);
+        Ok(child.wait().await?.code().unwrap_or(1))
     }
 
     /// Runs a command of [`PART`], in place of this process.

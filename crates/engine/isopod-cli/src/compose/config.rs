@@ -114,7 +114,7 @@ async fn config(session: &Session, flags: &Parsed) -> Result<i32> {
         Ok(found) => found,
         Err(error) => {
             let (mut project, services) = recorded(session, error.into(), &flags.operands).await?;
-            super::variables::conceal(session, &mut project).await?;
+            super::conceal::conceal(session, &mut project).await?;
             (project, services)
         }
     };

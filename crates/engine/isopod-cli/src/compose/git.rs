@@ -16,6 +16,7 @@ use isopod_compose_executor::git::{GitSource, Repository};
 use isopod_compose_executor::{Event, Labeled, Reporter, containers};
 
 use super::console::{Console, warn};
+use super::pushed::{read_commit, warn_about_missing_objects};
 use super::up;
 use crate::args::{Flag, Parsed, boolean, reparse, spell, typed};
 use crate::session::Session;
@@ -130,7 +131,7 @@ impl Checkout {
             let files = scratch.path().join("tree").join(self.source.name());
             create_directory(&files)?;
             std::fs::rename(exported, &files).context("name the exported files")?;
-            return self.deploy_files(session, flags, &files).await;
+            return self.deploy_files(session, flags, &files, commit).await;
         }
 
         let files = self.files();
@@ -139,7 +140,7 @@ impl Checkout {
         let checked_out = repository.check_out(commit, &files).await;
         checked_out.with_context(|| format!("update {}", files.display()))?;
 
-        let outcome = self.deploy_files(session, flags, &files).await;
+        let outcome = self.deploy_files(session, flags, &files, commit).await;
         if let Some(former) = former.filter(|_| !matches!(outcome, Ok(0)))
             && let Err(error) = repository.check_out(&former, &files).await
         {
@@ -153,13 +154,13 @@ impl Checkout {
         session: &Rc<Session>,
         flags: &Parsed,
         files: &Path,
+        commit: &str,
     ) -> Result<i32> {
-        if files.join(".gitmodules").exists() {
-            warn("the repository's submodules are not fetched");
-        }
+        warn_about_missing_objects(files);
         let flags = self.point_at(files, up::UP.flags, flags)?;
-        up::deploy(session.clone(), up::as_deployment(&flags)?, up::Mode::Release, Some(files))
-            .await
+        let flags = up::as_deployment(&flags)?;
+        let commit = read_commit(&self.home.join("repository.git"), commit)?;
+        up::deploy(session.clone(), flags, up::Mode::Release, Some(files), Some(&commit)).await
     }
 
     /// Returns a command's flags as they are for the files of the last deployment.

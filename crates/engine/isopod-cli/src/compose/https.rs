@@ -88,6 +88,10 @@ pub(super) async fn report(session: &Session, project: &Project, is_quiet: bool)
             writeln!(stdout(), "{} is at {url}", sanitize(&route.service[prefix.len()..]))?;
         }
     }
+    // The domains were verified from the server itself, which its firewall lets pass.
+    if let Some(firewall) = session.client.proxy().firewall().await? {
+        writeln!(stderr(), "WARNING: {}; {}", firewall.message(), firewall.advice())?;
+    }
 
     for service in served.iter().filter(|service| !is_quiet && !has_restart_policy(service)) {
         let advice = "add `restart: unless-stopped`";

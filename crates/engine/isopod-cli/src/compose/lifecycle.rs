@@ -1,6 +1,7 @@
 //! Commands that change the state of existing containers: `start`, `stop`, `restart`, `rm`,
 //! `down` and `wait`.
 
+use std::collections::BTreeSet;
 use std::io::Write;
 use std::rc::Rc;
 
@@ -190,7 +191,18 @@ async fn stop(session: Rc<Session>, flags: Parsed) -> Result<i32> {
     if !flags.on("dry-run") {
         report_stopped(&project, &observed, &services, &flags);
     }
-    apply(&session, &project, &flags, &isopod_compose::stop(&project, &observed, &services)).await
+    let plan = isopod_compose::stop(&project, &observed, &services);
+    apply(&session, &project, &flags, &plan).await?;
+
+    // A server that exits with 0 when it is stopped looks like a job that has ended.
+    let running = observed.containers.iter().filter(|it| {
+        it.running && plan.steps.iter().any(|(step, _)| *step == Step::Stop(it.name.clone()))
+    });
+    let stopped = BTreeSet::from_iter(running.map(|container| container.service.clone()));
+    if !flags.on("dry-run") && !stopped.is_empty() {
+        application::record_stop(&session, &project.name, stopped).await;
+    }
+    Ok(0)
 }
 
 /// Reports the containers that a plan to stop services leaves out, since they have stopped already.

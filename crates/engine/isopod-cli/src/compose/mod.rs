@@ -7,6 +7,7 @@ mod application;
 mod bake;
 mod build;
 mod cluster;
+mod conceal;
 mod config;
 mod console;
 mod data;

@@ -79,7 +79,7 @@ async fn run(session: Rc<Session>, flags: Parsed) -> Result<i32> {
         "cannot attach stdin to a TTY-enabled container because stdin is not a terminal"
     );
 
-    let (project, services) = match load(&session, &flags, std::slice::from_ref(name), None).await {
+    let (project, services) = match load(&session, &flags, std::slice::from_ref(name)).await {
         Ok(loaded) => loaded,
         Err(error) => {
             let found = cluster::find_without_file(&session, &flags, error).await?;

@@ -4,10 +4,11 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Result, bail};
 use isopod_client::Endpoint;
+use isopod_client::api::apps::{DataPaths, Lookup, Source, StoredVariables};
 use isopod_compose::{LoadOptions, Project, Skip, is_true};
 use isopod_compose_executor::{
-    Error, Labeled, ProjectLookup, adopt, find_project_on, find_project_with_files, mark_copies,
-    read_recorded, stored_variables,
+    Error, FoundProject, Labeled, LoadedProject, ProjectFiles, ProjectLookup, adopt, data,
+    find_project, mark_copies, read_recorded, stored_variables,
 };
 use isopod_docker_types::ContainerSummary;
 
@@ -102,29 +103,31 @@ pub(super) fn lookup(flags: &Parsed, operands: &[String]) -> ProjectLookup {
 
 /// Loads a project and prints its warnings. Returns it with the names of the selected services.
 pub(super) fn find(lookup: &ProjectLookup) -> Result<(Project, Vec<String>), Error> {
-    find_with_files(lookup).map(|loaded| (loaded.project, loaded.services))
+    find_project(lookup).map(announce)
 }
 
-/// A project as the command line selects it.
+fn announce(found: FoundProject) -> (Project, Vec<String>) {
+    found.warnings.iter().for_each(warn);
+    (found.project, found.services)
+}
+
+/// A project as the command line selects it, ready for its engine.
 pub(super) struct Loaded {
     pub(super) project: Project,
     /// The selected services.
     pub(super) services: Vec<String>,
     /// The files that were read.
     pub(super) files: Vec<PathBuf>,
+    pub(super) source: Source,
 }
 
-fn find_with_files(lookup: &ProjectLookup) -> Result<Loaded, Error> {
-    let (found, files) = find_project_with_files(lookup)?;
-    found.warnings.iter().for_each(warn);
-    Ok(Loaded { project: found.project, services: found.services, files })
-}
-
-/// Like [`find_with_files`], with the variables that the engine stores.
-async fn find_on(session: &Session, lookup: &ProjectLookup) -> Result<Loaded, Error> {
-    let (found, files) = find_project_on(&session.client, lookup, None).await?;
-    found.warnings.iter().for_each(warn);
-    Ok(Loaded { project: found.project, services: found.services, files })
+/// The meaning of a relative path that a service writes to.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum DataRule {
+    /// It is in this checkout, as in Docker Compose. On a server it is the application's all the same.
+    Checkout,
+    /// It is wherever the application has its data.
+    Application,
 }
 
 /// Returns the project as its containers have it, if `error` says that it has a name and no file.
@@ -151,35 +154,39 @@ pub(super) async fn recorded(
 }
 
 /// Loads a project for a command that creates containers.
-///
-/// An engine behind SSH gets copies of the project's files. So does any engine for a Git
-/// `checkout`, whose files change with each commit.
 pub(super) async fn load(
     session: &Session,
     flags: &Parsed,
     operands: &[String],
-    checkout: Option<&Path>,
 ) -> Result<(Project, Vec<String>)> {
-    match load_with_files(session, flags, operands, checkout).await {
-        Ok(loaded) => Ok((loaded.project, loaded.services)),
-        Err(error) => recorded(session, error, operands).await,
+    let files = ProjectFiles::read(&lookup(flags, operands), None);
+    match files.load_on(&session.client).await {
+        Ok(loaded) => {
+            let loaded = prepare(session, flags, loaded, None, DataRule::Checkout).await?;
+            Ok((loaded.project, loaded.services))
+        }
+        Err(error) => recorded(session, error.into(), operands).await,
     }
 }
 
-/// Like [`load`], with the files that were read.
-pub(super) async fn load_with_files(
+/// Prints a project's warnings, and fits it to its engine.
+///
+/// An engine behind SSH gets copies of the project's files. So does any engine for a Git
+/// `checkout`, whose files change with each commit.
+pub(super) async fn prepare(
     session: &Session,
     flags: &Parsed,
-    operands: &[String],
+    LoadedProject { found, files, mut source }: LoadedProject,
     checkout: Option<&Path>,
+    rule: DataRule,
 ) -> Result<Loaded> {
-    let Loaded { mut project, services, files } =
-        find_on(session, &lookup(flags, operands)).await?;
+    let (mut project, services) = announce(found);
     if flags.on("compatibility") {
         project.environment.insert("COMPOSE_COMPATIBILITY".to_owned(), "true".to_owned());
     }
     let endpoint = &session.client.endpoint;
-    if !matches!(endpoint, Endpoint::Unix(_)) {
+    let is_remote = !matches!(endpoint, Endpoint::Unix(_));
+    if is_remote {
         super::release::inline_seccomp_profiles(&mut project)?;
     }
     let is_off = project.environment.get("ISOPOD_REMOTE_FILES").is_some_and(|it| is_true(it));
@@ -187,11 +194,42 @@ pub(super) async fn load_with_files(
     if (endpoint.is_ssh() || checkout.is_some()) && !is_off {
         let root = checkout.unwrap_or(&project.directory).to_owned();
         let warnings = mark_copies(&session.client, &mut project, &root).await?;
-        if !matches!(endpoint, Endpoint::Unix(_)) {
+        if is_remote {
             warnings.iter().for_each(warn);
         }
     }
-    Ok(Loaded { project, services, files })
+    if (is_remote || rule == DataRule::Application) && data::has_relative_data(&project) {
+        source.data = place_data(session, &mut project, is_remote).await?;
+    }
+    Ok(Loaded { project, services, files, source })
+}
+
+/// Leads a project's relative paths to its application's data, and says so where that is elsewhere.
+async fn place_data(
+    session: &Session,
+    project: &mut Project,
+    is_remote: bool,
+) -> Result<DataPaths> {
+    let Lookup::Known(record) = session.client.apps().find(&project.name).await? else {
+        return Ok(DataPaths::new());
+    };
+    let checkout = match is_remote {
+        true => data::Checkout::Remote,
+        false => data::Checkout::Local { is_running: record.current.is_some() },
+    };
+
+    let locations = data::place_data(project, &record.inventory.data_paths(), checkout)?;
+    // On a server, the paths of a laptop's checkout mean nothing to anybody.
+    for (relative, location) in locations.iter().filter(|_| !is_remote) {
+        if *location != project.directory.join(relative) {
+            warn(format!(
+                "./{} is {}, where the application has its data",
+                relative.display(),
+                location.display()
+            ));
+        }
+    }
+    Ok(locations)
 }
 
 /// Loads a project for a command that does not need the environment files of its services.
@@ -205,8 +243,8 @@ pub(super) async fn load_without_env(
     if let Some(tree) = super::pushed::tree_without_file(&lookup)? {
         lookup.operands.insert(0, tree.display().to_string());
     }
-    match find_on(session, &lookup).await {
-        Ok(loaded) => Ok((loaded.project, loaded.services)),
+    match ProjectFiles::read(&lookup, None).load_on(&session.client).await {
+        Ok(loaded) => Ok(announce(loaded.found)),
         Err(error) => recorded(session, error.into(), operands).await,
     }
 }
@@ -223,17 +261,50 @@ pub(super) struct Existing {
 
 impl Existing {
     pub(super) fn find(flags: &Parsed, operands: &[String]) -> Result<Self> {
-        let mut lookup = lookup(flags, operands);
-        let by_name = lookup.name.clone().filter(|_| lookup.files.is_empty());
-        lookup.skip.env_files = true;
-        lookup.allow_unknown_services = by_name.is_some();
+        let lookup = Self::lookup(flags, operands);
+        Self::new(&lookup, find(&lookup))
+    }
 
+    /// Like [`Self::find`], with the stored variables if the project uses any that it lacks.
+    pub(super) async fn find_on(
+        session: &Session,
+        flags: &Parsed,
+        operands: &[String],
+    ) -> Result<Self> {
+        let lookup = Self::lookup(flags, operands);
+        let files = ProjectFiles::read(&lookup, None);
+        let is_complete = files.without_variables().is_ok_and(|found| {
+            !found.warnings.iter().any(|warning| warning.message.contains("variable is not set"))
+        });
+
+        let stored = match files.name().filter(|_| !is_complete) {
+            // `ps` and `down` must work with damaged variables, and report a lost engine themselves.
+            Some(name) => stored_variables(&session.client, name).await.unwrap_or_default(),
+            None => StoredVariables::new(),
+        };
+        let found = files.load(stored).map(|mut loaded| {
+            // Without the services' environment files, a variable only seems to be unused.
+            loaded.found.warnings.retain(|it| !it.message.starts_with("the stored variable"));
+            announce(loaded.found)
+        });
+        Self::new(&lookup, found)
+    }
+
+    fn lookup(flags: &Parsed, operands: &[String]) -> ProjectLookup {
+        let mut lookup = lookup(flags, operands);
+        lookup.skip.env_files = true;
+        lookup.allow_unknown_services = lookup.name.is_some() && lookup.files.is_empty();
+        lookup
+    }
+
+    fn new(lookup: &ProjectLookup, found: Result<(Project, Vec<String>), Error>) -> Result<Self> {
+        let by_name = lookup.name.clone().filter(|_| lookup.files.is_empty());
         let without_files = |name| Self {
-            project: Project::empty(&LoadOptions { name: Some(name), ..LoadOptions::default() }),
-            services: operands.to_vec(),
+            project: named(name),
+            services: lookup.operands.clone(),
             is_by_name: true,
         };
-        match (find(&lookup), by_name) {
+        match (found, by_name) {
             (Ok((project, services)), name) => {
                 Ok(Self { project, services, is_by_name: name.is_some() })
             }
@@ -244,24 +315,6 @@ impl Existing {
             }
             (Err(error), None) => Err(error.into()),
         }
-    }
-
-    /// Like [`Self::find`], but a project that needs its stored variables loads too.
-    pub(super) async fn find_on(
-        session: &Session,
-        flags: &Parsed,
-        operands: &[String],
-    ) -> Result<Self> {
-        let error = match Self::find(flags, operands) {
-            Ok(found) => return Ok(found),
-            Err(error) => error,
-        };
-
-        let mut lookup = lookup(flags, operands);
-        lookup.skip.env_files = true;
-        let Loaded { project, services, .. } =
-            find_on(session, &lookup).await.map_err(|_| error)?;
-        Ok(Self { project, services, is_by_name: false })
     }
 
     /// Adds what the engine has of the project. Returns it with the selected services.
@@ -275,6 +328,11 @@ impl Existing {
         }
         Ok((project, self.services.clone()))
     }
+}
+
+/// Returns a project of which only the name is known.
+pub(super) fn named(name: String) -> Project {
+    Project::empty(&LoadOptions { name: Some(name), ..LoadOptions::default() })
 }
 
 /// Reports whether a container belongs to a named service, or to an enabled one if none is named.

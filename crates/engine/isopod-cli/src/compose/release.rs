@@ -1,15 +1,14 @@
 //! Hands `up` to the engine: sends what the server lacks, and follows its release transaction.
 
-use std::path::PathBuf;
-
 use anyhow::{Context, Result};
-use isopod_client::api::apps::{Operation, Options, Submission};
+use isopod_client::api::apps::{Commit, Operation, Options, Submission};
 use isopod_compose::{Kind, Project, Service, UpOptions};
 use isopod_compose_executor::{Executor, Model, Reporter, changed_volumes};
 
 use super::application;
 use super::build::Images;
 use super::console::Console;
+use super::project::Loaded;
 use crate::args::Parsed;
 use crate::session::Session;
 
@@ -17,7 +16,8 @@ use crate::session::Session;
 pub(super) struct Draft<'a> {
     session: &'a Session,
     project: &'a Project,
-    files: &'a [PathBuf],
+    loaded: &'a Loaded,
+    commit: Option<&'a Commit>,
     model: Model,
     options: Options,
 }
@@ -25,12 +25,13 @@ pub(super) struct Draft<'a> {
 impl<'a> Draft<'a> {
     pub(super) fn new(
         session: &'a Session,
-        project: &'a Project,
-        files: &'a [PathBuf],
+        loaded: &'a Loaded,
+        commit: Option<&'a Commit>,
         executor: &Executor<'_>,
         options: &UpOptions,
         flags: &Parsed,
     ) -> Self {
+        let project = &loaded.project;
         let mut model = Model::of(project);
         model.default_environment.clone_from(&executor.default_environment);
 
@@ -59,12 +60,12 @@ impl<'a> Draft<'a> {
             backup: flags.on("backup"),
             ..waiting_options(flags)
         };
-        Self { session, project, files, model, options }
+        Self { session, project, loaded, commit, model, options }
     }
 
     /// Lets the server look for conflicts, before anything is built.
     pub(super) async fn check(&self, console: &Console) -> Result<()> {
-        let operation = Operation::Check(self.submission()?);
+        let operation = Operation::Check(self.submission().await?);
         application::operate(self.session, console, &self.project.name, "up", operation).await
     }
 
@@ -87,20 +88,22 @@ impl<'a> Draft<'a> {
         changed.retain(|volume| console.confirm_volume_recreation(volume));
         self.options.recreate_volumes.extend(changed);
 
-        let operation = Operation::Release(self.submission()?);
+        let operation = Operation::Release(self.submission().await?);
         application::operate(self.session, console, &self.project.name, "up", operation).await
     }
 
     /// Tells the engine of a project whose containers this client changes itself.
     pub(super) async fn record(&self) -> Result<()> {
-        let operation = Operation::Record(Some(self.submission()?));
+        let operation = Operation::Record(Some(self.submission().await?));
         application::record(self.session, &self.project.name, "compose up", operation).await;
         Ok(())
     }
 
-    fn submission(&self) -> Result<Box<Submission>> {
-        let Self { session, project, files, model, options } = self;
-        application::submission(session, project, model, files, options.clone()).map(Box::new)
+    async fn submission(&self) -> Result<Box<Submission>> {
+        let Self { session, loaded, commit, model, options, project: _ } = self;
+        application::submission(session, loaded, model, *commit, options.clone())
+            .await
+            .map(Box::new)
     }
 }
 

@@ -7,11 +7,10 @@ use anyhow::{Context, Result, bail, ensure};
 use isopod_base::times::Timestamp;
 use isopod_client::api::apps::{Application, Lookup, Origin, Outcome, Release};
 use isopod_command::output::print_json;
-use isopod_compose::{LoadOptions, Project};
 
 use super::cluster::{self, CLUSTER_WITH_SHORT_FORMS, Location};
 use super::git::Checkout;
-use super::project::PROJECT_WITH_SHORT_FORMS;
+use super::project::{PROJECT_WITH_SHORT_FORMS, named};
 use crate::args::{Flag, Parsed, text};
 use crate::commands::{Command, Operands};
 use crate::output::{ago, align, ellipsis, sanitize, stdout};
@@ -51,8 +50,8 @@ async fn run(session: Rc<Session>, flags: Parsed) -> Result<i32> {
 
     let unexpected = "`releases` lists a whole project, and takes no service";
     let application = match cluster::locate(&session, &flags, &flags.operands).await? {
-        Location::Engine(project, named) => {
-            ensure!(named.is_empty(), unexpected);
+        Location::Engine(project, services) => {
+            ensure!(services.is_empty(), unexpected);
             engine_record(&session, &project.name).await?
         }
         Location::Cluster(found) => {
@@ -75,8 +74,7 @@ async fn run(session: Rc<Session>, flags: Parsed) -> Result<i32> {
 
 /// Returns a project's record on the engine or the cluster, if it has one.
 pub(super) async fn find_record(session: &Session, name: &str) -> Result<Option<Application>> {
-    let project =
-        Project::empty(&LoadOptions { name: Some(name.to_owned()), ..LoadOptions::default() });
+    let project = named(name.to_owned());
     if let Some(found) = cluster::find_loaded(session, &Parsed::default(), &project).await? {
         return found.record().map(Some);
     }
@@ -110,7 +108,11 @@ fn table(application: &Application) -> String {
         let kept = if release.is_kept { "yes" } else { "no" };
         let created = Timestamp::parse(&release.author.time).map(ago).unwrap_or_default();
         let mut earlier = application.releases[..index].iter();
-        let note = note(release, earlier.rfind(|it| it.outcome != Outcome::Failed));
+        let mut note = note(release, earlier.rfind(|it| it.outcome != Outcome::Failed));
+        if let Some(commit) = release.commit.as_ref().filter(|_| release.outcome != Outcome::Failed)
+        {
+            note += &format!(" ({:.7} {})", commit.id, commit.subject);
+        }
 
         let cell = |text: &str| sanitize(&text.replace(['\t', '\n'], " "));
         let author = cell(&release.author.name);

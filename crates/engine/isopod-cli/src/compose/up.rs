@@ -3,14 +3,14 @@
 use std::collections::BTreeMap;
 use std::io::Write;
 use std::path::Path;
-use std::process::Stdio;
 use std::rc::Rc;
 
 use anyhow::{Context, Result, anyhow, bail};
+use isopod_client::api::apps::{Commit, Operation, Options, Origin};
 use isopod_compose::{MAX_SCALE, Plan, Project, Service, UpOptions, ordered};
 use isopod_compose_executor::{
-    Executor, ImageAction, Watcher, create_early, ensure_images, plan_images, plan_up, routes,
-    stop_dependents_first,
+    Executor, ImageAction, ProjectFiles, Watcher, create_early, ensure_images, plan_images,
+    plan_up, routes, stop_dependents_first,
 };
 
 use super::build::{IMAGE_FLAGS, Images, image_options};
@@ -20,7 +20,8 @@ use super::foreground::Foreground;
 use super::git::{self, Checkout};
 use super::lifecycle::{ORPHANS, TIMEOUT, WAITING};
 use super::project::{
-    DRY_RUN, Loaded, PROJECT, PROJECT_WITH_SHORT_FORMS, load, load_with_files, removes_orphans,
+    DRY_RUN, DataRule, PROJECT, PROJECT_WITH_SHORT_FORMS, load, lookup, named, prepare,
+    removes_orphans,
 };
 use super::release::Draft;
 use super::{application, data, https, install, ps, pushed};
@@ -149,7 +150,7 @@ pub(super) static CREATE: Command = Command {
     examples: &[("compose create", "Create all containers of a project")],
     flags: &[CREATE_FLAGS, IMAGE_FLAGS, ORPHANS, TIMEOUT, PROJECT, DRY_RUN, CLUSTER],
     operands: Operands::AtLeast(0),
-    run: |session, flags| Box::pin(run(session, flags, Mode::Create, None)),
+    run: |session, flags| Box::pin(run(session, flags, Mode::Create, None, None)),
     ..Command::DEFAULT
 };
 
@@ -167,7 +168,7 @@ pub(super) static SCALE: Command = Command {
 async fn rescale(session: Rc<Session>, flags: Parsed) -> Result<i32> {
     let names: Vec<String> =
         flags.operands.iter().filter_map(|text| Some(text.split_once('=')?.0.to_owned())).collect();
-    let (project, services) = match load(&session, &flags, &names, None).await {
+    let (project, services) = match load(&session, &flags, &names).await {
         Ok(loaded) => loaded,
         Err(error) => {
             let found = cluster::find_without_file(&session, &flags, error).await?;
@@ -185,6 +186,22 @@ async fn rescale(session: Rc<Session>, flags: Parsed) -> Result<i32> {
         ..UpOptions::default()
     };
     let console = Console::new(&flags);
+
+    // The files and the images' names may be those of a release that was given up. What only
+    // `compose up` has made keeps Compose's behaviour.
+    let record = application::current_record(&session, &project.name).await?.unwrap_or_default();
+    let is_scaled_by_server = record.current_release().is_some_and(|release| {
+        (release.origin != Origin::Adopted || application::has_returned(&record))
+            && options.scale.keys().all(|name| release.services.contains_key(name))
+    });
+    if is_scaled_by_server {
+        let UpOptions { services, scale, no_deps, .. } = options;
+        let operation =
+            Operation::Scale(Options { services, scale, no_deps, ..Options::default() });
+        application::operate(&session, &console, &project.name, "compose scale", operation).await?;
+        return Ok(0);
+    }
+
     let executor = console.executor(&session, &project, &flags)?;
     let images = Images::new(&session, &project, &flags);
     ensure_images(&executor, &to_run(&project, &options), &image_options(&flags)?, &images).await?;
@@ -209,9 +226,9 @@ async fn up(session: Rc<Session>, flags: Parsed, mode: Mode) -> Result<i32> {
     }
     // Docker has no --host after the command, so no script expects that form to stay attached.
     if flags.given("host") && session.client.endpoint.is_ssh() {
-        return deploy(session, as_deployment(&flags)?, Mode::Release, None).await;
+        return deploy(session, as_deployment(&flags)?, Mode::Release, None, None).await;
     }
-    deploy(session, flags, mode, None).await
+    deploy(session, flags, mode, None, None).await
 }
 
 /// Brings a project up on the engine or the cluster. `checkout` is the top of its Git repository.
@@ -220,6 +237,7 @@ pub(super) async fn deploy(
     flags: Parsed,
     mode: Mode,
     checkout: Option<&Path>,
+    commit: Option<&Commit>,
 ) -> Result<i32> {
     if cluster::is_requested(&flags)? {
         cluster::refuse(&flags, &["backup"])?;
@@ -230,18 +248,7 @@ pub(super) async fn deploy(
             None => cluster::exec(command),
         };
     }
-    run(session, flags, mode, checkout).await
-}
-
-/// Runs `up` as a child. On a cluster, [`deploy`] would replace this process.
-pub(super) async fn deploy_and_return(session: &Session, flags: Parsed) -> Result<i32> {
-    let mut command = tokio::process::Command::new("/proc/self/exe");
-    command.arg0("isopod").stdin(Stdio::null());
-    if session.is_host_named && !flags.given("host") {
-        command.arg(format!("--host={}", session.client.endpoint));
-    }
-    command.arg("up").args(spell(&flags, UP.flags));
-    cluster::wait_for(command).await
+    run(session, flags, mode, checkout, commit).await
 }
 
 /// Adds `--build` and `--wait` to the flags of `up`, unless others contradict them.
@@ -276,20 +283,36 @@ async fn run(
     flags: Parsed,
     mode: Mode,
     checkout: Option<&Path>,
+    commit: Option<&Commit>,
 ) -> Result<i32> {
-    let Loaded { project, services, files } =
-        load_with_files(&session, &flags, &flags.operands, checkout).await?;
-    check_flags(&project, &flags)?;
-    let no_start = mode == Mode::Create;
-    if let Some(code) = cluster::follow_up(&session, &flags, &project, no_start, checkout).await? {
-        return Ok(code);
+    let files = ProjectFiles::read(&lookup(&flags, &flags.operands), None);
+    let name = files.name().map(str::to_owned);
+    let read = files.load_on(&session.client).await;
+    if let Ok(read) = &read {
+        check_flags(&read.found.project, &flags)?;
     }
+
+    // On a cluster the project may need variables that this engine lacks, so its name decides.
+    let no_start = mode == Mode::Create;
+    if let Some(name) = name.filter(|_| read.is_ok() || !flags.off("cluster")) {
+        let followed = cluster::follow_up(&session, &flags, &named(name), no_start, checkout).await;
+        match followed {
+            Ok(Some(code)) => return Ok(code),
+            // A fault of the files is the better message.
+            Err(error) if read.is_ok() => return Err(error),
+            Ok(None) | Err(_) => {}
+        }
+    }
+
+    let rule = if mode == Mode::Release { DataRule::Application } else { DataRule::Checkout };
+    let loaded = prepare(&session, &flags, read?, checkout, rule).await?;
+    let project = &loaded.project;
     let options = UpOptions {
-        services,
-        scale: scale(&project, flags.list("scale"))?,
+        services: loaded.services.clone(),
+        scale: scale(project, flags.list("scale"))?,
         force_recreate: flags.on("force-recreate") || flags.on("renew-anon-volumes"),
         no_recreate: flags.on("no-recreate"),
-        remove_orphans: removes_orphans(&project, &flags),
+        remove_orphans: removes_orphans(project, &flags),
         no_deps: flags.on("no-deps"),
         no_start: no_start || flags.on("no-start"),
         wait: flags.on("wait") && !flags.on("no-start"),
@@ -297,40 +320,40 @@ async fn run(
     };
     let (sender, started) = tokio::sync::mpsc::unbounded_channel();
     let console = Console { started: Some(sender), ..Console::new(&flags) };
-    let mut executor = console.executor(&session, &project, &flags)?;
+    let mut executor = console.executor(&session, project, &flags)?;
     let is_attached = !options.no_start && !flags.on("detach") && !options.wait;
     let place = application::place(&session, &project.name).await?;
     let is_owned = place.is_some();
     let draft =
-        is_owned.then(|| Draft::new(&session, &project, &files, &executor, &options, &flags));
+        is_owned.then(|| Draft::new(&session, &loaded, commit, &executor, &options, &flags));
     let is_release = mode == Mode::Release && !options.no_start;
 
     // Everything that can be checked is, before the first build.
     data::check_up(&flags, is_owned, is_release && !is_attached)?;
-    routes::check(&project)?;
+    routes::check(project)?;
     match draft.as_ref().filter(|_| is_release) {
         Some(draft) => draft.check(&console).await?,
-        None => routes::check_domains(&session.client, &project).await?,
+        None => routes::check_domains(&session.client, project).await?,
     }
     if flags.on("dry-run") {
-        return dry_run(&executor, &project, &options, &flags, mode).await;
+        return dry_run(&executor, project, &options, &flags, mode).await;
     }
     if let Some(checkout) = checkout {
-        git::check_no_data_is_left_behind(&session, &project, checkout).await?;
+        git::check_no_data_is_left_behind(&session, project, checkout).await?;
     }
     let watcher =
-        flags.on("watch").then(|| Watcher::new(&project, &options.services)).transpose()?;
+        flags.on("watch").then(|| Watcher::new(project, &options.services)).transpose()?;
 
-    let mut services = to_run(&project, &options);
+    let mut services = to_run(project, &options);
     if !no_start {
-        https::prepare_project(&session, &project, &services, &flags).await?;
+        https::prepare_project(&session, project, &services, &flags).await?;
     }
-    let images = Images::new(&session, &project, &flags);
+    let images = Images::new(&session, project, &flags);
     ensure_images(&executor, &services, &image_options(&flags)?, &images).await?;
     application::check_not_moved(&session, &project.name, &place).await?;
 
     let make_plan =
-        async |executor: &Executor<'_>| plan(executor, &project, &options, &flags, mode).await;
+        async |executor: &Executor<'_>| plan(executor, project, &options, &flags, mode).await;
     match draft {
         // This one may run for days, so it cannot hold the lock. It only waits its turn.
         draft if is_attached => {
@@ -338,7 +361,7 @@ async fn run(
                 draft.record().await?;
             }
             let plan = make_plan(&executor).await?;
-            let foreground = Foreground::new(&session, &project, &options.services, &flags);
+            let foreground = Foreground::new(&session, project, &options.services, &flags);
             let watcher = watcher.map(|watcher| (watcher, &images));
             return foreground.run(&executor, &plan, started, watcher).await;
         }
@@ -366,7 +389,7 @@ async fn run(
         stdout().write_all(table.as_bytes()).context("write to standard output")?;
     }
     if !options.no_start {
-        https::report(&session, &project, console.quiet).await?;
+        https::report(&session, project, console.quiet).await?;
     }
     Ok(0)
 }

@@ -1,21 +1,23 @@
 //! `env set`, `unset` and `ls`: the variables that a server stores for an application.
 
-use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::io::{Read, Write};
 use std::rc::Rc;
 
 use anyhow::{Context, Result, bail, ensure};
 use isopod_base::times::Timestamp;
-use isopod_client::api::apps::{PREVIEW_INFIX, Variable, VariableChanges, Variables};
+use isopod_client::api::apps::{
+    Application, Lookup, Operation, Options, Submission, Variable, VariableChanges, VariableUpdate,
+    Variables,
+};
 use isopod_command::output::print_json;
-use isopod_compose::{Kind, Node, Project};
-use isopod_compose_executor::find_project;
+use isopod_compose_executor::{Error, Model, ProjectFiles, find_project};
 
-use super::project::{PROJECT_WITH_SHORT_FORMS, lookup};
-use super::pushed::{self, Source};
-use super::{application, install, releases, up};
-use crate::args::{Flag, Parsed, boolean, reparse, spell, text};
+use super::cluster::{self, CLUSTER_WITH_SHORT_FORMS, ClusterProject};
+use super::console::Console;
+use super::project::{DataRule, PROJECT_WITH_SHORT_FORMS, lookup, named, prepare};
+use super::{application, install, pushed};
+use crate::args::{Flag, Parsed, boolean, text};
 use crate::commands::{Command, Operands};
 use crate::output::{ago, align, stderr, stdout};
 use crate::session::Session;
@@ -35,12 +37,13 @@ pub(super) static SET: Command = Command {
     summary: "Store a variable on the server, and release the change",
     details: "The value is standard input, without one line feed at its end. Without NAME, each line \
               is NAME=VALUE, taken literally. A stored variable wins over the shell, .env and \
-              env_file, and is never printed. If the release fails, the change is undone.",
+              env_file, and is never printed. The server releases the running services with it, \
+              without their files or a build, and stores it only if that succeeds.",
     examples: &[
         ("env set -p shop API_KEY <key.txt", "Set one variable"),
         ("env set -p shop --previews <preview.env", "Set several, for previews only"),
     ],
-    flags: &[PREVIEWS, CHANGE_FLAGS, PROJECT_WITH_SHORT_FORMS],
+    flags: &[PREVIEWS, CHANGE_FLAGS, PROJECT_WITH_SHORT_FORMS, CLUSTER_WITH_SHORT_FORMS],
     operands: Operands::AtMost(1),
     run: |session, flags| Box::pin(set(session, flags)),
     ..Command::DEFAULT
@@ -51,7 +54,7 @@ pub(super) static UNSET: Command = Command {
     usage: "[OPTIONS] NAME...",
     summary: "Remove stored variables, and release the change",
     examples: &[("env unset -p shop API_KEY", "Remove one variable")],
-    flags: &[PREVIEWS, CHANGE_FLAGS, PROJECT_WITH_SHORT_FORMS],
+    flags: &[PREVIEWS, CHANGE_FLAGS, PROJECT_WITH_SHORT_FORMS, CLUSTER_WITH_SHORT_FORMS],
     operands: Operands::AtLeast(1),
     run: |session, flags| Box::pin(unset(session, flags)),
     ..Command::DEFAULT
@@ -62,21 +65,11 @@ pub(super) static LIST: Command = Command {
     usage: "[OPTIONS]",
     summary: "List the names of the stored variables",
     examples: &[("env ls -p shop", "Show which variables are set, and since when")],
-    flags: &[PREVIEWS, LIST_FLAGS, PROJECT_WITH_SHORT_FORMS],
+    flags: &[PREVIEWS, LIST_FLAGS, PROJECT_WITH_SHORT_FORMS, CLUSTER_WITH_SHORT_FORMS],
     operands: Operands::None,
     run: |session, flags| Box::pin(list(session, flags)),
     ..Command::DEFAULT
 };
-
-/// The way in which a change reaches the application.
-enum Release {
-    /// It waits for the next deployment.
-    Later,
-    /// The version that runs was pushed to this machine, and is deployed again.
-    Pushed(Source, pushed::Deployment),
-    /// `up` runs on the project's files here, with the images that it has.
-    FromFiles,
-}
 
 #[derive(serde::Serialize)]
 struct Row<'a> {
@@ -85,37 +78,31 @@ struct Row<'a> {
 }
 
 async fn set(session: Rc<Session>, flags: Parsed) -> Result<i32> {
-    let values = read_values(flags.operands.first())?;
-    let name = project_name(&flags)?;
-    let stored = match fetch(&session, &name).await {
-        Ok(variables) => chosen(variables, &flags),
-        // This may be the first command that a new server gets.
-        Err(error) => return Err(install::explain(&session, error).await),
+    let variable = |value: String| Variable {
+        value,
+        revision: isopod_base::id::full()[..16].to_owned(),
+        time: Timestamp::now().rfc3339(),
     };
-
-    let mut changes = BTreeMap::new();
-    for (key, value) in values {
-        if stored.get(&key).is_none_or(|old| old.value != value) {
-            let revision = isopod_base::id::full()[..16].to_owned();
-            changes
-                .insert(key, Some(Variable { value, revision, time: Timestamp::now().rfc3339() }));
-        }
-    }
-    change(&session, &flags, &name, changes).await
+    let values = read_values(flags.operands.first())?;
+    let values = values.into_iter().map(|(name, value)| (name, Some(variable(value))));
+    change(&session, &flags, values.collect()).await
 }
 
 async fn unset(session: Rc<Session>, flags: Parsed) -> Result<i32> {
-    let name = project_name(&flags)?;
-    let stored = chosen(fetch(&session, &name).await?, &flags);
-    for key in &flags.operands {
-        ensure!(stored.contains_key(key), "{name} has no stored variable {key:?}");
-    }
-    let changes = flags.operands.iter().map(|key| (key.clone(), None)).collect();
-    change(&session, &flags, &name, changes).await
+    change(&session, &flags, flags.operands.iter().map(|name| (name.clone(), None)).collect()).await
 }
 
 async fn list(session: Rc<Session>, flags: Parsed) -> Result<i32> {
-    let stored = chosen(fetch(&session, &project_name(&flags)?).await?, &flags);
+    let name = project_name(&flags)?;
+    let variables = match locate(&session, &flags, &name).await? {
+        Some(found) => match found.ask(&session, "variables", &[]).await? {
+            Some(variables) => variables,
+            None => return Ok(1),
+        },
+        None => fetch(&session, &name).await?,
+    };
+
+    let stored = if flags.on("previews") { variables.previews } else { variables.own };
     let rows = stored.iter().map(|(name, variable)| Row { name, changed: &variable.time });
     match flags.get("output") {
         Some("json") => print_json(&Vec::from_iter(rows))?,
@@ -129,77 +116,88 @@ async fn list(session: Rc<Session>, flags: Parsed) -> Result<i32> {
     Ok(0)
 }
 
+/// Hands a change to the service that has the application, on its engine or its cluster.
 async fn change(
     session: &Rc<Session>,
     flags: &Parsed,
-    name: &str,
     values: BTreeMap<String, Option<Variable>>,
 ) -> Result<i32> {
-    if values.is_empty() {
-        writeln!(stderr(), "Nothing has changed.")?;
+    let name = project_name(flags)?;
+    let mut update = VariableUpdate {
+        changes: VariableChanges { is_for_previews: flags.on("previews"), values },
+        is_deferred: flags.on("no-release"),
+        is_limited: pushed::is_limited(),
+        stand_in: None,
+    };
+    let is_released = !update.is_deferred && !update.changes.is_for_previews;
+
+    let on_cluster = locate(session, flags, &name).await?;
+    let record = match &on_cluster {
+        Some(found) => found.record()?,
+        None => match session.client.apps().find(&name).await? {
+            Lookup::Known(record) => *record,
+            Lookup::Unknown | Lookup::Unsupported => Application::new(&name),
+        },
+    };
+    let mut services = record.current_release().into_iter().flat_map(|it| it.services.values());
+    if is_released && services.any(|service| service.source_id.is_empty()) {
+        update.stand_in = stand_in(session, flags, &name, &record).await?;
+    }
+
+    if let Some(found) = on_cluster {
+        return found.send(session, "change-variables", &update).await;
+    }
+    if session.client.apps().is_current().await? {
+        let operation = Operation::ChangeVariables(update.into());
+        application::operate(session, &Console::new(flags), &name, "env", operation).await?;
         return Ok(0);
     }
-    let keys = Vec::from_iter(values.keys().cloned()).join(", ");
-    let release = plan_release(session, flags, name).await?;
 
-    let changes = VariableChanges { is_for_previews: flags.on("previews"), values };
-    let undo = session.client.apps().change_variables(name, &changes).await?;
-    let outcome = match release {
-        Release::Later => {
-            writeln!(stderr(), "Changed {keys}, for the next deployment.")?;
-            return Ok(0);
-        }
-        Release::Pushed(source, deployment) => pushed::deploy(session, &source, &deployment).await,
-        Release::FromFiles => {
-            let mut words = spell(flags, &[PROJECT_WITH_SHORT_FORMS]);
-            words.extend(["--no-build", "--wait"].map(String::from));
-            up::deploy_and_return(session, reparse(up::UP.flags, &words, Vec::new())?).await
-        }
-    };
-
-    // A value that has broken one release would break every later one.
-    if !matches!(outcome, Ok(0)) {
-        let undone = session.client.apps().change_variables(name, &undo).await;
-        undone.with_context(|| format!("the release has failed, and {keys} cannot be restored"))?;
-        writeln!(stderr(), "The change of {keys} is undone.")?;
-    }
-    outcome
+    fetch(session, &name).await?;
+    ensure!(
+        !is_released || record.current.is_none(),
+        "the server's isopod is too old to release a change of variables: upgrade it, or add \
+         --no-release and deploy as usual"
+    );
+    session.client.apps().change_variables(&name, &update.changes).await?;
+    let names = Vec::from_iter(update.changes.values.into_keys()).join(", ");
+    writeln!(stderr(), "Changed {names}, for the next deployment.")?;
+    Ok(0)
 }
 
-/// Decides how a change is released, and fails if that could bring back code that was given up.
-async fn plan_release(session: &Session, flags: &Parsed, name: &str) -> Result<Release> {
-    if flags.on("no-release") || flags.on("previews") {
-        return Ok(Release::Later);
+/// Returns the application on its cluster, or `None` if it belongs to the engine.
+async fn locate(session: &Session, flags: &Parsed, name: &str) -> Result<Option<ClusterProject>> {
+    match cluster::find_loaded(session, flags, &named(name.to_owned())).await {
+        // This may be the first command that a new server gets.
+        Err(error) => Err(install::explain(session, error).await),
+        found => found,
     }
-    let source = Source::open_existing(name)?;
-    let record = releases::find_record(session, name).await?;
-    let Some(record) = record.filter(|record| record.current.is_some()) else {
-        return Ok(Release::Later);
-    };
-    if let Some(source) = source
-        && let Some(deployment) = source.running(&record)?
-    {
-        return Ok(Release::Pushed(source, deployment));
-    }
+}
 
-    let advice = "or add --no-release, and deploy it as usual";
-    let mut lookup = lookup(flags, &[]);
-    lookup.no_interpolate = true;
-    // The files of a directory may be another project's, which -p would deploy over this one.
-    if lookup.files.is_empty() {
-        lookup.name = None;
-    }
-    ensure!(
-        !pushed::is_limited() && find_project(&lookup).is_ok_and(|it| it.project.name == name),
-        "a release of {name} needs its files: run this in the project's directory or with -f, or on \
-         the server if it was pushed there, {advice}"
-    );
-    ensure!(
-        !application::has_returned(&record),
-        "{name} runs an earlier release than that of the last `up`, which this would deploy again: \
-         run `up` first, {advice}"
-    );
-    Ok(Release::FromFiles)
+/// Returns the project as it was pushed, or as it is in the working directory. The server lacks the
+/// source of a release that an earlier isopod has made, and takes this one if it matches.
+async fn stand_in(
+    session: &Rc<Session>,
+    flags: &Parsed,
+    name: &str,
+    record: &Application,
+) -> Result<Option<Submission>> {
+    let pushed = pushed::running_version(session, name, record).await?;
+    let (flags, operands, tree) = match &pushed {
+        Some(version) => (&version.flags, &version.flags.operands[..], Some(&*version.tree)),
+        // A limited key's working directory has none of its files.
+        None if pushed::is_limited() => return Ok(None),
+        None => (flags, &[][..], None),
+    };
+
+    let read =
+        match ProjectFiles::read(&lookup(flags, operands), None).load_on(&session.client).await {
+            Err(Error::NoComposeFile { .. }) => return Ok(None),
+            read => read?,
+        };
+    let loaded = prepare(session, flags, read, tree, DataRule::Application).await?;
+    let model = Model::of(&loaded.project);
+    application::submission(session, &loaded, &model, None, Options::default()).await.map(Some)
 }
 
 fn project_name(flags: &Parsed) -> Result<String> {
@@ -214,10 +212,6 @@ fn project_name(flags: &Parsed) -> Result<String> {
 async fn fetch(session: &Session, name: &str) -> Result<Variables> {
     let found = session.client.apps().variables(name).await?;
     found.context("this engine or socket stores no variables: upgrade it, or use --env-file")
-}
-
-fn chosen(variables: Variables, flags: &Parsed) -> BTreeMap<String, Variable> {
-    if flags.on("previews") { variables.previews } else { variables.own }
 }
 
 fn read_values(name: Option<&String>) -> Result<BTreeMap<String, String>> {
@@ -271,42 +265,6 @@ fn parse_values(name: Option<&String>, text: &str) -> Result<BTreeMap<String, St
 fn is_name(text: &str) -> bool {
     text.starts_with(|c: char| c.is_ascii_alphabetic() || c == '_')
         && text.chars().all(|c| c.is_ascii_alphanumeric() || c == '_')
-}
-
-/// Replaces the stored values in a project that is about to be printed by references to them.
-pub(super) async fn conceal(session: &Session, project: &mut Project) -> Result<()> {
-    fn replace(node: &mut Node, value: &str, reference: &str) {
-        match &mut node.kind {
-            Kind::Text(text) => *text = text.replace(value, reference),
-            Kind::List(items) => items.iter_mut().for_each(|it| replace(it, value, reference)),
-            Kind::Map(fields) => {
-                fields.iter_mut().for_each(|(_, it)| replace(it, value, reference))
-            }
-            Kind::Null | Kind::Bool(_) | Kind::Int(_) | Kind::Float(_) => {}
-        }
-    }
-
-    let own = session.client.apps().variables(&project.name).await?.unwrap_or_default().own;
-    let mut stored = Vec::from_iter(own);
-    if let Some((application, _branch)) = project.name.split_once(PREVIEW_INFIX) {
-        let shared = session.client.apps().variables(application).await?.unwrap_or_default();
-        stored.extend(shared.previews);
-    }
-    // A value that contains another would not be found after that one's replacement.
-    stored.sort_by_key(|(_, variable)| Reverse(variable.value.len()));
-
-    project.environment.retain(|name, _| stored.iter().all(|(key, _)| key != name));
-    for (name, variable) in stored.iter().filter(|(_, it)| !it.value.is_empty()) {
-        let reference = format!("<stored {name}>");
-        for service in project.services.values_mut() {
-            let Kind::Map(fields) = &mut service.node.kind else { continue };
-            // These must stay valid, and are no secret.
-            let others = fields.iter_mut().filter(|(field, _)| field != "x-isopod");
-            others.for_each(|(_, node)| replace(node, &variable.value, &reference));
-        }
-        project.configs.values_mut().for_each(|node| replace(node, &variable.value, &reference));
-    }
-    Ok(())
 }
 
 #[cfg(test)]

@@ -35,7 +35,7 @@ pub(super) static WATCH: Command = Command {
 };
 
 async fn run(session: Rc<Session>, flags: Parsed) -> Result<i32> {
-    let (project, services) = load(&session, &flags, &flags.operands, None).await?;
+    let (project, services) = load(&session, &flags, &flags.operands).await?;
     if let Some(found) = cluster::find_loaded(&session, &flags, &project).await? {
         return Err(found.refusal("watch", "use `up`"));
     }

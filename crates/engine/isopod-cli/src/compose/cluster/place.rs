@@ -94,11 +94,13 @@ async fn infer(
     }
 
     // A stopped cluster must not keep a project on the engine from being removed. But if nothing
-    // is here, success would claim that a project is gone which may still run there.
+    // is here, the project may run there: success would claim that it is gone, or start a second,
+    // empty copy.
     let has_volumes = !session.client.volumes().list(&label_filter(name)).await?.is_empty();
     let is_absent = containers.is_empty() && !has_volumes;
     let if_unreachable = match effect {
         Effect::Removes if is_absent => IfUnreachable::Fail,
+        Effect::Starts if is_absent && !is_recorded_here => IfUnreachable::Fail,
         _ => IfUnreachable::Warn,
     };
     let Some(found) = ClusterProject::find(session, flags, existing, None, if_unreachable).await?
