@@ -3,11 +3,13 @@
 //! So a bind becomes the path on this node, the same path on any node, a copy in a Secret, or a
 //! claim. docs/reference/apps/on-a-cluster.md has the table.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use isopod_kube_workload::{MountSource, Store, object_name};
+use serde::{Deserialize, Serialize};
 
-use crate::files::{self, Entry};
+use crate::files::Entry;
+use crate::recording::PathKind;
 use crate::spec::{BindOptions, Mount};
 use crate::{Converter, Result};
 
@@ -18,6 +20,26 @@ const SYSTEM_DIRECTORIES: [&str; 10] =
 /// Paths that describe a node, and never hold a project's files.
 const NODE_PATHS: [&str; 7] =
     ["/dev", "/etc/localtime", "/etc/timezone", "/proc", "/run", "/sys", "/var/run"];
+
+/// A path of one node that holds data of the project.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct DataLocation {
+    /// The path.
+    pub path: PathBuf,
+    /// The node's `kubernetes.io/hostname`.
+    pub node: String,
+    /// Whether it is a directory that the node creates if it is missing.
+    pub is_created: bool,
+}
+
+impl DataLocation {
+    /// Describes a location.
+    #[must_use]
+    pub fn new(path: PathBuf, node: &str, is_created: bool) -> Self {
+        Self { path, node: node.to_owned(), is_created }
+    }
+}
 
 impl Converter<'_> {
     pub(crate) fn bind(&mut self, field: &str, source: &str, mount: &Mount) -> Result<MountSource> {
@@ -39,20 +61,40 @@ impl Converter<'_> {
         let path = Path::new(source);
         let in_project = path.strip_prefix(&self.project.directory).ok();
         let is_system = source == "/" || SYSTEM_DIRECTORIES.iter().any(|it| path.starts_with(it));
+        let kind = self.target.files.kind(path);
+        let kind = kind.map_err(|error| self.refusal(field, &format!("{source}: {error}")))?;
+        let may_be_directory = kind.is_directory()
+            || kind == PathKind::Missing && (in_project.is_some() || !is_system);
+
+        let target = self.target;
+        let location = target.data_locations.iter().find(|it| path.starts_with(&it.path));
+        let known = location.filter(|it| it.path == path).map(|it| it.is_created);
         let of_node = MountSource::Bind {
             path: source.to_owned(),
-            create: *create_host_path
-                && (path.is_dir() || !path.exists() && (in_project.is_some() || !is_system)),
+            create: known.unwrap_or(*create_host_path && may_be_directory),
             propagation: propagation.clone(),
         };
 
-        if self.target.data_node.is_some() && self.is_on_data_node(path, mount) {
+        if let Some(location) = location {
+            self.node_of_data = Some(&location.node);
+            return Ok(of_node);
+        }
+        // The data is in a claim if a machine that is no node has deployed it first.
+        let claim = in_project.map(|it| object_name(&format!("./{}", it.display())));
+        if let Some(name) = claim.clone().filter(|name| target.claims.contains_key(name))
+            && target.data_node.is_none()
+            && (!mount.read_only || self.is_written(path))
+        {
+            self.add_claim(&name)?;
+            return Ok(MountSource::Claim { name, subpath: String::new(), populate: false });
+        }
+        if self.target.data_node.is_some() && self.is_on_data_node(path, kind, mount) {
             self.needs_data_node = true;
             return Ok(of_node);
         }
 
         let is_local = self.target.local_node.is_some();
-        let Some(relative) = in_project else {
+        let Some(name) = claim else {
             if is_local && !is_system && !self.is_global() {
                 return Ok(self.on_local_node(field, of_node));
             }
@@ -63,7 +105,10 @@ impl Converter<'_> {
             return Ok(self.on_local_node(field, of_node));
         }
 
-        let entries = if path.exists() { files::read_tree(path) } else { Ok(Vec::new()) };
+        let entries = match kind {
+            PathKind::Missing => Ok(Vec::new()),
+            _ => self.target.files.read_tree(path),
+        };
         match entries {
             Ok(entries) if !entries.is_empty() => {
                 let text = match mount.read_only {
@@ -75,7 +120,6 @@ impl Converter<'_> {
             }
             _ if is_local => Ok(self.on_local_node(field, of_node)),
             Ok(_) => {
-                let name = object_name(&format!("./{}", relative.display()));
                 self.add_claim(&name)?;
                 self.warn(field, &format!("has no files, and becomes the volume {name}"));
                 Ok(MountSource::Claim { name, subpath: String::new(), populate: false })
@@ -88,12 +132,12 @@ impl Converter<'_> {
     }
 
     /// Returns whether the engine mounted a path of its own machine, which other nodes lack.
-    fn is_on_data_node(&self, path: &Path, mount: &Mount) -> bool {
+    fn is_on_data_node(&self, path: &Path, kind: PathKind, mount: &Mount) -> bool {
         if !path.starts_with(&self.project.directory) {
             return !self.is_global() && !NODE_PATHS.iter().any(|it| path.starts_with(it));
         }
-        let is_empty = path.read_dir().is_ok_and(|mut entries| entries.next().is_none());
-        !mount.read_only || self.is_written(path) || !path.exists() || is_empty
+        let has_no_files = matches!(kind, PathKind::Missing | PathKind::EmptyDirectory);
+        !mount.read_only || self.is_written(path) || has_no_files
     }
 
     /// Returns whether a service of the project can write to a path, or to a part of it.

@@ -30,7 +30,11 @@ impl Converter<'_> {
             Secret { metadata, r#type: "kubernetes.io/tls".into(), ..Secret::default() };
         let shown = chain_file.display();
 
-        let (chain, key) = match (read_text(chain_file), &self.target.certificates) {
+        let chain = match self.target.files.is_replayed() {
+            true => Err(ErrorKind::NotFound.into()),
+            false => read_text(chain_file),
+        };
+        let (chain, key) = match (chain, &self.target.certificates) {
             (Ok(chain), _) => {
                 let unreadable = |error| format!("cannot read {}: {error}", key_file.display());
                 (chain, read_text(key_file).map_err(|it| self.refusal(FIELD, &unreadable(it)))?)

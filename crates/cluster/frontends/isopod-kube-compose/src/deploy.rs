@@ -15,7 +15,7 @@ use crate::reader::Pairs;
 use crate::spec::{self, Deploy, Deployment, Placement, Preference, UpdateConfig};
 use crate::{Converter, Result};
 
-const NO_ROLLBACK: &str = "a failed rollout pauses; `kubectl rollout undo` reverts it";
+const NO_ROLLBACK: &str = "a return follows the update_config";
 
 impl Converter<'_> {
     /// Adds the container, and all that decides where and how often it runs.
@@ -159,7 +159,15 @@ impl Converter<'_> {
     fn update_policy(&mut self, config: &UpdateConfig, mode: &Mode) -> UpdatePolicy {
         let UpdateConfig { parallelism, delay, order, failure_action, monitor, max_failure_ratio } =
             config;
-        self.ignore(&[failure_action, monitor, max_failure_ratio], NO_ROLLBACK);
+        self.ignore(&[max_failure_ratio], "the first failure ends a release");
+        // The release's verdict reads these two, and no object has them.
+        let action = self.service.text("deploy.update_config.failure_action");
+        if !matches!(action, Some("rollback" | "pause")) {
+            self.ignore(&[failure_action], "expected rollback or pause");
+        }
+        if self.service.duration("deploy.update_config.monitor").is_none() {
+            self.ignore(&[monitor], "expected a duration such as 10s");
+        }
         if !matches!(order.as_str(), "" | "start-first" | "stop-first") {
             self.omit("deploy.update_config.order", "expected start-first or stop-first");
         }

@@ -8,7 +8,7 @@ use isopod_kube_workload::{
 
 use crate::fields::{NO_LABELS, NO_SETTING};
 use crate::spec::{FileSource, Grant};
-use crate::{Converter, Result, files};
+use crate::{Converter, Result};
 
 const STORE_DIGEST_DIGITS: usize = 10;
 
@@ -87,7 +87,9 @@ impl Converter<'_> {
 
         let refuse = |reason: String| self.refusal(field, &reason);
         let content = if !file.is_empty() {
-            files::read_file(Path::new(file))
+            self.target
+                .files
+                .read_file(Path::new(file))
                 .map_err(|error| refuse(format!("{file} cannot be copied: {error}")))?
         } else if !environment.is_empty() {
             let value = self.project.environment.get(environment).cloned();

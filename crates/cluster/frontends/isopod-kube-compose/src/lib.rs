@@ -26,6 +26,7 @@ mod mounts;
 mod networks;
 mod reachability;
 mod reader;
+mod recording;
 mod schedule;
 mod spec;
 
@@ -41,7 +42,11 @@ use serde_json::Value;
 use crate::spec::{ProjectSpec, ServiceSpec};
 
 #[doc(hidden)]
+pub use binds::DataLocation;
+#[doc(hidden)]
 pub use claims::{ANONYMOUS_VOLUME, IMAGE_VOLUMES, VOLUME_NAME};
+#[doc(hidden)]
+pub use recording::{Files, Recording};
 #[doc(hidden)]
 pub use schedule::{RUN_LABEL, SERVICE_NAME};
 
@@ -78,6 +83,12 @@ pub struct Target {
     /// The project's Secrets with the user's own certificates, by name, if the cluster was asked.
     /// One counts where its files are not on this machine.
     pub certificates: Option<BTreeMap<String, Secret>>,
+    /// The paths of nodes that hold the project's data already.
+    #[doc(hidden)]
+    pub data_locations: Vec<DataLocation>,
+    /// The source of the files that services mount.
+    #[doc(hidden)]
+    pub files: Files,
 }
 
 impl Target {
@@ -147,6 +158,7 @@ pub fn convert(project: &Project, target: &Target) -> Result<Application> {
             unused: Vec::new(),
             needs_local_node: false,
             needs_data_node: false,
+            node_of_data: None,
         };
         converter.convert()?;
     }
@@ -189,6 +201,8 @@ struct Converter<'a> {
     needs_local_node: bool,
     /// Whether it mounts a path of [`Target::data_node`].
     needs_data_node: bool,
+    /// The node of one of [`Target::data_locations`] that it mounts.
+    node_of_data: Option<&'a String>,
 }
 
 impl<'a> Converter<'a> {
@@ -240,7 +254,7 @@ impl<'a> Converter<'a> {
 
         let data_node = self.target.data_node.as_ref().filter(|_| self.needs_data_node);
         let local_node = self.target.local_node.as_ref().filter(|_| self.needs_local_node);
-        if let Some(node) = data_node.or(local_node) {
+        if let Some(node) = self.node_of_data.or(data_node).or(local_node) {
             workload.placement.constraints.push(Constraint::on_node(node));
         }
         Ok(workload)

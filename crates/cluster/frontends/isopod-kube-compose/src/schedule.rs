@@ -25,7 +25,7 @@ impl Converter<'_> {
         metadata.annotations.insert(SERVICE_NAME, workload.name.as_str());
 
         json!({"apiVersion": "batch/v1", "kind": "CronJob", "metadata": metadata, "spec": {
-            "schedule": schedule.expression,
+            "schedule": isopod_kube_cron::with_sunday_as_zero(&schedule.expression),
             "timeZone": schedule.time_zone,
             "concurrencyPolicy": "Forbid",
             "startingDeadlineSeconds": DEADLINE_S,

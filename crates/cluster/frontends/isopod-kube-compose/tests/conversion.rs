@@ -70,7 +70,7 @@ fn fields_are_converted_named_or_refused() -> Result<()> {
         ("deploy: {mode: global}", r#""kind":"DaemonSet""#),
         ("deploy: {replicas: 4, update_config: {parallelism: 2}}", r#""maxUnavailable":2"#),
         (
-            "deploy: {update_config: {failure_action: rollback}}",
+            "deploy: {update_config: {failure_action: continue}}",
             "deploy.update_config.failure_action does not carry over",
         ),
         (
