@@ -13,11 +13,16 @@ use tokio_rustls::client::TlsStream;
 
 const HTTPS_PORT: u16 = 443;
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
+/// The start of a page that is searched for a refusal of the host name.
+const PAGE_BYTES_MAX: u64 = 16 << 10;
+/// A response without a length ends when its connection does, which may never come.
+const PAGE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The result of a request.
 pub(super) enum Visit {
     Status(u16),
+    /// The program does not accept the domain as its own, and answers with this status.
+    RefusedHost(u16),
     /// The proxy took the request, and sent no status in time.
     NoAnswer,
     /// There was no TLS connection to the proxy.
@@ -32,8 +37,8 @@ pub(super) async fn get(address: &str, host: &str, path: &str) -> Visit {
         Err(error) => return Visit::NoEntry(error),
     };
 
-    match timeout(ANSWER_TIMEOUT, exchange(stream, host, path)).await {
-        Ok(Ok(status)) => Visit::Status(status),
+    match timeout(isopod_proxy::PROBE_TIMEOUT, exchange(stream, host, path)).await {
+        Ok(Ok(visit)) => visit,
         Ok(Err(_)) | Err(_) => Visit::NoAnswer,
     }
 }
@@ -44,11 +49,20 @@ async fn connect(address: &str, host: &str) -> Result<TlsStream<TcpStream>> {
     Ok(connector.connect(ServerName::try_from(host.to_owned())?, socket).await?)
 }
 
-async fn exchange(mut stream: TlsStream<TcpStream>, host: &str, path: &str) -> Result<u16> {
+async fn exchange(mut stream: TlsStream<TcpStream>, host: &str, path: &str) -> Result<Visit> {
     let head = format!("GET {path} HTTP/1.1\r\nHost: {host}\r\nConnection: close\r\n\r\n");
     stream.write_all(head.as_bytes()).await?;
 
     let mut line = [0; b"HTTP/1.1 200".len()];
     stream.read_exact(&mut line).await?;
-    Ok(str::from_utf8(&line[b"HTTP/1.1 ".len()..])?.parse()?)
+    let status = str::from_utf8(&line[b"HTTP/1.1 ".len()..])?.parse()?;
+    if !isopod_diagnosis::may_refuse_host(status) {
+        return Ok(Visit::Status(status));
+    }
+
+    // The part that has arrived is judged, however the rest ends.
+    let mut page = Vec::new();
+    timeout(PAGE_TIMEOUT, stream.take(PAGE_BYTES_MAX).read_to_end(&mut page)).await.ok();
+    let is_refused = isopod_diagnosis::refuses_host(status, &String::from_utf8_lossy(&page));
+    Ok(if is_refused { Visit::RefusedHost(status) } else { Visit::Status(status) })
 }

@@ -1,34 +1,31 @@
-//! Turns an `up` or a `rollback` into a model and a task, and plans the return after a failure.
+//! Turns a command into a proposal for the application service, and plans the return after a failure.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
 
 use anyhow::{Context, Result, bail};
+use isopod_app_service::Proposal;
 use isopod_client::api::apps::{Application, Origin, Release};
 use isopod_command::output::stdout;
 use isopod_kube_client::{Client, Object, Resource};
+use isopod_kube_compose::Component;
 use isopod_kube_workload::{WORKLOAD_LABEL, object_name};
 use isopod_transaction::history;
 use serde_json::Value;
 
 use super::super::history::{History, ServiceRelease, Services};
-use super::super::model::{ControllerSpec, is_store};
+use super::super::model::{ControllerSpec, is_store, summarize};
 use super::super::rollout::{self, Options};
 use super::super::volumes::{Deployed, shared_storage};
 use super::super::warn;
+use super::revise::Revised;
 use super::task::{self, Step, Task};
 use super::{Change, Rollback, domains};
+use crate::up::lifecycle::{Controller, view};
 use crate::up::manifests::label;
 
 /// The restarts after which a service counts as failed, while a good release waits to return.
 const RESTARTS_MAX_WITH_FALLBACK: i64 = 2;
-
-/// A release that is ready to begin.
-pub(super) struct Candidate {
-    pub(super) origin: Origin,
-    pub(super) services: Services,
-    pub(super) task: Task,
-}
 
 /// The way back to the services of an earlier release.
 pub(super) struct Return {
@@ -48,28 +45,23 @@ pub(super) struct Planner<'a> {
 }
 
 impl<'a> Planner<'a> {
-    pub(super) async fn observe(
+    pub(super) async fn new(
         client: &'a Client,
-        history: &'a mut History,
+        history: &'a History,
         options: &'a Options,
     ) -> Result<Self> {
-        // Only its end shows that a service without a restart policy is a migration, not a worker.
-        let pods = client.list(&Resource::PODS, &history.query).await?;
-        for pod in pods.iter().filter(|pod| rollout::final_exit_code(pod) == Some(0)) {
-            history.note_completed(workload(pod));
-        }
-
         let controllers = Deployed::read(client, &history.query).await?.controllers;
         Ok(Self { client, history, options, controllers })
     }
 
     /// Plans an `up`, and creates its stores, which the record is too small for.
-    pub(super) async fn up(&self, change: &Change) -> Result<Candidate> {
+    pub(super) async fn up(&self, change: &Change) -> Result<Proposal<Services, Task>> {
         let components = &change.application.services;
         let mut services = self.history.present();
         services.extend(change.idle.clone());
-        services
-            .extend(components.iter().map(|it| (it.object_name.clone(), ServiceRelease::of(it))));
+        let release =
+            |it: &Component| (it.object_name.clone(), ServiceRelease::among(it, components));
+        services.extend(components.iter().map(release));
 
         let is_orphan = |name: &&str| {
             let is_deployed = components.iter().any(|it| it.object_name == *name);
@@ -93,15 +85,67 @@ impl<'a> Planner<'a> {
             warn(format!("the compose file no longer has {names}; --remove-orphans deletes them"));
         }
 
+        self.create_stores(components).await?;
+        Ok(self.propose(Origin::Up, services, task))
+    }
+
+    /// Plans a change of variables to the release with this number.
+    pub(super) async fn revise(
+        &self,
+        number: u64,
+        revised: Revised,
+    ) -> Result<Proposal<Services, Task>> {
+        let Revised { application, idle, replicas: new_replicas } = revised;
+        let mut replicas = self.replicas();
+        replicas.extend(new_replicas);
+
+        let mut services = self.history.model(number)?.clone();
+        for component in application.services.iter().chain(&idle) {
+            let name = &component.object_name;
+            let mut service = ServiceRelease::of(component);
+            if let Some(old) = services.get(name) {
+                service.dependencies.clone_from(&old.dependencies);
+                service.is_worker = old.is_worker;
+            }
+            services.insert(name.clone(), service.scaled(replicas.get(name).copied()));
+        }
+
+        let mut task = self.task(application.services.iter().map(Step::of).collect());
+        task.idle = idle.iter().map(|component| component.object_name.clone()).collect();
+        task.changes_variables = true;
+        task.new_hosts = domains::new_hosts(self.client, &self.history.query, &application).await?;
+        self.create_stores(&application.services).await?;
+        self.create_stores(&idle).await?;
+        Ok(self.propose(Origin::Up, services, task))
+    }
+
+    async fn create_stores(&self, components: &[Component]) -> Result<()> {
         for store in components.iter().flat_map(|it| &it.objects).filter(|it| is_store(it)) {
             let applied = rollout::apply_object(self.client, store).await;
             applied.with_context(|| format!("cannot apply {}", label(store)))?;
         }
-        Ok(Candidate { origin: Origin::Up, services, task })
+        Ok(())
+    }
+
+    fn propose(&self, origin: Origin, services: Services, task: Task) -> Proposal<Services, Task> {
+        let applied = task.steps.iter().filter_map(|step| services.get(&step.name));
+        let options = self.options;
+        Proposal {
+            release: Release { origin, services: summarize(&services), ..Release::default() },
+            applied: applied.map(|service| service.service.clone()).collect(),
+            deployments: Vec::new(),
+            timeout_s: options.is_timeout_given.then_some(options.timeout.as_secs()),
+            variables: None,
+            model: services,
+            work: task,
+        }
     }
 
     /// Plans a rollback. A dry run prints the plan, and returns none.
-    pub(super) async fn rollback(&self, request: &Rollback<'_>) -> Result<Option<Candidate>> {
+    pub(super) async fn rollback(
+        &self,
+        request: &Rollback<'_>,
+    ) -> Result<Option<Proposal<Services, Task>>> {
         let application = &self.history.application;
         let number =
             history::rollback_target(application, request.number, request.services)?.number;
@@ -135,7 +179,7 @@ impl<'a> Planner<'a> {
         }
 
         let task = Task { removed_first: removed, ..self.task(steps) };
-        Ok(Some(Candidate { origin: Origin::Rollback(number), services, task }))
+        Ok(Some(self.propose(Origin::Rollback(number), services, task)))
     }
 
     fn task(&self, steps: Vec<Step>) -> Task {
@@ -153,12 +197,17 @@ impl<'a> Planner<'a> {
             built_images: BTreeSet::new(),
             image_node: None,
             new_hosts: BTreeSet::new(),
+            idle: BTreeSet::new(),
+            changes_variables: false,
             options,
         }
     }
 
+    /// Returns the present numbers of replicas. A stopped service has those that a start gives it.
     fn replicas(&self) -> BTreeMap<String, u32> {
-        let count = |it: &Value| Some((workload(it).to_owned(), ControllerSpec::of(it).replicas?));
+        let count = |it: &Value| {
+            Some((workload(it).to_owned(), view::<Controller>(it).replicas_when_started()?))
+        };
         self.controllers.iter().filter_map(count).collect()
     }
 
@@ -226,6 +275,25 @@ impl Return {
         }
         plan
     }
+}
+
+/// Notes the services of the current release that have turned out to be one-off tasks. Only its end
+/// shows that a service without a restart policy is a migration, and no worker.
+pub(super) async fn note_completed(client: &Client, history: &mut History) -> Result<()> {
+    let pods = client.list(&Resource::PODS, &history.query).await?;
+    for pod in pods.iter().filter(|pod| rollout::final_exit_code(pod) == Some(0)) {
+        history.note_completed(workload(pod));
+    }
+
+    let present = history.present();
+    for job in client.list(&Resource::JOBS, &history.query).await? {
+        if job.is_condition_true("Complete")
+            && present.get(workload(&job)).is_some_and(|it| it.is_worker)
+        {
+            history.note_completed(workload(&job));
+        }
+    }
+    Ok(())
 }
 
 fn workload(object: &Value) -> &str {

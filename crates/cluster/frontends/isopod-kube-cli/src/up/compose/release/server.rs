@@ -23,8 +23,8 @@ use tokio::sync::Notify;
 use tokio::time::sleep;
 
 use super::super::history::History;
-use super::super::{Interrupted, lock, warn};
-use super::target;
+use super::super::{Interrupted, lock, variables, warn};
+use super::site;
 use super::ticket::{self, Line, Ticket};
 
 /// `EX_TEMPFAIL` of sysexits.h: the driver has left the transaction open.
@@ -36,6 +36,17 @@ const LINES_PER_WRITE_MAX: usize = 256;
 
 /// Drives the releases that clients hand over. `kubeconfig` is the server's own.
 pub(crate) async fn run_releases(client: &Client, kubeconfig: &Path) -> Infallible {
+    let migration = async {
+        variables::migrate(client).await;
+        std::future::pending().await
+    };
+    tokio::select! {
+        never = migration => never,
+        never = attend_tickets(client, kubeconfig) => never,
+    }
+}
+
+async fn attend_tickets(client: &Client, kubeconfig: &Path) -> Infallible {
     let query = Query { labels: ticket::TYPE.to_owned(), ..Query::in_namespace(ticket::NAMESPACE) };
     let tickets = Informer::start(client, &Resource::SECRETS, query);
     let changed = Arc::new(Notify::new());
@@ -134,7 +145,7 @@ pub(in crate::up) async fn resume(
             tracing::debug!(request = request_id, "the request's release is no longer the last");
             return Ok(());
         }
-        target::finish(client, &mut history).await
+        site::finish(client, &mut history).await
     };
 
     match lock::hold_if_free(client, project, query, "a release on the server", work).await {
@@ -143,7 +154,7 @@ pub(in crate::up) async fn resume(
             tracing::debug!(request = request_id, "another driver has the project's lock");
             Err(crate::Exit(INTERRUPTED).into())
         }
-        Err(error) if Interrupted::is_cause_of(&error) || target::is_loss(&error) => {
+        Err(error) if Interrupted::is_cause_of(&error) || site::is_loss(&error) => {
             tracing::warn!(
                 request = request_id,
                 "a release was interrupted: {}",

@@ -28,6 +28,12 @@ pub(in crate::up::compose) struct Task {
     /// The hosts that the project did not have before.
     #[serde(default)]
     pub(super) new_hosts: BTreeSet<String>,
+    /// The stopped services that get their new objects, and stay stopped.
+    #[serde(default)]
+    pub(super) idle: BTreeSet<String>,
+    /// Whether it is the release of `env set` or `env unset`.
+    #[serde(default)]
+    pub(super) changes_variables: bool,
     pub(super) options: Options,
 }
 
