@@ -36,6 +36,15 @@ impl Engine {
         Self { named: Some(endpoint.clone()), client: Client::new(endpoint, false, None) }
     }
 
+    /// Reports whether it can be asked. A user of another machine's cluster may have no engine, or
+    /// no right to it.
+    pub(super) fn is_there(&self) -> bool {
+        match &self.client.endpoint {
+            Endpoint::Unix(socket) => std::os::unix::net::UnixStream::connect(socket).is_ok(),
+            endpoint @ Endpoint::Tcp(_) => endpoint.is_ssh() && self.named.is_some(),
+        }
+    }
+
     /// Returns the place in a project's record, or the engine itself if there is none.
     pub(super) async fn place_of(&self, project: &str) -> Result<Place> {
         Ok(match self.client.apps().find(project).await? {

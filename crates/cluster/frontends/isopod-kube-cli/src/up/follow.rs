@@ -10,7 +10,7 @@ use std::os::fd::AsRawFd;
 use anyhow::{Context, Result, bail};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use isopod_client::api::apps::Application;
+use isopod_client::api::apps::{Application, VariableUpdate};
 use isopod_command::output::stdout;
 use isopod_command::{Flag, Operands, Parsed, boolean, list, text, typed};
 use isopod_compose::{LoadOptions, Project};
@@ -22,7 +22,8 @@ use rustix::fs::{MemfdFlags, memfd_create};
 use serde::Serialize;
 use serde_json::{Value, json};
 
-use super::compose::{self, History, release, rollout, warn};
+use super::compose::{self, History, history, release, rollout, variables, warn};
+use super::engine::Engine as NodeEngine;
 use super::moving::machines;
 use super::server::{self, Connection, Policy};
 use super::{FLAGS, block_on, lifecycle, logs, one_off, pods, tunnel};
@@ -50,6 +51,7 @@ macro_rules! command {
 }
 
 pub(crate) static COMMANDS: &[&Action] = &[
+    command!("change-variables", [], change_variables),
     command!("dial", [], async |_| tunnel::serve().await),
     command!(
         "exec",
@@ -79,6 +81,7 @@ pub(crate) static COMMANDS: &[&Action] = &[
     command!("move-agent", [], machines::serve_client),
     command!("move-target", [], machines::serve_source),
     command!("move-worker", [], machines::run_worker),
+    command!("records", [], print_records),
     command!("remove", [DRY_RUN], remove),
     command!("restart", [DRY_RUN], lifecycle::restart),
     command!("resume", [], resume),
@@ -109,6 +112,7 @@ pub(crate) static COMMANDS: &[&Action] = &[
     command!("scale", [], lifecycle::scale),
     command!("start", [DRY_RUN, WAIT, WAIT_TIMEOUT], lifecycle::start),
     command!("stop", [DRY_RUN], lifecycle::stop),
+    command!("variables", [], print_variables),
 ];
 
 /// A project on a cluster.
@@ -239,11 +243,47 @@ async fn roll_back(flags: &Parsed) -> Result<()> {
     });
     release::submit(client, &name, &query, &request, &rollout::Options::from_flags(flags)).await?;
     if !flags.on("dry-run") {
-        // A release keeps the present numbers of replicas, which are zero after `stop`.
+        // The release has started only the services that it changed.
         lifecycle::start_stopped(flags).await?;
         warn("data is not rolled back: volumes and databases are as the later release left them");
     }
     Ok(())
+}
+
+/// Prints the records of all applications, for `isopod status`.
+async fn print_records(flags: &Parsed) -> Result<()> {
+    let client = Client::new(&server::load_config(flags)?, super::MANAGER)?;
+    Ok(writeln!(stdout(), "{}", json!(history::all_records(&client).await?))?)
+}
+
+/// Prints the project's variables, with their values, for `env ls`.
+async fn print_variables(flags: &Parsed) -> Result<()> {
+    let Deployed { connection, query, name, .. } = Deployed::connect(flags).await?;
+    let store = variables::Store::new(&connection.client, &name, &query.namespace);
+    let document = store.synchronize(variables::Peer::find(flags, &connection)?.as_ref()).await?;
+    Ok(writeln!(stdout(), "{}", json!(document.variables))?)
+}
+
+/// Makes the change of variables that standard input has as JSON.
+async fn change_variables(flags: &Parsed) -> Result<()> {
+    // The parser's message may quote a value.
+    let update: VariableUpdate = serde_json::from_reader(std::io::stdin().lock())
+        .map_err(|_| anyhow::anyhow!("standard input is no change of variables"))?;
+    let Deployed { connection, query, name, .. } = Deployed::connect(flags).await?;
+    let client = &connection.client;
+    let engine = NodeEngine::from_flags(flags)?;
+
+    // Variables may come before the first deployment.
+    rollout::create_missing(client, &compose::namespace_object(&query.namespace, &name)).await?;
+    let peer = variables::Peer::find(flags, &connection)?;
+    let store = variables::Store::new(client, &name, &query.namespace);
+    store.synchronize(peer.as_ref()).await?;
+
+    let change =
+        release::VariableChange { update: &update, connection: &connection, engine: &engine };
+    let request = release::Request::Variables(change);
+    release::submit(client, &name, &query, &request, &rollout::Options::from_flags(flags)).await?;
+    store.synchronize(peer.filter(variables::Peer::is_node).as_ref()).await.map(drop)
 }
 
 /// Drives the release whose request the operand names. Only a server runs it.

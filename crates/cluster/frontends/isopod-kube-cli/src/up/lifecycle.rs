@@ -287,7 +287,7 @@ impl Controller {
     }
 
     /// Reports whether it is a service or a schedule that `stop` has suspended.
-    fn is_stopped(&self) -> bool {
+    pub(super) fn is_stopped(&self) -> bool {
         match self.kind() {
             ControllerKind::Deployment => {
                 self.replicas() == 0 && self.annotation(STOPPED).is_some()
@@ -298,6 +298,12 @@ impl Controller {
             ControllerKind::CronJob => self.spec.suspend == Some(true),
             _ => false,
         }
+    }
+
+    /// Returns the number of replicas that a Deployment has, or had before it was stopped.
+    pub(super) fn replicas_when_started(&self) -> Option<u32> {
+        let before_stop = self.annotation(STOPPED).filter(|_| self.is_stopped());
+        before_stop.and_then(|count| count.parse().ok()).or(self.spec.replicas?.try_into().ok())
     }
 
     /// Reads it again, and undoes a stop.

@@ -38,6 +38,11 @@ pub(super) enum Policy {
     OwnOnly,
 }
 
+/// The context of an error of a server that runs, and cannot read its store.
+#[derive(Debug, thiserror::Error)]
+#[error("the server cannot read the cluster's state, as when it has lost its quorum")]
+struct NoStore;
+
 /// A cluster that has answered.
 pub(super) struct Connection {
     pub(super) client: Client,
@@ -125,7 +130,8 @@ pub(super) async fn connect_here(flags: &Parsed, policy: Policy) -> Result<Optio
         return probe(flags).await;
     }
     let first = attempt(flags).await;
-    if first.is_ok() || policy == Policy::Running || !is_local(flags) || flags.given("context") {
+    let is_running = first.as_ref().map_or_else(anyhow::Error::is::<NoStore>, |_| true);
+    if is_running || policy == Policy::Running || !is_local(flags) || flags.given("context") {
         return first.map(Some);
     }
 
@@ -177,13 +183,16 @@ async fn attempt(flags: &Parsed) -> Result<Connection> {
     let config = load_config(flags)?;
     let client = Client::new(&config, super::MANAGER)?;
     client.send(Method::GET, "/version", &Value::Null).await?;
-    let node = own_node(&nodes(&client).await);
+    let node = own_node(&nodes(&client).await.context(NoStore)?);
     Ok(Connection { client, config, node, host: None })
 }
 
 /// Lists the nodes. A user who may not is treated as a remote one.
-pub(super) async fn nodes(client: &Client) -> Vec<Value> {
-    client.list(&Resource::NODES, &Query::default()).await.unwrap_or_default()
+pub(super) async fn nodes(client: &Client) -> Result<Vec<Value>> {
+    match client.list(&Resource::NODES, &Query::default()).await {
+        Err(error) if error.code() == 403 => Ok(Vec::new()),
+        listed => Ok(listed?),
+    }
 }
 
 /// Returns the host name label of the node that this machine is.

@@ -9,13 +9,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Context, Result};
 use isopod_base::times::Timestamp;
-use isopod_client::api::apps::{Application, Outcome, Place, Release};
+use isopod_client::api::apps::{Application, Outcome, Place, Release, Source};
 use isopod_kube_client::{Client, Key, Object, Query, Resource};
 use isopod_kube_compose::PROJECT_LABEL;
 use isopod_kube_types::Json;
 use isopod_kube_types::core::Secret;
 use isopod_kube_workload::{WORKLOAD_LABEL, object_name};
-use isopod_transaction::history::{self, Survey};
+use isopod_transaction::history::{self, Healths};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
@@ -27,9 +27,11 @@ use super::{rollout, warn};
 
 const RECORD_TYPE: &str = "isopod.io/application";
 const MODEL_TYPE: &str = "isopod.io/release-model";
+const SOURCE_TYPE: &str = "isopod.io/release-source";
 const CANCEL_TYPE: &str = "isopod.io/release-cancel";
 /// The number of entries beside the kept releases. The record must fit a Secret's 1 MiB.
 const EXPIRED_MAX: usize = 20;
+const SOURCE_BYTES_MAX: usize = 1000 << 10;
 
 #[derive(Serialize, Deserialize)]
 struct Record {
@@ -116,7 +118,7 @@ impl History {
 
     /// Returns the release to go back to if the next one fails.
     pub(super) fn fallback(&self) -> Option<u64> {
-        history::fallback(&self.application, &Survey::new())
+        history::fallback(&self.application, &Healths::new())
     }
 
     /// Returns the services of the last good release, or of the last attempt if none was good.
@@ -169,18 +171,26 @@ impl History {
             && let Some(service) = services.get_mut(name).filter(|it| !it.has_completed)
         {
             service.has_completed = true;
-            release.services = summarize(services);
+            release.services.entry(service.service.clone()).and_modify(|it| it.is_job = true);
             self.unsaved.insert(release.number);
         }
     }
 
-    /// Adds a release and opens its transaction, both in memory.
-    pub(super) fn begin(&mut self, release: Release, services: Services, task: Task) {
-        let release = Release { services: summarize(&services), ..release };
-        let fallback = self.fallback();
-        self.set_model(history::next_number(&self.application), services);
-        self.task = Some(task);
-        isopod_transaction::begin(&mut self.application, release, fallback);
+    /// Appends a release that ran on an engine, with its `services` if it can still be reached.
+    pub(in crate::up) fn import(&mut self, mut entry: Release, services: Option<Services>) {
+        entry.is_kept = services.is_some();
+        entry.has_stayed = false;
+        entry.copies.clear();
+        if let Some(services) = services {
+            for (name, converted) in summarize(&services) {
+                let Some(own) = entry.services.get_mut(&name) else { continue };
+                own.config_hash = converted.config_hash;
+                own.image = converted.image;
+                own.image_id = converted.image_id;
+            }
+            self.set_model(entry.number, services);
+        }
+        self.application.releases.push(entry);
     }
 
     /// Removes services that `down` has deleted, so that no rollback brings them back.
@@ -205,6 +215,10 @@ impl History {
         match object["type"].text() {
             RECORD_TYPE => return true,
             MODEL_TYPE => return kept().any(|it| self.model_name(it.number) == wanted.1),
+            SOURCE_TYPE => {
+                let mut services = kept().flat_map(|release| release.services.values());
+                return services.any(|service| self.source_name(&service.source_id) == wanted.1);
+            }
             CANCEL_TYPE => return false,
             earlier::TYPE | per_service::TYPE => return !self.is_stored(),
             _ => {}
@@ -225,7 +239,7 @@ impl History {
     }
 
     /// Stores the changed models, and then the record.
-    pub(super) async fn save(&mut self, client: &Client) -> Result<()> {
+    pub(in crate::up) async fn save(&mut self, client: &Client) -> Result<()> {
         let mut expired = self.application.releases.iter().rev().filter(|it| !it.is_kept);
         if let Some(newest_surplus) = expired.nth(EXPIRED_MAX).map(|release| release.number) {
             self.application.releases.retain(|it| it.is_kept || it.number > newest_surplus);
@@ -265,6 +279,32 @@ impl History {
         Ok(())
     }
 
+    pub(in crate::up) async fn source(&self, client: &Client, id: &str) -> Result<Option<Source>> {
+        let key = Key::new(&self.query.namespace, &self.source_name(id));
+        let Some(secret) = client.find(&Resource::SECRETS, &key).await? else { return Ok(None) };
+        document::decode(&Secret::from_json(&secret)?).map(Some)
+    }
+
+    /// Stores a source. Returns `false` if it is too large, or the user may not store it.
+    pub(in crate::up) async fn add_source(
+        &self,
+        client: &Client,
+        id: &str,
+        source: &Source,
+    ) -> Result<bool> {
+        if serde_json::to_vec(source)?.len() > SOURCE_BYTES_MAX {
+            warn("the project's files are too large to store, so `env set` will need them");
+            return Ok(false);
+        }
+
+        let secret = document::encode(&self.slot(&self.source_name(id), SOURCE_TYPE), source)?;
+        match rollout::apply_object(client, &secret).await {
+            // Saving the record warns of that.
+            Err(error) if super::status_of(&error) == Some(403) => Ok(false),
+            stored => stored.map(|()| true).context("cannot store the project's files"),
+        }
+    }
+
     /// Asks for the end of the release that a request has begun. A later release is not affected.
     pub(super) async fn cancel(&self, client: &Client, request_id: &str) -> Result<()> {
         let slot = self.slot(&self.name("cancel"), CANCEL_TYPE);
@@ -281,6 +321,10 @@ impl History {
         format!("{}--{suffix}", object_name(project(&self.query)))
     }
 
+    fn source_name(&self, id: &str) -> String {
+        self.name(&format!("source-{id}"))
+    }
+
     fn model_name(&self, number: u64) -> String {
         self.name(&format!("model-{number}"))
     }
@@ -289,6 +333,16 @@ impl History {
         let key = Key::new(&self.query.namespace, name);
         Slot { key, kind, label: (PROJECT_LABEL, project(&self.query)), revision: "" }
     }
+}
+
+/// Returns the records of all applications, and the reason for each that cannot be read.
+pub(in crate::up) async fn all_records(
+    client: &Client,
+) -> Result<Vec<Result<Application, String>>> {
+    let read =
+        |secret: &Secret| document::decode::<Record>(secret).map(|record| record.application);
+    let secrets = list(client, &Query::default(), RECORD_TYPE).await?;
+    Ok(secrets.iter().map(|secret| read(secret).map_err(|error| format!("{error:#}"))).collect())
 }
 
 /// Returns the value of the project's label.

@@ -36,7 +36,7 @@ pub(super) async fn prepare(
     let built = Vec::from_iter(project.services.values().filter(is_built));
     let registry = flags.get("registry").map(|prefix| prefix.trim_end_matches('/'));
     if !is_node && registry.is_none() {
-        let nodes = &server::nodes(&connection.client).await;
+        let nodes = &server::nodes(&connection.client).await?;
         built
             .iter()
             .try_for_each(|service| require_on_a_node(&project.image_of(service), nodes))?;
@@ -48,8 +48,47 @@ pub(super) async fn prepare(
             target.images.insert(service.name.clone(), pinned);
         }
     }
+    if is_node {
+        pin_pulled(engine, project, target).await?;
+    }
     read_configs(engine, project, target).await;
     pull_unknown(engine, project, target, is_node).await
+}
+
+/// Pulls the images with `pull_policy: always`, and names each by its digest. A tag that has moved
+/// then makes a release, and a rollback brings the earlier image back.
+async fn pin_pulled(engine: &Engine, project: &Project, target: &mut Target) -> Result<()> {
+    let is_pulled =
+        |it: &&Service| it.text("pull_policy") == Some("always") && it.at("build").is_none();
+    for service in project.services.values().filter(is_pulled) {
+        let image = project.image_of(service);
+        if image.contains('@') {
+            continue;
+        }
+        if !engine.run(["pull", "--quiet", "--", &image])? {
+            warn(format!(
+                "{image} is left to the nodes, so a release does not notice if its tag has moved"
+            ));
+            continue;
+        }
+
+        let repository = split_tag(&image).0;
+        let last_part = |name: &str| name.rsplit('/').next().map(str::to_owned);
+        let is_own = |digest: &&String| {
+            digest.split_once('@').is_some_and(|(name, _)| {
+                name == repository
+                    || repository.ends_with(name) && last_part(name) == last_part(repository)
+            })
+        };
+        let digests = engine.client.images().inspect(&image).await?.repo_digests;
+        match digests.iter().find(is_own) {
+            Some(pinned) => drop(target.images.insert(service.name.clone(), pinned.clone())),
+            None => warn(format!(
+                "{image} has no digest, so a release does not notice if its tag has moved"
+            )),
+        }
+    }
+    Ok(())
 }
 
 /// Pulls the images whose configuration is not known, since it says where they keep their data.

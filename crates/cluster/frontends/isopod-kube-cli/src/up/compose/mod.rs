@@ -1,9 +1,11 @@
 //! `isopod up --cluster` and `isopod down --cluster` for a compose project.
 
 pub(super) mod certificates;
+pub(super) mod data;
 mod document;
 pub(super) mod history;
 pub(super) mod images;
+pub(super) mod inputs;
 mod leftovers;
 pub(super) mod lock;
 mod model;
@@ -11,18 +13,21 @@ pub(super) mod placement;
 pub(super) mod release;
 pub(super) mod removal;
 pub(super) mod rollout;
+pub(super) mod variables;
 pub(super) mod volumes;
 
 use std::io::Write;
 use std::path::Path;
 use std::time::Duration;
 
-use anyhow::{Context, Result, bail, ensure};
-use isopod_client::Endpoint;
+use anyhow::{Context, Result, ensure};
+use isopod_client::api::apps::{Source, StoredVariables};
 use isopod_command::output::{sanitize, stderr, stdout};
 use isopod_command::{Flag, Parsed, boolean, list, text};
-use isopod_compose::{FILE_NAMES, Kind, LoadOptions, MAX_SCALE, Node, Project, Warning};
-use isopod_compose_executor::{Error, ProjectLookup, find_project, find_project_on};
+use isopod_compose::{FILE_NAMES, LoadOptions, Project, Warning};
+use isopod_compose_executor::{
+    Error, LoadedProject, ProjectFiles, ProjectLookup, stored_variables,
+};
 use isopod_kube_client::{Client, Key, Object, Query, Resource};
 use isopod_kube_compose::{Application, PROJECT_LABEL, Target, convert};
 use isopod_kube_workload::{WORKLOAD_LABEL, label_value, object_name};
@@ -30,8 +35,9 @@ use serde_json::{Value, json};
 
 use super::engine::Engine;
 use super::manifests::Folder;
-use super::server::{self, Policy};
+use super::server::{self, Connection, Policy};
 pub(super) use history::History;
+use inputs::Inputs;
 pub(super) use removal::{down, objects, remove};
 
 /// A dry run works without a cluster, so it does not wait long for one.
@@ -97,10 +103,16 @@ pub(super) fn is_meant(flags: &Parsed) -> bool {
     flags.on("cluster") && (names_project || Folder::is_empty(directory))
 }
 
-/// Loads the project. Returns it with the services that the operands name.
-///
-/// A project that `is_existing` needs no environment files, and with a name no files at all.
-pub(super) async fn load(flags: &Parsed, is_existing: bool) -> Result<(Project, Vec<String>)> {
+/// A project as the command line selects it.
+pub(super) struct Loaded {
+    pub(super) project: Project,
+    /// The services that the operands name.
+    pub(super) named: Vec<String>,
+    pub(super) source: Source,
+}
+
+/// Reads the project's files. One that `is_existing` needs no environment files.
+fn read(flags: &Parsed, is_existing: bool) -> ProjectFiles {
     let mut lookup = ProjectLookup {
         files: flags.list("file").to_vec(),
         project_directory: flags.get("project-directory").map(str::to_owned),
@@ -111,41 +123,91 @@ pub(super) async fn load(flags: &Parsed, is_existing: bool) -> Result<(Project, 
         ..ProjectLookup::default()
     };
     lookup.skip.env_files = is_existing;
+    ProjectFiles::read(&lookup, None)
+}
 
-    let found = match variable_store(flags)? {
-        Some(engine) => {
-            find_project_on(&engine.client, &lookup, None).await.map(|(found, _)| found)
-        }
-        None => find_project(&lookup),
-    };
-    let found = match found {
+/// Loads the project with the variables of its machine's engine.
+///
+/// A project that `is_existing` needs no environment files, and with a name no files at all.
+pub(super) async fn load(flags: &Parsed, is_existing: bool) -> Result<Loaded> {
+    let files = read(flags, is_existing);
+    let stored = engine_variables(flags, &files).await?;
+    match files.load(stored) {
         Err(Error::NoComposeFile { name: name @ Some(_), .. }) if is_existing => {
             let project = Project::empty(&LoadOptions { name, ..LoadOptions::default() });
-            return Ok((project, lookup.operands));
+            Ok(Loaded { project, named: flags.operands.clone(), source: Source::default() })
         }
-        found => found?,
-    };
+        loaded => Ok(announce(loaded?)),
+    }
+}
 
+fn announce(LoadedProject { found, source, .. }: LoadedProject) -> Loaded {
     // The loader's warnings about `deploy` hold for the engine. The conversion has its own.
     let is_about_deploy =
         |it: &&Warning| it.message.starts_with("services.") && it.message.contains(".deploy.");
     found.warnings.iter().filter(|it| !is_about_deploy(it)).for_each(warn);
-    Ok((found.project, found.services))
+    Loaded { project: found.project, named: found.services, source }
 }
 
-/// Returns the engine that has the project's stored variables: that of the cluster's machine. A
-/// dry run prints its objects, so it gets none.
-fn variable_store(flags: &Parsed) -> Result<Option<Engine>> {
-    if flags.on("dry-run") && !flags.given("to") {
-        return Ok(None);
-    }
+/// Returns the variables on the engine of the cluster's machine. A dry run prints its objects, so it
+/// gets none.
+async fn engine_variables(flags: &Parsed, files: &ProjectFiles) -> Result<StoredVariables> {
     let engine = Engine::from_flags(flags)?;
-    let is_there = match &engine.client.endpoint {
-        // A user of another machine's cluster may have no right to this engine.
-        Endpoint::Unix(socket) => std::os::unix::net::UnixStream::connect(socket).is_ok(),
-        Endpoint::Tcp(_) => server::ssh_host(flags)?.is_some(),
+    let is_printed = flags.on("dry-run") && !flags.given("to");
+    match files.name().filter(|_| !is_printed && engine.is_there()) {
+        Some(name) => Ok(stored_variables(&engine.client, name).await?),
+        None => Ok(StoredVariables::new()),
+    }
+}
+
+/// Connects to the cluster for `up`, and loads the project with the variables that it stores.
+async fn connect_and_load(flags: &Parsed) -> Result<(Connection, Loaded)> {
+    let files = read(flags, false);
+    let Some(name) = files.name().map(str::to_owned) else {
+        // Without a name the project cannot load, and this says why.
+        files.load(StoredVariables::new())?;
+        anyhow::bail!("name the project with -p");
     };
-    Ok(is_there.then_some(engine))
+    let query = query(flags, &name);
+
+    let connection = match server::connect(flags, Policy::Running).await {
+        Ok(connection) => connection,
+        Err(_) => {
+            check_before_start(flags, &files, &query)?;
+            server::connect(flags, Policy::StartNode).await?
+        }
+    };
+    let peer = variables::Peer::find(flags, &connection)?;
+    let store = variables::Store::new(&connection.client, &name, &query.namespace);
+    let stored = store.synchronize(peer.as_ref()).await?.effective();
+    Ok((connection, announce(files.load(stored)?)))
+}
+
+/// Refuses a file that cannot run, before a server is started for it.
+fn check_before_start(flags: &Parsed, files: &ProjectFiles, query: &Query) -> Result<()> {
+    // A fault that a stored variable may cure has to wait until those are known.
+    let is_curable = |error: &(dyn std::error::Error + 'static)| {
+        isopod_base::chain(error).to_string().contains("variable")
+    };
+    let found = match files.without_variables() {
+        Ok(found) => found,
+        Err(error) if is_curable(error) => return Ok(()),
+        Err(error) => anyhow::bail!("{}", isopod_base::chain(error)),
+    };
+
+    let mut project = found.project.clone();
+    inputs::narrow(&mut project, &found.services, flags.list("scale"))?;
+    let mut target = target(flags, query);
+    if server::ssh_host(flags)?.is_none() {
+        if !server::is_local(flags) {
+            return Ok(());
+        }
+        target.local_node = Some(String::new());
+    }
+    match convert(&project, &target) {
+        Err(error) if !is_curable(&error) => Err(error.into()),
+        _ => Ok(()),
+    }
 }
 
 pub(super) fn warn(message: impl std::fmt::Display) {
@@ -168,10 +230,15 @@ pub(super) fn of_services(
     Query { labels: format!("{},{WORKLOAD_LABEL} in ({names})", query.labels), ..query.clone() }
 }
 
-/// Returns the target that the flags describe.
-pub(super) fn target(flags: &Parsed, query: &Query) -> Target {
+fn new_target(query: &Query) -> Target {
     let mut target = Target::new(&query.namespace);
     target.guards_updates = true;
+    target
+}
+
+/// Returns the target that the flags describe.
+pub(super) fn target(flags: &Parsed, query: &Query) -> Target {
+    let mut target = new_target(query);
     target.storage_class = flags.get("storage-class").map(str::to_owned);
     if let Some(size) = flags.get("volume-size") {
         size.clone_into(&mut target.volume_size);
@@ -204,49 +271,50 @@ pub(super) async fn up(flags: &Parsed) -> Result<()> {
         !flags.on("backup"),
         "a cluster does not support --backup: run `isopod backup` on the volumes' node first"
     );
-    let (mut project, named) = load(flags, false).await?;
-    if !named.is_empty() {
-        project.select(&named);
-    }
-    flags.list("scale").iter().try_for_each(|entry| scale(&mut project, entry))?;
-    let query = query(flags, &project.name);
-    let mut target = target(flags, &query);
     if flags.given("acme-server") {
         warn("--acme-server has no effect on a cluster: set acme-server in each server.yaml");
     }
+    let scale = flags.list("scale");
     if flags.on("dry-run") {
-        return dry_run(flags, &project, target).await;
+        let Loaded { mut project, named, .. } = load(flags, false).await?;
+        inputs::narrow(&mut project, &named, scale)?;
+        return dry_run(flags, project).await;
     }
 
-    // A file that cannot run is refused before a server starts.
-    if server::ssh_host(flags)?.is_some() {
-        convert(&project, &target)?;
-    } else if server::is_local(flags) {
-        target.local_node = Some(String::new());
-        convert(&project, &target)?;
-    }
-    let connection = server::connect(flags, Policy::StartNode).await?;
+    let (connection, Loaded { mut project, named, mut source }) = connect_and_load(flags).await?;
+    inputs::narrow(&mut project, &named, scale)?;
     let client = &connection.client;
+    let query = query(flags, &project.name);
+    let mut target = target(flags, &query);
     target.local_node = connection.local_node();
     target.data_node = data_node(client, &project.name, &query).await?;
-    release::check_domains(client, &project.name, &convert(&project, &target)?).await?;
 
     let deployed = volumes::Deployed::read(client, &query).await?;
     deployed.describe(&mut target);
+    source.data = data::place(client, &query, &deployed, &mut project, &mut target).await?;
+    release::check_domains(client, &project.name, &convert(&project, &target)?).await?;
+
     certificates::read_stored(client, &project, &query, &mut target).await?;
     images::prepare(flags, &project, &connection, &mut target).await?;
     let mut application = convert(&project, &target)?;
     application.warnings.iter().for_each(warn);
 
     deployed.check_no_data_is_left_behind(&application)?;
-    deployed.check_checkout_is_kept(&application)?;
+    data::check(&project, &deployed, &application)?;
     lock::ensure_not_moving(client, &project.name).await?;
     let takes_over =
         leftovers::check(flags, &connection, &project, &application, &deployed).await?;
 
     placement::keep_together(client, &mut application, &query, connection.node.as_deref()).await;
-    rollout::prepare(client, &namespace_object(&target, &project), &application, &query).await?;
+    let namespace = namespace_object(&query.namespace, &project.name);
+    rollout::prepare(client, &namespace, &application, &query).await?;
     deployed.record_names(client, &application).await?;
+    data::record(client, &query, &project, &source.data, &application).await?;
+    if deployed.controllers.is_empty() {
+        // The variables of a new project have only now got a namespace to be stored in.
+        let store = variables::Store::new(client, &project.name, &query.namespace);
+        store.synchronize(variables::Peer::find(flags, &connection)?.as_ref()).await?;
+    }
     if takes_over {
         leftovers::record_place(flags, &project.name, &query).await;
     }
@@ -254,8 +322,10 @@ pub(super) async fn up(flags: &Parsed) -> Result<()> {
     let mut change = release::Change::new(application);
     change.disabled = project.disabled.keys().map(|name| object_name(name)).collect();
     change.removes_orphans = flags.on("remove-orphans");
+    Inputs::record(&mut source, &target, scale)?;
+    change.origin = Some((project.clone(), source));
     if !flags.given("registry") {
-        change.built_images = target.images.into_values().collect();
+        change.built_images = target.images.into_values().filter(|it| !it.contains('@')).collect();
         change.image_node.clone_from(&connection.node);
     }
     let options = rollout::Options::from_flags(flags);
@@ -270,30 +340,17 @@ pub(super) async fn up(flags: &Parsed) -> Result<()> {
     placement::report(client, &query).await
 }
 
-fn scale(project: &mut Project, entry: &str) -> Result<()> {
-    let parsed = entry.split_once('=').and_then(|(name, count)| Some((name, count.parse().ok()?)));
-    let Some((name, count)) = parsed.filter(|(_, count): &(_, u32)| *count <= MAX_SCALE) else {
-        bail!("invalid --scale {entry:?}: expected SERVICE=COUNT, with at most {MAX_SCALE}");
-    };
-    let node =
-        &mut project.services.get_mut(name).context(format!("no such service: {name}"))?.node;
-    let value = Node { kind: Kind::Int(count.into()), ..node.clone() };
-    if let Kind::Map(fields) = &mut node.kind {
-        fields.retain(|(field, _)| field != "scale");
-        fields.push(("scale".to_owned(), value));
-    }
-    Ok(())
-}
-
-pub(super) fn namespace_object(target: &Target, project: &Project) -> Value {
-    let labels = json!({PROJECT_LABEL: label_value(&project.name)});
+pub(super) fn namespace_object(namespace: &str, project: &str) -> Value {
+    let labels = json!({PROJECT_LABEL: label_value(project)});
     json!({"apiVersion": "v1", "kind": "Namespace",
-        "metadata": {"name": target.namespace, "labels": labels}})
+        "metadata": {"name": namespace, "labels": labels}})
 }
 
 /// Prints the manifests. They are those for a remote cluster unless this machine is a node.
-async fn dry_run(flags: &Parsed, project: &Project, mut target: Target) -> Result<()> {
+async fn dry_run(flags: &Parsed, mut project: Project) -> Result<()> {
+    let project = &mut project;
     let query = query(flags, &project.name);
+    let mut target = target(flags, &query);
     let look = async {
         let connection = server::connect(flags, Policy::Running).await.ok()?;
         let deployed = volumes::Deployed::read(&connection.client, &query).await.ok()?;
@@ -306,13 +363,15 @@ async fn dry_run(flags: &Parsed, project: &Project, mut target: Target) -> Resul
         target.local_node = connection.local_node();
         target.data_node = data_node;
         deployed.describe(&mut target);
+        data::place(&connection.client, &query, &deployed, project, &mut target).await?;
         let application = convert(project, &target)?;
         release::check_domains(&connection.client, &project.name, &application).await?;
     }
 
     let Application { claims, services, warnings, .. } = convert(project, &target)?;
     warnings.iter().for_each(warn);
-    let namespace = (!flags.given("namespace")).then(|| namespace_object(&target, project));
+    let namespace =
+        (!flags.given("namespace")).then(|| namespace_object(&query.namespace, &project.name));
     let objects = services.into_iter().flat_map(|component| component.objects);
     for object in namespace.into_iter().chain(claims.into_values()).chain(objects) {
         writeln!(stdout(), "---\n{}", isopod_yaml::to_string(&object)?.trim_end_matches('\n'))?;

@@ -8,9 +8,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use anyhow::{Result, bail, ensure};
 use isopod_base::Digest;
 use isopod_client::api::apps::ServiceSummary;
+use isopod_compose::Condition;
 use isopod_kube_client::{Client, Key, Object, Resource};
 use isopod_kube_compose::Component;
-use isopod_kube_types::core::{PodTemplateSpec, Volume, VolumeMount};
+use isopod_kube_types::core::{PodTemplateSpec, RestartPolicy, Volume, VolumeMount};
 use isopod_kube_workload::object_name;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -37,6 +38,9 @@ pub(in crate::up) struct ServiceRelease {
     /// Whether its container, which is not restarted, was seen to end with success.
     #[serde(default)]
     pub(in crate::up) has_completed: bool,
+    /// Whether it is a Job only for its `restart: on-failure`, and may run for good.
+    #[serde(default)]
+    pub(super) is_worker: bool,
 }
 
 /// The fields that Deployments, DaemonSets and Jobs have in common.
@@ -66,7 +70,31 @@ impl ServiceRelease {
             stores: stores.iter().map(identity).collect(),
             dependencies: dependencies.collect(),
             has_completed: false,
+            is_worker: false,
         }
+    }
+
+    /// Like [`Self::of`], for one of an application's services, whose others may wait for it.
+    pub(super) fn among(component: &Component, all: &[Component]) -> Self {
+        let mut dependencies = all.iter().flat_map(|other| &other.dependencies);
+        let is_awaited = dependencies
+            .any(|it| it.service == component.name && it.condition == Condition::Completed);
+
+        let mut release = Self::of(component);
+        let restarts = ControllerSpec::of(release.controller()).template.spec.restart_policy;
+        release.is_worker = is_of(release.controller(), &Resource::JOBS)
+            && restarts == Some(RestartPolicy::OnFailure)
+            && !is_awaited;
+        release
+    }
+
+    pub(in crate::up) fn completed(self, has_completed: bool) -> Self {
+        Self { has_completed, ..self }
+    }
+
+    /// Reports whether an object is a store.
+    pub(in crate::up) fn is_store(object: &Value) -> bool {
+        is_store(object)
     }
 
     pub(in crate::up) fn controller(&self) -> &Value {
@@ -75,7 +103,7 @@ impl ServiceRelease {
 
     /// Reports whether applying it would run a one-off task, such as a migration.
     pub(in crate::up) fn is_job(&self) -> bool {
-        self.has_completed || is_of(self.controller(), &Resource::JOBS)
+        self.has_completed || is_of(self.controller(), &Resource::JOBS) && !self.is_worker
     }
 
     /// Reports whether a secret that both have differs. A store's name changes with its content.
@@ -121,6 +149,7 @@ impl ServiceRelease {
             config_hash: Digest::sha256(definition.as_bytes()).hex().to_owned(),
             replicas: replicas.unwrap_or(1),
             is_job: self.is_job(),
+            ..ServiceSummary::default()
         }
     }
 

@@ -1,33 +1,39 @@
 //! A release of a project on a cluster: all of its services change, or all return to the last good one.
 //!
 //! The client plans it ([`planning`]) and opens its transaction in the record. A server then takes
-//! its [`ticket`] and drives it ([`server`], [`target`]). Where none does, the client drives it.
+//! its [`ticket`] and drives it ([`server`], [`site`]). Where none does, the client drives it.
 
 mod domains;
+mod observe;
 mod planning;
+mod revise;
 mod server;
-mod target;
+mod site;
 mod task;
 mod ticket;
-mod verify;
 
 use std::collections::BTreeSet;
 use std::io::Write;
 
 use anyhow::{Context, Result, bail, ensure};
+use isopod_app_service::{self as service, Deployment, VariablePlan};
 use isopod_base::times::Timestamp;
-use isopod_client::api::apps::{self, Operation, Outcome, Release};
+use isopod_client::api::apps::{self, Operation, Outcome, Release, Source, VariableUpdate};
 use isopod_command::output::{stderr, stdout};
+use isopod_compose::Project;
 use isopod_kube_client::{Client, Query};
 use isopod_kube_compose::Application;
 
 use super::history::{History, Services};
 use super::rollout::Options;
-use super::{Interrupted, lock, warn};
+use super::{Interrupted, lock, variables, warn};
+use crate::up::engine::Engine;
+use crate::up::server::Connection;
 pub(super) use domains::check as check_domains;
-use planning::{Candidate, Planner};
+use planning::Planner;
 pub(in crate::up) use server::resume;
 pub(crate) use server::run_releases;
+use site::ClusterSite;
 pub(super) use task::Task;
 use ticket::Ticket;
 
@@ -42,6 +48,8 @@ pub(in crate::up) struct Change {
     /// The images that no registry has, and the node whose engine has them.
     pub(in crate::up) built_images: BTreeSet<String>,
     pub(in crate::up) image_node: Option<String>,
+    /// The project that was converted, and its inputs.
+    pub(in crate::up) origin: Option<(Project, Source)>,
 }
 
 /// The request of a `rollback`.
@@ -52,10 +60,19 @@ pub(in crate::up) struct Rollback<'a> {
     pub(in crate::up) is_dry_run: bool,
 }
 
+/// The request of `env set` or `env unset`.
+pub(in crate::up) struct VariableChange<'a> {
+    pub(in crate::up) update: &'a VariableUpdate,
+    /// The cluster and its machine's engine, which a stand-in for a missing source is converted with.
+    pub(in crate::up) connection: &'a Connection,
+    pub(in crate::up) engine: &'a Engine,
+}
+
 /// A command that makes a release.
 pub(in crate::up) enum Request<'a> {
     Up(&'a Change),
     Rollback(Rollback<'a>),
+    Variables(VariableChange<'a>),
 }
 
 impl Change {
@@ -67,6 +84,7 @@ impl Change {
             removes_orphans: false,
             built_images: BTreeSet::new(),
             image_node: None,
+            origin: None,
         }
     }
 }
@@ -76,6 +94,7 @@ impl Request<'_> {
         match self {
             Self::Up(_) => "up",
             Self::Rollback(_) => "rollback",
+            Self::Variables(_) => "env",
         }
     }
 }
@@ -100,7 +119,7 @@ pub(in crate::up) async fn submit(
             return Ok(Some(id));
         }
 
-        let outcome = target::finish(client, &mut history).await;
+        let outcome = site::finish(client, &mut history).await;
         if has_ticket && !outcome.as_ref().is_err_and(Interrupted::is_cause_of) {
             ticket::discard(client, &id).await;
         }
@@ -130,7 +149,7 @@ pub(in crate::up) async fn deploy(
     options: &Options,
 ) -> Result<()> {
     if let Some((mut history, _)) = begin(client, query, &Request::Up(change), options).await? {
-        target::finish(client, &mut history).await?;
+        site::finish(client, &mut history).await?;
     }
     Ok(())
 }
@@ -151,7 +170,7 @@ pub(in crate::up) async fn cancel(client: &Client, project: &str, query: &Query)
 }
 
 /// Returns the history with a new transaction that is not saved yet, and the ID of its request.
-/// A dry run has neither.
+/// A dry run has neither, and nor has a change of variables that needs no release.
 async fn begin(
     client: &Client,
     query: &Query,
@@ -159,18 +178,61 @@ async fn begin(
     options: &Options,
 ) -> Result<Option<(History, String)>> {
     let mut history = recover(client, query).await?;
-    let planner = Planner::observe(client, &mut history, options).await?;
-    let candidate = match request {
-        Request::Up(change) => Some(planner.up(change).await?),
-        Request::Rollback(rollback) => planner.rollback(rollback).await?,
+    planning::note_completed(client, &mut history).await?;
+    let mut application = history.application.clone();
+    let mut site = ClusterSite::new(client, &mut history, options);
+    let findings = service::assess(&mut site, &mut application).await?;
+    site.history.application.clone_from(&application);
+
+    let proposal = match request {
+        Request::Up(change) => {
+            let mut proposal =
+                Planner::new(client, site.history, options).await?.up(change).await?;
+            proposal.deployments.extend(change.origin.clone().map(|(project, source)| {
+                Deployment {
+                    services: project.services.keys().cloned().collect(),
+                    project,
+                    source: Some(source),
+                }
+            }));
+            Some(proposal)
+        }
+        Request::Rollback(rollback) => {
+            Planner::new(client, site.history, options).await?.rollback(rollback).await?
+        }
+        Request::Variables(change) => {
+            let stand_in = stand_in(change, site.history).await?;
+            match service::plan_variables(&mut site, &application, change.update, stand_in).await? {
+                VariablePlan::Release(proposal) => Some(*proposal),
+                VariablePlan::Stored(note) => writeln!(stderr(), "{note}").map(|()| None)?,
+            }
+        }
     };
-    let Some(Candidate { origin, services, task }) = candidate else { return Ok(None) };
+    let Some(mut proposal) = proposal else { return Ok(None) };
 
     let apps::Request { id, mut author, .. } = apps::request(request.command(), Operation::Lock);
     author.time = Timestamp::now().rfc3339();
-    let release = Release { request_id: id.clone(), author, origin, ..Release::default() };
-    history.begin(release, services, task);
+    proposal.release.request_id.clone_from(&id);
+    proposal.release.author = author;
+    service::begin(&mut site, &mut application, &findings, proposal).await?;
+    history.application = application;
     Ok(Some((history, id)))
+}
+
+/// Returns the client's project as a source, with the running services that it reproduces.
+async fn stand_in(
+    change: &VariableChange<'_>,
+    history: &History,
+) -> Result<Option<(Source, BTreeSet<String>)>> {
+    let VariableChange { update, connection, engine } = change;
+    let source = update.stand_in.as_ref().and_then(|stand_in| stand_in.source.clone());
+    let Some(source) = source.filter(|_| history.application.current.is_some()) else {
+        return Ok(None);
+    };
+
+    let store = variables::Store::new(&connection.client, &source.name, &history.query.namespace);
+    let variables = store.read().await?.effective();
+    revise::reproduce(connection, engine, history, source, variables).await.map(Some)
 }
 
 /// Reads the history, and finishes the transaction of a driver that has died. Its failure is not
@@ -179,7 +241,7 @@ async fn recover(client: &Client, query: &Query) -> Result<History> {
     let mut history = History::read(client, query).await?;
     if history.application.transaction.is_some() {
         writeln!(stderr(), "Finishing the previous release first")?;
-        match target::finish(client, &mut history).await {
+        match site::finish(client, &mut history).await {
             Err(error) if history.application.transaction.is_some() => return Err(error),
             Err(error) => warn(format!("{error:#}")),
             Ok(()) => {}

@@ -16,7 +16,7 @@ use super::super::delete;
 use super::super::manifests::label;
 use super::super::server::{self, Policy};
 use super::history::History;
-use super::{load, lock, of_services, query, warn};
+use super::{Loaded, load, lock, of_services, query, warn};
 
 /// The kinds of a service's objects, in the order of deletion.
 pub(super) const RESOURCES: [Resource; 9] = [
@@ -76,7 +76,7 @@ pub(super) async fn prune(
 }
 
 pub(in crate::up) async fn down(flags: &Parsed) -> Result<()> {
-    let (project, named) = load(flags, true).await?;
+    let Loaded { project, named, .. } = load(flags, true).await?;
     let connection = server::connect(flags, Policy::Running).await?;
     // As in Compose, a name without a file means everything with the project's label.
     let is_by_name =

@@ -6,6 +6,7 @@ use std::io::Write;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
+use isopod_app_service::Guidance;
 use isopod_command::Parsed;
 use isopod_command::output::{align, sanitize, stdout};
 use isopod_compose::Condition;
@@ -41,6 +42,9 @@ const PROXY_SUFFIX: &str = "--proxy";
 #[derive(Clone, Serialize, Deserialize)]
 pub(in crate::up) struct Options {
     pub(in crate::up) timeout: Duration,
+    /// Whether the user has chosen the time-out.
+    #[serde(default)]
+    pub(in crate::up) is_timeout_given: bool,
     pub(super) port_patience: Duration,
     pub(super) restarts_max: i64,
     pub(super) kubectl: Kubectl,
@@ -53,10 +57,21 @@ impl Options {
         let timeout = wait_timeout(flags);
         Self {
             timeout,
+            is_timeout_given: flags.given("wait-timeout"),
             port_patience: if flags.given("wait-timeout") { timeout } else { PORT_PATIENCE },
             restarts_max: RESTARTS_MAX,
             kubectl: Kubectl::from_flags(flags),
             keeps_failed_pods: true,
+        }
+    }
+
+    /// Returns the settings for one service, which the rollout has `waited` for.
+    fn with_patience(&self, service: &str, guidance: &Guidance, waited: Duration) -> Self {
+        let patience = guidance.patience.get(service).copied().unwrap_or_default();
+        Self {
+            port_patience: self.port_patience.max(patience.silent),
+            restarts_max: if waited < patience.crashing { i64::MAX } else { self.restarts_max },
+            ..self.clone()
         }
     }
 
@@ -93,26 +108,31 @@ pub(in crate::up) async fn prepare(
     }
     // A claim's spec cannot change, and a namespace may be somebody else's.
     for object in [namespace].into_iter().chain(application.claims.values()) {
-        let resource = resource_of(object)?;
-        match client.find(&resource, &object.key()).await {
-            Ok(Some(it)) if it.is_terminating() => {
-                bail!("{} is still being deleted; try again when it is gone", label(object))
-            }
-            Ok(Some(_)) => {}
-            Err(error) if error.code() == 403 => {}
-            _ => {
-                let created = client.create(&resource, object).await;
-                created.with_context(|| format!("cannot create {}", label(object)))?;
-                writeln!(stdout(), "{} created", label(object))?;
-            }
-        }
+        create_missing(client, object).await?;
     }
     Ok(())
 }
 
+/// Creates a namespace or a claim, unless it exists or the user may not see it.
+pub(in crate::up) async fn create_missing(client: &Client, object: &Value) -> Result<()> {
+    let resource = resource_of(object)?;
+    match client.find(&resource, &object.key()).await {
+        Ok(Some(it)) if it.is_terminating() => {
+            bail!("{} is still being deleted; try again when it is gone", label(object))
+        }
+        Ok(Some(_)) => Ok(()),
+        Err(error) if error.code() == 403 => Ok(()),
+        _ => {
+            let created = client.create(&resource, object).await;
+            created.with_context(|| format!("cannot create {}", label(object)))?;
+            Ok(writeln!(stdout(), "{} created", label(object))?)
+        }
+    }
+}
+
 /// The progress of a service whose objects are applied.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Stage {
+enum Stage {
     Applied,
     Started,
     Ready,
@@ -142,8 +162,10 @@ pub(super) async fn deploy(
     application: &Application,
     query: &Query,
     options: &Options,
+    guidance: &Guidance,
 ) -> Result<()> {
-    let timeout = options.timeout;
+    let limits = guidance.patience.values().map(|patience| patience.starting);
+    let timeout = limits.fold(options.timeout, Duration::max);
     let mut withheld = BTreeMap::new();
     let (began, mut stages) = (Instant::now(), BTreeMap::<&str, Stage>::new());
     let (mut ready_since, mut finished) = (BTreeMap::new(), BTreeSet::new());
@@ -160,14 +182,30 @@ pub(super) async fn deploy(
                 let is_met = |it: &isopod_compose::Dependency| {
                     stages.get(it.service.as_str()).is_some_and(|stage| stage.meets(it.condition))
                 };
-                if component.dependencies.iter().all(is_met) {
+                if guidance.finished.contains(name) {
+                    stages.insert(name, Stage::Completed);
+                    finished.insert(name);
+                } else if component.dependencies.iter().all(is_met) {
                     withheld.insert(name, apply(client, component, query).await?);
                     stages.insert(name, Stage::Applied);
                 }
                 waiting = waiting.or(Some(component));
                 continue;
             }
-            let stage = observe(client, component, &pods, options).await?;
+            // The verdict comes later. Waiting here would let it hold up the repair of the others.
+            let is_needed =
+                dependents(application, component).any(|it| it.condition != Condition::Started);
+            if guidance.broken.contains(name) && !is_needed {
+                for object in withheld.remove(name).unwrap_or_default() {
+                    apply_object(client, object).await?;
+                }
+                stages.insert(name, Stage::Started);
+                finished.insert(name);
+                continue;
+            }
+
+            let patient = options.with_patience(name, guidance, began.elapsed());
+            let stage = observe(client, component, &pods, &patient).await?;
             if stages.insert(name, stage) != Some(stage) {
                 tracing::debug!(service = name, ?stage, "a service has reached a stage");
             }
@@ -237,7 +275,7 @@ fn goal(application: &Application, component: &Component) -> Condition {
     }
 }
 
-pub(super) fn is_optional(application: &Application, component: &Component) -> bool {
+fn is_optional(application: &Application, component: &Component) -> bool {
     dependents(application, component).map(|dependency| dependency.required).max() == Some(false)
 }
 
@@ -250,7 +288,7 @@ pub(super) fn pod_owner(controller: &Value) -> &Value {
     controller.pointer("/spec/jobTemplate").unwrap_or(controller)
 }
 
-pub(super) fn is_scheduled(component: &Component) -> bool {
+pub(in crate::up) fn is_scheduled(component: &Component) -> bool {
     controller(component)["kind"] == "CronJob"
 }
 
@@ -308,6 +346,27 @@ async fn apply<'a>(
     Ok(withheld)
 }
 
+/// Gives a stopped service its objects, and leaves it stopped. A Job is left out, since it would run.
+pub(super) async fn apply_stopped(client: &Client, component: &Component) -> Result<()> {
+    let new = controller(component);
+    let resource = resource_of(new)?;
+    if resource == Resource::JOBS || client.find(&resource, &new.key()).await?.is_none() {
+        return Ok(());
+    }
+
+    // A DaemonSet is stopped by a node selector, which is another manager's field and so stays.
+    let mut stopped = new.clone();
+    if resource == Resource::DEPLOYMENTS {
+        stopped["spec"]["replicas"] = 0.into();
+    } else if resource == Resource::CRON_JOBS {
+        stopped["spec"]["suspend"] = true.into();
+    }
+    for object in component.objects.iter().filter(|object| *object != new).chain([&stopped]) {
+        apply_object(client, object).await?;
+    }
+    Ok(writeln!(stdout(), "{} applied, and stays stopped", label(new))?)
+}
+
 pub(in crate::up) async fn apply_object(client: &Client, object: &Value) -> Result<()> {
     let path = resource_of(object)?.path(&object.key());
     let path = format!("{path}?fieldManager={MANAGER}&force=true&fieldValidation=Strict");
@@ -322,7 +381,7 @@ pub(super) fn final_exit_code(pod: &Value) -> Option<i64> {
     pod["status"]["containerStatuses"][0]["state"]["terminated"]["exitCode"].as_i64()
 }
 
-pub(super) async fn observe(
+async fn observe(
     client: &Client,
     component: &Component,
     pods: &[Value],
@@ -364,7 +423,7 @@ pub(super) async fn observe(
 }
 
 /// Returns whether a pod was made from a controller's present template.
-fn is_current(pod: &Value, controller: &Value) -> bool {
+pub(super) fn is_current(pod: &Value, controller: &Value) -> bool {
     let template = &controller["spec"]["template"];
     let is_own = match controller["kind"].text() {
         "Job" => pod.controller().is_some_and(|owner| owner["uid"] == controller.uid()),

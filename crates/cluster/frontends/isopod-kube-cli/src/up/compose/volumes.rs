@@ -7,11 +7,7 @@ use isopod_kube_types::core::{PodSpec, Volume};
 use isopod_kube_workload::object_name;
 use serde_json::{Value, json};
 
-use super::rollout;
 use crate::up::lifecycle::{Controller, claim_name, host_path, view};
-
-/// The directory of the checkouts that `up GIT-URL` keeps, each in a directory of its own.
-const CHECKOUTS: &str = "/isopod/git/";
 
 /// A project's claims and controllers.
 pub(in crate::up) struct Deployed {
@@ -85,24 +81,6 @@ impl Deployed {
         Ok(())
     }
 
-    /// Refuses to move a writable bind mount to another checkout, which does not have its data.
-    pub(in crate::up) fn check_checkout_is_kept(&self, application: &Application) -> Result<()> {
-        let new = Vec::from_iter(application.services.iter().map(rollout::controller).map(view));
-        let wanted = Vec::from_iter(new.iter().flat_map(written_host_paths));
-
-        for old in self.typed_controllers().iter().flat_map(written_host_paths) {
-            let Some(relative) = path_in_checkout(old) else { continue };
-            let is_moved = |new: &&&str| **new != old && path_in_checkout(new) == Some(relative);
-            if let Some(new) = wanted.iter().find(is_moved) {
-                bail!(
-                    "the project keeps data in {old}, a checkout for another URL or other flags\n\
-                     Repeat those of the last `up`, or run `down --cluster` and move the data to {new}."
-                );
-            }
-        }
-        Ok(())
-    }
-
     /// Records their volumes' names on claims that lack them.
     pub(in crate::up) async fn record_names(
         &self,
@@ -139,52 +117,11 @@ pub(super) fn shared_storage(one: &Value, other: &Value) -> Option<String> {
     one.written_volumes().filter_map(source).find(|own| others.contains(own)).map(str::to_owned)
 }
 
-/// Returns the host's paths that a controller's pods can write to.
-fn written_host_paths(controller: &Controller) -> impl Iterator<Item = &str> {
-    controller.written_volumes().filter_map(host_path)
-}
-
-fn path_in_checkout(path: &str) -> Option<&str> {
-    let (_, below) = path.split_once(CHECKOUTS)?;
-    below.split_once('/').map(|(_checkout, relative)| relative)
-}
-
 #[cfg(test)]
 mod tests {
-    use isopod_kube_compose::Component;
     use isopod_kube_workload::WORKLOAD_LABEL;
 
     use super::*;
-
-    #[test]
-    fn data_stays_in_its_checkout() {
-        let controller = |path: &str, read_only: bool| {
-            json!({"spec": {"template": {"spec": {
-                "containers": [{"volumeMounts": [{"name": "v", "readOnly": read_only}]}],
-                "volumes": [{"name": "v", "hostPath": {"path": path}}],
-            }}}})
-        };
-
-        for (old, new, read_only, is_refused) in [
-            ("/d/isopod/git/1/tree/db", "/d/isopod/git/2/tree/db", false, true),
-            ("/d/isopod/git/1/tree/db", "/d/isopod/git/2/tree/db", true, false),
-            ("/d/isopod/git/1/tree/db", "/d/isopod/git/1/tree/db", false, false),
-            ("/d/isopod/gitea/1/db", "/d/isopod/gitea/2/db", false, false),
-        ] {
-            let service = Component {
-                name: "db".into(),
-                object_name: "db".into(),
-                objects: vec![controller(new, read_only)],
-                dependencies: Vec::new(),
-            };
-            let application = Application { services: vec![service], ..Application::default() };
-            let deployed =
-                Deployed { claims: Vec::new(), controllers: vec![controller(old, read_only)] };
-
-            let outcome = deployed.check_checkout_is_kept(&application);
-            assert_eq!(outcome.is_err(), is_refused, "{old} to {new}");
-        }
-    }
 
     #[test]
     fn data_in_a_pod_is_not_replaced_by_an_empty_claim() {

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, bail, ensure};
 use isopod_command::Parsed;
 use isopod_compose::{Condition, Dependency};
+use isopod_compose_executor::load_source;
 use isopod_kube_client::{Client, Key, Query, Resource};
 use isopod_kube_compose::Application;
 use isopod_kube_operations::objects;
@@ -136,7 +137,14 @@ pub(super) async fn deploy(client: &Client, plan: &Plan) -> Result<()> {
         change.application.services.push(component);
     }
 
+    if let Some(id) = &plan.source_id
+        && let Some(source) = History::read(client, &plan.query()).await?.source(client, id).await?
+    {
+        change.origin = Some((load_source(&source)?, source));
+    }
+
     let mut options = Options::from_flags(&Parsed::default());
+    options.is_timeout_given = options.timeout.as_secs() != plan.wait_timeout_s;
     options.keeps_failed_pods = false;
     options.timeout = Duration::from_secs(plan.wait_timeout_s);
     release::deploy(client, &plan.query(), &change, &options).await

@@ -20,13 +20,13 @@ use std::io::{IsTerminal, Write};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
-use isopod_client::api::apps::Place;
+use isopod_client::api::apps::{Lookup, Place};
 use isopod_command::output::{align, sanitize, stderr, stdout};
 use isopod_command::{Flag, Operands, Parsed, boolean, text, typed};
-use isopod_compose::Project;
+use isopod_compose_executor::data::{self, Checkout};
 use isopod_kube_client::Client;
 
-use super::compose::{self, lock, warn};
+use super::compose::{self, Loaded, lock, warn};
 use super::engine::Engine;
 use super::server::{self, Policy};
 use super::{block_on, confirm};
@@ -96,13 +96,14 @@ async fn run(flags: &Parsed) -> Result<()> {
         Some("cluster") if !is_about_last => Direction::ToCluster,
         Some("engine") if !is_about_last => Direction::ToEngine,
         Some(url) if !is_about_last && url.starts_with("ssh://") => {
-            return machines::run(flags, &load(flags, false).await?, url).await;
+            return machines::run(flags, &load(flags, false).await?.project, url).await;
         }
         _ => {
             bail!("expected --to cluster, --to engine, --to ssh://USER@HOST, --status or --abandon")
         }
     };
-    let project = load(flags, false).await?;
+    let loaded = load(flags, false).await?;
+    let project = &loaded.project;
 
     let starts = direction == Direction::ToCluster && !flags.on("dry-run");
     let connection =
@@ -118,7 +119,7 @@ async fn run(flags: &Parsed) -> Result<()> {
         Place::Cluster { .. } | Place::Engine => {}
     }
 
-    let planner = Planner::new(flags, &project, &connection, query.clone()).await?;
+    let planner = Planner::new(flags, &loaded, &connection, query.clone()).await?;
     let proposal = planner.propose(direction).await?;
     print_plan(name, &place(&proposal.plan), &proposal.rows)?;
     if flags.on("dry-run") {
@@ -137,10 +138,20 @@ async fn run(flags: &Parsed) -> Result<()> {
     follow(client, name).await
 }
 
-async fn load(flags: &Parsed, is_existing: bool) -> Result<Project> {
-    let (project, named) = compose::load(flags, is_existing).await?;
-    ensure!(named.is_empty(), "a project moves as a whole, so no service can be named");
-    Ok(project)
+async fn load(flags: &Parsed, is_existing: bool) -> Result<Loaded> {
+    let mut loaded = compose::load(flags, is_existing).await?;
+    ensure!(loaded.named.is_empty(), "a project moves as a whole, so no service can be named");
+
+    // The data is where the application has it, whichever checkout asks for the move.
+    if !is_existing && data::has_relative_data(&loaded.project) {
+        let engine = Engine::from_flags(flags)?;
+        if let Lookup::Known(record) = engine.client.apps().find(&loaded.project.name).await? {
+            let recorded = record.inventory.data_paths();
+            loaded.source.data =
+                data::place_data(&mut loaded.project, &recorded, Checkout::Remote)?;
+        }
+    }
+    Ok(loaded)
 }
 
 fn print_plan(project: &str, place: &str, rows: &BTreeSet<String>) -> Result<()> {
@@ -159,7 +170,7 @@ fn ask(flags: &Parsed) -> Result<()> {
 /// Follows a project's latest move, which the machine's engine or its cluster has recorded.
 async fn follow_last(flags: &Parsed) -> Result<()> {
     ensure!(!flags.on("dry-run"), "--dry-run requires --to");
-    let name = load(flags, true).await?.name;
+    let name = load(flags, true).await?.project.name;
     let between_machines = LastMove::find(flags, &name).await;
     if flags.on("abandon") {
         let none = || format!("{name} is not being moved to another machine");

@@ -4,6 +4,7 @@
 //! Every volume that a container or pod mounts is either in the plan, or named as staying behind,
 //! or the move is refused.
 
+mod history;
 mod to_cluster;
 mod to_engine;
 
@@ -11,6 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Context, Result, ensure};
 use isopod_base::times::Timestamp;
+use isopod_client::api::apps::{Application as Record, Lookup, Source};
 use isopod_command::Parsed;
 use isopod_compose::{Condition, Project, ordered};
 use isopod_compose_executor::containers;
@@ -22,8 +24,9 @@ use isopod_kube_types::networking::Ingress;
 use isopod_kube_types::{Kind, Meta, PartialObject};
 
 use super::record::{Direction, EngineData, Plan, RunningService};
+use crate::up::compose::inputs::Inputs;
 use crate::up::compose::volumes::Deployed;
-use crate::up::compose::{self, placement, rollout};
+use crate::up::compose::{self, History, Loaded, data, placement, rollout, variables};
 use crate::up::engine::Engine;
 use crate::up::lifecycle::view;
 use crate::up::server::Connection;
@@ -33,6 +36,9 @@ use crate::up::wait_timeout;
 pub(super) struct Planner<'a> {
     flags: &'a Parsed,
     project: &'a Project,
+    source: &'a Source,
+    /// The engine's record of the project.
+    record: Option<Record>,
     connection: &'a Connection,
     engine: Engine,
     query: Query,
@@ -50,12 +56,14 @@ pub(super) struct Proposal {
     tags: BTreeMap<String, String>,
     /// The objects of a move to the cluster.
     converted: Option<(Target, Application)>,
+    /// The releases before the one that moves there.
+    earlier: Vec<history::EarlierRelease>,
 }
 
 impl<'a> Planner<'a> {
     pub(super) async fn new(
         flags: &'a Parsed,
-        project: &'a Project,
+        Loaded { project, source, .. }: &'a Loaded,
         connection: &'a Connection,
         query: Query,
     ) -> Result<Self> {
@@ -66,12 +74,18 @@ impl<'a> Planner<'a> {
         let node = placement::nodes(&connection.client).await.into_iter().find(is_own);
 
         let engine = Engine::from_flags(flags)?;
+        let record = match engine.client.apps().find(&project.name).await? {
+            Lookup::Known(record) => Some(*record),
+            Lookup::Unknown | Lookup::Unsupported => None,
+        };
         Ok(Self {
             node: node.context("the machine's Node is gone")?,
             deployed: Deployed::read(&connection.client, &query).await?,
             containers: containers(&engine.client, &project.name).await?,
             flags,
             project,
+            source,
+            record,
             connection,
             engine,
             query,
@@ -95,9 +109,15 @@ impl<'a> Planner<'a> {
             services: BTreeMap::new(),
             domains: BTreeSet::new(),
             wait_timeout_s: wait_timeout(self.flags).as_secs(),
+            source_id: None,
         };
-        let mut proposal =
-            Proposal { plan, rows: BTreeSet::new(), tags: BTreeMap::new(), converted: None };
+        let mut proposal = Proposal {
+            plan,
+            rows: BTreeSet::new(),
+            tags: BTreeMap::new(),
+            converted: None,
+            earlier: Vec::new(),
+        };
 
         match direction {
             Direction::ToCluster => self.plan_to_cluster(&mut proposal).await?,
@@ -108,17 +128,20 @@ impl<'a> Planner<'a> {
 
     /// Creates the target's side, and returns the final plan.
     pub(super) async fn prepare(&self, proposal: Proposal) -> Result<Plan> {
-        let Proposal { mut plan, tags, converted, rows: _ } = proposal;
+        let Proposal { mut plan, tags, converted, earlier, rows: _ } = proposal;
         for (name, image) in &tags {
             self.engine.client.images().tag(image, name).await?;
         }
 
         let client = &self.connection.client;
+        let store = variables::Store::new(client, &self.project.name, &self.query.namespace);
+        let peer = variables::Peer::find(self.flags, self.connection)?;
         let Some((target, application)) = converted else {
+            store.synchronize(peer.as_ref()).await?;
             self.create_containers(&mut plan).await?;
             return Ok(plan);
         };
-        let namespace = compose::namespace_object(&target, self.project);
+        let namespace = compose::namespace_object(&self.query.namespace, &self.project.name);
         rollout::prepare(client, &namespace, &application, &self.query).await?;
         // The record names the Secrets and ConfigMaps, which together could not fit into it.
         for object in application.services.iter().flat_map(|component| &component.objects) {
@@ -127,6 +150,22 @@ impl<'a> Planner<'a> {
                 rollout::apply_object(client, object).await?;
             }
         }
+
+        let mut source = self.source.clone();
+        source.stored = store.synchronize(peer.as_ref()).await?.effective();
+        let changed =
+            "the cluster had newer variables for the project, which the engine now has too";
+        ensure!(
+            source.stored == self.source.stored,
+            "{changed}: run `isopod up`, and move it then"
+        );
+        data::record(client, &self.query, self.project, &source.data, &application).await?;
+        self.store_history(earlier).await?;
+
+        Inputs::record(&mut source, &target, &[])?;
+        let id = isopod_base::id::full()[..16].to_owned();
+        let history = History::read(client, &self.query).await?;
+        plan.source_id = history.add_source(client, &id, &source).await?.then_some(id);
         Ok(plan)
     }
 }

@@ -59,6 +59,9 @@ pub(super) struct Plan {
     /// The host and path of each domain.
     pub(super) domains: BTreeSet<(String, String)>,
     pub(super) wait_timeout_s: u64,
+    /// The stored source of `services`, from which a change of variables makes the next release.
+    #[serde(default)]
+    pub(super) source_id: Option<String>,
 }
 
 /// The part of a plan that concerns one engine.

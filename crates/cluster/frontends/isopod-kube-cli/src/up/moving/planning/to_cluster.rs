@@ -124,6 +124,7 @@ impl Planner<'_> {
                 volume.name
             ));
         }
+        self.plan_history(&target, proposal).await?;
         proposal.converted = Some((target, application));
         Ok(())
     }
