@@ -14,6 +14,7 @@ use isopod_yaml::lenient::text;
 use serde_json::Value;
 
 use crate::container::Container;
+use crate::secrets::Secrets;
 use crate::{Entrance, Subject, errors, fronts, state};
 
 const LOG_BYTES_MAX: usize = 1 << 20;
@@ -64,10 +65,14 @@ async fn examine_each(
             continue;
         }
         look_into(client, &mut all[index]).await;
+        let secrets = Secrets::read(client, &all[index]).await;
+        secrets.conceal_in_check(&mut all[index]);
 
         let container = &all[index];
         let diagnosis = container.diagnose(all, Timestamp::now());
-        diagnosis.problems.into_iter().for_each(|problem| report.add(problem));
+        for problem in diagnosis.problems {
+            report.add(secrets.conceal_in_problem(problem));
+        }
         queue.extend(diagnosis.culprits.iter().map(|culprit| culprit.inspect.id.clone()));
         note_coverage(&mut report, container);
     }

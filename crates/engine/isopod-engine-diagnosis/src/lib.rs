@@ -20,6 +20,7 @@ mod errors;
 mod fetch;
 mod fronts;
 mod logins;
+mod secrets;
 mod state;
 mod survey;
 #[cfg(test)]

@@ -49,7 +49,11 @@ fn members<'a>(application: &'a Application, all: &'a [Value]) -> impl Iterator<
     })
 }
 
-fn failed_release(application: &Application) -> Option<Flaw> {
+/// Returns the failure of the last release. One that is still returning reports that itself.
+pub(crate) fn failed_release(application: &Application) -> Option<Flaw> {
+    if application.transaction.is_some() {
+        return None;
+    }
     let last = application.releases.last().filter(|release| release.outcome == Outcome::Failed)?;
     let cause = ellipsis(&last.cause, CAUSE_CHARACTERS_MAX);
     let problem = format!("its release {} failed{}: {cause}", last.number, age(last));

@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::Result;
+use isopod_client::api::apps::Application;
 use isopod_command::Parsed;
 use isopod_yaml::lenient::{items, text};
 use serde_json::json;
@@ -118,6 +119,7 @@ pub(crate) fn report(all: &[Process]) -> Report {
     }
     let survey = survey.and_then(|survey| {
         faults.extend(crate::jobs::missed_on_cluster(&flag)?);
+        faults.extend(failed_releases(&flag)?);
         Ok(survey)
     });
 
@@ -151,6 +153,24 @@ pub(crate) fn report(all: &[Process]) -> Report {
         }
     }
     report
+}
+
+/// Returns a fault for each application whose last release has failed, or whose record is unreadable.
+fn failed_releases(kubeconfig_flag: &str) -> Result<Vec<Fault>> {
+    let answer = ask(&["kube-project", "records", "--cluster", kubeconfig_flag])?;
+    let records: Vec<Result<Application, String>> = serde_json::from_str(&answer)?;
+
+    let fault = |record: Result<Application, String>| {
+        let application = match record {
+            Ok(application) => application,
+            Err(problem) => return Some(Fault::plain(problem)),
+        };
+        let name = &application.name;
+        let flaw = crate::applications::failed_release(&application)?;
+        let line = format!("{name}: {}: isopod releases -p {name}", flaw.cause.problem);
+        Some(Fault::new(format!("{name}: {}", flaw.key), line))
+    };
+    Ok(records.into_iter().filter_map(fault).collect())
 }
 
 /// Returns the flag that an advised command needs if the user's default is another kubeconfig.
