@@ -42,6 +42,8 @@ services:
     init: true
     command: [python3, -m, orders.worker]
     volumes: ["uploads:/srv/uploads"]
+    # It migrates nothing on its volume, so a failed release may stop it at any moment.
+    deploy: {update_config: {failure_action: rollback}}
     depends_on:
       migrate: {condition: service_completed_successfully}
       redis: {condition: service_healthy}

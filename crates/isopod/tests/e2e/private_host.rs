@@ -103,6 +103,16 @@ fn a_release_ends_on_the_new_version_or_the_last_good_one() {
 }
 
 #[test]
+fn a_release_is_judged_against_what_ran_before() {
+    run("verdict");
+}
+
+#[test]
+fn variables_and_data_belong_to_the_server() {
+    run("records");
+}
+
+#[test]
 fn the_debug_log_explains_a_deployment_and_holds_no_secret() {
     run("logs");
 }

@@ -1,0 +1,50 @@
+# shellcheck shell=bash
+# The server has what a change of variables needs, and knows where the data is, whatever becomes of a checkout.
+isopod import rootfs.tar demo
+mkdir -p first/data
+cat >first/compose.yaml <<'YAML'
+name: shop
+x-box: &box {image: demo, init: true, stop_grace_period: 1s}
+services:
+  web:
+    <<: *box
+    command: sh -c 'test $$GREETING != fatal && exec sleep 9999'
+    environment: {GREETING: "${GREETING:-none}", VERSION: "${VERSION}"}
+    healthcheck: {test: [CMD, sh, -c, "test ! -e /tmp/down", "${GREETING:-none}"], interval: 300ms, retries: 1}
+  worker: {<<: *box, command: sleep 9999, environment: [GREETING], restart: always}
+  db: {<<: *box, command: sleep 9999, volumes: ["${DATA:-./data}:/data"]}
+YAML
+web() { isopod exec shop-web-1 printenv VERSION GREETING | xargs; }
+state() { isopod inspect -f '{{.State.Status}}' "shop-$1"; }
+VERSION=1 isopod up --wait first
+isopod exec shop-db-1 sh -c 'echo order >/data/rows'
+
+# Another checkout reaches the same data, and no release exchanges that for an empty directory.
+mkdir second && cp first/compose.yaml second
+VERSION=2 isopod up --wait second
+is order isopod exec shop-db-1 cat /data/rows
+mkdir /var/lib/empty
+VERSION=2 DATA=/var/lib/empty fails 'which is empty' isopod up --wait second
+
+# A change of variables keeps the release that runs, its replicas and its stopped services.
+isopod rollback -p shop --wait 1
+rm first/compose.yaml second/compose.yaml
+isopod compose -p shop scale web=2
+isopod compose -p shop stop worker
+echo hello-secret | isopod env set -p shop GREETING
+is '1 hello-secret' web
+is running state web-2
+[ "$(state worker-1)" != running ]
+
+# A value that breaks the application is not stored.
+if echo fatal | isopod env set -p shop GREETING 2>said; then false; fi
+grep -F 'The change of variables is not stored.' said
+is '1 hello-secret' web
+is 0 eval 'grep -c fatal /var/lib/isopod/apps/shop/variables.json || :'
+
+# A report that quotes the health check has no stored value.
+isopod exec shop-web-1 touch /tmp/down
+await is unhealthy isopod inspect -f '{{.State.Health.Status}}' shop-web-1
+isopod explain shop >said || :
+grep -F '<stored GREETING>' said
+if grep hello-secret said; then false; fi

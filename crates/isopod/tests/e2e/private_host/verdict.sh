@@ -1,0 +1,51 @@
+# shellcheck shell=bash
+# An old fault does not undo a fix, a migration is not cut off, and a return is checked.
+isopod import rootfs.tar demo
+mkdir -p shop/flags && cd shop || exit
+cat >compose.yaml <<'YAML'
+x-box: &box {image: demo, init: true, stop_grace_period: 1s, restart: always}
+services:
+  web:
+    <<: *box
+    command: sh -c 'echo $WEB >/tmp/version; test ! -e /flags/web-$WEB && exec sleep 9999'
+    volumes: ["./flags:/flags:ro"]
+  mailer:
+    <<: *box
+    command: sleep 9999
+    volumes: ["./flags:/flags:ro"]
+    healthcheck: {test: "test ! -e /flags/mailer", interval: 300ms, retries: 1}
+  db:
+    <<: *box
+    command: sh -c 'echo $DB >/tmp/version; exec sleep 9999'
+    volumes: ["db:/db", "./flags:/flags:ro"]
+    healthcheck: {test: "test ! -e /flags/db-$DB", interval: 300ms, retries: 1}
+volumes: {db: {}}
+YAML
+up() { WEB=$1 DB=$2 isopod up --wait "${@:3}"; }
+versions() { for name in web db; do isopod exec "shop-$name-1" cat /tmp/version; done | xargs; }
+health() { isopod inspect -f '{{.State.Health.Status}}' "shop-$1-1"; }
+up 1 1
+
+# A service that was broken gets a warning, unless nothing else is asked.
+touch flags/mailer
+await is unhealthy health mailer
+up 2 1 2>said
+grep -F 'service mailer was failing before this release' said
+is '2 1' versions
+fails 'shop-mailer-1 is unhealthy' up 2 1 --wait-timeout 2
+rm flags/mailer
+await is healthy health mailer
+
+# A database that is slow on its data is left running, and its release counts once it works.
+touch flags/db-2
+fails 'db may have changed the data already' up 2 2 --wait-timeout 3
+is '2 2' versions
+migrating=$(isopod inspect -f '{{.Id}} {{.State.StartedAt}}' shop-db-1)
+rm flags/db-2
+await is healthy health db
+up 2 2
+is "$migrating" isopod inspect -f '{{.Id}} {{.State.StartedAt}}' shop-db-1
+
+# The earlier release no longer starts, and the message says so.
+touch flags/web-2 flags/web-3
+fails 'so has the return' up 3 2
