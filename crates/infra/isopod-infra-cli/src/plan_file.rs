@@ -5,14 +5,16 @@ use std::io::{Read, Write};
 use std::sync::Arc;
 
 use isopod_infra_backend::Encryption;
-use isopod_infra_config::{Config, Loader, Module, ModuleRequest};
+use isopod_infra_config::{Config, Loader, Module, ModuleRequest, Variable};
 use isopod_infra_install::LockFile;
 use isopod_infra_language::{Diagnostic, Result, Source};
 use isopod_infra_model::{Plan, ProviderSource, State};
+use isopod_infra_values::{Type, Value, convert};
 use serde::{Deserialize, Serialize};
 
 use crate::backend_record::Choice;
 use crate::providers::Installed;
+use crate::variables::Inputs;
 use crate::{Outcome, Session, fail};
 
 /// The start of the header, which the version and a newline follow.
@@ -37,6 +39,9 @@ pub(crate) struct PlanFile {
     /// The backend's arguments, for a directory that is not initialised. Earlier releases kept none.
     #[serde(default)]
     pub backend_choice: Option<Choice>,
+    /// The variables that `-var` or `-var-file` has set. Earlier releases did not record them.
+    #[serde(default)]
+    pub explicit_variables: Option<BTreeSet<String>>,
     /// The deferred blocks were planned by a release that did not check what they depend on.
     #[serde(skip)]
     has_unchecked_deferral: bool,
@@ -118,6 +123,7 @@ impl PlanFile {
             workspace: workspace.into(),
             backend: Some(backend.into()),
             backend_choice: None,
+            explicit_variables: None,
             has_unchecked_deferral: false,
             base: (state.lineage.clone(), state.serial),
             providers: versions(lock),
@@ -201,37 +207,50 @@ impl PlanFile {
         Ok(Some(file))
     }
 
-    /// Loads the configuration as it was, and makes the plan's variables those of the session.
-    pub(crate) fn config(&self, session: &mut Session) -> Outcome<Config> {
+    /// Refuses an apply whose variables contradict the plan's.
+    pub(crate) fn check_variables(&self, inputs: &Inputs) -> Outcome<()> {
         let root = Module::parse(".", &Loader::read(self, ".")?)?;
-        for variable in root.variables.values().filter(|variable| !variable.ephemeral) {
-            let Some(planned) =
-                self.plan.options.variables.get(&variable.name).or(variable.default.as_ref())
-            else {
+        for (variable, planned) in self.planned_variables(&root) {
+            // A flag of `plan` has overruled the file, and need not be repeated.
+            let name = &*variable.name;
+            let was_explicit = self.explicit_variables.as_ref().is_none_or(|it| it.contains(name));
+            if was_explicit && inputs.is_from_automatic_file(name) {
                 continue;
-            };
-            let typed = |value: &_| {
-                isopod_infra_values::convert(
-                    value,
-                    variable.ty.as_ref().unwrap_or(&isopod_infra_values::Type::Dynamic),
-                )
-                .ok()
-            };
-            if session.inputs.is_explicit(&variable.name)
-                && session.inputs.value(variable)?.and_then(|given| typed(&given)) != typed(planned)
-            {
+            }
+
+            let typed = |value| convert(value, variable.ty.as_ref().unwrap_or(&Type::Dynamic)).ok();
+            let given = inputs.value(variable)?;
+            if given.as_ref().is_some_and(|given| typed(given) != typed(planned)) {
                 return fail(
                     "Mismatch between input and plan variable value",
                     format!(
-                        "The saved plan has another value for the variable \"{}\". Only ephemeral \
-                         variables can be set when it is applied.",
-                        variable.name
+                        "The saved plan has another value for the variable \"{name}\" than a flag, \
+                         a variable file or TF_VAR_{name} gives now. Only ephemeral variables can \
+                         be set when it is applied."
                     ),
                 );
             }
+        }
+        Ok(())
+    }
+
+    /// Loads the configuration as it was, and makes the plan's variables those of the session.
+    pub(crate) fn config(&self, session: &mut Session) -> Outcome<Config> {
+        let root = Module::parse(".", &Loader::read(self, ".")?)?;
+        for (variable, planned) in self.planned_variables(&root) {
             session.inputs.set(variable.name.clone(), planned.clone());
         }
         session.load(root, self)
+    }
+
+    fn planned_variables<'a>(
+        &'a self,
+        root: &'a Module,
+    ) -> impl Iterator<Item = (&'a Variable, &'a Value)> {
+        root.variables.values().filter(|variable| !variable.ephemeral).filter_map(|variable| {
+            let planned = self.plan.options.variables.get(&variable.name);
+            Some((variable, planned.or(variable.default.as_ref())?))
+        })
     }
 
     /// Gives the plan's objects the providers that its configuration names.

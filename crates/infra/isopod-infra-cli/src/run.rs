@@ -278,6 +278,8 @@ impl Run {
             &self.providers.lock,
         );
         file.backend_choice = Choice::recorded(&session.data_directory)?;
+        file.explicit_variables =
+            Some(session.inputs.explicit().iter().map(ToString::to_string).collect());
         Ok(file.write(path, &session.encryption(&self.config.module, "plan")?)?)
     }
 
@@ -481,6 +483,7 @@ fn apply_saved(mut session: Session, path: &str) -> Outcome {
         );
     };
     session.planned_backend = saved.backend_choice.take();
+    saved.check_variables(&session.inputs)?;
     let config = saved.config(&mut session)?;
     saved.plan.options.variables = session.inputs.resolve(&config.module, &session.ui)?;
 

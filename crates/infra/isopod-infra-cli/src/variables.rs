@@ -67,8 +67,14 @@ impl Inputs {
         Ok(inputs)
     }
 
-    pub(crate) fn is_explicit(&self, name: &str) -> bool {
-        self.explicit.contains(name)
+    /// Returns the names that `-var` or `-var-file` sets.
+    pub(crate) fn explicit(&self) -> &BTreeSet<Name> {
+        &self.explicit
+    }
+
+    /// Tells whether a variable's value is from a file that is read without a flag.
+    pub(crate) fn is_from_automatic_file(&self, name: &str) -> bool {
+        matches!(self.values.get(name), Some(Input::File(_))) && !self.explicit.contains(name)
     }
 
     pub(crate) fn add_automatic_files(&mut self, directory: &str) -> Result<()> {

@@ -8,6 +8,7 @@
 //! | a deferred block has | the round may not update, replace or delete |
 //! | --- | --- |
 //! | stored objects | anything that they depend on, by the configuration or by the state |
+//! | stored objects and `prevent_destroy` | anything, because that guard stops a whole plan |
 //! | a condition that is not known to hold | anything, because a failed condition stops a whole plan |
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
@@ -15,8 +16,9 @@ use std::sync::OnceLock;
 use std::sync::atomic::Ordering::Relaxed;
 
 use isopod_infra_config::{Repetition, ResourceBlock};
-use isopod_infra_language::{Bindings, Diagnostic};
+use isopod_infra_language::{Bindings, Constants, Diagnostic, Scope, evaluate_as};
 use isopod_infra_model::{Action, Address, Change, CheckStatus, Diagnostics, Mode};
+use isopod_infra_values::Type;
 
 use crate::graph::Item;
 use crate::instances::{Instance, expand};
@@ -58,6 +60,12 @@ impl Walk<'_> {
                 let reason = "has objects that depend on it";
                 return Err(self.refusal(node, change, reason).into());
             }
+        }
+
+        if let Some(node) = self.deferred_with_objects().into_iter().find(|it| self.is_guarded(*it))
+        {
+            let reason = "has objects whose prevent_destroy may forbid this";
+            return Err(self.refusal(node, first, reason).into());
         }
 
         match deferred.into_iter().find(|node| self.has_open_condition(*node)) {
@@ -126,6 +134,27 @@ impl Walk<'_> {
         let mut results = checks.get(&node).into_iter().flat_map(BTreeMap::values);
         self.deferred[expansion].load(Relaxed)
             || results.any(|(status, _)| *status != CheckStatus::Pass)
+    }
+
+    /// Tells whether a deferred block has a `prevent_destroy` that is not known to be false.
+    fn is_guarded(&self, node: usize) -> bool {
+        let Item::Resource(block) = self.graph.nodes[node].item else { return false };
+        let Some(guard) = &block.prevent_destroy else { return false };
+        let is_off = |scope: &dyn Scope| {
+            let value = evaluate_as(guard, &Type::Bool, "Invalid value for prevent_destroy", scope);
+            value.is_ok_and(|value| value.as_bool() == Some(false))
+        };
+        if is_off(&Constants) {
+            return false;
+        }
+
+        // Nothing is evaluated in the instances of a module that are not known yet.
+        let module = self.graph.nodes[node].module;
+        self.deferred[self.graph.modules[module].expansion()].load(Relaxed)
+            || !self
+                .instances_of(module)
+                .iter()
+                .all(|instance| is_off(&ModuleScope(self, instance)))
     }
 
     /// Lists the deferred blocks for which the state holds managed objects.

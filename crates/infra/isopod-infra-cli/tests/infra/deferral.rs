@@ -96,6 +96,28 @@ fn conditions_of_deferred_blocks_guard_the_whole_round() {
 }
 
 #[test]
+fn prevent_destroy_of_deferred_objects_guards_the_whole_round() {
+    let database = |count: &str, guard: &str| {
+        format!(
+            "{SERVER}resource \"terraform_data\" \"db\" {{\ncount = {count}\n\
+             lifecycle {{ prevent_destroy = {guard} }}\n}}\n"
+        )
+    };
+    let deferred = |guard| database("terraform_data.a.output", guard) + COUNTED;
+    for guard in ["true", "var.v == 2"] {
+        check_refused(&database("1", guard), &deferred(guard), "prevent_destroy may forbid");
+    }
+
+    // A guard that is off, or that has no object yet, does not stop a round.
+    for (count, guard) in [("1", "false"), ("1", "var.v == 1"), ("0", "true")] {
+        let project = Project::with(&database(count, guard));
+        project.ok("apply -auto-approve");
+        project.write("main.tf", deferred(guard));
+        assert!(project.ok("apply -auto-approve -var v=2").contains("1 destroyed"), "{guard}");
+    }
+}
+
+#[test]
 fn an_incomplete_plan_needs_a_flag_and_never_applies_with_status_0() {
     let project = Project::with(COUNTED);
     project.fails("plan -out=plan", "-allow-deferral");

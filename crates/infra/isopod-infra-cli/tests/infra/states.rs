@@ -192,6 +192,30 @@ fn a_saved_plan_applies_only_to_its_own_state_and_variables() {
     assert_eq!(server.state("/staging"), "");
 }
 
+#[test]
+fn a_saved_plan_is_not_applied_with_other_variables() {
+    let project =
+        Project::with("variable \"n\" {}\nresource \"terraform_data\" \"a\" { input = var.n }\n");
+    let succeeds_with = |value: &str, arguments: &str| {
+        let mut command = project.command(arguments);
+        command.env("TF_VAR_n", value);
+        Project::output(command).code == 0
+    };
+
+    assert!(succeeds_with("1", "plan -out=saved"));
+    assert!(!succeeds_with("2", "apply saved"));
+    assert!(succeeds_with("2", "show saved"));
+    project.write("a.auto.tfvars", "n = \"2\"\n");
+    project.fails("apply saved", "Mismatch between input and plan");
+    project.write("a.auto.tfvars", "");
+    assert!(succeeds_with("1", "apply saved"));
+
+    // A file that a flag has overruled does not count.
+    project.write("a.auto.tfvars", "n = \"2\"\n");
+    project.ok("plan -var n=3 -out=saved");
+    project.ok("apply saved");
+}
+
 /// Earlier releases read only version 1, and apply every change in it.
 #[test]
 fn a_narrowed_plan_is_saved_in_a_version_that_earlier_releases_refuse() {
