@@ -3,6 +3,10 @@
 //! A disk is cut into groups of as many blocks as one block of bits can count. Each has its bits
 //! for blocks and inodes and its inodes; some have a copy of the superblock and of the groups'
 //! descriptors. With `metadata_csum`, the kernel derives the bitmaps of unused groups by itself.
+//!
+//! `resize_inode` reserves blocks behind the descriptors, so that the file system can grow. They
+//! also keep the first inodes and files away from the start of the disk, which other tools overwrite
+//! with partition tables or zeros: all that lies there has a backup or can be rebuilt.
 
 use std::ffi::OsString;
 
@@ -22,7 +26,8 @@ pub(crate) const MKE2FS: Applet = Applet::new(
      Create an ext2 or ext4 file system\n\n\
      \t-t TYPE\text2 (default), or ext4: with all features of -O\n\
      \t-j\tSame as -t ext4\n\
-     \t-O FEATURE,...\t[^]has_journal, [^]extents, [^]dir_index, [^]metadata_csum, [^]64bit\n\
+     \t-O FEATURE,...\t[^]has_journal, [^]extents, [^]dir_index, [^]metadata_csum, [^]64bit,\n\
+     \t\t[^]resize_inode\n\
      \t-b BYTES\tBlock size: 1024, 2048 or 4096\n\
      \t-i BYTES\tBytes per inode\n\
      \t-N COUNT\tNumber of inodes\n\
@@ -42,8 +47,9 @@ pub(crate) const MKFS_EXT4: Applet = MKE2FS.named("mkfs.ext4");
 
 const SPEC: Spec = Spec::new("Fnqvjt:b:i:N:I:m:L:U:cE:O:T:J:f:g:G:M:o:r:S", "");
 
-/// The inode of the root directory, of the journal, and the first that is free.
+/// The inode of the root directory, of the reserved descriptor blocks, of the journal, and the first that is free.
 const ROOT: u64 = 2;
+const RESIZE: u64 = 7;
 const JOURNAL: u64 = 8;
 const LOST_AND_FOUND: u64 = 11;
 
@@ -53,6 +59,8 @@ const LEAST_DATA_BLOCKS: u64 = 50;
 const LEAST_JOURNAL_BLOCKS: u64 = 1024;
 /// The most groups whose descriptors leave room in the first group: 128 TiB with 4 KiB blocks.
 const MAX_GROUPS: u64 = 1 << 20;
+/// The factor by which the reserved descriptor blocks let a file system grow, as with e2fsprogs.
+const GROWTH_FACTOR: u64 = 1024;
 /// `bg_flags`: the bitmaps have not been written, and the inodes have been zeroed.
 const BG_INODE_UNINIT: u64 = 0x1;
 const BG_BLOCK_UNINIT: u64 = 0x2;
@@ -65,6 +73,7 @@ struct FormatOptions {
     /// Files' blocks are found through ranges, not lists. The journal is made so only.
     extents: bool,
     dir_index: bool,
+    resize_inode: bool,
     metadata_csum: bool,
     is_64bit: bool,
     block_bytes: Option<u64>,
@@ -82,6 +91,7 @@ fn mke2fs(cx: &mut Context<'_>) -> Result<Status> {
         journal: is_ext4,
         extents: is_ext4,
         dir_index: true,
+        resize_inode: true,
         metadata_csum: is_ext4,
         is_64bit: is_ext4,
         block_bytes: None,
@@ -174,6 +184,7 @@ impl FormatOptions {
                 "metadata_csum" | "^metadata_csum" => {
                     self.metadata_csum = feature == "metadata_csum"
                 }
+                "resize_inode" | "^resize_inode" => self.resize_inode = feature == "resize_inode",
                 "64bit" => (self.is_64bit, self.extents) = (true, true),
                 "^64bit" => self.is_64bit = false,
                 "" | "none" | "filetype" | "sparse_super" | "large_file" | "ext_attr" => {}
@@ -214,6 +225,8 @@ struct Layout {
     inode_bytes: u64,
     descriptor_bytes: u64,
     journal_blocks: u64,
+    /// The blocks behind each copy of the descriptors that are kept for further groups.
+    reserved_gdt_blocks: u64,
 }
 
 impl Layout {
@@ -251,7 +264,11 @@ impl Layout {
             inode_bytes: requested.inode_bytes,
             descriptor_bytes: if requested.is_64bit { 64 } else { 32 },
             journal_blocks: 0,
+            reserved_gdt_blocks: 0,
         };
+        if requested.resize_inode {
+            layout.reserved_gdt_blocks = layout.gdt_blocks_for_growth();
+        }
         // A last group that could hold next to nothing is left off.
         let last = layout.groups - 1;
         if last > 0 && layout.length(last) < layout.overhead(last) + LEAST_DATA_BLOCKS {
@@ -272,9 +289,21 @@ impl Layout {
             layout.journal_blocks /= 2;
         }
         if layout.used(0) >= layout.length(0) {
+            layout.reserved_gdt_blocks = 0;
+        }
+        if layout.used(0) >= layout.length(0) {
             return Err(target.too_small());
         }
         Ok(layout)
+    }
+
+    /// Returns the descriptor blocks to reserve. The resize inode lists them in one block, by 32-bit
+    /// numbers.
+    fn gdt_blocks_for_growth(&self) -> u64 {
+        let most_blocks = (self.blocks * GROWTH_FACTOR).min(u32::MAX.into());
+        let most_groups = (most_blocks - self.first_block).div_ceil(self.group_blocks);
+        let needed = (most_groups * self.descriptor_bytes).div_ceil(self.block_bytes);
+        needed.saturating_sub(self.descriptor_blocks()).min(self.block_bytes / 4)
     }
 
     /// `lost+found` has room from the start: who repairs a full disk cannot make any.
@@ -300,7 +329,7 @@ impl Layout {
 
     /// Blocks of a group before its bits.
     fn copies(&self, group: u64) -> u64 {
-        if has_copy(group) { 1 + self.descriptor_blocks() } else { 0 }
+        if has_copy(group) { 1 + self.descriptor_blocks() + self.reserved_gdt_blocks } else { 0 }
     }
 
     /// Blocks of a group before its data.
@@ -310,8 +339,11 @@ impl Layout {
 
     /// Blocks of a group that are in use.
     fn used(&self, group: u64) -> u64 {
-        let data = if group == 0 { 1 + self.lost_blocks() + self.journal_blocks } else { 0 };
-        self.overhead(group) + data
+        if group != 0 {
+            return self.overhead(group);
+        }
+        let resize_blocks = u64::from(self.reserved_gdt_blocks > 0);
+        self.overhead(0) + 1 + self.lost_blocks() + self.journal_blocks + resize_blocks
     }
 
     fn put(&self, cx: &mut Context<'_>, requested: &FormatOptions) -> Result<()> {
@@ -358,7 +390,9 @@ impl Layout {
         }
         let data = self.start(0) + self.overhead(0);
         self.write_directories(target, requested, data)?;
-        let journal = self.write_journal(target, requested, data + 1 + self.lost_blocks())?;
+        let journal_start = data + 1 + self.lost_blocks();
+        let journal = self.write_journal(target, requested, journal_start)?;
+        self.write_resize_inode(target, requested, journal_start + self.journal_blocks)?;
 
         let mut superblock = self.superblock(requested, free_blocks);
         superblock.put(268, &journal);
@@ -558,6 +592,45 @@ impl Layout {
         Ok(copy)
     }
 
+    /// Writes the file that owns the reserved descriptor blocks. Its doubly indirect block, `index`,
+    /// lists those of the first group, and each of them lists its copies in the other groups.
+    fn write_resize_inode(
+        &self,
+        target: &Target<'_>,
+        requested: &FormatOptions,
+        index: u64,
+    ) -> Result<()> {
+        if self.reserved_gdt_blocks == 0 {
+            return Ok(());
+        }
+        let block = self.block_bytes;
+        let numbers_per_block = block / 4;
+        let backups: Vec<u64> = (1..self.groups).filter(|&group| has_copy(group)).collect();
+
+        let mut reserved = Record::new(block as usize);
+        let first = self.descriptor_blocks();
+        for position in first..first + self.reserved_gdt_blocks {
+            let number = self.start(0) + 1 + position;
+            reserved.u32((position % numbers_per_block * 4) as usize, number);
+
+            let mut copies = Record::new(block as usize);
+            for (slot, group) in backups.iter().enumerate() {
+                copies.u32(slot * 4, number + group * self.group_blocks);
+            }
+            target.write(number * block, &copies.0)?;
+        }
+        target.write(index * block, &reserved.0)?;
+
+        // The file reaches to the end of what a doubly indirect block can map, and has no extents.
+        let size = (12 + numbers_per_block + numbers_per_block.pow(2)) * block;
+        let owned_blocks = 1 + self.reserved_gdt_blocks * (1 + backups.len() as u64);
+        let mut inode = self.inode(requested, 0o100_600, 1, 0, 0);
+        inode.put(40, &[0; 60]);
+        inode.u32s(&[(4, size), (108, size >> 32), (28, owned_blocks * block / 512)]);
+        inode.u32s(&[(32, 0), (92, index)]);
+        self.write_inode(target, requested, RESIZE, inode)
+    }
+
     fn superblock(&self, requested: &FormatOptions, free_blocks: u64) -> Record {
         let mut superblock = Record::new(1024);
         let inodes = self.inodes_per_group * self.groups;
@@ -567,7 +640,10 @@ impl Layout {
         let flag = |is_set: bool, bits: u64| if is_set { bits } else { 0 };
         // Always: ext_attr; filetype; sparse_super and large_file. With extents come huge_file,
         // dir_nlink and extra_isize.
-        let compatible = 0x8 | flag(self.journal_blocks > 0, 0x4) | flag(requested.dir_index, 0x20);
+        let compatible = 0x8
+            | flag(self.journal_blocks > 0, 0x4)
+            | flag(self.reserved_gdt_blocks > 0, 0x10)
+            | flag(requested.dir_index, 0x20);
         let incompatible = 0x2 | flag(requested.extents, 0x40) | flag(requested.is_64bit, 0x80);
         let read_only = 0x3 | flag(requested.extents, 0x68) | flag(requested.metadata_csum, 0x400);
         superblock.u32s(&[
@@ -596,6 +672,7 @@ impl Layout {
             // Names are hashed as signed bytes on every architecture.
             (352, 1),
         ]);
+        superblock.u16(206, self.reserved_gdt_blocks);
         superblock.u16(254, flag(requested.is_64bit, self.descriptor_bytes));
         // The type of the checksums: 1 is CRC-32C.
         superblock.put(373, &[requested.metadata_csum.into()]);

@@ -20,6 +20,13 @@ $ echo '@reboot touch /home/anna/out' >/var/spool/cron/crontabs/anna; chown 1000
 % machine
 ~ busybox: says nothing
 
+# without root it runs the jobs of its own user, and names the files that it leaves out
+$ mkdir /run/tabs; echo '@reboot id -un >/home/anna/out' >/run/tabs/anna; chown 1000 /run/tabs/anna; echo '@reboot true' >/run/tabs/root; su anna -c 'crond -f -d 8 -c /run/tabs & for i in $(seq 1000); do [ -s /home/anna/out ] && break; /bin/sleep 0.01; done; kill $!' 2>log; cat /home/anna/out; grep ignoring log
+anna
+crond: ignoring file 'root' (crond runs as another user)
+% machine
+~ busybox: cannot set the groups
+
 # output goes to whom it should
 $ printf '#!/bin/sh\ncat >/run/mail\n' >/run/sendmail; chmod +x /run/sendmail; printf 'MAILTO=anna@box\n@reboot echo hello; echo oops >&2\n' | crontab -; PATH=/run:$PATH crond; while [ ! -s /run/mail ]; do /bin/sleep 0.01; done; cat /run/mail
 To: anna@box

@@ -68,3 +68,18 @@ $ truncate -s 40M i; mkfs.ext4 -q i; echo kept >f; /sbin/debugfs -w -R 'write f 
 0
 kept
 ~ busybox: not in this build
+
+# neither inodes nor files lie in the first 128 KiB, which other tools overwrite
+% e2fsck debugfs
+$ echo kept >f; for s in 100M:1024:8193 600M:4096:32768 4G:4096:32768; do set -- $(echo $s | tr : ' '); rm -f i; truncate -s $1 i; mkfs.ext4 -q i; printf 'mkdir d\ncd d\nwrite f f\n' | /sbin/debugfs -w -f - i >/dev/null 2>&1; dd if=/dev/zero of=i bs=128k count=1 conv=notrunc 2>/dev/null; /sbin/e2fsck -fy -B $2 -b $3 i >/dev/null 2>&1; /sbin/debugfs -R 'cat d/f' i 2>/dev/null; done
+kept
+kept
+kept
+~ busybox: not in this build
+
+# the blocks that are reserved for growth can be left out
+% e2fsck dumpe2fs
+$ truncate -s 40M i; for o in resize_inode ^resize_inode; do mkfs.ext4 -q -F -O $o i; /sbin/e2fsck -fn i >/dev/null 2>&1; echo $? $(/sbin/dumpe2fs -h i 2>/dev/null | grep -c '^Reserved GDT blocks'); done
+0 1
+0 0
+~ busybox: not in this build

@@ -137,9 +137,7 @@ impl Daemon {
         self.say(cx, 8, &format!("crond (isobox {version}) started, log level {level}"));
         let _pid = PidFile::of_service("crond");
         self.read_all(cx);
-        // The file is gone after a start of the machine, where /var/run is recreated.
-        let first = std::fs::File::create_new("/var/run/crond.reboot").is_ok();
-        if first {
+        if is_first_start() {
             self.start_due(cx, None);
         }
         let mut last = time::now().0;
@@ -204,14 +202,26 @@ impl Daemon {
     /// Reads one user's jobs in place of those that are known.
     fn read(&mut self, cx: &mut Context<'_>, name: &str) {
         self.tabs.retain(|tab| tab.user != name);
-        if name.contains(['/', '.']) || !users::users().iter().any(|user| user.name == name) {
+        let Some(user) = find(name).ok().filter(|_| !name.contains(['/', '.'])) else {
             return self.say(cx, 7, &format!("ignoring file '{name}' (no such user)"));
-        }
+        };
         let Ok(file) = File::open(self.directory.join(name)) else { return };
         let Ok(status) = file.metadata() else { return };
-        if status.uid() != 0 || !status.is_file() {
-            return self.say(cx, 8, &format!("ignoring file '{name}' (not owned by root)"));
+
+        // Without root's rights, the daemon runs its own user's jobs, from a file of that user or root.
+        let own_uid = rustix::process::geteuid().as_raw();
+        if own_uid != 0 && user.uid != own_uid {
+            return self.say(
+                cx,
+                8,
+                &format!("ignoring file '{name}' (crond runs as another user)"),
+            );
         }
+        if ![0, own_uid].contains(&status.uid()) || !status.is_file() {
+            let owner = if own_uid == 0 { "root" } else { name };
+            return self.say(cx, 8, &format!("ignoring file '{name}' (not owned by {owner})"));
+        }
+
         let mut bytes = Vec::new();
         if let Err(error) = file.take(LARGEST).read_to_end(&mut bytes) {
             return self.say(cx, 8, &format!("can't read '{name}': {}", errno_text(&error)));
@@ -274,6 +284,17 @@ impl Daemon {
     }
 }
 
+/// Tells whether the `@reboot` jobs are due. The mark is gone after a start of the machine, where
+/// `/var/run` is recreated. A daemon that may not write there runs them at each of its starts.
+fn is_first_start() -> bool {
+    let own_uid = rustix::process::geteuid();
+    let suffix = if own_uid.is_root() { String::new() } else { format!(".{}", own_uid.as_raw()) };
+    match File::create_new(format!("/var/run/crond.reboot{suffix}")) {
+        Ok(_) => true,
+        Err(error) => error.kind() != std::io::ErrorKind::AlreadyExists,
+    }
+}
+
 fn start(cx: &mut Context<'_>, name: &str, job: &Job) -> Result<Running> {
     let user = find(name)?;
     let shell = job.variable("SHELL").unwrap_or("/bin/sh").to_owned();
@@ -318,7 +339,11 @@ fn find(name: &str) -> Result<User> {
 
 /// Becomes the user, at home.
 fn settle(cx: &mut Context<'_>, user: &User) -> Result<()> {
-    identity::become_user(user)?;
+    // Only root may set its groups, and any other daemon is that user already.
+    let own_uid = rustix::process::geteuid();
+    if own_uid.is_root() || own_uid.as_raw() != user.uid {
+        identity::become_user(user)?;
+    }
     if let Err(errno) = rustix::process::chdir(user.home.as_str()) {
         cx.warn(&Error::doing("can't change directory to", &user.home, errno));
         rustix::process::chdir("/").map_err(|errno| Error::path("/", errno))?;
