@@ -106,19 +106,37 @@ fn host() -> Option<Report> {
         Ok(slots) => slots,
         Err(error) => return Some(Report::new("host", State::Unknown, error.to_string())),
     };
+    Some(host_report(slots))
+}
+
+/// Reports the output of `isopod host status`, whose running slot carries the host's problems.
+fn host_report(slots: Value) -> Report {
     let describe =
         |slot: &Value| format!("release {} ({})", text(&slot["version"]), text(&slot["state"]));
     let (running, others): (Vec<_>, Vec<_>) =
         items(&slots).iter().partition(|it| it["running"] == true);
     let summary = running.first().map(|slot| describe(slot)).unwrap_or_default();
     let with_state = |state: &'static str| others.iter().filter(move |it| it["state"] == state);
-    let problems =
+    let problems = running.first().map_or(&[][..], |slot| items(&slot["problems"]));
+    let (faults, notes): (Vec<_>, Vec<_>) =
+        problems.iter().partition(|it| it["severity"] == "fault");
+    let line = |problem: &Value| text(&problem["message"]).replace("\n  ", ". ");
+
+    let rejected =
         with_state("rejected").map(|it| Fault::plain(format!("{} failed its trial", describe(it))));
-    let mut report = Report::running("host", summary, problems.collect(), slots.clone());
+    let faults = faults.into_iter().map(|it| Fault::new(text(&it["key"]), line(it)));
+    let mut report =
+        Report::running("host", summary, faults.chain(rejected).collect(), slots.clone());
+
+    report.is_partial = notes.iter().any(|it| it["severity"] == "unchecked");
+    if report.is_partial && report.state == State::Running {
+        report.state = State::Unknown;
+    }
+    report.notes.extend(notes.into_iter().map(line));
     report
         .notes
         .extend(with_state("staged").map(|it| format!("{} runs after a reboot", describe(it))));
-    Some(report)
+    report
 }
 
 fn devbox() -> Report {
@@ -139,5 +157,29 @@ fn devbox() -> Report {
     Report {
         notes,
         ..Report::running("devbox", count(machines.len(), "machine"), Vec::new(), machines.into())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_problems_of_the_host_decide_its_state() {
+        for (severities, state, alerts) in [
+            (&[][..], State::Running, 0),
+            (&["note"], State::Running, 0),
+            (&["unchecked"], State::Unknown, 0),
+            (&["note", "fault", "unchecked"], State::Degraded, 1),
+        ] {
+            let problem = |severity| json!({"key": "a", "severity": severity, "message": "b"});
+            let problems = Vec::from_iter(severities.iter().map(problem));
+            let slot =
+                json!({"version": "1", "state": "good", "running": true, "problems": problems});
+
+            let report = host_report(json!([slot]));
+            assert_eq!((report.state, report.faults.len()), (state, alerts), "{severities:?}");
+            assert_eq!(report.notes.len(), severities.len());
+        }
     }
 }

@@ -12,15 +12,20 @@ use isopod_init_config::{Request, State};
 
 use crate::baseline::Baseline;
 use crate::host::{DISK_FLAGS, Host, ROOT_FLAGS};
+use crate::image::BACKUP_UNIT;
 use crate::mirror::Mirror;
 use crate::settings::{SETTINGS, Settings};
 use crate::updates::{Accept, KNOWN_FAILURES, stage};
-use crate::{Action, access};
+use crate::{Action, access, cluster_step};
 
 /// Every program in this directory must succeed for a release to be healthy.
 const HEALTH_CHECKS: &str = "/etc/isopod/health.d";
 /// The console's login restarts after each session, and fails on a machine without a console.
-const CONSOLE_UNIT: &str = "console-getty.service";
+pub(crate) const CONSOLE_UNIT: &str = "console-getty.service";
+/// Says why automatic updates keep failing, or is empty.
+pub(crate) const UPDATE_FAILURE: &str = "/run/isopod/host/update-failure";
+/// The failures in a row that are reported. A registry may be down for a moment.
+const REPORTED_FAILURES: u32 = 3;
 const HEALTH_INTERVAL: Duration = Duration::from_secs(1);
 /// The longest pause between attempts to reboot or to free the reboot slot.
 const RETRY_INTERVAL: Duration = Duration::from_secs(30);
@@ -50,6 +55,7 @@ fn run(host: &Host) -> Result<()> {
     }
     let mut is_steady = false;
     let mut last_check = None::<Instant>;
+    let mut failures = 0;
     loop {
         keep_esp_mounted(host);
         succeeds(access::refresh(host));
@@ -58,11 +64,17 @@ fn run(host: &Host) -> Result<()> {
         let lock =
             settings.fleet_lock.as_ref().map(|url| FleetLock::new(url, &settings.group, id.trim()));
         is_steady = is_steady || succeeds(lock.as_ref().map_or(Ok(()), |lock| Ok(lock.release()?)));
+
+        // `isopod cluster upgrade` reboots into its release after it has drained the node.
+        let is_cluster_upgrade = cluster_step::staged_image(host)?.is_some();
         if let Some(image) = &settings.image
+            && !is_cluster_upgrade
             && last_check.is_none_or(|time| time.elapsed() >= settings.interval)
         {
             last_check = Some(Instant::now());
-            succeeds(stage(host, image, Accept::Newer).map(drop));
+            succeeds(poll(host, image, &mut failures));
+        } else if settings.image.is_none() && std::mem::take(&mut failures) > 0 {
+            succeeds(report_update_failure(host, ""));
         }
         let staged = host.slots()?.passive().filter(|entry| entry.tries_left > Some(0)).cloned();
         let is_staged = staged.is_some();
@@ -73,7 +85,12 @@ fn run(host: &Host) -> Result<()> {
         let now = Timestamp::now().seconds();
         let is_open = settings.windows.is_empty()
             || settings.windows.iter().any(|window| window.contains(now));
-        if is_staged && is_open && settings.reboot && settings.image.is_some() {
+        if is_staged
+            && is_open
+            && settings.reboot
+            && settings.image.is_some()
+            && !is_cluster_upgrade
+        {
             if succeeds(lock.map_or(Ok(()), |lock| Ok(lock.acquire()?))) {
                 return reboot(host);
             }
@@ -82,6 +99,25 @@ fn run(host: &Host) -> Result<()> {
         }
         sleep(settings.interval.clamp(HEALTH_INTERVAL, RETRY_INTERVAL));
     }
+}
+
+/// Stages a newer release, and counts the failures in a row.
+fn poll(host: &Host, image: &str, failures: &mut u32) -> Result<()> {
+    let Err(error) = stage(host, image, Accept::Newer) else {
+        *failures = 0;
+        return report_update_failure(host, "");
+    };
+
+    *failures += 1;
+    if *failures >= REPORTED_FAILURES {
+        let message = format!("the last {failures} updates from {image} have failed: {error:#}");
+        report_update_failure(host, &message)?;
+    }
+    Err(error)
+}
+
+fn report_update_failure(host: &Host, message: &str) -> Result<()> {
+    Ok(host.root.write(UPDATE_FAILURE, message.as_bytes(), 0o644)?)
 }
 
 fn keep_esp_mounted(host: &Host) {
@@ -133,7 +169,9 @@ pub(crate) fn is_settled(state: State) -> bool {
 fn check_health(host: &Host, baseline: &mut Baseline, deadline: Instant) -> Result<u32> {
     let known = host.root.read(KNOWN_FAILURES)?;
     let mut units = host.init()?.status()?;
-    units.retain(|unit| unit.name != CONSOLE_UNIT && !known.lines().any(|name| name == unit.name));
+    // A backup that was missed begins at the boot. It may run for long, and fail for remote reasons.
+    let exempt = || known.lines().chain([CONSOLE_UNIT, BACKUP_UNIT]);
+    units.retain(|unit| exempt().all(|name| name != unit.name));
     for unit in &units {
         ensure!(is_settled(unit.state), "{} is {}", unit.name, unit.state.as_str());
     }

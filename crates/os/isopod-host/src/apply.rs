@@ -33,7 +33,7 @@ pub(crate) static APPLY: Action = Action {
     names: &["apply"],
     usage: "[OPTIONS] FILE",
     summary: "Apply a changed configuration to this host",
-    examples: &[("Go back", "isopod host apply /var/lib/isopod-host/previous.ign")],
+    examples: &[("apply /var/lib/isopod-host/previous.ign", "Go back")],
     flags: &[FILE_FLAGS, ROOT_FLAGS, &[boolean("no-restart", ' ', "Leave changed units running")]],
     operands: Operands::Exactly(1),
     run: |(), flags| apply(&flags),

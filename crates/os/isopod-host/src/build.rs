@@ -39,12 +39,12 @@ pub(crate) static BUILD: Action = Action {
     details: "A PACKAGE is a .deb file, or a name that this machine's apt downloads. The default packages are\napparmor, bash, cryptsetup-bin, curl, dosfstools, mdadm, tzdata and xfsprogs.\n\n--image takes an image's name, an archive from isopod save, or a directory with a compose\nfile or a Dockerfile. Only a directory needs the engine.",
     examples: &[
         (
+            "build --version 1.0 --kernel linux-image-cloud-amd64 --iso host.iso host.yml release",
             "Build a release and its installer",
-            "isopod host build --version 1.0 --kernel linux-image-cloud-amd64 --iso host.iso host.yml release",
         ),
         (
+            "build --version 1.1 --image ./shop --box host.box host.yml release",
             "Add an application's images, and write a box for isopod devbox",
-            "isopod host build --version 1.1 --image ./shop --box host.box host.yml release",
         ),
     ],
     flags: &[&[

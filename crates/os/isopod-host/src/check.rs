@@ -10,7 +10,7 @@ pub(crate) static VALIDATE: Action = Action {
     names: &["validate"],
     usage: "[OPTIONS] FILE",
     summary: "Check an Ignition or Butane configuration",
-    examples: &[("Check a file that embeds local files", "isopod host validate -d . host.bu")],
+    examples: &[("validate -d . host.bu", "Check a file that embeds local files")],
     flags: &[
         FILE_FLAGS,
         &[

@@ -1,4 +1,7 @@
-//! `cluster-step`: this host's part in `isopod cluster upgrade`, which drains the node first.
+//! `cluster-step`: this host's part in `isopod cluster upgrade`.
+//!
+//! The upgrade has every host `stage` the release. Then it drains one node after the other, and has
+//! it `apply` the release.
 
 use anyhow::{Result, bail};
 use isopod_command::{Operands, Parsed};
@@ -6,13 +9,17 @@ use isopod_init_config::Request;
 use isopod_update::Slots;
 use serde_json::json;
 
+use crate::baseline::Baseline;
 use crate::host::{DISK_FLAGS, ESP, Host, ROOT_FLAGS};
 use crate::updates::{Accept, source_path, stage};
 use crate::{Action, say};
 
+/// The reference of the release that `stage` has written, or empty.
+const STAGED_IMAGE: &str = "/run/isopod/host/cluster-staged";
+
 pub(crate) static CLUSTER_STEP: Action = Action {
     names: &["cluster-step"],
-    usage: "[OPTIONS] status | apply IMAGE | rollback",
+    usage: "[OPTIONS] status | stage IMAGE | unstage | apply IMAGE | rollback",
     summary: "Report, update or roll back, and reboot (isopod cluster upgrade runs this)",
     flags: &[ROOT_FLAGS, DISK_FLAGS],
     operands: Operands::Between(1, 2),
@@ -25,9 +32,11 @@ fn run(flags: &Parsed) -> Result<()> {
     let words: Vec<_> = flags.operands.iter().map(String::as_str).collect();
     let reboots = match words[..] {
         ["status"] => return status(&host),
-        ["apply", image] => stage(&host, image, Accept::Rejected)?.is_some(),
+        ["stage", image] => return prepare(&host, image),
+        ["unstage"] => return unstage(&host),
+        ["apply", image] => apply(&host, image)?,
         ["rollback"] => host.slots()?.roll_back().map(|_| true)?,
-        _ => bail!("expected status, apply IMAGE or rollback"),
+        _ => bail!("expected status, stage IMAGE, unstage, apply IMAGE or rollback"),
     };
     if reboots {
         host.init()?.send(&Request::Reboot)?;
@@ -35,6 +44,48 @@ fn run(flags: &Parsed) -> Result<()> {
     }
     // The caller would otherwise wait for a reboot.
     say("unchanged")
+}
+
+/// Returns the reference of the release that waits for this node's drain.
+pub(crate) fn staged_image(host: &Host) -> Result<Option<String>> {
+    Ok(Some(host.root.read(STAGED_IMAGE)?).filter(|image| !image.is_empty()))
+}
+
+fn set_staged_image(host: &Host, image: &str) -> Result<()> {
+    Ok(host.root.write(STAGED_IMAGE, image.as_bytes(), 0o644)?)
+}
+
+fn prepare(host: &Host, image: &str) -> Result<()> {
+    // The mark comes first, so that the agent never takes the release for one of its own.
+    set_staged_image(host, image)?;
+    let staged = stage(host, image, Accept::Rejected);
+    if !matches!(staged, Ok(Some(_))) {
+        set_staged_image(host, "")?;
+    }
+    say(if staged?.is_some() { "staged" } else { "unchanged" })
+}
+
+/// Undoes `stage`. A release that a user has staged stays.
+fn unstage(host: &Host) -> Result<()> {
+    if staged_image(host)?.is_some() {
+        host.change_slots(Slots::discard_staged)?;
+        set_staged_image(host, "")?;
+    }
+    Ok(())
+}
+
+/// Makes a release the next to boot, and returns whether it is another than the running one.
+fn apply(host: &Host, image: &str) -> Result<bool> {
+    // The registry is not asked again: it may have run on this node, and a tag may have moved.
+    if staged_image(host)?.is_some_and(|staged| staged == image) {
+        let slots = host.slots()?;
+        let next = slots.next();
+        if let Some(release) = next.root_hash().filter(|_| next.slot != slots.running().slot) {
+            Baseline::record(host, release)?;
+            return Ok(true);
+        }
+    }
+    Ok(stage(host, image, Accept::Rejected)?.is_some())
 }
 
 fn status(host: &Host) -> Result<()> {

@@ -35,8 +35,15 @@ pub(crate) const VAR_LINKS: [(&str, &str); 7] = [
     ("usr/local", "usrlocal"),
 ];
 
+/// Expands to a unit of the Debian package, so that isopod runs alike however it is installed.
+macro_rules! packaged {
+    ($name:literal) => {
+        include_str!(concat!("../../../../packaging/systemd/system/", $name))
+    };
+}
+
 /// The image's own systemd units, which a configuration can mask or change with drop-ins.
-pub(crate) const SYSTEMD_UNITS: [(&str, &str); 14] = [
+pub(crate) const SYSTEMD_UNITS: [(&str, &str); 16] = [
     ("docker.service", include_str!("units/docker.service")),
     ("console-getty.service", include_str!("units/console-getty.service")),
     (
@@ -47,8 +54,16 @@ pub(crate) const SYSTEMD_UNITS: [(&str, &str); 14] = [
     ("getty@.service", include_str!("units/getty@.service")),
     ("serial-getty@.service", include_str!("units/serial-getty@.service")),
     ("systemd-vconsole-setup.service", include_str!("units/systemd-vconsole-setup.service")),
-    ("isopod-server.service", include_str!("units/isopod-server.service")),
-    ("isopod-agent.service", include_str!("units/isopod-agent.service")),
+    (
+        "isopod-server.service",
+        concat!(packaged!("isopod-server.service"), include_str!("units/isopod-server.conf")),
+    ),
+    (
+        "isopod-agent.service",
+        concat!(packaged!("isopod-agent.service"), include_str!("units/isopod-agent.conf")),
+    ),
+    (BACKUP_UNIT, packaged!("isopod-backup.service")),
+    ("isopod-backup.timer", packaged!("isopod-backup.timer")),
     ("isopod-disks.service", include_str!("units/isopod-disks.service")),
     ("isopod-journal.service", include_str!("units/isopod-journal.service")),
     ("isopod-power-button.service", include_str!("units/isopod-power-button.service")),
@@ -56,6 +71,8 @@ pub(crate) const SYSTEMD_UNITS: [(&str, &str); 14] = [
     (crate::timesync::UNIT, include_str!("units/systemd-timesyncd.service")),
     ("systemd-tmpfiles-setup.service", include_str!("units/systemd-tmpfiles-setup.service")),
 ];
+
+pub(crate) const BACKUP_UNIT: &str = "isopod-backup.service";
 
 const CLUSTER_HEALTH: &str = include_str!("units/cluster-health.sh");
 
@@ -214,4 +231,33 @@ fn add(root: &mut Tree, path: &str, node: Node) -> Result<()> {
         root.insert(path, node)?;
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use isopod_init_config::ENGINE_UNIT;
+    use isopod_systemd::{Entry, UnitDirectory, translate_extended};
+
+    use super::*;
+
+    #[test]
+    fn init_honours_all_of_the_packages_units() -> Result<()> {
+        let mut directory = UnitDirectory::default();
+        let own = SYSTEMD_UNITS.map(|(name, text)| (name.to_owned(), Entry::File(text.into())));
+        directory.entries.extend(own);
+
+        let (units, notes) = translate_extended(&directory);
+        assert_eq!(notes, []);
+
+        let packaged = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../packaging/systemd/system");
+        for file in std::fs::read_dir(packaged)? {
+            let name = file?.file_name().display().to_string();
+            let name = isopod_systemd::canonical_name(&name);
+            let unit = units.iter().find(|unit| unit.name == name).context(name.to_owned())?;
+            if name.ends_with(".service") && name != ENGINE_UNIT {
+                assert!(unit.after.iter().any(|other| other == ENGINE_UNIT), "{name}");
+            }
+        }
+        Ok(())
+    }
 }

@@ -27,7 +27,7 @@ pub(crate) static JOURNALCTL: Action = Action {
     usage: "[OPTIONS]",
     summary: "Show the units' logs (the host's journalctl runs this)",
     details: "Times are in UTC: 2025-01-31, \"2025-01-31 08:00\", today, yesterday, or \"2 hours ago\".",
-    examples: &[("Show last night's backup", "journalctl -u backup --since yesterday")],
+    examples: &[("journalctl -u backup --since yesterday", "Show last night's backup")],
     flags: &[
         ROOT_FLAGS,
         &[

@@ -54,6 +54,7 @@ mod timer;
 mod timesync;
 mod tmpfiles;
 mod trust;
+mod unit_files;
 mod updates;
 mod vagrant_box;
 mod volumes;
@@ -166,4 +167,27 @@ fn say(line: impl std::fmt::Display) -> anyhow::Result<()> {
 /// Writes a warning to standard error.
 fn warn(message: impl std::fmt::Display) {
     writeln!(std::io::stderr(), "Warning: {message}").ok();
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_example_is_a_valid_line_of_its_command() {
+        let program = Program {
+            commands: COMMANDS.iter().map(|command| command.spec()).collect(),
+            ..Program::new("isopod host", "")
+        };
+        for (own, command) in COMMANDS.iter().enumerate() {
+            for (line, _) in command.examples {
+                let words = Vec::from_iter(line.split(' ').map(String::from));
+                let request = program.select(&words);
+                assert!(
+                    matches!(request, Ok(Request::Command { index, .. }) if index == own),
+                    "{line}"
+                );
+            }
+        }
+    }
 }

@@ -36,7 +36,7 @@ pub(crate) static MIRROR: Action = Action {
     usage: "[OPTIONS] DISK",
     summary: "Add a disk to a mirror that has lost one",
     details: "The disk may be new, or one that the host has run without. It gets a copy of the remaining disk.",
-    examples: &[("Replace a failed disk", "isopod host mirror /dev/sdb")],
+    examples: &[("mirror /dev/sdb", "Replace a failed disk")],
     flags: &[ROOT_FLAGS, &[boolean("wipe", ' ', "Erase a disk that holds data")]],
     operands: Operands::Exactly(1),
     run: |(), flags| add(&Host::new(&flags), Path::new(&flags.operands[0]), flags.on("wipe")),

@@ -23,7 +23,7 @@ pub(crate) static NMCLI: Action = Action {
     usage: "[OPTIONS] -- [-t] [-f FIELDS | -g FIELDS] connection [VERB [ARGUMENT]...]",
     summary: "List and change network connections (the host's nmcli runs this)",
     details: "The verbs are show, add, modify, delete, up and reload. A change takes effect with up, or at\nthe next boot.",
-    examples: &[("Set the name servers", "nmcli connection modify uplink ipv4.dns 192.0.2.53")],
+    examples: &[("nmcli connection modify uplink ipv4.dns 192.0.2.53", "Set the name servers")],
     flags: &[ROOT_FLAGS],
     operands: Operands::AtLeast(0),
     operand_ends_flags: true,

@@ -48,7 +48,7 @@ pub(crate) static PODMAN: Action = Action {
     usage: "[OPTIONS] -- COMMAND [ARGUMENT]...",
     summary: "Run a podman command on the engine (the host's podman runs this)",
     details: "It runs docker, and adds: secret create, exists, ls and rm; container, image, network and volume\nexists; create --ignore; run --secret, --replace, --tz and --ulimit=host; --retry and\n--retry-delay for run and pull; update --cgroup-conf=FILE=VALUE; and wait --condition=running or healthy.",
-    examples: &[("Store a secret", "printf %s \"$PASSWORD\" | podman secret create db -")],
+    examples: &[("podman secret create db password.txt", "Store a secret")],
     flags: &[ROOT_FLAGS],
     operands: Operands::AtLeast(0),
     operand_ends_flags: true,

@@ -17,8 +17,8 @@ pub(crate) static REBUILD: Action = Action {
     summary: "Rebuild a release with Debian's newest kernel and packages, and publish it",
     details: "It keeps the flags of the last build, and prints the versions that change. If none does, it builds\nnothing. With IMAGE it signs the release and pushes it there.",
     examples: &[(
+        "rebuild --key signing.key release registry.example.com/os:stable",
         "Patch all hosts that poll an image",
-        "isopod host rebuild --key signing.key release registry.example.com/os:stable",
     )],
     flags: &[&[
         text("version", ' ', "New version (default: the last number plus one)"),

@@ -41,8 +41,8 @@ pub(crate) static INSTALL: Action = Action {
     summary: "Install a release on a disk or an image file",
     details: "Two disks become a mirror.",
     examples: &[
-        ("Install and provision", "isopod host install --from release -i host.bu /dev/vda"),
-        ("Install a mirror from the installer", "isopod host install /dev/sda /dev/sdb"),
+        ("install --from release -i host.bu /dev/vda", "Install and provision"),
+        ("install /dev/sda /dev/sdb", "Install a mirror from the installer"),
     ],
     flags: &[
         FILE_FLAGS,

@@ -20,7 +20,7 @@ pub(crate) static REPAIR: Action = Action {
     usage: "[OPTIONS]",
     summary: "Repair a damaged data partition, or free the reserve of a full one",
     details: "A partition that is not mounted is checked with e2fsck, which may drop damaged files or move\nthem to lost+found. If the data matters, copy the partition first.",
-    examples: &[("Repair a host's disk from the installer", "isopod host repair --disk /dev/vda")],
+    examples: &[("repair --disk /dev/vda", "Repair a host's disk from the installer")],
     flags: &[ROOT_FLAGS, DISK_FLAGS],
     operands: Operands::None,
     run: |(), flags| repair(&Host::with_disk(&flags)),

@@ -6,12 +6,15 @@ use std::os::unix::net::UnixStream;
 use anyhow::{Context, Result, bail, ensure};
 use isopod_command::{Operands, Parsed, boolean};
 use isopod_init_config::{CONTROL_SOCKET, Request, State, UnitStatus};
+use isopod_systemd::canonical_name;
 
 use crate::host::{Host, ROOT_FLAGS};
-use crate::{Action, Exit, journalctl, rescue, say};
+use crate::{Action, Exit, journalctl, rescue, say, unit_files};
 
 /// Ignition's file, so that `apply` shows and undoes what `enable` and `disable` have changed.
 const PRESETS: &str = "/etc/systemd/system-preset/20-ignition.preset";
+/// The unit of a cluster's server, and its settings.
+const SERVER: (&str, &str) = ("isopod-server.service", "/etc/isopod/server.yaml");
 const SUFFIXES: [&str; 7] =
     [".device", ".mount", ".service", ".socket", ".swap", ".target", ".timer"];
 /// The exit statuses of the LSB for a unit that does not run, and for one that is unknown.
@@ -23,16 +26,17 @@ pub(crate) static SYSTEMCTL: Action = Action {
     names: &["systemctl"],
     usage: "[OPTIONS] [VERB [UNIT]...]",
     summary: "Control units as with systemctl (the host's systemctl runs this)",
-    details: "The verbs are start, stop, restart, try-restart, reload-or-restart, status, is-active, is-failed,\nis-enabled, enable, disable, list-units, daemon-reload, reboot and poweroff.",
-    examples: &[("Start a new unit, now and at each boot", "systemctl enable --now web")],
+    details: "The verbs are start, stop, restart, try-restart, reload-or-restart, status, is-active, is-failed,\nis-enabled, enable, disable, cat, edit, list-units, list-timers, daemon-reload, reboot and poweroff.",
+    examples: &[("systemctl enable --now web", "Start a new unit, now and at each boot")],
     flags: &[
         ROOT_FLAGS,
         &[
             boolean("now", ' ', "With enable and disable: also start or stop the unit"),
             boolean("no-block", ' ', "Do not wait for the unit"),
+            boolean("stdin", ' ', "With edit: read the drop-in from standard input"),
             boolean("failed", ' ', "List only failed units"),
             boolean("quiet", 'q', "Print no state"),
-            boolean("all", 'a', "List all units, which is the default"),
+            boolean("all", 'a', "Also list inactive timers"),
             boolean("full", 'l', "Cut no lines, which is the default"),
             boolean("no-pager", ' ', "Use no pager, which is the default"),
         ],
@@ -49,15 +53,22 @@ fn run(host: &Host, flags: &Parsed) -> Result<()> {
     let send = |request: fn(String) -> Request| {
         names.iter().try_for_each(|name| send(host, &request(name.clone()), flags.on("no-block")))
     };
+    let start = |request| {
+        send(request)?;
+        if flags.on("no-block") { Ok(()) } else { warn_of_skipped(host, &names) }
+    };
 
     match (verb, names.is_empty()) {
         ("list-units" | "status", true) => list(host, flags.on("failed")),
+        ("list-timers", _) => unit_files::list_timers(host, &names, flags.on("all")),
+        ("cat", false) => unit_files::cat(host, &names),
+        ("edit", false) if names.len() == 1 => edit(host, &names[0], flags),
         ("daemon-reload", true) => reload(host),
         ("reboot", true) => Ok(host.init()?.send(&Request::Reboot).map(drop)?),
         ("poweroff" | "halt", true) => Ok(host.init()?.send(&Request::Poweroff).map(drop)?),
-        ("start", false) => send(Request::Start),
+        ("start", false) => start(Request::Start),
         ("stop", false) => send(Request::Stop),
-        ("restart" | "reload-or-restart", false) => send(Request::Restart),
+        ("restart" | "reload-or-restart", false) => start(Request::Restart),
         ("try-restart", false) => try_restart(host, &names, flags.on("no-block")),
         ("status", false) => status(host, &names),
         ("is-active" | "is-failed" | "is-enabled", false) => {
@@ -65,11 +76,14 @@ fn run(host: &Host, flags: &Parsed) -> Result<()> {
         }
         ("enable" | "disable", false) => {
             set_preset(host, verb, &names)?;
+            if verb == "enable" {
+                create_missing_settings(host, &names)?;
+            }
             if !flags.on("now") {
                 return Ok(());
             }
             reload(host)?;
-            send(if verb == "enable" { Request::Start } else { Request::Stop })
+            if verb == "enable" { start(Request::Start) } else { send(Request::Stop) }
         }
         ("reload", _) => bail!("ExecReload= is not supported: use restart"),
         _ => bail!("{verb} is not supported, or has the wrong operands: see systemctl --help"),
@@ -80,10 +94,44 @@ fn run(host: &Host, flags: &Parsed) -> Result<()> {
 pub(crate) fn unit_name(host: &Host, name: &str) -> String {
     let has_own_log = host.path(&format!("/var/log/{name}.log")).is_ok_and(|path| path.exists());
     let is_own = has_own_log && (name == "network" || name.starts_with("host-"));
-    if is_own || SUFFIXES.iter().any(|suffix| name.ends_with(suffix)) {
-        return name.into();
+    let is_complete = is_own || SUFFIXES.iter().any(|suffix| name.ends_with(suffix));
+    let name = if is_complete { name.into() } else { format!("{name}.service") };
+
+    // A configuration may have a unit of its own by the name of an alias.
+    let file = host.path(&format!("/etc/systemd/system/{name}"));
+    if file.is_ok_and(|file| file.exists()) { name } else { canonical_name(&name).into() }
+}
+
+/// A start succeeds although a condition of the unit does not hold, as under systemd.
+fn warn_of_skipped(host: &Host, names: &[String]) -> Result<()> {
+    for UnitStatus { name, state, message, .. } in host.init()?.status()? {
+        if state == State::Skipped && names.contains(&name) {
+            crate::warn(format_args!("{name} was not started: {}", message.unwrap_or_default()));
+        }
     }
-    format!("{name}.service")
+    Ok(())
+}
+
+/// The server's unit runs only on a host with a settings file. An empty one gives the defaults, with
+/// which an enabled server runs on other systems.
+fn create_missing_settings(host: &Host, names: &[String]) -> Result<()> {
+    let (unit, settings) = SERVER;
+    if names.iter().any(|name| name == unit) && !host.path(settings)?.exists() {
+        host.root.write(settings, b"", 0o600)?;
+    }
+    Ok(())
+}
+
+fn edit(host: &Host, name: &String, flags: &Parsed) -> Result<()> {
+    ensure!(!flags.on("full"), "edit --full is not supported: edit without it writes a drop-in");
+    unit_files::edit(host, name, flags.on("stdin"))?;
+    reload(host)?;
+
+    // A timer's process has its times from its start.
+    if name.ends_with(".timer") {
+        try_restart(host, std::slice::from_ref(name), false)?;
+    }
+    Ok(())
 }
 
 fn send(host: &Host, request: &Request, is_async: bool) -> Result<()> {

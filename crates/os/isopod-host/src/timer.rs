@@ -29,11 +29,7 @@ pub(crate) static TIMER: Action = Action {
 };
 
 fn run(host: &Host, name: &str, assignments: &[String]) -> Result<()> {
-    let mut timer = Timer::default();
-    for assignment in assignments {
-        let (key, value) = assignment.split_once('=').context("expected KEY=VALUE")?;
-        ensure!(timer.assign(key, value).map_err(|why| anyhow!(why))?, "{key}= is not supported");
-    }
+    let timer = parse(assignments)?;
     let unit = timer.unit.clone().context("Unit= is missing")?;
     let zone = local_zone(host)?;
     let stamp = format!("{STAMPS}/{name}");
@@ -42,11 +38,9 @@ fn run(host: &Host, name: &str, assignments: &[String]) -> Result<()> {
     watch.observed.timer_start_ms = uptime_ms();
     let mut since = Timestamp::now().seconds();
     if timer.persistent {
-        match host.path(&stamp)?.metadata().and_then(|found| found.modified()) {
-            Ok(time) => {
-                since = time.duration_since(SystemTime::UNIX_EPOCH)?.as_secs().try_into()?
-            }
-            Err(_) => host.root.write(&stamp, b"", 0o644)?,
+        match stamp_time(host, name)? {
+            Some(time) => since = time,
+            None => host.root.write(&stamp, b"", 0o644)?,
         }
     }
 
@@ -88,6 +82,23 @@ fn run(host: &Host, name: &str, assignments: &[String]) -> Result<()> {
     }
 }
 
+/// Reads the `KEY=VALUE` operands.
+pub(crate) fn parse<'a>(assignments: impl IntoIterator<Item = &'a String>) -> Result<Timer> {
+    let mut timer = Timer::default();
+    for assignment in assignments {
+        let (key, value) = assignment.split_once('=').context("expected KEY=VALUE")?;
+        ensure!(timer.assign(key, value).map_err(|why| anyhow!(why))?, "{key}= is not supported");
+    }
+    Ok(timer)
+}
+
+/// Returns the Unix time at which a persistent timer last elapsed, or else first started.
+pub(crate) fn stamp_time(host: &Host, name: &str) -> Result<Option<i64>> {
+    let stamp = host.path(&format!("{STAMPS}/{name}"))?;
+    let Ok(time) = stamp.metadata().and_then(|found| found.modified()) else { return Ok(None) };
+    Ok(Some(time.duration_since(SystemTime::UNIX_EPOCH)?.as_secs().try_into()?))
+}
+
 /// The runs of a timer's unit.
 #[derive(Default)]
 struct Watch {
@@ -116,7 +127,7 @@ impl Watch {
 }
 
 /// Returns the name of the zone that `/etc/localtime` links to.
-fn local_zone(host: &Host) -> Result<String> {
+pub(crate) fn local_zone(host: &Host) -> Result<String> {
     let target = std::fs::read_link(host.root.join("/etc/localtime")?).unwrap_or_default();
     let target = target.display().to_string();
     Ok(target.split_once("zoneinfo/").map_or("UTC", |(_, zone)| zone).to_owned())

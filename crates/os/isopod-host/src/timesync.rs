@@ -25,7 +25,7 @@ pub(crate) static TIMESYNC: Action = Action {
     names: &["timesync"],
     usage: "[OPTIONS]",
     summary: "Keep the clock synchronized by NTP (init runs this)",
-    examples: &[("Show how far the clock is off", "isopod host timesync --query")],
+    examples: &[("timesync --query", "Show how far the clock is off")],
     flags: &[
         ROOT_FLAGS,
         &[boolean("query", ' ', "Print each server's offset, and leave the clock alone")],

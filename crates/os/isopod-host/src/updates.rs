@@ -32,7 +32,7 @@ pub(crate) enum Accept {
 pub(crate) static STATUS: Action = Action {
     names: &["status"],
     usage: "[OPTIONS]",
-    summary: "Show the releases in both slots, and problems with disks and the clock",
+    summary: "Show the releases in both slots, and problems with disks, units and updates",
     flags: &[ROOT_FLAGS, &[text("output", 'o', "Output format: json").named("FORMAT")]],
     operands: Operands::None,
     run: |(), flags| status(&flags),
@@ -43,7 +43,7 @@ pub(crate) static UPDATE: Action = Action {
     names: &["update"],
     usage: "[OPTIONS] [IMAGE]",
     summary: "Write a signed release to the other slot",
-    examples: &[("Update and reboot", "isopod host update -r registry.example.com/os:stable")],
+    examples: &[("update -r registry.example.com/os:stable", "Update and reboot")],
     flags: &[
         ROOT_FLAGS,
         DISK_FLAGS,
@@ -71,7 +71,8 @@ pub(crate) static ROLLBACK: Action = Action {
 
 fn status(flags: &Parsed) -> Result<()> {
     let host = Host::new(flags);
-    problems::find(&host)?.iter().for_each(warn);
+    let problems = problems::find(&host)?;
+    problems.iter().for_each(|problem| warn(&problem.message));
 
     let slots = isopod_update::Slots::read(&host.path(crate::host::ESP)?, &host.cmdline()?)?;
     let mut rows = Vec::new();
@@ -90,6 +91,8 @@ fn status(flags: &Parsed) -> Result<()> {
         table += &format!("{slot:?}\t{version}\t{state}\t{}\t{}\n", word(running), word(next));
         rows.push(json!({"slot": slot, "version": version, "state": state, "running": running, "next": next, "cmdline": entry.options}));
     }
+    // The first row is the running slot's.
+    rows[0]["problems"] = json!(problems);
     say(if wants_json(flags)? {
         format!("{:#}", json!(rows))
     } else {

@@ -25,8 +25,9 @@ end
 /// Adds the box to the outputs. `ignition` in its metadata makes devbox pass a configuration.
 pub(crate) fn write(release: &Directory, path: &Path, outputs: &mut Outputs) -> Result<()> {
     let description = release.release();
-    // Each of the two slots takes twice the release.
-    let size_gib = DATA_GIB + (4 * description.files_size()).div_ceil(1 << 30);
+    // Each of the two slots takes twice the release, or a tenth of the disk.
+    let slots_gib = (4 * description.files_size()).div_ceil(1 << 30).max(DATA_GIB / 4);
+    let size_gib = DATA_GIB + slots_gib;
     let disk = tempfile::NamedTempFile::new()?;
     disk.as_file().set_len(size_gib << 30)?;
     isopod_update::install(disk.path(), release, None, true)?;

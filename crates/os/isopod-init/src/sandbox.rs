@@ -45,8 +45,11 @@ pub(crate) fn set_attributes(process: &Process) -> Result<()> {
         rustix::process::setpriority_process(None, *nice).context("cannot set the priority")?;
     }
     if let Some(score) = oom_score_adjust {
-        fs::write("/proc/self/oom_score_adj", score.to_string())
-            .context("cannot adjust the OOM score")?;
+        match fs::write("/proc/self/oom_score_adj", score.to_string()) {
+            // Like systemd, this runs the unit in a container that may not lower the score.
+            Err(error) if error.kind() == std::io::ErrorKind::PermissionDenied => {}
+            written => written.context("cannot adjust the OOM score")?,
+        }
     }
     limits.iter().try_for_each(|limit| {
         set_limit(limit).with_context(|| format!("cannot set RLIMIT_{}", limit.resource))

@@ -10,7 +10,7 @@ use isopod_init_config::{ENGINE_UNIT, Kind, NETWORK_UNIT, Unit};
 use crate::Note;
 use crate::devices;
 use crate::directory::{Entry, UnitDirectory};
-use crate::names::{Specifiers, suffix};
+use crate::names::{Specifiers, canonical_name, suffix};
 use crate::settings::Settings;
 
 /// The most units that are translated. A template can name new instances of itself without end.
@@ -37,6 +37,7 @@ const BOOT_TARGETS: &[&str] = &[
     "sockets",
     "swap",
     "sysinit",
+    "time-set",
     "time-sync",
     "timers",
 ];
@@ -275,11 +276,11 @@ fn resolve_names(directory: &UnitDirectory, units: &mut Units) {
         | "systemd-networkd.service"
         | "systemd-networkd-wait-online.service"
         | "NetworkManager-wait-online.service" => Some(NETWORK_UNIT.into()),
-        "docker.socket" | "containerd.service" | "podman.socket" => Some("docker.service".into()),
+        "docker.socket" | "containerd.service" | "podman.socket" => Some(ENGINE_UNIT.into()),
         // Their work is done before any unit starts.
         _ if is_boot_target(name) || name.starts_with("systemd-") => None,
         _ if suffix(name) == "device" && !known.contains(name) => None,
-        _ => Some(name.clone()),
+        _ => Some(canonical_name(name).into()),
     };
 
     for (name, Settings { unit, notes, default_dependencies, activates, .. }) in units {

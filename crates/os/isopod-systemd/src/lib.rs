@@ -38,6 +38,8 @@ pub use dependencies::translate_extended;
 pub use directory::{Entry, UnitDirectory};
 #[doc(hidden)]
 pub use manager::Manager;
+#[doc(hidden)]
+pub use names::canonical_name;
 pub use names::{escape_path, split_instance};
 #[doc(hidden)]
 pub use network::{read_keyfile, read_network, read_networkd};

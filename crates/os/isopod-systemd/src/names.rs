@@ -1,6 +1,13 @@
 //! Unit names: templates, path escaping and specifiers, systemd.unit(5).
 
+use isopod_init_config::ENGINE_UNIT;
+
 use crate::error::ValueError;
+
+/// Returns the name that a unit of isopod's Debian package has on the host OS.
+pub fn canonical_name(name: &str) -> &str {
+    if matches!(name, "isopod.service" | "isopod.socket") { ENGINE_UNIT } else { name }
+}
 
 /// Splits `getty@tty1.service` into `getty@.service` and `tty1`.
 pub fn split_instance(name: &str) -> Option<(String, &str)> {

@@ -284,6 +284,8 @@ impl Settings {
             // Init does none of these to a terminal.
             "TTYReset" | "TTYVHangup" | "TTYVTDisallocate" => return Ok(!boolean(value)?),
             "StartLimitInterval" => return Ok(value == "0"),
+            // Init limits no unit's tasks.
+            "TasksMax" => return Ok(value == "infinity"),
             _ => return process_key(&mut unit.extensions.process, key, value),
         }
         Ok(true)

@@ -25,6 +25,9 @@ pub const INSTALLED_CONFIG: &str = "isopod/config.ign";
 const ESP_LABEL: &str = "ISOPOD-ESP";
 const MIN_ESP_BYTES: u64 = 128 * MIB;
 const MIN_ROOT_BYTES: u64 = 256 * MIB;
+/// Each slot takes this fraction of the disk, up to [`MAX_SHARE_BYTES`].
+const SLOTS_PER_DISK: u64 = 10;
+const MAX_SHARE_BYTES: u64 = 2048 * MIB;
 const MIN_DATA_BYTES: u64 = 64 * MIB;
 
 /// Installs a release. A disk that holds data is refused unless `wipe` is set.
@@ -55,9 +58,12 @@ fn install_on(
     let bios_loader = source.bios_loader()?;
     bios_loader.as_deref().map(bios::check_loader).transpose()?;
     let data_id = uuid::mixed(uuid::random());
+    // The disks of a mirror get the same slots.
+    let smallest_bytes = targets.iter().map(|target| target.bytes).min().unwrap_or_default();
+    let root_bytes = slot_bytes(source.release().root.size, smallest_bytes);
     let mut tables = Vec::new();
     for target in targets {
-        let mut table = lay_out(source, target.bytes, bios_loader.is_some())?;
+        let mut table = lay_out(source, target.bytes, root_bytes, bios_loader.is_some())?;
         let data = &mut table.parts[DATA_PARTITION - 1];
         data.guid = uuid::mixed(data_type.0.to_be_bytes());
         data.id = data_id;
@@ -189,12 +195,18 @@ fn contents(file: &File, disk: &Path) -> std::io::Result<Option<String>> {
     Ok(head[..length].iter().any(|&byte| byte != 0).then(|| "data of an unknown kind".into()))
 }
 
-/// Returns the table. Slots leave room for releases of twice the size.
-fn lay_out(source: &Directory, disk_bytes: u64, with_bios: bool) -> Result<Table> {
+/// Returns the size of a slot's root. Only a new installation can change it, so it leaves room for
+/// releases of twice the size, and for much larger ones if the disk can spare that.
+fn slot_bytes(release_bytes: u64, disk_bytes: u64) -> u64 {
+    let share = (disk_bytes / SLOTS_PER_DISK).min(MAX_SHARE_BYTES);
+    release_bytes.saturating_mul(2).max(share).clamp(MIN_ROOT_BYTES, 1 << 40)
+}
+
+/// Returns the table.
+fn lay_out(source: &Directory, disk_bytes: u64, root_bytes: u64, with_bios: bool) -> Result<Table> {
     let release = source.release();
     let [root_id, verity_id] =
         release.partition_ids().ok_or_else(|| refuse("invalid root hash"))?;
-    let root_bytes = release.root.size.saturating_mul(2).clamp(MIN_ROOT_BYTES, 1 << 40);
     // GRUB needs a second copy of each kernel.
     let kernel_copies = if with_bios { 8 } else { 4 };
     let esp_bytes = release.kernel.size.saturating_mul(kernel_copies).clamp(MIN_ESP_BYTES, 1 << 30);

@@ -157,6 +157,15 @@ impl Slots {
         Ok(self.next())
     }
 
+    /// Deletes the entry of a release that waits for its trial, so that it does not count as rejected.
+    #[doc(hidden)]
+    pub fn discard_staged(&mut self) -> Result<()> {
+        match self.passive() {
+            Some(&Entry { tries_left: Some(1..), slot, .. }) => self.remove_entries(slot, ""),
+            _ => Ok(()),
+        }
+    }
+
     /// Changes the kernel command line of both slots, and keeps their order.
     pub fn change_arguments(&mut self, arguments: &KernelArguments) -> Result<()> {
         let entries = [Slot::A, Slot::B].map(|slot| self.entry(slot).cloned());

@@ -168,10 +168,11 @@ const HOST_OS_MARK: &str = "/usr/lib/isopod/binary-digest";
 pub(super) fn systemd(is_root: bool) -> Finding {
     const CHECK: &str = "systemd";
     let stay_down = "so containers stay down after a reboot";
-    if Path::new("/run/isopod/units/docker.service.json").exists() {
+    let manager = isopod_client::ServiceManager::detect();
+    if manager == Some(isopod_client::ServiceManager::HostOs) {
         return Finding::ok(CHECK, "not needed: isopod's init starts the engine at boot");
     }
-    if !Path::new("/run/systemd/system").is_dir() {
+    if manager.is_none() {
         let advice = "have the init system run `isopod engine` at boot";
         return Finding::warning(
             CHECK,

@@ -51,8 +51,7 @@ for block in $(seq 0 15); do
     ! grep formatting log
     isopod host repair $host >/dev/null 2>&1
     [ "$(blkid -p -s UUID -o value $data)" = "$uuid" ] || echo "block $block loses the file system"
-    # Block 4 holds the inodes of the root directory and of this file, which have no backup.
-    [ $block = 4 ] || debugfs -R 'cat /rows' $data 2>/dev/null | grep -q precious || echo "block $block loses the rows"
+    debugfs -R 'cat /rows' $data 2>/dev/null | grep -q precious || echo "block $block loses the rows"
 done
 echo checked
 "#;

@@ -8,6 +8,7 @@ mod long;
 mod metadata;
 mod mirror;
 mod nmcli;
+mod package;
 mod provisioning;
 mod quadlet;
 mod rebuild;

@@ -60,6 +60,23 @@ on 'systemctl enable --now db; echo $?; systemctl start sshd systemd-timesyncd; 
     check("a_missing_disk_holds_back_the_engine_and_status_says_why", config, script, expected)
 }
 
+#[test]
+fn the_units_of_the_package_work_as_in_the_guides() -> Result<()> {
+    let script = r#"
+printf '[Timer]\nOnCalendar=\nOnCalendar=2099-01-02 04:00\n' >kept/later
+on 'systemctl enable --now isopod-backup.timer; systemctl is-active isopod-backup.timer; systemctl list-timers | grep -c "03:00.*isopod-backup.service"
+    EDITOR="cp /kept/later" systemctl edit isopod-backup.timer; systemctl list-timers | grep -o 2099-01-02
+    echo nonsense | systemctl edit --stdin isopod-backup.timer 2>&1 | grep -o "is unchanged"; systemctl cat isopod-backup.timer | grep -c ^OnCalendar
+    systemctl is-enabled isopod; systemctl start isopod-server 2>&1 | grep -o "was not started"
+    systemctl start isopod-backup 2>/dev/null; isopod host status 2>&1 | grep -o -e "isopod-backup.service failed"
+    mkdir -p /etc/isopod/server.yaml.d; echo "no-such-setting: 1" >/etc/isopod/server.yaml.d/a.yaml; systemctl start isopod-server
+    until journalctl -u isopod-server | grep -q no-such-setting; do sleep 0.1; done; echo started'
+"#;
+    let expected = "active\n1\n2099-01-02\nis unchanged\n3\nenabled\nwas not started\n\
+        isopod-backup.service failed\nstarted\n";
+    check("the_units_of_the_package_work_as_in_the_guides", "", script, expected)
+}
+
 /// The database takes longer than init gives the processes that no unit has stopped.
 #[test]
 fn quadlet_files_run_and_a_reboot_waits_for_a_database() -> Result<()> {

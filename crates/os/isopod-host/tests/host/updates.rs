@@ -236,6 +236,76 @@ fn a_cluster_step_updates_retries_and_rolls_back() -> Result<()> {
 }
 
 #[test]
+fn a_cluster_step_stages_without_a_reboot_and_applies_without_the_registry() -> Result<()> {
+    let scratch = installed()?;
+    let (registry, address) = scratch.registry()?;
+    scratch.run("host keygen good")?;
+    scratch.write("root/etc/isopod/update-keys/good.pub", scratch.read("good.pub")?)?;
+    release(&scratch, 2)?;
+    for version in [1, 2] {
+        scratch.run(&format!("host publish --key good.key v{version} {address}/os:{version}"))?;
+    }
+    let step = |words: &str| scratch.run(&format!("host cluster-step {words} {HOST}"));
+
+    // No init listens, so a request to reboot would fail.
+    assert_eq!(step(&format!("stage {address}/os:1"))?, "unchanged\n");
+    assert!(step(&format!("stage {address}/os:typo")).is_err());
+    assert_eq!(step(&format!("stage {address}/os:2"))?, "staged\n");
+    step("unstage")?;
+    assert!(!scratch.run("host status --root root")?.contains("rejected"));
+    assert_eq!(boot(&scratch)?, "1");
+
+    step(&format!("stage {address}/os:2"))?;
+    drop(registry);
+    run_until_reboot(&scratch, &format!("cluster-step apply {address}/os:2"))?;
+    assert_eq!(boot(&scratch)?, "2");
+    Ok(())
+}
+
+#[test]
+fn updates_that_keep_failing_are_a_fault() -> Result<()> {
+    let scratch = installed()?;
+    scratch.write("root/etc/isopod/host.yaml", "image: 127.0.0.1:1/os\ninterval: 1s\n")?;
+    let _agent =
+        isopod_testkit::ProcessGuard::spawn(&mut scratch.command(&format!("host agent {HOST}")))?;
+
+    let problem = || {
+        let text = scratch.run("host status --root root -o json").ok()?;
+        let slots: serde_json::Value = serde_json::from_str(&text).ok()?;
+        slots[0]["problems"].as_array()?.iter().find(|it| it["key"] == "updates").cloned()
+    };
+    isopod_testkit::Limited::HANG.until("the report", || problem().is_some())?;
+
+    let problem = problem().context("the report is gone")?;
+    assert_eq!(problem["severity"], "fault");
+    assert!(problem["message"].to_string().contains("no key is trusted"), "{problem}");
+    Ok(())
+}
+
+#[test]
+fn slots_take_a_share_of_the_smallest_disk() -> Result<()> {
+    let scratch = Scratch::new()?;
+    release(&scratch, 1)?;
+    for (disks_gib, expected_mib) in
+        [(&[1][..], 256), (&[10], 1024), (&[500], 2048), (&[40, 5], 512)]
+    {
+        let names = &["one", "other"][..disks_gib.len()];
+        for (name, size_gib) in names.iter().zip(disks_gib) {
+            std::fs::File::create(scratch.path(name))?.set_len(size_gib << 30)?;
+        }
+        scratch.run(&format!("host install --from v1 {}", names.join(" ")))?;
+
+        for name in names {
+            let disk = std::fs::File::open(scratch.path(name))?;
+            let table = isopod_block::partitions::Table::read(&disk)?.context("no table")?;
+            let slots_mib = [1, 3].map(|index| table.parts[index].sectors / 2048);
+            assert_eq!(slots_mib, [expected_mib; 2], "{disks_gib:?}");
+        }
+    }
+    Ok(())
+}
+
+#[test]
 fn an_interrupted_or_unconfirmed_update_leaves_the_old_release() -> Result<()> {
     let scratch = installed()?;
     let slots = || {
