@@ -12,8 +12,9 @@ use tokio::time::{Instant, sleep};
 
 use super::api::{Api, patiently};
 use super::health::{self, Checks};
+use super::workloads::Workloads;
 use super::{
-    Action, Cluster, Phase, Plan, PlanOptions, PlannedStep, Step, Target, Upgrade, binary,
+    Action, CURRENT, Cluster, Phase, Plan, PlanOptions, PlannedStep, Step, Target, Upgrade, binary,
 };
 use crate::status::{Members, Node};
 
@@ -103,7 +104,12 @@ impl<'a> Driver<'a> {
             (self.say)("Uploading the binary");
             binary::upload(self.api(), file, &new.digest).await?;
         }
-        let Some(failure) = self.run_steps(&upgrade, plan, timing).await? else {
+        let failure = match self.stage_all(&upgrade, plan, timing).await {
+            Ok(()) => self.run_steps(&upgrade, plan, timing).await?,
+            Err(Stop::Failed(cause)) => Some(cause),
+            Err(Stop::Error(error)) => return Err(error),
+        };
+        let Some(failure) = failure else {
             return self.end(upgrade, Phase::Complete).await;
         };
         (self.say)(&format!("{failure}; rolling back"));
@@ -154,6 +160,34 @@ impl<'a> Driver<'a> {
         self.record(&Upgrade { phase, ..upgrade }).await
     }
 
+    /// Has all machines write an OS release at once, so that none is drained for a release that any
+    /// of them cannot fetch, verify or hold.
+    async fn stage_all(&self, upgrade: &Upgrade, plan: &Plan, timing: Timing) -> Result<(), Stop> {
+        let Target::OsImage(image) = &upgrade.target else { return Ok(()) };
+
+        let mut assigned = Vec::new();
+        for PlannedStep { machine: name, .. } in &plan.steps {
+            let machine = patiently(|| self.api().machine(name)).await?;
+            let has_begun = machine
+                .step
+                .is_some_and(|step| step.upgrade == upgrade.id && step.staged_image().is_none());
+            let Some(os) = machine.report.os.filter(|_| !has_begun) else { continue };
+
+            (self.say)(&format!("{name}: staging {image}"));
+            let step = Step::staging(&upgrade.id, image, &os.version, timing.timeout.as_secs());
+            self.assign(name, &step).await?;
+            assigned.push((name, step));
+        }
+
+        for (name, step) in assigned {
+            match self.await_outcome(name, &step, timing.timeout).await {
+                Err(Stop::Failed(cause)) => return Err(Stop::Failed(format!("{name}: {cause}"))),
+                outcome => outcome?,
+            }
+        }
+        Ok(())
+    }
+
     /// Runs steps until one fails, and returns that failure.
     async fn run_steps(
         &self,
@@ -171,6 +205,9 @@ impl<'a> Driver<'a> {
             ));
             let result = self.run_step(upgrade, step, timing).await;
             patiently(|| health::uncordon(self.client, name)).await?;
+            if !matches!(result, Err(Stop::Error(_))) {
+                patiently(|| Workloads::forget(self.client, name)).await?;
+            }
             match result {
                 Ok(()) => {
                     (self.say)(&format!("[{}/{}] {name}: healthy", index + 1, plan.steps.len()))
@@ -193,7 +230,11 @@ impl<'a> Driver<'a> {
         let name = planned.machine.as_str();
         let Timing { timeout, settle } = timing;
         let machine = patiently(|| api.machine(name)).await?;
-        let is_same = |step: &Step| step.upgrade == upgrade.id && step.action == planned.action;
+        let is_same = |step: &Step| {
+            step.upgrade == upgrade.id
+                && step.action == planned.action
+                && step.staged_image().is_none()
+        };
         let has_failed = |step: &Step| {
             machine
                 .report
@@ -208,7 +249,13 @@ impl<'a> Driver<'a> {
             Action::RollBackOs(version) => {
                 machine.report.os.as_ref().is_some_and(|os| os.version == *version)
             }
-            Action::UpdateOs(_) => false,
+            Action::UpdateOs(_) => machine.report.os.as_ref().is_some_and(|os| os.state == CURRENT),
+        };
+        let mut workloads = match planned.action {
+            Action::UpdateOs(_) if !is_noop => {
+                patiently(|| Workloads::record(client, name, &upgrade.id)).await?
+            }
+            _ => Workloads::default(),
         };
         if begun.is_none() && !is_noop {
             if planned.is_server && planned.undo.is_some() {
@@ -232,21 +279,33 @@ impl<'a> Driver<'a> {
         });
         self.assign(name, &step).await?;
 
+        self.await_outcome(name, &step, timeout).await?;
+
+        // Pods that are tied to the node, as by a volume, can only show that they run once it takes them.
+        patiently(|| health::uncordon(client, name)).await?;
+        until(timeout, if is_noop { Duration::ZERO } else { settle }, async || {
+            match checks.problem().await? {
+                None => workloads.problem(client, name).await,
+                problem => Ok(problem),
+            }
+        })
+        .await?;
+        self.assign(name, &Step { is_verified: true, ..step }).await
+    }
+
+    /// Waits until a machine reports the end of its step.
+    async fn await_outcome(&self, name: &str, step: &Step, timeout: Duration) -> Result<(), Stop> {
         let mut error = None;
         until(timeout + STEP_MARGIN, Duration::ZERO, async || {
-            let outcome = api.machine(name).await?.report.outcome.filter(|it| it.step == step.id);
+            let report = self.api().machine(name).await?.report;
+            let outcome = report.outcome.filter(|it| it.step == step.id);
             let waiting =
                 outcome.is_none().then(|| "it did not report the end of its step".to_owned());
             error = outcome.and_then(|outcome| outcome.error);
             Ok(waiting)
         })
         .await?;
-        error.map_or(Ok(()), |cause| Err(Stop::Failed(cause)))?;
-        until(timeout, if is_noop { Duration::ZERO } else { settle }, async || {
-            checks.problem().await
-        })
-        .await?;
-        self.assign(name, &Step { is_verified: true, ..step }).await
+        error.map_or(Ok(()), |cause| Err(Stop::Failed(cause)))
     }
 
     async fn assign(&self, name: &str, step: &Step) -> Result<(), Stop> {

@@ -75,7 +75,7 @@ impl<'a> Checks<'a> {
 }
 
 /// Returns whether a pod is meant to end, and may do so by failing.
-fn is_job(pod: &Value) -> bool {
+pub(super) fn is_job(pod: &Value) -> bool {
     pod["spec"]["restartPolicy"] != "Always"
 }
 

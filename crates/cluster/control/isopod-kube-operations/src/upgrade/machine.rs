@@ -18,7 +18,7 @@ use tokio::time::sleep;
 use super::api::Api;
 use super::failure::StepError;
 use super::trial::{self, Progress, State};
-use super::{Action, Binary, Outcome, Report, Step, binary, os};
+use super::{Action, Binary, CURRENT, Outcome, Report, Step, binary, os};
 
 const OWN_BINARY: &str = "/proc/self/exe";
 /// The binary in the read-only root of the host OS, and the file in which its build records its digest.
@@ -78,6 +78,7 @@ pub async fn follow(client: Client, options: MachineOptions) {
         machine.report.obstacle = obstacle(&machine.installed);
         match machine.api.poll(&options.name, &machine.report).await {
             Ok(None) => backoff.reset(),
+            Ok(Some(step)) if step.staged_image().is_some() => machine.stage(step).await,
             Ok(Some(step)) => {
                 tracing::info!("upgrade: changing to {}", step.action);
                 let result = machine.carry_out(&step).await;
@@ -118,6 +119,19 @@ impl Follower<'_> {
         }
     }
 
+    /// Carries out a staging step. An interrupted one is simply repeated.
+    async fn stage(&mut self, step: Step) {
+        let image = step.staged_image().unwrap_or_default();
+        tracing::info!("upgrade: staging {image}");
+        let staged = os::stage(image).await;
+        let is_current = matches!(staged, Ok(os::Staged::AlreadyRunning));
+
+        self.finish(step, staged.map(drop)).await;
+        if let Some(os) = self.report.os.as_mut().filter(|_| is_current) {
+            os.state = CURRENT.into();
+        }
+    }
+
     async fn finish(&mut self, step: Step, result: Result<(), StepError>) {
         let error = result.err().map(|error| chain(&error).to_string());
         self.report.outcome = Some(Outcome { step: step.id.clone(), error: error.clone() });
@@ -134,14 +148,26 @@ impl Follower<'_> {
             (Action::Install(new), _) if new.digest == self.report.binary.digest => return Ok(()),
             (Action::Install(new), _) => return self.install(step, new).await,
             (_, None) => return Err(StepError::NotHostOs),
-            (Action::RollBackOs(version), Some(os)) if os.version == *version => return Ok(()),
+            (Action::RollBackOs(version), Some(os)) if os.version == *version => {
+                return os::unstage().await;
+            }
             (Action::RollBackOs(_), Some(_)) => vec!["rollback"],
+            // The node has not been drained, so it must not reboot even if the tag has moved since.
+            (Action::UpdateOs(_), Some(os)) if os.state == CURRENT && self.has_staged_for(step) => {
+                return Ok(());
+            }
             (Action::UpdateOs(image), Some(_)) => vec!["apply", "--", image],
         };
         let version = self.report.os.as_ref().map(|os| os.version.clone()).unwrap_or_default();
         self.save(step, Progress::Rebooting { boot: os::boot_id(), version })?;
         self.step_aside().await;
         os::change(&arguments).await
+    }
+
+    /// Tells whether the last step has staged the release of this step's upgrade.
+    fn has_staged_for(&self, step: &Step) -> bool {
+        let last = State::load(&self.options.directory).map(|state| state.step);
+        last.is_some_and(|last| last.upgrade == step.upgrade && last.staged_image().is_some())
     }
 
     /// Begins the trial of a binary. It returns only on failure.

@@ -15,6 +15,7 @@ mod os;
 mod planner;
 pub(crate) mod records;
 mod trial;
+mod workloads;
 
 use isopod_base::Digest;
 use serde::{Deserialize, Serialize};
@@ -108,7 +109,7 @@ pub struct OsRelease {
     pub version: String,
     /// The reference that installed it; empty if unknown.
     pub image: String,
-    /// `good` or `trial`.
+    /// `good` or `trial`; or `current` after a staging step that found its release running.
     pub state: String,
 }
 
@@ -149,6 +150,34 @@ pub enum Action {
     UpdateOs(String),
     /// Boot the previous release, which has this version.
     RollBackOs(String),
+}
+
+/// Separates the random part of a staging step's ID from its reference.
+const STAGE_MARK: &str = " stage ";
+/// See [`OsRelease::state`].
+const CURRENT: &str = "current";
+
+impl Step {
+    /// Returns a step that writes a release to the other slot of a machine, which runs `version`.
+    ///
+    /// Servers of earlier releases refuse an action that they do not know, and drop a new field. So
+    /// the action is one that changes nothing, and the ID carries the reference. A machine of such
+    /// a release passes the step, and fetches the release after its drain.
+    fn staging(upgrade: &str, image: &str, version: &str, timeout_s: u64) -> Self {
+        Self {
+            id: format!("{}{STAGE_MARK}{image}", isopod_base::id::full()),
+            upgrade: upgrade.to_owned(),
+            action: Action::RollBackOs(version.to_owned()),
+            undo: None,
+            timeout_s,
+            is_verified: false,
+        }
+    }
+
+    /// Returns the reference of a step from [`Self::staging`].
+    fn staged_image(&self) -> Option<&str> {
+        Some(self.id.split_once(STAGE_MARK)?.1)
+    }
 }
 
 impl Phase {

@@ -30,12 +30,40 @@ pub(super) async fn change(arguments: &[&str]) -> Result<(), StepError> {
             tokio::time::sleep(REBOOT_TIMEOUT).await;
             Err(StepError::NoReboot)
         }
-        Some(_) => {
-            let message = String::from_utf8_lossy(&output.stderr);
-            let line = message.trim().lines().last().unwrap_or("the update failed");
-            Err(StepError::HostUpdate(line.to_owned()))
-        }
+        Some(_) => Err(failure(&output)),
     }
+}
+
+/// The result of [`stage`].
+pub(super) enum Staged {
+    Written,
+    AlreadyRunning,
+}
+
+/// Writes a release to the other slot, without a reboot.
+pub(super) async fn stage(image: &str) -> Result<Staged, StepError> {
+    let output = run_to_success(&["stage", "--", image]).await?;
+    Ok(if output.stdout.ends_with(b"unchanged\n") {
+        Staged::AlreadyRunning
+    } else {
+        Staged::Written
+    })
+}
+
+/// Discards the release of [`stage`], if there is one.
+pub(super) async fn unstage() -> Result<(), StepError> {
+    run_to_success(&["unstage"]).await.map(drop)
+}
+
+async fn run_to_success(arguments: &[&str]) -> Result<Output, StepError> {
+    let output = run(arguments).await.map_err(StepError::HostCommand)?;
+    if output.status.success() { Ok(output) } else { Err(failure(&output)) }
+}
+
+fn failure(output: &Output) -> StepError {
+    let message = String::from_utf8_lossy(&output.stderr);
+    let line = message.trim().lines().last().unwrap_or("the update failed");
+    StepError::HostUpdate(line.to_owned())
 }
 
 /// Waits for the verdict on a release after a reboot. A host that rejects it reboots once more.

@@ -110,6 +110,8 @@ pub fn plan(cluster: &Cluster, target: &Target, options: &PlanOptions) -> Plan {
     for candidate in &candidates {
         let machine = cluster.machines.get(candidate.name);
         let earlier = machine.zip(resumed).and_then(|(machine, upgrade)| step_of(machine, upgrade));
+        // A staged release has changed nothing yet.
+        let earlier = earlier.filter(|step| step.staged_image().is_none());
         // The machine that was being upgraded may be down because of that.
         let is_in_progress = earlier.is_some_and(|step| !step.is_verified);
         let change = match (machine, earlier) {

@@ -236,3 +236,28 @@ fn an_os_release_goes_only_to_hosts_that_run_the_os() {
         "b c a m | n: runs the container host OS; use --os-image",
     );
 }
+
+#[test]
+fn a_staged_release_is_resumed_as_an_update_and_undone_without_a_reboot() {
+    let mut cluster = cluster();
+    let target = Target::OsImage("os:2".into());
+    let (id, phase) = ("u".to_owned(), Phase::Upgrading);
+    cluster.upgrade = Some(Upgrade { id, target: target.clone(), phase, total: 1, error: None });
+
+    let staged = machine(&mut cluster, "m");
+    staged.report.os =
+        Some(OsRelease { version: "1".into(), image: String::new(), state: "good".into() });
+    staged.step = Some(Step {
+        id: "1234 stage os:2".into(),
+        upgrade: "u".into(),
+        action: Action::RollBackOs("1".into()),
+        undo: None,
+        timeout_s: 1,
+        is_verified: false,
+    });
+
+    let actions = |plan: Plan| Vec::from_iter(plan.steps.into_iter().map(|step| step.action));
+    let options = PlanOptions::default();
+    assert_eq!(actions(plan(&cluster, &target, &options)), [Action::UpdateOs("os:2".into())]);
+    assert_eq!(actions(plan_rollback(&cluster, &options)), [Action::RollBackOs("1".into())]);
+}
