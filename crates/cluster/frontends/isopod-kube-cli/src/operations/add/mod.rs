@@ -3,20 +3,23 @@
 //! Each step first looks at what is there, so the command can be run again after any failure. Its
 //! settings go into a drop-in file, and the user's own `server.yaml` stays as it is.
 
+mod addresses;
 pub(super) mod shell;
 
+use std::net::IpAddr;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
 use isopod_base::times::Timestamp;
 use isopod_client::api::ProxySettings;
-use isopod_client::{Client, Endpoint, PLAIN_PORT, install};
+use isopod_client::{Client, Endpoint, PLAIN_PORT, ServiceManager, install};
 use isopod_command::{Operands, Parsed, text, typed};
 use serde::Deserialize;
 use serde_json::json;
 
 use super::{block_on, say};
 use crate::Action;
+use addresses::{Choice, Network};
 use shell::{Shell, write_file};
 
 const SETTINGS: &str = "/etc/isopod/server.yaml.d/50-cluster-add.yaml";
@@ -35,10 +38,13 @@ if [ -f $data/server/pki/ca.crt ]; then cksum <$data/server/pki/ca.crt
 elif [ -d $data/agent/cred ]; then echo agent; else echo; fi
 settings | grep '^acme-' || :"#;
 
-/// Starts the server, or with `restart=1` starts it again. Without systemd it runs until a reboot.
+/// Starts the server, or with `restart=1` starts it again. Without a service manager it runs until
+/// a reboot.
 const START: &str = r#"answers() { isopod cluster status $kubeconfig >/dev/null 2>&1; }
-if [ -d /run/systemd/system ]; then
-    systemctl enable --quiet isopod-server
+if has_service_manager; then
+    # On the container host OS the unit is enabled already, and runs if this file exists.
+    mkdir -p /etc/isopod; [ -e /etc/isopod/server.yaml ] || : >/etc/isopod/server.yaml
+    systemctl is-enabled --quiet isopod-server || systemctl enable --quiet isopod-server
     if systemctl is-active --quiet isopod-server || ! answers; then
         systemctl --no-block "$([ -n "$restart" ] && echo restart || echo start)" isopod-server
     elif [ -n "$restart" ]; then
@@ -59,7 +65,7 @@ else
     fi
 fi"#;
 
-const LOG: &str = "if [ -d /run/systemd/system ]; then journalctl -u isopod-server -n 8 -o cat; \
+const LOG: &str = "if has_service_manager; then journalctl -u isopod-server -n 8 -o cat; \
                    else tail -n 8 /var/log/isopod-server.log; fi";
 
 pub(super) static COMMAND: Action = Action {
@@ -116,10 +122,13 @@ async fn add(flags: &Parsed) -> Result<()> {
     }
     check(&machines)?;
 
-    let first = &start_first(&machines[0], timeout).await?;
+    let members = status(&machines[0]).await.nodes;
+    let choices = choose_addresses(&machines, &members).await?;
+
+    let first = &start_first(&machines[0], &choices[0], &members, timeout).await?;
     let settings = shared_settings(first).await?;
-    for machine in &machines[1..] {
-        join(first, machine, &settings, timeout).await?;
+    for (machine, address) in machines.iter().zip(&choices).skip(1) {
+        join(first, machine, address, &settings, timeout).await?;
     }
 
     let doctor = first.shell.run(&format!("isopod cluster doctor {KUBECONFIG} >&2")).await;
@@ -200,8 +209,69 @@ fn check(machines: &[Machine]) -> Result<()> {
     Ok(())
 }
 
+/// The address by which a machine joins.
+struct Address {
+    ip: Option<IpAddr>,
+    /// The commands that give it to the machine's server.
+    script: String,
+}
+
+/// Returns each machine's address, or refuses a machine that the others cannot reach.
+async fn choose_addresses(machines: &[Machine], members: &[Node]) -> Result<Vec<Address>> {
+    let mut networks = Vec::new();
+    for machine in machines {
+        networks.push(Network::parse(&machine.shell.run(addresses::SURVEY).await?));
+    }
+    if machines[0].shell == Shell::Local {
+        networks[0].login = networks.get(1).and_then(|other| other.client);
+    }
+
+    // A member keeps its address, unless it is alone and has one that another machine has too.
+    for (index, machine) in machines.iter().enumerate().filter(|(_, it)| !it.cluster.is_empty()) {
+        let registered = registered_address(members, machine);
+        let is_shared = |ip| networks.iter().filter(|network| network.has(ip)).count() > 1;
+        let is_free = members.len() == 1 && registered.is_some_and(is_shared);
+
+        let network = &mut networks[index];
+        network.is_member = !is_free && (registered.is_some() || members.is_empty());
+        if network.is_member && !network.is_configured {
+            network.fixed = registered;
+        }
+    }
+
+    let mut chosen = Vec::new();
+    let choices = addresses::choose(&networks);
+    for ((machine, network), choice) in machines.iter().zip(&networks).zip(choices) {
+        let ip = match choice {
+            Choice::Address(ip) => Some(ip),
+            Choice::Unchanged => None,
+            Choice::Impossible => bail!(
+                "cannot tell by which address the other machines reach {}: set node-ip in \
+                 /etc/isopod/server.yaml there",
+                machine.shell
+            ),
+        };
+        let script = match ip.and_then(|ip| network.setting(ip)) {
+            _ if network.is_member && !network.is_configured => String::new(),
+            Some(setting) => write_file(addresses::SETTINGS, &setting),
+            None => format!("rm -f {}\n", addresses::SETTINGS),
+        };
+        chosen.push(Address { ip, script });
+    }
+    Ok(chosen)
+}
+
+fn registered_address(members: &[Node], machine: &Machine) -> Option<IpAddr> {
+    members.iter().find(|node| node.name == machine.name)?.address.parse().ok()
+}
+
 /// Starts the first server, with the CA that its engine uses. Returns the machine as it is then.
-async fn start_first(first: &Machine, timeout: Duration) -> Result<Machine> {
+async fn start_first(
+    first: &Machine,
+    address: &Address,
+    members: &[Node],
+    timeout: Duration,
+) -> Result<Machine> {
     let mut script = String::new();
     if first.acme_settings.is_empty() {
         let endpoint = match &first.shell {
@@ -213,9 +283,11 @@ async fn start_first(first: &Machine, timeout: Duration) -> Result<Machine> {
         script = acme_script(&proxy.settings);
     }
 
-    let is_changed = !script.is_empty();
-    first.shell.run(&format!("{script}{}", start(is_changed))).await?;
-    await_node(first, first, timeout).await?;
+    let registered = registered_address(members, first);
+    let new_ip = address.ip.filter(|ip| registered.is_some_and(|old| old != *ip));
+    let is_changed = !script.is_empty() || new_ip.is_some();
+    first.shell.run(&format!("{script}{}{}", address.script, start(is_changed))).await?;
+    await_node(first, first, new_ip, timeout).await?;
     survey(first.shell.clone()).await
 }
 
@@ -263,6 +335,7 @@ async fn shared_settings(first: &Machine) -> Result<Settings> {
 async fn join(
     first: &Machine,
     machine: &Machine,
+    own_address: &Address,
     settings: &Settings,
     timeout: Duration,
 ) -> Result<()> {
@@ -286,17 +359,23 @@ async fn join(
 
         let joining =
             format!("{yaml}server: \"https://{host}:6443\"\ntoken: {}\n", json!(token.trim()));
-        let script = format!("{script}{}{}", write_file(SETTINGS, &joining), start(true));
-        machine.shell.run(&script).await?;
+        let files = format!("{script}{}{}", own_address.script, write_file(SETTINGS, &joining));
+        machine.shell.run(&(files + &start(true))).await?;
     }
-    await_node(first, machine, timeout).await?;
+    await_node(first, machine, None, timeout).await?;
 
     // A member starts without a token.
     machine.shell.run(&write_file(SETTINGS, yaml)).await.map(drop)
 }
 
 fn start(restarts: bool) -> String {
-    format!("kubeconfig='{KUBECONFIG}' restart={}\n{START}", if restarts { "1" } else { "" })
+    let restart = if restarts { "1" } else { "" };
+    with_service_manager_test(&format!("kubeconfig='{KUBECONFIG}' restart={restart}\n{START}"))
+}
+
+/// Defines the function `has_service_manager` for a script.
+fn with_service_manager_test(script: &str) -> String {
+    format!("has_service_manager() {}\n{script}", ServiceManager::shell_test())
 }
 
 /// Returns no nodes while the server does not answer.
@@ -306,11 +385,23 @@ async fn status(first: &Machine) -> Status {
     serde_json::from_str(&answer).unwrap_or_default()
 }
 
-async fn await_node(first: &Machine, machine: &Machine, timeout: Duration) -> Result<()> {
+/// Waits until a machine's node is ready, at `new_ip` if its address changes.
+async fn await_node(
+    first: &Machine,
+    machine: &Machine,
+    new_ip: Option<IpAddr>,
+    timeout: Duration,
+) -> Result<()> {
+    let is_ready = |node: &Node| {
+        node.name == machine.name
+            && node.ready
+            && new_ip.is_none_or(|ip| node.address.parse() == Ok(ip))
+    };
+
     let began = Instant::now();
-    while !status(first).await.nodes.iter().any(|node| node.name == machine.name && node.ready) {
+    while !status(first).await.nodes.iter().any(is_ready) {
         if began.elapsed() > timeout {
-            let log = machine.shell.run(LOG).await.unwrap_or_default();
+            let log = machine.shell.run(&with_service_manager_test(LOG)).await.unwrap_or_default();
             let lines =
                 log.lines().map(|line| format!("\n  {}", isopod_command::output::sanitize(line)));
             bail!(

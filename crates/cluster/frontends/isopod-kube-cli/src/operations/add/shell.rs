@@ -9,7 +9,8 @@ use anyhow::{Context, Result};
 use isopod_client::Endpoint;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-const AS_ROOT: &str = r#"[ "$(id -u)" = 0 ] && exec sh -s; exec sudo -n sh -s"#;
+const AS_ROOT: &str =
+    r#"[ "$(id -u)" = 0 ] && exec sh -s; exec sudo -n env "SSH_CONNECTION=$SSH_CONNECTION" sh -s"#;
 /// The lines around a script's output. A login script may print anything before it.
 const BEGIN: &str = "isopod-begin\n";
 const END: &str = "isopod-end\n";

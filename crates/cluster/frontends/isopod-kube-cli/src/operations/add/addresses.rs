@@ -1,0 +1,323 @@
+//! Chooses the address by which each machine joins. It does no IO.
+//!
+//! A server's own default is the address of its default route. That is the public network on a
+//! cloud, and the same address on all machines behind the NAT of Vagrant or QEMU. So the addresses
+//! that the user has logged in by come first, and one that two machines share is never chosen.
+
+use std::net::IpAddr;
+
+/// Prints a machine's network for [`Network::parse`].
+pub(super) const SURVEY: &str = r#"echo "login ${SSH_CONNECTION:-}"
+ip -o address show 2>/dev/null | sed 's/^/address /'
+sed -n 's/^\([^[:space:]]*\)[[:space:]]*00000000[[:space:]].*/default \1/p' /proc/net/route
+for file in /etc/isopod/server.yaml /etc/isopod/server.yaml.d/*.yaml; do
+    case $file in */40-cluster-add-address.yaml) continue ;; esac
+    grep -E '^(node-ip|flannel-iface):' "$file" 2>/dev/null | tr -d "\"'[]," || :
+done"#;
+
+/// The file for the result of [`Network::setting`], which [`SURVEY`] leaves out.
+pub(super) const SETTINGS: &str = "/etc/isopod/server.yaml.d/40-cluster-add-address.yaml";
+
+/// The starts of the names of interfaces that lead only to a machine's own containers and guests.
+const LOCAL_INTERFACES: [&str; 8] =
+    ["br-", "cni", "docker", "flannel", "isopod", "kube", "lxc", "virbr"];
+
+/// An address of global scope.
+#[derive(Debug, Clone, PartialEq, Eq)]
+struct Address {
+    interface: String,
+    ip: IpAddr,
+    prefix_bits: u32,
+}
+
+/// A machine's addresses, and the hints at the one to use.
+#[derive(Debug, Clone, Default)]
+pub(super) struct Network {
+    addresses: Vec<Address>,
+    default_interface: Option<String>,
+    /// The machine's end of the SSH connection.
+    pub(super) login: Option<IpAddr>,
+    /// The other end, which is this command's machine.
+    pub(super) client: Option<IpAddr>,
+    /// Whether the user's own settings choose the address.
+    pub(super) is_configured: bool,
+    /// The address that the user has set, or that the machine has as a member.
+    pub(super) fixed: Option<IpAddr>,
+    /// Whether it keeps its address as a member. That is unknown while the cluster does not answer.
+    pub(super) is_member: bool,
+}
+
+impl Network {
+    pub(super) fn parse(answer: &str) -> Self {
+        let mut network = Self::default();
+        let mut flannel_interface = None;
+        let ip = |text: &str| text.parse().ok().map(|ip: IpAddr| ip.to_canonical());
+
+        for line in answer.lines() {
+            match Vec::from_iter(line.split_whitespace())[..] {
+                ["login", client, _, own, _] => {
+                    network.client = ip(client);
+                    network.login = ip(own);
+                }
+                ["address", _, interface, _, ref rest @ ..] if rest.contains(&"global") => {
+                    network.addresses.extend(Address::parse(interface, rest[0]));
+                }
+                ["default", interface] => {
+                    network.default_interface.get_or_insert_with(|| interface.to_owned());
+                }
+                ["node-ip:", ref values @ ..] => {
+                    network.is_configured = true;
+                    network.fixed = values.first().and_then(|value| ip(value));
+                }
+                ["flannel-iface:", interface, ..] => {
+                    network.is_configured = true;
+                    flannel_interface = Some(interface);
+                }
+                _ => {}
+            }
+        }
+
+        network.fixed = network.fixed.or_else(|| network.first_ipv4_on(flannel_interface?));
+        network
+    }
+
+    /// Returns the line of `server.yaml` that selects an address, unless it is the default.
+    ///
+    /// An interface's name is preferred, since it holds after a new DHCP lease, and after a restore
+    /// on another machine.
+    pub(super) fn setting(&self, ip: IpAddr) -> Option<String> {
+        if self.is_configured || self.default_address() == Some(ip) {
+            return None;
+        }
+        Some(match self.interface_of(ip).filter(|name| self.first_ipv4_on(name) == Some(ip)) {
+            Some(interface) => format!("flannel-iface: \"{interface}\"\n"),
+            None => format!("node-ip: \"{ip}\"\n"),
+        })
+    }
+
+    pub(super) fn has(&self, ip: IpAddr) -> bool {
+        self.interface_of(ip).is_some()
+    }
+
+    fn default_address(&self) -> Option<IpAddr> {
+        self.first_ipv4_on(self.default_interface.as_deref()?)
+    }
+
+    fn interface_of(&self, ip: IpAddr) -> Option<&str> {
+        Some(&self.addresses.iter().find(|address| address.ip == ip)?.interface)
+    }
+
+    fn first_ipv4_on(&self, interface: &str) -> Option<IpAddr> {
+        let is_match = |address: &&Address| address.interface == interface && address.ip.is_ipv4();
+        Some(self.addresses.iter().find(is_match)?.ip)
+    }
+}
+
+impl Address {
+    /// Parses `10.0.0.2/24`. The address of a point-to-point link has no prefix.
+    fn parse(interface: &str, text: &str) -> Option<Self> {
+        let (ip, prefix) = text.split_once('/').unwrap_or((text, "128"));
+        Some(Self {
+            interface: interface.into(),
+            ip: ip.parse().ok()?,
+            prefix_bits: prefix.parse().ok()?,
+        })
+    }
+
+    /// Tests whether another address is in this one's subnet.
+    fn is_beside(&self, other: IpAddr) -> bool {
+        let common_bits = match (self.ip, other) {
+            (IpAddr::V4(own), IpAddr::V4(other)) => {
+                (own.to_bits() ^ other.to_bits()).leading_zeros()
+            }
+            (IpAddr::V6(own), IpAddr::V6(other)) => {
+                (own.to_bits() ^ other.to_bits()).leading_zeros()
+            }
+            _ => return false,
+        };
+        self.ip == other || common_bits >= self.prefix_bits
+    }
+}
+
+/// The choice for one machine.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Choice {
+    Address(IpAddr),
+    /// Too little is known, so its settings stay.
+    Unchanged,
+    /// It has no address that the others are likely to reach.
+    Impossible,
+}
+
+/// Returns the choice for each machine. The first is the server that the others join.
+pub(super) fn choose(networks: &[Network]) -> Vec<Choice> {
+    let machines = Vec::from_iter((0..networks.len()).map(|index| Candidates::of(networks, index)));
+
+    // All use one subnet if they can: that of the first server, of a login, or any other.
+    let anchors: Vec<IpAddr> = match networks.first().and_then(|first| first.fixed) {
+        Some(fixed) => vec![fixed],
+        None => machines.iter().filter_map(|it| it.network.fixed.or(it.login())).collect(),
+    };
+    let is_common = |anchor: &IpAddr| machines.iter().all(|it| it.beside(*anchor).is_some());
+    let common = anchors.iter().copied().find(is_common).or_else(|| {
+        let first = machines.first().filter(|_| anchors.is_empty())?;
+        first.default_address().into_iter().chain(first.ipv4()).find(is_common)
+    });
+
+    // Across subnets, newcomers follow a first server that uses its default route.
+    let follows_default = networks
+        .first()
+        .is_some_and(|first| first.fixed.is_some() && first.fixed == first.default_address());
+    machines.iter().map(|machine| machine.choose(common, follows_default)).collect()
+}
+
+/// A machine with the addresses that no other machine has.
+struct Candidates<'a> {
+    network: &'a Network,
+    unique: Vec<&'a Address>,
+}
+
+impl<'a> Candidates<'a> {
+    fn of(networks: &'a [Network], index: usize) -> Self {
+        let network = &networks[index];
+        let is_unique = |address: &&Address| {
+            let is_local = LOCAL_INTERFACES.iter().any(|name| address.interface.starts_with(name));
+            let is_named = [network.login, network.default_address()].contains(&Some(address.ip));
+            let holders = networks.iter().filter(|other| other.has(address.ip));
+            (is_named || !is_local) && holders.count() == 1
+        };
+        Self { network, unique: network.addresses.iter().filter(is_unique).collect() }
+    }
+
+    fn choose(&self, common: Option<IpAddr>, follows_default: bool) -> Choice {
+        let network = self.network;
+        if let Some(fixed) = network.fixed {
+            return Choice::Address(fixed);
+        }
+        if network.is_configured || network.is_member || network.addresses.is_empty() {
+            return Choice::Unchanged;
+        }
+
+        let only = Vec::from_iter(self.ipv4());
+        let choices = [
+            common.and_then(|anchor| self.beside(anchor)),
+            self.default_address().filter(|_| follows_default),
+            self.login(),
+            self.default_address(),
+            only.first().copied().filter(|_| only.len() == 1),
+        ];
+        choices.into_iter().flatten().next().map_or(Choice::Impossible, Choice::Address)
+    }
+
+    /// Returns the login's address. A name may have led to IPv6, but a cluster's default is IPv4.
+    fn login(&self) -> Option<IpAddr> {
+        let login = self.network.login?;
+        let sibling = self.network.first_ipv4_on(self.network.interface_of(login)?);
+        let mut in_order = sibling.filter(|_| login.is_ipv6()).into_iter().chain([login]);
+        in_order.find(|ip| self.is_unique(*ip))
+    }
+
+    fn default_address(&self) -> Option<IpAddr> {
+        self.network.default_address().filter(|ip| self.is_unique(*ip))
+    }
+
+    fn ipv4(&self) -> impl Iterator<Item = IpAddr> {
+        self.unique.iter().map(|address| address.ip).filter(IpAddr::is_ipv4)
+    }
+
+    /// Returns an address in the subnet of `anchor`.
+    fn beside(&self, anchor: IpAddr) -> Option<IpAddr> {
+        let near = self.unique.iter().filter(|address| address.is_beside(anchor));
+        let near = Vec::from_iter(near.map(|address| address.ip));
+        let preferred = [self.login(), self.default_address()].into_iter().flatten();
+        preferred.chain(near.iter().copied()).find(|ip| near.contains(ip))
+    }
+
+    fn is_unique(&self, ip: IpAddr) -> bool {
+        self.unique.iter().any(|address| address.ip == ip)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Parses `LOGIN PREFIX...`, in which the prefixes are on eth0, which has the default route,
+    /// eth1 and so on. `=ADDRESS` is the user's `node-ip`.
+    fn network(text: &str) -> Network {
+        let mut words = text.split_whitespace();
+        let mut answer = format!("login 192.0.2.9 1 {} 22\ndefault eth0\n", words.next().unwrap());
+        for (index, word) in words.enumerate() {
+            answer += &match word.strip_prefix('=') {
+                Some(ip) => format!("node-ip: {ip}\n"),
+                None => format!("address 2: eth{index} inet {word} scope global eth{index}\n"),
+            };
+        }
+        Network::parse(&answer)
+    }
+
+    #[test]
+    fn machines_join_by_addresses_that_the_others_reach() {
+        for (machines, expected) in [
+            // The default route's address needs no setting.
+            ("10.1.0.1 10.1.0.1/24 | 10.1.0.2 10.1.0.2/24", "- | -"),
+            // Behind NAT, by a private address or a forwarded port.
+            (
+                "10.1.0.1 10.0.2.15/24 10.1.0.1/24 | 10.1.0.2 10.0.2.15/24 10.1.0.2/24",
+                "eth1 | eth1",
+            ),
+            (
+                "10.0.2.15 10.0.2.15/24 10.1.0.1/24 | 10.0.2.15 10.0.2.15/24 10.1.0.2/24",
+                "eth1 | eth1",
+            ),
+            ("10.0.2.15 10.0.2.15/24 | 10.0.2.15 10.0.2.15/24", "impossible | impossible"),
+            // On a cloud, by the private or by the public addresses.
+            (
+                "10.1.0.1 203.0.113.1/32 10.1.0.1/32 | 10.1.0.2 203.0.113.2/32 10.1.0.2/32",
+                "eth1 | eth1",
+            ),
+            (
+                "203.0.113.1 203.0.113.1/32 10.1.0.1/32 | 203.0.113.2 203.0.113.2/32 10.1.0.2/32",
+                "- | -",
+            ),
+            // One login is enough to name the network.
+            (
+                "none 203.0.113.1/32 10.1.0.1/24 | 10.1.0.2 203.0.113.2/32 10.1.0.2/24",
+                "eth1 | eth1",
+            ),
+            // The first server's address decides before the logins.
+            (
+                "none 10.1.0.1/24 10.2.0.1/24 =10.2.0.1 | 10.1.0.2 10.1.0.2/24 10.2.0.2/24",
+                "- | eth1",
+            ),
+            ("none 203.0.113.1/32 =203.0.113.1 | 10.1.0.2 203.0.113.2/32 10.1.0.2/24", "- | -"),
+            ("fd00::1 fd00::1/64 | fd00::2 fd00::2/64", "fd00::1 | fd00::2"),
+            // Without the program `ip`.
+            ("10.1.0.1 | 10.1.0.2", "- | -"),
+        ] {
+            let networks = Vec::from_iter(machines.split('|').map(network));
+            let describe = |(network, choice): (&Network, Choice)| match choice {
+                Choice::Impossible => "impossible".to_owned(),
+                Choice::Unchanged => "-".to_owned(),
+                Choice::Address(ip) => {
+                    let setting = network.setting(ip).unwrap_or_default();
+                    setting.split('"').nth(1).unwrap_or("-").to_owned()
+                }
+            };
+
+            let found = Vec::from_iter(networks.iter().zip(choose(&networks)).map(describe));
+            assert_eq!(found.join(" | "), expected, "{machines}");
+        }
+    }
+
+    #[test]
+    fn a_login_by_ipv6_stands_for_its_interface() {
+        let dual_stack = |host: u8| {
+            let mut network = network(&format!("fd00::{host} 10.1.0.{host}/24"));
+            network.addresses.extend(Address::parse("eth0", &format!("fd00::{host}/64")));
+            network
+        };
+        let expected = [1, 2].map(|host| Choice::Address([10, 1, 0, host].into()));
+        assert_eq!(choose(&[1, 2].map(dual_stack)), expected);
+    }
+}
