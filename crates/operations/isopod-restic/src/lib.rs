@@ -26,6 +26,7 @@ mod index;
 mod local;
 mod location;
 mod lock;
+mod lock_notes;
 mod maintenance;
 mod packer;
 mod parallel;

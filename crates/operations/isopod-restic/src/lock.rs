@@ -3,6 +3,7 @@
 //! The protocol is in restic's `doc/design.rst`: look for conflicts, write a lock, wait, and look
 //! again. Every change to a repository goes through a lock's [`Guard`].
 
+use std::fs::File;
 use std::io::ErrorKind;
 use std::os::unix::fs::MetadataExt;
 use std::sync::atomic::{AtomicI64, Ordering};
@@ -22,6 +23,7 @@ use serde::{Deserialize, Serialize};
 use crate::backend::{id_of, path_of};
 use crate::files::Files;
 use crate::format::hash;
+use crate::lock_notes::LockNotes;
 use crate::{Error, Result};
 
 /// Others ignore a lock of this age.
@@ -57,6 +59,9 @@ struct Holder {
     files: Files,
     access: Access,
     path: Mutex<String>,
+    notes: Option<LockNotes>,
+    /// The note of the lock at `path`.
+    note: Mutex<Option<File>>,
     /// The second until which the lock can be trusted, by the wall clock, which counts a suspend.
     trusted_until: AtomicI64,
 }
@@ -77,8 +82,15 @@ struct Record {
 }
 
 impl Lock {
-    pub(crate) fn acquire(files: Files, access: Access) -> Result<Self> {
-        let holder = Holder { files, access, path: Mutex::default(), trusted_until: 0.into() };
+    pub(crate) fn acquire(files: Files, access: Access, notes: Option<LockNotes>) -> Result<Self> {
+        let holder = Holder {
+            files,
+            access,
+            path: Mutex::default(),
+            notes,
+            note: Mutex::default(),
+            trusted_until: 0.into(),
+        };
 
         holder.refuse_conflicts()?;
         holder.write()?;
@@ -152,7 +164,8 @@ impl Drop for Lock {
             refresher.join().ok();
         }
         // A lock that cannot be removed becomes stale.
-        self.holder.files.store.remove(&lock(&self.holder.path)).ok();
+        self.holder.remove(&lock(&self.holder.path));
+        lock(&self.holder.note).take();
     }
 }
 
@@ -165,6 +178,7 @@ impl Holder {
 
         let path = format!("locks/{}", Digest::sha256(&content).hex());
         let mut current = lock(&self.path);
+        let note = self.notes.as_ref().and_then(|notes| notes.add(&path));
         let written = self.files.store.write(&path, &[content.into()]);
         written.map_err(self.files.error("write", &path))?;
         self.trusted_until.store(now.seconds() + TRUSTED_SECONDS, Ordering::Relaxed);
@@ -172,9 +186,17 @@ impl Holder {
         let previous = std::mem::replace(&mut *current, path);
         if !previous.is_empty() {
             // The new lock is in place, and an old one that stays becomes stale.
-            self.files.store.remove(&previous).ok();
+            self.remove(&previous);
         }
+        *lock(&self.note) = note;
         Ok(())
+    }
+
+    /// Removes a lock if it can. Otherwise its note stays too, for the next attempt.
+    fn remove(&self, path: &str) {
+        if self.files.store.remove(path).is_ok() {
+            self.notes.iter().for_each(|notes| notes.remove(path));
+        }
     }
 
     fn verify(&self) -> Result<()> {
@@ -205,9 +227,10 @@ impl Holder {
             };
             for (path, _) in files.into_iter().filter(is_other) {
                 let Some(other) = self.read(&path)? else { continue 'listing };
-                if other.is_stale(&own) {
+                let is_abandoned = self.notes.as_ref().is_some_and(|it| it.is_abandoned(&path));
+                if is_abandoned || other.is_stale(&own) {
                     // A stale lock is ignored whether or not it can be removed.
-                    store.remove(&path).ok();
+                    self.remove(&path);
                 } else if other.exclusive || own.exclusive {
                     let Record { pid, hostname, time, .. } = other;
                     return Err(Error::Locked(format!("process {pid} on {hostname} ({time})")));

@@ -18,6 +18,7 @@ use crate::cache::Cache;
 use crate::files::{Files, Loaded};
 use crate::format::Codec;
 use crate::index::Index;
+use crate::lock_notes::LockNotes;
 use crate::store::{self, Pace, Store, Throttled};
 use crate::{Access, Error, Location, Lock, Reader, Result, Writer, parallel};
 
@@ -29,6 +30,7 @@ pub struct Repository {
     pub(crate) inner: rustic_core::Repository<OpenStatus>,
     pub(crate) files: Files,
     pub(crate) transferred: Arc<AtomicU64>,
+    lock_notes: Option<LockNotes>,
 }
 
 /// The snapshots of a repository.
@@ -136,13 +138,19 @@ impl Repository {
             codec: Arc::new(Codec::new(&inner.key(), level)),
             cache: None,
         };
-        Ok(Self { inner, files, transferred: Arc::default() })
+        Ok(Self { inner, files, transferred: Arc::default(), lock_notes: None })
     }
 
     /// Keeps encrypted copies of snapshots, indexes and trees below a directory, and spools there.
     /// Checks, prunes and repairs do not use them. Call it before [`Repository::lock`].
     pub fn use_cache(&mut self, directory: &Path) {
         self.files.cache = Cache::open(directory.join(self.inner.config().id.to_hex()));
+    }
+
+    /// Notes each lock in a local directory, so that this machine knows its own after a reboot.
+    /// Call it before [`Repository::lock`].
+    pub fn note_locks_in(&mut self, directory: &Path) {
+        self.lock_notes = LockNotes::open(directory);
     }
 
     /// Limits the average rates, in bytes a second. Call it before [`Repository::lock`].
@@ -161,7 +169,7 @@ impl Repository {
 
     /// Takes a lock, or fails at once with [`Error::Locked`].
     pub fn lock(&self, access: Access) -> Result<Lock> {
-        Lock::acquire(self.files.clone(), access)
+        Lock::acquire(self.files.clone(), access, self.lock_notes.clone())
     }
 
     /// Returns all snapshots, the oldest first. Fails if the file of one is damaged.

@@ -6,7 +6,7 @@ use std::fs::{self, DirBuilder};
 use std::io::{self, ErrorKind};
 use std::os::fd::AsFd;
 use std::os::unix::ffi::OsStrExt;
-use std::os::unix::fs::DirBuilderExt;
+use std::os::unix::fs::{DirBuilderExt, MetadataExt, chown};
 use std::path::{Path, PathBuf};
 
 use isopod_archive::{is_mount_point, list};
@@ -172,21 +172,41 @@ fn previous_name() -> String {
 fn exchange(stage: &Path, target: &Path) -> io::Result<bool> {
     match renameat_with(CWD, stage, CWD, target, RenameFlags::EXCHANGE) {
         Ok(()) => return Ok(true),
-        // NFS, for one, cannot exchange.
-        Err(Errno::NOENT | Errno::INVAL | Errno::NOSYS) => {}
+        // NFS, for one, cannot exchange, and overlayfs cannot rename a lower layer's directory.
+        Err(Errno::NOENT | Errno::INVAL | Errno::NOSYS | Errno::XDEV) => {}
         Err(error) => return Err(error.into()),
     }
 
     let exists = fs::symlink_metadata(target).is_ok();
     let aside = target.with_file_name(previous_name());
     if exists {
-        fs::rename(target, &aside)?;
+        move_tree(target, &aside)?;
     }
     fs::rename(stage, target)?;
     if exists {
         fs::rename(aside, stage)?;
     }
     Ok(exists)
+}
+
+/// Renames a file or a tree. A directory that overlayfs refuses is created again, and gets the entries.
+fn move_tree(from: &Path, to: &Path) -> io::Result<()> {
+    let error = match fs::rename(from, to) {
+        Err(error) if error.kind() == ErrorKind::CrossesDevices => error,
+        renamed => return renamed,
+    };
+    let metadata = fs::symlink_metadata(from)?;
+    if !metadata.is_dir() || is_mount_point(CWD, from) {
+        return Err(error);
+    }
+
+    DirBuilder::new().mode(0o700).create(to)?;
+    for entry in fs::read_dir(from)?.collect::<io::Result<Vec<_>>>()? {
+        move_tree(&entry.path(), &to.join(entry.file_name()))?;
+    }
+    chown(to, Some(metadata.uid()), Some(metadata.gid()))?;
+    fs::set_permissions(to, metadata.permissions())?;
+    fs::remove_dir(from)
 }
 
 /// Replaces the entries of a mount point with those of the stage inside it. The old entries move to
@@ -199,7 +219,7 @@ fn move_contents(stage: &Path, target: &Path, previous: Option<&Path>) -> io::Re
     previous.map_or(Ok(()), |it| DirBuilder::new().mode(0o700).create(it))?;
     for name in old_names.iter().filter(|name| **name != stage_name).map(|it| local::os_str(it)) {
         match previous {
-            Some(previous) => fs::rename(target.join(name), previous.join(name))?,
+            Some(previous) => move_tree(&target.join(name), &previous.join(name))?,
             None => remove(&target.join(name))?,
         }
     }

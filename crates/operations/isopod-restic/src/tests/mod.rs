@@ -555,3 +555,37 @@ mod peers {
         check_store(&Sftp::connect(server, &root.to_string_lossy())?)
     }
 }
+
+#[test]
+fn a_directory_of_an_overlays_lower_layer_is_replaced() -> io::Result<()> {
+    let fixture = Fixture::new();
+    fixture.write("source/new", "new");
+    let snapshot = fixture.back_up(&fixture.repository).expect("a backup");
+    for name in ["lower/data/inner", "upper", "work", "merged"] {
+        fs::create_dir_all(fixture.path(name))?;
+    }
+    fixture.write("lower/data/inner/old", "old");
+
+    // The mount ends with the namespace of the shell, through whose root the test reaches it.
+    let script = "mount -t overlay o -o lowerdir=lower,upperdir=upper,workdir=work,redirect_dir=off merged && echo && read end";
+    let mut shell = std::process::Command::new("unshare")
+        .args(["--mount", "sh", "-c", script])
+        .current_dir(&fixture.directory)
+        .stdin(std::process::Stdio::piped())
+        .stdout(std::process::Stdio::piped())
+        .spawn()?;
+    if shell.stdout.take().expect("a pipe").read(&mut [0])? == 0 {
+        isopod_testkit::skip("restore on overlayfs", "it needs root and overlayfs");
+        return shell.wait().map(drop);
+    }
+
+    let target = PathBuf::from(format!("/proc/{}/cwd/merged/data", shell.id()));
+    let reader = fixture.repository.reader(&snapshot).expect("a reader");
+    let mut stage = reader.stage("/volumes/data".as_ref(), &target).expect("a stage");
+    let previous = stage.install(true).expect("it is installed").expect("the previous tree");
+
+    assert_eq!(fs::read_to_string(target.join("new"))?, "new");
+    assert!(!target.join("inner").exists());
+    assert_eq!(fs::read_to_string(previous.join("inner/old"))?, "old");
+    shell.wait().map(drop)
+}

@@ -105,6 +105,13 @@ impl<'a> Writer<'a> {
         Ok(())
     }
 
+    /// Takes the parts at or below a path out of the snapshot again. They stay preloaded.
+    pub fn remove(&mut self, path: &Path) {
+        for step in &mut self.steps {
+            step.retain(|part| !part.path.starts_with(path));
+        }
+    }
+
     /// Makes no request for parts that were preloaded, until [`Writer::go_online`]. Their changes
     /// wait on the local disk, unless that is nearly full.
     pub fn go_offline(&mut self) -> Result<()> {
