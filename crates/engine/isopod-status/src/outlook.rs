@@ -20,6 +20,9 @@ const DAY_S: i64 = 24 * 60 * 60;
 /// Automatic renewal begins 30 days ahead, so by now it has been failing for a while.
 const EXPIRY_NOTICE_S: i64 = 14 * DAY_S;
 const BACKUP_FORMAT: u32 = 1;
+/// The default of the backup's `max-age`, which earlier releases did not record.
+const BACKUP_AGE_MAX_S: u64 = 48 * 60 * 60;
+const LATE_BACKUP: &str = "late";
 
 /// Reports the file systems that hold the data of the running parts.
 pub(crate) fn disk(parts: &[Report]) -> Option<Report> {
@@ -95,6 +98,7 @@ struct BackupRecord {
     last_failure: Option<Run>,
     running: Option<Run>,
     last_verification: Option<Run>,
+    max_age_seconds: Option<u64>,
 }
 
 #[derive(Debug, Default, Deserialize)]
@@ -134,7 +138,7 @@ pub(crate) fn failed_backup(client: &Client, info: &Value) -> Option<String> {
     if !is_local || Path::new(info["DockerRootDir"].as_str()?) != data_root() {
         return None;
     }
-    backup()?.faults.into_iter().next().map(|fault| fault.line)
+    backup()?.faults.into_iter().find(|fault| fault.key != LATE_BACKUP).map(|fault| fault.line)
 }
 
 fn backup_report(bytes: &[u8], is_alive: impl Fn(u32) -> bool) -> anyhow::Result<Report> {
@@ -162,6 +166,18 @@ fn backup_report(bytes: &[u8], is_alive: impl Fn(u32) -> bool) -> anyhow::Result
             faults.push(Fault::new("verification", line));
         }
         None => {}
+    }
+
+    // A timer that has stopped leaves no failure behind.
+    let max_age_s = record.max_age_seconds.unwrap_or(BACKUP_AGE_MAX_S);
+    let is_late = |run: &&Run| {
+        let age = Timestamp::parse(&run.time).map(|time| time.elapsed_at(Timestamp::now()));
+        max_age_s > 0 && age.is_ok_and(|age| age.as_secs() > max_age_s)
+    };
+    if let Some(run) = record.last_success.as_ref().filter(is_late) {
+        let advice = "check its schedule, or raise max-age in backup.yaml";
+        let line = format!("the last complete backup was {}: {advice}", when(run));
+        faults.push(Fault::new(LATE_BACKUP, line));
     }
     Ok(Report::running("backup", summary, faults, details))
 }
@@ -221,6 +237,24 @@ mod tests {
 
         let line = certificate_fault(&certificate, now).map(|it| it.line);
         assert_eq!(line.as_deref(), Some("a.test (proxy) expires in 29 days: port 80 is closed"));
+    }
+
+    #[test]
+    fn a_late_backup_is_degraded() {
+        for (age_days, max_age_s, expected) in [
+            (1, None, State::Running),
+            (3, None, State::Degraded),
+            (3, Some(7 * DAY_S), State::Running),
+            (1, Some(3600), State::Degraded),
+            (90, Some(0), State::Running),
+        ] {
+            let seconds = Timestamp::now().seconds() - age_days * DAY_S;
+            let time = Timestamp::from_nanos(i128::from(seconds) * 1_000_000_000).rfc3339();
+            let record = json!({"lastSuccess": {"time": time}, "maxAgeSeconds": max_age_s});
+
+            let report = backup_report(record.to_string().as_bytes(), |_| true);
+            assert_eq!(report.ok().map(|it| it.state), Some(expected), "{record}");
+        }
     }
 
     #[test]
