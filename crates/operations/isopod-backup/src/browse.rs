@@ -15,6 +15,7 @@ use crate::catalog::{self, Backup};
 use crate::commands::wants_json;
 use crate::manifest::{Manifest, Outcome, host_path};
 use crate::output::{confirm, note, say, warn};
+use crate::series::{Choice, Site};
 use crate::settings::Settings;
 use crate::{links, mounts, rootless};
 
@@ -138,12 +139,15 @@ pub(crate) fn extract(flags: &Parsed) -> Result<()> {
 
 pub(crate) fn dump(flags: &Parsed) -> Result<()> {
     with_backup(flags, flags.operands.get(1).map(String::as_str), |reader, backup| {
-        let dumps = Manifest::read(reader)?.dumps;
+        let Manifest { dumps, last_copies, .. } = Manifest::read(reader)?;
         let wanted = flags.operands[0].as_str();
         let dump = dumps.iter().find(|dump| dump.name == wanted).with_context(|| {
             let names = Vec::from_iter(dumps.iter().map(|dump| dump.name.as_str())).join(", ");
             format!("backup {} has no dump of {wanted}; it has: [{names}]", backup.short_id())
         })?;
+
+        let larger = last_copies.iter().filter(|copy| copy.name == dump.label());
+        larger.for_each(|copy| warn(copy.advice()));
         print(reader, &dump.saved_path())
     })
 }
@@ -158,7 +162,11 @@ fn with_backup<T>(
     let _lock = settings.lock_to_read(&repository)?;
     let backups = catalog::list(&repository)?;
     let id = catalog::named_id(id);
-    let backup = catalog::choose(&backups, id, flags.get("from-host"), &catalog::host_name())?;
+    let site = Site::without_starting(&settings);
+    let Choice { backup, is_guess } = site.choose(&backups, id, flags.get("from-host"))?;
+    if is_guess {
+        note(format!("Backup {} of another machine, {}", backup.short_id(), backup.machine.host));
+    }
     work(&repository.reader(&backup.snapshot)?, backup)
 }
 

@@ -1,9 +1,9 @@
-//! isopod's backups among a repository's snapshots: their tags, and the choice of one.
+//! isopod's backups among a repository's snapshots: their tags, and their retention.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::num::NonZeroU16;
 
-use anyhow::{Result, bail, ensure};
+use anyhow::{Result, bail};
 use isopod_restic::{Repository, Retention, Snapshot};
 
 use crate::manifest::Manifest;
@@ -48,6 +48,16 @@ pub(crate) fn host_name() -> String {
 }
 
 impl Machine {
+    /// Returns the start of the engine's ID, by which the user names the series.
+    pub(crate) fn series(&self) -> &str {
+        self.engine_id.get(..8).unwrap_or(&self.engine_id)
+    }
+
+    /// Returns whether the value of `--from-host` is its host name or its series.
+    pub(crate) fn is_called(&self, name: &str) -> bool {
+        [&self.host, self.series(), &self.engine_id].contains(&name)
+    }
+
     pub(crate) fn tags(&self, manifest: &Manifest, is_relayed: bool) -> Vec<String> {
         let scope = manifest.scope.as_ref().map(|it| format!("{PROJECT_TAG}{}", it.project));
         let mut tags = vec![
@@ -124,67 +134,6 @@ pub(crate) fn find<'a, S>(backups: &'a [Backup<S>], prefix: &str) -> Result<&'a 
     }
 }
 
-/// Returns the backup with an ID, or else the newest of a host: of `from_host`, of `own_host`, or
-/// of the only one. A backup of one project must be named.
-pub(crate) fn choose<'a, S>(
-    backups: &'a [Backup<S>],
-    id: Option<&str>,
-    from_host: Option<&str>,
-    own_host: &str,
-) -> Result<&'a Backup<S>> {
-    if let Some(id) = id {
-        let backup = find(backups, id)?;
-        let host = &backup.machine.host;
-        ensure!(from_host.is_none_or(|wanted| wanted == host), "backup {id} is from {host}");
-        return Ok(backup);
-    }
-
-    let whole = backups.iter().filter(|backup| backup.project.is_none());
-    let mut hosts: Vec<_> = whole.clone().map(|backup| backup.machine.host.as_str()).collect();
-    hosts.sort_unstable();
-    hosts.dedup();
-    let host = match (from_host, &hosts[..]) {
-        (_, []) if backups.is_empty() => bail!("the repository holds no backups"),
-        (_, []) => bail!("the repository holds only backups of single projects; name one"),
-        (Some(host), _) | (None, &[host]) => host,
-        (None, _) if hosts.contains(&own_host) => own_host,
-        (None, _) => bail!("choose a machine with --from-host: {}", hosts.join(", ")),
-    };
-
-    let mut newest_first = whole.rev().filter(|backup| backup.machine.host == host);
-    let Some(newest) = newest_first.next() else {
-        bail!("there is no backup of {host}, only of {}", hosts.join(", "));
-    };
-    if !newest.is_complete {
-        let complete = newest_first.find(|backup| backup.is_complete);
-        let other = complete.map(|it| format!(", or {}, the newest complete one", it.short_id()));
-        let id = newest.short_id();
-        bail!("the newest backup is incomplete; name it, {id}{}", other.unwrap_or_default());
-    }
-    Ok(newest)
-}
-
-/// Fails if a reinstalled host is about to restore its own backup, which may be of its empty disk.
-pub(crate) fn refuse_own_if_reinstalled<S>(
-    backups: &[Backup<S>],
-    chosen: &Backup<S>,
-    engine_id: &str,
-) -> Result<()> {
-    let is_predecessor = |it: &&Backup<S>| {
-        it.machine.host == chosen.machine.host
-            && it.machine != chosen.machine
-            && it.project.is_none()
-    };
-    match backups.iter().rfind(is_predecessor).filter(|_| chosen.machine.engine_id == engine_id) {
-        None => Ok(()),
-        Some(earlier) => bail!(
-            "name a backup: {} is the newest of this installation, and {} of the one before it",
-            chosen.short_id(),
-            earlier.short_id()
-        ),
-    }
-}
-
 /// Returns the backups that retention does not keep, among those of some machines. Each comes with
 /// whether its relayed backups are meant, or its own.
 ///
@@ -217,71 +166,4 @@ pub(crate) fn expired(
         expired.extend(old.filter(|snapshot| !kept.contains(snapshot.original_id().as_str())));
     }
     Ok(expired)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_reinstalled_host_must_choose() {
-        let all = ["old", "new"].map(|engine_id| {
-            let machine = Machine { host: "a".into(), engine_id: engine_id.into() };
-            Backup {
-                id: engine_id.repeat(4),
-                machine,
-                is_complete: true,
-                is_relayed: false,
-                project: None,
-                snapshot: (),
-            }
-        });
-        assert!(refuse_own_if_reinstalled(&all, &all[1], "new").is_err());
-        assert!(refuse_own_if_reinstalled(&all, &all[1], "newer").is_ok());
-        assert!(refuse_own_if_reinstalled(&all[1..], &all[1], "new").is_ok());
-    }
-
-    #[test]
-    fn the_choice_of_a_backup() {
-        let backup = |id: &str, host: &str, is_complete| {
-            let machine = Machine { host: host.into(), engine_id: String::new() };
-            Backup {
-                id: id.repeat(4),
-                machine,
-                is_complete,
-                is_relayed: false,
-                project: None,
-                snapshot: (),
-            }
-        };
-        let all = [
-            backup("a1", "a", true),
-            backup("a2", "a", true),
-            backup("b1", "b", true),
-            backup("b2", "b", false),
-            Backup { project: Some("shop".into()), ..backup("a3", "a", true) },
-        ];
-
-        for (count, id, from_host, own_host, expected) in [
-            (2, None, None, "new", Ok("a2")),
-            (4, None, None, "a", Ok("a2")),
-            (5, None, None, "a", Ok("a2")),
-            (5, Some("a3"), None, "a", Ok("a3")),
-            (3, None, Some("b"), "a", Ok("b1")),
-            (4, Some("b2"), None, "a", Ok("b2")),
-            (0, None, None, "a", Err("no backups")),
-            (4, None, None, "new", Err("--from-host: a, b")),
-            (4, None, None, "b", Err("name it, b2b2b2b2, or b1b1b1b1")),
-            (4, None, Some("c"), "a", Err("no backup of c")),
-            (4, Some("a"), None, "a", Err("too short")),
-            (1, Some(""), None, "a", Err("too short")),
-            (4, Some("a1"), Some("b"), "a", Err("is from a")),
-        ] {
-            match (choose(&all[..count], id, from_host, own_host), expected) {
-                (Ok(chosen), Ok(id)) => assert!(chosen.id.starts_with(id), "{chosen:?}"),
-                (Err(error), Err(text)) => assert!(error.to_string().contains(text), "{error}"),
-                (result, _) => panic!("expected {expected:?}, got {result:?}"),
-            }
-        }
-    }
 }

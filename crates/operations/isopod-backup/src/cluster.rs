@@ -33,6 +33,7 @@ pub(crate) struct Metadata {
     pub(crate) name: String,
     pub(crate) namespace: String,
     pub(crate) uid: String,
+    pub(crate) resource_version: String,
     pub(crate) labels: BTreeMap<String, String>,
     pub(crate) annotations: BTreeMap<String, String>,
     pub(crate) deletion_timestamp: Option<String>,
@@ -55,6 +56,7 @@ pub(crate) struct Phase {
 pub(crate) type Node = Object<serde::de::IgnoredAny>;
 pub(crate) type PersistentVolume = Object<VolumeSpec>;
 pub(crate) type PersistentVolumeClaim = Object<ClaimSpec>;
+pub(crate) type Secret = Object<serde::de::IgnoredAny>;
 pub(crate) type Pod = Object<PodSpec, PodStatus>;
 
 #[derive(Debug, Default, Deserialize)]

@@ -8,6 +8,7 @@ use isopod_restic::Repository;
 use serde::Serialize;
 
 use crate::catalog::{self, Backup};
+use crate::engine::Engine;
 use crate::output::say;
 use crate::settings::{
     MACHINE_FLAGS, REPOSITORY_FLAGS, RETENTION_FLAGS, SAVE_FLAGS, Settings, VERIFY_TIMEOUT,
@@ -24,14 +25,14 @@ const FORMAT: Flag = text("format", 'o', "Output format: table or json");
 pub(crate) const FROM_HOST: Flag = text(
     "from-host",
     ' ',
-    "Use the newest backup of this host (default: this one, or the only one)",
+    "Use the newest backup of this host name or series (default: this machine's, or the only one)",
 );
 
 static CREATE: Action = Action {
     names: &["create"],
     usage: "[OPTIONS]",
     summary: "Save volumes, containers, compose files, images, the cluster and its claims",
-    details: "Containers that write to a volume are paused while its latest changes are read. If something cannot be saved, the rest is saved as an incomplete backup, and the exit status is 1.",
+    details: "An application's containers are paused together while its latest changes are read. If something cannot be saved, the rest is saved as an incomplete backup, and the exit status is 1.",
     examples: &[
         ("create -r /mnt/backups -p password", "Back up to a folder"),
         ("create --keep-daily 7 --keep-weekly 4", "Then delete older backups of this machine"),
@@ -159,7 +160,7 @@ static PRUNE: Action = Action {
             text(
                 "from-host",
                 ' ',
-                "Apply retention to the backups of this host, as on its REST server",
+                "Apply retention to the backups of this host name or series, as on its REST server",
             ),
         ],
     ],
@@ -182,10 +183,10 @@ static DUMP: Action = Action {
 static RESUME: Action = Action {
     names: &["resume"],
     usage: "",
-    summary: "Unpause containers after a backup was killed with all of its processes",
+    summary: "Unpause containers and remove a trial after a backup or a verification was killed",
     examples: &[("resume", "Unpause them, if there are any")],
     operands: Operands::None,
-    run: |_, _| State::try_lock()?.map_or(Ok(()), |state| pause::resume(&state.pause_journal())),
+    run: |_, _| resume(),
     ..Action::DEFAULT
 };
 
@@ -195,6 +196,7 @@ struct Row<'a> {
     id: &'a str,
     time: String,
     host: &'a str,
+    series: &'a str,
     complete: bool,
     /// Whether retention spares it.
     holds_last_copy: bool,
@@ -213,6 +215,18 @@ fn init(flags: &Parsed) -> Result<()> {
 
     say(format!("Created a repository at {location}"));
     say("Keep a copy of its password away from this machine: nothing can be restored without it.");
+    Ok(())
+}
+
+fn resume() -> Result<()> {
+    let Some(state) = State::try_lock()? else { return Ok(()) };
+    pause::resume(&state.pause_journal())?;
+
+    // An engine that does not run has no trial running, and the next backup removes the rest.
+    let engine = Engine::attach(&Settings::load(&Parsed::default())?)?;
+    if engine.info().is_ok() {
+        restore::trials::remove_abandoned(&engine, &state)?;
+    }
     Ok(())
 }
 
@@ -235,6 +249,7 @@ fn list(flags: &Parsed) -> Result<()> {
             id: &backup.id,
             time: backup.snapshot.time().rfc3339(),
             host: &backup.machine.host,
+            series: backup.machine.series(),
             complete: backup.is_complete,
             holds_last_copy: holds_last_copy(backup),
             pinned: backup.is_pinned(),
@@ -245,7 +260,7 @@ fn list(flags: &Parsed) -> Result<()> {
         return Ok(print_json(&rows.collect::<Vec<_>>())?);
     }
 
-    let mut table = String::from("ID\tTIME\tHOST\tSTATUS\tADDED\n");
+    let mut table = String::from("ID\tTIME\tHOST\tSTATUS\tADDED\tSERIES\n");
     for backup in &backups {
         let mut status =
             vec![if backup.is_complete { "complete" } else { "incomplete" }.to_owned()];
@@ -258,6 +273,7 @@ fn list(flags: &Parsed) -> Result<()> {
             sanitize(&backup.machine.host),
             status.join(", "),
             human_size(backup.snapshot.added_bytes()),
+            sanitize(backup.machine.series()),
         ];
         table += &(cells.join("\t") + "\n");
     }

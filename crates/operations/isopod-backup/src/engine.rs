@@ -10,10 +10,12 @@ use anyhow::{Context, Result, bail, ensure};
 use bytes::{Buf, Bytes};
 use http::Method;
 use isopod_client::api::OutputStream;
-use isopod_client::{Client, Endpoint, JsonLines, PLAIN_PORT, Payload, next_piece};
+use isopod_client::{Client, Endpoint, Frames, JsonLines, PLAIN_PORT, Payload, next_piece};
 use isopod_docker_types::{
-    ContainerInspect, ExecCreateRequest, Info, JsonMessage, MountPoint, Volume,
+    ContainerInspect, ContainerSummary, ExecCreateRequest, ExecStartRequest, Info, JsonMessage,
+    MountPoint, Volume,
 };
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
 use tokio::runtime::Runtime;
 
 use crate::manifest::Image;
@@ -23,6 +25,7 @@ pub(crate) const PROJECT_LABEL: &str = "com.docker.compose.project";
 pub(crate) const CONFIG_FILES_LABEL: &str = "com.docker.compose.project.config_files";
 pub(crate) const CONFIG_HASH_LABEL: &str = "com.docker.compose.config-hash";
 pub(crate) const WORKING_DIR_LABEL: &str = "com.docker.compose.project.working_dir";
+pub(crate) const SERVICE_LABEL: &str = "com.docker.compose.service";
 const ONE_OFF_LABEL: &str = "com.docker.compose.oneoff";
 pub(crate) const TASK_LABEL: &str = "com.docker.swarm.task";
 /// Marks a volume that holds one release's copy of its project's files. The value is the project.
@@ -77,13 +80,24 @@ struct Pieces<F> {
 impl Engine {
     /// Connects as the other commands do, which starts the engine unless a foreign socket is named.
     pub(crate) fn connect(settings: &Settings) -> Result<Self> {
+        let (endpoint, may_start) = Self::endpoint(settings)?;
+        Self::at(endpoint, may_start)
+    }
+
+    /// Like [`Engine::connect`], but starts no engine.
+    pub(crate) fn attach(settings: &Settings) -> Result<Self> {
+        Self::at(Self::endpoint(settings)?.0, false)
+    }
+
+    /// Returns the socket, and whether an engine may be started on it.
+    fn endpoint(settings: &Settings) -> Result<(Endpoint, bool)> {
         let (host, may_start) = match (&settings.host, variable("ISOPOD_HOST")) {
             (Some(host), _) => (Some(host.clone()), false),
             (None, Some(host)) => (Some(host), true),
             (None, None) => (variable("DOCKER_HOST"), variable("DOCKER_HOST").is_none()),
         };
         let endpoint = host.map(|host| Endpoint::parse(&host, PLAIN_PORT)).transpose()?;
-        Self::at(endpoint.unwrap_or_else(Endpoint::default_socket), may_start)
+        Ok((endpoint.unwrap_or_else(Endpoint::default_socket), may_start))
     }
 
     pub(crate) fn at(endpoint: Endpoint, may_start: bool) -> Result<Self> {
@@ -185,6 +199,44 @@ impl Engine {
         }))
     }
 
+    /// Runs a command that reads `input`. Fails unless it succeeds.
+    pub(crate) fn exec_with_input(
+        &self,
+        container: &str,
+        command: Vec<String>,
+        mut input: Box<dyn Read + Send>,
+    ) -> Result<()> {
+        let request = ExecCreateRequest {
+            cmd: command,
+            attach_stdin: true,
+            attach_stdout: true,
+            attach_stderr: true,
+            ..ExecCreateRequest::default()
+        };
+        let id = self.run(self.client.execs().create(container, &request))?;
+        let start = Payload::json(&ExecStartRequest::default())?;
+        let connection = self.run(self.client.hijack(&format!("/exec/{id}/start"), start))?;
+        let (output, mut sink) = tokio::io::split(connection);
+
+        // The output is read meanwhile, or a command that prints much would stop reading.
+        let errors = self.runtime.spawn(last_errors(output));
+        let mut buffer = vec![0; 64 << 10];
+        let mut sent = Ok(());
+        while sent.is_ok() && !errors.is_finished() {
+            match input.read(&mut buffer)? {
+                0 => break,
+                count => sent = self.run(sink.write_all(&buffer[..count])),
+            }
+        }
+        // A command that has ended has closed the connection already.
+        self.run(sink.shutdown()).ok();
+
+        // A connection that is closed with unread input is reset, so the exit code says more.
+        let errors = self.run(errors)?;
+        self.run(self.check_exit(&id, &errors))?;
+        sent.context("the command has not read all of its input")
+    }
+
     async fn check_exit(&self, exec: &str, errors: &[u8]) -> Result<()> {
         // The output can end just before the engine has the exit code.
         for _ in 0..600 {
@@ -200,6 +252,24 @@ impl Engine {
         }
         bail!("the command's output ended while it was still running")
     }
+}
+
+/// Reads an exec's output until it ends or breaks, and returns the end of its standard error.
+async fn last_errors(mut output: impl AsyncRead + Unpin) -> Vec<u8> {
+    const STDERR: u8 = 2;
+    let mut frames = Frames::default();
+    let mut buffer = vec![0; 16 << 10];
+    let mut errors = Vec::new();
+    while let Ok(count @ 1..) = output.read(&mut buffer).await {
+        frames.push(&buffer[..count]);
+        while let Ok(Some((stream, bytes))) = frames.next_frame() {
+            if stream == STDERR {
+                errors.extend_from_slice(&bytes);
+                errors.drain(..errors.len().saturating_sub(QUOTED_ERROR_BYTES));
+            }
+        }
+    }
+    errors
 }
 
 fn pieces(next: impl FnMut() -> Result<Option<Bytes>> + Send + 'static) -> Box<dyn Read + Send> {
@@ -222,6 +292,10 @@ impl<F: FnMut() -> Result<Option<Bytes>>> Read for Pieces<F> {
 
 pub(crate) fn name_of(container: &ContainerInspect) -> &str {
     container.name.trim_start_matches('/')
+}
+
+pub(crate) fn summary_name(container: &ContainerSummary) -> &str {
+    container.names.first().unwrap_or(&container.id).trim_start_matches('/')
 }
 
 /// Returns whether labels are those of a container of `compose run`.

@@ -63,7 +63,7 @@ pub(crate) fn prune(flags: &Parsed) -> Result<()> {
 
 /// Counts each installation of a host apart, and the backups that `--remote` has made.
 fn expired_of_host(backups: &[Backup], host: &str, retention: &Retention) -> Result<Vec<Snapshot>> {
-    let own = backups.iter().filter(|backup| backup.machine.host == host);
+    let own = backups.iter().filter(|backup| backup.machine.is_called(host));
     let series = BTreeSet::from_iter(own.map(|backup| (&backup.machine, backup.is_relayed)));
     ensure!(!series.is_empty(), "there is no backup of {host}; see `isopod backup list`");
     catalog::expired(backups, &series, retention)

@@ -97,8 +97,12 @@ pub(crate) struct Data {
 pub(crate) struct Project {
     pub(crate) directory: Option<PathBuf>,
     pub(crate) volumes: BTreeSet<String>,
-    /// The image IDs of its latest release.
+    /// The image IDs of its latest release, and of those that are kept for a rollback.
     pub(crate) images: BTreeSet<String>,
+    /// The directory to which pushes are checked out.
+    pub(crate) tree: Option<PathBuf>,
+    /// The state, the versions and the Git repository of its pushes.
+    pub(crate) pushes: BTreeSet<PathBuf>,
 }
 
 /// Data that only an earlier backup has.
@@ -110,6 +114,9 @@ pub(crate) struct LastCopy {
     /// The full ID of that backup.
     pub(crate) backup: String,
     pub(crate) size_bytes: u64,
+    /// The [`Dump::service`], if it is a dump.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) service: Option<String>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -173,10 +180,18 @@ pub(crate) struct Image {
 }
 
 /// The output of a backup command.
-#[derive(Debug, Clone, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
 pub(crate) struct Dump {
     /// `CONTAINER`, or `NAMESPACE/POD`.
     pub(crate) name: String,
+    /// The compose service or the Deployment, which stays when a release changes that name.
+    pub(crate) service: Option<String>,
+    /// Earlier releases did not record it.
+    pub(crate) size_bytes: Option<u64>,
+    /// The name of its container, if a restore has given that another.
+    #[serde(skip)]
+    pub(crate) renamed: Option<String>,
 }
 
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -203,6 +218,22 @@ impl Manifest {
 
     pub(crate) fn has_image(&self, id: &str) -> bool {
         self.images.iter().any(|image| image.id == id)
+    }
+
+    /// Returns whether a container or a kept release has an image.
+    pub(crate) fn uses_image(&self, id: &str) -> bool {
+        self.containers.iter().any(|container| container.image == id)
+            || self.projects.values().any(|project| project.images.contains(id))
+    }
+
+    /// Returns whether data is among the [`Project::pushes`].
+    pub(crate) fn is_push_history(&self, data: &Data) -> bool {
+        self.projects.values().any(|project| project.pushes.contains(&data.path))
+    }
+
+    /// Returns whether data lies in a [`Project::tree`].
+    pub(crate) fn is_in_pushed_tree(&self, data: &Data) -> bool {
+        self.projects.values().flat_map(|it| &it.tree).any(|tree| data.path.starts_with(tree))
     }
 
     /// Returns whether data is the engine's record of an application.
@@ -258,7 +289,7 @@ impl Data {
 
 impl LastCopy {
     pub(crate) fn advice(&self) -> String {
-        let Self { name, loss, backup, size_bytes } = self;
+        let Self { name, loss, backup, size_bytes, service: _ } = self;
         let event = match loss {
             Loss::Left => "has left the backups".to_owned(),
             Loss::Shrunk => {
@@ -304,6 +335,15 @@ impl Image {
 }
 
 impl Dump {
+    pub(crate) fn container(&self) -> &str {
+        self.renamed.as_ref().unwrap_or(&self.name)
+    }
+
+    /// Returns the name that messages and `--exclude` use.
+    pub(crate) fn label(&self) -> String {
+        format!("dump/{}", self.name)
+    }
+
     /// Returns its path in the backup. No container's name has a comma.
     pub(crate) fn saved_path(&self) -> PathBuf {
         Path::new("/dumps").join(self.name.replace('/', ","))

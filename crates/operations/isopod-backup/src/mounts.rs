@@ -11,12 +11,19 @@ struct Mount {
     /// The directory of the file system that is mounted.
     root: PathBuf,
     point: PathBuf,
+    /// The writable layer, if it is an overlay.
+    upper: Option<PathBuf>,
 }
 
 /// Returns a mount point below `path`, whose files a replacement of `path` would delete.
 pub(crate) fn mount_below(path: &Path) -> Option<PathBuf> {
     let mut points = table(Path::new("/proc/self")).into_iter().map(|mount| mount.point);
     points.find(|point| point.starts_with(path) && point != path)
+}
+
+/// Returns the writable layer of the overlay that is mounted on `point`.
+pub(crate) fn upper_directory(point: &Path) -> Option<PathBuf> {
+    table(Path::new("/proc/self")).into_iter().rfind(|mount| mount.point == point)?.upper
 }
 
 /// Returns a process of each mount namespace that has `path`, or a part of it, mounted elsewhere.
@@ -85,7 +92,12 @@ fn parse(text: &[u8]) -> Vec<Mount> {
     let mount = |line: &[u8]| {
         let mut fields = line.split(|byte| *byte == b' ').skip(2);
         let device = fields.next()?.to_vec();
-        Some(Mount { device, root: unescape(fields.next()?), point: unescape(fields.next()?) })
+        let root = unescape(fields.next()?);
+        let point = unescape(fields.next()?);
+
+        let mut options = fields.last().unwrap_or_default().split(|byte| *byte == b',');
+        let upper = options.find_map(|option| option.strip_prefix(b"upperdir=")).map(unescape);
+        Some(Mount { device, root, point, upper })
     };
     text.split(|byte| *byte == b'\n').filter_map(mount).collect()
 }
@@ -105,6 +117,12 @@ fn unescape(field: &[u8]) -> PathBuf {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_upper_directory_of_an_overlay() {
+        let table = parse(b"5 1 0:9 / /etc rw - overlay overlay rw,lowerdir=/etc,upperdir=/var/a\\040b,workdir=/w");
+        assert_eq!(table[0].upper.as_deref(), Some(Path::new("/var/a b")));
+    }
 
     #[test]
     fn uses_of_a_directory() {

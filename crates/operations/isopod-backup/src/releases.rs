@@ -33,7 +33,7 @@ pub(crate) fn main(words: &[String]) -> i32 {
 fn run(words: &[String]) -> Result<(), Failure> {
     let (settings, engine) = prepare(words).map_err(Failure::Unchanged)?;
     std::thread::spawn(end_with_worker);
-    let lock = || State::wait(settings.retry_lock).map_err(Failure::Unchanged);
+    let lock = || State::wait_for_turn(settings.retry_lock).map_err(Failure::Unchanged);
 
     match &Vec::from_iter(words.iter().map(String::as_str))[..] {
         ["save", project] => {

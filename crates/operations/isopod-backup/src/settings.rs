@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
-use isopod_base::units::parse_duration;
+use isopod_base::units::{go_duration, parse_duration};
 use isopod_base::{Backoff, user_places};
 use isopod_command::{Flag, Parsed, boolean, list, text, typed};
 use isopod_restic::{Access, Error, Location, Lock, Repository, Retention};
@@ -13,6 +13,8 @@ use serde::Deserialize;
 
 use crate::output::note;
 use crate::remote::Starter;
+
+const DAY: Duration = Duration::from_secs(24 * 60 * 60);
 
 pub(crate) const REPOSITORY_FLAGS: &[Flag] = &[
     text("config", ' ', "File with these settings (default: /etc/isopod/backup.yaml for root)"),
@@ -42,6 +44,12 @@ pub(crate) const SAVE_FLAGS: &[Flag] = &[
         "exclude-files",
         ' ',
         "Leave out files inside saved data, such as 'volume/web/cache' or '*.log'",
+    ),
+    typed(
+        "max-age",
+        ' ',
+        "duration",
+        "Age at which `isopod status` calls the last backup late; 0 for never (default 48h)",
     ),
     typed(
         "max-node-age",
@@ -86,6 +94,7 @@ struct File {
     host: Option<String>,
     exclude: Vec<String>,
     exclude_files: Vec<String>,
+    max_age: Option<String>,
     max_node_age: Option<String>,
     max_pause: Option<String>,
     path: Vec<String>,
@@ -115,6 +124,7 @@ pub(crate) struct Settings {
     pub(crate) host: Option<String>,
     pub(crate) exclude: Vec<String>,
     pub(crate) exclude_files: Vec<String>,
+    pub(crate) max_age: Duration,
     pub(crate) max_node_age: Duration,
     pub(crate) max_pause: Duration,
     pub(crate) paths: Vec<String>,
@@ -177,9 +187,13 @@ impl Settings {
         retention.monthly = count("keep-monthly", file.keep_monthly);
         retention.yearly = count("keep-yearly", file.keep_yearly);
 
+        // One missed run is not late yet.
+        let interval = flags.get("every").and_then(|text| parse_duration(text).ok());
+        let default_max_age = interval.unwrap_or_default().max(DAY).saturating_mul(2);
+
         let given = |name| flags.get(name).map(|value| format!("--{name}={value}"));
         let mut remote_flags =
-            Vec::from_iter(["max-pause", "retry-lock"].into_iter().filter_map(given));
+            Vec::from_iter(["max-age", "max-pause", "retry-lock"].into_iter().filter_map(given));
         let pins = flags.on("pin");
         remote_flags.extend(pins.then(|| "--pin".to_owned()));
 
@@ -196,6 +210,7 @@ impl Settings {
             host: text("host", file.host),
             exclude: list("exclude", file.exclude),
             exclude_files: list("exclude-files", file.exclude_files),
+            max_age: duration("max-age", file.max_age, &go_duration(default_max_age))?,
             max_node_age: duration("max-node-age", file.max_node_age, "26h")?,
             max_pause: duration("max-pause", file.max_pause, "5m")?,
             paths: list("path", file.path),
@@ -259,6 +274,7 @@ impl Settings {
     pub(crate) fn open(&self) -> Result<Repository> {
         let mut repository = self.connect()?;
         repository.limit_bandwidth(self.limit_upload, self.limit_download);
+        crate::state::lock_notes().iter().for_each(|directory| repository.note_locks_in(directory));
         Ok(repository)
     }
 
@@ -342,6 +358,8 @@ mod tests {
         assert_eq!(settings.retention.last, NonZeroU16::new(3));
         assert_eq!(settings.exclude, ["volume/x", "cluster"]);
         assert_eq!(settings.max_pause, Duration::from_secs(10));
+        assert_eq!(load("max-age: 0", "")?.max_age, Duration::ZERO);
+        assert_eq!(load("", "")?.max_age, 2 * DAY);
         assert_eq!(load("# nothing\n", "")?.retention, Retention::default());
         Ok(())
     }

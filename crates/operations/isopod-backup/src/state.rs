@@ -6,7 +6,7 @@ use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, ensure};
 use isopod_base::times::Timestamp;
 use isopod_base::{files, user_places};
 use isopod_client::Endpoint;
@@ -16,9 +16,11 @@ use crate::output::{note, warn};
 use crate::settings::variable;
 
 const VERSION: u32 = 1;
+const PREDECESSOR_FILE: &str = "restored-from";
 const RESTORE_MARK: &str = "restoring";
 /// The part that stands for a whole backup.
 pub(crate) const EVERYTHING: &str = "everything";
+const BUSY: &str = "another backup or restore is running on this machine";
 const SYSTEM_SOCKET: &str = "/run/isopod.sock";
 /// The mode that the engine gives a data root, and does not correct in one that exists.
 const DATA_ROOT_MODE: u32 = 0o710;
@@ -27,7 +29,10 @@ const LOCK_POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// The state directory, locked against other backups and restores on this machine.
 pub(crate) struct State {
     directory: PathBuf,
-    _lock: File,
+    /// The lock of the machine's backups and restores. A release's own does without it.
+    _lock: Option<File>,
+    /// The lock of whoever pauses containers or replaces data now.
+    turn: File,
 }
 
 /// `status.json`.
@@ -42,6 +47,8 @@ struct Status {
     /// The attempt that is running, or that was killed.
     running: Option<Running>,
     last_verification: Option<Verification>,
+    /// The age at which the last success is late, or 0 for never.
+    max_age_seconds: Option<u64>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -77,9 +84,32 @@ pub(crate) fn data_root() -> PathBuf {
     variable("ISOPOD_DATA_ROOT").map_or_else(default, PathBuf::from)
 }
 
+/// Returns the engine ID of the lost machine that this one was restored from.
+pub(crate) fn predecessor() -> Option<String> {
+    // Without it a command only knows less, and asks.
+    fs::read_to_string(data_root().join("backup").join(PREDECESSOR_FILE)).ok()
+}
+
+/// Returns the directory for the notes of this machine's locks on repositories, unless it has never
+/// made or restored a backup.
+pub(crate) fn lock_notes() -> Option<PathBuf> {
+    let directory = data_root().join("backup");
+    directory.is_dir().then(|| directory.join("repository-locks"))
+}
+
 impl State {
     /// Returns `None` while a backup or a restore runs.
     pub(crate) fn try_lock() -> Result<Option<Self>> {
+        let Some(lock) = Self::try_lock_file("command")? else { return Ok(None) };
+        Ok(Self::try_take_turn()?.map(|state| Self { _lock: Some(lock), ..state }))
+    }
+
+    fn try_take_turn() -> Result<Option<Self>> {
+        let directory = data_root().join("backup");
+        Ok(Self::try_lock_file("lock")?.map(|turn| Self { directory, _lock: None, turn }))
+    }
+
+    fn try_lock_file(name: &str) -> Result<Option<File>> {
         // A data root of her own would turn all of this user's commands to a new, empty engine.
         let uses_roots_engine = !rustix::process::geteuid().is_root()
             && matches!(Endpoint::default_socket(), Endpoint::Unix(it) if it == Path::new(SYSTEM_SOCKET));
@@ -90,30 +120,27 @@ impl State {
         let open = || {
             DirBuilder::new().recursive(true).mode(DATA_ROOT_MODE).create(&root)?;
             fs::create_dir_all(&directory)?;
-            File::options().append(true).create(true).mode(0o600).open(directory.join("lock"))
+            File::options().append(true).create(true).mode(0o600).open(directory.join(name))
         };
         let lock = open().with_context(|| format!("cannot use {}", directory.display()))?;
 
         match lock.try_lock() {
-            Ok(()) => Ok(Some(Self { directory, _lock: lock })),
+            Ok(()) => Ok(Some(lock)),
             Err(TryLockError::WouldBlock) => Ok(None),
             Err(TryLockError::Error(error)) => Err(error).context("cannot lock the backup's state"),
         }
     }
 
     pub(crate) fn lock() -> Result<Self> {
-        let Some(state) = Self::try_lock()? else {
-            bail!("another backup or restore is running on this machine");
-        };
-        Ok(state)
+        Self::try_lock()?.context(BUSY)
     }
 
-    /// Like [`State::lock`], but waits for some time.
-    pub(crate) fn wait(limit: Duration) -> Result<Self> {
+    /// Waits for some time until a release may save or restore its application, whose lock it has.
+    pub(crate) fn wait_for_turn(limit: Duration) -> Result<Self> {
         let began = Instant::now();
         let mut is_announced = false;
         while began.elapsed() < limit {
-            if let Some(state) = Self::try_lock()? {
+            if let Some(state) = Self::try_take_turn()? {
                 return Ok(state);
             }
             if !std::mem::replace(&mut is_announced, true) {
@@ -121,7 +148,24 @@ impl State {
             }
             std::thread::sleep(LOCK_POLL_INTERVAL);
         }
-        Self::lock()
+        Self::try_take_turn()?.context(BUSY)
+    }
+
+    /// Lets releases have their turn while this waits for an application's lock. One that has the
+    /// lock may be waiting for its turn, and neither would ever go on.
+    pub(crate) fn yield_to_releases<T>(&self, wait: impl FnOnce() -> T) -> Result<T> {
+        self.turn.unlock().context("cannot unlock the backup's state")?;
+        let outcome = wait();
+        self.turn.lock().context("cannot lock the backup's state")?;
+        Ok(outcome)
+    }
+
+    /// Notes the series that this machine goes on from, until it has a backup of its own.
+    pub(crate) fn record_predecessor(&self, engine_id: &str) {
+        let path = self.directory.join(PREDECESSOR_FILE);
+        if let Err(error) = files::replace(&path, engine_id.as_bytes(), 0o644) {
+            warn(isopod_base::chain(&error).to_string());
+        }
     }
 
     /// Returns the file that lists the containers that a backup has paused.
@@ -180,11 +224,24 @@ impl State {
         self.update(|status| status.running = Some(running));
     }
 
-    pub(crate) fn record_success(&self, repository: String, time: Timestamp, id: String) {
+    pub(crate) fn record_success(
+        &self,
+        repository: String,
+        time: Timestamp,
+        id: String,
+        max_age: Duration,
+    ) {
         let last_success = Some(Success { time, id });
         self.update(|status| {
             let last_verification = status.last_verification.take();
-            *status = Status { repository, last_success, last_verification, ..Status::default() };
+            let max_age_seconds = Some(max_age.as_secs());
+            *status = Status {
+                repository,
+                last_success,
+                last_verification,
+                max_age_seconds,
+                ..Status::default()
+            };
         });
     }
 
@@ -229,7 +286,11 @@ mod tests {
     #[test]
     fn a_restore_clears_only_its_own_mark() -> Result<()> {
         let directory = tempfile::tempdir()?;
-        let state = State { directory: directory.path().to_owned(), _lock: tempfile::tempfile()? };
+        let state = State {
+            directory: directory.path().to_owned(),
+            _lock: None,
+            turn: tempfile::tempfile()?,
+        };
         let one = |part: &str| BTreeSet::from([part.to_owned()]);
         let restore = |part: &str| {
             state.begin_restore(&one(part));

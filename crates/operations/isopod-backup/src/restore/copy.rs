@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
-use isopod_docker_types::{ContainerInspect, NetworkInspect, RestartPolicy, Volume};
+use isopod_docker_types::{ContainerInspect, NetworkInspect, Volume};
 
 use crate::engine::{
     CONFIG_FILES_LABEL, COPY_LABEL, PROJECT_LABEL, Storage, TRIAL_LABEL, WORKING_DIR_LABEL,
@@ -70,7 +70,9 @@ impl Renaming<'_> {
 
     pub(super) fn of_project(&self, mut manifest: Manifest) -> Result<Manifest> {
         let mut data = std::mem::take(&mut manifest.data);
-        data.retain(|data| !manifest.is_application_record(data));
+        data.retain(|data| {
+            !manifest.is_application_record(data) && !manifest.is_push_history(data)
+        });
         manifest.data = data;
         let places = self.places(&manifest);
         name_neighbours(&mut manifest.containers);
@@ -103,6 +105,10 @@ impl Renaming<'_> {
             file.container = self.rename(&file.container, '-');
         }
 
+        for dump in &mut manifest.dumps {
+            dump.renamed = Some(self.rename(&dump.name, '-'));
+        }
+
         manifest.links = places.inner_links()?;
         manifest.parents.clear();
         manifest.projects.clear();
@@ -121,8 +127,12 @@ impl Renaming<'_> {
             manifest.containers.iter().flat_map(|it| it.config.labels.get(WORKING_DIR_LABEL));
         let recorded = manifest.projects.get(self.old_name).and_then(|it| it.directory.clone());
         let old_directory = labelled.next().map(PathBuf::from).or(recorded);
+        let old_directory = old_directory.map(|it| links::follow(&manifest.links, &it));
+        // A saved directory around the project's, such as a pushed tree, moves as a whole.
+        let outer =
+            copied.iter().find(|it| old_directory.as_ref().is_some_and(|old| old.starts_with(it)));
         Places {
-            old_directory: old_directory.map(|it| links::follow(&manifest.links, &it)),
+            old_directory: outer.cloned().or(old_directory),
             new_directory: self.directory.map(Path::to_owned),
             links: manifest.links.clone(),
             copied,
@@ -315,12 +325,6 @@ impl Renaming<'_> {
             host.resources.device_requests.clear();
             host.resources.device_cgroup_rules.clear();
             host.log_config = Default::default();
-
-            // It may have to wait for its database, as it did for `depends_on`.
-            if !["always", "unless-stopped"].contains(&host.restart_policy.name.as_str()) {
-                host.restart_policy =
-                    RestartPolicy { name: "on-failure".into(), maximum_retry_count: 0 };
-            }
         }
         Ok(())
     }

@@ -7,11 +7,12 @@ use isopod_client::api::{RemoveOptions, optional};
 use isopod_docker_types::{ContainerInspect, Filters, NetworkInspect, Socket, Volume};
 
 use super::containers::{container_request, network_request, socket_request, volume_request};
-use super::release::{ContainerPlan, is_up, summary_name};
+use super::dumps::{self, Load};
+use super::release::{ContainerPlan, is_up};
 use super::selection::Selection;
 use super::transfer::Transfer;
 use super::{Outline, Session, images};
-use crate::engine::{SOCKETS, Storage, TASK_LABEL, name_of, storage_of};
+use crate::engine::{SOCKETS, Storage, TASK_LABEL, name_of, storage_of, summary_name};
 use crate::manifest::{Data, Image, Outcome, Owner};
 use crate::output::{note, warn};
 
@@ -23,6 +24,9 @@ pub(super) struct EnginePlan<'a> {
     networks: Vec<&'a NetworkInspect>,
     sockets: Vec<&'a Socket>,
     containers: ContainerPlan<'a>,
+    loads: Vec<Load<'a>>,
+    /// The dumps that could not be loaded. Their projects stay stopped.
+    failed_loads: Vec<Load<'a>>,
     /// The containers that the restore has stopped, and that it should start again.
     stopped: Vec<String>,
 }
@@ -40,6 +44,10 @@ impl<'a> EnginePlan<'a> {
 
         let needed = Vec::from_iter(plan.containers.to_create.iter().map(|it| it.image.as_str()));
         plan.images = images::plan(session, selection, &needed, outline)?;
+
+        plan.loads = dumps::loads(session.manifest);
+        plan.loads.retain(|load| !plan.containers.is_withheld(load.name()));
+        plan.loads.iter().try_for_each(|load| load.plan(session, outline))?;
         Ok(plan)
     }
 
@@ -150,7 +158,8 @@ impl<'a> EnginePlan<'a> {
             // A rollback stops the whole project, so that no cache outlives the data.
             let is_rolled_back =
                 session.options.is_rollback && self.containers.to_leave_stopped.contains(name);
-            is_up(container) && (is_user || is_outdated || is_rolled_back)
+            let awaits_dump = self.loads.iter().any(|it| it.concerns(name, &container.labels));
+            is_up(container) && (is_user || is_outdated || is_rolled_back || awaits_dump)
         });
 
         for container in &running {
@@ -232,6 +241,29 @@ impl<'a> EnginePlan<'a> {
         failures
     }
 
+    /// Loads the dumps, and returns what failed.
+    pub(super) fn load_dumps(
+        &mut self,
+        session: &Session<'_>,
+        flawed: &[Transfer<'_>],
+    ) -> Vec<String> {
+        let engine = session.engine;
+        let mut failures = Vec::new();
+        for load in std::mem::take(&mut self.loads) {
+            let mut loaded = load.run(session, flawed);
+            if loaded.is_ok() && session.options.is_rollback {
+                let stopped = engine.run(engine.client.containers().stop(load.name(), None));
+                loaded = stopped.map_err(Into::into);
+            }
+
+            if let Err(error) = loaded {
+                failures.push(format!("cannot load {}: {error:#}", load.dump.label()));
+                self.failed_loads.push(load);
+            }
+        }
+        failures
+    }
+
     /// Starts the containers, but none that uses flawed data. Returns what failed.
     pub(super) fn start_containers(
         &self,
@@ -263,6 +295,13 @@ impl<'a> EnginePlan<'a> {
                     "{} lacks files; start it yourself if it can do without them",
                     transfer.data.name()
                 );
+            }
+            if container.state.running {
+                return Ok(());
+            }
+            let labels = &container.config.labels;
+            if let Some(load) = self.failed_loads.iter().find(|it| it.concerns(name, labels)) {
+                bail!("{} is not loaded", load.dump.label());
             }
             note(format!("Starting container/{name}"));
             Ok(engine.run(engine.client.containers().start(name))?)

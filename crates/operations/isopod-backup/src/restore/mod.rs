@@ -1,10 +1,13 @@
 //! `isopod restore`: plans without changing anything, asks if something would be lost, and acts.
 
+mod addresses;
 mod cluster;
 mod containers;
 mod copy;
+mod dumps;
 mod engine;
 mod files;
+mod health;
 mod hold;
 mod images;
 mod links;
@@ -16,8 +19,10 @@ mod release;
 pub(crate) mod rollback;
 mod secrets;
 mod selection;
+mod settings;
 mod space;
 mod transfer;
+pub(crate) mod trials;
 pub(crate) mod verify;
 
 use std::collections::BTreeSet;
@@ -27,6 +32,7 @@ use anyhow::{Result, bail, ensure};
 use isopod_client::api::apps;
 use isopod_command::output::local_time;
 use isopod_command::{Flag, Operands, Parsed, boolean, list, text};
+use isopod_docker_types::Filters;
 use isopod_restic::{Reader, Repository};
 
 use self::copy::Renaming;
@@ -37,9 +43,10 @@ use crate::engine::{Engine, PROJECT_LABEL, resolved};
 use crate::manifest::Manifest;
 use crate::output::{confirm, note, say, warn};
 use crate::remote::Starter;
+use crate::series::{self, Site};
 use crate::settings::{MACHINE_FLAGS, REPOSITORY_FLAGS, Settings};
 use crate::state::State;
-use crate::{Action, catalog, remote, rootless};
+use crate::{Action, catalog, places, remote, rootless};
 
 const FLAGS: &[Flag] = &[
     boolean(
@@ -132,10 +139,20 @@ fn run(flags: &Parsed, starter: Option<Starter>) -> Result<()> {
     let _lock = settings.lock_to_read(&repository)?;
     let backups = catalog::list(&repository)?;
     let id = catalog::named_id(flags.operands.first().map(String::as_str));
-    let backup = catalog::choose(&backups, id, flags.get("from-host"), &catalog::host_name())?;
     let engine = Engine::connect(&settings)?;
-    if id.is_none() && selection.is_everything() {
-        catalog::refuse_own_if_reinstalled(&backups, backup, &engine.info()?.id)?;
+    if let Some(Err(error)) = state.as_ref().map(|it| trials::remove_abandoned(&engine, it)) {
+        warn(format!("{error:#}"));
+    }
+
+    let site = Site::of(&engine)?;
+    let choice = site.choose(&backups, id, flags.get("from-host"))?;
+    let backup = choice.backup;
+    let is_new_machine = is_unused(&settings, &engine)?;
+    if !is_new_machine {
+        series::refuse_guess(&backups, &choice)?;
+    }
+    if id.is_none() && !flags.given("from-host") && selection.is_everything() {
+        series::refuse_own_if_reinstalled(&backups, backup, &site)?;
     }
     if selection.is_everything() {
         selection.projects.extend(backup.project.clone());
@@ -146,11 +163,12 @@ fn run(flags: &Parsed, starter: Option<Starter>) -> Result<()> {
     let reader = repository.reader(&backup.snapshot)?;
     let manifest = Manifest::read(&reader)?;
     moved::check(&reader, &manifest, flags.list("project"))?;
+    let manifest = settings::split_shared_directories(&reader, manifest)?;
     let manifest = rename(selection.apply(manifest)?, &selection, flags)?;
     manifest.gaps.iter().for_each(|gap| warn(format!("the backup is incomplete: {gap}")));
 
-    let _release_locks =
-        if is_dry_run { Vec::new() } else { lock_applications(&engine, &manifest)? };
+    let lock = |state: &State| state.yield_to_releases(|| lock_applications(&engine, &manifest))?;
+    let _release_locks = state.as_ref().map(lock).transpose()?;
     let session = Session {
         settings: &settings,
         repository: &repository,
@@ -183,6 +201,9 @@ fn run(flags: &Parsed, starter: Option<Starter>) -> Result<()> {
     let parts =
         flags.get("as").map_or_else(|| selection.parts(), |it| [format!("copy/{it}")].into());
     state.begin_restore(&parts);
+    if is_new_machine {
+        state.record_predecessor(&backup.machine.engine_id);
+    }
     let failures = plan.run(&session, |is_whole| {
         if is_whole {
             state.end_restore(&parts);
@@ -190,13 +211,24 @@ fn run(flags: &Parsed, starter: Option<Starter>) -> Result<()> {
         state.unfinished_restore().into_iter().for_each(warn);
     })?;
 
-    for dump in &manifest.dumps {
+    for dump in dumps::not_loaded(&manifest) {
         let command = format!("isopod backup dump {} {}", dump.name, backup.short_id());
         say(format!("A dump was not loaded; if it is needed, `{command}` prints it."));
     }
     ensure!(failures.is_empty(), "the rest is restored, but:\n  {}", failures.join("\n  "));
     say(format!("Restored backup {}", backup.short_id()));
     Ok(())
+}
+
+/// Returns whether the machine has no containers, volumes or claims.
+fn is_unused(settings: &Settings, engine: &Engine) -> Result<bool> {
+    let all = Filters::default();
+    let containers = engine.run(engine.client.containers().list(true, &all))?;
+    let volumes = engine.run(engine.client.volumes().list(&all))?;
+
+    let storage = places::cluster_directory(settings, engine)?.join("storage");
+    let has_claims = storage.read_dir().is_ok_and(|mut entries| entries.next().is_some());
+    Ok(containers.is_empty() && volumes.is_empty() && !has_claims)
 }
 
 /// Applies `--as` and `--to`.

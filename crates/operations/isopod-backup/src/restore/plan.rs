@@ -125,6 +125,7 @@ impl<'a> Plan<'a> {
         failures.extend(objects.unwrap_or_else(|error| vec![format!("{error:#}")]));
 
         failures.extend(self.engine.create_containers(session));
+        failures.extend(self.engine.load_dumps(session, &staged.flawed));
         failures.extend(self.engine.start_containers(session, &staged.flawed));
         if let Err(error) = staged.remove_previous() {
             warn(format!("{error:#}"));

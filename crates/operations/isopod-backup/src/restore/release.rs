@@ -11,11 +11,11 @@ use isopod_docker_types::{ContainerInspect, ContainerSummary, Filters, MountPoin
 use super::transfer::Transfer;
 use super::{Outline, Session};
 use crate::engine::{
-    CONFIG_HASH_LABEL, PROJECT_LABEL, TASK_LABEL, is_one_off, is_system_path, name_of, reaches,
+    CONFIG_HASH_LABEL, PROJECT_LABEL, TASK_LABEL, is_one_off, name_of, reaches, summary_name,
     surrounds,
 };
-use crate::links;
 use crate::manifest::{Data, Outcome, Owner};
+use crate::restorable::{Provision, provision};
 
 #[derive(Default)]
 pub(super) struct ContainerPlan<'a> {
@@ -31,6 +31,7 @@ pub(super) struct ContainerPlan<'a> {
     pub(super) to_leave_stopped: BTreeSet<String>,
     /// The reasons for which containers stay out.
     pub(super) withheld: Vec<String>,
+    withheld_names: BTreeSet<&'a str>,
 }
 
 impl<'a> ContainerPlan<'a> {
@@ -59,6 +60,10 @@ impl<'a> ContainerPlan<'a> {
         Ok(plan)
     }
 
+    pub(super) fn is_withheld(&self, name: &str) -> bool {
+        self.withheld_names.contains(name)
+    }
+
     fn plan_saved(
         &mut self,
         session: &Session<'a>,
@@ -79,6 +84,7 @@ impl<'a> ContainerPlan<'a> {
             outline.step("skip", &reason);
             outline.obstacles.extend(session.options.is_rollback.then(|| reason.clone()));
             self.withheld.push(reason);
+            self.withheld_names.insert(name);
             self.to_leave_stopped.insert(name.to_owned());
             return;
         }
@@ -198,10 +204,6 @@ impl Transfer<'_> {
     }
 }
 
-pub(super) fn summary_name(container: &ContainerSummary) -> &str {
-    container.names.first().unwrap_or(&container.id).trim_start_matches('/')
-}
-
 pub(super) fn is_up(container: &ContainerSummary) -> bool {
     ["running", "paused", "restarting"].contains(&container.state.as_str())
 }
@@ -242,20 +244,15 @@ fn missing_data(
     let mut binds = container.mounts.iter().filter(|mount| mount.kind == "bind");
     let missing = binds.find(|mount| {
         let source = Path::new(&mount.source);
-        let real = links::follow(&manifest.links, source);
-        let mut known = manifest.data.iter().chain(&manifest.unsaved);
         let is_empty = source.read_dir().is_ok_and(|mut entries| entries.next().is_none());
-        let is_socket = manifest.sockets.iter().any(|it| Path::new(&it.path).starts_with(source));
 
-        match known.find(|data| real.starts_with(&data.path)) {
-            Some(data) if data.outcome == Outcome::Failed => {
+        match provision(manifest, source) {
+            Provision::Known(data) if data.outcome == Outcome::Failed => {
                 !source.exists() || is_empty && data.size_bytes != Some(0)
             }
-            Some(_) => false,
+            Provision::Known(_) | Provision::Runtime => false,
             // The engine would create an empty directory in its place.
-            None => {
-                container.state.running && !source.exists() && !is_system_path(source) && !is_socket
-            }
+            Provision::Unsaved => container.state.running && !source.exists(),
         }
     });
     missing.map(|mount| format!("{}, which this machine lacks too", mount.source))

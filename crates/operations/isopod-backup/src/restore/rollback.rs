@@ -13,7 +13,7 @@ use isopod_base::units::go_duration;
 use super::plan::Plan;
 use super::selection::Selection;
 use super::transfer::Staged;
-use super::{Options, Session};
+use super::{Options, Session, dumps};
 use crate::catalog::{self, Backup};
 use crate::engine::Engine;
 use crate::manifest::{Data, Manifest, Owner};
@@ -93,6 +93,7 @@ fn restore(
     kept.retain(|_, path| has_changed_since(path, compared_at));
     let mut late = read_manifest()?;
     late.data.retain(|data| kept.contains_key(&data.name()));
+    late.dumps.clear();
     if !late.data.is_empty() {
         let session = session_for(&late);
         let plan = Plan::new(&session, &selection, None)?;
@@ -103,7 +104,7 @@ fn restore(
     state.end_restore(&selection.parts());
     ensure!(failures.is_empty(), "{}", failures.join("; "));
 
-    for dump in &manifest.dumps {
+    for dump in dumps::not_loaded(&manifest) {
         let command = format!("isopod backup dump {} {}", dump.name, backup.short_id());
         warn(format!("a dump was not loaded; if it is needed, `{command}` prints it"));
     }
@@ -175,7 +176,7 @@ fn print_plan(backup: &Backup, plan: &Plan<'_>, manifest: &Manifest) {
     say(format!("Backup {}, taken {time}, {} ago", backup.short_id(), go_duration(age)));
 
     plan.outline.steps.iter().for_each(say);
-    for dump in &manifest.dumps {
+    for dump in dumps::not_loaded(manifest) {
         say(format!("skip     dump/{}: you must load it yourself, if it is needed", dump.name));
     }
 }

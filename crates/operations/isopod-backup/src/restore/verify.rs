@@ -2,32 +2,24 @@
 //! removes it again.
 
 use std::collections::BTreeSet;
-use std::path::{Path, PathBuf};
-use std::time::{Duration, Instant};
+use std::path::Path;
 
-use anyhow::{Context, Result, bail, ensure};
-use isopod_client::api::{RemoveOptions, optional};
+use anyhow::{Result, ensure};
 use isopod_command::Parsed;
-use isopod_docker_types::{ContainerInspect, Filters};
+use isopod_docker_types::ContainerInspect;
 use isopod_restic::{Reader, Repository};
 
+use super::addresses::FixedAddresses;
 use super::copy::Renaming;
 use super::selection::Selection;
-use super::{Options, Plan, Session};
-use crate::catalog;
-use crate::engine::{Engine, PROJECT_LABEL, TRIAL_LABEL, name_of};
+use super::{Options, Plan, Session, health, trials};
+use crate::engine::{Engine, PROJECT_LABEL};
 use crate::manifest::Manifest;
 use crate::output::{note, say, warn};
+use crate::series::Site;
 use crate::settings::Settings;
 use crate::state::State;
-
-/// The directory of a trial's files, in the engine's data root.
-const DIRECTORY: &str = "backup/verify";
-const POLL_INTERVAL: Duration = Duration::from_millis(500);
-/// A container without a health check has passed once it has stayed up for this long.
-const STEADY_TIME: Duration = Duration::from_secs(5);
-const MAX_RESTARTS: i64 = 8;
-const MAX_QUOTED_CHARACTERS: usize = 300;
+use crate::{catalog, restorable};
 
 /// The backup to try, and the projects. Without any, all that were running are tried.
 pub(crate) struct Request<'a> {
@@ -59,10 +51,9 @@ fn try_backup(settings: &Settings, request: &Request<'_>) -> Result<Vec<String>>
     let repository = settings.open()?;
     let _lock = settings.lock_to_read(&repository)?;
     let backups = catalog::list(&repository)?;
-    let backup =
-        catalog::choose(&backups, request.backup, request.from_host, &catalog::host_name())?;
-    let reader = repository.reader(&backup.snapshot)?;
     let engine = Engine::connect(settings)?;
+    let backup = Site::of(&engine)?.choose(&backups, request.backup, request.from_host)?.backup;
+    let reader = repository.reader(&backup.snapshot)?;
 
     let mut projects = request.projects.to_vec();
     if projects.is_empty() || projects == ["*"] {
@@ -104,132 +95,84 @@ struct Trial<'a> {
 
 impl Trial<'_> {
     fn run(&self, project: &str) -> Result<()> {
-        let engine_root = self.engine.data_root()?;
-        let directory = engine_root.join(DIRECTORY);
+        let manifest = Manifest::read(self.reader)?;
+        let is_own = |it: &&ContainerInspect| project_of(it).is_some_and(|name| name == project);
+        let unsaved =
+            restorable::unsaved_mounts(&manifest, manifest.containers.iter().filter(is_own));
+        ensure!(unsaved.is_empty(), "{}", Vec::from_iter(unsaved).join("; "));
 
-        // An earlier trial may have been killed.
-        remove_trials(self.engine, &directory)?;
-        let result = self.restore_and_wait(project, engine_root, &directory);
-        let removed = remove_trials(self.engine, &directory);
-        if let (Err(_), Err(error)) = (&result, &removed) {
-            warn(format!("{error:#}"));
+        // Often all projects share a proxy's network, so the others join only if they are needed.
+        let neighbours = neighbours(&manifest, project);
+        let mut selection = Selection::of_project(project);
+        match self.try_selection(project, &selection) {
+            Err(error) if !neighbours.is_empty() => warn(format!("{project} alone: {error:#}")),
+            result => return result,
         }
-        result.and(removed)
+
+        note(format!("Trying {project} with {}, on the same networks", neighbours.join(", ")));
+        selection.projects.extend(neighbours);
+        self.try_selection(project, &selection)
+    }
+
+    fn try_selection(&self, project: &str, selection: &Selection) -> Result<()> {
+        trials::run(self.engine, |directory| self.restore_and_wait(project, selection, directory))
     }
 
     fn restore_and_wait(
         &self,
         project: &str,
-        engine_root: PathBuf,
+        selection: &Selection,
         directory: &Path,
     ) -> Result<()> {
         let new_name = format!("{project}-verify-{}", &isopod_base::id::full()[..6]);
-        let selection = Selection::of_project(project);
         let copy = Renaming {
             old_name: project,
             new_name: &new_name,
             directory: Some(directory),
             is_trial: true,
         };
-        let manifest = copy.of_project(selection.apply(Manifest::read(self.reader)?)?)?;
-        let running = Vec::from_iter(manifest.containers.iter().filter(|it| it.state.running));
+        let read = || selection.apply(Manifest::read(self.reader)?);
+        let mut manifest = copy.of_project(read()?)?;
+        let addresses = FixedAddresses::plan(self.engine, &read()?, &mut manifest)?;
+        let running = health::take_over(&mut manifest.containers);
         ensure!(
             !running.is_empty(),
             "none of its containers was running, so there is nothing to try"
         );
 
-        let mut private = std::fs::DirBuilder::new();
-        std::os::unix::fs::DirBuilderExt::mode(&mut private, 0o700);
-        private.recursive(true).create(directory)?;
         let session = Session {
             settings: self.settings,
             repository: self.repository,
             reader: self.reader,
             engine: self.engine,
             manifest: &manifest,
-            engine_root,
+            engine_root: self.engine.data_root()?,
             options: Options { is_copy: true, ..Options::default() },
         };
-        let plan = Plan::new(&session, &selection, None)?;
+        let plan = Plan::new(&session, selection, None)?;
         plan.refuse_obstacles()?;
         let failures = plan.run(&session, |_| {})?;
         ensure!(failures.is_empty(), "{}", failures.join("; "));
 
-        await_health(self.engine, &running, self.settings.verify_timeout)
+        health::wait(self.engine, running, addresses, self.settings.verify_timeout)
     }
 }
 
-fn await_health(engine: &Engine, containers: &[&ContainerInspect], limit: Duration) -> Result<()> {
-    let began = Instant::now();
-    let mut steady: Option<(Vec<String>, Instant)> = None;
-    loop {
-        let inspect = |saved: &&ContainerInspect| {
-            engine.find_container(name_of(saved))?.context("somebody has removed a container")
-        };
-        let current = containers.iter().map(inspect).collect::<Result<Vec<_>>>()?;
-        let is_hopeless = |it: &&ContainerInspect| {
-            !it.state.running && !it.state.restarting || it.restart_count > MAX_RESTARTS
-        };
-        if let Some(problem) = current.iter().filter(is_hopeless).find_map(problem_of) {
-            bail!("{problem}");
-        }
-
-        let starts = Vec::from_iter(current.iter().map(|it| it.state.started_at.clone()));
-        let problem = current.iter().find_map(problem_of);
-        match (&problem, &steady) {
-            (None, _) if current.iter().all(|it| it.state.health.is_some()) => return Ok(()),
-            (None, Some((earlier, since))) if *earlier == starts => {
-                if since.elapsed() >= STEADY_TIME {
-                    return Ok(());
-                }
-            }
-            _ if began.elapsed() > limit => {
-                let problem = problem.unwrap_or_else(|| "a container keeps restarting".to_owned());
-                bail!("{problem}, and --verify-timeout is over");
-            }
-            (None, _) => steady = Some((starts, Instant::now())),
-            (Some(_), _) => steady = None,
-        }
-        std::thread::sleep(POLL_INTERVAL);
-    }
+fn project_of(container: &ContainerInspect) -> Option<&String> {
+    container.config.labels.get(PROJECT_LABEL)
 }
 
-fn problem_of(container: &ContainerInspect) -> Option<String> {
-    let name = name_of(container);
-    let state = &container.state;
-    // A job was running at the time of the backup, and has finished its work.
-    if !state.running && !state.restarting && state.exit_code == 0 && state.health.is_none() {
-        return None;
+/// Returns the other projects that were running on one of a project's networks.
+fn neighbours(manifest: &Manifest, project: &str) -> Vec<String> {
+    let running = manifest.containers.iter().filter(|container| container.state.running);
+    let mut names = BTreeSet::new();
+    for network in &manifest.networks {
+        let attached =
+            running.clone().filter(|it| it.network_settings.networks.contains_key(&network.name));
+        let projects = Vec::from_iter(attached.filter_map(project_of));
+        if projects.iter().any(|name| *name == project) {
+            names.extend(projects.into_iter().filter(|name| *name != project).cloned());
+        }
     }
-    if !state.running || state.restarting {
-        return Some(format!("container/{name} has exited with {}", state.exit_code));
-    }
-
-    let health = state.health.as_ref().filter(|health| health.status != "healthy")?;
-    let output = health.log.last().map_or("", |check| check.output.trim());
-    Some(format!("container/{name} is {} ({output:.MAX_QUOTED_CHARACTERS$})", health.status))
-}
-
-fn remove_trials(engine: &Engine, directory: &Path) -> Result<()> {
-    let mut trials = Filters::default();
-    trials.add("label", TRIAL_LABEL);
-    let client = &engine.client;
-
-    let remove = async {
-        for container in client.containers().list(true, &trials).await? {
-            let options = RemoveOptions { force: true, volumes: false };
-            optional(client.containers().remove(&container.id, options).await)?;
-        }
-        for volume in client.volumes().list(&trials).await? {
-            client.volumes().remove(&volume.name).await?;
-        }
-        for network in client.networks().list(&trials).await? {
-            client.networks().remove(&network.id).await?;
-        }
-        if directory.exists() {
-            std::fs::remove_dir_all(directory)?;
-        }
-        anyhow::Ok(())
-    };
-    engine.run(remove).context("cannot remove the trial")
+    Vec::from_iter(names)
 }

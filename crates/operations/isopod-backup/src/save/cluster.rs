@@ -10,12 +10,14 @@ use isopod_restic::{Content, Part};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::inventory::{COMMAND_KEY, CONTAINER_KEY, Inventory, KIND_PREFIX, matches};
+use super::inventory::{CONTAINER_KEY, Inventory, KIND_PREFIX, matches};
 use super::nodes::Elsewhere;
+use super::units::Scope;
 use crate::cluster::{self, Cluster, Node, PersistentVolume, PersistentVolumeClaim, Pod};
 use crate::engine::{Engine, resolved};
+use crate::hooks::{COMMAND_KEY, LOAD_KEY};
 use crate::manifest::{
-    self, CLUSTER_SNAPSHOT, CLUSTER_TOKEN, Claim, Data, Manifest, Outcome, Owner,
+    self, CLUSTER_SNAPSHOT, CLUSTER_TOKEN, Claim, Data, Dump, Manifest, Outcome, Owner,
 };
 use crate::output::warn;
 
@@ -251,12 +253,22 @@ impl Inventory {
             return;
         };
         let name = format!("{}/{}", metadata.namespace, metadata.name);
+        let dump = Dump { name: name.clone(), service: deployment_of(pod), ..Dump::default() };
+        if metadata.annotations.contains_key(LOAD_KEY) {
+            warn(format!("pod {name}: a restore does not run {LOAD_KEY} in a pod"));
+        }
+        let scopes = [Scope::Namespace(metadata.namespace.clone())].into();
 
         let node = &pod.spec.node_name;
         if place.own_node.is_some_and(|own| own.metadata.name == *node) {
-            self.add_command(name, command, command_container(pod));
+            self.add_command(dump, scopes, command, command_container(pod));
         } else if place.is_server && node.is_empty() {
-            self.add_command(name, command, Err(anyhow::anyhow!("the pod is not scheduled")));
+            self.add_command(
+                dump,
+                scopes,
+                command,
+                Err(anyhow::anyhow!("the pod is not scheduled")),
+            );
         } else if place.is_server && !self.is_excluded(&format!("dump/{name}")) {
             let name = format!("dump/{name}");
             self.elsewhere.push(Elsewhere { name, node: Some(node.clone()), volume_name: None });
@@ -269,6 +281,13 @@ struct Place<'a> {
     own_node: Option<&'a Node>,
     nodes: &'a [Node],
     is_server: bool,
+}
+
+/// A Deployment's pod is called `DEPLOYMENT-HASH-SUFFIX`.
+fn deployment_of(pod: &Pod) -> Option<String> {
+    let cluster::Metadata { namespace, name, labels, .. } = &pod.metadata;
+    let (deployment, _) = name.rsplit_once(&format!("-{}-", labels.get("pod-template-hash")?))?;
+    Some(format!("deployment/{namespace}/{deployment}"))
 }
 
 fn command_container(pod: &Pod) -> Result<String> {

@@ -5,12 +5,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use anyhow::{Context, Result, anyhow};
 use isopod_docker_types::{ContainerInspect, Filters, Volume};
 
-use super::inventory::{COMMAND_KEY, Inventory};
+use super::inventory::Inventory;
+use super::units::Scope;
 use crate::engine::{
-    Engine, PROJECT_LABEL, SOCKETS, Storage, TASK_LABEL, TRIAL_LABEL, is_mounted, is_one_off,
-    name_of, storage_of, unnamed_volumes,
+    Engine, PROJECT_LABEL, SERVICE_LABEL, SOCKETS, Storage, TASK_LABEL, TRIAL_LABEL, is_mounted,
+    is_one_off, name_of, storage_of, unnamed_volumes,
 };
-use crate::manifest::{Data, Image, Outcome, Owner};
+use crate::hooks::{COMMAND_KEY, LOAD_KEY, parse_command};
+use crate::manifest::{Data, Dump, Image, Outcome, Owner};
+use crate::output::warn;
 
 const BUILT_IN_NETWORKS: [&str; 4] = ["bridge", "host", "none", "docker_gwbridge"];
 
@@ -54,7 +57,7 @@ impl Inventory {
         // Docker's own engine has no such route.
         let sockets = isopod_client::api::optional(engine.run(client.get(SOCKETS)));
         self.manifest.sockets = sockets.context("cannot list the sockets")?.unwrap_or_default();
-        self.add_images(engine)
+        Ok(())
     }
 
     /// Returns whether an object with these labels belongs to what is being saved.
@@ -80,7 +83,16 @@ impl Inventory {
         if let Some(command) = labels.get(COMMAND_KEY).filter(|_| !is_finished && !is_one_off) {
             let is_running = container.state.running && !container.state.paused;
             let id = is_running.then(|| container.id.clone()).ok_or(anyhow!("it is not running"));
-            self.add_command(name_of(&container).to_owned(), command, id);
+            let service = labels.get(PROJECT_LABEL).zip(labels.get(SERVICE_LABEL));
+            let dump = Dump {
+                name: name_of(&container).to_owned(),
+                service: service.map(|(project, service)| format!("service/{project}/{service}")),
+                ..Dump::default()
+            };
+            if let Some(Err(error)) = labels.get(LOAD_KEY).map(|it| parse_command(LOAD_KEY, it)) {
+                warn(format!("{} cannot be loaded: {error:#}", dump.label()));
+            }
+            self.add_command(dump, Scope::of_container(&container), command, id);
         }
 
         if !is_finished {
@@ -132,11 +144,17 @@ impl Inventory {
         self.manifest.volumes.push(volume);
     }
 
-    /// Adds the images that have a name or a container. Pulled ones count too: by the time of a
-    /// restore, a tag may name a version that cannot open the saved data.
-    fn add_images(&mut self, engine: &Engine) -> Result<()> {
+    /// Adds the images that have a name, a container or a kept release. Pulled ones count too: by
+    /// the time of a restore, a tag may name a version that cannot open the saved data.
+    pub(super) fn add_images(&mut self, engine: &Engine) -> Result<()> {
         let mut unlisted: BTreeSet<_> =
             self.manifest.containers.iter().map(|container| container.image.clone()).collect();
+        for id in self.manifest.projects.values().flat_map(|project| &project.images) {
+            // The last release of a project that is down may have lost its images to a prune.
+            if !id.is_empty() {
+                unlisted.extend(engine.find_image(id)?);
+            }
+        }
         let real = |mut names: Vec<String>| {
             names.retain(|name| !name.starts_with("<none>"));
             names.sort();
@@ -155,7 +173,7 @@ impl Inventory {
         images.extend(unlisted.into_iter().map(|id| Image { id, names: Vec::new() }));
 
         if self.manifest.scope.is_some() {
-            images.retain(|image| self.manifest.containers.iter().any(|it| it.image == image.id));
+            images.retain(|image| self.manifest.uses_image(&image.id));
         }
 
         for image in images {

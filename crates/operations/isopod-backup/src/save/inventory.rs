@@ -4,21 +4,22 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Result, bail};
 use isopod_client::api::apps::Lookup;
 
 use super::nodes::Elsewhere;
+use super::units;
 use crate::cluster::Cluster;
 use crate::engine::{Engine, is_system_path, resolved};
+use crate::hooks::{COMMAND_KEY, parse_command};
 use crate::links::{self, Link};
 use crate::manifest::{self, Data, Dump, Manifest, Outcome, Owner, Ownership, Scope};
 use crate::output::warn;
-use crate::settings::{Settings, config_directory};
+use crate::restorable;
+use crate::settings::Settings;
 
 /// `false` on a volume, or on a claim, leaves its data out.
 pub(super) const BACKUP_KEY: &str = "isopod.io/backup";
-/// A command whose output is saved: a line for `sh -c`, or a JSON array.
-pub(super) const COMMAND_KEY: &str = "isopod.io/backup-command";
 /// The container of a pod that runs the command.
 pub(super) const CONTAINER_KEY: &str = "isopod.io/backup-container";
 /// `false` keeps a container or a pod running while its volumes are read.
@@ -57,6 +58,7 @@ pub(super) struct Bind {
 
 pub(super) struct DumpCommand {
     pub(super) dump: Dump,
+    pub(super) scopes: BTreeSet<units::Scope>,
     pub(super) container_id: String,
     pub(super) arguments: Vec<String>,
 }
@@ -75,6 +77,7 @@ impl Inventory {
         if let Err(error) = inventory.add_applications(engine, &data_root) {
             inventory.add_gap("applications", format!("{error:#}"));
         }
+        inventory.add_images(engine)?;
         previous.iter().for_each(|previous| inventory.add_forgotten_projects(previous));
         inventory.add_cluster(&data_dir, settings.data_dir.is_some(), engine, previous);
         inventory.add_own_files(&data_root);
@@ -90,6 +93,7 @@ impl Inventory {
         inventory.account_for_binds();
         inventory.merge_nested_paths();
         inventory.record_links();
+        inventory.warn_of_unsaved_mounts();
         inventory.warn_of_missing_files();
         // A relayed backup has the patterns of all machines.
         if !settings.is_relayed() {
@@ -111,6 +115,7 @@ impl Inventory {
         inventory.manifest.scope = Some(scope());
         inventory.add_application(&application, &data_root);
         inventory.add_engine(engine)?;
+        inventory.add_images(engine)?;
         inventory.manifest.data_roots.push(data_root);
 
         // Of the machine's `path` list, the project owns what it mounts.
@@ -126,6 +131,7 @@ impl Inventory {
         inventory.account_for_binds();
         inventory.merge_nested_paths();
         inventory.record_links();
+        inventory.warn_of_unsaved_mounts();
         Ok(inventory)
     }
 
@@ -140,6 +146,11 @@ impl Inventory {
         }
     }
 
+    /// Returns the cluster, if this machine is one of its servers.
+    pub(super) fn server(&self) -> Option<&Cluster> {
+        self.cluster.as_ref().filter(|cluster| crate::cluster::is_server(&cluster.data_dir))
+    }
+
     /// Returns the names of what will be saved.
     pub(super) fn names(&self) -> Vec<String> {
         let manifest = &self.manifest;
@@ -147,7 +158,7 @@ impl Inventory {
         let containers = manifest.containers.iter().map(crate::engine::name_of);
 
         let mut names: Vec<_> = saved.map(Data::name).collect();
-        names.extend(self.commands.iter().map(|command| format!("dump/{}", command.dump.name)));
+        names.extend(self.commands.iter().map(|command| command.dump.label()));
         names.extend(manifest.images.iter().map(manifest::Image::name));
         names.extend(containers.map(|name| format!("container/{name}")));
         names.extend(manifest.networks.iter().map(|network| format!("network/{}", network.name)));
@@ -178,17 +189,18 @@ impl Inventory {
 
     pub(super) fn add_command(
         &mut self,
-        name: String,
+        dump: Dump,
+        scopes: BTreeSet<units::Scope>,
         command: &str,
         container_id: Result<String>,
     ) {
-        let label = format!("dump/{name}");
+        let label = dump.label();
         if self.is_excluded(&label) {
             return;
         }
-        match container_id.and_then(|id| Ok((id, parse_command(command)?))) {
+        match container_id.and_then(|id| Ok((id, parse_command(COMMAND_KEY, command)?))) {
             Ok((container_id, arguments)) => {
-                self.commands.push(DumpCommand { dump: Dump { name }, container_id, arguments });
+                self.commands.push(DumpCommand { dump, scopes, container_id, arguments });
             }
             Err(error) => self.add_gap(&label, format!("{error:#}")),
         }
@@ -289,15 +301,6 @@ impl Inventory {
         }
     }
 
-    /// Adds isopod's settings, but not the backup's own: a new machine needs those before a restore.
-    fn add_configuration(&mut self) {
-        for entry in resolved(config_directory()).read_dir().into_iter().flatten().flatten() {
-            if !entry.file_name().to_string_lossy().starts_with("backup.") {
-                self.add_existing_path(&entry.path(), None);
-            }
-        }
-    }
-
     /// Saves each of the host's paths once. One that lies in another is only listed as nested.
     fn merge_nested_paths(&mut self) {
         let mut paths: BTreeMap<PathBuf, BTreeSet<String>> = BTreeMap::new();
@@ -376,6 +379,11 @@ impl Inventory {
         }
     }
 
+    fn warn_of_unsaved_mounts(&self) {
+        let manifest = &self.manifest;
+        restorable::unsaved_mounts(manifest, manifest.containers.iter()).iter().for_each(warn);
+    }
+
     fn warn_of_missing_files(&mut self) {
         for path in std::mem::take(&mut self.missing_files).into_keys() {
             if !self.is_excluded(&path.display().to_string()) {
@@ -409,19 +417,6 @@ pub(super) fn switch(keys: &BTreeMap<String, String>, key: &str) -> Result<bool>
     }
 }
 
-fn parse_command(text: &str) -> Result<Vec<String>> {
-    let text = text.trim();
-    if text.is_empty() || text == "[]" {
-        bail!("{COMMAND_KEY} is empty");
-    }
-    // `[ -f x ] && …` is a line for the shell.
-    if text.strip_prefix('[').is_some_and(|rest| rest.trim_start().starts_with('"')) {
-        return serde_json::from_str(text)
-            .with_context(|| format!("{COMMAND_KEY} is not a JSON array"));
-    }
-    Ok(["sh", "-c", text].map(str::to_owned).into())
-}
-
 /// Returns whether a name fits a pattern in which `*` stands for any text, and nothing else is special.
 pub(super) fn matches(pattern: &str, name: &str) -> bool {
     let escaped = pattern.replace('\\', "\\\\").replace('?', "\\?").replace('[', "\\[");
@@ -444,16 +439,6 @@ mod tests {
         ] {
             assert_eq!(matches(pattern, name), expected, "{pattern} {name}");
         }
-    }
-
-    #[test]
-    fn commands() {
-        let parse = |text| parse_command(text).ok().map(|words| words.join("|"));
-        assert_eq!(parse("pg_dumpall -U x").as_deref(), Some("sh|-c|pg_dumpall -U x"));
-        assert_eq!(parse("[ -f x ] && cat x").as_deref(), Some("sh|-c|[ -f x ] && cat x"));
-        assert_eq!(parse(r#"["dump", "a b"]"#).as_deref(), Some("dump|a b"));
-        assert_eq!(parse(r#"["dump", 1]"#), None);
-        assert_eq!(parse(" "), None);
     }
 
     #[test]

@@ -4,12 +4,15 @@
 //! delete the last copy of what is gone, so the backup that holds it is kept until somebody decides.
 
 use crate::engine::COPY_LABEL;
-use crate::manifest::{Data, LastCopy, Loss, Manifest, Outcome, Owner};
+use crate::host_image::HostImage;
+use crate::manifest::{Data, Dump, LastCopy, Loss, Manifest, Outcome, Owner};
 
 /// Data counts as back once it has so many tenths of its earlier size.
 const RECOVERED_TENTHS: u64 = 9;
 /// An edit may halve a smaller single file, such as `.env`. An SQLite database has this size at least.
 const MIN_WATCHED_FILE_BYTES: u64 = 8192;
+/// The size of gzip's output without any input. That of zstd and bzip2 is smaller.
+const EMPTY_ARCHIVE_BYTES: u64 = 20;
 
 /// The previous backup of the machine.
 pub(super) struct Previous {
@@ -27,21 +30,34 @@ pub(super) fn last_copies(
     let mut copies = previous.manifest.last_copies.clone();
     copies.retain(|copy| !is_released(copy) && !is_recovered(copy, current));
 
-    for old in previous.manifest.data.iter().filter(|old| is_precious(old, &previous.manifest)) {
-        let Some(loss) = loss_of(old, current) else { continue };
-        let copy = LastCopy {
-            name: old.name(),
-            loss,
-            backup: previous.id.clone(),
-            size_bytes: old.size_bytes.unwrap_or(0),
-        };
+    let earlier = &previous.manifest;
+    let copy = |name, loss, size_bytes: Option<u64>, service| LastCopy {
+        name,
+        loss,
+        backup: previous.id.clone(),
+        size_bytes: size_bytes.unwrap_or(0),
+        service,
+    };
+    let data = watched(earlier)
+        .filter(|old| is_precious(old, earlier))
+        .filter_map(|old| Some(copy(old.name(), loss_of(old, current)?, old.size_bytes, None)));
+    let dumps = earlier.dumps.iter().filter_map(|old| {
+        Some(copy(old.label(), loss_of_dump(old, current)?, old.size_bytes, old.service.clone()))
+    });
+
+    for copy in data.chain(dumps) {
         // An older copy of shrunken data is the larger one.
-        let is_known = copies.iter().any(|it| it.name == copy.name && it.loss == loss);
+        let is_known = copies.iter().any(|it| it.name == copy.name && it.loss == copy.loss);
         if !is_known && !is_released(&copy) {
             copies.push(copy);
         }
     }
     copies
+}
+
+/// Returns the data, and the nested directories whose size is known.
+fn watched(manifest: &Manifest) -> impl Iterator<Item = &Data> + Clone {
+    manifest.data.iter().chain(manifest.nested.iter().filter(|data| data.size_bytes.is_some()))
 }
 
 /// Leaves out what comes and goes with every release, and would keep every backup.
@@ -52,7 +68,14 @@ fn is_precious(data: &Data, manifest: &Manifest) -> bool {
             let is_anonymous = name.len() == 64 && name.bytes().all(|it| it.is_ascii_hexdigit());
             is_anonymous || volume.is_some_and(|volume| volume.labels.contains_key(COPY_LABEL))
         }
-        Owner::Host { .. } => manifest.is_application_record(data),
+        Owner::Host { .. } => {
+            // A pushed tree is the push's code, apart from the bind mounts that are nested in it.
+            let is_tree = manifest.projects.values().any(|it| it.tree.as_ref() == Some(&data.path));
+            is_tree
+                || manifest.is_application_record(data)
+                || manifest.is_push_history(data)
+                || HostImage::shares(&data.path)
+        }
         Owner::Claim(_) => false,
     };
     data.outcome == Outcome::Saved && data.size_bytes != Some(0) && !is_transient
@@ -70,7 +93,30 @@ fn loss_of(old: &Data, current: &Manifest) -> Option<Loss> {
     (has_shrunk || new.is_partial && !old.is_partial).then_some(Loss::Shrunk)
 }
 
+/// A command such as `dump | gzip` succeeds although the dump fails, so only the size tells.
+fn loss_of_dump(old: &Dump, current: &Manifest) -> Option<Loss> {
+    let before = old.size_bytes.filter(|size| *size > 0)?;
+    match dump_size(current, &old.label(), old.service.as_deref()) {
+        None => Some(Loss::Left),
+        Some(after) => {
+            let has_emptied = after <= EMPTY_ARCHIVE_BYTES && before > EMPTY_ARCHIVE_BYTES;
+            (after <= before / 2 || has_emptied).then_some(Loss::Shrunk)
+        }
+    }
+}
+
+/// Returns the size of the dump with a name, or else of the largest one of its service.
+fn dump_size(manifest: &Manifest, label: &str, service: Option<&str>) -> Option<u64> {
+    let named = manifest.dumps.iter().find(|dump| dump.label() == label);
+    let siblings =
+        manifest.dumps.iter().filter(|it| service.is_some() && it.service.as_deref() == service);
+    named.or_else(|| siblings.max_by_key(|dump| dump.size_bytes))?.size_bytes
+}
+
 fn is_recovered(copy: &LastCopy, current: &Manifest) -> bool {
+    if let Some(size_bytes) = dump_size(current, &copy.name, copy.service.as_deref()) {
+        return size_bytes * 10 >= copy.size_bytes * RECOVERED_TENTHS;
+    }
     find(current, &copy.name).is_some_and(|data| match data.outcome {
         Outcome::Saved => {
             !data.is_partial
@@ -87,7 +133,7 @@ fn find<'a>(manifest: &'a Manifest, name: &str) -> Option<&'a Data> {
     let contains = |data: &&Data| {
         matches!(data.owner, Owner::Host { .. }) && path.starts_with(&data.path) && path.exists()
     };
-    let mut all = manifest.data.iter();
+    let mut all = watched(manifest);
     all.clone().find(|data| data.name() == name).or_else(|| all.find(contains))
 }
 
@@ -104,14 +150,40 @@ mod tests {
             Manifest { data: Vec::from_iter(data), ..Manifest::default() }
         };
 
-        let mut previous = Previous { id: "0".into(), manifest: manifest(&sizes[0]) };
-        for (number, size) in sizes.iter().enumerate().skip(1) {
-            let mut current = manifest(size);
+        kept_by_last(sizes.iter().map(manifest))
+    }
+
+    fn kept_by_last(mut manifests: impl Iterator<Item = Manifest>) -> String {
+        let mut previous = Previous { id: "0".into(), manifest: manifests.next().expect("one") };
+        for (number, mut current) in (1..).zip(manifests) {
             current.last_copies = last_copies(&previous, &current, |_| false);
             previous = Previous { id: number.to_string(), manifest: current };
         }
         let copies = previous.manifest.last_copies.iter();
         Vec::from_iter(copies.map(|copy| format!("{:?} {}", copy.loss, copy.backup))).join(", ")
+    }
+
+    #[test]
+    fn the_last_good_dump_is_kept() {
+        let manifest = |(name, size): &(&str, u64)| {
+            let service = Some(name[..2].to_owned());
+            let dump =
+                Dump { name: (*name).to_owned(), service, size_bytes: Some(*size), renamed: None };
+            Manifest { dumps: vec![dump], ..Manifest::default() }
+        };
+
+        for (dumps, expected) in [
+            (&[("db-1", 900), ("db-1", 800)][..], ""),
+            (&[("db-1", 900), ("db-1", 20), ("db-1", 20)], "Shrunk 0"),
+            (&[("db-1", 30), ("db-1", 20)], "Shrunk 0"),
+            (&[("db-1", 900), ("db-1", 0), ("db-2", 900)], ""),
+            (&[("db-1", 900), ("db-2", 900)], ""),
+            (&[("db-1", 900), ("db-2", 20), ("db-3", 20)], "Shrunk 0"),
+            (&[("db-1", 900), ("mq-1", 900)], "Left 0"),
+            (&[("db-1", 0), ("db-1", 0), ("mq-1", 0)], ""),
+        ] {
+            assert_eq!(kept_by_last(dumps.iter().map(manifest)), expected, "{dumps:?}");
+        }
     }
 
     #[test]

@@ -1,12 +1,19 @@
 //! `isopod backup create`: takes the inventory, stores it, and records the outcome.
 
 mod cluster;
+mod configuration;
 mod engine;
+mod images;
+mod instant;
 mod inventory;
+mod locks;
 mod losses;
 mod nodes;
 mod projects;
+mod pushed;
+mod releases;
 mod store;
+mod units;
 mod writers;
 
 use std::collections::BTreeSet;
@@ -24,7 +31,7 @@ use crate::engine::Engine;
 use crate::manifest::Manifest;
 use crate::output::{note, say, warn};
 use crate::remote::Starter;
-use crate::restore::verify;
+use crate::restore::{trials, verify};
 use crate::settings::{RETENTION_FLAGS, Settings, config_directory};
 use crate::state::State;
 use crate::{maintain, pause, rootless};
@@ -110,6 +117,9 @@ fn run(settings: &Settings, state: &State) -> Result<String> {
     let engine = Engine::connect(settings)?;
     let machine = Machine { host: catalog::host_name(), engine_id: engine.info()?.id };
     pause::resume(&state.pause_journal())?;
+    if let Err(error) = trials::remove_abandoned(&engine, state) {
+        warn(format!("{error:#}"));
+    }
 
     let mut repository = settings.open()?;
     repository.use_cache(&state.cache_directory());
@@ -121,11 +131,14 @@ fn run(settings: &Settings, state: &State) -> Result<String> {
     let mut reader = parent.map(|parent| repository.reader(parent)).transpose()?;
     let previous = reader.as_mut().map(|reader| previous_backup(reader, &backups, &machine));
     let previous = previous.transpose()?.flatten();
-    let mut inventory =
-        Inventory::take(settings, &engine, previous.as_ref().map(|it| &it.manifest))?;
-    inventory.manifest.gaps.extend(remotes.gaps);
-    inventory.manifest.gaps.extend(state.unfinished_restore());
-    nodes::account_for(&mut inventory, settings, &repository, &backups, &machine)?;
+    let take = || {
+        let earlier = previous.as_ref().map(|it| &it.manifest);
+        let mut inventory = Inventory::take(settings, &engine, earlier)?;
+        inventory.manifest.gaps.extend(remotes.gaps.iter().cloned());
+        inventory.manifest.gaps.extend(state.unfinished_restore());
+        nodes::account_for(&mut inventory, settings, &repository, &backups, &machine)?;
+        Ok(inventory)
+    };
 
     let writer = match reader {
         Some(reader) => reader.into_writer(&lock, parent)?,
@@ -139,7 +152,7 @@ fn run(settings: &Settings, state: &State) -> Result<String> {
         previous: previous.as_ref(),
         backups: &backups,
     };
-    let (snapshot, gaps) = job.store(writer, inventory, &machine)?;
+    let (snapshot, gaps) = job.store(writer, take, &machine)?;
     drop(lock);
 
     let id = snapshot.short_id();
@@ -148,7 +161,12 @@ fn run(settings: &Settings, state: &State) -> Result<String> {
         say(format!("It is pinned until `isopod backup prune {id}` deletes it."));
     }
     if gaps.is_empty() {
-        state.record_success(settings.repository_name()?, snapshot.time(), id.clone());
+        state.record_success(
+            settings.repository_name()?,
+            snapshot.time(),
+            id.clone(),
+            settings.max_age,
+        );
     }
     let pruned = apply_retention(settings, &repository, &snapshot.id(), &remotes.saved);
     fail_on_gaps(&format!("backup {id} is"), &gaps)?;
@@ -179,9 +197,11 @@ pub(crate) fn project(
     let lock = settings.lock(&repository, Access::Shared)?;
     let backups = catalog::list(&repository)?;
 
-    let mut inventory = Inventory::of_project(settings, engine, name)?;
-    inventory.manifest.gaps.extend(state.unfinished_restore());
-    refuse(&inventory.manifest.gaps)?;
+    let take = || {
+        let mut inventory = Inventory::of_project(settings, engine, name)?;
+        inventory.manifest.gaps.extend(state.unfinished_restore());
+        refuse(&inventory.manifest.gaps).map(|()| inventory)
+    };
 
     let has_project =
         |it: &&Backup| it.machine == machine && it.project.as_ref().is_none_or(|it| it == name);
@@ -195,7 +215,7 @@ pub(crate) fn project(
         previous: None,
         backups: &backups,
     };
-    let (snapshot, gaps) = job.store(writer, inventory, &machine)?;
+    let (snapshot, gaps) = job.store(writer, take, &machine)?;
     refuse(&gaps).map(|()| snapshot.id())
 }
 
@@ -208,7 +228,11 @@ fn previous_backup(
     for backup in backups.iter().rev().filter(|backup| backup.is_of(machine)) {
         reader.select(&backup.snapshot);
         match Manifest::read(reader) {
-            Ok(manifest) => {
+            Ok(mut manifest) => {
+                for dump in manifest.dumps.iter_mut().filter(|dump| dump.size_bytes.is_none()) {
+                    // A dump that cannot be found is not worth keeping.
+                    dump.size_bytes = reader.entry(&dump.saved_path()).ok().map(|it| it.size_bytes);
+                }
                 return Ok(Some(Previous { id: backup.snapshot.original_id(), manifest }));
             }
             // Without the comparison, retention might delete a last copy.

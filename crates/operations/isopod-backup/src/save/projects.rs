@@ -11,6 +11,7 @@ use isopod_client::api::apps::{self, Application, Place};
 use isopod_docker_types::ContainerInspect;
 
 use super::inventory::{Inventory, holds_data};
+use super::pushed::PushedSource;
 use crate::engine::{
     CONFIG_FILES_LABEL, Engine, PROJECT_LABEL, WORKING_DIR_LABEL, name_of, resolved,
 };
@@ -55,12 +56,18 @@ impl Inventory {
             }
         }
 
+        let source = PushedSource::of(application);
+        source.iter().for_each(|source| self.add_pushed_source(source));
+
         let release = application.current_release().or(application.releases.last());
-        let services = release.iter().flat_map(|release| release.services.values());
+        let kept = application.releases.iter().filter(|release| release.is_kept);
+        let services = kept.chain(release).flat_map(|release| release.services.values());
         let saved = Project {
             directory: directory.map(Path::to_owned),
             volumes: inventory.volumes.iter().map(|volume| volume.name.clone()).collect(),
             images: services.map(|service| service.image_id.clone()).collect(),
+            tree: source.as_ref().map(PushedSource::tree),
+            pushes: source.iter().flat_map(PushedSource::history).collect(),
         };
         self.manifest.projects.insert(application.name.clone(), saved);
     }

@@ -1,30 +1,31 @@
 //! Writes an inventory to the repository. What cannot be read becomes a gap, and the rest goes on.
 
 use std::collections::BTreeSet;
-use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use anyhow::Result;
-use isopod_base::times::Timestamp;
-use isopod_base::units::go_duration;
 use isopod_restic::{Content, Error, Part, Repository, Snapshot, Writer};
 
-use super::inventory::{DumpCommand, Inventory, matches};
+use super::instant::{Attempt, UnitJob};
+use super::inventory::{Inventory, matches};
+use super::locks::Locks;
 use super::losses::{self, Previous};
-use super::writers::{Survey, groups};
+use super::releases::Releases;
+use super::writers::Survey;
+use super::{pushed, units};
 use crate::catalog::{Backup, Machine, PINNED_TAG};
-use crate::cluster::Cluster;
 use crate::engine::Engine;
-use crate::manifest::{Data, LastCopy, MANIFEST, Manifest, Outcome};
-use crate::output::{note, warn, with_progress};
-use crate::pause::Pause;
+use crate::manifest::{Dump, LastCopy, MANIFEST, Manifest, Outcome};
+use crate::output::{note, warn};
 use crate::settings::Settings;
 use crate::state::State;
 
 /// The types of file systems that hold nothing to save: tmpfs, proc, sysfs, devpts and cgroup2.
 const VOLATILE_FILE_SYSTEMS: [i128; 5] = [0x0102_1994, 0x9fa0, 0x6265_6572, 0x1cd1, 0x6367_7270];
-/// The number of times that data is read while new writers keep starting.
-const ATTEMPTS: u32 = 3;
+/// The number of times that the inventory is taken while releases keep outdating it.
+const MAX_INVENTORIES: u32 = 10;
+/// The directory of a backup with the cluster's objects.
+const CLUSTER_DIRECTORY: &str = "/cluster";
 
 pub(super) struct Job<'a> {
     pub(super) settings: &'a Settings,
@@ -35,36 +36,28 @@ pub(super) struct Job<'a> {
     pub(super) backups: &'a [Backup],
 }
 
-/// The result of reading some data once.
-enum Reading {
-    Consistent,
-    /// A writer was running, for this reason.
-    Disturbed(String),
-    /// The pause reached its limit, as it would again.
-    TooSlow,
-    /// The engine could not pause the writers, for this reason.
-    Unpaused(String),
+/// A unit that is in the snapshot.
+struct SavedUnit {
+    paths: BTreeSet<PathBuf>,
+    releases: Releases,
+    gaps: Vec<String>,
 }
 
 impl Job<'_> {
-    /// Returns the snapshot, and the reasons for which it is incomplete.
+    /// Returns the snapshot, and the reasons for which it is incomplete. `take` takes the inventory.
     pub(super) fn store(
         &self,
         mut writer: Writer<'_>,
-        inventory: Inventory,
+        take: impl Fn() -> Result<Inventory>,
         machine: &Machine,
     ) -> Result<(Snapshot, Vec<String>)> {
-        let Inventory { mut manifest, commands, cluster, .. } = inventory;
-        if let Some(cluster) = &cluster {
-            self.store_objects(&mut writer, cluster, &mut manifest)?;
-        }
+        let Inventory { mut manifest, commands, .. } = self.store_inventory(&mut writer, take)?;
         for command in commands {
-            self.store_dump(&mut writer, command, &mut manifest)?;
+            let size_bytes = writer.report(&command.dump.saved_path()).map(|it| it.size_bytes);
+            manifest
+                .dumps
+                .extend(size_bytes.is_some().then_some(Dump { size_bytes, ..command.dump }));
         }
-
-        let node = manifest.cluster.as_ref().and_then(|cluster| cluster.node.clone());
-        let survey = Survey { engine: self.engine, node: cluster.as_ref().zip(node.as_deref()) };
-        self.store_data(&mut writer, &survey, &mut manifest)?;
         self.record_outcomes(&writer, &mut manifest);
         self.store_images(&mut writer, &mut manifest)?;
         self.record_losses(&mut manifest);
@@ -78,192 +71,92 @@ impl Job<'_> {
         Ok((snapshot, manifest.gaps))
     }
 
-    fn store_objects(
+    /// Stores the objects, dumps and data, and returns the inventory that describes them.
+    fn store_inventory(
         &self,
         writer: &mut Writer<'_>,
-        cluster: &Cluster,
-        manifest: &mut Manifest,
-    ) -> Result<()> {
-        let Some(saved) = manifest.cluster.as_mut().filter(|saved| saved.has_snapshot) else {
-            return Ok(());
-        };
+        take: impl Fn() -> Result<Inventory>,
+    ) -> Result<Inventory> {
+        let mut saved = Vec::new();
+        let mut locks = Locks::default();
+        let mut count = 1;
+        loop {
+            let (mut inventory, releases) = Releases::around(self.engine, &take)?;
+            self.store_objects(writer, &mut inventory)?;
+
+            let may_begin_again = count < MAX_INVENTORIES;
+            if self.store_units(
+                writer,
+                &inventory,
+                &releases,
+                &mut saved,
+                &mut locks,
+                may_begin_again,
+            )? {
+                inventory.manifest.gaps.extend(saved.into_iter().flat_map(|unit| unit.gaps));
+                return Ok(inventory);
+            }
+            note("An application has changed meanwhile; taking the inventory again");
+            count += 1;
+        }
+    }
+
+    /// Adds the units that `saved` lacks. Returns `false` as soon as a release outdates one.
+    fn store_units(
+        &self,
+        writer: &mut Writer<'_>,
+        inventory: &Inventory,
+        releases: &Releases,
+        saved: &mut Vec<SavedUnit>,
+        locks: &mut Locks,
+        may_begin_again: bool,
+    ) -> Result<bool> {
+        let manifest = &inventory.manifest;
+        let survey = Survey::new(self.engine, inventory);
+        let writers = survey.writers(&manifest.data, &units::wanted(manifest))?;
+        let mut units = units::divide(manifest, &inventory.commands, writers);
+
+        // A unit that was saved for an earlier inventory stays, if this one says the same of it.
+        for earlier in std::mem::take(saved) {
+            let position = units.iter().position(|unit| {
+                unit.saved_paths(inventory) == earlier.paths
+                    && releases.of(&unit.scopes) == earlier.releases
+            });
+            match position {
+                Some(position) => {
+                    units.remove(position);
+                    saved.push(earlier);
+                }
+                None => earlier.paths.iter().for_each(|path| writer.remove(path)),
+            }
+        }
+
+        // Releases wait for the unit that is still locked, so it goes first.
+        units.sort_by_key(|unit| !locks.has_any_of(unit));
+        for unit in &units {
+            let paths = unit.saved_paths(inventory);
+            let releases = releases.of(&unit.scopes);
+            let job = UnitJob { job: self, inventory, unit, releases: &releases, may_begin_again };
+
+            let Attempt::Saved(gaps) = job.run(writer, locks)? else {
+                paths.iter().for_each(|path| writer.remove(path));
+                return Ok(false);
+            };
+            saved.push(SavedUnit { paths, releases, gaps });
+        }
+        Ok(true)
+    }
+
+    fn store_objects(&self, writer: &mut Writer<'_>, inventory: &mut Inventory) -> Result<()> {
+        writer.remove(Path::new(CLUSTER_DIRECTORY));
+        let Inventory { manifest, cluster, .. } = inventory;
+        let saved = manifest.cluster.as_mut().filter(|saved| saved.has_snapshot);
+        let Some((cluster, saved)) = cluster.as_ref().zip(saved) else { return Ok(()) };
+
         note("Saving the cluster's objects and keys");
         let parts =
             super::cluster::export(cluster, &self.settings.exclude, saved, &mut manifest.gaps);
         Ok(writer.add(parts)?)
-    }
-
-    fn store_dump(
-        &self,
-        writer: &mut Writer<'_>,
-        command: DumpCommand,
-        manifest: &mut Manifest,
-    ) -> Result<()> {
-        let DumpCommand { dump, container_id, arguments } = command;
-        let engine = self.engine.clone();
-        let open = move || engine.exec(&container_id, arguments).map_err(io::Error::other);
-        let part = Part::new(dump.saved_path(), Content::Stream(Box::new(open)));
-
-        let name = format!("dump/{}", dump.name);
-        match self.add(writer, &format!("Saving {name}"), vec![part])? {
-            None => manifest.dumps.push(dump),
-            Some(reason) => manifest.gaps.push(format!("{name}: {reason}")),
-        }
-        Ok(())
-    }
-
-    fn store_images(&self, writer: &mut Writer<'_>, manifest: &mut Manifest) -> Result<()> {
-        if manifest.images.is_empty() {
-            return Ok(());
-        }
-
-        let step = format!("Saving the images ({})", manifest.images.len());
-        with_progress(self.repository, &step, || {
-            for image in std::mem::take(&mut manifest.images) {
-                let engine = self.engine.clone();
-                let wanted = image.clone();
-                let content = Content::Immutable(Box::new(move || engine.save_image(&wanted)));
-                match unreadable(writer.add(vec![Part::new(image.saved_path(), content)]))? {
-                    None => manifest.images.push(image),
-                    Some(reason) => manifest.gaps.push(format!("{}: {reason}", image.name())),
-                }
-            }
-            Ok(())
-        })
-    }
-
-    fn store_data(
-        &self,
-        writer: &mut Writer<'_>,
-        survey: &Survey<'_>,
-        manifest: &mut Manifest,
-    ) -> Result<()> {
-        let is_wanted = |index: &usize| manifest.data[*index].outcome == Outcome::Saved;
-        let wanted: BTreeSet<_> = (0..manifest.data.len()).filter(is_wanted).collect();
-        let busy = groups(&survey.writers(&manifest.data, &wanted)?);
-        let idle = &wanted - &busy.iter().flatten().copied().collect();
-
-        for group in busy {
-            self.store_group(writer, survey, manifest, &group)?;
-        }
-
-        // One step takes all idle data. If a writer starts meanwhile, each goes alone.
-        if idle.is_empty() {
-            return Ok(());
-        }
-        if survey.writers(&manifest.data, &idle)?.is_empty() {
-            match self.read(writer, survey, &manifest.data, &idle)? {
-                Reading::Consistent => return Ok(()),
-                _ => writer.retract()?,
-            }
-        }
-        let late = groups(&survey.writers(&manifest.data, &idle)?);
-        let rest = &idle - &late.iter().flatten().copied().collect();
-        for group in late.into_iter().chain(rest.into_iter().map(|index| [index].into())) {
-            self.store_group(writer, survey, manifest, &group)?;
-        }
-        Ok(())
-    }
-
-    fn store_group(
-        &self,
-        writer: &mut Writer<'_>,
-        survey: &Survey<'_>,
-        manifest: &mut Manifest,
-        group: &BTreeSet<usize>,
-    ) -> Result<()> {
-        let mut attempt = 1;
-        let reason = loop {
-            match self.read(writer, survey, &manifest.data, group)? {
-                Reading::Consistent => return Ok(()),
-                Reading::Disturbed(_) if attempt < ATTEMPTS => writer.retract()?,
-                Reading::Disturbed(reason) => {
-                    break format!("the copy may be inconsistent: {reason}");
-                }
-                Reading::TooSlow => {
-                    break format!(
-                        "the copy may be inconsistent: the pause ended before it was read; raise \
-                         --max-pause from {}, or use a backup command",
-                        go_duration(self.settings.max_pause)
-                    );
-                }
-                Reading::Unpaused(reason) => {
-                    break format!(
-                        "the copy may be inconsistent: {reason}; stop its containers for the backup, \
-                         or label them isopod.io/backup-pause=false"
-                    );
-                }
-            }
-            attempt += 1;
-        };
-        manifest.gaps.push(format!("{}: {reason}", names(&manifest.data, group)));
-        Ok(())
-    }
-
-    /// Adds data to the snapshot while its writers are paused.
-    fn read(
-        &self,
-        writer: &mut Writer<'_>,
-        survey: &Survey<'_>,
-        data: &[Data],
-        group: &BTreeSet<usize>,
-    ) -> Result<Reading> {
-        // The data is first read live, so that the pause covers only the changes since then.
-        let mut writers = survey.writers(data, group)?;
-        if !writers.is_empty() {
-            let step = format!("Reading {}", names(data, group));
-            with_progress(self.repository, &step, || writer.preload(self.parts(data, group)))?;
-            writer.go_offline()?;
-            writers = survey.writers(data, group)?;
-        }
-
-        let ids: Vec<_> = writers.iter().map(|writer| writer.id.as_str()).collect();
-        let paused: BTreeSet<_> = writers.iter().map(|writer| writer.name.as_str()).collect();
-        let mut step = format!("Saving {}", names(data, group));
-        if !paused.is_empty() {
-            step += &format!(", with {} paused", Vec::from_iter(paused).join(", "));
-        }
-
-        let journal = self.state.pause_journal();
-        let begin = || Pause::begin(self.engine, &ids, &journal, self.settings.max_pause);
-        let began = Timestamp::now();
-        let pause = (!ids.is_empty()).then(begin).transpose();
-        with_progress(self.repository, &step, || writer.add(self.parts(data, group)))?;
-        let running = survey.writers(data, group)?;
-        let ended = Timestamp::now();
-
-        let reading = match pause.map(|pause| pause.map(|pause| pause.release(&journal))) {
-            Err(error) => Reading::Unpaused(format!("{error:#}")),
-            Ok(Some(Err(error))) => return Err(error),
-            Ok(Some(Ok(false))) => Reading::TooSlow,
-            Ok(_) => match running.into_iter().next().map(|it| it.name) {
-                Some(name) => Reading::Disturbed(format!("{name} kept starting")),
-                None => match survey.ended_writer(data, group, began..ended)? {
-                    Some(name) => Reading::Disturbed(format!("{name} kept running briefly")),
-                    None => Reading::Consistent,
-                },
-            },
-        };
-        writer.go_online()?;
-        Ok(reading)
-    }
-
-    fn parts(&self, data: &[Data], group: &BTreeSet<usize>) -> Vec<Part> {
-        let part = |data: &Data| {
-            let part = Part::new(data.saved_path(), Content::Files(data.path.clone()))
-                .skipping_unreadable();
-            let patterns = self.settings.exclude_files.clone();
-            if patterns.is_empty() {
-                return part;
-            }
-
-            let name = data.name();
-            part.excluding(move |relative| {
-                let path = format!("{name}/{}", relative.display());
-                patterns.iter().any(|pattern| matches(pattern, &path))
-            })
-        };
-        group.iter().map(|index| part(&data[*index])).collect()
     }
 
     /// Records each data's size. An unreadable file or a file system inside it is a gap.
@@ -291,6 +184,15 @@ impl Job<'_> {
             }
             manifest.gaps.extend(gaps.iter().map(|gap| format!("{name}: {gap}")));
         }
+
+        // The size of a pushed tree would hide the loss of a bind mount inside it.
+        let mut nested = std::mem::take(&mut manifest.nested);
+        for data in
+            nested.iter_mut().filter(|it| manifest.is_in_pushed_tree(it) && it.path.is_dir())
+        {
+            data.size_bytes = Some(pushed::size_bytes(&data.path));
+        }
+        manifest.nested = nested;
     }
 
     fn record_losses(&self, manifest: &mut Manifest) {
@@ -302,14 +204,10 @@ impl Job<'_> {
         manifest.last_copies = losses::last_copies(previous, manifest, is_released);
         manifest.last_copies.iter().for_each(|copy| warn(copy.advice()));
     }
-
-    /// Adds parts, or returns why they cannot be read. A failure of the repository is an error.
-    fn add(&self, writer: &mut Writer<'_>, step: &str, parts: Vec<Part>) -> Result<Option<String>> {
-        unreadable(with_progress(self.repository, step, || writer.add(parts)))
-    }
 }
 
-fn unreadable(result: Result<(), Error>) -> Result<Option<String>> {
+/// Returns why parts cannot be read. A failure of the repository is an error.
+pub(super) fn unreadable(result: Result<(), Error>) -> Result<Option<String>> {
     match result {
         Ok(()) => Ok(None),
         Err(error @ Error::File { .. }) => Ok(Some(isopod_base::chain(&error).to_string())),
@@ -320,8 +218,4 @@ fn unreadable(result: Result<(), Error>) -> Result<Option<String>> {
 fn is_volatile(mount_point: &Path) -> bool {
     rustix::fs::statfs(mount_point)
         .is_ok_and(|it| VOLATILE_FILE_SYSTEMS.contains(&it.f_type.into()))
-}
-
-fn names(data: &[Data], group: &BTreeSet<usize>) -> String {
-    group.iter().map(|index| data[*index].name()).collect::<Vec<_>>().join(", ")
 }

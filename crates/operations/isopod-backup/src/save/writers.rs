@@ -1,4 +1,4 @@
-//! Finds the running containers that can write to saved data, and groups the data by them.
+//! Finds the running containers that can write to saved data.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -8,9 +8,10 @@ use isopod_base::times::Timestamp;
 use isopod_docker_types::{Filters, MountPoint};
 use isopod_kube_client::{Query, Resource};
 
-use super::inventory::{PAUSE_KEY, switch};
+use super::inventory::{Inventory, PAUSE_KEY, switch};
+use super::units::Scope;
 use crate::cluster::{Cluster, Pod, PodVolume};
-use crate::engine::{Engine, reaches, surrounds};
+use crate::engine::{Engine, reaches, summary_name, surrounds};
 use crate::manifest::{Data, Owner};
 
 /// A running container, with the indexes of the data that it can write to.
@@ -19,15 +20,22 @@ pub(super) struct Writer {
     pub(super) id: String,
     pub(super) name: String,
     pub(super) data: BTreeSet<usize>,
+    /// Its application on the engine. A pod's follows from its claims.
+    pub(super) scopes: BTreeSet<Scope>,
 }
 
 /// Looks at the engine and at the pods of one node.
 pub(super) struct Survey<'a> {
-    pub(super) engine: &'a Engine,
-    pub(super) node: Option<(&'a Cluster, &'a str)>,
+    engine: &'a Engine,
+    node: Option<(&'a Cluster, &'a str)>,
 }
 
-impl Survey<'_> {
+impl<'a> Survey<'a> {
+    pub(super) fn new(engine: &'a Engine, inventory: &'a Inventory) -> Self {
+        let node = inventory.manifest.cluster.as_ref().and_then(|cluster| cluster.node.as_deref());
+        Self { engine, node: inventory.cluster.as_ref().zip(node) }
+    }
+
     /// Returns the containers that may change the data with these indexes now, and allow a pause.
     pub(super) fn writers(&self, data: &[Data], among: &BTreeSet<usize>) -> Result<Vec<Writer>> {
         let mut writers = Vec::new();
@@ -39,9 +47,10 @@ impl Survey<'_> {
             // A value that is not understood pauses, which is the safe side.
             let allows_pause = switch(&container.labels, PAUSE_KEY).unwrap_or(true);
             if container.state == "running" && allows_pause && !written.is_empty() {
-                let name = container.names.first().unwrap_or(&container.id);
-                let name = name.trim_start_matches('/').to_owned();
-                writers.push(Writer { id: container.id, name, data: written });
+                let name = summary_name(&container).to_owned();
+                let networks = container.network_settings.networks.keys();
+                let scopes = Scope::of_application(&container.labels, networks);
+                writers.push(Writer { id: container.id, name, data: written, scopes });
             }
         }
 
@@ -103,6 +112,7 @@ impl Survey<'_> {
                 id: id.to_owned(),
                 name: name.to_owned(),
                 data: written.clone(),
+                scopes: BTreeSet::new(),
             });
         }
         Ok(())
@@ -141,7 +151,7 @@ fn pod_writes(pod: &Pod, data: &Data) -> bool {
 }
 
 /// Returns whether a mount can change the data with an index.
-fn writes(mount: &MountPoint, all: &[Data], index: usize) -> bool {
+pub(super) fn writes(mount: &MountPoint, all: &[Data], index: usize) -> bool {
     let path = &all[index].path;
     // Two volumes can bind the same directory.
     let overlaps = |other: &Data| {
@@ -150,31 +160,4 @@ fn writes(mount: &MountPoint, all: &[Data], index: usize) -> bool {
     };
     let is_around = matches!(all[index].owner, Owner::Host { .. }) && surrounds(mount, path);
     mount.rw && (is_around || reaches(mount, path, None) || all.iter().any(overlaps))
-}
-
-/// Returns the sets of data that share writers, and so must be read during one pause.
-pub(super) fn groups(writers: &[Writer]) -> Vec<BTreeSet<usize>> {
-    let mut groups: Vec<BTreeSet<usize>> = Vec::new();
-    for writer in writers {
-        let (touching, apart): (Vec<_>, _) =
-            groups.into_iter().partition(|group| !group.is_disjoint(&writer.data));
-        groups = apart;
-        groups.push(touching.into_iter().flatten().chain(writer.data.iter().copied()).collect());
-    }
-    groups
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn data_with_a_common_writer_is_read_together() {
-        let writers = [&[0][..], &[1, 2], &[5], &[2, 0], &[5]].map(|data| Writer {
-            id: String::new(),
-            name: String::new(),
-            data: data.iter().copied().collect(),
-        });
-        assert_eq!(groups(&writers), [BTreeSet::from([0, 1, 2]), BTreeSet::from([5])]);
-    }
 }

@@ -64,6 +64,23 @@ fn a_container_is_not_started_without_its_bind_mount() {
 }
 
 #[test]
+fn an_unsaved_read_only_mount_is_named_and_fails_the_trial() {
+    let Some(world) = World::new("backup of a read-only bind") else { return };
+    let machine = world.machine_with_image("a");
+    world.write("keys/key", "");
+    let web = service("volumes: ['../keys:/keys:ro']");
+    world.write("shop/compose.yaml", format!("services: {{web: {web}}}"));
+    machine.ok("up --detach shop", "");
+
+    let warns = |line| {
+        String::from_utf8_lossy(&machine.output(line, "").stderr).contains("keys is not saved")
+    };
+    assert!(warns("backup --exclude image/*"));
+    machine.fails("backup verify", &["keys is not saved"]);
+    assert!(!warns("backup --dry-run --path keys") && !warns("backup --dry-run --exclude */keys"));
+}
+
+#[test]
 fn retention_keeps_the_last_copy_of_what_has_left_or_shrunk() -> io::Result<()> {
     let Some(world) = World::new("backup of last copies") else { return Ok(()) };
     let machine = world.machine("a");

@@ -2,6 +2,7 @@
 
 mod completeness;
 mod histories;
+mod instants;
 mod restores;
 mod retention;
 
@@ -124,6 +125,7 @@ impl Machine<'_> {
             .args(line.split(' ').chain(Some(last).filter(|last| !last.is_empty())))
             .current_dir(&self.world.directory)
             .env("HOME", self.world.directory.path())
+            .env_remove("XDG_DATA_HOME")
             .env("ISOPOD_DATA_ROOT", own("data"))
             .env("ISOPOD_EXEC_ROOT", own("exec"))
             .env("ISOPOD_HOST", format!("unix://{}", own("socket").display()))

@@ -2,11 +2,12 @@
 
 use std::fs::{self, File};
 use std::io;
-use std::process::Stdio;
+use std::process::{Command, Stdio};
 
 use isopod_testkit::{Limited, ProcessGuard, eventually};
+use rustix::process::Signal;
 
-use super::{World, flip_bit, service};
+use super::{Machine, World, flip_bit, service};
 
 #[test]
 fn data_comes_back_with_the_release_that_wrote_it() {
@@ -146,4 +147,132 @@ fn a_copy_and_a_trial_share_nothing_with_the_original() -> io::Result<()> {
     machine.ok("restore --volume shop_data --as spare", "");
     assert_eq!(fs::read_to_string(machine.volume("spare").join("table"))?, "row\n");
     Ok(())
+}
+
+const FIXED_PROJECT: &str = "
+services:
+  cache:
+    image: demo
+    command: [httpd, -f, -p, '6379', -h, /data]
+    stop_signal: SIGKILL
+    restart: always
+    volumes: [data:/data]
+    networks: {back: {ipv4_address: 172.22.1.249}}
+  mail:
+    image: demo
+    command: [sleep, '100000']
+    stop_signal: SIGKILL
+    networks: [back]
+    healthcheck: {test: 'wget -q -O- 172.22.1.249:6379/state | grep saved', interval: 200ms, timeout: 2s}
+networks:
+  back: {ipam: {config: [{subnet: 172.22.1.0/24}]}}
+volumes:
+  data:
+";
+
+#[test]
+fn a_trial_has_its_fixed_addresses_and_ends_with_its_command() -> io::Result<()> {
+    let Some(world) = World::new("trial with fixed addresses") else { return Ok(()) };
+    let machine = world.machine_with_image("a");
+    world.write("shop/compose.yaml", FIXED_PROJECT);
+    machine.ok("compose --project-directory shop up --detach", "");
+    machine.ok("backup", "");
+
+    // That backup never becomes healthy.
+    let trials = || machine.ok("ps -aq --filter label=isopod.io/backup-trial", "").lines().count();
+    for signal in [Signal::TERM, Signal::KILL] {
+        let mut verify =
+            ProcessGuard::spawn(&mut machine.command("backup verify", "")).expect("it runs");
+        eventually("the trial runs", || machine.ok("ps -q", "").lines().count() == 4);
+        verify.signal(signal).expect("a signal");
+        Limited::HANG.wait(&mut verify).expect("it ends");
+        assert_eq!(trials(), if signal == Signal::TERM { 0 } else { 2 });
+    }
+
+    let state = machine.volume("shop_data").join("state");
+    fs::write(&state, "saved")?;
+    machine.ok("backup", "");
+    assert_eq!(trials(), 0);
+
+    // Only the trial's own cache has the right answer.
+    fs::write(&state, "later")?;
+    machine.ok("backup verify", "");
+    machine.ok("compose --project-directory shop down", "");
+    machine.ok("backup verify", "");
+    Ok(())
+}
+
+#[test]
+fn a_pushed_project_comes_back_with_its_source_and_releases() {
+    let Some(world) = World::new("restore of a push") else { return };
+    let push = |machine: &Machine<'_>, version: &str| {
+        let web = service("volumes: ['./data:/data']").replace("image: demo", "build: .");
+        world.write("shop/compose.yaml", format!("# {version}\nservices: {{web: {web}}}"));
+        world.write("shop/Dockerfile", "FROM demo\nCOPY version /");
+        world.write("shop/version", version);
+
+        let mut tar = Command::new("tar");
+        tar.args(["-C", "shop", "-cf", "shop.tar", "."]).current_dir(&world.directory);
+        assert!(tar.status().expect("tar runs").success());
+        let archive = File::open(world.path("shop.tar")).expect("the archive");
+        let output = machine.command("up -p shop -", "").stdin(archive).output().expect("it runs");
+        assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    };
+
+    let old = world.machine_with_image("old");
+    world.write("shop.git/hooks/pre-receive", "exec isopod deploy receive shop");
+    push(&old, "1");
+    push(&old, "2");
+    old.ok("exec shop-web-1 sh -c", "printf row >/data/table");
+    old.ok("backup", "");
+    drop(old);
+    world.remove(&[".local", "shop.git"]);
+
+    let new = world.machine("new");
+    new.ok("restore", "");
+    assert!(world.path("shop.git/hooks/pre-receive").exists());
+    new.ok("rollback -p shop", "");
+    assert_eq!(new.ok("exec shop-web-1 cat /version /data/table", ""), "1row");
+    push(&new, "3");
+    assert_eq!(new.ok("exec shop-web-1 cat /version /data/table", ""), "3row");
+}
+
+const DUMPED_PROJECT: &str = "
+services:
+  db:
+    image: demo
+    network_mode: none
+    command: [sleep, '100000']
+    stop_signal: SIGKILL
+    volumes: [data:/data]
+    labels:
+      isopod.io/backup-command: cat /data/rows
+      isopod.io/backup-load-command: test ! -e /data/broken && tee /data/rows
+  web: {image: demo, network_mode: none, command: [sleep, '100000'], stop_signal: SIGKILL}
+volumes:
+  data: {labels: {isopod.io/backup: 'false'}}
+";
+
+#[test]
+fn a_dump_is_loaded_before_the_rest_of_its_project_starts() {
+    let Some(world) = World::new("restore of a dump") else { return };
+    let machine = world.machine_with_image("a");
+    world.write("shop/compose.yaml", DUMPED_PROJECT);
+    machine.ok("compose --project-directory shop up --detach", "");
+    machine.ok("exec shop-db-1 sh -c", "seq 200000 >/data/rows");
+    machine.ok("backup", "");
+
+    machine.ok("restore --project shop --as old --to copy", "");
+    assert_eq!(machine.ok("exec old-db-1 tail -n 1 /data/rows", ""), "200000\n");
+
+    machine.ok("exec shop-db-1 sh -c", "echo later >/data/rows; touch /data/broken");
+    machine.fails("restore --project shop", &["nothing was changed"]);
+    let failures =
+        ["cannot load dump/shop-db-1: the command exited with 1", "web-1 is not started"];
+    machine.fails("restore --project shop --yes", &failures);
+
+    machine.ok("exec shop-db-1 rm /data/broken", "");
+    machine.ok("restore --project shop --yes", "");
+    assert_eq!(machine.ok("exec shop-db-1 tail -n 1 /data/rows", ""), "200000\n");
+    machine.ok("exec shop-web-1 true", "");
 }

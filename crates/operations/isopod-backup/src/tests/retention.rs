@@ -112,7 +112,13 @@ fn the_last_copy_of_lost_data_stays_while_the_newest_backup_names_it() {
     let mut series = Series::new();
     let backup = series.add("has the volume", &Manifest::default());
     series.add("between", &Manifest::default());
-    let copy = LastCopy { name: "volume/db".into(), loss: Loss::Left, backup, size_bytes: 1 };
+    let copy = LastCopy {
+        name: "volume/db".into(),
+        loss: Loss::Left,
+        backup,
+        size_bytes: 1,
+        service: None,
+    };
     series.add("lacks it", &Manifest { last_copies: vec![copy], ..Manifest::default() });
 
     // Neither of these speaks for the machine.

@@ -1,0 +1,117 @@
+//! The one test of whether a backup has a container's bind mounts. A backup warns by it, a trial
+//! fails by it, and a restore withholds a container by it.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+
+use isopod_docker_types::ContainerInspect;
+
+use crate::engine::{is_system_path, name_of};
+use crate::links;
+use crate::manifest::{Data, Manifest};
+
+/// The trees that a new machine's operating system brings.
+const SYSTEM_TREES: [&str; 8] =
+    ["/bin", "/boot", "/etc/ssl/certs", "/lib", "/lib64", "/sbin", "/usr", "/var/log"];
+/// Its single files and directories, which monitors and agents mount.
+const SYSTEM_ENTRIES: [&str; 11] = [
+    "/",
+    "/etc",
+    "/etc/group",
+    "/etc/hostname",
+    "/etc/hosts",
+    "/etc/machine-id",
+    "/etc/os-release",
+    "/etc/passwd",
+    "/etc/resolv.conf",
+    "/var",
+    "/var/lib/docker",
+];
+
+/// The way in which the source of a bind mount gets to a new machine.
+pub(crate) enum Provision<'a> {
+    /// The backup knows it as this data, which is saved, excluded or a gap.
+    Known(&'a Data),
+    /// The kernel or the engine provides it.
+    Runtime,
+    /// Nothing brings it back.
+    Unsaved,
+}
+
+pub(crate) fn provision<'a>(manifest: &'a Manifest, source: &Path) -> Provision<'a> {
+    let real = links::follow(&manifest.links, source);
+    let mut known = manifest.data.iter().chain(&manifest.unsaved);
+    if let Some(data) = known.find(|data| real.starts_with(&data.path)) {
+        return Provision::Known(data);
+    }
+
+    let is_socket = manifest.sockets.iter().any(|it| Path::new(&it.path).starts_with(source));
+    if is_socket || is_system_path(source) { Provision::Runtime } else { Provision::Unsaved }
+}
+
+/// Returns a message for each mount that would keep a container from being restored on a new machine.
+pub(crate) fn unsaved_mounts<'a>(
+    manifest: &Manifest,
+    containers: impl Iterator<Item = &'a ContainerInspect>,
+) -> BTreeSet<String> {
+    let mut messages = BTreeSet::new();
+    for container in containers.filter(|container| container.state.running) {
+        for mount in container.mounts.iter().filter(|mount| mount.kind == "bind") {
+            let source = Path::new(&mount.source);
+            let is_unsaved = matches!(provision(manifest, source), Provision::Unsaved);
+            if is_unsaved && !comes_with_machine(source, manifest) {
+                messages.insert(format!(
+                    "{} is not saved, and container/{} cannot be restored without it; save it with \
+                     --path, or leave it out with --exclude",
+                    mount.source,
+                    name_of(container)
+                ));
+            }
+        }
+    }
+    messages
+}
+
+fn comes_with_machine(source: &Path, manifest: &Manifest) -> bool {
+    let real = crate::engine::resolved(source);
+    // A socket, a device or a pipe is made by the program behind it.
+    let is_special = real.exists() && !real.is_dir() && !real.is_file();
+    let is_in_tree = SYSTEM_TREES.iter().any(|tree| source.starts_with(tree));
+
+    is_special
+        || is_system_path(&real)
+        || is_in_tree && !source.starts_with("/usr/local")
+        || SYSTEM_ENTRIES.iter().any(|entry| source == Path::new(entry))
+        || manifest.data_roots.iter().any(|root| real.starts_with(root))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn only_a_mount_that_nothing_brings_back_is_named() -> anyhow::Result<()> {
+        let host = |path, outcome| json!({"owner": {"kind": "host", "projects": []}, "path": path, "outcome": outcome});
+        for (source, is_named) in [
+            ("/etc/letsencrypt", true),
+            ("/usr/local/share/app", true),
+            ("/no/saved/key", false),
+            ("/no/excluded", false),
+            ("/var/run/docker.sock", false),
+            ("/var/log/nginx", false),
+            ("/etc/passwd", false),
+            ("/", false),
+        ] {
+            let manifest: Manifest = serde_json::from_value(json!({
+                "containers": [{"Name": "/web", "State": {"Running": true}, "Mounts": [{"Type": "bind", "Source": source}]}],
+                "data": [host("/no/saved", "saved")],
+                "unsaved": [host("/no/excluded", "excluded")],
+            }))?;
+            let messages = unsaved_mounts(&manifest, manifest.containers.iter());
+            assert_eq!(!messages.is_empty(), is_named, "{source}");
+        }
+        Ok(())
+    }
+}

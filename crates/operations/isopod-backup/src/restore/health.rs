@@ -1,0 +1,126 @@
+//! Waits until a trial's containers are healthy.
+//!
+//! They have no restart policy, so that the engine never brings an abandoned trial back. This module
+//! restarts them instead: a service may have to wait for its database, as it did for `depends_on`.
+
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, bail, ensure};
+use isopod_docker_types::{ContainerInspect, RestartPolicy};
+
+use super::addresses::FixedAddresses;
+use crate::engine::{Engine, name_of};
+
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// A container without a health check has passed once it has stayed up for this long.
+const STEADY_TIME: Duration = Duration::from_secs(5);
+const MAX_RESTARTS: u32 = 8;
+/// It doubles with each restart.
+const FIRST_RESTART_DELAY: Duration = Duration::from_millis(200);
+const MAX_QUOTED_CHARACTERS: usize = 300;
+
+/// A container that was running at the time of the backup.
+pub(super) struct Watched {
+    name: String,
+    /// Whether it is never meant to end, not even with 0.
+    is_daemon: bool,
+    restart_count: u32,
+    next_restart: Instant,
+}
+
+/// Takes the containers' restart policies away, and returns those that must become healthy.
+pub(super) fn take_over(containers: &mut [ContainerInspect]) -> Vec<Watched> {
+    let mut watched = Vec::new();
+    for container in containers {
+        let none = RestartPolicy { name: "no".into(), maximum_retry_count: 0 };
+        let policy = std::mem::replace(&mut container.host_config.restart_policy, none);
+        if container.state.running {
+            watched.push(Watched {
+                name: name_of(container).to_owned(),
+                is_daemon: ["always", "unless-stopped"].contains(&policy.name.as_str()),
+                restart_count: 0,
+                next_restart: Instant::now(),
+            });
+        }
+    }
+    watched
+}
+
+pub(super) fn wait(
+    engine: &Engine,
+    mut watched: Vec<Watched>,
+    mut addresses: FixedAddresses,
+    limit: Duration,
+) -> Result<()> {
+    let began = Instant::now();
+    let mut steady: Option<(Vec<String>, Instant)> = None;
+    loop {
+        let current = inspect(engine, &watched)?;
+        addresses.install(&current);
+        let problem = watched.iter().zip(&current).find_map(|(it, now)| it.problem(now));
+
+        let starts = Vec::from_iter(current.iter().map(|it| it.state.started_at.clone()));
+        match (&problem, &steady) {
+            (None, _) if current.iter().all(|it| it.state.health.is_some()) => return Ok(()),
+            (None, Some((earlier, since))) if *earlier == starts => {
+                if since.elapsed() >= STEADY_TIME {
+                    return Ok(());
+                }
+            }
+            _ if began.elapsed() > limit => {
+                let problem = problem.unwrap_or_else(|| "a container keeps restarting".to_owned());
+                bail!("{problem}, and --verify-timeout is over");
+            }
+            (None, _) => steady = Some((starts, Instant::now())),
+            (Some(_), _) => steady = None,
+        }
+
+        for (index, container) in current.iter().enumerate() {
+            // It may need its addresses from its first moments on.
+            if watched[index].restart_if_due(engine, container)? {
+                addresses.install(&inspect(engine, &watched)?);
+            }
+        }
+        std::thread::sleep(POLL_INTERVAL);
+    }
+}
+
+fn inspect(engine: &Engine, watched: &[Watched]) -> Result<Vec<ContainerInspect>> {
+    let find =
+        |it: &Watched| engine.find_container(&it.name)?.context("somebody has removed a container");
+    watched.iter().map(find).collect()
+}
+
+impl Watched {
+    fn problem(&self, container: &ContainerInspect) -> Option<String> {
+        let name = &self.name;
+        let state = &container.state;
+        if !state.running {
+            // A job was running at the time of the backup, and has finished its work.
+            let is_done = state.exit_code == 0 && state.health.is_none() && !self.is_daemon;
+            return (!is_done)
+                .then(|| format!("container/{name} has exited with {}", state.exit_code));
+        }
+
+        let health = state.health.as_ref().filter(|health| health.status != "healthy")?;
+        let output = health.log.last().map_or("", |check| check.output.trim());
+        Some(format!("container/{name} is {} ({output:.MAX_QUOTED_CHARACTERS$})", health.status))
+    }
+
+    /// Returns whether it has started the container. Fails for one that has ended for good.
+    fn restart_if_due(&mut self, engine: &Engine, container: &ContainerInspect) -> Result<bool> {
+        let Some(problem) = self.problem(container).filter(|_| !container.state.running) else {
+            return Ok(false);
+        };
+        let is_restartable = self.is_daemon || container.state.exit_code != 0;
+        ensure!(is_restartable && self.restart_count < MAX_RESTARTS, "{problem}");
+        if Instant::now() < self.next_restart {
+            return Ok(false);
+        }
+
+        self.next_restart = Instant::now() + FIRST_RESTART_DELAY * (1 << self.restart_count);
+        self.restart_count += 1;
+        // The container whose namespace it shares may be down too, and a later attempt then works.
+        Ok(engine.run(engine.client.containers().start(&self.name)).is_ok())
+    }
+}

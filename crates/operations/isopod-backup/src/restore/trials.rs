@@ -1,0 +1,119 @@
+//! The life of a trial's objects, which end with the command that has made them.
+//!
+//! That command holds the machine's [`State`]. So whoever else gets that knows a trial to be abandoned.
+
+use std::fs::DirBuilder;
+use std::os::unix::fs::DirBuilderExt;
+use std::path::Path;
+use std::sync::{Mutex, Once};
+
+use anyhow::{Context, Result};
+use isopod_base::lock;
+use isopod_client::api::{RemoveOptions, optional};
+use isopod_docker_types::Filters;
+use tokio::signal::unix::{SignalKind, signal};
+
+use crate::engine::{Engine, TRIAL_LABEL};
+use crate::output::{note, warn};
+use crate::state::State;
+
+/// The directory of a trial's files, in the engine's data root. It exists as long as the trial does.
+const DIRECTORY: &str = "backup/verify";
+
+/// The engine on which this process has a trial now.
+static ACTIVE: Mutex<Option<Engine>> = Mutex::new(None);
+
+/// Runs a trial in its directory, and removes it afterwards or when a signal ends the process.
+pub(super) fn run(engine: &Engine, trial: impl FnOnce(&Path) -> Result<()>) -> Result<()> {
+    remove(engine)?;
+    let directory = engine.data_root()?.join(DIRECTORY);
+    let created = DirBuilder::new().recursive(true).mode(0o700).create(&directory);
+    created.with_context(|| format!("cannot create {}", directory.display()))?;
+
+    watch_signals(engine)?;
+    *lock(&ACTIVE) = Some(engine.clone());
+    let result = trial(&directory);
+
+    // After a signal this waits for the exit, so that the removal is not recorded as a failed trial.
+    let mut active = lock(&ACTIVE);
+    let removed = remove(engine);
+    *active = None;
+
+    if let (Err(_), Err(error)) = (&result, &removed) {
+        warn(format!("{error:#}"));
+    }
+    result.and(removed)
+}
+
+/// Removes the trial of a command that was killed, if there is one.
+pub(crate) fn remove_abandoned(engine: &Engine, _held: &State) -> Result<()> {
+    if !engine.data_root()?.join(DIRECTORY).exists() {
+        return Ok(());
+    }
+    note("Removing the trial of an interrupted verification");
+    remove(engine)
+}
+
+/// Handlers cannot be taken back, so one thread serves all trials, and ends the process between them too.
+fn watch_signals(engine: &Engine) -> Result<()> {
+    static WATCHER: Once = Once::new();
+    if WATCHER.is_completed() {
+        return Ok(());
+    }
+
+    let context = engine.runtime.enter();
+    let mut terminate = signal(SignalKind::terminate())?;
+    let mut interrupt = signal(SignalKind::interrupt())?;
+    drop(context);
+
+    let runtime = engine.runtime.clone();
+    let watch = move || {
+        let received = runtime.block_on(async {
+            tokio::select! {
+                _ = terminate.recv() => SignalKind::terminate(),
+                _ = interrupt.recv() => SignalKind::interrupt(),
+            }
+        });
+
+        // The directory stays: the trial may be creating something, which the next command then finds.
+        let active = lock(&ACTIVE);
+        if let Some(Err(error)) = active.as_ref().map(remove_objects) {
+            warn(format!("cannot remove the trial: {error:#}"));
+        }
+        std::process::exit(128 + received.as_raw_value());
+    };
+    WATCHER.call_once(|| drop(std::thread::spawn(watch)));
+    Ok(())
+}
+
+fn remove(engine: &Engine) -> Result<()> {
+    let remove = || {
+        remove_objects(engine)?;
+        let directory = engine.data_root()?.join(DIRECTORY);
+        if directory.exists() {
+            std::fs::remove_dir_all(directory)?;
+        }
+        anyhow::Ok(())
+    };
+    remove().context("cannot remove the trial")
+}
+
+fn remove_objects(engine: &Engine) -> Result<()> {
+    let mut trials = Filters::default();
+    trials.add("label", TRIAL_LABEL);
+    let client = &engine.client;
+
+    engine.run(async {
+        for container in client.containers().list(true, &trials).await? {
+            let options = RemoveOptions { force: true, volumes: false };
+            optional(client.containers().remove(&container.id, options).await)?;
+        }
+        for volume in client.volumes().list(&trials).await? {
+            client.volumes().remove(&volume.name).await?;
+        }
+        for network in client.networks().list(&trials).await? {
+            client.networks().remove(&network.id).await?;
+        }
+        Ok(())
+    })
+}

@@ -1,0 +1,33 @@
+//! isopod's own settings. Those that a host OS image supplies are left out: a restore would bring
+//! back the units of an old release, or an update key that was revoked since.
+
+use std::path::Path;
+
+use super::inventory::Inventory;
+use crate::engine::resolved;
+use crate::host_image::HostImage;
+use crate::settings::config_directory;
+
+impl Inventory {
+    /// Adds the settings, but not the backup's own: a new machine needs those before a restore.
+    pub(super) fn add_configuration(&mut self) {
+        self.add_settings_in(&resolved(config_directory()), &HostImage::of_this_machine());
+    }
+
+    fn add_settings_in(&mut self, directory: &Path, image: &HostImage) {
+        for entry in directory.read_dir().into_iter().flatten().flatten() {
+            let path = entry.path();
+            let is_own = path.parent() == Some(&resolved(config_directory()))
+                && entry.file_name().to_string_lossy().starts_with("backup.");
+            if is_own || image.owns(&path) {
+                continue;
+            }
+
+            if HostImage::shares(&path) {
+                self.add_settings_in(&path, image);
+            } else {
+                self.add_existing_path(&path, None);
+            }
+        }
+    }
+}

@@ -1,0 +1,111 @@
+//! Notices a release between the inventory and the reading of an application's data.
+//!
+//! The application's lock keeps releases out only while the data is read, and only those of `isopod
+//! up` on an engine. A comparison finds the earlier ones, and those of other tools and of a cluster.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use anyhow::Result;
+use isopod_client::api::apps::Application;
+use isopod_docker_types::{ContainerSummary, Filters};
+use isopod_kube_client::{Query, Resource};
+
+use super::inventory::Inventory;
+use super::pushed::PushedSource;
+use super::units::Scope;
+use crate::cluster::{self, Cluster};
+use crate::engine::{CONFIG_HASH_LABEL, Engine, PROJECT_LABEL, TASK_LABEL, is_one_off};
+
+/// Selects the Secrets with the records of a cluster's applications.
+const CLUSTER_RECORDS: &str = "type=isopod.io/application";
+
+/// The facts about each scope that every release changes. They are only compared.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(super) struct Releases(BTreeMap<Scope, BTreeSet<String>>);
+
+impl Releases {
+    /// Takes an inventory, and returns it with the releases that it describes.
+    pub(super) fn around(
+        engine: &Engine,
+        take: impl FnOnce() -> Result<Inventory>,
+    ) -> Result<(Inventory, Self)> {
+        let before = Self::observe(engine, None)?;
+        let inventory = take()?;
+        let mut after = Self::observe(engine, None)?;
+
+        // The inventory may have a part of each release, so it must equal no later observation.
+        let scopes = BTreeSet::from_iter(before.0.keys().chain(after.0.keys()).cloned());
+        for scope in scopes {
+            if before.0.get(&scope) != after.0.get(&scope) {
+                after.add(scope, isopod_base::id::full());
+            }
+        }
+
+        inventory.server().map_or(Ok(()), |cluster| after.add_cluster(cluster))?;
+        Ok((inventory, after))
+    }
+
+    /// Only a server may read a cluster's records, and only it saves the objects that they describe.
+    pub(super) fn observe(engine: &Engine, server: Option<&Cluster>) -> Result<Self> {
+        let mut releases = Self::default();
+        for container in engine.run(engine.client.containers().list(true, &Filters::default()))? {
+            releases.add_container(&container);
+        }
+
+        // The inventory makes a gap of records that cannot be listed.
+        if let Ok(listing) = engine.run(engine.client.apps().list_readable()) {
+            listing.records.iter().for_each(|application| releases.add_record(application));
+        }
+
+        server.map_or(Ok(()), |cluster| releases.add_cluster(cluster))?;
+        Ok(releases)
+    }
+
+    pub(super) fn of(&self, scopes: &BTreeSet<Scope>) -> Self {
+        let entries = scopes.iter().filter_map(|scope| self.0.get_key_value(scope));
+        Self(entries.map(|(scope, facts)| (scope.clone(), facts.clone())).collect())
+    }
+
+    fn add(&mut self, scope: Scope, fact: String) {
+        self.0.entry(scope).or_default().insert(fact);
+    }
+
+    fn add_container(&mut self, container: &ContainerSummary) {
+        let labels = &container.labels;
+        if is_one_off(labels) || labels.contains_key(TASK_LABEL) {
+            return;
+        }
+
+        let scope = match labels.get(PROJECT_LABEL) {
+            Some(name) if labels.contains_key(CONFIG_HASH_LABEL) => Scope::Project(name.clone()),
+            // `docker run` has taken the label from an image that compose built.
+            Some(_) => return,
+            None => Scope::Container(crate::engine::summary_name(container).to_owned()),
+        };
+        // A restore would not start a container that the inventory saw before its first start.
+        let has_started = container.state != "created";
+        self.add(scope, format!("container {} {has_started}", container.id));
+    }
+
+    /// The outcome of a release is left out, because taking the lock may settle it.
+    fn add_record(&mut self, application: &Application) {
+        let Application { name, place, current, transaction, releases, .. } = application;
+        let scope = Scope::Project(name.clone());
+        let last = releases.last().map(|release| (release.number, &release.request_id));
+        self.add(scope.clone(), format!("record {place:?} {current:?} {last:?} {transaction:?}"));
+
+        // A push changes the project's files before it takes the lock.
+        if let Some(source) = PushedSource::of(application) {
+            self.add(scope, format!("source {:?}", std::fs::read_to_string(source.state()).ok()));
+        }
+    }
+
+    fn add_cluster(&mut self, cluster: &Cluster) -> Result<()> {
+        let query = Query::with_fields(CLUSTER_RECORDS.to_owned());
+        for record in cluster.list::<cluster::Secret>(&Resource::SECRETS, &query)? {
+            let cluster::Metadata { namespace, name, resource_version, .. } = record.metadata;
+            self.add(Scope::Namespace(namespace), format!("record {name} {resource_version}"));
+        }
+        Ok(())
+    }
+}
