@@ -17,64 +17,64 @@ use isopod_transaction::verdict::{Check, Instance, Observation, State};
 
 /// The time after which a `slow` program is healthy, and a `glacial` one.
 const SLOW_START: Duration = Duration::from_secs(40);
-pub const GLACIAL_START: Duration = Duration::from_secs(300);
+pub(crate) const GLACIAL_START: Duration = Duration::from_secs(300);
 
 /// A service, as far as the fake runs it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Definition {
-    pub image: String,
+pub(crate) struct Definition {
+    pub(crate) image: String,
     /// Its behaviour: `ok`, `crash`, `slow`, `glacial`, `stuck` or `mute`.
-    pub mode: String,
-    pub greeting: String,
-    pub has_data: bool,
-    pub is_job: bool,
+    pub(crate) mode: String,
+    pub(crate) greeting: String,
+    pub(crate) has_data: bool,
+    pub(crate) is_job: bool,
 }
 
-pub type Model = BTreeMap<String, Definition>;
+pub(crate) type Model = BTreeMap<String, Definition>;
 
 #[derive(Clone, Debug)]
-pub struct Container {
-    pub id: u32,
-    pub definition: Definition,
+pub(crate) struct Container {
+    pub(crate) id: u32,
+    pub(crate) definition: Definition,
     started: Duration,
     /// Whether something outside the release makes it crash.
-    pub is_sabotaged: bool,
+    pub(crate) is_sabotaged: bool,
 }
 
 #[derive(Debug)]
-pub enum Fault {
+pub(crate) enum Fault {
     Lost,
     Refused(Error),
 }
 
 #[derive(Default)]
-pub struct Fake {
-    pub record: Application,
-    pub models: BTreeMap<u64, Model>,
-    pub variables: Variables,
-    pub pending: Option<PendingVariables>,
+pub(crate) struct Fake {
+    pub(crate) record: Application,
+    pub(crate) models: BTreeMap<u64, Model>,
+    pub(crate) variables: Variables,
+    pub(crate) pending: Option<PendingVariables>,
     sources: BTreeMap<String, Source>,
     /// The services that the open transaction starts.
     work: BTreeSet<String>,
 
-    pub containers: BTreeMap<String, Container>,
-    pub created: u32,
-    pub job_runs: u32,
+    pub(crate) containers: BTreeMap<String, Container>,
+    pub(crate) created: u32,
+    pub(crate) job_runs: u32,
     /// The services whose running containers a return has replaced on their data.
-    pub interrupted_holders: Vec<String>,
-    pub clock: Cell<Duration>,
+    pub(crate) interrupted_holders: Vec<String>,
+    pub(crate) clock: Cell<Duration>,
     /// The number of steps after which the site is lost.
-    pub steps_left: Cell<Option<u32>>,
-    pub is_canceling: bool,
+    pub(crate) steps_left: Cell<Option<u32>>,
+    pub(crate) is_canceling: bool,
 }
 
 impl Definition {
-    pub fn hash(&self) -> String {
+    pub(crate) fn hash(&self) -> String {
         format!("{} {}", self.mode, self.greeting)
     }
 }
 
-pub fn model_of(project: &Project) -> Model {
+pub(crate) fn model_of(project: &Project) -> Model {
     let define = |name: &String| {
         let service = &project.services[name];
         let text = |path| service.text(path).unwrap_or_default().to_owned();
@@ -89,7 +89,10 @@ pub fn model_of(project: &Project) -> Model {
     project.services.keys().map(|name| (name.clone(), define(name))).collect()
 }
 
-pub fn propose(model: Model, applied: BTreeSet<String>) -> Proposal<Model, BTreeSet<String>> {
+pub(crate) fn propose(
+    model: Model,
+    applied: BTreeSet<String>,
+) -> Proposal<Model, BTreeSet<String>> {
     let summarize = |definition: &Definition| ServiceSummary {
         image_id: definition.image.clone(),
         config_hash: definition.hash(),
@@ -171,7 +174,7 @@ impl Fake {
     }
 
     /// Returns whether a service is healthy and answers, by the fake's own account.
-    pub fn works(&self, name: &str) -> bool {
+    pub(crate) fn works(&self, name: &str) -> bool {
         self.containers.get(name).is_some_and(|container| {
             self.instance(name, container).check == Check::Passing
                 && container.definition.mode != "mute"

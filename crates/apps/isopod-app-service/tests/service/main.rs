@@ -1,5 +1,7 @@
 //! The application service on a fake runtime, against the promises of `crates/apps/DESIGN.md`.
 
+#![allow(clippy::unwrap_used, reason = "a panic fails the test")]
+
 mod fake;
 mod histories;
 mod shop;

@@ -17,17 +17,18 @@ use crate::fake::{Fake, Fault, Model, model_of, propose};
 
 /// The compose file: each service's tag and mode, and further keys of `db`.
 #[derive(Clone, Debug)]
-pub struct Version {
-    pub migrate: &'static str,
-    pub web: (u32, &'static str),
-    pub db: (u32, &'static str),
-    pub db_keys: &'static str,
+pub(crate) struct Version {
+    pub(crate) migrate: &'static str,
+    pub(crate) web: (u32, &'static str),
+    pub(crate) db: (u32, &'static str),
+    pub(crate) db_keys: &'static str,
 }
 
-pub const FIRST: Version = Version { migrate: "ok", web: (1, "ok"), db: (1, "ok"), db_keys: "" };
+pub(crate) const FIRST: Version =
+    Version { migrate: "ok", web: (1, "ok"), db: (1, "ok"), db_keys: "" };
 
 #[derive(Clone, Debug)]
-pub enum Command {
+pub(crate) enum Command {
     Up(Version),
     Rollback,
     Set(&'static str, String),
@@ -52,7 +53,7 @@ volumes: {{data: {{}}}}
     }
 
     /// Returns its source, as a client that has read the stored variables sends it.
-    pub fn source(&self, fake: &Fake) -> Source {
+    pub(crate) fn source(&self, fake: &Fake) -> Source {
         let file = PathBuf::from("/shop/compose.yaml");
         Source {
             name: "shop".to_owned(),
@@ -68,7 +69,7 @@ volumes: {{data: {{}}}}
 }
 
 /// Returns a site that runs the first version.
-pub fn deployed() -> Fake {
+pub(crate) fn deployed() -> Fake {
     let mut fake = Fake::default();
     fake.record = Application::new("shop");
     fake.up(FIRST).message().unwrap();
@@ -76,29 +77,29 @@ pub fn deployed() -> Fake {
 }
 
 /// Runs a future that never waits, as all of the fake's are.
-pub fn now<T>(future: impl Future<Output = T>) -> T {
+pub(crate) fn now<T>(future: impl Future<Output = T>) -> T {
     future.now_or_never().expect("the fake never waits")
 }
 
 impl Fake {
-    pub fn up(&mut self, version: Version) -> Conclusion {
+    pub(crate) fn up(&mut self, version: Version) -> Conclusion {
         now(self.run(&Command::Up(version))).unwrap().unwrap()
     }
 
-    pub fn set(&mut self, name: &'static str, value: &str) -> Option<Conclusion> {
+    pub(crate) fn set(&mut self, name: &'static str, value: &str) -> Option<Conclusion> {
         now(self.run(&Command::Set(name, value.to_owned()))).unwrap()
     }
 
-    pub fn stored(&self, name: &str) -> Option<&str> {
+    pub(crate) fn stored(&self, name: &str) -> Option<&str> {
         self.variables.own.get(name).map(|variable| variable.value.as_str())
     }
 
-    pub fn image(&self, service: &str) -> &str {
+    pub(crate) fn image(&self, service: &str) -> &str {
         &self.containers[service].definition.image
     }
 
     /// Does what a site does for a command. There is no conclusion if that needs no release.
-    pub async fn run(&mut self, command: &Command) -> Result<Option<Conclusion>, Fault> {
+    pub(crate) async fn run(&mut self, command: &Command) -> Result<Option<Conclusion>, Fault> {
         let mut application = self.record.clone();
         let findings = assess(self, &mut application).await?;
 
@@ -123,7 +124,7 @@ impl Fake {
         self.transact(application, &findings, proposal).await
     }
 
-    pub async fn transact(
+    pub(crate) async fn transact(
         &mut self,
         mut application: Application,
         findings: &Findings,
@@ -135,7 +136,7 @@ impl Fake {
     }
 
     /// Does what a site does when it finds that a command has died.
-    pub async fn recover(&mut self) -> Result<Option<Conclusion>, Fault> {
+    pub(crate) async fn recover(&mut self) -> Result<Option<Conclusion>, Fault> {
         let mut application = self.record.clone();
         if application.transaction.is_none() {
             return settle_variables(self, &application).await.map(|()| None);
@@ -144,7 +145,7 @@ impl Fake {
     }
 }
 
-pub fn proposal_of(source: Source) -> Proposal<Model, <Fake as Store>::Work> {
+pub(crate) fn proposal_of(source: Source) -> Proposal<Model, <Fake as Store>::Work> {
     let project = load_source(&source).unwrap();
     let mut proposal = propose(model_of(&project), project.services.keys().cloned().collect());
     let services = proposal.applied.clone();
