@@ -76,6 +76,10 @@ pub async fn conclude<R: Runtime>(
         }
         site.commit(application);
     }
+    // After a partial return all services may work, which says nothing of the new values.
+    if matches!(conclusion.verdict, Verdict::Returned { .. }) && site.pending().await?.is_some() {
+        site.set_pending(None).await?;
+    }
     conclusion.unused_copies = history::expire(application);
     site.save(application).await?;
     settle_variables(site, application).await?;

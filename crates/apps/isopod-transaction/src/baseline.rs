@@ -80,8 +80,11 @@ pub fn take(
         let has_worked =
             || application.releases.iter().any(|it| it.outcome == Outcome::Good && has(it, name));
 
+        // A job that a canceled release has left running may never end.
+        let is_serving = health == Some(Health::Ready) && !services[name].is_job;
+
         let scrutiny = match is_broken {
-            false if is_applied || health == Some(Health::Ready) => Scrutiny::Required,
+            false if is_applied || is_serving => Scrutiny::Required,
             false => Scrutiny::Ignored,
             true if !is_applied => Scrutiny::Excused,
             // A job that has failed before is run again, and its dependents need it.
@@ -115,8 +118,11 @@ pub fn patience(
 ) -> BTreeMap<String, Patience> {
     let timeout = baseline.timeout_s.map(Duration::from_secs);
     let is_new = |name: &String| baseline.services.get(name).is_some_and(|it| it.is_changed);
+    // A job has ended before its dependents start.
+    let is_job = |name: &String| release.services.get(name).is_some_and(|it| it.is_job);
     let may_migrate = |name: &String| {
-        baseline.services.get(name).is_some_and(|it| it.is_changed && it.writes_data)
+        !is_job(name)
+            && baseline.services.get(name).is_some_and(|it| it.is_changed && it.writes_data)
     };
 
     let of = |name: &String, service: &ServiceSummary| {

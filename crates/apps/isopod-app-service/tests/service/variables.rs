@@ -1,5 +1,7 @@
 //! A change of variables is a release of what runs, and is stored only if that succeeds.
 
+use std::time::Duration;
+
 use isopod_app_service::{Error, assess};
 use isopod_transaction::machine::Verdict;
 
@@ -46,6 +48,20 @@ fn a_value_that_breaks_the_application_is_not_stored_wherever_the_site_is_lost()
             break;
         }
     }
+}
+
+#[test]
+fn a_value_is_not_stored_after_a_partial_return() {
+    let mut fake = deployed();
+    fake.up(Version { db: (1, "'${WEB_MODE:+slow}'"), ..FIRST });
+
+    let verdict = fake.set("WEB_MODE", "crash").unwrap().verdict;
+    assert!(matches!(verdict, Verdict::Returned { spared, .. } if spared.contains("db")));
+
+    fake.clock.set(fake.clock.get() + Duration::from_secs(60));
+    let mut application = fake.record.clone();
+    now(assess(&mut fake, &mut application)).unwrap();
+    assert_eq!(fake.stored("WEB_MODE"), None);
 }
 
 #[test]

@@ -243,7 +243,7 @@ async fn roll_back(flags: &Parsed) -> Result<()> {
     });
     release::submit(client, &name, &query, &request, &rollout::Options::from_flags(flags)).await?;
     if !flags.on("dry-run") {
-        // The release has started only the services that it changed.
+        // The release has started only the services that it has.
         lifecycle::start_stopped(flags).await?;
         warn("data is not rolled back: volumes and databases are as the later release left them");
     }

@@ -115,6 +115,8 @@ pub(super) async fn deploy(client: &Client, plan: &Plan) -> Result<()> {
     let mut change = Change::new(Application::default());
     change.idle.clone_from(&plan.services);
     change.image_node = Some(plan.hostname.clone());
+    // The releases that came along may have services that the project has dropped since.
+    change.removes_orphans = true;
 
     for service in &plan.running {
         let release = change.idle.remove(&object_name(&service.name));

@@ -165,8 +165,19 @@ impl<'a> Planner<'a> {
             warn(history::old_secrets_warning(number, &changed));
         }
 
-        let Return { removed, steps, services } =
+        let Return { removed, mut steps, services } =
             Return::plan(application, &wanted, &self.replicas());
+        // A service that returns may need a stopped one, and would fail the rollback without it.
+        for name in self.stopped() {
+            let Some(service) = services.get(name) else { continue };
+            let is_selected =
+                request.services.is_empty() || request.services.contains(&service.service);
+            let is_job = service.is_job() || present.get(name).is_some_and(ServiceRelease::is_job);
+            if is_selected && !is_job && steps.iter().all(|step| step.name != name) {
+                steps.push(Step::new(name));
+            }
+        }
+
         // This fails if a store is gone, before anything has changed.
         let namespace = &self.history.query.namespace;
         let applied = task::assemble(self.client, namespace, &services, &steps).await?;
@@ -209,6 +220,12 @@ impl<'a> Planner<'a> {
             Some((workload(it).to_owned(), view::<Controller>(it).replicas_when_started()?))
         };
         self.controllers.iter().filter_map(count).collect()
+    }
+
+    /// Returns the stopped services, by the names of their objects.
+    fn stopped(&self) -> Vec<&str> {
+        let stopped = self.controllers.iter().filter(|it| view::<Controller>(it).is_stopped());
+        stopped.map(workload).collect()
     }
 
     /// Returns the orphans that write where a service of the release does, as a renamed one would.
