@@ -54,6 +54,11 @@ impl Inventory {
                     directory,
                 );
             }
+
+            // A relative path keeps its location when a later release comes from another checkout.
+            for real in inventory.data.values().map(resolved).filter(|real| holds_data(real)) {
+                self.add_path(real, project);
+            }
         }
 
         let source = PushedSource::of(application);
