@@ -161,7 +161,9 @@ fn expired_releases_take_their_images_and_their_build_cache_along() {
     let tagged = release(1);
     daemon.ok(&["tag", &tagged, "mine"]);
     let used = release(2);
-    let container = daemon.ok(&["create", &used, "true"]);
+    // With the labels of its image, `up` would take it for one of the service's containers.
+    let container =
+        daemon.ok(&["create", "--label=com.docker.compose.project=other", &used, "true"]);
     let committed = daemon.ok(&["commit", &container]);
     let expired = release(3);
     assert!(has_file_with("source-of-release-3"));
