@@ -32,8 +32,10 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 const SURVEY: &str = r#"date +%s
 settings() { cat /etc/isopod/server.yaml /etc/isopod/server.yaml.d/*.yaml 2>/dev/null || :; }
 name=$(settings | sed -n 's/^node-name: *//p' | tail -n 1 | tr -d "\"'")
-echo "${name:-$(uname -n)}" | tr A-Z a-z
 data=/var/lib/isopod/cluster
+# A node keeps its name when the host name changes.
+kept=$(sed -n 's/^ *"name": *"\([^"]*\)".*/\1/p' $data/agent/identity.json 2>/dev/null || :)
+echo "${name:-${kept:-$(uname -n)}}" | tr A-Z a-z
 if [ -f $data/server/pki/ca.crt ]; then cksum <$data/server/pki/ca.crt
 elif [ -d $data/agent/cred ]; then echo agent; else echo; fi
 settings | grep '^acme-' || :"#;
