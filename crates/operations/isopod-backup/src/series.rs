@@ -5,6 +5,7 @@ use isopod_command::output::sanitize;
 
 use crate::catalog::{self, Backup, Machine};
 use crate::engine::Engine;
+use crate::output::warn;
 use crate::settings::Settings;
 use crate::state;
 
@@ -105,6 +106,18 @@ fn named<'a, S>(all: &[&'a Backup<S>], name: &str) -> Result<&'a Backup<S>> {
 
     let is_one_engine = matching.iter().all(|it| it.machine.engine_id == newest.machine.engine_id);
     ensure!(is_one_engine, "several machines are called {name}; {}", choices(&matching));
+
+    // A node keeps its name when its host is renamed, but its backups go on under the new one. They
+    // are not chosen, since the clones of one disk look the same.
+    let latest = all.iter().rfind(|it| it.machine.engine_id == newest.machine.engine_id);
+    if let Some(latest) = latest.filter(|it| it.machine != newest.machine) {
+        let host = sanitize(&latest.machine.host);
+        warn(format!(
+            "{name} may have been renamed: its engine has the newer backup {}, as {host}; to use \
+             that, pass --from-host {host}",
+            latest.short_id()
+        ));
+    }
     Ok(newest)
 }
 
