@@ -9,7 +9,7 @@ use isopod_client::api::proxy::{
     ProxyAction, ProxyCall, ProxyLogCursor, ProxyLogPage, ProxyProbe, ProxyReport,
 };
 use isopod_proxy::parent::{LogCursor, LogPage};
-use isopod_proxy::{Middleware, Port, Probe, Route};
+use isopod_proxy::{Fault, Middleware, Port, Probe, Route};
 use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout_at};
 
@@ -237,9 +237,10 @@ impl Controller<'_> {
             let direct = health::direct_probe(route, address, targets.backend, is_tls);
             let public = targets.public.filter(|_| !container.is_standby);
             let routed = public.and_then(|path| health::routed_probe(&direct, path, &self.ports));
-            let direct = self.prepare_probe(direct).await?;
+            let is_host_made_up = direct.host != route.host;
+            let direct = self.prepare_probe(direct, is_host_made_up).await?;
             let routed = match routed {
-                Some(probe) => Some(self.prepare_probe(probe).await?),
+                Some(probe) => Some(self.prepare_probe(probe, is_host_made_up).await?),
                 None => None,
             };
             pending.push((url, Box::pin(first_failure(direct, routed))));
@@ -253,7 +254,11 @@ impl Controller<'_> {
     }
 
     /// Returns the future of a probe's failure. The request is sent when that is first polled.
-    async fn prepare_probe(&mut self, probe: Probe) -> io::Result<Later<Option<String>>> {
+    async fn prepare_probe(
+        &mut self,
+        probe: Probe,
+        is_host_made_up: bool,
+    ) -> io::Result<Later<Option<String>>> {
         // The worker is needed before the first route is, as for a standby that adds a domain.
         if self.plan.routes.is_empty() {
             self.worker.configure(isopod_proxy::Config::default()).await?;
@@ -261,6 +266,8 @@ impl Controller<'_> {
         let outcome = self.worker.probe(probe.clone()).await?;
         Ok(Box::pin(async move {
             match outcome.await {
+                // The program need not know the name that stands for a wildcard, or for any host.
+                Ok(Err(Fault::RefusedHost)) if is_host_made_up => None,
                 Ok(outcome) => health::probe_failure(&probe, outcome),
                 Err(error) => Some(format!("the proxy's worker gave no result: {error}")),
             }

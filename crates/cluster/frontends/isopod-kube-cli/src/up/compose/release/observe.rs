@@ -189,6 +189,8 @@ pub(super) async fn probe(
     for ingress in &ingresses {
         for (host, path) in targets(&Ingress::from_json(ingress)?) {
             let problem = match visit::get(&address, &host, &path).await {
+                // The program need not know the name that stands for a wildcard.
+                Visit::RefusedHost(_) if host.starts_with("probe.") => continue,
                 Visit::RefusedHost(status) => {
                     format!("it answers {status}, because the program refuses this host name")
                 }
