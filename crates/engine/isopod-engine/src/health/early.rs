@@ -27,11 +27,10 @@ pub(super) struct EarlyChecks {
 impl EarlyChecks {
     /// Returns `None` for a container that is checked exactly as by Docker. Blocks briefly.
     pub(super) fn of(record: &Record, data_root: &Path) -> Option<Self> {
-        // The images of PostgreSQL and MySQL initialize their data with a temporary server, which
-        // passes the usual checks. Dependents would start too soon, so health must last for a second.
+        // Dependents start once a container without a route is healthy, so that must last a second.
         let needed_successes = match has_route(record, data_root) {
             true => 1,
-            false if record.is_of_release() => 3,
+            false if record.is_of_release() && !may_initialize_data(record) => 3,
             false => return None,
         };
         Some(Self { checks: 0, successes: 0, needed_successes })
@@ -51,6 +50,13 @@ impl EarlyChecks {
         self.successes = if has_passed { self.successes + 1 } else { 0 };
         self.successes >= self.needed_successes
     }
+}
+
+/// Returns whether this is the first run of a container with a place for data. The images of
+/// PostgreSQL and MySQL then run a temporary server for seconds, which passes the usual checks.
+fn may_initialize_data(record: &Record) -> bool {
+    let has_storage = !record.mounts.is_empty() || !record.host.tmpfs.is_empty();
+    has_storage && record.state.finished_at.is_none()
 }
 
 /// Returns whether the container's labels ask isopod's proxy for a route.
@@ -96,6 +102,18 @@ mod tests {
         std::fs::write(root.path().join("proxy/settings.json"), settings).expect("writes");
         assert_eq!(needed("traefik.enable", "true", "other"), Some(1));
         assert_eq!(needed("traefik.enable", "false", "other"), None);
+    }
+
+    #[test]
+    fn the_first_run_of_a_database_is_checked_as_by_docker() {
+        let root = tempfile::tempdir().expect("directory");
+        let mut record = Record::default();
+        record.host.annotations.insert("io.isopod.compose.release".into(), "{}".into());
+        record.host.tmpfs.insert("/var/lib/mysql".into(), String::new());
+        assert!(EarlyChecks::of(&record, root.path()).is_none());
+
+        record.state.finished_at = Some(isopod_base::times::Timestamp::now());
+        assert!(EarlyChecks::of(&record, root.path()).is_some());
     }
 
     #[test]
