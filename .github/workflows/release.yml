@@ -25,6 +25,12 @@ jobs:
           git config --global --add safe.directory "$GITHUB_WORKSPACE"
           grep -qxF "version = \"${GITHUB_REF_NAME#v}\"" Cargo.toml
 
+      - name: Check that the long tests have passed on these sources
+        env:
+          WAIVERS: ${{ vars.RELEASE_WAIVERS }}
+        run: |
+          printf '%s' "$WAIVERS" | tr -d '\r' | sed '/^$/d; s/^/--waive\n/' | xargs -d '\n' cargo xtask ledger --check
+
       # The key is not here yet while the dependencies' build scripts run.
       - name: Build
         run: |

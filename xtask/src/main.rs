@@ -23,6 +23,9 @@ Usage: cargo xtask COMMAND
 Commands:
   test    Build, check and test the workspace, an area or a crate. scripts/test installs what
           it needs first, and its --help lists the arguments.
+  ledger [--check [--waive ID=REASON]...]
+          Print the long and peer tests, demos and soaks that have not passed on these sources.
+          --check fails if there is one that no --waive names. ID may hold `*`.
   tidy    Check what the compiler does not: layers, areas, features, the dependency graph,
           unsafe code, module documentation, file sizes, released items, disabled unit tests,
           uncounted skips, the test plan's areas, the manual's links and its guides' lengths.
@@ -43,6 +46,7 @@ fn main() -> ExitCode {
             Ok(false) => return ExitCode::FAILURE,
             other => other.map(|_| ()),
         },
+        ["ledger", ref rest @ ..] => test::ledger::report(&root(), rest),
         ["tidy"] => tidy(),
         ["kube-schema", sources] => kube::render(Path::new(sources)).map(|text| print(&text)),
         ["api", checkout] => api::render(Path::new(checkout)).map(|text| print(&text)),

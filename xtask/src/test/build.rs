@@ -101,15 +101,19 @@ pub(super) fn tool(name: &str) -> Result<PathBuf> {
 
 pub(super) fn cargo(root: &Path, arguments: &[&str]) -> Command {
     let mut command = Command::new(env!("CARGO"));
-    // `cargo run` set these for xtask, and build scripts that watch them would run again.
+    clear_crate_variables(&mut command);
+    command.current_dir(root).args(arguments);
+    command
+}
+
+/// Removes the variables that `cargo run` set for xtask. Build scripts that watch them would run again.
+pub(super) fn clear_crate_variables(command: &mut Command) {
     for (name, _) in std::env::vars_os() {
         let text = name.to_string_lossy();
         if text.starts_with("CARGO_PKG_") || text.starts_with("CARGO_MANIFEST_") {
             command.env_remove(name);
         }
     }
-    command.current_dir(root).args(arguments);
-    command
 }
 
 #[cfg(test)]

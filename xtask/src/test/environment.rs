@@ -32,6 +32,8 @@ pub(super) fn prepare(
     scope: &Scope<'_>,
     directory: &Path,
 ) -> Result<Vec<(String, OsString)>> {
+    // The links of an earlier run are in the way. If one stays, linking reports it.
+    fs::remove_dir_all(directory).ok();
     fs::create_dir_all(directory).with_context(|| format!("create {}", directory.display()))?;
     let mut variables = Vec::new();
     for (name, _) in PROGRAMS {

@@ -2,17 +2,12 @@
 
 use std::path::Path;
 use std::process::Command;
+use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 
 use super::build::{Executable, cargo};
 use super::plan::{Plan, Tier};
-
-/// Lints the shell scripts, except those that are older than this check. The scripts source each
-/// other, so one file may use a variable that another sets.
-const SHELLCHECK: &str = "find scripts .ci packaging/install.sh -type f ! -name '*.py' ! -name Dockerfile \
-    | grep -Ev '^scripts/(setup|bench.d/(engine|images|runtime|store)).sh$' \
-    | xargs shellcheck --shell=sh --severity=warning --exclude=SC1090,SC2034,SC2154";
 
 /// One process that passes or fails.
 pub(super) struct Job {
@@ -22,13 +17,22 @@ pub(super) struct Job {
     pub(super) tier: Tier,
     /// The share of one processor that it keeps busy, in percent.
     pub(super) weight: u32,
+    /// The time after which it counts as hung, where that differs from the scheduler's.
+    pub(super) limit: Option<Duration>,
 }
 
 impl Job {
     /// Returns the job of a check, which is part of every default run.
     pub(super) fn check(name: &str, command: Command, plan: &Plan) -> Self {
         let id = format!("check/{name}");
-        Self { command, group: None, tier: Tier::Default, weight: plan.weight(&id), id }
+        Self {
+            command,
+            group: None,
+            tier: Tier::Default,
+            weight: plan.weight(&id),
+            limit: None,
+            id,
+        }
     }
 }
 
@@ -42,7 +46,7 @@ pub(super) fn tests(executable: &Executable, plan: &Plan) -> Result<Vec<Job>> {
         command.args(arguments).current_dir(&executable.directory);
         command.env("CARGO_MANIFEST_DIR", &executable.directory);
         let tier = plan.tier(&id, executable.kind == "test");
-        Job { command, group: plan.group(&id), tier, weight: plan.weight(&id), id }
+        Job { command, group: plan.group(&id), tier, weight: plan.weight(&id), limit: None, id }
     };
     if plan.runs_whole(&prefix) {
         return Ok(vec![job("all", &[])]);
@@ -70,12 +74,11 @@ pub(super) fn tidy(xtask: &Path, plan: &Plan) -> Job {
 }
 
 pub(super) fn shellcheck(root: &Path, plan: &Plan) -> Job {
-    let mut command = Command::new("sh");
-    command.current_dir(root).args(["-ec", SHELLCHECK]);
+    let command = Command::new(root.join("scripts/lint-shell"));
     Job::check("shellcheck", command, plan)
 }
 
 /// Returns whether shellcheck may read a file.
 pub(super) fn is_shell_script(path: &str) -> bool {
-    path.ends_with(".sh") || ["scripts/", ".ci/"].iter().any(|folder| path.starts_with(folder))
+    Path::new(path).extension().is_none_or(|extension| extension == "sh")
 }

@@ -7,6 +7,7 @@ mod environment;
 mod fixture;
 mod inputs;
 mod jobs;
+pub(crate) mod ledger;
 mod options;
 mod plan;
 mod record;
@@ -16,7 +17,9 @@ mod selection;
 mod times;
 
 use std::cmp::Reverse;
+use std::collections::BTreeSet;
 use std::fs;
+use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
@@ -38,13 +41,16 @@ use times::Times;
 /// The repository that a run tests.
 struct Workspace<'a> {
     root: &'a Path,
+    /// The folder of the builds and the logs.
+    target: PathBuf,
     plan: Plan,
     graph: Graph,
 }
 
 impl<'a> Workspace<'a> {
     fn load(root: &'a Path) -> Result<Self> {
-        Ok(Self { root, plan: Plan::read(root)?, graph: Graph::load(root)? })
+        let graph = Graph::load(root)?;
+        Ok(Self { root, target: graph.target_directory().into(), plan: Plan::read(root)?, graph })
     }
 
     fn inputs(&self) -> Result<Inputs<'_>> {
@@ -56,7 +62,7 @@ impl<'a> Workspace<'a> {
     }
 
     fn times_file(&self) -> PathBuf {
-        self.graph.target_directory().join("test-times.tsv")
+        self.target.join("test-times.tsv")
     }
 }
 
@@ -64,6 +70,10 @@ impl<'a> Workspace<'a> {
 pub(crate) fn run(root: &Path, arguments: &[&str]) -> Result<bool> {
     let options = Options::parse(arguments)?;
     let workspace = Workspace::load(root)?;
+    if !options.parts.is_empty() {
+        return ledger::run(&workspace, &options, ledger::find_override());
+    }
+
     let crates = match &options.scope {
         Scope::Workspace => workspace.crates(),
         Scope::Area(area) => workspace.graph.packages_of(area)?,
@@ -112,7 +122,7 @@ fn run_crates(
     let build = compile(workspace, &options.scope, crates)?;
     let build_time = started.elapsed();
 
-    let logs = workspace.graph.target_directory().join("test-logs");
+    let logs = workspace.target.join("test-logs");
     fs::remove_dir_all(&logs).ok();
     let variables = environment::prepare(&build, &options.scope, &logs.join("bin"))?;
 
@@ -129,7 +139,7 @@ fn run_crates(
     let reports_lints = options.tiers.contains(&Tier::Default) && options.matches(LINTS);
     ensure!(reports_lints || !jobs.is_empty(), "no test is selected");
 
-    let record = options.record.map(Record::open).transpose()?;
+    let mut record = options.record.map(Record::open).transpose()?;
     if let Some(record) = &record {
         let selected = jobs.len();
         jobs.retain(|job| !record.has(&job.id));
@@ -139,20 +149,44 @@ fn run_crates(
         job.command.envs(variables.clone());
     }
 
+    if !matches!(options.scope, Scope::Crates(_)) {
+        run_prerequisites(workspace, &jobs)?;
+    }
+
     // Groups are the longest chains. After them the slowest go first, so that no core idles late.
     let times = Times::read(&workspace.times_file());
     jobs.sort_by_key(|job| Reverse((job.group.is_some(), times.elapsed(&job.id), job.weight)));
 
     print(&format!("Running {} tests and checks\n", jobs.len()));
-    let mut outcomes = scheduler(options, &logs, record.as_ref()).run(jobs)?;
+    let mut outcomes = scheduler(options, &logs).run(jobs, &mut record)?;
     times.write(&outcomes, &workspace.times_file())?;
     if reports_lints {
         outcomes.push(lints(&build, &logs)?);
     }
 
     let totals = print_summary(workspace, &options.scope, &outcomes);
+    report_to_outer_run(&outcomes, &totals)?;
     print_totals(workspace, &totals, build_time, started.elapsed() - build_time);
     Ok(totals.failed == 0)
+}
+
+/// Runs the steps that the jobs need, such as the build of an earlier release.
+fn run_prerequisites(workspace: &Workspace<'_>, jobs: &[Job]) -> Result<()> {
+    let steps = jobs.iter().flat_map(|job| workspace.plan.prerequisites(&job.id));
+    BTreeSet::from_iter(steps).into_iter().try_for_each(|id| ledger::run_step(workspace.root, id))
+}
+
+/// Where this run is a step of another, passes on its skips and counts as a test executable would.
+fn report_to_outer_run(outcomes: &[Outcome], totals: &Totals) -> Result<()> {
+    let Some(path) = std::env::var_os(schedule::SKIPS_VARIABLE) else { return Ok(()) };
+    let skips = outcomes.iter().flat_map(|outcome| &outcome.skips);
+    let lines = String::from_iter(skips.map(|skip| format!("SKIP: {skip}\n")));
+
+    let file = fs::File::options().create(true).append(true).open(&path);
+    let written = file.and_then(|mut file| file.write_all(lines.as_bytes()));
+    written.with_context(|| format!("write {}", path.display()))?;
+    print(&format!("test result: {} passed; {} failed\n", totals.passed, totals.failed));
+    Ok(())
 }
 
 fn list_tests(workspace: &Workspace<'_>, build: &Build, crates: &[&str]) -> Result<Vec<Job>> {
@@ -172,14 +206,14 @@ fn crate_checks(
     crates: &[&str],
     selection: Option<&Selection<'_>>,
 ) -> Result<Vec<Job>> {
-    let Workspace { root, plan, graph } = workspace;
+    let Workspace { root, target, plan, graph } = workspace;
     let documented = match selection {
         Some(selection) => selection.reached_crates().into_keys().collect(),
         None => crates.to_vec(),
     };
     let directories: Vec<&Path> =
         documented.iter().map(|name| graph.directory_of(name)).collect::<Result<_>>()?;
-    let doctests = doctests::command(root, graph.target_directory(), &directories, build)?;
+    let doctests = doctests::command(root, target, &directories, build)?;
 
     let mut checks = vec![jobs::format(root, crates, plan)];
     checks.extend(doctests.map(|command| Job::check("doctests", command, plan)));
@@ -221,7 +255,7 @@ fn print_totals(workspace: &Workspace<'_>, totals: &Totals, build: Duration, tes
 
 /// Builds every target of the crates. For an area or a change, also builds the programs that tests run.
 fn compile(workspace: &Workspace<'_>, scope: &Scope<'_>, crates: &[&str]) -> Result<Build> {
-    let Workspace { root, plan, graph } = workspace;
+    let Workspace { root, plan, graph, .. } = workspace;
     for name in crates {
         graph.directory_of(name)?;
     }
@@ -252,16 +286,12 @@ fn compile(workspace: &Workspace<'_>, scope: &Scope<'_>, crates: &[&str]) -> Res
     Ok(build)
 }
 
-fn scheduler<'a>(
-    options: &Options<'_>,
-    logs: &'a Path,
-    record: Option<&'a Record>,
-) -> Scheduler<'a> {
+fn scheduler<'a>(options: &Options<'_>, logs: &'a Path) -> Scheduler<'a> {
     let processors = std::thread::available_parallelism().map_or(2, usize::from);
     let capacity = u32::try_from(processors * 100).unwrap_or(u32::MAX);
     // A virtual machine shares the processors with all tests, and may last about as long.
     let limit = Duration::from_secs(if options.tiers == [Tier::Default] { 3600 } else { 7200 });
-    Scheduler { capacity, max_jobs: options.max_jobs, limit, logs, record }
+    Scheduler { capacity, max_jobs: options.max_jobs, limit, logs }
 }
 
 const LINTS: &str = "check/lints";

@@ -1,10 +1,12 @@
 //! The arguments of `cargo xtask test`.
 
 use std::path::Path;
+use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
 
 use super::jobs::Job;
+use super::ledger::Part;
 use super::plan::Tier;
 
 /// The part of the workspace that a run builds and tests.
@@ -26,6 +28,10 @@ pub(super) struct Options<'a> {
     /// Runs only the jobs whose id contains one of these.
     filters: Vec<&'a str>,
     pub(super) tiers: Vec<Tier>,
+    /// The parts of the ledger that run. Only a run of the whole workspace has any.
+    pub(super) parts: Vec<Part>,
+    /// The time after which no entry of the ledger should still run.
+    pub(super) budget: Option<Duration>,
     /// The most jobs at a time, whatever their weights.
     pub(super) max_jobs: usize,
     /// The file that lists the tests which need not run again.
@@ -42,6 +48,9 @@ impl<'a> Options<'a> {
         let mut crates = Vec::new();
         let mut filters = Vec::new();
         let mut tiers = Vec::new();
+        let mut parts = Vec::new();
+        let mut names_a_part = false;
+        let mut budget = None;
         let mut max_jobs = usize::MAX;
         let mut record = None;
 
@@ -49,8 +58,20 @@ impl<'a> Options<'a> {
         while let Some(word) = words.next() {
             let mut value = || words.next().with_context(|| format!("{word} needs a value"));
             match word {
-                "--long" => tiers.extend([Tier::Default, Tier::Long]),
-                "--peers" => tiers.push(Tier::Peers),
+                "--long" => {
+                    tiers.extend([Tier::Default, Tier::Long]);
+                    parts.extend(Part::LONG);
+                }
+                _ if word.starts_with("--long=") => {
+                    tiers.push(Tier::Long);
+                    parts.push(word["--long=".len()..].parse()?);
+                    names_a_part = true;
+                }
+                "--peers" => {
+                    tiers.push(Tier::Peers);
+                    parts.push(Part::Peers);
+                }
+                "--budget" => budget = Some(parse_budget(value()?)?),
                 "--changed" => is_changed = true,
                 "--dry-run" => is_dry_run = true,
                 "--filter" => filters.push(value()?),
@@ -75,7 +96,27 @@ impl<'a> Options<'a> {
             Some(area) if crates.is_empty() => Scope::Area(area),
             Some(area) => bail!("name either the area {area} or crates with -p, not both"),
         };
-        Ok(Self { scope, filters, tiers, max_jobs, record, is_dry_run })
+
+        if scope != Scope::Workspace {
+            ensure!(!names_a_part, "--long=PART does not combine with an area, -p or --changed");
+            parts.clear();
+        }
+        if parts.is_empty() {
+            ensure!(
+                budget.is_none(),
+                "--budget needs --long or --peers, without an area, -p or --changed"
+            );
+        } else {
+            ensure!(
+                record.is_none(),
+                "--long and --peers resume from the ledger: leave out --resume"
+            );
+        }
+        Ok(Self { scope, filters, tiers, parts, budget, max_jobs, record, is_dry_run })
+    }
+
+    pub(super) fn has_filters(&self) -> bool {
+        !self.filters.is_empty()
     }
 
     pub(super) fn includes(&self, job: &Job) -> bool {
@@ -85,6 +126,18 @@ impl<'a> Options<'a> {
     pub(super) fn matches(&self, id: &str) -> bool {
         self.filters.is_empty() || self.filters.iter().any(|part| id.contains(part))
     }
+}
+
+fn parse_budget(text: &str) -> Result<Duration> {
+    if text == "0" {
+        return Ok(Duration::ZERO);
+    }
+    let in_unit = |(suffix, seconds): (char, u64)| {
+        let count: u32 = text.strip_suffix(suffix)?.parse().ok()?;
+        Some(Duration::from_secs(u64::from(count) * seconds))
+    };
+    let budget = [('s', 1), ('m', 60), ('h', 3600)].into_iter().find_map(in_unit);
+    budget.with_context(|| format!("--budget {text}: expected a time such as 90s, 30m or 2h"))
 }
 
 #[cfg(test)]
@@ -106,5 +159,25 @@ mod tests {
         );
         assert_eq!(scope(&["--changed", "-p", "a"]), None);
         assert_eq!(scope(&["--dry-run"]), None);
+    }
+
+    #[test]
+    fn only_a_long_or_peer_run_of_the_workspace_goes_by_the_ledger() {
+        let parse = |line: &'static str| Options::parse(&Vec::from_iter(line.split(' ')));
+        let options = parse("--long=fuzz --peers --budget 30m").expect("valid");
+        assert_eq!(options.parts, [Part::Fuzz, Part::Peers]);
+        assert_eq!(options.budget, Some(Duration::from_secs(1800)));
+        assert_eq!(parse("store --long").expect("valid").parts, []);
+
+        for line in [
+            "--long=fuz",
+            "--long=fuzz store",
+            "--budget 1h",
+            "--long store --budget 1h",
+            "--long --budget 30",
+            "--long --resume file",
+        ] {
+            assert!(parse(line).is_err(), "{line}");
+        }
     }
 }

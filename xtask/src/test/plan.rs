@@ -26,6 +26,8 @@ pub(super) struct Plan {
     whole: Vec<String>,
     skips: Vec<String>,
     features: Vec<(String, String)>,
+    /// A step of `scripts/long.sh`, and the entries that need its work.
+    prerequisites: Vec<(String, String)>,
     pub(super) rules: Rules,
 }
 
@@ -50,6 +52,10 @@ impl Plan {
                     plan.weights.push((percent.parse().with_context(unreadable)?, pattern.into()));
                 }
                 ("feature", Some((area, name))) => plan.features.push((area.into(), name.into())),
+                ("after", Some((step, patterns))) => {
+                    let pairs = patterns.split(' ').map(|pattern| (step.into(), pattern.into()));
+                    plan.prerequisites.extend(pairs);
+                }
                 ("whole", None) => plan.whole.push(rest.to_owned()),
                 ("skip", _) => plan.skips.push(rest.to_owned()),
                 _ => ensure!(plan.rules.add(keyword, rest), unreadable()),
@@ -94,6 +100,16 @@ impl Plan {
     pub(super) fn features<'a>(&'a self, area: &'a str) -> impl Iterator<Item = &'a str> {
         let listed = self.features.iter().filter(move |(own, _)| own == area);
         std::iter::once(area).chain(listed.map(|(_, name)| name.as_str()))
+    }
+
+    /// Returns the steps that must have run on this machine before a test or another step.
+    pub(super) fn prerequisites(&self, id: &str) -> impl Iterator<Item = &str> {
+        let listed = self.prerequisites.iter().filter(move |(_, pattern)| matches(pattern, id));
+        listed.map(|(step, _)| step.as_str())
+    }
+
+    pub(super) fn prerequisite_steps(&self) -> impl Iterator<Item = &str> {
+        self.prerequisites.iter().map(|(step, _)| step.as_str())
     }
 
     pub(super) fn runs_whole(&self, binary: &str) -> bool {

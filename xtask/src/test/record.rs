@@ -1,4 +1,4 @@
-//! The tests that have passed, so that an interrupted run of hours need not repeat them.
+//! The tests that have passed, so that an interrupted run with `--resume` need not repeat them.
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};
@@ -8,6 +8,7 @@ use std::path::Path;
 use anyhow::{Context, Result};
 
 use super::report::Outcome;
+use super::schedule::Observer;
 
 /// A file with one test's id on each line. The caller names another when the sources change.
 pub(super) struct Record {
@@ -37,6 +38,12 @@ impl Record {
             writeln!(&self.file, "{}", outcome.id).context("record a passed test")?;
         }
         Ok(())
+    }
+}
+
+impl Observer for Option<Record> {
+    fn finished(&mut self, outcome: &Outcome) -> Result<()> {
+        self.as_ref().map_or(Ok(()), |record| record.add(outcome))
     }
 }
 

@@ -47,7 +47,7 @@ impl Outcome {
         results.filter_map(count).reduce(|sum, count| sum + count)
     }
 
-    fn totals(&self) -> Totals {
+    pub(super) fn totals(&self) -> Totals {
         // A suite skips single cases as `SUITE: GROUP/CASE: REASON`, and still ran the others.
         let is_case = |skip: &&String| {
             skip.split(": ").nth(1).is_some_and(|case| case.contains('/') && !case.contains(' '))

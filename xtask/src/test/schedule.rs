@@ -8,9 +8,11 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result};
 
 use super::jobs::Job;
-use super::record::Record;
 use super::report::Outcome;
 use crate::print;
+
+/// Names the file to which a job appends a line `SKIP: NAME: REASON` for each skip.
+pub(super) const SKIPS_VARIABLE: &str = "ISOPOD_TEST_SKIPS";
 
 const POLL: Duration = Duration::from_millis(5);
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(20);
@@ -23,13 +25,23 @@ pub(super) struct Scheduler<'a> {
     /// The time after which a job counts as hung and is killed.
     pub(super) limit: Duration,
     pub(super) logs: &'a Path,
-    pub(super) record: Option<&'a Record>,
+}
+
+/// Follows a run.
+pub(super) trait Observer {
+    /// Returns whether a waiting job may still start. A job that is refused once is dropped.
+    fn admits(&mut self, _job: &Job) -> bool {
+        true
+    }
+
+    fn finished(&mut self, outcome: &Outcome) -> Result<()>;
 }
 
 struct Running {
     id: String,
     group: Option<String>,
     weight: u32,
+    limit: Duration,
     child: Child,
     log: PathBuf,
     started: Instant,
@@ -37,14 +49,18 @@ struct Running {
 
 impl Scheduler<'_> {
     /// Starts the jobs in the given order, as the processors and the groups allow.
-    pub(super) fn run(&self, mut waiting: Vec<Job>) -> Result<Vec<Outcome>> {
-        let total = waiting.len();
+    pub(super) fn run(
+        &self,
+        mut waiting: Vec<Job>,
+        observer: &mut impl Observer,
+    ) -> Result<Vec<Outcome>> {
         let started = Instant::now();
         let mut running = Vec::<Running>::new();
         let mut outcomes = Vec::new();
         let mut next_progress = PROGRESS_INTERVAL;
 
-        while outcomes.len() < total {
+        waiting.retain(|job| observer.admits(job));
+        while !waiting.is_empty() || !running.is_empty() {
             while let Some(index) = self.next(&waiting, &running) {
                 running.push(self.start(waiting.remove(index))?);
             }
@@ -55,9 +71,9 @@ impl Scheduler<'_> {
                     if !outcome.success {
                         print(&format!("  FAILED {} ({})\n", outcome.id, outcome.log.display()));
                     }
-                    if let Some(record) = self.record {
-                        record.add(&outcome)?;
-                    }
+                    observer.finished(&outcome)?;
+                    // Jobs start only after another has ended, so this is the time to ask.
+                    waiting.retain(|job| observer.admits(job));
                     running.remove(index);
                     outcomes.push(outcome);
                 }
@@ -66,6 +82,7 @@ impl Scheduler<'_> {
             if started.elapsed() >= next_progress {
                 next_progress += PROGRESS_INTERVAL;
                 let oldest = running.first().map_or("", |job| &job.id);
+                let total = outcomes.len() + running.len() + waiting.len();
                 let seconds = started.elapsed().as_secs();
                 print(&format!("  {seconds:>5} s  {}/{total} done  {oldest}\n", outcomes.len()));
             }
@@ -91,16 +108,22 @@ impl Scheduler<'_> {
         let log = self.logs.join(format!("{name}.log"));
         // A file, not a pipe: a daemon that a test leaves behind cannot hold up the run.
         let output = File::create(&log).with_context(|| format!("create {}", log.display()))?;
-        job.command.env("ISOPOD_TEST_SKIPS", log.with_extension("skips"));
+        // Tests append to this file, so an earlier run's must go.
+        let skips = log.with_extension("skips");
+        if skips.exists() {
+            fs::remove_file(&skips).with_context(|| format!("remove {}", skips.display()))?;
+        }
+        job.command.env(SKIPS_VARIABLE, skips);
         job.command.stdin(Stdio::null()).stdout(output.try_clone()?).stderr(output);
         let child = job.command.spawn().with_context(|| format!("start {}", job.id))?;
-        let Job { id, group, weight, .. } = job;
-        Ok(Running { id, group, weight, child, log, started: Instant::now() })
+        let Job { id, group, weight, limit, .. } = job;
+        let limit = limit.unwrap_or(self.limit);
+        Ok(Running { id, group, weight, limit, child, log, started: Instant::now() })
     }
 
     fn poll(&self, job: &mut Running) -> Result<Option<Outcome>> {
-        if job.started.elapsed() > self.limit {
-            print(&format!("  killing {} after {} s\n", job.id, self.limit.as_secs()));
+        if job.started.elapsed() > job.limit {
+            print(&format!("  killing {} after {} s\n", job.id, job.limit.as_secs()));
             job.child.kill().and_then(|()| job.child.wait()).context("kill a test")?;
         }
         let before = children_processor_time();
@@ -151,6 +174,7 @@ mod tests {
                 group: group.map(Into::into),
                 tier: Tier::Default,
                 weight: 1,
+                limit: None,
             }
         };
         let exclusive = "mkdir lock; sleep 0.2; rmdir lock";
@@ -164,33 +188,31 @@ mod tests {
             max_jobs: 3,
             limit: Duration::from_secs(600),
             logs: logs.path(),
-            record: None,
         };
-        let mut outcomes = scheduler.run(jobs).expect("runs");
+        let mut outcomes = scheduler.run(jobs, &mut None).expect("runs");
         outcomes.sort_by(|left, right| left.id.cmp(&right.id));
         assert_eq!(outcomes.iter().map(|o| o.success).collect::<Vec<_>>(), [true, true, false]);
         assert_eq!(outcomes[2].skips, ["c: no root"]);
 
         let impatient = Scheduler { limit: Duration::ZERO, ..scheduler };
-        assert!(!impatient.run(vec![job("d", None, "exec sleep 600")]).expect("runs")[0].success);
+        assert!(
+            !impatient.run(vec![job("d", None, "exec sleep 600")], &mut None).expect("runs")[0]
+                .success
+        );
     }
 
     #[test]
     fn jobs_start_in_order_while_their_weights_fit() {
         let logs = tempfile::tempdir().expect("a directory");
-        let scheduler = Scheduler {
-            capacity: 200,
-            max_jobs: 3,
-            limit: Duration::MAX,
-            logs: logs.path(),
-            record: None,
-        };
+        let scheduler =
+            Scheduler { capacity: 200, max_jobs: 3, limit: Duration::MAX, logs: logs.path() };
         let job = |&weight: &u32| Job {
             id: "a".into(),
             command: Command::new("true"),
             group: None,
             tier: Tier::Default,
             weight,
+            limit: None,
         };
         let next = |running: &[u32], waiting: &[u32]| {
             let start = |weight| scheduler.start(job(weight)).expect("starts");

@@ -1,7 +1,8 @@
 //! Says which files each test depends on, without building anything.
 //!
 //! Files are gathered into units, and a test depends on units. `--changed` runs the tests that depend
-//! on a changed unit. Where in doubt, a file counts for more tests rather than for fewer.
+//! on a changed unit, and the ledger hashes the units of each entry. Where in doubt, a file counts for
+//! more tests rather than for fewer.
 
 pub(super) mod git;
 mod manifests;
@@ -38,7 +39,8 @@ pub(super) enum Unit {
 /// The units that one test depends on.
 pub(super) struct Dependencies<'a> {
     crates: BTreeSet<&'a str>,
-    id: String,
+    /// Its own id, and for a step also the patterns of the tests that it runs.
+    ids: Vec<String>,
     /// Whether it is an end-to-end test that does not say what it exercises.
     pub(super) is_undeclared: bool,
 }
@@ -48,7 +50,9 @@ impl Dependencies<'_> {
         match unit {
             Unit::Everything => true,
             Unit::Code(name) => self.crates.contains(name.as_str()),
-            Unit::Tests(pattern) => matches(pattern, &self.id),
+            Unit::Tests(pattern) => {
+                self.ids.iter().any(|id| matches(pattern, id) || matches(id, pattern))
+            }
         }
     }
 }
@@ -152,7 +156,41 @@ impl<'a> Inputs<'a> {
         if is_end_to_end {
             crates.extend(self.exercised(&declared));
         }
-        Dependencies { crates, id: id.into(), is_undeclared: is_end_to_end && declared.is_empty() }
+        Dependencies {
+            crates,
+            ids: vec![id.into()],
+            is_undeclared: is_end_to_end && declared.is_empty(),
+        }
+    }
+
+    /// Returns what a step of `scripts/long.sh` depends on. One that declares nothing depends on the
+    /// whole product, and a fuzz target on the crates that it names.
+    pub(super) fn of_step(&self, root: &Path, id: &str) -> Result<Dependencies<'a>> {
+        let declared = self.rules.covered_by(id);
+        let tests = self.rules.run_by(id);
+        let mut crates = match id.strip_prefix("fuzz/") {
+            Some(target) => self.fuzzed_by(root, target)?,
+            None if declared.is_empty() && !tests.is_empty() => BTreeSet::new(),
+            None => self.exercised(&declared),
+        };
+
+        let mut ids = vec![id.to_owned()];
+        for pattern in tests {
+            crates.extend(self.of(pattern).crates);
+            ids.push(pattern.into());
+        }
+        Ok(Dependencies { crates, ids, is_undeclared: false })
+    }
+
+    fn fuzzed_by(&self, root: &Path, target: &str) -> Result<BTreeSet<&'a str>> {
+        let path = format!("fuzz/fuzz_targets/{target}.rs");
+        let text =
+            std::fs::read_to_string(root.join(&path)).with_context(|| format!("read {path}"))?;
+        let words = text.split(|character: char| !character.is_alphanumeric() && character != '_');
+        let names = BTreeSet::from_iter(words.map(|word| word.replace('_', "-")));
+
+        let crates = self.graph.packages().map(|(name, _)| name);
+        Ok(self.with_needs(crates.filter(|name| names.contains(*name)).collect()))
     }
 
     /// Returns the crates that are compiled into a crate's tests. The dev-dependencies of its
@@ -202,6 +240,10 @@ pub(super) fn check_rules(graph: &Graph, rules: &Rules) -> Result<()> {
     for (pattern, area) in &rules.covers {
         let exists = graph.packages().any(|(name, own)| name == area || own.folder() == area);
         ensure!(exists, "xtask/test-plan.txt: `covers {pattern}`: {area} is no area and no crate");
+    }
+    for (step, pattern) in &rules.runs {
+        let name = pattern.split('/').next().unwrap_or(pattern);
+        graph.directory_of(name).with_context(|| format!("xtask/test-plan.txt: `runs {step}`"))?;
     }
     for (name, _) in &rules.embeds {
         graph

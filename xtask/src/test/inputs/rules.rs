@@ -18,6 +18,8 @@ pub(in crate::test) struct Rules {
     only: Pairs,
     /// A crate, and a path that is compiled into it.
     pub(super) embeds: Pairs,
+    /// A step of `scripts/long.sh`, and tests that it runs.
+    pub(super) runs: Pairs,
     inert: Vec<String>,
 }
 
@@ -30,6 +32,7 @@ impl Rules {
             "reads" => &mut self.reads,
             "only" => &mut self.only,
             "embeds" => &mut self.embeds,
+            "runs" => &mut self.runs,
             "inert" if !words.is_empty() => {
                 self.inert.extend(words);
                 return true;
@@ -46,6 +49,12 @@ impl Rules {
     pub(super) fn covered_by<'a>(&'a self, id: &str) -> Vec<&'a str> {
         let lines = self.covers.iter().filter(|(tests, _)| matches(tests, id));
         lines.map(|(_, area)| area.as_str()).collect()
+    }
+
+    /// Returns the patterns of the tests that a step runs.
+    pub(super) fn run_by(&self, id: &str) -> Vec<&str> {
+        let lines = self.runs.iter().filter(|(step, _)| step == id);
+        lines.map(|(_, tests)| tests.as_str()).collect()
     }
 
     /// Returns the patterns of the tests that read a file.

@@ -67,6 +67,10 @@ impl Snapshot {
         let paths = self.0.keys().chain(other.0.keys());
         paths.filter(|path| self.0.get(*path) != other.0.get(*path)).map(String::as_str).collect()
     }
+
+    pub(in crate::test) fn files(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.0.iter().map(|(path, content)| (path.as_str(), content.as_str()))
+    }
 }
 
 fn committed_files(root: &Path, commit: &str) -> Result<BTreeMap<String, String>> {

@@ -1,0 +1,255 @@
+//! The ledger, `xtask/ledger.txt`: what each long and peer test and each step of `scripts/long.sh`
+//! last showed, and on which sources. `--long` and `--peers` run the entries that are due.
+//!
+//! A default run never reads it.
+
+mod file;
+mod queue;
+mod recorder;
+mod sources;
+mod status;
+mod steps;
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeSet;
+use std::fs::{self, File, TryLockError};
+use std::path::Path;
+use std::str::FromStr;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, bail, ensure};
+
+use super::options::{Options, Scope};
+use super::plan::Tier;
+use super::times::Times;
+use super::{Workspace, compile, environment, list_tests, print_summary, print_totals, scheduler};
+use crate::print;
+use file::{Ledger, Verdict};
+use queue::Candidate;
+use recorder::Recorder;
+use sources::Sources;
+use status::Survey;
+use steps::Step;
+pub(super) use steps::run_step;
+
+/// The entry that says whether the ledger has every test. Only a build tells their names, so without
+/// it a release would not notice a new one.
+const TEST_LIST: &str = "list/tests";
+
+/// The time that a test is expected to take before its first run.
+const TEST_ESTIMATE: Duration = Duration::from_secs(180);
+
+/// Variables that make tests try other programs or inputs than those that the sources say.
+const OVERRIDES: [&str; 17] = [
+    "BACKUP_SEEDS",
+    "CYCLES",
+    "ISOBOX_PEER",
+    "ISOPOD_CLIENT_PEER",
+    "ISOPOD_GUEST_BIN",
+    "ISOPOD_NETWORK_CASE",
+    "ISOPOD_TEST_CASES",
+    "ISOPOD_TEST_CONTAINERS",
+    "ISOPOD_TEST_CYCLES",
+    "ISOPOD_TEST_KILLS",
+    "ISOPOD_TEST_ONLY",
+    "ISOPOD_TEST_SEEDS",
+    "PROGRAMS",
+    "SCENARIO",
+    "SEQUENCES",
+    "SHOP_SEED",
+    "UPDATE_EXPECT",
+];
+
+/// A kind of entry, which `--long=PART` selects.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Part {
+    Tests,
+    Api,
+    Release,
+    Demos,
+    Fuzz,
+    Soaks,
+    Peers,
+}
+
+impl Part {
+    /// The parts that need no peers.
+    pub(super) const LONG: [Self; 6] =
+        [Self::Tests, Self::Api, Self::Release, Self::Demos, Self::Fuzz, Self::Soaks];
+
+    fn name(self) -> &'static str {
+        match self {
+            Self::Tests => "tests",
+            Self::Api => "api",
+            Self::Release => "release",
+            Self::Demos => "demos",
+            Self::Fuzz => "fuzz",
+            Self::Soaks => "soaks",
+            Self::Peers => "peers",
+        }
+    }
+}
+
+impl FromStr for Part {
+    type Err = anyhow::Error;
+
+    fn from_str(name: &str) -> Result<Self> {
+        let found = Self::LONG.into_iter().chain([Self::Peers]).find(|part| part.name() == name);
+        let known = || Self::LONG.map(Self::name).join(", ");
+        found.with_context(|| format!("unknown part {name}: choose one of {}", known()))
+    }
+}
+
+/// Prints the entries that are due. With `--check`, fails unless each is waived.
+pub(crate) fn report(root: &Path, arguments: &[&str]) -> Result<()> {
+    status::report(&Workspace::load(root)?, arguments, print)
+}
+
+/// Returns a variable of the environment under which a result says nothing about the sources.
+pub(super) fn find_override() -> Option<String> {
+    let programs = environment::PROGRAMS.map(|(program, _)| environment::variable_of(program));
+    let mut variables = programs.into_iter().chain(OVERRIDES.map(String::from));
+    variables.find(|name| std::env::var_os(name).is_some())
+}
+
+/// Runs the entries that are due, and returns whether none of them failed.
+pub(super) fn run(
+    workspace: &Workspace<'_>,
+    options: &Options<'_>,
+    overriding_variable: Option<String>,
+) -> Result<bool> {
+    let started = Instant::now();
+    let _lock = Lock::take(&workspace.target)?;
+    if let Some(name) = &overriding_variable {
+        print(&format!("{name} is set, so the ledger does not get this run's results\n"));
+    }
+
+    let sources = Sources::read(workspace)?;
+    let mut recorder = Recorder {
+        workspace,
+        sources: &sources,
+        writes_results: overriding_variable.is_none(),
+        deadline: options.budget.and_then(|budget| started.checked_add(budget)),
+        estimates: [].into(),
+        unavailable: BTreeSet::new(),
+    };
+
+    let steps = steps::list(workspace.root)?;
+    check_prerequisites(workspace, &steps)?;
+    Ledger::update(workspace.root, |ledger| relist_steps(ledger, workspace, &steps))?;
+
+    // Not test-logs/, which the test runs of some steps empty. The logs of earlier runs stay.
+    let logs = workspace.target.join("ledger-logs");
+    fs::create_dir_all(&logs).with_context(|| format!("create {}", logs.display()))?;
+    let mut candidates = Vec::new();
+    if options.parts.iter().any(|part| matches!(part, Part::Tests | Part::Peers)) {
+        candidates = build_tests(workspace, &logs)?;
+        relist_tests(&recorder, &candidates)?;
+    }
+    candidates.extend(steps.iter().map(|step| Candidate {
+        job: step.job(workspace.root),
+        part: step.part,
+        estimate: step.estimate,
+    }));
+    let build_time = started.elapsed();
+
+    let ledger = Ledger::read(workspace.root)?;
+    let mut jobs = Vec::new();
+    for candidate in queue::choose(candidates, &ledger, &sources, &workspace.plan, options)? {
+        recorder.estimates.insert(candidate.job.id.clone(), candidate.estimate);
+        jobs.push(candidate.job);
+    }
+
+    let queued = jobs.len();
+    print(&format!("Running up to {queued} entries; their output is in {}\n", logs.display()));
+    let outcomes = scheduler(options, &logs).run(jobs, &mut recorder)?;
+    Times::read(&workspace.times_file()).write(&outcomes, &workspace.times_file())?;
+
+    let totals = print_summary(workspace, &options.scope, &outcomes);
+    if outcomes.len() < queued {
+        let count = queued - outcomes.len();
+        print(&format!("Not started, for lack of time or of a step that they need: {count}\n"));
+    }
+    print(&Survey::take(workspace)?.summary());
+    print_totals(workspace, &totals, build_time, started.elapsed() - build_time);
+    Ok(totals.failed == 0)
+}
+
+/// Builds the workspace, and returns its long and peer tests.
+fn build_tests(workspace: &Workspace<'_>, logs: &Path) -> Result<Vec<Candidate>> {
+    let crates = workspace.crates();
+    let build = compile(workspace, &Scope::Workspace, &crates)?;
+    let variables = environment::prepare(&build, &Scope::Workspace, &logs.join("bin"))?;
+    let times = Times::read(&workspace.times_file());
+
+    let mut candidates = Vec::new();
+    for mut job in list_tests(workspace, &build, &crates)? {
+        let part = match job.tier {
+            Tier::Default => continue,
+            Tier::Long => Part::Tests,
+            Tier::Peers => Part::Peers,
+        };
+        job.command.envs(variables.clone());
+        let estimate = times.elapsed(&job.id).unwrap_or(TEST_ESTIMATE);
+        candidates.push(Candidate { job, part, estimate });
+    }
+    // Cargo reports the executables in the order in which it finishes them.
+    candidates.sort_by(|left, right| left.job.id.cmp(&right.job.id));
+    Ok(candidates)
+}
+
+fn relist_tests(recorder: &Recorder<'_>, tests: &[Candidate]) -> Result<()> {
+    let workspace = recorder.workspace;
+    let listed = Vec::from_iter(tests.iter().map(|test| (test.job.id.as_str(), test.part)));
+    Ledger::update(workspace.root, |ledger| ledger.relist(|id| !is_step(workspace, id), &listed))?;
+    recorder.record(TEST_LIST, Verdict::Passed, Duration::ZERO)
+}
+
+fn relist_steps(ledger: &mut Ledger, workspace: &Workspace<'_>, steps: &[Step]) {
+    let mut listed = Vec::from_iter(steps.iter().map(|step| (step.id.as_str(), step.part)));
+    listed.push((TEST_LIST, Part::Tests));
+    ledger.relist(|id| is_step(workspace, id), &listed);
+}
+
+/// A test's id begins with its crate, and a step's does not.
+fn is_step(workspace: &Workspace<'_>, id: &str) -> bool {
+    !workspace.graph.has(id.split('/').next().unwrap_or(id))
+}
+
+fn check_prerequisites(workspace: &Workspace<'_>, steps: &[Step]) -> Result<()> {
+    for name in workspace.plan.prerequisite_steps() {
+        let exists = steps.iter().any(|step| step.id == name);
+        ensure!(exists, "xtask/test-plan.txt: `after {name}`: scripts/long.sh has no such step");
+    }
+    Ok(())
+}
+
+/// Keeps a second runner of the same checkout from losing the first one's results.
+struct Lock(File);
+
+impl Lock {
+    fn take(target: &Path) -> Result<Self> {
+        let path = target.join("ledger.lock");
+        let file = fs::create_dir_all(target).and_then(|()| File::create(&path));
+        let file = file.with_context(|| format!("create {}", path.display()))?;
+
+        match file.try_lock() {
+            Ok(()) => Ok(Self(file)),
+            Err(TryLockError::WouldBlock) => {
+                bail!("another run holds {}: wait for it, or stop it", path.display())
+            }
+            Err(TryLockError::Error(error)) => {
+                Err(error).with_context(|| format!("lock {}", path.display()))
+            }
+        }
+    }
+}
+
+impl Drop for Lock {
+    fn drop(&mut self) {
+        // Closing alone does not unlock while a child that has yet to exec shares the file. If this
+        // fails, the lock still ends with the last descriptor.
+        self.0.unlock().ok();
+    }
+}
