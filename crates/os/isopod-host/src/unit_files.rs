@@ -44,6 +44,14 @@ pub(crate) fn edit(host: &Host, name: &str, reads_stdin: bool) -> Result<()> {
         false => run_editor(&host.root.read(&path)?)?,
     };
 
+    // The parser skips such lines, as systemd's does, and the change would have no effect.
+    let mut lines = text.lines().map(str::trim).filter(|line| !line.is_empty());
+    let first = lines.find(|line| !line.starts_with(['#', ';']));
+    ensure!(
+        first.is_none_or(|line| line.starts_with('[')),
+        "{path} is unchanged: begin the text with a section, such as [Service] or [Timer]"
+    );
+
     directory.entries.insert(drop_in, Entry::File(text.clone()));
     let (units, mut notes) = translate_extended(&directory);
     notes.retain(|note| !old_notes.contains(note));

@@ -69,8 +69,8 @@ on 'systemctl enable --now isopod-backup.timer; systemctl is-active isopod-backu
     echo nonsense | systemctl edit --stdin isopod-backup.timer 2>&1 | grep -o "is unchanged"; systemctl cat isopod-backup.timer | grep -c ^OnCalendar
     systemctl is-enabled isopod; systemctl start isopod-server 2>&1 | grep -o "was not started"
     systemctl start isopod-backup 2>/dev/null; isopod host status 2>&1 | grep -o -e "isopod-backup.service failed"
-    mkdir -p /etc/isopod/server.yaml.d; echo "no-such-setting: 1" >/etc/isopod/server.yaml.d/a.yaml; systemctl start isopod-server
-    until journalctl -u isopod-server | grep -q no-such-setting; do sleep 0.1; done; echo started'
+    mkdir -p /etc/isopod/server.yaml.d; echo "[" >/etc/isopod/server.yaml.d/a.yaml
+    systemctl start isopod-server 2>&1 | grep -q "was not started" || echo started'
 "#;
     let expected = "active\n1\n2099-01-02\nis unchanged\n3\nenabled\nwas not started\n\
         isopod-backup.service failed\nstarted\n";
