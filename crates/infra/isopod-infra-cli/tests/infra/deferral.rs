@@ -104,7 +104,7 @@ fn prevent_destroy_of_deferred_objects_guards_the_whole_round() {
         )
     };
     let deferred = |guard| database("terraform_data.a.output", guard) + COUNTED;
-    for guard in ["true", "var.v == 2"] {
+    for guard in ["true", "var.v != 1"] {
         check_refused(&database("1", guard), &deferred(guard), "prevent_destroy may forbid");
     }
 
