@@ -2,6 +2,10 @@
 # Mistakes, rival projects, outages, maintenance, the user's own certificate, and upgrades.
 start_engine
 echo hello >rootfs/index.html
+mkdir rootfs/cgi-bin
+printf '#!/bin/busybox sh\necho "Status: 500"; echo\n' >rootfs/cgi-bin/sick
+printf '#!/bin/busybox sh\n/bin/busybox sleep 6; echo "Status: 200"; echo\n' >rootfs/cgi-bin/slow
+chmod +x rootfs/cgi-bin/*
 tar -C rootfs -c . | "$ISOPOD" import - web
 cat >compose.yaml <<'END'
 services:
@@ -67,6 +71,19 @@ test "$(code https://deaf.localhost/)" = 502
 "$ISOPOD" status >said || :
 grep -F deaf.localhost said
 "$ISOPOD" rm -f deaf
+
+# A release's probe asks the health path, or nothing, and awaits a slow page.
+labels=(-l isopod.proxy.domain=sick.localhost -l isopod.proxy.port=81 -l isopod.proxy.tls=off -l isopod.proxy.path=/cgi-bin/sick)
+for route in named=/index.html off=false slow=/cgi-bin/slow; do
+    key=isopod.proxy.routes.${route%=*}
+    labels+=(-l "$key.domain=${route%=*}.localhost" -l "$key.health_path=${route#*=}")
+done
+id=$("$ISOPOD" run -d "${labels[@]}" web /bin/busybox httpd -f -p 81 -h /)
+await 'curl -s --connect-to ::127.0.0.1: -o page -w "%{http_code}" http://sick.localhost/cgi-bin/sick | grep 500'
+curl -fsS --unix-socket api.sock --json "{\"Action\": {\"Probe\": \"$id\"}}" http://engine/isopod/proxy >said
+python3 -c 'import json; print(*(it["URL"] for it in json.load(open("said"))["Probes"] if not it["Failure"]))' >passed
+test "$(cat passed)" = "$(echo http://{named,off,slow}.localhost/cgi-bin/sick)"
+"$ISOPOD" rm -f "$id"
 
 "$ISOPOD" proxy maintenance on shop -m 'Back at noon.'
 test "$(code https://app.localhost/), $(code https://app.localhost/admin/)" = '503, 403'
