@@ -51,13 +51,8 @@ impl Inventory {
                     &bind.source,
                     bind.is_writable.then_some(&writer),
                     project,
-                    directory,
+                    checkout_of(&bind.source, application).or(directory),
                 );
-            }
-
-            // A relative path keeps its location when a later release comes from another checkout.
-            for real in inventory.data.values().map(resolved).filter(|real| holds_data(real)) {
-                self.add_path(real, project);
             }
         }
 
@@ -160,4 +155,12 @@ impl Inventory {
         bind.projects.extend(project.map(str::to_owned));
         bind.writer = bind.writer.take().or(writer.map(str::to_owned));
     }
+}
+
+/// Returns the project directory in which a relative path got its location. The path stays there
+/// when a later release comes from another checkout.
+fn checkout_of<'a>(source: &Path, application: &'a Application) -> Option<&'a Path> {
+    let mut locations = application.inventory.data.iter();
+    let (relative, location) = locations.find(|(_, location)| source.starts_with(location))?;
+    location.ancestors().nth(relative.components().count())
 }
