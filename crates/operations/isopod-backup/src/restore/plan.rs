@@ -121,11 +121,17 @@ impl<'a> Plan<'a> {
 
         // A damaged snapshot of the cluster must not keep the engine's containers down.
         let objects = self.cluster.finish(session, &staged.flawed);
-        on_data(objects.is_ok() && (staged.damaged_count == 0 || session.options.accepts_damage));
+        let has_files =
+            objects.is_ok() && (staged.damaged_count == 0 || session.options.accepts_damage);
         failures.extend(objects.unwrap_or_else(|error| vec![format!("{error:#}")]));
 
         failures.extend(self.engine.create_containers(session));
-        failures.extend(self.engine.load_dumps(session, &staged.flawed));
+
+        // A database that has half of its dump is half restored too.
+        let failed_loads = self.engine.load_dumps(session, &staged.flawed);
+        on_data(has_files && failed_loads.is_empty());
+        failures.extend(failed_loads);
+
         failures.extend(self.engine.start_containers(session, &staged.flawed));
         if let Err(error) = staged.remove_previous() {
             warn(format!("{error:#}"));
