@@ -153,6 +153,11 @@ impl UnitJob<'_> {
 
     fn read(&self, writer: &mut Writer<'_>) -> Result<Reading> {
         let survey = self.survey();
+        if !survey.writers(self.all(), &self.unit.data)?.is_empty() {
+            // This waits for uploads, during which a writer may start. So the list is taken again.
+            writer.go_offline()?;
+        }
+
         let began = Timestamp::now();
         let writers = survey.writers(self.all(), &self.unit.data)?;
         if writers.is_empty() {
