@@ -56,11 +56,16 @@ fn set_staged_image(host: &Host, image: &str) -> Result<()> {
 }
 
 fn prepare(host: &Host, image: &str) -> Result<()> {
+    let earlier = staged_image(host)?.unwrap_or_default();
+
     // The mark comes first, so that the agent never takes the release for one of its own.
     set_staged_image(host, image)?;
     let staged = stage(host, image, Accept::Rejected);
-    if !matches!(staged, Ok(Some(_))) {
-        set_staged_image(host, "")?;
+    match &staged {
+        Ok(Some(_)) => {}
+        Ok(None) => set_staged_image(host, "")?,
+        // A resumed upgrade stages again. If that fails, `unstage` must still find the first release.
+        Err(_) => set_staged_image(host, &earlier)?,
     }
     say(if staged?.is_some() { "staged" } else { "unchanged" })
 }

@@ -251,6 +251,7 @@ fn a_cluster_step_stages_without_a_reboot_and_applies_without_the_registry() -> 
     assert_eq!(step(&format!("stage {address}/os:1"))?, "unchanged\n");
     assert!(step(&format!("stage {address}/os:typo")).is_err());
     assert_eq!(step(&format!("stage {address}/os:2"))?, "staged\n");
+    assert!(step(&format!("stage {address}/os:typo")).is_err());
     step("unstage")?;
     assert!(!scratch.run("host status --root root")?.contains("rejected"));
     assert_eq!(boot(&scratch)?, "1");
