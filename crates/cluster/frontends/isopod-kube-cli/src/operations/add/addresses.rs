@@ -10,7 +10,7 @@ use std::net::IpAddr;
 pub(super) const SURVEY: &str = r#"echo "login ${SSH_CONNECTION:-}"
 ip -o address show 2>/dev/null | sed 's/^/address /'
 sed -n 's/^\([^[:space:]]*\)[[:space:]]*00000000[[:space:]].*/default \1/p' /proc/net/route
-for file in /etc/isopod/server.yaml /etc/isopod/server.yaml.d/*.yaml; do
+for file in /etc/isopod/server.yaml /etc/isopod/server.yaml.d/*.yaml /etc/isopod/server.yaml.d/*.yml; do
     case $file in */40-cluster-add-address.yaml) continue ;; esac
     grep -E '^(node-ip|flannel-iface):' "$file" 2>/dev/null | tr -d "\"'[]," || :
 done"#;
