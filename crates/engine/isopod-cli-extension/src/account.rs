@@ -61,12 +61,22 @@ pub fn enter(arguments: &[OsString]) -> Result<()> {
     };
 
     let program = std::env::current_exe().context("find this program")?;
-    // The socket's group is enough for the engine. The cluster's credentials are root's.
+    // The cluster's credentials are root's. A trial first would double the time of each connection,
+    // which is seconds where sudo cannot resolve the host's name. A refusal leaves the input unread.
+    if entry == Entry::ClusterRelay {
+        let relayed = sudo_command(&program, &[]).args(&arguments[1..]).status();
+        if relayed.is_ok_and(|status| status.success()) {
+            std::process::exit(0);
+        }
+        return Ok(());
+    }
+
+    // The socket's group is enough for the engine.
     let is_socket_enough = has_socket && entry == Entry::EngineRelay;
     if !is_socket_enough && let Some(mut sudo) = sudo(&program, entry, has_socket)? {
         return Err(sudo.args(&arguments[1..]).exec()).context("run sudo");
     }
-    if has_socket && entry != Entry::ClusterRelay {
+    if has_socket {
         let mut again = Command::new(program);
         again.arg0(&arguments[0]).args(&arguments[1..]);
         again.env("ISOPOD_HOST", format!("unix://{SYSTEM_SOCKET}"));
@@ -109,12 +119,7 @@ fn has_own_engine() -> bool {
 
 /// Returns the command that runs this program as root, unless that would need a password.
 fn sudo(program: &Path, entry: Entry, has_socket: bool) -> Result<Option<Command>> {
-    let command = |flags: &[&str]| {
-        let mut command = Command::new("sudo");
-        command.arg("-n").args(flags).arg(program);
-        USER_DIRECTORIES.iter().for_each(|name| _ = command.env_remove(name));
-        command
-    };
+    let command = |flags: &[&str]| sudo_command(program, flags);
     let works = |flags: &[&str]| {
         let mut trial = command(flags);
         trial.arg("--version").stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
@@ -138,6 +143,15 @@ fn sudo(program: &Path, entry: Entry, has_socket: bool) -> Result<Option<Command
         );
     }
     Ok(None)
+}
+
+fn sudo_command(program: &Path, flags: &[&str]) -> Command {
+    let mut command = Command::new("sudo");
+    command.arg("-n").args(flags).arg(program);
+    for name in USER_DIRECTORIES {
+        command.env_remove(name);
+    }
+    command
 }
 
 #[cfg(test)]

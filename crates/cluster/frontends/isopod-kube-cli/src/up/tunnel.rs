@@ -26,6 +26,8 @@ const LINE_MAX_BYTES: u64 = 1 << 20;
 /// A server with Docker, or with an isopod that lacks the command, ends without a reply.
 const SCRIPT: &str = "exec isopod kube-project dial 2>/dev/null";
 
+type Stream = BufReader<Box<dyn Transport>>;
+
 #[derive(Clone, Serialize, Deserialize)]
 struct Request {
     version: u32,
@@ -88,16 +90,17 @@ pub(super) async fn open(
         token,
         ..Config::default()
     };
-    tokio::spawn(forward(listener, host.clone(), Request { purpose: Purpose::Relay, ..request }));
+
+    // A login may take longer than the client waits for a connection, so the first is made before.
+    let request = Request { purpose: Purpose::Relay, ..request };
+    let first = relay(host, &request).await;
+    tokio::spawn(forward(listener, host.clone(), request, first));
 
     let client = Client::new(&config, super::MANAGER)?;
     Ok(Some(Connection { client, config, node, host: Some(host.clone()) }))
 }
 
-async fn dial(
-    host: &Endpoint,
-    request: &Request,
-) -> Result<(Option<Reply>, BufReader<Box<dyn Transport>>)> {
+async fn dial(host: &Endpoint, request: &Request) -> Result<(Option<Reply>, Stream)> {
     let mut stream = BufReader::new(host.run_over_ssh(SCRIPT).context("cannot run ssh")?);
     // A server without the command may have ended already.
     write_line(&mut stream, request).await.ok();
@@ -105,16 +108,31 @@ async fn dial(
     Ok((reply.with_context(|| format!("invalid answer from {host}"))?, stream))
 }
 
+/// Returns a stream to the API server. The client reports a connection that ends without one.
+async fn relay(host: &Endpoint, request: &Request) -> Option<Stream> {
+    let (reply, stream) = dial(host, request).await.ok()?;
+    matches!(reply, Some(Reply::Relaying)).then_some(stream)
+}
+
 /// Gives each connection its own `ssh`. As with `ssh -L`, other users can connect too, and get
 /// no further than anyone who reaches the API server.
-async fn forward(listener: TcpListener, host: Endpoint, request: Request) {
+async fn forward(
+    listener: TcpListener,
+    host: Endpoint,
+    request: Request,
+    mut first: Option<Stream>,
+) {
     while let Ok((mut local, _)) = listener.accept().await {
         let host = host.clone();
         let request = request.clone();
-        // The client reports a connection that ends.
+        let ready = first.take();
         tokio::spawn(async move {
             local.set_nodelay(true).ok();
-            if let Ok((Some(Reply::Relaying), mut remote)) = dial(&host, &request).await {
+            let remote = match ready {
+                Some(stream) => Some(stream),
+                None => relay(&host, &request).await,
+            };
+            if let Some(mut remote) = remote {
                 copy_bidirectional(&mut local, &mut remote).await.ok();
             }
         });
