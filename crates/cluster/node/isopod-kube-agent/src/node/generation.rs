@@ -8,6 +8,7 @@ use std::time::Duration;
 use http::Method;
 use isopod_kube_client::{Error, Resource};
 use isopod_kube_types::core::Node;
+use serde::Deserialize;
 use serde_json::Value;
 
 use crate::agent::Agent;
@@ -56,10 +57,15 @@ impl Generation {
     }
 }
 
+#[derive(Deserialize)]
+struct Answer {
+    generation: Option<String>,
+}
+
 /// Returns `None` if the server has no generation, or refuses this node, as after its deletion.
 async fn fetch(agent: &Agent) -> Result<Option<String>, Error> {
     match agent.client.send(Method::GET, PATH, &Value::Null).await {
-        Ok(answer) => Ok(answer["generation"].as_str().map(str::to_owned)),
+        Ok(answer) => Ok(Answer::deserialize(answer).ok().and_then(|it| it.generation)),
         Err(error) if matches!(error.code(), 401 | 403 | 404) => Ok(None),
         Err(error) => Err(error),
     }
