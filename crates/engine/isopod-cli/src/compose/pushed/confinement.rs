@@ -30,8 +30,9 @@ const HARDENING: [&str; 3] =
 const LIMIT_FIELDS: &str = "cpus memory pids";
 /// The starts of the labels on which the engine and the proxy act.
 const RESERVED_LABELS: [&str; 4] = ["com.docker.", "io.isopod.", "isopod.", "traefik."];
-/// The exception: this label's command runs in the project's own container.
-const BACKUP_COMMAND_LABEL: &str = "isopod.io/backup-command";
+/// The exceptions: these labels' commands run in the project's own container.
+const BACKUP_COMMAND_LABELS: [&str; 2] =
+    ["isopod.io/backup-command", "isopod.io/backup-load-command"];
 /// The starts of the keys of a route that name the server's files, or another host.
 const RESERVED_ROUTE_KEYS: [&str; 3] = ["acme_", "certificate", "forward_auth"];
 /// The field in which isopod names the volume that stands for a file.
@@ -268,7 +269,8 @@ fn refuse_prefixes(
     node: Option<&Node>,
     prefixes: &[&str],
 ) -> Result<()> {
-    for (key, value) in entries(node).iter().filter(|(key, _)| key != BACKUP_COMMAND_LABEL) {
+    let is_exception = |key: &str| BACKUP_COMMAND_LABELS.contains(&key);
+    for (key, value) in entries(node).iter().filter(|(key, _)| !is_exception(key)) {
         let plain = key.to_ascii_lowercase().replace('-', "_");
         if prefixes
             .iter()
@@ -353,6 +355,7 @@ mod tests {
             ("post_start: [{command: id, privileged: true}]", "", PRIVILEGED),
             ("labels: {isopod.proxy.domain: a.test}", "", PRIVILEGED),
             ("labels: {isopod.io/backup-command: pg_dumpall}", "", ""),
+            ("labels: {isopod.io/backup-load-command: psql}", "", ""),
             ("labels: {isopod.io/backup-trial: a}", "", PRIVILEGED),
             ("x-isopod: {domain: a.test, routes: {b: {certificate: /k}}}", "", PRIVILEGED),
             ("build: {context: ., ssh: [default]}, image: shop", "", PRIVILEGED),
