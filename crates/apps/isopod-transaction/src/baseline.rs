@@ -121,8 +121,10 @@ pub fn patience(
     // A job has ended before its dependents start.
     let is_job = |name: &String| release.services.get(name).is_some_and(|it| it.is_job);
     let may_migrate = |name: &String| {
-        !is_job(name)
-            && baseline.services.get(name).is_some_and(|it| it.is_changed && it.writes_data)
+        let Some(before) = baseline.services.get(name) else { return false };
+        // One that has never worked may still be at the migration that an earlier release began.
+        let is_starting_anew = before.is_changed || before.scrutiny == Scrutiny::Attempted;
+        is_starting_anew && before.writes_data && !is_job(name)
     };
 
     let of = |name: &String, service: &ServiceSummary| {
