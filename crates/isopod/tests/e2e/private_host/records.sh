@@ -14,7 +14,7 @@ services:
   worker: {<<: *box, command: sleep 9999, environment: [GREETING], restart: always}
   db: {<<: *box, command: sleep 9999, volumes: ["${DATA:-./data}:/data"]}
 YAML
-web() { isopod exec shop-web-1 printenv VERSION GREETING | xargs; }
+web() { isopod exec shop-web-1 sh -c 'echo $VERSION $GREETING'; }
 state() { isopod inspect -f '{{.State.Status}}' "shop-$1"; }
 VERSION=1 isopod up --wait first
 isopod exec shop-db-1 sh -c 'echo order >/data/rows'

@@ -153,7 +153,7 @@ const FIXED_PROJECT: &str = "
 services:
   cache:
     image: demo
-    command: [httpd, -f, -p, '6379', -h, /data]
+    command: [busybox, httpd, -f, -p, '6379', -h, /data]
     stop_signal: SIGKILL
     restart: always
     volumes: [data:/data]
@@ -163,7 +163,7 @@ services:
     command: [sleep, '100000']
     stop_signal: SIGKILL
     networks: [back]
-    healthcheck: {test: 'wget -q -O- 172.22.1.249:6379/state | grep saved', interval: 200ms, timeout: 2s}
+    healthcheck: {test: 'busybox wget -q -O- 172.22.1.249:6379/state | grep saved', interval: 200ms, timeout: 2s}
 networks:
   back: {ipam: {config: [{subnet: 172.22.1.0/24}]}}
 volumes:

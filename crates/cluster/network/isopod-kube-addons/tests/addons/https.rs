@@ -65,12 +65,13 @@ fn ingresses_get_certificates_that_outlast_the_ca() {
         );
         node.expect_event("No new certificate for shop.example.com: no CA is set");
 
-        let authority = node.read("/api/v1/namespaces/isopod-certificates/configmaps/local-ca");
-        std::fs::write(
-            node.directory.join("local.crt"),
-            authority["data"]["ca.crt"].as_str().unwrap(),
-        )
-        .unwrap();
+        // Each name has its own turn, so one's failure says nothing of the other.
+        let authority = || {
+            let map = node.read("/api/v1/namespaces/isopod-certificates/configmaps/local-ca");
+            map["data"]["ca.crt"].as_str().map(str::to_owned)
+        };
+        eventually("the private CA", true, || authority().is_some());
+        std::fs::write(node.directory.join("local.crt"), authority().unwrap()).unwrap();
         let verifies = |node: &Node, authority: &str, host: &str| {
             let file = node.directory.join(authority);
             curl(node, &format!("-L --cacert {} {host}", file.display()))
