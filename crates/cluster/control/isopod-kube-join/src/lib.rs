@@ -18,6 +18,8 @@ mod joiner;
 mod member;
 mod nodes;
 mod protocol;
+#[doc(hidden)]
+pub mod state;
 mod token;
 mod token_records;
 

@@ -9,6 +9,7 @@ use std::path::Path;
 use anyhow::Result;
 use isopod_certificates::Description;
 use isopod_command::{Flag, Parsed};
+use isopod_kube_join::state;
 use serde::{Deserialize, Serialize};
 
 use crate::{component, host, join, process};
@@ -38,7 +39,7 @@ pub(crate) enum Evidence {
 
 impl Identity {
     fn read(data: &Path) -> Result<Option<Self>> {
-        join::read_state(&data.join(FILE))
+        Ok(state::read(&data.join(FILE))?)
     }
 }
 
@@ -105,7 +106,7 @@ fn write(flags: &Parsed, address: Option<IpAddr>, evidence: Evidence) -> Result<
     let identity = Identity { name: component::node_name(flags).ok(), address };
     if stored.as_ref() != Some(&identity) {
         std::fs::create_dir_all(data.join("agent"))?;
-        join::write_state(&data.join(FILE), &identity)?;
+        state::write(&data.join(FILE), &identity)?;
     }
     Ok(())
 }

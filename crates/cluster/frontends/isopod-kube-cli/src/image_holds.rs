@@ -13,13 +13,14 @@ use anyhow::Result;
 use isopod_base::Digest;
 use isopod_kube_client::{Informer, Object, Query, Resource};
 use isopod_kube_join::Role;
+use isopod_kube_join::state;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use tokio::sync::Notify;
 use tokio::time::sleep;
 
+use crate::agent;
 use crate::machine::Machine;
-use crate::{agent, join, pki};
 
 /// The least time between two writes, and that before another attempt.
 const PAUSE: Duration = Duration::from_secs(1);
@@ -94,9 +95,9 @@ async fn write(hold: &Hold<'_>) {
         let info: EngineInfo = engine.get("/info").await?;
 
         let directory = info.data_root.join("image-holds");
-        pki::create_private_directory(&directory)?;
+        state::create_directory(&directory)?;
         let name = Digest::sha256(hold.owner.as_os_str().as_encoded_bytes());
-        join::write_state(&directory.join(format!("{}.json", name.short())), hold)
+        Ok(state::write(&directory.join(format!("{}.json", name.short())), hold)?)
     };
     while let Err(error) = attempt().await {
         tracing::debug!("cannot tell the engine which images to keep: {error:#}");

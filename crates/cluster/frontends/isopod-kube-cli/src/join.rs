@@ -126,20 +126,3 @@ fn replace_values(
     }
     isopod_command::parse(Syntax::new(Dialect::Pflag), tables, &words, true)
 }
-
-/// Reads a JSON file of format version 1, if it exists.
-pub(crate) fn read_state<T: serde::de::DeserializeOwned>(path: &Path) -> Result<Option<T>> {
-    let read = || -> Result<T> {
-        let state: serde_json::Value = serde_json::from_slice(&std::fs::read(path)?)?;
-        ensure!(state["version"] == 1, "it was written by a newer isopod; upgrade this one");
-        Ok(serde_json::from_value(state)?)
-    };
-    path.exists().then(read).transpose().with_context(|| format!("cannot read {}", path.display()))
-}
-
-/// Writes a JSON object durably and privately, with its format version.
-pub(crate) fn write_state(path: &Path, state: &impl serde::Serialize) -> Result<()> {
-    let mut state = serde_json::to_value(state)?;
-    state["version"] = 1.into();
-    Ok(files::replace(path, format!("{state:#}\n").as_bytes(), 0o600)?)
-}

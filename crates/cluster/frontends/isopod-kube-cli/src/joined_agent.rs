@@ -14,6 +14,7 @@ use isopod_certificates::{Description, Issued, SigningRequest};
 use isopod_command::Parsed;
 use isopod_kube_client::{Client, Config};
 use isopod_kube_join::ca::Trust;
+use isopod_kube_join::state;
 use isopod_kube_join::{
     JoinError, Joiner, NodeCertificates, NodeGrant, NodeRequest, Role, Token, wait_for_other_trust,
     wait_for_servers,
@@ -83,7 +84,7 @@ pub(crate) async fn run(flags: &Parsed) -> Result<()> {
         "{} is the data directory of a server; use another --data-dir, or delete it to leave that cluster",
         data.display()
     );
-    let saved: Option<Credentials> = join::read_state(&data.join(CREDENTIALS))?;
+    let saved: Option<Credentials> = state::read(&data.join(CREDENTIALS))?;
     let url = join::server_url(flags)?.or(saved.as_ref().map(|saved| saved.url.clone()));
     let url = url.context("--token needs --server, the URL of a server: https://HOST:6443")?;
     let token = join::token(flags, "token", saved.is_some())?;
@@ -96,7 +97,7 @@ pub(crate) async fn run(flags: &Parsed) -> Result<()> {
     crate::k3s::check(flags)?;
     agent::check_flags(flags)?;
     for directory in ["agent", "agent/cred", "agent/pki"] {
-        pki::create_private_directory(&data.join(directory))?;
+        state::create_directory(&data.join(directory))?;
     }
     let _lock = supervisor::lock_pid_file(&data.join(PID_FILE))?;
     let password = join::node_password(&data)?;
@@ -265,7 +266,7 @@ impl Node<'_> {
 
     /// Stores the credentials, and writes the files that the children follow.
     fn install(&self, credentials: &Credentials) -> Result<()> {
-        join::write_state(&self.data.join(CREDENTIALS), credentials)?;
+        state::write(&self.data.join(CREDENTIALS), credentials)?;
         let Credentials { url, keys, grant: NodeGrant { certificates, .. }, .. } = credentials;
         let trust = &credentials.trust();
         let pair = |certificate: &str, key: &str| Issued {

@@ -11,7 +11,7 @@ use isopod_kube_join::ca::Trust;
 use serde_json::{Value, json};
 
 /// The file name in the data directory.
-pub(crate) const FILE_NAME: &str = "kubeconfig";
+pub(crate) const FILE_NAME: &str = isopod_kube_join::state::KUBECONFIG_FILE;
 
 /// The way to a cluster.
 #[derive(Clone, Copy)]

@@ -46,18 +46,18 @@ mod server;
 mod supervisor;
 mod tokens;
 mod undo;
-mod up;
 
 use std::ffi::OsString;
 use std::io::Write;
 use std::path::Path;
 
+use isopod_app_cluster::Exit;
 use isopod_command::{Command, Dialect, Program, Request, Syntax};
 
+pub use isopod_app_cluster::names_manifests;
 #[cfg(feature = "offers")]
 pub use offers::process::{Mesos, MesosMaster, MesosNode};
 pub use operations::upgrade_trial_main;
-pub use up::names_manifests;
 
 type Action = Command<(), anyhow::Result<()>>;
 
@@ -70,11 +70,6 @@ const GROUPS: &[isopod_command::Group] = &[
     operations::SNAPSHOT_GROUP,
     tokens::GROUP,
 ];
-
-/// The exit code of a child process, which has printed its own message.
-#[derive(Debug, thiserror::Error)]
-#[error("exit status {0}")]
-struct Exit(i32);
 
 /// Runs `isopod server`, or `kube-apiserver` if that is the first argument's file name.
 pub fn server_main(arguments: Vec<OsString>) -> i32 {
@@ -94,7 +89,7 @@ pub fn command_main(arguments: Vec<OsString>) -> i32 {
     let name =
         arguments.first().map(|name| name.to_string_lossy().into_owned()).unwrap_or_default();
     if name == "kube-project" {
-        return run("isopod kube-project", &[], up::PROJECT_COMMANDS, arguments);
+        return run("isopod kube-project", &[], isopod_app_cluster::PROJECT_COMMANDS, arguments);
     }
     if name == "agent" {
         return match config_file::prepend_flags(
@@ -116,9 +111,9 @@ pub fn command_main(arguments: Vec<OsString>) -> i32 {
             &network::DNS_WORKER,
             #[cfg(feature = "offers")]
             &offers::process::COMMAND,
-            &up::UP,
-            &up::DOWN,
-            &up::MOVE,
+            &isopod_app_cluster::UP,
+            &isopod_app_cluster::DOWN,
+            &isopod_app_cluster::MOVE,
         ],
         arguments,
     )

@@ -43,8 +43,8 @@ impl Machine<'_> {
             Err(error) = self.follow_upgrades() => error,
             never = crate::image_holds::maintain(self), if self.has_engine() => match never {},
             never = crate::image_imports::maintain(self.flags, self.data), if crate::children::has_node(self.flags) => match never {},
-            never = crate::up::run_moves(self.client, self.flags), if self.role == Role::Server && self.has_engine() => match never {},
-            never = crate::up::run_releases(self.client, &kubeconfig), if self.role == Role::Server => match never {},
+            never = self.run_moves(), if self.role == Role::Server && self.has_engine() => match never {},
+            never = isopod_app_cluster::run_releases(self.client, &kubeconfig), if self.role == Role::Server => match never {},
             Err(error) = crate::floating_address::maintain(self.client, self.flags), if self.role == Role::Server => error,
             Err(error) = self.describe_node(), if crate::children::has_node(self.flags) => error,
         }
@@ -53,6 +53,14 @@ impl Machine<'_> {
     /// Returns whether it runs pods on isopod's own engine.
     fn has_engine(&self) -> bool {
         crate::children::has_node(self.flags) && !self.flags.given("container-runtime-endpoint")
+    }
+
+    async fn run_moves(&self) -> std::convert::Infallible {
+        // `describe_node` reports an invalid name.
+        let Ok(node) = component::node_name(self.flags) else {
+            return std::future::pending().await;
+        };
+        isopod_app_cluster::run_moves(self.client, &node, self.flags.given("acme-server")).await
     }
 
     async fn follow_upgrades(&self) -> Result<()> {

@@ -9,6 +9,7 @@ use isopod_base::{Digest, files};
 use isopod_command::{Flag, Parsed, boolean, list, text, typed};
 use isopod_kube_apiserver::Server;
 use isopod_kube_join::ca::{self, Trust};
+use isopod_kube_join::state;
 use isopod_kube_join::{
     ALL_SHARED_FILES, CA, Cluster, Enrollment, Joiner, Member, MemberOptions, Role, ServerGrant,
     ServerRequest, Settings, Token,
@@ -89,7 +90,7 @@ impl Membership<'_> {
 
     /// Returns the flags, with the cluster's values for those that a joined server is not given.
     pub(crate) fn inherited_flags(&self) -> Result<Parsed> {
-        let joined: Option<Joined> = join::read_state(&self.data.join("server").join(JOINED))?;
+        let joined: Option<Joined> = state::read(&self.data.join("server").join(JOINED))?;
         let settings = joined.map(|joined| joined.settings).unwrap_or_default();
         join::inherit(self.flags, crate::server::FLAGS, &settings)
     }
@@ -198,13 +199,13 @@ impl Membership<'_> {
         };
         let grant = joiner.join_server(url, &request).await.context("cannot join the cluster")?;
         let directory = self.data.join("server");
-        join::write_state(&directory.join(JOINED), &Joined { settings: grant.settings.clone() })?;
+        state::write(&directory.join(JOINED), &Joined { settings: grant.settings.clone() })?;
         // The CA's certificate comes last, so that it proves that the rest is complete.
         for (name, bytes) in
             ALL_SHARED_FILES.iter().filter_map(|name| grant.files.get_key_value(*name))
         {
             let path = directory.join(name);
-            pki::create_private_directory(path.parent().unwrap_or(&directory))?;
+            state::create_directory(path.parent().unwrap_or(&directory))?;
             files::replace(&path, bytes, if name.ends_with(".crt") { 0o644 } else { 0o600 })?;
         }
         // Usually there is none.

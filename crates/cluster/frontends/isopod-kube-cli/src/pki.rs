@@ -1,17 +1,17 @@
 //! The certificates and keys in a server's data directory.
 
 use std::net::IpAddr;
-use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, ensure};
 use isopod_base::files;
 use isopod_base::times::Timestamp;
 use isopod_certificates::{Authority, Issued, Profile, Purpose};
 use isopod_command::Parsed;
 use isopod_kube_join::ca::{Authorities, CA_DAYS};
+use isopod_kube_join::state;
 use isopod_kube_operations::rotation::key_file;
 use isopod_kube_storage::EncryptionKey;
 
@@ -59,7 +59,7 @@ impl Pki {
 
     /// Creates the CA in a directory, unless there is one.
     pub(crate) fn create(directory: &Path) -> Result<()> {
-        create_private_directory(directory)?;
+        state::create_directory(directory)?;
         let (certificate, key) = (directory.join("ca.crt"), directory.join("ca.key"));
         // The certificate is written last, so that it proves that the key is complete.
         if !certificate.exists() {
@@ -178,22 +178,9 @@ pub(crate) fn write_pair(directory: &Path, name: &str, issued: &Issued) -> Resul
 /// Reads the keys of Secrets from a server's directory. It creates the first one.
 pub(crate) fn encryption_keys(directory: &Path) -> Result<Vec<EncryptionKey>> {
     let path = directory.join(key_file::PATH);
-    create_private_directory(path.parent().unwrap_or(directory))?;
+    state::create_directory(path.parent().unwrap_or(directory))?;
     if !path.exists() {
         key_file::write(&path, &[isopod_base::id::random_bytes()])?;
     }
     Ok(key_file::ciphers(&key_file::read(&path)?))
-}
-
-/// Creates a directory durably, for its owner only.
-pub(crate) fn create_private_directory(path: &Path) -> Result<()> {
-    if path.is_dir() {
-        return Ok(());
-    }
-    let path = std::path::absolute(path)?;
-    let (context, parent) =
-        (|| format!("cannot create {}", path.display()), path.parent().unwrap_or(&path));
-    std::fs::create_dir_all(parent).with_context(context)?;
-    std::fs::DirBuilder::new().recursive(true).mode(0o700).create(&path).with_context(context)?;
-    Ok(files::sync_directory(parent)?)
 }

@@ -8,6 +8,7 @@ use isopod_command::{Flag, Operands, Parsed, boolean, list, text, typed};
 use isopod_kube_apiserver::{Config, Server};
 use isopod_kube_client::Client;
 use isopod_kube_join::ca::{self, ClusterCa, Rotation};
+use isopod_kube_join::state;
 use isopod_kube_join::{CA, JoinError, Member, Role};
 use isopod_kube_storage::{Embedded, Storage, StorageError};
 
@@ -146,7 +147,7 @@ async fn start(flags: &Parsed) -> Result<()> {
         data.display()
     );
     joined_agent::check_absent(&data, flags.given("server"))?;
-    pki::create_private_directory(&directory)?;
+    state::create_directory(&directory)?;
     let mut membership = Membership { flags, data: &data, address, api_port: 0 };
     if flags.on("witness") && !flags.given("datastore-endpoint") {
         return membership.run_witness(&node_ips).await;

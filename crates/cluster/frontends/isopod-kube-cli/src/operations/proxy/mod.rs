@@ -114,7 +114,7 @@ impl Nodes {
 
 async fn connect(flags: &Parsed) -> Result<Client> {
     if flags.given("host") {
-        crate::up::connect_by_host(flags).await
+        isopod_app_cluster::connect_by_host(flags).await
     } else {
         super::connect(flags)
     }

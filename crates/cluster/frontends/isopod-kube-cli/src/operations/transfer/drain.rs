@@ -95,7 +95,7 @@ async fn run(flags: &Parsed) -> Result<()> {
     let ready = |pods: &[Pod]| Vec::from_iter(pods.iter().filter(|pod| pod.is_ready()).cloned());
     if let Some(mut transfer) = transfer {
         // A damaged record of one project must not keep a machine from being drained.
-        if let Err(error) = crate::up::mark_stop_order(client, &stateful).await {
+        if let Err(error) = isopod_app_cluster::mark_stop_order(client, &stateful).await {
             say(&format!("Some pods stop in no particular order: {error:#}"))?;
         }
         transfer.submit(client, last.as_ref()).await?;

@@ -175,7 +175,9 @@ async fn advice_on_secrets(
     for ChosenBackup { volume, time, .. } in chosen {
         let users = survey.pods.iter().filter(|pod| uses(pod, std::slice::from_ref(volume)));
         // A damaged record must not keep a machine from being replaced.
-        match crate::up::changed_secrets(client, &Vec::from_iter(users.cloned()), *time).await {
+        match isopod_app_cluster::changed_secrets(client, &Vec::from_iter(users.cloned()), *time)
+            .await
+        {
             Ok(lines) => advice.extend(lines),
             Err(error) => advice.extend([format!("Changed secrets cannot be found: {error:#}")]),
         }

@@ -1,0 +1,461 @@
+//! Images of services, built by `isopod build`.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::io::Write;
+use std::rc::Rc;
+
+use anyhow::{Context, Result, bail};
+use isopod_client::{Client, Endpoint};
+use isopod_compose::{
+    Node, Project, Service, build_order, is_remote_context, is_true, labels, ordered,
+};
+use isopod_compose_executor::{
+    BoxError, Event, ImageOptions, ImageSource, Object, Reporter, Status,
+};
+use isopod_docker_cli::args::{Flag, Parsed, boolean, list, text, typed};
+use isopod_docker_cli::commands::{Command, Operands};
+use isopod_docker_cli::image::pull_image;
+use isopod_docker_cli::reference::with_tag;
+use isopod_docker_cli::session::Session;
+use isopod_docker_types::Info;
+use tempfile::NamedTempFile;
+
+use super::console::{self, Console, warn};
+use super::project::{PROJECT, load_without_env};
+use super::ship::ship;
+use super::{each, releases};
+
+static BUILD_FLAGS: &[Flag] = &[
+    list("build-arg", ' ', "Build argument: NAME=VALUE (repeatable)"),
+    text("builder", ' ', "Ignored: the engine has one builder"),
+    boolean("force-rm", ' ', "Ignored: intermediate containers are always removed"),
+    text("image-ids", ' ', "Write the IDs of the images, by name, to a JSON file"),
+    boolean("no-cache", ' ', "Do not use the build cache"),
+    boolean("parallel", ' ', "Ignored: images are built one after another"),
+    boolean("print", ' ', "Print the builds as a bake file, and build nothing"),
+    text("provenance", ' ', "Attach a provenance attestation (true, or mode=max)"),
+    boolean("pull", ' ', "Always pull newer base images"),
+    boolean("quiet", 'q', "Hide the build output"),
+    boolean("push", ' ', "Push the images of services that name one"),
+    text("sbom", ' ', "Attach an SBOM attestation (true, or generator=IMAGE)"),
+    list("ssh", ' ', "SSH agent for RUN --mount=type=ssh: default, ID=SOCKET or ID=KEY"),
+    typed("memory", 'm', "bytes", "Memory limit of RUN"),
+    boolean("with-dependencies", ' ', "Build dependencies too"),
+];
+
+/// Flags of the commands that build and pull missing images.
+pub(super) static IMAGE_FLAGS: &[Flag] = &[
+    boolean("build", ' ', "Build images even if they exist"),
+    text("pull", ' ', "Pull policy: always, missing or never").named("policy"),
+    boolean("quiet-build", ' ', "Hide the build output"),
+    boolean("quiet-pull", ' ', "Hide the pull progress"),
+];
+
+pub(super) static BUILD: Command = Command {
+    names: &["compose build"],
+    usage: "[OPTIONS] [SERVICE...]",
+    summary: "Build the images of services",
+    examples: &[("compose build web", "Build the image of a service")],
+    flags: &[BUILD_FLAGS, PROJECT],
+    operands: Operands::AtLeast(0),
+    run: |session, flags| Box::pin(run(session, flags)),
+    ..Command::DEFAULT
+};
+
+async fn run(session: Rc<Session>, flags: Parsed) -> Result<i32> {
+    let (project, services) = load_without_env(&session, &flags, &flags.operands).await?;
+    let mut images = Images::new(&session, &project, &flags);
+    images.options.extend(
+        ["no-cache", "pull"].iter().filter(|flag| flags.on(flag)).map(|flag| format!("--{flag}")),
+    );
+    for flag in ["memory", "provenance", "sbom"] {
+        images.options.extend(flags.get(flag).map(|value| format!("--{flag}={value}")));
+    }
+    images.options.extend(flags.list("ssh").iter().map(|agent| format!("--ssh={agent}")));
+    for argument in flags.list("build-arg") {
+        let inherited =
+            project.environment.get(argument).map(|value| format!("{argument}={value}"));
+        images.options.push(format!("--build-arg={}", inherited.as_ref().unwrap_or(argument)));
+    }
+    let console = Console { quiet: images.quiet_build, ..Console::default() };
+    let order =
+        build_order(&project, &ordered(&project, &services, !flags.on("with-dependencies")))?;
+    if flags.on("print") {
+        let file = super::bake::file(&project, &order, &flags)?;
+        writeln!(isopod_docker_cli::output::stdout(), "{file:#}")
+            .context("write to standard output")?;
+        return Ok(0);
+    }
+
+    for service in distinct_builds(&project, &order) {
+        console.report(Event::Status(Object::Image, &project.image_of(service), Status::Building));
+        let mut platforms = service.words("build.platforms");
+        if platforms.is_empty() {
+            platforms.extend(project.platform_of(service).map(str::to_owned));
+        }
+        let push = flags.on("push") && service.text("image").is_some();
+        let built = if push || platforms.len() > 1 {
+            images.build_on(&session, service, &platforms, push).await.map(drop)
+        } else {
+            images.provide(service, &platforms).await
+        };
+        built.with_context(|| format!("service {}: build", service.name))?;
+        console.report(Event::Status(Object::Image, &project.image_of(service), Status::Built));
+    }
+
+    if let Some(path) = flags.get("image-ids") {
+        let ids = serde_json::to_vec(&*images.built.borrow())?;
+        std::fs::write(path, ids).with_context(|| format!("write {path}"))?;
+    }
+    Ok(0)
+}
+
+/// Returns the first service of those that build the same image in the same way.
+fn distinct_builds<'a>(project: &Project, order: &[&'a Service]) -> Vec<&'a Service> {
+    let mut distinct: Vec<&Service> = Vec::new();
+    for service in order {
+        // A different build of that name in between must not have the last word.
+        let image = project.image_of(service);
+        let latest = distinct.iter().rfind(|other| project.image_of(other) == image);
+        if latest.is_none_or(|other| !builds_alike(project, other, service)) {
+            distinct.push(service);
+        }
+    }
+    distinct
+}
+
+fn builds_alike(project: &Project, first: &Service, second: &Service) -> bool {
+    project.image_of(first) == project.image_of(second)
+        && first.at("build") == second.at("build")
+        && project.platform_of(first) == project.platform_of(second)
+}
+
+/// Reads [`IMAGE_FLAGS`].
+pub(super) fn image_options(flags: &Parsed) -> Result<ImageOptions> {
+    let pull_policy = match flags.get("pull") {
+        None | Some("policy") => None,
+        Some(policy @ ("always" | "missing" | "never" | "build")) => Some(policy.to_owned()),
+        Some(other) => bail!("invalid --pull {other:?}: expected always, missing or never"),
+    };
+    Ok(ImageOptions {
+        rebuild: flags.on("build") || flags.on("watch"),
+        no_build: flags.on("no-build"),
+        pull_policy,
+    })
+}
+
+/// Pulls and builds images with the `pull` and `build` commands.
+pub(super) struct Images<'a> {
+    session: &'a Rc<Session>,
+    project: &'a Project,
+    quiet_build: bool,
+    quiet_pull: bool,
+    /// Further flags of `build`.
+    options: Vec<String>,
+    /// The IDs of the built images on the session's engine, by name.
+    built: RefCell<BTreeMap<String, String>>,
+}
+
+impl<'a> Images<'a> {
+    pub(super) fn new(session: &'a Rc<Session>, project: &'a Project, flags: &Parsed) -> Self {
+        let quiet = flags.on("quiet") || console::progress(flags) == Some("quiet");
+        let quiet_build = quiet || flags.on("quiet-build");
+        let progress = if quiet_build {
+            Some("quiet")
+        } else {
+            console::progress(flags).filter(|mode| *mode != "json")
+        };
+        let options = progress.map(|mode| format!("--progress={mode}")).into_iter().collect();
+        let quiet_pull = quiet || flags.on("quiet-pull");
+        Self { session, project, quiet_build, quiet_pull, options, built: RefCell::default() }
+    }
+
+    /// Returns the ID of the image that was built under a name, which another client may have
+    /// given to its own build since.
+    pub(super) fn built_id(&self, image: &str) -> Option<String> {
+        self.built.borrow().get(image).cloned()
+    }
+
+    /// Records the ID of a service's image. Returns false if the session's engine has no such
+    /// image: dockerd may give it another ID than its builder did.
+    async fn record(&self, service: &Service, id: &str) -> bool {
+        let Ok(image) = self.session.client.images().inspect(id).await else { return false };
+        self.built.borrow_mut().insert(self.project.image_of(service), image.id);
+        true
+    }
+
+    /// Builds an image for the session's engine: on this machine, if that engine is behind SSH.
+    async fn provide(&self, service: &Service, platforms: &[String]) -> Result<()> {
+        let service = self.last_builder(service).await.unwrap_or(service);
+        if let Some(local) = self.local_builder(service).await {
+            if self.is_built_on_server(&local, service).await {
+                match self.provide_on_server(service, platforms).await {
+                    Ok(()) => return Ok(()),
+                    Err(error) => warn(format!(
+                        "service {} is built here: the build failed on the server: {error:#}",
+                        service.name
+                    )),
+                }
+            }
+
+            match self.build_on(&local, service, platforms, false).await {
+                Ok(id) => return self.ship_from(&local, service, &id).await,
+                // The build may need an image or a network that only the server has.
+                Err(error) => warn(format!(
+                    "service {} is built on the server: the build failed here: {error:#}",
+                    service.name
+                )),
+            }
+        }
+        self.provide_on_server(service, platforms).await
+    }
+
+    /// Returns the service that has built the present image, if it builds the same as `service`.
+    ///
+    /// A service's name is a label of the image. So a build for another one would give the image
+    /// another ID, and the next release would restart an unchanged database.
+    async fn last_builder(&self, service: &Service) -> Option<&'a Service> {
+        let name = self.project.image_of(service);
+        let image = self.session.client.images().inspect(&name).await.ok()?;
+        let builder = self.project.service(image.config.as_ref()?.labels.get(labels::SERVICE)?)?;
+        builds_alike(self.project, builder, service).then_some(builder)
+    }
+
+    async fn provide_on_server(&self, service: &Service, platforms: &[String]) -> Result<()> {
+        let id = self.build_on(self.session, service, platforms, false).await?;
+        self.record(service, &id).await;
+        Ok(())
+    }
+
+    /// Reports whether the server has built a service's present image itself, as it does for a push.
+    ///
+    /// Two machines give the same files different image IDs. So a build here would replace an
+    /// unchanged service, a database too, at each change between a CI job and a laptop.
+    async fn is_built_on_server(&self, local: &Session, service: &Service) -> bool {
+        let server = &self.session.client;
+        let Ok(image) = server.images().inspect(&self.project.image_of(service)).await else {
+            return false;
+        };
+        if local.client.images().inspect(&image.id).await.is_ok() {
+            return false;
+        }
+
+        // Otherwise another client may have sent it. A server that does not tell is left alone.
+        let record = releases::find_record(self.session, &self.project.name).await;
+        let (Ok(Some(record)), Ok(info)) = (record, server.get::<Info>("/info").await) else {
+            return false;
+        };
+        let on_server = format!("@{}", info.name);
+        record.releases.iter().any(|release| release.author.name.ends_with(&on_server))
+    }
+
+    /// Returns this machine's engine, if it should build for the session's, which is behind SSH.
+    async fn local_builder(&self, service: &Service) -> Option<Rc<Session>> {
+        let is_off =
+            self.project.environment.get("ISOPOD_REMOTE_BUILD").is_some_and(|it| is_true(it));
+        if !self.session.client.endpoint.is_ssh() || is_off {
+            return None;
+        }
+
+        let client = Client::new(Endpoint::default_socket(), true, None);
+        let architecture =
+            async |client: &Client| client.get::<Version>("/version").await.map(|it| it.arch);
+        let remote = architecture(&self.session.client).await.ok()?;
+        let reason = match architecture(&client).await {
+            Ok(local) if local == remote => {
+                let directory = self.session.config_directory().to_owned();
+                return Some(Rc::new(Session::new(
+                    self.session.program.clone(),
+                    client,
+                    directory,
+                )));
+            }
+            Ok(local) => format!("it is {remote}, and this machine is {local}"),
+            Err(error) => format!("no engine runs here: {}", isopod_base::chain(&error)),
+        };
+        warn(format!("service {} is built on the server: {reason}", service.name));
+        None
+    }
+
+    /// Sends the server the layers of a service's image that it lacks.
+    async fn ship_from(&self, local: &Session, service: &Service, id: &str) -> Result<()> {
+        let image = self.project.image_of(service);
+        let tags = service.words("build.tags");
+        let names = Vec::from_iter([&image].into_iter().chain(&tags).map(|name| with_tag(name)));
+        let server = &self.session.client;
+        let built = local.client.images().inspect(id).await?;
+        let send = async |names: &[String]| {
+            let sent = ship(&local.client, server, &built, names).await;
+            sent.with_context(|| format!("send {image} to {}", server.endpoint))
+        };
+
+        let mut sent = send(&names).await?;
+        if !self.record(service, &built.id).await
+            && local.client.images().inspect(&image).await?.id != built.id
+        {
+            // Another build on this machine has taken the name, so its image was sent.
+            sent += send(std::slice::from_ref(&built.id)).await?;
+            self.record(service, &built.id).await;
+        }
+
+        let note = format!("Image {image}  Sent {}", isopod_base::units::human_size(sent));
+        Console { quiet: self.quiet_build, ..Console::default() }.report(Event::Watch(&note));
+        Ok(())
+    }
+
+    /// Builds a service's image, and returns its ID.
+    async fn build_on(
+        &self,
+        session: &Rc<Session>,
+        service: &Service,
+        platforms: &[String],
+        push: bool,
+    ) -> Result<String> {
+        let mut line = BuildLine::default();
+        line.add_sources(self.project, service)?;
+        line.add_settings(self.project, service);
+        line.add("platform", (!platforms.is_empty()).then(|| platforms.join(",")));
+        let id_file = line.temporary("")?;
+        line.add("iidfile", [&id_file]);
+        line.add("no-image-id", [true]);
+        line.add("push", push.then_some(true));
+        line.words.extend(self.options.iter().cloned());
+        line.words.push(service.text("build.context").unwrap_or(".").to_owned());
+        match each::run(session, "build", line.words).await? {
+            0 => std::fs::read_to_string(&id_file).context("read the ID of the image"),
+            code => bail!("exit status {code}"),
+        }
+    }
+}
+
+impl ImageSource for Images<'_> {
+    async fn pull(&self, image: &str, platform: &str) -> Result<(), BoxError> {
+        Ok(pull_image(self.session, &with_tag(image), platform, !self.quiet_pull).await?)
+    }
+
+    async fn build(&self, service: &Service) -> Result<(), BoxError> {
+        // Of several platforms, a container needs only the engine's.
+        let mut platforms = service.words("build.platforms");
+        if platforms.len() > 1 || self.project.platform_of(service).is_some() {
+            platforms = self.project.platform_of(service).map(str::to_owned).into_iter().collect();
+        }
+
+        Ok(self.provide(service, &platforms).await?)
+    }
+}
+
+/// The part of an engine's version that matters for builds.
+#[derive(serde::Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct Version {
+    arch: String,
+}
+
+/// The arguments of `build`, and the temporary files that they name.
+#[derive(Default)]
+struct BuildLine {
+    words: Vec<String>,
+    files: Vec<NamedTempFile>,
+}
+
+impl BuildLine {
+    fn add(&mut self, flag: &str, values: impl IntoIterator<Item = impl std::fmt::Display>) {
+        self.words.extend(values.into_iter().map(|value| format!("--{flag}={value}")));
+    }
+
+    fn temporary(&mut self, content: &str) -> Result<String> {
+        let mut file = NamedTempFile::new().context("create a temporary file")?;
+        file.write_all(content.as_bytes()).context("write a temporary file")?;
+        let path = file.path().display().to_string();
+        self.files.push(file);
+        Ok(path)
+    }
+
+    /// Adds the Dockerfile, secrets and additional contexts.
+    fn add_sources(&mut self, project: &Project, service: &Service) -> Result<()> {
+        let context = service.text("build.context").unwrap_or(".");
+        let file = match (service.text("build.dockerfile_inline"), service.text("build.dockerfile"))
+        {
+            (Some(inline), _) => Some(self.temporary(inline)?),
+            (None, Some(file)) if is_remote_context(context) => Some(file.to_owned()),
+            (None, file) => {
+                file.map(|file| std::path::Path::new(context).join(file).display().to_string())
+            }
+        };
+        self.add("file", file);
+        for grant in service.items("build.secrets") {
+            let source = grant.get("source").and_then(Node::as_str).unwrap_or_default();
+            let id = grant.get("target").and_then(Node::as_str).unwrap_or(source);
+            let secret = project
+                .secrets
+                .get(source)
+                .with_context(|| format!("undefined secret {source:?}"))?;
+            let field = |name: &str| secret.get(name).and_then(Node::as_str);
+            let path = match (field("file"), field("environment")) {
+                (Some(file), _) => project.directory.join(file).display().to_string(),
+                (_, Some(variable)) => {
+                    let value = project.environment.get(variable);
+                    self.temporary(value.with_context(|| {
+                        format!("{}: the variable {variable:?} is not set", secret.place)
+                    })?)?
+                }
+                _ => bail!("{}: a build secret needs file or environment", secret.place),
+            };
+            self.add("secret", [format!("id={id},src={path}")]);
+        }
+        for (name, value) in service.labels("build.additional_contexts") {
+            let other = value.strip_prefix("service:").and_then(|other| project.service(other));
+            let value = other.map_or(value.clone(), |other| {
+                format!("docker-image://{}", project.image_of(other))
+            });
+            self.add("build-context", [format!("{name}={value}")]);
+        }
+        Ok(())
+    }
+
+    fn add_settings(&mut self, project: &Project, service: &Service) {
+        let pair = |(name, value): (String, String)| format!("{name}={value}");
+        let on = |path: &str| service.at(path).and_then(Node::as_bool).filter(|on| *on);
+        self.add("tag", [project.image_of(service)]);
+        for (flag, field) in [
+            ("tag", "build.tags"),
+            ("cache-from", "build.cache_from"),
+            ("cache-to", "build.cache_to"),
+            ("allow", "build.entitlements"),
+            ("no-cache-filter", "build.no_cache_filter"),
+        ] {
+            self.add(flag, service.words(field));
+        }
+        self.add("build-arg", service.pairs("build.args").into_iter().map(pair));
+        self.add("label", service.labels("build.labels").into_iter().map(pair));
+        self.add(
+            "label",
+            [
+                format!("{}={}", labels::PROJECT, project.name),
+                format!("{}={}", labels::SERVICE, service.name),
+            ],
+        );
+        self.add("provenance", service.text("build.provenance"));
+        self.add("sbom", service.text("build.sbom"));
+        self.add("target", service.text("build.target"));
+        self.add("network", service.text("build.network"));
+        self.add("shm-size", service.at("build.shm_size").and_then(Node::as_int));
+        self.add("no-cache", on("build.no_cache"));
+        self.add("pull", on("build.pull"));
+        self.add("allow", on("build.privileged").map(|_| "security.insecure"));
+        self.add(
+            "add-host",
+            service.words("build.extra_hosts").iter().map(|host| host.replacen('=', ":", 1)),
+        );
+        let agents = service.labels("build.ssh").into_iter();
+        self.add(
+            "ssh",
+            agents.map(|(id, socket)| if socket.is_empty() { id } else { pair((id, socket)) }),
+        );
+        for (name, limit) in service.at("build.ulimits").map(Node::entries).unwrap_or_default() {
+            let number = |field| limit.get(field).and_then(Node::as_int).unwrap_or_default();
+            self.add("ulimit", [format!("{name}={}:{}", number("soft"), number("hard"))]);
+        }
+    }
+}

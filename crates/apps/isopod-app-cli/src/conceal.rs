@@ -1,0 +1,32 @@
+//! Keeps stored values out of a project that is printed.
+
+use anyhow::Result;
+use isopod_client::api::apps::conceal_values;
+use isopod_compose::{Kind, Node, Project};
+use isopod_compose_executor::stored_variables;
+use isopod_docker_cli::session::Session;
+
+/// Replaces the stored values in a project by references to them.
+pub(super) async fn conceal(session: &Session, project: &mut Project) -> Result<()> {
+    let stored = stored_variables(&session.client, &project.name).await?;
+    project.environment.retain(|name, _| !stored.contains_key(name));
+
+    let hide = |text: &str| conceal_values(text, &stored);
+    for service in project.services.values_mut() {
+        let Kind::Map(fields) = &mut service.node.kind else { continue };
+        // These must stay valid, and are no secret.
+        let others = fields.iter_mut().filter(|(field, _)| field != "x-isopod");
+        others.for_each(|(_, node)| replace(node, &hide));
+    }
+    project.configs.values_mut().for_each(|node| replace(node, &hide));
+    Ok(())
+}
+
+fn replace(node: &mut Node, hide: &dyn Fn(&str) -> String) {
+    match &mut node.kind {
+        Kind::Text(text) => *text = hide(text),
+        Kind::List(items) => items.iter_mut().for_each(|item| replace(item, hide)),
+        Kind::Map(fields) => fields.iter_mut().for_each(|(_, value)| replace(value, hide)),
+        Kind::Null | Kind::Bool(_) | Kind::Int(_) | Kind::Float(_) => {}
+    }
+}

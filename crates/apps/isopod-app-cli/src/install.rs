@@ -1,0 +1,77 @@
+//! `up --install`: puts isopod on a server that has none.
+
+use std::io::{BufRead, Read, Write};
+
+use anyhow::{Context, Result, anyhow, bail, ensure};
+use isopod_client::install::{install, probe};
+use isopod_compose_executor::{Event, Reporter};
+use isopod_docker_cli::args::{Flag, Parsed, boolean};
+use isopod_docker_cli::output::stderr;
+use isopod_docker_cli::session::Session;
+use isopod_docker_cli::terminal::stdin_is_terminal;
+
+use super::console::{Console, warn};
+
+pub(super) static FLAGS: &[Flag] =
+    &[boolean("install", ' ', "Install this isopod on an ssh:// server that has none")];
+
+/// Makes sure that a server has an engine. One with only Docker keeps that, unless `--install` is given.
+pub(super) async fn ensure_engine(session: &Session, flags: &Parsed) -> Result<()> {
+    let endpoint = &session.client.endpoint;
+    let is_requested = flags.on("install");
+    if !endpoint.is_ssh() {
+        ensure!(!is_requested, "--install requires --host ssh://USER@HOST");
+        return Ok(());
+    }
+    ensure!(!(is_requested && flags.on("dry-run")), "--install and --dry-run are incompatible");
+
+    // A server that answers needs no second login.
+    let failure = match is_requested {
+        true => None,
+        false => match session.client.version().await {
+            Ok(_) => return Ok(()),
+            Err(error) => Some(error),
+        },
+    };
+    let machine = match (probe(endpoint).await, failure) {
+        (Ok(machine), None) if machine.has_isopod => return Ok(()),
+        (Ok(machine), Some(error)) if machine.has_isopod || machine.has_docker => {
+            return Err(error.into());
+        }
+        (Err(_), Some(error)) => return Err(error.into()),
+        (machine, _) => machine?,
+    };
+
+    if !is_requested && (flags.given("install") || flags.on("dry-run") || !is_confirmed(session)?) {
+        bail!("{endpoint} has no isopod: install its package there, or add --install");
+    }
+    let console = Console::new(flags);
+    console.report(Event::Watch(&format!("Server {endpoint}  Installing isopod")));
+    install(endpoint, &machine).await?;
+    console.report(Event::Watch(&format!("Server {endpoint}  Installed")));
+    if !machine.has_systemd {
+        warn("the server has no systemd, so nothing starts the engine after a reboot");
+    }
+    Ok(())
+}
+
+/// Replaces the error of a request by its cause, if that is a server without isopod.
+pub(super) async fn explain(session: &Session, error: anyhow::Error) -> anyhow::Error {
+    let endpoint = &session.client.endpoint;
+    if endpoint.is_ssh() && probe(endpoint).await.is_ok_and(|machine| !machine.has_isopod) {
+        return anyhow!("{endpoint} has no isopod: install its package there");
+    }
+    error
+}
+
+fn is_confirmed(session: &Session) -> Result<bool> {
+    if !stdin_is_terminal() || !stderr().is_terminal() {
+        return Ok(false);
+    }
+    let endpoint = &session.client.endpoint;
+    write!(stderr(), "{endpoint} has no isopod. Install this one, with its systemd units? [y/N] ")?;
+
+    let mut answer = String::new();
+    std::io::stdin().lock().take(1024).read_line(&mut answer).context("read the answer")?;
+    Ok(matches!(answer.trim().to_lowercase().as_str(), "y" | "yes"))
+}

@@ -1,0 +1,228 @@
+//! `jobs ls`, `jobs runs` and `jobs run`: the services that have `x-isopod.schedule`.
+
+use std::cmp::Reverse;
+use std::io::Write;
+use std::rc::Rc;
+use std::time::Duration;
+
+use anyhow::{Context, Result, bail, ensure};
+use isopod_base::times::Timestamp;
+use isopod_base::units::human_duration;
+use isopod_command::output::print_json;
+use isopod_compose::jobs::{Job, JobHistory, Outcome, Run, Trigger};
+use isopod_compose_executor::jobs;
+use isopod_docker_cli::args::{Flag, Parsed, boolean, text};
+use isopod_docker_cli::commands::{Command, Operands};
+use isopod_docker_cli::output::{ago, align, sanitize, stdout};
+use isopod_docker_cli::session::Session;
+
+use super::cluster::{self, CLUSTER_WITH_SHORT_FORMS, Location};
+use super::project::PROJECT_WITH_SHORT_FORMS;
+
+const POLL_INTERVAL: Duration = Duration::from_millis(300);
+
+static OUTPUT: &[Flag] = &[text("output", 'o', "Output format: table or json")];
+static RUN_FLAGS: &[Flag] = &[boolean("detach", 'd', "Do not wait for the end of the run")];
+
+pub(super) static LIST: Command = Command {
+    names: &["jobs ls", "jobs list"],
+    usage: "[OPTIONS]",
+    summary: "List the scheduled services of a project",
+    examples: &[("jobs ls -p shop", "Show each schedule with its next and last run")],
+    flags: &[OUTPUT, PROJECT_WITH_SHORT_FORMS, CLUSTER_WITH_SHORT_FORMS],
+    operands: Operands::None,
+    run: |session, flags| Box::pin(list(session, flags)),
+    ..Command::DEFAULT
+};
+
+pub(super) static RUNS: Command = Command {
+    names: &["jobs runs"],
+    usage: "[OPTIONS] [SERVICE]",
+    summary: "List the runs of scheduled services, the newest first",
+    examples: &[("jobs runs -p shop report", "Show the history of one service")],
+    flags: &[OUTPUT, PROJECT_WITH_SHORT_FORMS, CLUSTER_WITH_SHORT_FORMS],
+    operands: Operands::AtMost(1),
+    run: |session, flags| Box::pin(runs(session, flags)),
+    ..Command::DEFAULT
+};
+
+pub(super) static RUN: Command = Command {
+    names: &["jobs run"],
+    usage: "[OPTIONS] SERVICE",
+    summary: "Run a scheduled service now",
+    details: "It waits, and exits with 1 if the run fails. The run goes on if the command is \
+              interrupted. It is refused while another run of the service has not ended.",
+    examples: &[("jobs run -p shop report", "Try a job without waiting for its time")],
+    flags: &[RUN_FLAGS, OUTPUT, PROJECT_WITH_SHORT_FORMS, CLUSTER_WITH_SHORT_FORMS],
+    operands: Operands::Exactly(1),
+    run: |session, flags| Box::pin(run(session, flags)),
+    ..Command::DEFAULT
+};
+
+async fn list(session: Rc<Session>, flags: Parsed) -> Result<i32> {
+    let is_json = wants_json(&flags)?;
+    let Some(histories) = histories(&session, &flags).await? else { return Ok(1) };
+
+    let jobs = Vec::from_iter(histories.into_iter().map(|history| history.job));
+    if is_json {
+        print_json(&jobs)?;
+    } else {
+        print_table(
+            "SERVICE\tSCHEDULE\tTIME ZONE\tNEXT RUN\tLAST RUN\tPROBLEM",
+            jobs.iter().map(job_row),
+        )?;
+    }
+    Ok(0)
+}
+
+async fn runs(session: Rc<Session>, flags: Parsed) -> Result<i32> {
+    let is_json = wants_json(&flags)?;
+    let Some(mut histories) = histories(&session, &flags).await? else { return Ok(1) };
+    if let Some(service) = flags.operands.first() {
+        histories.retain(|history| history.job.service == *service);
+        ensure!(!histories.is_empty(), "no scheduled service {service:?}: see `isopod jobs ls`");
+    }
+
+    // A service's own order is exact, while times have only seconds.
+    let is_mixed = histories.len() > 1;
+    let mut runs = Vec::from_iter(histories.into_iter().flat_map(|history| history.runs));
+    if is_mixed {
+        runs.sort_by_key(|run| Reverse(run.time().to_owned()));
+    }
+
+    if is_json {
+        print_json(&runs)?;
+    } else {
+        print_runs(&runs)?;
+    }
+    Ok(0)
+}
+
+async fn run(session: Rc<Session>, flags: Parsed) -> Result<i32> {
+    let is_json = wants_json(&flags)?;
+    let (service, is_detached) = (flags.operands[0].as_str(), flags.on("detach"));
+
+    let (project, run) = match cluster::locate(&session, &flags, &[]).await? {
+        Location::Engine(project, _) => {
+            let run = run_on_engine(&session, &project.name, service, is_detached).await?;
+            (project.name, run)
+        }
+        Location::Cluster(found) => {
+            let words = ["--detach", "--", service];
+            let words = if is_detached { &words[..] } else { &words[1..] };
+            let Some(run) = found.ask(&session, "run-job", words).await? else { return Ok(1) };
+            (found.project.name, run)
+        }
+    };
+
+    if is_json {
+        print_json(&run)?;
+    } else {
+        print_runs(std::slice::from_ref(&run))?;
+    }
+    ensure!(
+        run.outcome != Outcome::Failed,
+        "{service} has failed: {}: see `isopod compose logs -p {project} {service}`",
+        sanitize(&run.message)
+    );
+    Ok(0)
+}
+
+async fn run_on_engine(
+    session: &Session,
+    project: &str,
+    service: &str,
+    is_detached: bool,
+) -> Result<Run> {
+    // Only the list tells an engine without jobs from a service without a schedule.
+    on_engine(session, project).await?;
+    let history = jobs::run(&session.client, project, service).await?;
+    let mut run = history.job.last_run.context("the engine has started no run")?;
+
+    while !is_detached && run.outcome == Outcome::Running {
+        tokio::time::sleep(POLL_INTERVAL).await;
+        let is_same = |other: &Run| {
+            other.service == service
+                && other.trigger == Trigger::Manual
+                && other.started_at == run.started_at
+        };
+        let mut all = on_engine(session, project).await?.into_iter().flat_map(|it| it.runs);
+        run = all.find(is_same).context("the service was removed before the end of the run")?;
+    }
+    Ok(run)
+}
+
+/// Returns the project's scheduled services, or `None` if the cluster's part has printed an error.
+async fn histories(session: &Session, flags: &Parsed) -> Result<Option<Vec<JobHistory>>> {
+    match cluster::locate(session, flags, &[]).await? {
+        Location::Engine(project, _) => on_engine(session, &project.name).await.map(Some),
+        Location::Cluster(found) => found.ask(session, "jobs", &[]).await,
+    }
+}
+
+async fn on_engine(session: &Session, project: &str) -> Result<Vec<JobHistory>> {
+    let listed = jobs::list(&session.client, project).await?;
+    listed.context("this engine or socket runs no scheduled jobs")
+}
+
+fn wants_json(flags: &Parsed) -> Result<bool> {
+    match flags.get("output") {
+        None | Some("table") => Ok(false),
+        Some("json") => Ok(true),
+        Some(other) => bail!("invalid output {other:?}: expected table or json"),
+    }
+}
+
+fn job_row(job: &Job) -> [String; 6] {
+    let now = Timestamp::now();
+    let next = match time(job.next_run_at.as_deref()) {
+        Some(next) => format!("in {}", human_duration(now.elapsed_at(next)).to_lowercase()),
+        None => "suspended".to_owned(),
+    };
+    let last = job.last_run.as_ref().map(|run| {
+        let age = time(Some(run.time())).map(ago).unwrap_or_default();
+        format!("{}, {}", word(&run.outcome), age.to_lowercase())
+    });
+
+    [
+        job.service.clone(),
+        job.schedule.clone(),
+        job.time_zone.clone(),
+        next,
+        last.unwrap_or_else(|| "none".to_owned()),
+        job.problem.clone().unwrap_or_default(),
+    ]
+}
+
+fn print_runs(runs: &[Run]) -> Result<()> {
+    let row = |run: &Run| {
+        let span = time(run.started_at.as_deref()).zip(time(run.finished_at.as_deref()));
+        let duration = span.map(|(start, end)| format!("{}s", start.elapsed_at(end).as_secs()));
+        [
+            run.service.clone(),
+            run.time().to_owned(),
+            word(&run.trigger),
+            word(&run.outcome),
+            duration.unwrap_or_default(),
+            run.message.clone(),
+        ]
+    };
+    print_table("SERVICE\tTIME\tTRIGGER\tOUTCOME\tDURATION\tNOTE", runs.iter().map(row))
+}
+
+fn print_table(header: &str, rows: impl Iterator<Item = [String; 6]>) -> Result<()> {
+    let mut text = format!("{header}\n");
+    for row in rows {
+        text += &row.map(|cell| sanitize(&cell.replace(['\t', '\n'], " "))).join("\t");
+        text.push('\n');
+    }
+    write!(stdout(), "{}", align(&text)).context("write to standard output")
+}
+
+fn time(text: Option<&str>) -> Option<Timestamp> {
+    Timestamp::parse(text?).ok()
+}
+
+fn word(variant: &impl std::fmt::Debug) -> String {
+    format!("{variant:?}").to_lowercase()
+}

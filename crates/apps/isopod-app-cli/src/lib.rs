@@ -1,0 +1,111 @@
+//! The flags and the output of `up`, `down`, `env`, `rollback`, `deploy` and `compose ...`.
+//!
+//! `isopod-compose` loads and plans, and `isopod-compose-executor` executes. The top-level `ps`,
+//! `logs` and so on are the engine's; those of a project are under `compose`, as in docker.
+//! The crate's items are plumbing for `isopod-cli`.
+//!
+//! ```
+//! assert!(isopod_app_cli::COMMANDS.iter().any(|command| command.names.contains(&"env set")));
+//! ```
+
+mod application;
+mod bake;
+mod build;
+mod cluster;
+mod conceal;
+mod config;
+mod console;
+mod data;
+mod digests;
+mod each;
+mod foreground;
+mod git;
+mod https;
+mod images;
+mod install;
+mod jobs;
+mod lifecycle;
+mod logs;
+mod once;
+mod one;
+mod project;
+mod ps;
+mod pushed;
+mod release;
+mod releases;
+mod rollback;
+mod ship;
+mod up;
+mod variables;
+mod watch;
+
+use isopod_docker_cli::commands::Command;
+
+#[doc(hidden)]
+pub use cluster::PART as CLUSTER_PART;
+#[doc(hidden)]
+pub use project::rewrite;
+
+/// All of them.
+#[doc(hidden)]
+pub const COMMANDS: &[&Command] = &[
+    &up::UP,
+    &up::COMPOSE_UP,
+    &up::CREATE,
+    &lifecycle::DOWN,
+    &rollback::ROLLBACK,
+    &releases::RELEASES,
+    &jobs::LIST,
+    &jobs::RUNS,
+    &jobs::RUN,
+    &variables::LIST,
+    &variables::SET,
+    &variables::UNSET,
+    &pushed::INIT,
+    &pushed::RECEIVE,
+    &pushed::ALLOW,
+    &pushed::KEYS,
+    &pushed::REVOKE,
+    &pushed::SHELL,
+    &watch::WATCH,
+    &config::CONFIG,
+    &config::LIST,
+    &ps::PS,
+    &logs::LOGS,
+    &once::RUN,
+    &one::EXEC,
+    &one::ATTACH,
+    &one::EXPORT,
+    &one::COMMIT,
+    &lifecycle::START,
+    &lifecycle::STOP,
+    &lifecycle::RESTART,
+    &each::KILL,
+    &lifecycle::REMOVE,
+    &each::PAUSE,
+    &each::UNPAUSE,
+    &each::TOP,
+    &each::STATS,
+    &lifecycle::WAIT,
+    &each::EVENTS,
+    &one::PORT,
+    &one::COPY,
+    &build::BUILD,
+    &images::PULL,
+    &images::PUSH,
+    &images::IMAGES,
+    &up::SCALE,
+    &config::VERSION,
+    &each::VOLUMES,
+];
+
+/// Reports whether a command acts on a project, and so takes `--host` after its name.
+#[doc(hidden)]
+pub fn is_own(command: &Command) -> bool {
+    COMMANDS.iter().any(|own| own.names == command.names)
+}
+
+/// Returns the command with this name.
+fn find(name: &str) -> Option<&'static Command> {
+    COMMANDS.iter().copied().find(|command| command.names.contains(&name))
+}

@@ -1,0 +1,304 @@
+//! `compose run`: one more container of a service, with another command, for one use.
+
+use std::collections::BTreeMap;
+use std::io::Write;
+use std::path::Path;
+use std::rc::Rc;
+
+use anyhow::{Context, Result, anyhow, ensure};
+use isopod_base::id;
+use isopod_client::api::apps::Lookup;
+use isopod_compose::{Project, UpOptions, labels, ordered, split_command};
+use isopod_compose_executor::{
+    ContainerSpec, container_spec, create_container, ensure_images, plan_up, read_env_files,
+    start_container,
+};
+use isopod_docker_cli::args::{Flag, Parsed, boolean, list, switch_on, text};
+use isopod_docker_cli::commands::{Command, Operands};
+use isopod_docker_cli::container::{bind_specs, published};
+use isopod_docker_cli::output::stdout;
+use isopod_docker_cli::session::Session;
+use isopod_docker_cli::terminal::stdin_is_terminal;
+use isopod_docker_types::{ContainerConfig, HostConfig, Mount, RestartPolicy};
+
+use super::application;
+use super::build::{IMAGE_FLAGS, Images, image_options};
+use super::cluster::{self, CLUSTER, ClusterProject};
+use super::console::{Console, warn};
+use super::each;
+use super::lifecycle::ORPHANS;
+use super::project::{PROJECT, load, removes_orphans};
+use super::up::NO_DEPS;
+
+static FLAGS: &[Flag] = &[
+    list("cap-add", ' ', "Add a Linux capability"),
+    list("cap-drop", ' ', "Drop a Linux capability"),
+    boolean("detach", 'd', "Run in the background and print the container's name"),
+    text("entrypoint", ' ', "Override the entrypoint"),
+    list("env", 'e', "Environment variable: NAME=VALUE, or NAME to pass it through"),
+    list("env-from-file", ' ', "Read the container's environment variables from a file"),
+    switch_on("interactive", 'i', "Keep standard input open"),
+    list("label", 'l', "Label: NAME=VALUE"),
+    list("labels", ' ', "Same as --label"),
+    text("name", ' ', "Name of the container"),
+    boolean("no-tty", 'T', "Do not allocate a TTY"),
+    list("publish", 'p', "Publish a port: [[IP:]PORT:]PORT[/PROTOCOL]"),
+    boolean("quiet", 'q', "Hide the progress"),
+    boolean("rm", ' ', "Remove the container when it exits"),
+    boolean("service-ports", 'P', "Publish the service's ports"),
+    boolean("tty", 't', "Allocate a TTY (default: only when run from a terminal)"),
+    boolean("use-aliases", ' ', "Use the service's network aliases"),
+    text("user", 'u', "User: NAME|UID[:GROUP|GID]"),
+    list("volume", 'v', "Mount: SOURCE:PATH[:OPTIONS]"),
+    list("volumes", ' ', "Same as --volume"),
+    text("workdir", 'w', "Working directory"),
+];
+
+pub(super) static RUN: Command = Command {
+    names: &["compose run"],
+    usage: "[OPTIONS] SERVICE [COMMAND] [ARG...]",
+    summary: "Run a one-off command in a new container of a service",
+    details: "Dependencies are started first. The service's ports are not published, \
+              so that this\ncontainer and the service's own can run side by side.",
+    examples: &[
+        ("compose run --rm web sh", "Open a shell in the service's environment"),
+        ("compose run --rm -e DEBUG=1 web make test", "Run tests with an extra variable"),
+    ],
+    flags: &[FLAGS, NO_DEPS, IMAGE_FLAGS, ORPHANS, PROJECT, CLUSTER],
+    operands: Operands::AtLeast(1),
+    operand_ends_flags: true,
+    run: |session, flags| Box::pin(run(session, flags)),
+    ..Command::DEFAULT
+};
+
+async fn run(session: Rc<Session>, flags: Parsed) -> Result<i32> {
+    let (name, command) = flags.operands.split_first().expect("one operand or more");
+    let attaches_input = !flags.off("interactive") && !flags.on("detach");
+    ensure!(
+        !(has_tty(&flags) && attaches_input) || stdin_is_terminal(),
+        "cannot attach stdin to a TTY-enabled container because stdin is not a terminal"
+    );
+
+    let (project, services) = match load(&session, &flags, std::slice::from_ref(name)).await {
+        Ok(loaded) => loaded,
+        Err(error) => {
+            let found = cluster::find_without_file(&session, &flags, error).await?;
+            return run_on_cluster(&session, &flags, &found);
+        }
+    };
+    let service = project.services.get(name).with_context(|| format!("no such service: {name}"))?;
+    if let Some(found) = cluster::find_loaded(&session, &flags, &project).await? {
+        return run_on_cluster(&session, &flags, &found);
+    }
+
+    let mut console = Console::new(&flags);
+    console.quiet |= flags.on("quiet");
+    let mut executor = console.executor(&session, &project, &flags)?;
+    // Here `--volumes` mounts them, and is not the switch of `down`.
+    executor.remove_volumes = false;
+    let released_image = image_after_return(&session, &flags, &project.name, name).await;
+    let options = UpOptions {
+        services,
+        no_deps: flags.on("no-deps") || released_image.is_some(),
+        remove_orphans: removes_orphans(&project, &flags),
+        prepare: true,
+        ..UpOptions::default()
+    };
+    let images = Images::new(&session, &project, &flags);
+    ensure_images(
+        &executor,
+        &ordered(&project, &options.services, options.no_deps),
+        &image_options(&flags)?,
+        &images,
+    )
+    .await?;
+    executor.execute(&plan_up(&executor, &options, false).await?).await?;
+
+    let mut spec = container_spec(&executor, service, 1, &[]).await?;
+    if let Some(image) = released_image {
+        spec.request.config.image = image;
+    }
+    override_config(&mut spec.request.config, &project, &flags, command)?;
+    override_host(spec.request.host_config.get_or_insert_default(), &project, &flags)?;
+    if !flags.on("use-aliases") {
+        remove_aliases(&mut spec);
+    }
+    let generated = || format!("{}-{name}-run-{}", project.name, &id::full()[..12]);
+    let container = flags.get("name").map_or_else(generated, str::to_owned);
+    let interactive = spec.request.config.attach_stdin;
+    create_container(&executor, service, &container, spec).await?;
+    if flags.on("detach") {
+        start_container(&executor, &container).await?;
+        writeln!(stdout(), "{container}").context("write to standard output")?;
+        return Ok(0);
+    }
+    each::run(
+        &session,
+        "start",
+        vec!["--attach".to_owned(), format!("--interactive={interactive}"), container],
+    )
+    .await
+}
+
+/// Reports whether the container gets a TTY: as a flag says, or else if a user is at a terminal.
+fn has_tty(flags: &Parsed) -> bool {
+    if flags.on("no-tty") || flags.off("tty") {
+        return false;
+    }
+    flags.on("tty") || flags.off("no-tty") || stdin_is_terminal() && stdout().is_terminal()
+}
+
+/// Returns a service's image in the running release, if a failure or a rollback has returned to
+/// that. The images' names and the files are then those of a release that the user has given up,
+/// and starting the dependencies from them would deploy it again.
+async fn image_after_return(
+    session: &Session,
+    flags: &Parsed,
+    project: &str,
+    service: &str,
+) -> Option<String> {
+    let Ok(Lookup::Known(application)) = session.client.apps().find(project).await else {
+        return None;
+    };
+    let current = application.current_release().filter(|_| !flags.on("build"))?;
+    if !application::has_returned(&application) {
+        return None;
+    }
+
+    let image = current.services.get(service).map(|it| &it.image_id).filter(|id| !id.is_empty())?;
+    warn(format!(
+        "using the image of release {}, which runs, and starting no dependency; --build uses the files",
+        current.number
+    ));
+    Some(image.clone())
+}
+
+/// Runs the command in a new pod of the service's deployed release.
+fn run_on_cluster(session: &Session, flags: &Parsed, found: &ClusterProject) -> Result<i32> {
+    const UNSUPPORTED: [&str; 14] = [
+        "build",
+        "cap-add",
+        "cap-drop",
+        "detach",
+        "label",
+        "labels",
+        "name",
+        "publish",
+        "pull",
+        "remove-orphans",
+        "service-ports",
+        "use-aliases",
+        "volume",
+        "volumes",
+    ];
+    cluster::refuse(flags, &UNSUPPORTED)?;
+
+    let mut words = vec![format!("--stdin={}", !flags.off("interactive"))];
+    words.push(format!("--tty={}", has_tty(flags)));
+    for flag in ["entrypoint", "user", "workdir"] {
+        words.extend(flags.get(flag).map(|value| format!("--{flag}={value}")));
+    }
+    let variables = variables(&found.project, flags)?;
+    words.extend(variables.iter().map(|(name, value)| format!("--env={name}={value}")));
+    found.run(session, "run", words, &flags.operands)
+}
+
+/// Returns the variables of `--env-from-file` and `--env`.
+fn variables(project: &Project, flags: &Parsed) -> Result<BTreeMap<String, String>> {
+    let mut variables =
+        read_env_files(flags.list("env-from-file").iter().map(Into::into).collect())?;
+    variables.extend(flags.list("env").iter().filter_map(
+        |variable| match variable.split_once('=') {
+            Some((name, value)) => Some((name.to_owned(), value.to_owned())),
+            None => Some((variable.clone(), project.environment.get(variable)?.clone())),
+        },
+    ));
+    Ok(variables)
+}
+
+fn override_config(
+    config: &mut ContainerConfig,
+    project: &Project,
+    flags: &Parsed,
+    command: &[String],
+) -> Result<()> {
+    if let Some(entrypoint) = flags.get("entrypoint") {
+        let words = split_command(entrypoint)
+            .map_err(|reason| anyhow!("invalid --entrypoint: {reason}"))?
+            .words;
+        // One empty word resets the image's entrypoint.
+        config.entrypoint = Some(if words.is_empty() { vec![String::new()] } else { words }.into());
+        config.cmd = None;
+    }
+    if !command.is_empty() {
+        config.cmd = Some(command.to_vec().into());
+    }
+    let variables = variables(project, flags)?;
+    config.env.retain(|known| !variables.contains_key(known.split('=').next().unwrap_or_default()));
+    config.env.extend(variables.iter().map(|(name, value)| format!("{name}={value}")));
+    for label in flags.list("label").iter().chain(flags.list("labels")) {
+        let (name, value) = label.split_once('=').unwrap_or((label, ""));
+        config.labels.insert(name.to_owned(), value.to_owned());
+    }
+    config.labels.insert(labels::ONE_OFF.to_owned(), "True".to_owned());
+    for (flag, field) in [("user", &mut config.user), ("workdir", &mut config.working_dir)] {
+        if let Some(text) = flags.get(flag) {
+            text.clone_into(field);
+        }
+    }
+    // A detached shell must not find its input closed: it would exit at once.
+    config.open_stdin = !flags.off("interactive");
+    config.attach_stdin = config.open_stdin && !flags.on("detach");
+    config.stdin_once = config.attach_stdin;
+    config.tty = has_tty(flags);
+    if !flags.on("service-ports") {
+        config.exposed_ports.clear();
+    }
+    Ok(())
+}
+
+fn override_host(host: &mut HostConfig, project: &Project, flags: &Parsed) -> Result<()> {
+    host.auto_remove = flags.on("rm");
+    host.restart_policy = RestartPolicy::default();
+    if !flags.on("service-ports") {
+        host.port_bindings.clear();
+        host.publish_all_ports = false;
+    }
+    for (port, bindings) in published(flags.list("publish"))? {
+        host.port_bindings
+            .entry(port)
+            .or_default()
+            .get_or_insert_default()
+            .extend(bindings.unwrap_or_default());
+    }
+    for volume in flags.list("volume").iter().chain(flags.list("volumes")) {
+        let Some((source, rest)) = volume.split_once(':') else {
+            host.mounts.retain(|mount| mount.target != *volume);
+            host.mounts.push(Mount {
+                kind: "volume".to_owned(),
+                target: volume.clone(),
+                ..Mount::default()
+            });
+            continue;
+        };
+        let target = rest.split(':').next().map(Path::new);
+        host.mounts.retain(|mount| Some(Path::new(&mount.target)) != target);
+        let declared = project.volumes.get(source).and_then(|volume| volume.get("name")?.as_str());
+        host.binds.extend(bind_specs(&[format!("{}:{rest}", declared.unwrap_or(source))])?);
+    }
+    host.cap_add.extend_from_slice(flags.list("cap-add"));
+    host.cap_drop.extend_from_slice(flags.list("cap-drop"));
+    Ok(())
+}
+
+/// Keeps lookups of the service from resolving to this container.
+fn remove_aliases(spec: &mut ContainerSpec) {
+    let first =
+        spec.request.networking_config.iter_mut().flat_map(|all| all.endpoints_config.values_mut());
+    let all = first.flatten().chain(spec.more_networks.iter_mut().map(|(_, endpoint)| endpoint));
+    for endpoint in all {
+        endpoint.aliases.clear();
+        // A fixed address belongs to the service's own container.
+        endpoint.ipam_config = None;
+    }
+}

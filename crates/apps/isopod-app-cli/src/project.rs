@@ -1,0 +1,387 @@
+//! Finding and reading the project that a command is about.
+
+use std::path::{Path, PathBuf};
+
+use anyhow::{Result, bail};
+use isopod_client::Endpoint;
+use isopod_client::api::apps::{DataPaths, Lookup, Source, StoredVariables};
+use isopod_compose::{LoadOptions, Project, Skip, is_true};
+use isopod_compose_executor::{
+    Error, FoundProject, Labeled, LoadedProject, ProjectFiles, ProjectLookup, adopt, data,
+    find_project, mark_copies, read_recorded, stored_variables,
+};
+use isopod_docker_cli::args::{Flag, Parsed, boolean, list, text};
+use isopod_docker_cli::session::Session;
+use isopod_docker_types::ContainerSummary;
+
+use super::console::warn;
+
+/// Flags of every command on a project. Docker's short forms stand before the command
+/// (`compose -f FILE up`), where [`rewrite`] turns them into these.
+pub(super) static PROJECT: &[Flag] = &project_flags(' ', ' ');
+
+/// The same for `up`, `down` and `watch`, which also exist without a `compose` to put them after.
+pub(super) static PROJECT_WITH_SHORT_FORMS: &[Flag] = &project_flags('f', 'p');
+
+const fn project_flags(file: char, name: char) -> [Flag; 9] {
+    [
+        boolean("all-resources", ' ', "Include the networks and volumes that no service uses"),
+        boolean("compatibility", ' ', "Name containers PROJECT_SERVICE_1, as docker-compose 1 did"),
+        text("host", 'H', "Engine to connect to, such as ssh://USER@HOST"),
+        list("file", file, "Compose file (repeatable; later files override earlier ones)"),
+        text("project-name", name, "Project name (default: the directory's name)"),
+        text(
+            "project-directory",
+            ' ',
+            "Base directory of relative paths (default: that of the first file)",
+        ),
+        list("profile", ' ', "Profile to enable (repeatable)"),
+        list("env-file", ' ', "Environment file to use instead of .env (repeatable)"),
+        text("progress", ' ', "Progress output: auto, plain, tty or quiet"),
+    ]
+}
+
+/// Moves the flags between `compose` and its command behind the command, in their long form.
+pub fn rewrite(words: &[String]) -> Vec<String> {
+    let Some("compose") = words.first().map(String::as_str) else { return words.to_vec() };
+    let mut flags = Vec::new();
+    let mut rest = words[1..].iter();
+    while let Some(word) = rest.next() {
+        let attached = word.split_at_checked(2).filter(|(flag, value)| {
+            matches!(*flag, "-f" | "-p") && !value.is_empty() && !value.starts_with('=')
+        });
+        let (name, inline) = match attached.or_else(|| word.split_once('=')) {
+            Some((name, value)) => (name, Some(value.to_owned())),
+            None => (word.as_str(), None),
+        };
+        let long = match name {
+            "-f" | "--file" => "file",
+            "-p" | "--project-name" => "project-name",
+            "--project-directory" => "project-directory",
+            "--profile" => "profile",
+            "--env-file" => "env-file",
+            "--progress" => "progress",
+            "--ansi" | "--parallel" => "",
+            "--no-ansi" | "--verbose" => continue,
+            "--all-resources" | "--compatibility" | "--dry-run" => {
+                flags.push(word.clone());
+                continue;
+            }
+            _ => {
+                if matches!(name, "ls" | "version") {
+                    flags.clear();
+                }
+                let mut out = vec![words[0].clone(), word.clone()];
+                out.append(&mut flags);
+                out.extend(rest.cloned());
+                return out;
+            }
+        };
+        let Some(value) = inline.or_else(|| rest.next().cloned()) else { return words.to_vec() };
+        if !long.is_empty() {
+            flags.push(format!("--{long}={value}"));
+        }
+    }
+    words.to_vec()
+}
+
+/// Translates the flags, and the operands that name a directory or services.
+pub(super) fn lookup(flags: &Parsed, operands: &[String]) -> ProjectLookup {
+    let mut skip = Skip::default();
+    skip.pruning = flags.on("all-resources");
+    ProjectLookup {
+        skip,
+        files: flags.list("file").to_vec(),
+        project_directory: flags.get("project-directory").map(str::to_owned),
+        name: flags.get("project-name").map(str::to_owned),
+        profiles: flags.list("profile").to_vec(),
+        env_files: flags.list("env-file").to_vec(),
+        operands: operands.to_vec(),
+        ..ProjectLookup::default()
+    }
+}
+
+/// Loads a project and prints its warnings. Returns it with the names of the selected services.
+pub(super) fn find(lookup: &ProjectLookup) -> Result<(Project, Vec<String>), Error> {
+    find_project(lookup).map(announce)
+}
+
+fn announce(found: FoundProject) -> (Project, Vec<String>) {
+    found.warnings.iter().for_each(warn);
+    (found.project, found.services)
+}
+
+/// A project as the command line selects it, ready for its engine.
+pub(super) struct Loaded {
+    pub(super) project: Project,
+    /// The selected services.
+    pub(super) services: Vec<String>,
+    /// The files that were read.
+    pub(super) files: Vec<PathBuf>,
+    pub(super) source: Source,
+}
+
+/// The meaning of a relative path that a service writes to.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum DataRule {
+    /// It is in this checkout, as in Docker Compose. On a server it is the application's all the same.
+    Checkout,
+    /// It is wherever the application has its data.
+    Application,
+}
+
+/// Returns the project as its containers have it, if `error` says that it has a name and no file.
+pub(super) async fn recorded(
+    session: &Session,
+    error: anyhow::Error,
+    services: &[String],
+) -> Result<(Project, Vec<String>)> {
+    let Some(Error::NoComposeFile { name: Some(name), .. }) = error.downcast_ref() else {
+        return Err(error);
+    };
+    let mut model = read_recorded(&session.client, name).await?.current;
+    if model.services.is_empty() {
+        return Err(error);
+    }
+
+    let stored = stored_variables(&session.client, name).await?;
+    model.variables.extend(stored.into_iter().map(|(name, it)| (name, it.value)));
+    let project = model.project(name, services);
+    if let Some(unknown) = services.iter().find(|name| project.service(name).is_none()) {
+        bail!("no such service: {unknown}");
+    }
+    Ok((project, services.to_vec()))
+}
+
+/// Loads a project for a command that creates containers.
+pub(super) async fn load(
+    session: &Session,
+    flags: &Parsed,
+    operands: &[String],
+) -> Result<(Project, Vec<String>)> {
+    let files = ProjectFiles::read(&lookup(flags, operands), None);
+    match files.load_on(&session.client).await {
+        Ok(loaded) => {
+            let loaded = prepare(session, flags, loaded, None, DataRule::Checkout).await?;
+            Ok((loaded.project, loaded.services))
+        }
+        Err(error) => recorded(session, error.into(), operands).await,
+    }
+}
+
+/// Prints a project's warnings, and fits it to its engine.
+///
+/// An engine behind SSH gets copies of the project's files. So does any engine for a Git
+/// `checkout`, whose files change with each commit.
+pub(super) async fn prepare(
+    session: &Session,
+    flags: &Parsed,
+    LoadedProject { found, files, mut source }: LoadedProject,
+    checkout: Option<&Path>,
+    rule: DataRule,
+) -> Result<Loaded> {
+    let (mut project, services) = announce(found);
+    if flags.on("compatibility") {
+        project.environment.insert("COMPOSE_COMPATIBILITY".to_owned(), "true".to_owned());
+    }
+    let endpoint = &session.client.endpoint;
+    let is_remote = !matches!(endpoint, Endpoint::Unix(_));
+    if is_remote {
+        super::release::inline_seccomp_profiles(&mut project)?;
+    }
+    let is_off = project.environment.get("ISOPOD_REMOTE_FILES").is_some_and(|it| is_true(it));
+
+    if (endpoint.is_ssh() || checkout.is_some()) && !is_off {
+        let root = checkout.unwrap_or(&project.directory).to_owned();
+        let warnings = mark_copies(&session.client, &mut project, &root).await?;
+        if is_remote {
+            warnings.iter().for_each(warn);
+        }
+    }
+    if (is_remote || rule == DataRule::Application) && data::has_relative_data(&project) {
+        source.data = place_data(session, &mut project, is_remote).await?;
+    }
+    Ok(Loaded { project, services, files, source })
+}
+
+/// Leads a project's relative paths to its application's data, and says so where that is elsewhere.
+async fn place_data(
+    session: &Session,
+    project: &mut Project,
+    is_remote: bool,
+) -> Result<DataPaths> {
+    let Lookup::Known(record) = session.client.apps().find(&project.name).await? else {
+        return Ok(DataPaths::new());
+    };
+    let checkout = match is_remote {
+        true => data::Checkout::Remote,
+        false => data::Checkout::Local { is_running: record.current.is_some() },
+    };
+
+    let locations = data::place_data(project, &record.inventory.data_paths(), checkout)?;
+    // On a server, the paths of a laptop's checkout mean nothing to anybody.
+    for (relative, location) in locations.iter().filter(|_| !is_remote) {
+        if *location != project.directory.join(relative) {
+            warn(format!(
+                "./{} is {}, where the application has its data",
+                relative.display(),
+                location.display()
+            ));
+        }
+    }
+    Ok(locations)
+}
+
+/// Loads a project for a command that does not need the environment files of its services.
+pub(super) async fn load_without_env(
+    session: &Session,
+    flags: &Parsed,
+    operands: &[String],
+) -> Result<(Project, Vec<String>)> {
+    let mut lookup = lookup(flags, operands);
+    lookup.skip.env_files = true;
+    if let Some(tree) = super::pushed::tree_without_file(&lookup)? {
+        lookup.operands.insert(0, tree.display().to_string());
+    }
+    match ProjectFiles::read(&lookup, None).load_on(&session.client).await {
+        Ok(loaded) => Ok(announce(loaded.found)),
+        Err(error) => recorded(session, error.into(), operands).await,
+    }
+}
+
+/// A project that may run already, as far as the flags and the files describe it.
+#[derive(Clone)]
+pub(super) struct Existing {
+    pub(super) project: Project,
+    /// The selected services.
+    pub(super) services: Vec<String>,
+    /// Whether everything with the project's label belongs to it: it has a name and no `--file`.
+    pub(super) is_by_name: bool,
+}
+
+impl Existing {
+    pub(super) fn find(flags: &Parsed, operands: &[String]) -> Result<Self> {
+        let lookup = Self::lookup(flags, operands);
+        Self::new(&lookup, find(&lookup))
+    }
+
+    /// Like [`Self::find`], with the stored variables if the project uses any that it lacks.
+    pub(super) async fn find_on(
+        session: &Session,
+        flags: &Parsed,
+        operands: &[String],
+    ) -> Result<Self> {
+        let lookup = Self::lookup(flags, operands);
+        let files = ProjectFiles::read(&lookup, None);
+        let is_complete = files.without_variables().is_ok_and(|found| {
+            !found.warnings.iter().any(|warning| warning.message.contains("variable is not set"))
+        });
+
+        let stored = match files.name().filter(|_| !is_complete) {
+            // `ps` and `down` must work with damaged variables, and report a lost engine themselves.
+            Some(name) => stored_variables(&session.client, name).await.unwrap_or_default(),
+            None => StoredVariables::new(),
+        };
+        let found = files.load(stored).map(|mut loaded| {
+            // Without the services' environment files, a variable only seems to be unused.
+            loaded.found.warnings.retain(|it| !it.message.starts_with("the stored variable"));
+            announce(loaded.found)
+        });
+        Self::new(&lookup, found)
+    }
+
+    fn lookup(flags: &Parsed, operands: &[String]) -> ProjectLookup {
+        let mut lookup = lookup(flags, operands);
+        lookup.skip.env_files = true;
+        lookup.allow_unknown_services = lookup.name.is_some() && lookup.files.is_empty();
+        lookup
+    }
+
+    fn new(lookup: &ProjectLookup, found: Result<(Project, Vec<String>), Error>) -> Result<Self> {
+        let by_name = lookup.name.clone().filter(|_| lookup.files.is_empty());
+        let without_files = |name| Self {
+            project: named(name),
+            services: lookup.operands.clone(),
+            is_by_name: true,
+        };
+        match (found, by_name) {
+            (Ok((project, services)), name) => {
+                Ok(Self { project, services, is_by_name: name.is_some() })
+            }
+            (Err(Error::NoComposeFile { name: Some(name), .. }), _) => Ok(without_files(name)),
+            (Err(error), Some(name)) => {
+                warn(format!("ignoring the compose file: {}", isopod_base::chain(&error)));
+                Ok(without_files(name))
+            }
+            (Err(error), None) => Err(error.into()),
+        }
+    }
+
+    /// Adds what the engine has of the project. Returns it with the selected services.
+    pub(super) async fn adopt(&self, session: &Session) -> Result<(Project, Vec<String>)> {
+        let mut project = self.project.clone();
+        if self.is_by_name {
+            adopt(&session.client, &mut project).await?;
+            if let Some(name) = self.services.iter().find(|name| project.service(name).is_none()) {
+                bail!("no such service: {name}");
+            }
+        }
+        Ok((project, self.services.clone()))
+    }
+}
+
+/// Returns a project of which only the name is known.
+pub(super) fn named(name: String) -> Project {
+    Project::empty(&LoadOptions { name: Some(name), ..LoadOptions::default() })
+}
+
+/// Reports whether a container belongs to a named service, or to an enabled one if none is named.
+pub(super) fn is_selected(
+    project: &Project,
+    named: &[String],
+    container: &ContainerSummary,
+) -> bool {
+    match named {
+        [] => project.services.contains_key(container.service()),
+        named => named.iter().any(|name| name == container.service()),
+    }
+}
+
+/// Returns `--remove-orphans`, or else `COMPOSE_REMOVE_ORPHANS`.
+pub(super) fn removes_orphans(project: &Project, flags: &Parsed) -> bool {
+    let variable =
+        project.environment.get("COMPOSE_REMOVE_ORPHANS").is_some_and(|value| is_true(value));
+    flags.on("remove-orphans") || (variable && !flags.off("remove-orphans"))
+}
+
+/// `--dry-run`
+pub(super) static DRY_RUN: &[Flag] =
+    &[boolean("dry-run", ' ', "Print the plan without executing it")];
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn flags_before_the_command() {
+        let rewritten = |line: &str| {
+            let words: Vec<String> = line.split(' ').map(str::to_owned).collect();
+            rewrite(&words).join(" ")
+        };
+        for (line, expected) in [
+            ("compose up -d", "compose up -d"),
+            ("compose -f a.yaml up -d", "compose up --file=a.yaml -d"),
+            (
+                "compose -f a -f b -p x logs -f web",
+                "compose logs --file=a --file=b --project-name=x -f web",
+            ),
+            ("compose --profile=dev up", "compose up --profile=dev"),
+            ("compose --ansi never --dry-run up", "compose up --dry-run"),
+            ("compose -pshop -f=a ps", "compose ps --project-name=shop --file=a"),
+            ("compose -f", "compose -f"),
+            ("ps -a", "ps -a"),
+        ] {
+            assert_eq!(rewritten(line), expected);
+        }
+    }
+}

@@ -1,0 +1,62 @@
+//! Facts about a commit that is deployed, from a push or from a Git URL.
+
+use std::io::Read;
+use std::path::{Path, PathBuf};
+
+use anyhow::Result;
+use isopod_client::api::apps::Commit;
+
+use super::git::git;
+use crate::console::warn;
+
+/// The first line of a pointer file. The specification of Git LFS limits those to 1024 bytes.
+const LFS_POINTER: &[u8] = b"version https://git-lfs.github.com/spec/v1";
+const LFS_POINTER_BYTES_MAX: u64 = 1024;
+const SUBJECT_CHARACTERS_MAX: usize = 200;
+
+/// Reads a commit's author and subject.
+pub(crate) fn read_commit(repository: &Path, id: &str) -> Result<Commit> {
+    let text =
+        git(repository, &["log", "-1", "--no-show-signature", "--format=%an%n%s", id, "--"])?;
+    let mut lines = text.lines().map(|line| line.chars().take(SUBJECT_CHARACTERS_MAX).collect());
+    let author = lines.next().unwrap_or_default();
+    Ok(Commit { id: id.to_owned(), author, subject: lines.next().unwrap_or_default() })
+}
+
+/// Warns of the files that a commit only points to.
+pub(crate) fn warn_about_missing_objects(files: &Path) {
+    if files.join(".gitmodules").exists() {
+        warn("the repository's submodules are not fetched");
+    }
+    if let Some(pointer) = find_pointer(files) {
+        let name = pointer.strip_prefix(files).unwrap_or(&pointer).display().to_string();
+        warn(format!(
+            "Git LFS objects are not fetched, so files such as {name} are only pointers: deploy a \
+             checkout with `up --host`, or with `tar -cz . | ssh SERVER isopod up -`"
+        ));
+    }
+}
+
+/// Returns a pointer file of Git LFS below a directory. Those that cannot be read are passed over,
+/// since this only decides about a warning.
+fn find_pointer(top: &Path) -> Option<PathBuf> {
+    let is_pointer = |path: &Path| {
+        let mut start = [0; LFS_POINTER.len()];
+        let read = std::fs::File::open(path).and_then(|mut file| file.read_exact(&mut start));
+        read.is_ok() && start == LFS_POINTER
+    };
+
+    let mut directories = vec![top.to_owned()];
+    while let Some(directory) = directories.pop() {
+        for entry in directory.read_dir().into_iter().flatten().flatten() {
+            let Ok(metadata) = entry.metadata() else { continue };
+            let is_small_file = metadata.is_file() && metadata.len() <= LFS_POINTER_BYTES_MAX;
+            if metadata.is_dir() {
+                directories.push(entry.path());
+            } else if is_small_file && is_pointer(&entry.path()) {
+                return Some(entry.path());
+            }
+        }
+    }
+    None
+}

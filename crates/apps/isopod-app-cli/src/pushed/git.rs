@@ -1,0 +1,279 @@
+//! `deploy init` and `deploy receive`: a bare repository whose hook deploys each push.
+//!
+//! The hook is `pre-receive`, the only one that can fail a push. So a branch on the server names a
+//! commit only once that has been released.
+
+use std::io::{BufRead, BufReader, Write};
+use std::path::{Path, PathBuf};
+use std::process::{Command as Process, Stdio};
+use std::rc::Rc;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, bail, ensure};
+use isopod_base::files;
+use isopod_client::api::apps::Place;
+use isopod_docker_cli::args::{Flag, Parsed, boolean, text};
+use isopod_docker_cli::commands::{Command, Operands};
+use isopod_docker_cli::output::{stderr, stdout};
+use isopod_docker_cli::session::Session;
+
+use super::source::{AcceptedPush, Deployment, Source};
+use super::tree::Version;
+use super::{check_name, deploy, preview, read_commit, warn_about_missing_objects};
+use crate::application;
+use crate::console::warn;
+
+const BRANCH_SETTING: &str = "isopod.branch";
+const CLUSTER_SETTING: &str = "isopod.cluster";
+/// Production's branches, unless one is chosen.
+const USUAL_BRANCHES: [&str; 2] = ["main", "master"];
+const HOOK_MARK: &str = "isopod deploy receive";
+/// The time for Git to move a branch after its hook has accepted the push.
+const BRANCH_PATIENCE: Duration = Duration::from_secs(10);
+
+static INIT_FLAGS: &[Flag] = &[
+    text("branch", 'b', "Branch that production runs (default: main or master)"),
+    boolean("cluster", ' ', "Deploy to this machine's cluster from the first push on"),
+];
+
+pub(crate) static INIT: Command = Command {
+    names: &["deploy init"],
+    usage: "[OPTIONS] NAME",
+    summary: "Create the repository ~/NAME.git, to which a push deploys an application",
+    details: "Run it on the server. A push builds and releases there, and fails if the release does. \
+              Any branch but production's becomes a preview, until the branch is deleted.",
+    examples: &[("deploy init shop", "Prepare for `git push USER@SERVER:shop main`")],
+    flags: &[INIT_FLAGS],
+    operands: Operands::Exactly(1),
+    run: |_, flags| Box::pin(async move { init(&flags) }),
+    ..Command::DEFAULT
+};
+
+pub(crate) static RECEIVE: Command = Command {
+    names: &["deploy receive"],
+    usage: "NAME",
+    summary: "Deploy the commits of a push, as the hook of a repository",
+    examples: &[(
+        "deploy receive shop",
+        "The line of the hook pre-receive that `deploy init` writes",
+    )],
+    operands: Operands::Exactly(1),
+    run: |session, flags| Box::pin(receive(session, flags)),
+    ..Command::DEFAULT
+};
+
+/// A reference that a push changes.
+struct Update {
+    reference: String,
+    /// The commit that the client has seen there, unless it is new.
+    base: Option<String>,
+    /// Its new commit, unless it is deleted.
+    commit: Option<String>,
+}
+
+fn init(flags: &Parsed) -> Result<i32> {
+    let name = &flags.operands[0];
+    let repository = create_repository(name)?;
+    if let Some(branch) = flags.get("branch") {
+        git(&repository, &["check-ref-format", "--branch", branch])?;
+        git(&repository, &["config", BRANCH_SETTING, branch])?;
+    }
+    if flags.given("cluster") {
+        git(&repository, &["config", CLUSTER_SETTING, &flags.on("cluster").to_string()])?;
+    }
+
+    let branch = flags.get("branch").unwrap_or(USUAL_BRANCHES[0]);
+    writeln!(stdout(), "git remote add server USER@SERVER:{name}\ngit push server {branch}")?;
+    Ok(0)
+}
+
+/// Creates an application's repository with its hook, unless it is there, and returns its path.
+pub(super) fn create_repository(name: &str) -> Result<PathBuf> {
+    check_name(name)?;
+    let home =
+        PathBuf::from(std::env::var_os("HOME").context("the account has no home directory")?);
+    let repository = home.join(format!("{name}.git"));
+    let hook = repository.join("hooks/pre-receive");
+
+    // Git tries `NAME` before `NAME.git`.
+    let rival = home.join(name);
+    ensure!(
+        !rival.join(".git").exists() && !rival.join("HEAD").exists(),
+        "a push would go to the repository {}: rename that",
+        rival.display()
+    );
+    if let Ok(text) = std::fs::read_to_string(&hook) {
+        ensure!(text.contains(HOOK_MARK), "{} is somebody else's hook", hook.display());
+        return Ok(repository);
+    }
+
+    std::fs::create_dir_all(repository.join("hooks"))?;
+    git(&repository, &["init", "--quiet", "--bare", "--shared=0600"])?;
+    // A hook that is missing or elsewhere would accept pushes and deploy none.
+    git(&repository, &["config", "core.hooksPath", "hooks"])?;
+    // Git applies these after the hook, and would refuse a push that has been released already.
+    // `--shared` turns the first one on.
+    git(&repository, &["config", "receive.denyNonFastForwards", "false"])?;
+    git(&repository, &["config", "receive.denyDeletes", "false"])?;
+    git(&repository, &["config", "receive.denyDeleteCurrent", "ignore"])?;
+    // `git archive` must give the files of a checkout. This file wins over `.gitattributes`.
+    std::fs::create_dir_all(repository.join("info"))?;
+    files::replace(
+        &repository.join("info/attributes"),
+        b"* -export-ignore -export-subst\n",
+        0o600,
+    )?;
+    files::replace(&hook, format!("#!/bin/sh\nexec {HOOK_MARK} {name}\n").as_bytes(), 0o700)?;
+    Ok(repository)
+}
+
+async fn receive(session: Rc<Session>, flags: Parsed) -> Result<i32> {
+    let name = &flags.operands[0];
+    check_name(name)?;
+    let setting = |key| git(Path::new("."), &["config", key]).ok();
+    let chosen = setting(BRANCH_SETTING);
+    let is_production = |branch: &str| match &chosen {
+        Some(chosen) => chosen == branch,
+        None => USUAL_BRANCHES.contains(&branch),
+    };
+
+    let updates = read_updates(std::io::stdin().lock())?;
+    let mut branches = Vec::new();
+    for update @ Update { reference, .. } in &updates {
+        match reference.strip_prefix("refs/heads/") {
+            Some(branch) => branches.push((branch, update)),
+            None => writeln!(stderr(), "{reference} is no branch, so it is only stored.")?,
+        }
+    }
+    // Git accepts all of a push or nothing, and a release cannot be taken back with it.
+    ensure!(branches.len() <= 1, "each branch is a release of its own: push one at a time");
+    let Some(&(branch, update)) = branches.first() else { return Ok(0) };
+
+    let has_moved =
+        matches!(application::place(&session, name).await?, Some(Place::Cluster { .. }));
+    let is_on_cluster = has_moved || setting(CLUSTER_SETTING).as_deref() == Some("true");
+    let (project, preview) = match is_production(branch) {
+        true => (name.clone(), None),
+        false => (preview::name(name, branch), Some(branch.to_owned())),
+    };
+    // An application that has a record follows it, also after a move back to the engine.
+    let has_record = crate::releases::find_record(&session, &project).await?.is_some();
+    let words = Vec::from_iter((is_on_cluster && !has_record).then(|| "--cluster".to_owned()));
+
+    let Some(commit) = &update.commit else {
+        ensure!(preview.is_some(), "{branch} runs production; `isopod down -p {name}` stops that");
+        return remove_preview(&session, &project).await;
+    };
+    let source = Source::open(&project)?;
+    check_base(&source, update).await?;
+    let is_new_preview = preview.is_some() && update.base.is_none() && !has_record;
+    let version = source.add(export(commit)?)?;
+    let deployment =
+        Deployment { version, words, preview, commit: Some(read_commit(Path::new("."), commit)?) };
+    writeln!(stderr(), "Deploying {commit:.12} as {project}")?;
+
+    let outcome = deploy(&session, &source, &deployment).await;
+    if matches!(outcome, Ok(0)) {
+        let Update { reference, base, .. } = update;
+        source.note_push(AcceptedPush { reference: reference.clone(), base: base.clone() })?;
+    } else if is_new_preview {
+        // Git does not create the branch, so no deletion of it would ever remove the preview.
+        drop(source);
+        if let Err(error) = remove_preview(&session, &project).await {
+            warn(format!("{error:#}"));
+        }
+    }
+    outcome
+}
+
+/// Fails if another push has moved the branch while this one waited for its turn. Git would reject
+/// this one only after its release.
+async fn check_base(source: &Source, update: &Update) -> Result<()> {
+    let tip = || {
+        let listing = ["for-each-ref", "--format=%(refname) %(objectname)", &update.reference];
+        let lines = git(Path::new("."), &listing)?;
+        let own =
+            lines.lines().find_map(|it| it.strip_prefix(&update.reference)?.strip_prefix(' '));
+        anyhow::Ok(own.map(str::to_owned))
+    };
+
+    // The hook of the last push ends, and frees the source, a moment before Git moves the branch.
+    let last = source.last_push()?.filter(|it| it.reference == update.reference);
+    let began = Instant::now();
+    while let Some(last) = &last
+        && last.base == tip()?
+        && began.elapsed() < BRANCH_PATIENCE
+    {
+        tokio::time::sleep(Duration::from_millis(50)).await;
+    }
+
+    ensure!(
+        tip()? == update.base,
+        "another push has changed {} meanwhile: fetch it, and push again",
+        update.reference
+    );
+    Ok(())
+}
+
+fn read_updates(input: impl BufRead) -> Result<Vec<Update>> {
+    let mut updates = Vec::new();
+    for line in input.lines() {
+        let line = line.context("read the push")?;
+        let [old, new, reference] = line.splitn(3, ' ').collect::<Vec<_>>()[..] else {
+            bail!("expected the input of Git's hook pre-receive");
+        };
+        ensure!(new.bytes().all(|byte| byte.is_ascii_hexdigit()), "{new:?} is no commit");
+        let existing = |id: &str| id.bytes().any(|digit| digit != b'0').then(|| id.to_owned());
+        let reference = reference.to_owned();
+        updates.push(Update { reference, base: existing(old), commit: existing(new) });
+    }
+    Ok(updates)
+}
+
+fn export(commit: &str) -> Result<Version> {
+    let mut command = Process::new("git");
+    command.args(["archive", "--format=tar", commit]).stdin(Stdio::null()).stdout(Stdio::piped());
+    let mut child = command.spawn().context("cannot run git")?;
+
+    let version = Version::unpack(BufReader::new(child.stdout.take().expect("it was piped")));
+    let status = child.wait()?;
+    let version = version?;
+    ensure!(status.success(), "git cannot export {commit}");
+    warn_about_missing_objects(&version.directory());
+    Ok(version)
+}
+
+/// Deletes a preview with its data. A project of that name which is no preview stays.
+async fn remove_preview(session: &Session, project: &str) -> Result<i32> {
+    let Some(source) = Source::open_existing(project)? else { return Ok(0) };
+    let is_on_cluster =
+        matches!(application::place(session, project).await?, Some(Place::Cluster { .. }));
+
+    let mut command = Process::new("/proc/self/exe");
+    std::os::unix::process::CommandExt::arg0(&mut command, "isopod");
+    // Below the home directory, `down` would find a compose file there, and remove its volumes too.
+    command.args(["down", "--volumes", "--project-name", project]).current_dir("/");
+    command.args(if is_on_cluster { ["--cluster"] } else { ["--rmi=local"] });
+    ensure!(command.status()?.success(), "the preview {project} cannot be removed");
+
+    // Its images all have its name, and that of no other project.
+    let filters = isopod_docker_types::Filters::default();
+    let images = session.client.images().list(&filters).await?.into_iter();
+    for tag in
+        images.flat_map(|image| image.repo_tags).filter(|it| it.starts_with(&format!("{project}:")))
+    {
+        if let Err(error) = session.client.images().remove(&tag, false).await {
+            warn(format!("the image {tag} stays: {}", isopod_base::chain(&error)));
+        }
+    }
+    source.delete()?;
+    writeln!(stderr(), "Removed the preview {project}")?;
+    Ok(0)
+}
+
+pub(super) fn git(repository: &Path, words: &[&str]) -> Result<String> {
+    let output = Process::new("git").arg("--git-dir").arg(repository).args(words).output();
+    let output = output.context("cannot run git: install it on this machine")?;
+    ensure!(output.status.success(), "git: {}", String::from_utf8_lossy(&output.stderr).trim());
+    Ok(String::from_utf8_lossy(&output.stdout).trim().to_owned())
+}

@@ -1,0 +1,382 @@
+//! SSH keys that may only deploy some applications.
+//!
+//! Such a key has a forced command in `authorized_keys`, `deploy shell`. That reads the command
+//! which the client has asked for, and runs it without a shell if it is one of a few.
+
+use std::fs::{DirBuilder, File};
+use std::io::{ErrorKind, Write};
+use std::os::unix::fs::DirBuilderExt;
+use std::os::unix::process::CommandExt;
+use std::path::{Path, PathBuf};
+use std::process::Command as Process;
+
+use anyhow::{Context, Result, bail, ensure};
+use base64::Engine;
+use base64::engine::general_purpose::{STANDARD, STANDARD_NO_PAD};
+use isopod_base::{Digest, files};
+use isopod_client::api::apps::PREVIEW_INFIX;
+use isopod_command::output::print_json;
+use isopod_compose::{FILE_NAMES, split_command};
+use isopod_docker_cli::args::{self, Flag, Parsed, spell, text};
+use isopod_docker_cli::commands::{Command, Operands};
+use isopod_docker_cli::output::{align, sanitize, stderr, stdout};
+
+use super::{check_name, git};
+
+/// Set for every process that a limited key starts.
+const LIMITED: &str = "ISOPOD_LIMITED_KEY";
+const OPTIONS_START: &str = "restrict,command=\"isopod deploy shell ";
+
+/// The commands of a limited key, each with its flags beside `--project-name`.
+const ALLOWED: [(&str, &[&str]); 10] = [
+    ("up", &["file", "profile", "progress", "quiet-build", "wait", "wait-timeout", "build"]),
+    ("releases", &["format", "output"]),
+    ("rollback", &["cancel", "wait", "wait-timeout"]),
+    ("env set", &["no-release", "previews"]),
+    ("env unset", &["no-release", "previews"]),
+    ("env ls", &["output", "previews"]),
+    ("compose ps", &["all", "format"]),
+    (
+        "compose logs",
+        &["follow", "history", "no-log-prefix", "since", "tail", "timestamps", "until"],
+    ),
+    ("compose restart", &[]),
+    ("compose scale", &[]),
+];
+
+static LIST_FLAGS: &[Flag] = &[text("output", 'o', "Output format: table or json")];
+
+pub(crate) static ALLOW: Command = Command {
+    names: &["deploy allow"],
+    usage: "NAME...",
+    summary: "Let the SSH key on standard input deploy these applications, and nothing else",
+    details: "Run it on the server, as the account that deploys. The key may push, run `up -`, \
+              `releases`, `rollback`, `env` and `compose ps`, `logs`, `restart` and `scale`, each with -p.",
+    examples: &[("deploy allow shop <ci.pub", "Let a CI system deploy the shop")],
+    operands: Operands::AtLeast(1),
+    run: |_, flags| Box::pin(async move { allow(&flags.operands) }),
+    ..Command::DEFAULT
+};
+
+pub(crate) static KEYS: Command = Command {
+    names: &["deploy keys"],
+    usage: "[OPTIONS]",
+    summary: "List the limited SSH keys of this account",
+    examples: &[("deploy keys", "Show which key may deploy which application")],
+    flags: &[LIST_FLAGS],
+    operands: Operands::None,
+    run: |_, flags| Box::pin(async move { list(&flags) }),
+    ..Command::DEFAULT
+};
+
+pub(crate) static REVOKE: Command = Command {
+    names: &["deploy revoke"],
+    usage: "FINGERPRINT|COMMENT",
+    summary: "Remove a limited SSH key",
+    examples: &[("deploy revoke ci@example.com", "Remove the key with this comment")],
+    operands: Operands::Exactly(1),
+    run: |_, flags| Box::pin(async move { revoke(&flags.operands[0]) }),
+    ..Command::DEFAULT
+};
+
+pub(crate) static SHELL: Command = Command {
+    names: &["deploy shell"],
+    usage: "NAME...",
+    summary: "Run the command of a limited SSH key, as its forced command",
+    examples: &[("deploy shell shop", "The command that `deploy allow` writes to authorized_keys")],
+    operands: Operands::AtLeast(1),
+    run: |_, flags| Box::pin(async move { shell(&flags.operands) }),
+    ..Command::DEFAULT
+};
+
+#[derive(serde::Serialize)]
+struct LimitedKey<'a> {
+    fingerprint: String,
+    comment: &'a str,
+    applications: Vec<&'a str>,
+}
+
+/// What a limited key has asked for.
+#[derive(Debug, PartialEq)]
+enum Request {
+    Push(String),
+    /// The arguments of `isopod`.
+    Run(Vec<String>),
+}
+
+/// Returns whether a limited key has started this process.
+pub(crate) fn is_limited() -> bool {
+    std::env::var_os(LIMITED).is_some()
+}
+
+fn allow(names: &[String]) -> Result<i32> {
+    names.iter().try_for_each(|name| check_name(name))?;
+    let input = std::io::read_to_string(std::io::stdin()).context("read standard input")?;
+    let key = input.trim_start_matches('\u{feff}').trim();
+    let blob = key.split_whitespace().nth(1).filter(|_| !key.contains(['\n', '\r']));
+    let blob =
+        blob.filter(|blob| has_type(blob, key.split_whitespace().next().unwrap_or_default()));
+    let blob = blob.context("expected one public key on standard input, as in id_ed25519.pub")?;
+
+    let mut lines = read_lines()?;
+    let has_key =
+        |line: &String| !line.starts_with('#') && line.split_whitespace().any(|it| it == blob);
+    // sshd uses the first line that has a key, and changing that one could lock the owner out.
+    ensure!(
+        lines.iter().filter(|line| has_key(line)).all(|line| parse(line).is_some()),
+        "that key has full access to this account already: make another for deployments"
+    );
+    lines.retain(|line| !has_key(line));
+    lines.push(format!("{OPTIONS_START}{}\" {key}", names.join(" ")));
+    write_lines(&lines)?;
+
+    writeln!(stdout(), "{} may deploy {}.", fingerprint(blob), names.join(", "))?;
+    Ok(0)
+}
+
+/// Returns whether a key in base64 starts with the name of its type (RFC 4253, section 6.6).
+fn has_type(blob: &str, kind: &str) -> bool {
+    let bytes = STANDARD.decode(blob).unwrap_or_default();
+    let length = u32::try_from(kind.len()).unwrap_or(0).to_be_bytes();
+    bytes.strip_prefix(&length).is_some_and(|rest| rest.starts_with(kind.as_bytes()))
+}
+
+fn list(flags: &Parsed) -> Result<i32> {
+    let lines = read_lines()?;
+    let keys = lines.iter().filter_map(|line| parse(line));
+    match flags.get("output") {
+        Some("json") => print_json(&Vec::from_iter(keys))?,
+        None | Some("table") => {
+            let row = |key: LimitedKey<'_>| {
+                format!(
+                    "{}\t{}\t{}\n",
+                    key.fingerprint,
+                    key.applications.join(","),
+                    sanitize(key.comment)
+                )
+            };
+            let rows = String::from_iter(keys.map(row));
+            write!(stdout(), "{}", align(&format!("FINGERPRINT\tAPPLICATIONS\tCOMMENT\n{rows}")))?;
+        }
+        Some(other) => bail!("invalid format {other:?}: expected table or json"),
+    }
+    Ok(0)
+}
+
+fn revoke(name: &str) -> Result<i32> {
+    let is_named = |line: &String| {
+        parse(line).is_some_and(|key| key.fingerprint == name || key.comment == name)
+    };
+    let (named, others): (Vec<_>, Vec<_>) = read_lines()?.into_iter().partition(is_named);
+    ensure!(!named.is_empty(), "no limited key has that fingerprint or comment; see `deploy keys`");
+    write_lines(&others)?;
+
+    for key in named.iter().filter_map(|line| parse(line)) {
+        writeln!(stdout(), "Removed {}.", key.fingerprint)?;
+    }
+    Ok(0)
+}
+
+fn parse(line: &str) -> Option<LimitedKey<'_>> {
+    let (names, key) = line.strip_prefix(OPTIONS_START)?.split_once("\" ")?;
+    let mut words = key.splitn(3, char::is_whitespace).skip(1);
+    Some(LimitedKey {
+        fingerprint: fingerprint(words.next()?),
+        comment: words.next().unwrap_or_default(),
+        applications: names.split(' ').collect(),
+    })
+}
+
+/// Returns a key's fingerprint as `ssh-keygen -l` prints it.
+fn fingerprint(blob: &str) -> String {
+    let digest = Digest::sha256(&STANDARD.decode(blob).unwrap_or_default());
+    let pairs = digest.hex().as_bytes().chunks(2);
+    let bytes = pairs.filter_map(|pair| u8::from_str_radix(str::from_utf8(pair).ok()?, 16).ok());
+    format!("SHA256:{}", STANDARD_NO_PAD.encode(Vec::from_iter(bytes)))
+}
+
+fn authorized_keys() -> Result<PathBuf> {
+    let home = std::env::var_os("HOME").context("the account has no home directory")?;
+    let path = PathBuf::from(home).join(".ssh/authorized_keys");
+    // It may be a link to a shared file, which must stay one.
+    Ok(path.canonicalize().unwrap_or(path))
+}
+
+fn read_lines() -> Result<Vec<String>> {
+    let path = authorized_keys()?;
+    match std::fs::read_to_string(&path) {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(Vec::new()),
+        read => Ok(read
+            .with_context(|| format!("read {}", path.display()))?
+            .lines()
+            .map(String::from)
+            .collect()),
+    }
+}
+
+fn write_lines(lines: &[String]) -> Result<()> {
+    let path = authorized_keys()?;
+    DirBuilder::new().recursive(true).mode(0o700).create(path.parent().unwrap_or(&path))?;
+    let text = String::from_iter(lines.iter().map(|line| format!("{line}\n")));
+    Ok(files::replace(&path, text.as_bytes(), 0o600)?)
+}
+
+fn shell(names: &[String]) -> Result<i32> {
+    let asked = std::env::var("SSH_ORIGINAL_COMMAND").unwrap_or_default();
+    let request = judge(&asked, names)?;
+    let changes = match &request {
+        Request::Push(_) => true,
+        Request::Run(words) => words[0] == "up" || words[0] == "env" || words[1] == "scale",
+    };
+    // A project is checked and then loaded again, so its variables must not change in between.
+    let _lock = changes.then(lock_account).transpose()?;
+
+    let mut command = match request {
+        Request::Push(name) => {
+            let mut command = Process::new("git");
+            command.arg("receive-pack").arg(git::create_repository(&name)?);
+            command
+        }
+        Request::Run(words) => {
+            let root = super::source::root()?;
+            // `scale` would find a compose file above, and start its services without any check.
+            let has_file = |it: &Path| FILE_NAMES.iter().any(|name| it.join(name).is_file());
+            ensure!(
+                words[1] != "scale" || !root.ancestors().any(has_file),
+                "a limited key cannot scale while the account's home directory has a compose file"
+            );
+
+            let mut command = Process::new("/proc/self/exe");
+            command.arg0("isopod").args(words).current_dir(root);
+            command
+        }
+    };
+    let status = command.env(LIMITED, "1").status().context("run the command")?;
+    Ok(status.code().unwrap_or(1))
+}
+
+/// Waits until no other limited key of this account changes an application.
+fn lock_account() -> Result<File> {
+    let path = super::source::root()?.join(".limited-keys.lock");
+    let file = File::create(&path).with_context(|| format!("create {}", path.display()))?;
+    if file.try_lock().is_err() {
+        writeln!(stderr(), "Waiting for another command of a limited key")?;
+        file.lock().with_context(|| format!("lock {}", path.display()))?;
+    }
+    Ok(file)
+}
+
+fn judge(asked: &str, names: &[String]) -> Result<Request> {
+    let may_deploy = names.join(", ");
+    let refusal = || {
+        format!("this key only deploys {may_deploy}; `isopod deploy allow --help` has its commands")
+    };
+    let split = split_command(asked).ok().filter(|split| split.operator.is_none());
+    let words = split.with_context(refusal)?.words;
+
+    match &words[..] {
+        [program, path] if program == "git-receive-pack" => {
+            let name =
+                path.trim_start_matches(['~', '/']).trim_end_matches('/').trim_end_matches(".git");
+            ensure!(names.iter().any(|own| own == name), refusal());
+            Ok(Request::Push(name.to_owned()))
+        }
+        [program, rest @ ..] if program == "isopod" => {
+            let rest = crate::rewrite(rest);
+            let (command, allowed) = ALLOWED
+                .iter()
+                .find(|(name, _)| name.split(' ').eq(rest.iter().take(name.split(' ').count())))
+                .with_context(refusal)?;
+            let mut words = Vec::from_iter(command.split(' ').map(String::from));
+
+            let tables = crate::find(command).context("the command is missing")?.flags;
+            let flags =
+                args::parse(tables, &rest[words.len()..], true).ok().with_context(refusal)?;
+            check_flags(command, &flags, allowed)?;
+            let project = flags.get("project-name").context("name the application with -p")?;
+            let application = project.split_once(PREVIEW_INFIX).map_or(project, |(name, _)| name);
+            ensure!(names.iter().any(|own| own == application), refusal());
+
+            // They are spelled again, so that the command reads exactly what was checked.
+            words.extend(spell(&flags, tables));
+            words.push("--".to_owned());
+            words.extend(flags.operands);
+            Ok(Request::Run(words))
+        }
+        _ => bail!(refusal()),
+    }
+}
+
+fn check_flags(command: &str, flags: &Parsed, allowed: &[&str]) -> Result<()> {
+    let tables = crate::find(command).into_iter().flat_map(|command| command.flags);
+    for flag in tables.copied().flatten().filter(|flag| flags.given(flag.long)) {
+        let is_allowed = flag.long == "project-name" || allowed.contains(&flag.long);
+        ensure!(is_allowed, "a limited key may not use --{}", flag.long);
+    }
+
+    // Other operands would be the server's directories, or Git URLs.
+    let is_plain = |word: &String| {
+        word.starts_with(|c: char| c.is_ascii_alphanumeric() || c == '_')
+            && word.chars().all(|c| c.is_ascii_alphanumeric() || "-_.=".contains(c))
+    };
+    match command {
+        "up" => ensure!(flags.operands == ["-"], "a limited key deploys with `up -p NAME -`"),
+        _ => ensure!(flags.operands.iter().all(is_plain), "a limited key may not name a path"),
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_limited_key_runs_only_its_commands_on_its_applications() {
+        let names = ["shop".to_owned(), "blog".to_owned()];
+        for allowed in [
+            "git-receive-pack 'shop'",
+            "git-receive-pack '~/blog.git'",
+            "isopod up -p shop -",
+            "isopod up - --project-name=blog -f ci.yaml",
+            "isopod rollback -p shop 3 web",
+            "isopod compose -p shop--fix logs --tail 5 web",
+            "isopod env set -p shop --previews KEY",
+        ] {
+            assert!(judge(allowed, &names).is_ok(), "{allowed}");
+        }
+        for refused in [
+            "",
+            "sh",
+            "git-receive-pack 'bank'",
+            "git-receive-pack '../shop'",
+            "git-upload-pack 'shop'",
+            "isopod run demo",
+            "isopod up -",
+            "isopod up -p bank -",
+            "isopod up -p shop -p bank -",
+            "isopod up -p shopping -",
+            "isopod up -p shop /srv/bank",
+            "isopod up -p shop --host ssh://bank -",
+            "isopod up -p shop --env-file /etc/shadow -",
+            "isopod -H ssh://bank up -p shop -",
+            "isopod up -p shop -; sh",
+            "isopod rollback -p shop --data",
+            "isopod releases -p shop https://bank.test/a.git",
+            "isopod compose exec -p shop web sh",
+            "isopod compose -f /srv/bank/compose.yaml -p shop ps",
+            "isopod deploy allow bank",
+        ] {
+            assert!(judge(refused, &names).is_err(), "{refused}");
+        }
+    }
+
+    #[test]
+    fn a_line_has_the_fingerprint_of_ssh_keygen() {
+        let key = "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIFy1iNFNEMFHvi0TcjR04HW4IX7SM6D66LtuU+cJEdlz ci@example.com";
+        let line = format!("{OPTIONS_START}shop blog\" {key}");
+        let parsed = parse(&line).unwrap();
+        assert_eq!(parsed.fingerprint, "SHA256:J/wXSU6cpmhxo3LDmFRi2VX/R+heCBdNivqBWaYbQ4g");
+        assert_eq!((parsed.comment, parsed.applications), ("ci@example.com", vec!["shop", "blog"]));
+        assert!(parse(key).is_none());
+    }
+}

@@ -1,0 +1,225 @@
+//! Projects that are sent to the server: `git push`, and `up -` with a tar archive.
+//!
+//! Both give a version to the application's [`Source`], and run `up` on its tree. The laptop needs
+//! only `git` or `tar`, and `ssh`.
+
+mod commit;
+mod confinement;
+mod git;
+mod keys;
+mod preview;
+mod source;
+mod tree;
+
+use std::path::PathBuf;
+use std::rc::Rc;
+
+use anyhow::{Context, Result, ensure};
+use isopod_client::api::apps::{Application, PREVIEW_INFIX};
+use isopod_compose::{FILE_NAMES, normalize_name};
+use isopod_compose_executor::{Error, ProjectLookup, find_project, find_project_on};
+
+pub(super) use self::commit::{read_commit, warn_about_missing_objects};
+pub(super) use self::git::{INIT, RECEIVE};
+pub(super) use self::keys::{ALLOW, KEYS, REVOKE, SHELL, is_limited};
+use self::source::{Deployment, Source};
+use self::tree::Version;
+use super::console::warn;
+use super::project::lookup;
+use super::{releases, up};
+use isopod_docker_cli::args::{Parsed, reparse, spell};
+use isopod_docker_cli::session::Session;
+use isopod_docker_cli::terminal::stdin_is_terminal;
+
+/// The flags of `up` that describe the project, and so hold for a later release of its version too.
+const LASTING_FLAGS: [&str; 9] = [
+    "--cluster",
+    "--env-file",
+    "--file",
+    "--namespace",
+    "--profile",
+    "--registry",
+    "--storage-class",
+    "--volume-size",
+    "--wait-timeout",
+];
+
+/// Runs `up -`, or `up -p NAME` without a file for a project that was pushed. Returns `None` for
+/// any other `up`.
+pub(super) async fn up(session: &Rc<Session>, flags: &Parsed) -> Result<Option<i32>> {
+    let mut words = spell(flags, up::UP.flags);
+    words.retain(|word| !word.starts_with("--project-name="));
+
+    if flags.operands.first().is_some_and(|operand| operand == "-") {
+        ensure!(flags.operands.len() == 1, "an archive is deployed as a whole, so name no service");
+        ensure!(!stdin_is_terminal(), "`up -` reads a tar archive: pipe `tar -c .` to it");
+        for flag in ["dry-run", "project-directory"] {
+            ensure!(!flags.given(flag), "`up -` does not support --{flag}");
+        }
+        ensure!(!up::is_attached(flags), "`up -` does not stay attached to the services");
+
+        let version = Version::unpack(std::io::stdin().lock())?;
+        let name =
+            flags.get("project-name").map_or_else(|| name_in(&version), |it| Ok(it.into()))?;
+        let source = Source::open(&name)?;
+        let version = source.add(version)?;
+        let deployment = Deployment { version, words, preview: None, commit: None };
+        return deploy(session, &source, &deployment).await.map(Some);
+    }
+
+    let (Some(name), Some(_)) =
+        (flags.get("project-name"), tree_without_file(&lookup(flags, &[]))?)
+    else {
+        return Ok(None);
+    };
+    ensure!(
+        flags.operands.is_empty() && !flags.on("dry-run") && !up::is_attached(flags),
+        "without its files, {name} is deployed as a whole and in the background"
+    );
+    let source = Source::open(name)?;
+    let record = releases::find_record(session, name).await?.unwrap_or_default();
+    let found = if record.current.is_some() { source.running(&record)? } else { source.last()? };
+    let mut deployment = found
+        .with_context(|| format!("the release of {name} was not pushed here: push it again"))?;
+    deployment.words.extend(words);
+    deploy(session, &source, &deployment).await.map(Some)
+}
+
+/// Returns the tree of a pushed project that the command line names, and that has no file here.
+pub(super) fn tree_without_file(lookup: &ProjectLookup) -> Result<Option<PathBuf>> {
+    let Some(name) = lookup.name.as_ref().filter(|_| lookup.files.is_empty()) else {
+        return Ok(None);
+    };
+    let Some(tree) = Source::find_tree(name) else { return Ok(None) };
+    let unresolved = ProjectLookup { no_interpolate: true, ..lookup.clone() };
+    Ok(matches!(find_project(&unresolved), Err(Error::NoComposeFile { .. })).then_some(tree))
+}
+
+/// Releases a version. After a failure the tree has the former version again, since writable bind
+/// mounts show it to the containers that still run.
+async fn deploy(session: &Rc<Session>, source: &Source, deployment: &Deployment) -> Result<i32> {
+    let former = source.check_out(&deployment.version)?;
+    let outcome = release(session, source, deployment).await;
+
+    if matches!(outcome, Ok(0)) {
+        let mut lasting = deployment.clone();
+        lasting.words.retain(|word| LASTING_FLAGS.contains(&flag_of(word)));
+        let record = releases::find_record(session, &source.name).await?.unwrap_or_default();
+        source.record(&record, lasting)?;
+    } else if let Some(former) = former
+        && let Err(error) = source.check_out(&former)
+    {
+        warn(format!("{} keeps the files that have failed: {error:#}", source.tree().display()));
+    }
+    source.prune();
+    outcome
+}
+
+/// The version of a pushed project that runs, in its tree. No push changes that while this lives.
+pub(super) struct RunningVersion {
+    /// The flags of `up` that load it.
+    pub(super) flags: Parsed,
+    pub(super) tree: PathBuf,
+    _source: Source,
+}
+
+/// Returns the version of an application that runs, if that was pushed to this account.
+pub(super) async fn running_version(
+    session: &Session,
+    name: &str,
+    record: &Application,
+) -> Result<Option<RunningVersion>> {
+    let Some(source) = Source::open_existing(name)? else { return Ok(None) };
+    let Some(deployment) = source.running(record)? else { return Ok(None) };
+
+    source.check_out(&deployment.version)?;
+    let (flags, tree) = enter(session, &source, &deployment).await?;
+    Ok(Some(RunningVersion { flags, tree, _source: source }))
+}
+
+async fn release(session: &Rc<Session>, source: &Source, deployment: &Deployment) -> Result<i32> {
+    let (flags, tree) = enter(session, source, deployment).await?;
+    let flags = up::as_deployment(&flags)?;
+    let commit = deployment.commit.as_ref();
+    up::deploy(session.clone(), flags, up::Mode::Release, Some(&tree), commit).await
+}
+
+/// Changes to the tree and checks its project. Returns the flags of `up` that load it, and the tree.
+async fn enter(
+    session: &Session,
+    source: &Source,
+    deployment: &Deployment,
+) -> Result<(Parsed, PathBuf)> {
+    let tree = source.tree().canonicalize()?;
+    // `${PWD}` and relative paths must mean the same for a push, `up -` and `env set`.
+    std::env::set_current_dir(&tree).with_context(|| format!("enter {}", tree.display()))?;
+
+    let mut words = vec![format!("--project-name={}", source.name), "--remove-orphans".to_owned()];
+    for word in &deployment.words {
+        match word.strip_prefix("--file=") {
+            Some(path) => words.push(format!("--file={}", tree.join(path).display())),
+            None => words.push(word.clone()),
+        }
+    }
+    let mut flags = flags_for(&tree, &words)?;
+
+    // Without this check, the search for a compose file would go on above the tree.
+    let mut markers = FILE_NAMES.iter().chain(&["Dockerfile"]);
+    ensure!(
+        flags.given("file") || markers.any(|name| tree.join(name).is_file()),
+        "there is no compose file or Dockerfile at the top of the project"
+    );
+
+    if deployment.preview.is_some() || is_limited() {
+        // The preview's file quotes variables, so it is beside the tree, out of every build context.
+        let root = tree.parent().unwrap_or(&tree);
+        let load = async |flags: &Parsed| {
+            let lookup = lookup(flags, &flags.operands);
+            anyhow::Ok(find_project_on(&session.client, &lookup, Some(root)).await?.0.project)
+        };
+        let mut project = load(&flags).await?;
+        if let Some(branch) = &deployment.preview {
+            let files = preview::compose_files(&project, branch, root)?;
+            words.retain(|word| flag_of(word) != "--file");
+            words.extend(files.iter().map(|file| format!("--file={}", file.display())));
+            flags = flags_for(&tree, &words)?;
+            project = load(&flags).await?;
+        }
+
+        confinement::check_data(session, &project, &tree).await?;
+        if is_limited() {
+            confinement::check_privileges(&project, &tree)?;
+        }
+    }
+    Ok((flags, tree))
+}
+
+fn flags_for(tree: &std::path::Path, words: &[String]) -> Result<Parsed> {
+    let has_files = words.iter().any(|word| flag_of(word) == "--file");
+    let operands = Vec::from_iter((!has_files).then(|| tree.display().to_string()));
+    reparse(up::UP.flags, words, operands)
+}
+
+fn flag_of(word: &str) -> &str {
+    word.split('=').next().unwrap_or_default()
+}
+
+/// Returns the `name` of a version's compose file.
+fn name_in(version: &Version) -> Result<String> {
+    let directory = version.directory();
+    let has_file = FILE_NAMES.iter().any(|name| directory.join(name).is_file());
+    let operands = vec![directory.display().to_string()];
+    let lookup = ProjectLookup { operands, no_interpolate: true, ..ProjectLookup::default() };
+
+    let name = has_file.then(|| find_project(&lookup)).transpose()?.map(|found| found.project.name);
+    name.filter(|name| !directory.ends_with(name)).context("name the project with -p")
+}
+
+/// Fails unless a name can be an application's. Those of previews are reserved.
+fn check_name(name: &str) -> Result<()> {
+    ensure!(
+        !name.is_empty() && normalize_name(name) == name && !name.contains(PREVIEW_INFIX),
+        "invalid name {name:?}: expected lowercase letters, digits, single hyphens and underscores"
+    );
+    Ok(())
+}

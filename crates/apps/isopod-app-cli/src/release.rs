@@ -1,0 +1,146 @@
+//! Hands `up` to the engine: sends what the server lacks, and follows its release transaction.
+
+use anyhow::{Context, Result};
+use isopod_client::api::apps::{Commit, Operation, Options, Submission};
+use isopod_compose::{Kind, Project, Service, UpOptions};
+use isopod_compose_executor::{Executor, Model, Reporter, changed_volumes};
+use isopod_docker_cli::args::Parsed;
+use isopod_docker_cli::session::Session;
+
+use super::application;
+use super::build::Images;
+use super::console::Console;
+use super::project::Loaded;
+
+/// An `up` as the engine is to see it.
+pub(super) struct Draft<'a> {
+    session: &'a Session,
+    project: &'a Project,
+    loaded: &'a Loaded,
+    commit: Option<&'a Commit>,
+    model: Model,
+    options: Options,
+}
+
+impl<'a> Draft<'a> {
+    pub(super) fn new(
+        session: &'a Session,
+        loaded: &'a Loaded,
+        commit: Option<&'a Commit>,
+        executor: &Executor<'_>,
+        options: &UpOptions,
+        flags: &Parsed,
+    ) -> Self {
+        let project = &loaded.project;
+        let mut model = Model::of(project);
+        model.default_environment.clone_from(&executor.default_environment);
+
+        let UpOptions {
+            services,
+            scale,
+            force_recreate,
+            no_recreate,
+            remove_orphans,
+            no_deps,
+            wait,
+            // Such an `up` is not handed over.
+            no_start: _,
+            prepare: _,
+        } = options.clone();
+        let options = Options {
+            services,
+            scale,
+            force_recreate,
+            no_recreate,
+            remove_orphans,
+            no_deps,
+            wait,
+            recreate_dependencies: flags.on("always-recreate-deps"),
+            renew_volumes: executor.renew_volumes,
+            backup: flags.on("backup"),
+            ..waiting_options(flags)
+        };
+        Self { session, project, loaded, commit, model, options }
+    }
+
+    /// Lets the server look for conflicts, before anything is built.
+    pub(super) async fn check(&self, console: &Console) -> Result<()> {
+        let operation = Operation::Check(self.submission().await?);
+        application::operate(self.session, console, &self.project.name, "up", operation).await
+    }
+
+    /// Sends the files of `services`, whose images the engine has by now, and releases them.
+    pub(super) async fn release(
+        mut self,
+        executor: &mut Executor<'_>,
+        console: &Console,
+        images: &Images<'_>,
+        services: &[&Service],
+    ) -> Result<()> {
+        for service in services {
+            let built = images.built_id(&self.project.image_of(service));
+            executor.supervision.image_ids.extend(built.map(|id| (service.name.clone(), id)));
+            let id = executor.provide(service).await?;
+            self.model.services.entry(service.name.clone()).and_modify(|it| it.image_id = id);
+        }
+
+        let mut changed = changed_volumes(executor, services).await?;
+        changed.retain(|volume| console.confirm_volume_recreation(volume));
+        self.options.recreate_volumes.extend(changed);
+
+        let operation = Operation::Release(self.submission().await?);
+        application::operate(self.session, console, &self.project.name, "up", operation).await
+    }
+
+    /// Tells the engine of a project whose containers this client changes itself.
+    pub(super) async fn record(&self) -> Result<()> {
+        let operation = Operation::Record(Some(self.submission().await?));
+        application::record(self.session, &self.project.name, "compose up", operation).await;
+        Ok(())
+    }
+
+    async fn submission(&self) -> Result<Box<Submission>> {
+        let Self { session, loaded, commit, model, options, project: _ } = self;
+        application::submission(session, loaded, model, *commit, options.clone())
+            .await
+            .map(Box::new)
+    }
+}
+
+/// Reads `--wait`, `--wait-timeout` and `--timeout`.
+pub(super) fn waiting_options(flags: &Parsed) -> Options {
+    let seconds = flags.int("wait-timeout").filter(|seconds| *seconds > 0);
+    Options {
+        wait: flags.on("wait"),
+        wait_timeout_s: seconds.map(i64::unsigned_abs),
+        stop_timeout_s: flags.int("timeout"),
+        ..Options::default()
+    }
+}
+
+/// Replaces the paths of seccomp profiles by their content, for a server that lacks the files.
+pub(super) fn inline_seccomp_profiles(project: &mut Project) -> Result<()> {
+    for service in project.services.values_mut() {
+        let Kind::Map(fields) = &mut service.node.kind else { continue };
+        let Some((_, list)) = fields.iter_mut().find(|(name, _)| name == "security_opt") else {
+            continue;
+        };
+        let Kind::List(options) = &mut list.kind else { continue };
+
+        for option in options {
+            let Some(("seccomp", path)) = option.as_str().and_then(|it| it.split_once(['=', ':']))
+            else {
+                continue;
+            };
+            if matches!(path, "unconfined" | "builtin") || path.starts_with('{') {
+                continue;
+            }
+            let path = project.directory.join(path);
+            let profile = std::fs::read_to_string(&path).with_context(|| {
+                format!("{}: read the seccomp profile {}", option.place, path.display())
+            })?;
+            option.kind = Kind::Text(format!("seccomp={}", profile.trim_start()));
+        }
+    }
+    Ok(())
+}

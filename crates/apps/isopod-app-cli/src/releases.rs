@@ -1,0 +1,151 @@
+//! `releases`: the history of an application.
+
+use std::io::Write;
+use std::rc::Rc;
+
+use anyhow::{Context, Result, bail, ensure};
+use isopod_base::times::Timestamp;
+use isopod_client::api::apps::{Application, Lookup, Origin, Outcome, Release};
+use isopod_command::output::print_json;
+use isopod_docker_cli::args::{Flag, Parsed, text};
+use isopod_docker_cli::commands::{Command, Operands};
+use isopod_docker_cli::output::{ago, align, ellipsis, sanitize, stdout};
+use isopod_docker_cli::session::Session;
+
+use super::cluster::{self, CLUSTER_WITH_SHORT_FORMS, Location};
+use super::git::Checkout;
+use super::project::{PROJECT_WITH_SHORT_FORMS, named};
+
+const NOTE_WIDTH: usize = 100;
+
+static FLAGS: &[Flag] =
+    &[text("format", ' ', "Output format: table or json"), text("output", 'o', "Same as --format")];
+
+pub(super) static RELEASES: Command = Command {
+    names: &["compose releases", "releases"],
+    usage: "[OPTIONS] [DIR|GIT-URL]",
+    summary: "List the releases of a project",
+    details: "The newest comes first, and a star marks the one that runs. `rollback RELEASE` \
+              returns to one that is kept.",
+    examples: &[
+        ("releases", "List the releases of the project in the current directory"),
+        ("releases --host ssh://me@server -p shop -o json", "Print a server's history as JSON"),
+    ],
+    flags: &[FLAGS, PROJECT_WITH_SHORT_FORMS, CLUSTER_WITH_SHORT_FORMS],
+    operands: Operands::AtLeast(0),
+    run: |session, flags| Box::pin(run(session, flags)),
+    ..Command::DEFAULT
+};
+
+async fn run(session: Rc<Session>, flags: Parsed) -> Result<i32> {
+    let is_json = match flags.get("output").or(flags.get("format")) {
+        None | Some("table") => false,
+        Some("json") => true,
+        Some(other) => bail!("invalid format {other:?}: expected table or json"),
+    };
+    let flags = match Checkout::of(&session, &flags)? {
+        Some(checkout) => checkout.last_deployed(RELEASES.flags, &flags)?,
+        None => flags,
+    };
+
+    let unexpected = "`releases` lists a whole project, and takes no service";
+    let application = match cluster::locate(&session, &flags, &flags.operands).await? {
+        Location::Engine(project, services) => {
+            ensure!(services.is_empty(), unexpected);
+            engine_record(&session, &project.name).await?
+        }
+        Location::Cluster(found) => {
+            ensure!(found.services.is_empty(), unexpected);
+            found.record()?
+        }
+    };
+
+    if is_json {
+        let entries = application.releases.iter().rev().map(|release| Entry {
+            is_current: application.current == Some(release.number),
+            release,
+        });
+        print_json(&Vec::from_iter(entries))?;
+    } else {
+        write!(stdout(), "{}", table(&application)).context("write to standard output")?;
+    }
+    Ok(0)
+}
+
+/// Returns a project's record on the engine or the cluster, if it has one.
+pub(super) async fn find_record(session: &Session, name: &str) -> Result<Option<Application>> {
+    let project = named(name.to_owned());
+    if let Some(found) = cluster::find_loaded(session, &Parsed::default(), &project).await? {
+        return found.record().map(Some);
+    }
+    Ok(match session.client.apps().find(name).await? {
+        Lookup::Known(application) => Some(*application),
+        Lookup::Unknown | Lookup::Unsupported => None,
+    })
+}
+
+async fn engine_record(session: &Session, name: &str) -> Result<Application> {
+    match session.client.apps().find(name).await? {
+        Lookup::Known(application) => Ok(*application),
+        Lookup::Unknown => bail!("the engine has no release of {name:?}: `up` makes one"),
+        Lookup::Unsupported => {
+            bail!("this engine or socket keeps no history; `rollback` undoes its last `up`")
+        }
+    }
+}
+
+#[derive(serde::Serialize)]
+struct Entry<'a> {
+    is_current: bool,
+    #[serde(flatten)]
+    release: &'a Release,
+}
+
+fn table(application: &Application) -> String {
+    let mut text = "RELEASE\tOUTCOME\tKEPT\tCREATED\tBY\tNOTE\n".to_owned();
+    for (index, release) in application.releases.iter().enumerate().rev() {
+        let star = if application.current == Some(release.number) { " *" } else { "" };
+        let kept = if release.is_kept { "yes" } else { "no" };
+        let created = Timestamp::parse(&release.author.time).map(ago).unwrap_or_default();
+        let mut earlier = application.releases[..index].iter();
+        let mut note = note(release, earlier.rfind(|it| it.outcome != Outcome::Failed));
+        if let Some(commit) = release.commit.as_ref().filter(|_| release.outcome != Outcome::Failed)
+        {
+            note += &format!(" ({:.7} {})", commit.id, commit.subject);
+        }
+
+        let cell = |text: &str| sanitize(&text.replace(['\t', '\n'], " "));
+        let author = cell(&release.author.name);
+        let note = ellipsis(&cell(&note), NOTE_WIDTH);
+        text += &format!(
+            "{}{star}\t{}\t{kept}\t{created}\t{author}\t{note}\n",
+            release.number, release.outcome
+        );
+    }
+    align(&text)
+}
+
+/// Says why a release failed, or else what it changed.
+fn note(release: &Release, previous: Option<&Release>) -> String {
+    match (release.origin, previous) {
+        _ if release.outcome == Outcome::Failed => release.cause.clone(),
+        (Origin::Rollback(to), _) => format!("rollback to {to}"),
+        (_, None) => "first release".to_owned(),
+        (_, Some(previous)) => {
+            let identity = |release: &Release, name: &String| {
+                release.services.get(name).map(|it| (it.config_hash.clone(), it.image_id.clone()))
+            };
+            let mut names = Vec::from_iter(release.services.keys().chain(previous.services.keys()));
+            names.sort();
+            names.dedup();
+            names.retain(|name| identity(release, name) != identity(previous, name));
+
+            let names = Vec::from_iter(names.into_iter().map(String::as_str));
+            if names.is_empty() {
+                "no change".to_owned()
+            } else {
+                format!("changed {}", names.join(", "))
+            }
+        }
+    }
+}

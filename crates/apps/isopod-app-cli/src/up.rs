@@ -1,0 +1,485 @@
+//! `up` and `compose create`.
+
+use std::collections::BTreeMap;
+use std::io::Write;
+use std::path::Path;
+use std::rc::Rc;
+
+use anyhow::{Context, Result, anyhow, bail};
+use isopod_client::api::apps::{Commit, Operation, Options, Origin};
+use isopod_compose::{MAX_SCALE, Plan, Project, Service, UpOptions, ordered};
+use isopod_compose_executor::{
+    Executor, ImageAction, ProjectFiles, Watcher, create_early, ensure_images, plan_images,
+    plan_up, routes, stop_dependents_first,
+};
+use isopod_docker_cli::args::{Flag, Parsed, boolean, list, reparse, spell, text};
+use isopod_docker_cli::commands::{Command, Operands};
+use isopod_docker_cli::output::stdout;
+use isopod_docker_cli::session::Session;
+
+use super::build::{IMAGE_FLAGS, Images, image_options};
+use super::cluster::{self, CLUSTER, CLUSTER_UP, CLUSTER_WITH_SHORT_FORMS};
+use super::console::{Console, warn};
+use super::foreground::Foreground;
+use super::git::{self, Checkout};
+use super::lifecycle::{ORPHANS, TIMEOUT, WAITING};
+use super::project::{
+    DRY_RUN, DataRule, PROJECT, PROJECT_WITH_SHORT_FORMS, load, lookup, named, prepare,
+    removes_orphans,
+};
+use super::release::Draft;
+use super::{application, data, https, install, ps, pushed};
+
+static CREATE_FLAGS: &[Flag] = &[
+    boolean("no-build", ' ', "Do not build images, even missing ones"),
+    boolean("force-recreate", ' ', "Recreate containers even if nothing has changed"),
+    boolean("always-recreate-deps", ' ', "Recreate the containers of dependencies"),
+    boolean("no-recreate", ' ', "Do not recreate existing containers"),
+    list("scale", ' ', "Number of containers: SERVICE=COUNT (repeatable)"),
+    boolean("renew-anon-volumes", 'V', "Recreate containers with new anonymous volumes"),
+    boolean("yes", 'y', "Recreate changed volumes without asking, which deletes their data"),
+];
+
+pub(super) static NO_DEPS: &[Flag] = &[boolean("no-deps", ' ', "Do not start dependencies")];
+
+static UP_FLAGS: &[Flag] = &[
+    boolean("detach", 'd', "Run containers in the background"),
+    boolean("no-start", ' ', "Create containers without starting them"),
+    boolean("watch", 'w', "Update services when their source files change"),
+    boolean("abort-on-container-exit", ' ', "Stop all containers when one exits"),
+    boolean("abort-on-container-failure", ' ', "Stop all containers when one fails"),
+    list("attach", ' ', "Show the logs of this service only (repeatable)"),
+    boolean("attach-dependencies", ' ', "Show the logs of dependencies too"),
+    list("no-attach", ' ', "Hide the logs of this service (repeatable)"),
+    boolean("timestamps", ' ', "Show timestamps"),
+    boolean("no-color", ' ', "Ignored: the output has no color"),
+    boolean("menu", ' ', "Ignored: there is no interactive menu"),
+    text(
+        "exit-code-from",
+        ' ',
+        "Return this service's exit code; implies --abort-on-container-exit",
+    ),
+    boolean("no-log-prefix", ' ', "Do not prefix log lines with the container's name"),
+];
+
+/// Pairs of flags that contradict each other.
+const CONFLICTS: [(&str, &[&str]); 5] = [
+    ("no-recreate", &["force-recreate", "always-recreate-deps", "renew-anon-volumes"]),
+    ("no-build", &["build", "watch"]),
+    (
+        "detach",
+        &["abort-on-container-exit", "abort-on-container-failure", "exit-code-from", "watch"],
+    ),
+    ("wait", &["abort-on-container-exit", "abort-on-container-failure", "exit-code-from", "watch"]),
+    ("no-start", &["watch"]),
+];
+
+static UP_TABLES: &[&[Flag]] = &[
+    UP_FLAGS,
+    isopod_docker_cli::proxy::ACME_FLAGS,
+    NO_DEPS,
+    WAITING,
+    CREATE_FLAGS,
+    IMAGE_FLAGS,
+    ORPHANS,
+    TIMEOUT,
+    PROJECT_WITH_SHORT_FORMS,
+    DRY_RUN,
+    git::FLAGS,
+    install::FLAGS,
+    data::UP_FLAGS,
+    CLUSTER_WITH_SHORT_FORMS,
+    CLUSTER_UP,
+];
+
+pub(super) static UP: Command = Command {
+    names: &["up"],
+    usage: "[OPTIONS] [DIR|GIT-URL|-] [SERVICE...]",
+    summary: "Create and start the services of a compose file",
+    details: "Reads compose.yaml (or docker-compose.yml, or a lone Dockerfile) in DIR or here, builds \
+              and pulls what is missing, and starts services in the order of their dependencies. \
+              Unchanged containers are left alone. With -d or --wait, the engine runs the release: \
+              it goes on if this command is interrupted, and returns to the last good release if \
+              it fails. With --cluster, the project runs on the cluster instead: see \
+              `up --cluster --help`. With --host ssh://USER@HOST or a Git URL, --build and --wait \
+              are implied.",
+    examples: &[
+        ("up -d", "Start the project in the current directory in the background"),
+        ("up -d --wait shop", "Start the project in shop/ and wait until it is healthy"),
+        ("up --host ssh://me@server", "Build here, and deploy to a server"),
+        ("up --watch-git https://example.com/shop.git#main", "Deploy each commit of a branch"),
+        ("up -p shop - <shop.tar", "Deploy a project from a tar archive, as over ssh"),
+        ("up --wait --backup", "Save the data first, for `rollback --data`"),
+        ("up --dry-run", "Print the plan"),
+        ("up -d --scale web=3", "Run three replicas of a service"),
+    ],
+    flags: UP_TABLES,
+    operands: Operands::AtLeast(0),
+    run: |session, flags| Box::pin(up(session, flags, Mode::Release)),
+    ..Command::DEFAULT
+};
+
+pub(super) static COMPOSE_UP: Command = Command {
+    names: &["compose up"],
+    usage: "[OPTIONS] [DIR|GIT-URL] [SERVICE...]",
+    summary: "Create and start the services of a compose file, as docker compose does",
+    details: "Takes the flags of `up`, but changes the containers from here, and leaves them as \
+              they are after a failure. With --host ssh://USER@HOST or a Git URL, it is `up`.",
+    examples: &[("compose up -d", "Start the project in the current directory in the background")],
+    flags: UP_TABLES,
+    operands: Operands::AtLeast(0),
+    run: |session, flags| Box::pin(up(session, flags, Mode::Compose)),
+    ..Command::DEFAULT
+};
+
+/// The command, which decides who changes the containers.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Mode {
+    /// `compose create`
+    Create,
+    /// `compose up`: this client.
+    Compose,
+    /// `up`: the engine, if it can and the command does not stay attached.
+    Release,
+}
+
+pub(super) static CREATE: Command = Command {
+    names: &["compose create"],
+    usage: "[OPTIONS] [SERVICE...]",
+    summary: "Create the containers of services without starting them",
+    examples: &[("compose create", "Create all containers of a project")],
+    flags: &[CREATE_FLAGS, IMAGE_FLAGS, ORPHANS, TIMEOUT, PROJECT, DRY_RUN, CLUSTER],
+    operands: Operands::AtLeast(0),
+    run: |session, flags| Box::pin(run(session, flags, Mode::Create, None, None)),
+    ..Command::DEFAULT
+};
+
+pub(super) static SCALE: Command = Command {
+    names: &["compose scale"],
+    usage: "[OPTIONS] SERVICE=COUNT...",
+    summary: "Set the number of replicas of services",
+    examples: &[("compose scale web=3", "Run three replicas of a service")],
+    flags: &[NO_DEPS, PROJECT, CLUSTER],
+    operands: Operands::AtLeast(1),
+    run: |session, flags| Box::pin(rescale(session, flags)),
+    ..Command::DEFAULT
+};
+
+async fn rescale(session: Rc<Session>, flags: Parsed) -> Result<i32> {
+    let names: Vec<String> =
+        flags.operands.iter().filter_map(|text| Some(text.split_once('=')?.0.to_owned())).collect();
+    let (project, services) = match load(&session, &flags, &names).await {
+        Ok(loaded) => loaded,
+        Err(error) => {
+            let found = cluster::find_without_file(&session, &flags, error).await?;
+            return found.run(&session, "scale", Vec::new(), &flags.operands);
+        }
+    };
+    if let Some(code) = cluster::follow_scale(&session, &flags, &project).await? {
+        return Ok(code);
+    }
+    let options = UpOptions {
+        services,
+        scale: scale(&project, &flags.operands)?,
+        no_recreate: true,
+        no_deps: flags.on("no-deps"),
+        ..UpOptions::default()
+    };
+    let console = Console::new(&flags);
+
+    // The files and the images' names may be those of a release that was given up. What only
+    // `compose up` has made keeps Compose's behaviour.
+    let record = application::current_record(&session, &project.name).await?.unwrap_or_default();
+    let is_scaled_by_server = record.current_release().is_some_and(|release| {
+        (release.origin != Origin::Adopted || application::has_returned(&record))
+            && options.scale.keys().all(|name| release.services.contains_key(name))
+    });
+    if is_scaled_by_server {
+        let UpOptions { services, scale, no_deps, .. } = options;
+        let operation =
+            Operation::Scale(Options { services, scale, no_deps, ..Options::default() });
+        application::operate(&session, &console, &project.name, "compose scale", operation).await?;
+        return Ok(0);
+    }
+
+    let executor = console.executor(&session, &project, &flags)?;
+    let images = Images::new(&session, &project, &flags);
+    ensure_images(&executor, &to_run(&project, &options), &image_options(&flags)?, &images).await?;
+
+    let _lock = application::lock(&session, &project.name, "compose scale").await?;
+    executor.execute(&plan_up(&executor, &options, false).await?).await?;
+    Ok(0)
+}
+
+async fn up(session: Rc<Session>, flags: Parsed, mode: Mode) -> Result<i32> {
+    let checkout = Checkout::of(&session, &flags)?;
+    install::ensure_engine(&session, &flags).await?;
+    let mut words = spell(&flags, UP.flags);
+    words.retain(|word| word.split('=').next() != Some("--install"));
+    let flags = reparse(UP.flags, &words, flags.operands.clone())?;
+
+    if let Some(checkout) = checkout {
+        return checkout.up(&session, &flags).await;
+    }
+    if let Some(code) = pushed::up(&session, &flags).await? {
+        return Ok(code);
+    }
+    // Docker has no --host after the command, so no script expects that form to stay attached.
+    if flags.given("host") && session.client.endpoint.is_ssh() {
+        return deploy(session, as_deployment(&flags)?, Mode::Release, None, None).await;
+    }
+    deploy(session, flags, mode, None, None).await
+}
+
+/// Brings a project up on the engine or the cluster. `checkout` is the top of its Git repository.
+pub(super) async fn deploy(
+    session: Rc<Session>,
+    flags: Parsed,
+    mode: Mode,
+    checkout: Option<&Path>,
+    commit: Option<&Commit>,
+) -> Result<i32> {
+    if cluster::is_requested(&flags)? {
+        cluster::refuse(&flags, &["backup"])?;
+        let command = cluster::forward(&session, "up", UP.flags, &flags)?;
+        return match checkout {
+            // The checkout stays locked, and may have to be restored.
+            Some(_) => cluster::wait_for(command).await,
+            None => cluster::exec(command),
+        };
+    }
+    run(session, flags, mode, checkout, commit).await
+}
+
+/// Adds `--build` and `--wait` to the flags of `up`, unless others contradict them.
+pub(super) fn as_deployment(flags: &Parsed) -> Result<Parsed> {
+    let mut words = spell(flags, UP.flags);
+    if !flags.given("build") && !flags.on("no-build") {
+        words.push("--build".to_owned());
+    }
+    if !flags.given("wait") && !flags.on("detach") && !is_attached(flags) {
+        words.push("--wait".to_owned());
+    }
+    reparse(UP.flags, &words, flags.operands.clone())
+}
+
+/// Reports whether a flag asks `up` to stay in the foreground.
+pub(super) fn is_attached(flags: &Parsed) -> bool {
+    const ATTACHING: [&str; 7] = [
+        "abort-on-container-exit",
+        "abort-on-container-failure",
+        "attach",
+        "attach-dependencies",
+        "exit-code-from",
+        "no-attach",
+        "watch",
+    ];
+    ATTACHING.iter().any(|flag| flags.given(flag) && !flags.off(flag))
+        || (flags.off("detach") || flags.off("wait")) && !flags.on("detach") && !flags.on("wait")
+}
+
+async fn run(
+    session: Rc<Session>,
+    flags: Parsed,
+    mode: Mode,
+    checkout: Option<&Path>,
+    commit: Option<&Commit>,
+) -> Result<i32> {
+    let files = ProjectFiles::read(&lookup(&flags, &flags.operands), None);
+    let name = files.name().map(str::to_owned);
+    let read = files.load_on(&session.client).await;
+    if let Ok(read) = &read {
+        check_flags(&read.found.project, &flags)?;
+    }
+
+    // On a cluster the project may need variables that this engine lacks, so its name decides.
+    let no_start = mode == Mode::Create;
+    if let Some(name) = name.filter(|_| read.is_ok() || !flags.off("cluster")) {
+        let followed = cluster::follow_up(&session, &flags, &named(name), no_start, checkout).await;
+        match followed {
+            Ok(Some(code)) => return Ok(code),
+            // A fault of the files is the better message.
+            Err(error) if read.is_ok() => return Err(error),
+            Ok(None) | Err(_) => {}
+        }
+    }
+
+    let rule = if mode == Mode::Release { DataRule::Application } else { DataRule::Checkout };
+    let loaded = prepare(&session, &flags, read?, checkout, rule).await?;
+    let project = &loaded.project;
+    let options = UpOptions {
+        services: loaded.services.clone(),
+        scale: scale(project, flags.list("scale"))?,
+        force_recreate: flags.on("force-recreate") || flags.on("renew-anon-volumes"),
+        no_recreate: flags.on("no-recreate"),
+        remove_orphans: removes_orphans(project, &flags),
+        no_deps: flags.on("no-deps"),
+        no_start: no_start || flags.on("no-start"),
+        wait: flags.on("wait") && !flags.on("no-start"),
+        prepare: false,
+    };
+    let (sender, started) = tokio::sync::mpsc::unbounded_channel();
+    let console = Console { started: Some(sender), ..Console::new(&flags) };
+    let mut executor = console.executor(&session, project, &flags)?;
+    let is_attached = !options.no_start && !flags.on("detach") && !options.wait;
+    let place = application::place(&session, &project.name).await?;
+    let is_owned = place.is_some();
+    let draft =
+        is_owned.then(|| Draft::new(&session, &loaded, commit, &executor, &options, &flags));
+    let is_release = mode == Mode::Release && !options.no_start;
+
+    // Everything that can be checked is, before the first build.
+    data::check_up(&flags, is_owned, is_release && !is_attached)?;
+    routes::check(project)?;
+    match draft.as_ref().filter(|_| is_release) {
+        Some(draft) => draft.check(&console).await?,
+        None => routes::check_domains(&session.client, project).await?,
+    }
+    if flags.on("dry-run") {
+        return dry_run(&executor, project, &options, &flags, mode).await;
+    }
+    if let Some(checkout) = checkout {
+        git::check_no_data_is_left_behind(&session, project, checkout).await?;
+    }
+    let watcher =
+        flags.on("watch").then(|| Watcher::new(project, &options.services)).transpose()?;
+
+    let mut services = to_run(project, &options);
+    if !no_start {
+        https::prepare_project(&session, project, &services, &flags).await?;
+    }
+    let images = Images::new(&session, project, &flags);
+    ensure_images(&executor, &services, &image_options(&flags)?, &images).await?;
+    application::check_not_moved(&session, &project.name, &place).await?;
+
+    let make_plan =
+        async |executor: &Executor<'_>| plan(executor, project, &options, &flags, mode).await;
+    match draft {
+        // This one may run for days, so it cannot hold the lock. It only waits its turn.
+        draft if is_attached => {
+            if let Some(draft) = &draft {
+                draft.record().await?;
+            }
+            let plan = make_plan(&executor).await?;
+            let foreground = Foreground::new(&session, project, &options.services, &flags);
+            let watcher = watcher.map(|watcher| (watcher, &images));
+            return foreground.run(&executor, &plan, started, watcher).await;
+        }
+        Some(draft) if is_release => {
+            if flags.on("all-resources") {
+                warn("--all-resources has no effect on a release: use `compose up`");
+            }
+            services.retain(|it| it.scale() > 0 || options.scale.contains_key(&it.name));
+            draft.release(&mut executor, &console, &images, &services).await?;
+        }
+        Some(draft) => {
+            let lock = application::lock(&session, &project.name, "compose up").await?;
+            application::check_not_moved(&session, &project.name, &place).await?;
+            let plan = make_plan(&executor).await?;
+            let executed = executor.execute(&plan).await;
+            drop(lock);
+            draft.record().await?;
+            executed?;
+        }
+        None => executor.execute(&make_plan(&executor).await?).await?,
+    }
+
+    if !options.no_start && !console.quiet {
+        let table = ps::table(&session, &project.name, &options.services).await?;
+        stdout().write_all(table.as_bytes()).context("write to standard output")?;
+    }
+    if !options.no_start {
+        https::report(&session, project, console.quiet).await?;
+    }
+    Ok(0)
+}
+
+/// Plans the changes that this client makes.
+async fn plan(
+    executor: &Executor<'_>,
+    project: &Project,
+    options: &UpOptions,
+    flags: &Parsed,
+    mode: Mode,
+) -> Result<Plan> {
+    let mut plan = plan_up(executor, options, flags.on("always-recreate-deps")).await?;
+    if mode == Mode::Compose {
+        create_early(project, &mut plan);
+        stop_dependents_first(project, &mut plan);
+    }
+    Ok(plan)
+}
+
+fn check_flags(project: &Project, flags: &Parsed) -> Result<()> {
+    let is_set = |flag: &str| flags.given(flag) && !flags.off(flag);
+    for (flag, others) in CONFLICTS {
+        if let Some(other) = others.iter().find(|other| is_set(flag) && is_set(other)) {
+            bail!("--{flag} and --{other} are incompatible");
+        }
+    }
+    let mut named =
+        flags.list("attach").iter().map(String::as_str).chain(flags.get("exit-code-from"));
+    match named.find(|name| !project.services.contains_key(*name)) {
+        Some(name) => bail!("no such service: {name}"),
+        None => Ok(()),
+    }
+}
+
+/// Returns the selected services, except those that `--scale` sets to zero.
+fn to_run<'a>(project: &'a Project, options: &UpOptions) -> Vec<&'a Service> {
+    let mut services = ordered(project, &options.services, options.no_deps);
+    services.retain(|service| options.scale.get(&service.name) != Some(&0));
+    services
+}
+
+async fn dry_run<'a>(
+    executor: &Executor<'a>,
+    project: &'a Project,
+    options: &UpOptions,
+    flags: &Parsed,
+    mode: Mode,
+) -> Result<i32> {
+    let mut text = String::new();
+    for action in plan_images(executor, &to_run(project, options), &image_options(flags)?).await? {
+        text += &match action {
+            ImageAction::Pull(_, image) => format!("  -  pull image {image}\n"),
+            ImageAction::PullOrBuild(service) => {
+                format!("  -  pull or build image {}\n", project.image_of(service))
+            }
+            ImageAction::Build(service) => {
+                format!("  -  build image {}\n", project.image_of(service))
+            }
+        };
+    }
+    if flags.on("backup") {
+        text += "  -  back up the application\n";
+    }
+    let plan = plan(executor, project, options, flags, mode).await?;
+    text += &plan.to_string();
+    if plan.is_empty() {
+        text += "nothing to change\n";
+    }
+    stdout().write_all(text.as_bytes()).context("write to standard output")?;
+    Ok(0)
+}
+
+fn scale(project: &Project, given: &[String]) -> Result<BTreeMap<String, u32>> {
+    let mut scale = BTreeMap::new();
+    for text in given {
+        let (name, count) = text
+            .split_once('=')
+            .and_then(|(name, count)| Some((name, count.parse::<u32>().ok()?)))
+            .filter(|(_, count)| *count <= MAX_SCALE)
+            .ok_or_else(|| {
+                anyhow!("invalid --scale {text:?}: expected SERVICE=COUNT, at most {MAX_SCALE}")
+            })?;
+        let Some(service) = project.services.get(name) else {
+            bail!("--scale {text}: no such service: {name}");
+        };
+        if count > 1 && service.at("container_name").is_some() {
+            bail!("--scale {text}: the service has a container_name, which must be unique");
+        }
+        scale.insert(name.to_owned(), count);
+    }
+    Ok(scale)
+}

@@ -1,0 +1,256 @@
+//! `isopod up` and `isopod down` on a cluster: a folder of manifests, or a compose project.
+
+use std::ffi::OsString;
+use std::io::Write;
+use std::path::Path;
+use std::time::Duration;
+
+use anyhow::{Context, Result, bail};
+use isopod_command::output::stdout;
+use isopod_command::{Dialect, Flag, Operands, Parsed, Syntax, boolean, text, typed};
+use isopod_compose_executor::git::GitSource;
+use isopod_kube_client::{Client, Discovery, Object, Query, Resource};
+use serde_json::{Value, json};
+
+use crate::engine::Engine;
+use crate::manifests::{self, Folder, Manifest};
+use crate::server::{self, Connection, Policy};
+use crate::{Action, MANAGER, block_on, causes, compose, images, readiness, wait_timeout};
+
+/// How often, 100 ms apart, discovery is asked for a kind whose CRD was just applied.
+const DISCOVERY_TRIES: u32 = 30;
+
+pub(crate) const FLAGS: &[Flag] = &[
+    boolean("cluster", ' ', "Use the cluster even for a compose file or a Dockerfile"),
+    text("context", ' ', "Context of the kubeconfig to use"),
+    text("host", 'H', "Use the cluster of ssh://USER@HOST; --kubeconfig is then a path there"),
+    text("kubeconfig", ' ', "Path of the kubeconfig (default: $KUBECONFIG, or the local server's)"),
+    text(
+        "namespace",
+        'n',
+        "Namespace of objects that name none (default for compose: the project's name)",
+    ),
+];
+const UP_FLAGS: &[Flag] = &[
+    boolean("detach", 'd', "Ignored: pods always run in the background"),
+    boolean(
+        "dry-run",
+        ' ',
+        "Print what would be built and applied, or a compose project's manifests",
+    ),
+    boolean("no-build", ' ', "Do not build images"),
+    boolean("wait", ' ', "Ignored: the command always waits"),
+    typed("wait-timeout", ' ', "uint16", "Seconds to wait for the workloads").default("300"),
+];
+const DOWN_FLAGS: &[Flag] = &[
+    boolean("dry-run", ' ', "Print what would be deleted"),
+    boolean("volumes", 'v', "Also delete persistent volumes, with their data"),
+];
+
+/// `isopod up`, for manifests or with `--cluster`.
+pub static UP: Action = Action {
+    names: &["up"],
+    usage: "[OPTIONS] [DIR]\n--cluster [OPTIONS] [DIR] [SERVICE...]",
+    summary: "Run a folder of Kubernetes manifests, or a compose project, on a cluster",
+    details: "For manifests, an image is built if a folder with its name holds a Dockerfile. Each \
+        field of a compose file that does not carry over gets a warning. The local cluster is \
+        started if needed.",
+    examples: &[
+        ("up shop", "Run the manifests in shop/"),
+        ("up --cluster", "Run the compose project in the current directory"),
+        ("up --cluster --host ssh://me@server", "Build it here, and run it on a server's cluster"),
+        ("up --cluster --dry-run", "Print its manifests"),
+    ],
+    flags: &[FLAGS, UP_FLAGS, compose::PROJECT_FLAGS, compose::UP_FLAGS],
+    operands: Operands::AtLeast(0),
+    run: |(), flags| block_on(up(&flags)),
+    ..Action::DEFAULT
+};
+
+/// `isopod down`, for manifests or with `--cluster`.
+pub static DOWN: Action = Action {
+    names: &["down"],
+    usage: "[OPTIONS] [DIR]\n--cluster [OPTIONS] [DIR] [SERVICE...]",
+    summary: "Delete a folder of Kubernetes manifests, or a compose project, from a cluster",
+    details: "Persistent volumes, their claims and the namespaces that hold claims stay.",
+    examples: &[("down --volumes shop", "Delete the application in shop/ and its data")],
+    flags: &[FLAGS, DOWN_FLAGS, compose::PROJECT_FLAGS],
+    operands: Operands::AtLeast(0),
+    run: |(), flags| block_on(down(&flags)),
+    ..Action::DEFAULT
+};
+
+/// Returns whether the words after `up` or `down` mean the cluster, not the engine.
+///
+/// The engine's command line checks out a Git URL or unpacks standard input, and comes back with its directory.
+pub fn names_manifests(words: &[OsString]) -> bool {
+    let words: Vec<String> = words.iter().map(|word| word.to_string_lossy().into()).collect();
+    let parse = |tables: &[&'static [Flag]]| {
+        isopod_command::parse(Syntax::new(Dialect::Pflag), tables, &words, true)
+    };
+
+    let all = parse(&[FLAGS, UP_FLAGS, DOWN_FLAGS, compose::PROJECT_FLAGS, compose::UP_FLAGS]);
+    let is_git = |operand: &String| operand == "-" || GitSource::parse(operand).is_some();
+    if all.is_ok_and(|flags| flags.operands.first().is_some_and(is_git))
+        || words.iter().any(|word| word.starts_with("--watch-git"))
+    {
+        return false;
+    }
+
+    words.iter().any(|word| word == "--cluster")
+        || parse(&[FLAGS, UP_FLAGS, DOWN_FLAGS]).is_ok_and(|flags| {
+            flags.operands.len() < 2 && manifests::is_only_manifests(flags.operands.first())
+        })
+}
+
+/// Returns the namespace of the manifests that name none.
+fn default_namespace<'a>(flags: &'a Parsed, connection: &'a Connection) -> &'a str {
+    flags.get("namespace").unwrap_or(&connection.config.namespace)
+}
+
+fn folder(flags: &Parsed) -> Result<Folder> {
+    if let Some(flag) =
+        compose::UP_FLAGS.iter().find(|it| it.long != "build" && flags.given(it.long))
+    {
+        bail!("--{} applies only to a compose project", flag.long);
+    }
+    Folder::read(Path::new(flags.operands.first().map_or(".", String::as_str)))
+}
+
+async fn up(flags: &Parsed) -> Result<()> {
+    if compose::is_meant(flags) {
+        return compose::up(flags).await;
+    }
+    let mut folder = folder(flags)?;
+    let builds = if flags.on("no-build") { Vec::new() } else { images::plan(&folder) };
+    if flags.on("dry-run") {
+        for build in &builds {
+            writeln!(stdout(), "build {} from {}", build.image, build.context.display())?;
+        }
+        return folder
+            .manifests
+            .iter()
+            .try_for_each(|manifest| Ok(writeln!(stdout(), "apply {}", manifest.label())?));
+    }
+    let connection = server::connect(flags, Policy::Start).await?;
+    let client = connection.client.clone();
+    let namespace = default_namespace(flags, &connection);
+    let engine = Engine::from_flags(flags)?;
+    for build in &builds {
+        let id = build.run(&engine)?;
+        folder
+            .manifests
+            .iter_mut()
+            .for_each(|manifest| images::pin(&mut manifest.object, &build.image, &id));
+    }
+    let (mut discovery, mut applied) = (Discovery::fetch(&client).await?, Vec::new());
+    for mut manifest in folder.manifests {
+        let context = format!("{}: cannot apply {}", manifest.place, manifest.label());
+        let resource = await_resource(&client, &mut discovery, &manifest.object)
+            .await
+            .context(context.clone())?;
+        manifest.place_in(&resource, namespace);
+        let path = format!(
+            "{}?fieldManager={MANAGER}&force=true&fieldValidation=Strict",
+            resource.path(&manifest.object.key())
+        );
+        let object = client
+            .patch(&path, isopod_kube_client::Patch::Apply, &manifest.object)
+            .await
+            .context(context)?;
+        writeln!(stdout(), "{} applied", manifest.label())?;
+        applied.push((resource, object));
+    }
+    let kubectl = causes::Kubectl::from_flags(flags);
+    readiness::wait(&client, &mut applied, wait_timeout(flags), kubectl).await?;
+    readiness::print_urls(&client, &connection.address(), &applied).await
+}
+
+async fn await_resource(
+    client: &Client,
+    discovery: &mut Discovery,
+    object: &Value,
+) -> Result<Resource> {
+    let (version, kind) = (object["apiVersion"].text(), object["kind"].text());
+    for _ in 0..DISCOVERY_TRIES {
+        if let Some(found) = discovery.of_kind(version, kind) {
+            return Ok(found.resource.clone());
+        }
+        tokio::time::sleep(Duration::from_millis(100)).await;
+        *discovery = Discovery::fetch(client).await?;
+    }
+    bail!(
+        "the server has no kind {kind:?} in version {version:?}; check the spelling, or install its CRD"
+    )
+}
+
+async fn down(flags: &Parsed) -> Result<()> {
+    if compose::is_meant(flags) {
+        return compose::down(flags).await;
+    }
+    let folder = folder(flags)?;
+    let connection = server::connect(flags, Policy::Running).await?;
+    let client = connection.client.clone();
+    let namespace = default_namespace(flags, &connection);
+    let discovery = Discovery::fetch(&client).await?;
+    for mut manifest in folder.manifests.into_iter().rev() {
+        let object = &manifest.object;
+        let Some(found) = discovery.of_kind(object["apiVersion"].text(), object["kind"].text())
+        else {
+            continue;
+        };
+        manifest.place_in(&found.resource, namespace);
+        if !flags.on("volumes") && holds_data(&client, &manifest.object).await? {
+            writeln!(stdout(), "{} kept; --volumes deletes it", manifest.label())?;
+            continue;
+        }
+        if flags.on("dry-run") {
+            writeln!(stdout(), "delete {}", manifest.label())?;
+            continue;
+        }
+        delete(&client, &found.resource, &manifest.object).await?;
+        if flags.on("volumes") && found.resource == Resource::STATEFUL_SETS {
+            delete_claims(&client, &manifest).await?;
+        }
+    }
+    Ok(())
+}
+
+async fn holds_data(client: &Client, object: &Value) -> Result<bool> {
+    Ok(match object["kind"].text() {
+        "Namespace" => !client
+            .list(&Resource::PERSISTENT_VOLUME_CLAIMS, &Query::in_namespace(object.name()))
+            .await?
+            .is_empty(),
+        kind => kind.starts_with("PersistentVolume"),
+    })
+}
+
+/// Deletes the claims that a StatefulSet created, which are named `TEMPLATE-SET-ORDINAL`.
+async fn delete_claims(client: &Client, Manifest { object: set, .. }: &Manifest) -> Result<()> {
+    for claim in client
+        .list(&Resource::PERSISTENT_VOLUME_CLAIMS, &Query::in_namespace(set.namespace()))
+        .await?
+    {
+        let is_source = |template: &Value| {
+            let ordinal =
+                claim.name().strip_prefix(&format!("{}-{}-", template.name(), set.name()));
+            ordinal.is_some_and(|ordinal| ordinal.parse::<u32>().is_ok())
+        };
+        if set["spec"]["volumeClaimTemplates"].items().iter().any(is_source) {
+            delete(client, &Resource::PERSISTENT_VOLUME_CLAIMS, &claim).await?;
+        }
+    }
+    Ok(())
+}
+
+pub(crate) async fn delete(client: &Client, resource: &Resource, object: &Value) -> Result<()> {
+    match client.delete(resource, &object.key(), &json!({"propagationPolicy": "Background"})).await
+    {
+        Ok(_) => Ok(writeln!(stdout(), "{} deleted", manifests::label(object))?),
+        Err(error) if error.is_not_found() => Ok(()),
+        Err(error) => {
+            Err(error).with_context(|| format!("cannot delete {}", manifests::label(object)))
+        }
+    }
+}

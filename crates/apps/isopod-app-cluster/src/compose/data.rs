@@ -1,0 +1,212 @@
+//! The location of a project's data on a cluster: the node and path that `./data` got at first.
+//!
+//! The controllers that run have the last word, since `cluster replace` changes those. An annotation
+//! of the namespace keeps the locations while the project is down.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, Result};
+use isopod_app_service::{Mount, check_mounts, is_data_path};
+use isopod_client::api::apps::DataPaths;
+use isopod_compose::{Node, Project};
+use isopod_compose_executor::data::{self, Checkout};
+use isopod_kube_client::{Client, Key, Object, Patch, Query, Resource};
+use isopod_kube_compose::{Application, DataLocation, Target};
+use isopod_kube_types::core::{HostPathType, NodeSelectorOperator, Volume};
+use isopod_kube_workload::{label_value, object_name};
+use serde_json::json;
+
+use super::rollout;
+use super::volumes::Deployed;
+use crate::lifecycle::{Controller, claim_name, host_path, view};
+
+const HOSTNAME_LABEL: &str = "kubernetes.io/hostname";
+
+/// The locations by their paths within the project.
+type Locations = BTreeMap<PathBuf, DataLocation>;
+
+/// Leads a project's relative paths to its data, and tells the conversion which nodes have that.
+pub(crate) async fn place(
+    client: &Client,
+    query: &Query,
+    deployed: &Deployed,
+    project: &mut Project,
+    target: &mut Target,
+) -> Result<DataPaths> {
+    if !data::has_relative_data(project) {
+        return Ok(DataPaths::new());
+    }
+    let mut known = read(client, query, &project.name).await?;
+    known.extend(mounted(project, &DataPaths::new(), &deployed.typed_controllers()));
+
+    let is_here = known.values().all(|it| Some(&it.node) == target.local_node.as_ref());
+    let checkout = match is_here {
+        true => Checkout::Local { is_running: !deployed.controllers.is_empty() },
+        false => Checkout::Remote,
+    };
+    let recorded = known.iter().map(|(relative, it)| (relative.clone(), it.path.clone())).collect();
+    let paths = data::place_data(project, &recorded, checkout)?;
+
+    known.retain(|relative, location| paths.get(relative) == Some(&location.path));
+    target.data_locations = known.into_values().collect();
+    Ok(paths)
+}
+
+/// Tells the conversion which nodes have the data of a project whose paths are led there already.
+pub(crate) async fn pin(
+    client: &Client,
+    query: &Query,
+    deployed: &Deployed,
+    project: &Project,
+    target: &mut Target,
+) -> Result<()> {
+    let mut known = read(client, query, &project.name).await?;
+    let paths = known.iter().map(|(relative, it)| (relative.clone(), it.path.clone())).collect();
+    known.extend(mounted(project, &paths, &deployed.typed_controllers()));
+    target.data_locations = known.into_values().collect();
+    Ok(())
+}
+
+/// Records the locations that a conversion has given to the data.
+pub(crate) async fn record(
+    client: &Client,
+    query: &Query,
+    project: &Project,
+    paths: &DataPaths,
+    application: &Application,
+) -> Result<()> {
+    let new = mounted(project, paths, &controllers(application));
+    if new.is_empty() {
+        return Ok(());
+    }
+    let mut all = read(client, query, &project.name).await?;
+    all.extend(new);
+
+    let annotations = json!({annotation(&project.name): serde_json::to_string(&all)?});
+    let path = Resource::NAMESPACES.path(&Key::new("", &query.namespace));
+    match client
+        .patch(&path, Patch::Merge, &json!({"metadata": {"annotations": annotations}}))
+        .await
+    {
+        // The namespace is somebody else's, and the controllers have the locations for now.
+        Err(error) if error.code() == 403 => Ok(()),
+        patched => patched.map(drop).context("cannot record where the project's data is"),
+    }
+}
+
+/// Fails if a service would find an empty directory where it has data now.
+pub(crate) fn check(
+    project: &Project,
+    deployed: &Deployed,
+    application: &Application,
+) -> Result<()> {
+    let running = mounts(project, &deployed.typed_controllers(), &|_| true);
+    let has_data = |volume: &Volume| match (claim_name(volume), host_path(volume)) {
+        (Some(claim), _) => {
+            !application.claims.contains_key(claim)
+                || deployed.claims.iter().any(|it| it.name() == claim)
+        }
+        // Of a node's path outside the project nothing is known here, and the user has named it.
+        (_, Some(path)) => {
+            !Path::new(path).starts_with(&project.directory) || data::has_data(Path::new(path))
+        }
+        _ => true,
+    };
+    let planned = mounts(project, &controllers(application), &has_data);
+    Ok(check_mounts(&project.name, &running, &planned)?)
+}
+
+fn controllers(application: &Application) -> Vec<Controller> {
+    application.services.iter().map(rollout::controller).map(view).collect()
+}
+
+/// Returns the writable mounts of claims and paths that the project's services have.
+fn mounts(
+    project: &Project,
+    controllers: &[Controller],
+    has_data: &dyn Fn(&Volume) -> bool,
+) -> Vec<Mount> {
+    let mut all = Vec::new();
+    for name in project.services.keys() {
+        let own = controllers.iter().filter(|it| it.workload() == object_name(name));
+        for (target, volume) in own.flat_map(written_mounts) {
+            let source = match (claim_name(volume), host_path(volume)) {
+                (Some(claim), _) => format!("the claim {claim}"),
+                (_, Some(path)) if is_data_path(Path::new(path)) => path.to_owned(),
+                _ => continue,
+            };
+            let service = name.clone();
+            all.push(Mount { service, target: target.into(), source, has_data: has_data(volume) });
+        }
+    }
+    all
+}
+
+/// Returns the volumes that a service's container can write to, each with its path there.
+fn written_mounts(controller: &Controller) -> impl Iterator<Item = (&Path, &Volume)> {
+    let mounts = controller.container().into_iter().flat_map(|it| &it.volume_mounts);
+    mounts.filter(|mount| !mount.read_only).filter_map(|mount| {
+        let volume = controller.pod().volumes.iter().find(|it| it.name == mount.name)?;
+        Some((Path::new(&mount.mount_path), volume))
+    })
+}
+
+/// Returns the node's paths that controllers mount for the project's relative paths. Those in
+/// `paths` have been led elsewhere already.
+fn mounted(project: &Project, paths: &DataPaths, controllers: &[Controller]) -> Locations {
+    let mut locations = Locations::new();
+    for service in project.services.values() {
+        let is_own = |it: &&Controller| it.workload() == object_name(&service.name);
+        let Some(controller) = controllers.iter().find(is_own) else { continue };
+        let Some(node) = required_node(controller) else { continue };
+
+        for mount in service.items("volumes") {
+            let text =
+                |field| Path::new(mount.get(field).and_then(Node::as_str).unwrap_or_default());
+            let led = paths.iter().find(|(_, path)| *path == text("source")).map(|(it, _)| &**it);
+            let relative = led.or(text("source").strip_prefix(&project.directory).ok());
+            let Some(relative) = relative.filter(|it| it.file_name().is_some()) else { continue };
+
+            let found = written_mounts(controller).find(|(target, _)| *target == text("target"));
+            let source = found.and_then(|(_, volume)| volume.host_path.as_ref());
+            if let Some(source) = source.filter(|it| Path::new(&it.path).ends_with(relative)) {
+                let is_created = source.r#type == Some(HostPathType::DirectoryOrCreate);
+                let location = DataLocation::new(source.path.clone().into(), node, is_created);
+                locations.insert(relative.to_owned(), location);
+            }
+        }
+    }
+    locations
+}
+
+/// Returns the host name of the one node to which a controller's pods are tied.
+fn required_node(controller: &Controller) -> Option<&str> {
+    let affinity = controller.pod().affinity.as_ref()?.node_affinity.as_ref()?;
+    let terms = &affinity.required.as_ref()?.node_selector_terms;
+    terms.iter().flat_map(|term| &term.match_expressions).find_map(|it| match &it.values[..] {
+        [node] if it.key == HOSTNAME_LABEL && it.operator == Some(NodeSelectorOperator::In) => {
+            Some(node.as_str())
+        }
+        _ => None,
+    })
+}
+
+fn annotation(project: &str) -> String {
+    format!("data-v1.isopod.io/{}", label_value(project))
+}
+
+async fn read(client: &Client, query: &Query, project: &str) -> Result<Locations> {
+    let namespace = match client.find(&Resource::NAMESPACES, &Key::new("", &query.namespace)).await
+    {
+        Err(error) if error.code() == 403 => None,
+        found => found?,
+    };
+    let key = annotation(project);
+    let Some(text) = namespace.as_ref().and_then(|it| it.annotation(&key)) else {
+        return Ok(Locations::new());
+    };
+    serde_json::from_str(text).with_context(|| {
+        format!("the annotation {key} of the namespace {} is damaged", query.namespace)
+    })
+}

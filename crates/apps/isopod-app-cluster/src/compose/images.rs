@@ -1,0 +1,212 @@
+//! Builds a project's images, and gets them to the cluster.
+//!
+//! | this machine | built images |
+//! | --- | --- |
+//! | is a node | stay on its engine, from which the other nodes fetch them |
+//! | deploys over SSH to a node | are sent to that node's engine |
+//! | any, with `--registry` | are pushed |
+//! | is no node | are not built: a node must have them already |
+
+use std::collections::BTreeMap;
+use std::io::Write;
+
+use anyhow::{Context, Result, bail, ensure};
+use isopod_command::Parsed;
+use isopod_command::output::{short_id, stderr};
+use isopod_compose::{Project, Service};
+use isopod_kube_client::Object;
+use isopod_kube_compose::Target;
+use isopod_kube_workload::object_name;
+use serde_json::Value;
+
+use super::super::engine::Engine;
+use super::super::server::{self, Connection};
+use super::warn;
+
+/// Sets the images that the pods use, and their configurations.
+pub(super) async fn prepare(
+    flags: &Parsed,
+    project: &Project,
+    connection: &Connection,
+    target: &mut Target,
+) -> Result<()> {
+    let engine = &Engine::from_flags(flags)?;
+    let is_node = connection.node.is_some();
+    let is_built = |service: &&Service| service.at("build").is_some() && !flags.on("no-build");
+    let built = Vec::from_iter(project.services.values().filter(is_built));
+    let registry = flags.get("registry").map(|prefix| prefix.trim_end_matches('/'));
+    if !is_node && registry.is_none() {
+        let nodes = &server::nodes(&connection.client).await?;
+        built
+            .iter()
+            .try_for_each(|service| require_on_a_node(&project.image_of(service), nodes))?;
+    } else if !built.is_empty() {
+        let ids = build(engine, flags, project, &built)?;
+        for service in built {
+            let image = project.image_of(service);
+            let pinned = pin(engine, &image, ids.get(&image).unwrap_or(&image), registry).await?;
+            target.images.insert(service.name.clone(), pinned);
+        }
+    }
+    if is_node {
+        pin_pulled(engine, project, target).await?;
+    }
+    read_configs(engine, project, target).await;
+    pull_unknown(engine, project, target, is_node).await
+}
+
+/// Pulls the images with `pull_policy: always`, and names each by its digest. A tag that has moved
+/// then makes a release, and a rollback brings the earlier image back.
+async fn pin_pulled(engine: &Engine, project: &Project, target: &mut Target) -> Result<()> {
+    let is_pulled =
+        |it: &&Service| it.text("pull_policy") == Some("always") && it.at("build").is_none();
+    for service in project.services.values().filter(is_pulled) {
+        let image = project.image_of(service);
+        if image.contains('@') {
+            continue;
+        }
+        if !engine.run(["pull", "--quiet", "--", &image])? {
+            warn(format!(
+                "{image} is left to the nodes, so a release does not notice if its tag has moved"
+            ));
+            continue;
+        }
+
+        let repository = split_tag(&image).0;
+        let last_part = |name: &str| name.rsplit('/').next().map(str::to_owned);
+        let is_own = |digest: &&String| {
+            digest.split_once('@').is_some_and(|(name, _)| {
+                name == repository
+                    || repository.ends_with(name) && last_part(name) == last_part(repository)
+            })
+        };
+        let digests = engine.client.images().inspect(&image).await?.repo_digests;
+        match digests.iter().find(is_own) {
+            Some(pinned) => drop(target.images.insert(service.name.clone(), pinned.clone())),
+            None => warn(format!(
+                "{image} has no digest, so a release does not notice if its tag has moved"
+            )),
+        }
+    }
+    Ok(())
+}
+
+/// Pulls the images whose configuration is not known, since it says where they keep their data.
+async fn pull_unknown(
+    engine: &Engine,
+    project: &Project,
+    target: &mut Target,
+    is_node: bool,
+) -> Result<()> {
+    for service in project.services.values() {
+        if target.image_configs.contains_key(&service.name) {
+            continue;
+        }
+
+        // A failure is no error: the nodes may have credentials, or another node may have the image.
+        let image = project.image_of(service);
+        let may_pull =
+            service.at("build").is_none() && service.text("pull_policy") != Some("never");
+        if is_node && may_pull {
+            engine.run(["pull", "--quiet", "--", &image])?;
+        }
+
+        if let Ok(mut found) = engine.inspect(&image).await {
+            target.image_configs.insert(service.name.clone(), found["Config"].take());
+        } else if !target.image_volumes.contains_key(&object_name(&service.name)) {
+            warn(format!(
+                "the image {image} is not on this machine, so its VOLUMEs are not known; {} keeps only \
+                 the data in the volumes that the compose file lists",
+                service.name
+            ));
+        }
+    }
+    Ok(())
+}
+
+/// Reads the health checks and ports of the images that the engine has, if it runs.
+pub(crate) async fn read_configs(engine: &Engine, project: &Project, target: &mut Target) {
+    for service in project.services.values() {
+        let name = target.images.get(&service.name).cloned();
+        let name = name.unwrap_or_else(|| project.image_of(service));
+        if let Ok(mut image) = engine.inspect(&name).await {
+            target.image_configs.insert(service.name.clone(), image["Config"].take());
+        }
+    }
+}
+
+/// Returns the IDs of the images by name, since another client may give a name to its own build.
+fn build(
+    engine: &Engine,
+    flags: &Parsed,
+    project: &Project,
+    services: &[&Service],
+) -> Result<BTreeMap<String, String>> {
+    let ids = tempfile::NamedTempFile::new().context("cannot create a temporary file")?;
+    let mut words = vec!["compose".to_owned(), "build".to_owned()];
+    words.push(format!("--image-ids={}", ids.path().display()));
+    words.extend(project_words(flags, project));
+    words.extend(flags.get("progress").map(|mode| format!("--progress={mode}")));
+    words.extend(flags.on("quiet-build").then(|| "--quiet".to_owned()));
+    words.push("--".to_owned());
+    words.extend(services.iter().map(|service| service.name.clone()));
+    ensure!(engine.run(words)?, "cannot build the images of {}", project.name);
+    serde_json::from_reader(ids).context("cannot read the IDs of the built images")
+}
+
+/// Returns the flags by which a compose command of the engine loads the same project.
+pub(crate) fn project_words(flags: &Parsed, project: &Project) -> Vec<String> {
+    let mut words = vec![format!("--project-name={}", project.name)];
+    words.push(format!("--project-directory={}", project.directory.display()));
+    // The project of a lone Dockerfile has no file.
+    let files = project.files.iter().filter(|file| file.is_file());
+    words.extend(files.map(|file| format!("--file={}", file.display())));
+    for flag in ["env-file", "profile"] {
+        words.extend(flags.list(flag).iter().map(|value| format!("--{flag}={value}")));
+    }
+    words
+}
+
+/// Tags an image with its ID, so that a rebuild rolls out and no node runs an older copy.
+async fn pin(engine: &Engine, image: &str, id: &str, registry: Option<&str>) -> Result<String> {
+    let found =
+        engine.inspect(id).await.with_context(|| format!("cannot find the image {image}"))?;
+    let repository = split_tag(image).0;
+    let repository = match registry {
+        Some(prefix) => format!("{prefix}/{}", repository.rsplit('/').next().unwrap_or_default()),
+        None => repository.to_owned(),
+    };
+    let pinned = format!("{repository}:id-{}", short_id(found["Id"].text()));
+    ensure!(engine.run(["tag", "--", id, &pinned])?, "cannot tag {image} as {pinned}");
+    if registry.is_some() {
+        ensure!(engine.run(["push", "--quiet", "--", &pinned])?, "cannot push {pinned}");
+    }
+    Ok(pinned)
+}
+
+pub(crate) fn split_tag(image: &str) -> (&str, &str) {
+    image.rsplit_once(':').filter(|(_, tag)| !tag.contains('/')).unwrap_or((image, "latest"))
+}
+
+fn require_on_a_node(image: &str, nodes: &[Value]) -> Result<()> {
+    let familiar = |name: &str| {
+        let (repository, tag) = split_tag(name);
+        format!(
+            "{}:{tag}",
+            repository.trim_start_matches("docker.io/").trim_start_matches("library/")
+        )
+    };
+    let images = nodes.iter().flat_map(|node| node["status"]["images"].items());
+    let mut names = images.flat_map(|listed| listed["names"].items());
+    if !names.any(|name| familiar(name.text()) == familiar(image)) {
+        bail!(
+            "no node has the image {image}, and this machine is not a node of the cluster\n\
+             Add --registry HOST/PATH to push the built images to a registry that the nodes can \
+             reach, run the command on a node, or add --no-build if the nodes can pull {image}."
+        );
+    }
+    Ok(writeln!(
+        stderr(),
+        "Using the nodes' image {image}; --registry would build and push a new one"
+    )?)
+}

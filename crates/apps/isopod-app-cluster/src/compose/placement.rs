@@ -1,0 +1,287 @@
+//! Keeps a project's volumes on one node, and its built images on two.
+//!
+//! A local volume ties its pods to its node. Left to the scheduler, which spreads pods, each node
+//! gets one and so becomes a single point of failure, and a pod that mounts two may fit nowhere.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::Write;
+use std::time::{Duration, Instant};
+
+use anyhow::{Result, bail};
+use isopod_command::output::stdout;
+use isopod_kube_client::{Client, Query, Resource};
+use isopod_kube_compose::Application;
+use isopod_kube_operations::objects;
+use isopod_kube_types::core::{
+    Container, Node, PersistentVolumeClaim, Pod, PodPhase, PodSpec, PullPolicy, RestartPolicy,
+    TaintEffect,
+};
+use isopod_kube_types::meta::ObjectMeta;
+use isopod_kube_types::storage::StorageClass;
+use isopod_kube_types::{ConditionType, Json, Meta};
+use isopod_kube_workload::WORKLOAD_LABEL;
+use serde_json::json;
+
+use super::super::lifecycle::{Controller, claim_name, view};
+use super::release::Change;
+use super::{rollout, warn};
+
+/// The annotation by which the scheduler tells a provisioner where to create a claim's volume.
+pub(crate) const SELECTED_NODE: &str = "volume.kubernetes.io/selected-node";
+const LOCAL_PROVISIONER: &str = "rancher.io/local-path";
+const DEFAULT_CLASS: &str = "storageclass.kubernetes.io/is-default-class";
+const HOSTNAME_LABEL: &str = "kubernetes.io/hostname";
+const IMAGE_COPY_TIMEOUT: Duration = Duration::from_secs(300);
+
+/// Services that are connected by their claims, and so must run on one node.
+#[derive(Default)]
+struct Group<'a> {
+    claims: BTreeSet<&'a str>,
+    pods: Vec<&'a PodSpec>,
+}
+
+/// Chooses the node of each new claim of a local class. `own_node` is the one that deploys.
+///
+/// A user who may not list nodes or classes leaves the choice to the scheduler.
+pub(super) async fn keep_together(
+    client: &Client,
+    application: &mut Application,
+    query: &Query,
+    own_node: Option<&str>,
+) {
+    if application.claims.is_empty() {
+        return;
+    }
+    let classes: Vec<StorageClass> =
+        objects::list(client, &Query::default()).await.unwrap_or_default();
+    let in_namespace = Query::in_namespace(&query.namespace);
+    let existing: Vec<PersistentVolumeClaim> =
+        objects::list(client, &in_namespace).await.unwrap_or_default();
+    let nodes = nodes(client).await;
+
+    let placed = existing.iter().filter_map(|it| Some((it.name(), it.annotation(SELECTED_NODE)?)));
+    let chosen = choose(application, &placed.collect(), &nodes, own_node);
+    for (name, object) in &mut application.claims {
+        let mut claim: PersistentVolumeClaim = view(object);
+        let is_its_class = |class: &&StorageClass| match &claim.spec.storage_class_name {
+            Some(name) => class.name() == name,
+            None => class.annotation(DEFAULT_CLASS) == Some("true"),
+        };
+        let class = classes.iter().find(is_its_class);
+        let is_local = class.is_some_and(|class| class.provisioner == LOCAL_PROVISIONER);
+        if let Some(node) = chosen.get(name).filter(|_| is_local) {
+            claim.metadata.annotations.insert(SELECTED_NODE, node);
+            *object = claim.to_json();
+        }
+    }
+}
+
+/// Lists the nodes, unless the user may not.
+pub(crate) async fn nodes(client: &Client) -> Vec<Node> {
+    objects::list(client, &Query::default()).await.unwrap_or_default()
+}
+
+/// Returns a node for each claim: that of its group, of the project's other volumes, the deploying
+/// one or the first, as far as the services' constraints admit it.
+fn choose(
+    application: &Application,
+    placed: &BTreeMap<&str, &str>,
+    nodes: &[Node],
+    own_node: Option<&str>,
+) -> BTreeMap<String, String> {
+    let own =
+        nodes.iter().find(|node| own_node.is_some() && node.label(HOSTNAME_LABEL) == own_node);
+    let mut homes =
+        Vec::from_iter(application.claims.keys().filter_map(|it| placed.get(&**it)).copied());
+
+    // Those with the least choice go first, so that the others can join them.
+    let candidates = |group: &Group<'_>| {
+        let fits = |node: &&Node| group.pods.iter().all(|pod| admits(pod, node));
+        Vec::from_iter(nodes.iter().filter(|node| is_usable(node)).filter(fits).map(Meta::name))
+    };
+    let controllers =
+        Vec::from_iter(application.services.iter().map(rollout::controller).map(view));
+    let mut groups = groups(&controllers);
+    groups.sort_by_key(|group| candidates(group).len());
+
+    let mut chosen = BTreeMap::new();
+    for group in groups {
+        let candidates = candidates(&group);
+        let preferred = homes.iter().copied().chain(own.map(Meta::name));
+        let free = preferred.chain(candidates.iter().copied()).find(|it| candidates.contains(it));
+        let fixed = group.claims.iter().find_map(|claim| placed.get(claim)).copied();
+        if let Some(node) = fixed.or(free) {
+            homes.push(node);
+            chosen.extend(group.claims.iter().map(|claim| ((*claim).to_owned(), node.to_owned())));
+        }
+    }
+    chosen
+}
+
+fn groups(controllers: &[Controller]) -> Vec<Group<'_>> {
+    let mut groups = Vec::<Group<'_>>::new();
+    for controller in controllers {
+        let own = BTreeSet::from_iter(controller.claims());
+        let mut merged = Group { claims: own.clone(), pods: vec![controller.pod()] };
+        for other in groups.extract_if(.., |other| !other.claims.is_disjoint(&own)) {
+            merged.claims.extend(other.claims);
+            merged.pods.extend(other.pods);
+        }
+        groups.extend((!own.is_empty()).then_some(merged));
+    }
+    groups
+}
+
+/// Reports whether a node takes pods without tolerations.
+fn is_usable(node: &Node) -> bool {
+    node.status.conditions.is_true(ConditionType::Ready)
+        && !node.spec.unschedulable
+        && node.spec.taints.iter().all(|taint| taint.effect == Some(TaintEffect::PreferNoSchedule))
+}
+
+/// Reports whether a node meets the constraints in a pod's spec, which the conversion has written.
+pub(crate) fn admits(pod: &PodSpec, node: &Node) -> bool {
+    let required =
+        pod.affinity.as_ref().and_then(|it| it.node_affinity.as_ref()?.required.as_ref());
+    required.is_none_or(|selector| selector.matches(&node.metadata))
+}
+
+/// Says which services depend on which node, if the cluster has several.
+pub(crate) async fn report(client: &Client, query: &Query) -> Result<()> {
+    if nodes(client).await.len() < 2 {
+        return Ok(());
+    }
+
+    let mut by_node = BTreeMap::<&str, BTreeSet<&str>>::new();
+    let pods: Vec<Pod> = objects::list(client, query).await?;
+    for pod in pods.iter().filter(|pod| pod.status.phase == Some(PodPhase::Running)) {
+        if pod.spec.volumes.iter().any(|volume| claim_name(volume).is_some()) {
+            let services = by_node.entry(&pod.spec.node_name).or_default();
+            services.extend(pod.label(WORKLOAD_LABEL));
+        }
+    }
+    for (node, services) in by_node {
+        let services = Vec::from_iter(services).join(", ");
+        writeln!(
+            stdout(),
+            "Node {node} has the volumes of {services}, which cannot run without it."
+        )?;
+    }
+    Ok(())
+}
+
+/// Has a second node fetch each built image, so that a service can outlive the first.
+pub(super) async fn copy_images(client: &Client, query: &Query, change: &Change) {
+    let Some(source) = change.image_node.as_deref() else { return };
+    if change.built_images.is_empty() {
+        return;
+    }
+
+    let nodes = nodes(client).await;
+    let is_other = |node: &&Node| is_usable(node) && node.label(HOSTNAME_LABEL) != Some(source);
+    let others = Vec::from_iter(nodes.iter().filter(is_other));
+    let Some(node) = others.first() else { return };
+    let pods: Vec<Pod> = objects::list(client, query).await.unwrap_or_default();
+
+    for image in &change.built_images {
+        let runs_elsewhere = |pod: &Pod| {
+            pod.spec.containers.iter().any(|container| container.image == *image)
+                && others.iter().any(|node| pod.spec.node_name == node.name())
+        };
+        if !pods.iter().any(runs_elsewhere)
+            && let Err(error) = fetch(client, query, image, node.name()).await
+        {
+            warn(format!("only node {source} has the image {image}: {error:#}"));
+        }
+    }
+}
+
+/// Makes a node pull an image, through a pod whose command does not exist.
+async fn fetch(client: &Client, query: &Query, image: &str, node: &str) -> Result<()> {
+    let container = Container {
+        name: "copy".into(),
+        image: image.into(),
+        image_pull_policy: Some(PullPolicy::IfNotPresent),
+        command: vec!["/.isopod-copies-the-image".into()],
+        ..Container::default()
+    };
+    let spec = PodSpec {
+        node_name: node.into(),
+        restart_policy: Some(RestartPolicy::Never),
+        containers: vec![container],
+        automount_service_account_token: Some(false),
+        ..PodSpec::default()
+    };
+    let metadata = ObjectMeta {
+        generate_name: "copy-image-".into(),
+        ..ObjectMeta::named(&query.namespace, "")
+    };
+    let key = objects::create(client, &Pod { metadata, spec, ..Pod::default() }).await?.key();
+
+    let began = Instant::now();
+    let wait = async {
+        while began.elapsed() < IMAGE_COPY_TIMEOUT {
+            let pod: Pod = objects::get(client, &key).await?;
+            let status = pod.status.container_statuses.into_iter().next();
+            let state = status.map(|status| status.state).unwrap_or_default();
+            let waiting = state.waiting.unwrap_or_default();
+            match waiting.reason.as_str() {
+                "ImagePullBackOff" => bail!("{}", waiting.message),
+                "CreateContainerError" | "RunContainerError" => return Ok(()),
+                _ if state.terminated.is_some() || state.running.is_some() => return Ok(()),
+                _ => tokio::time::sleep(Duration::from_millis(200)).await,
+            }
+        }
+        bail!("node {node} has not fetched it after {} s", IMAGE_COPY_TIMEOUT.as_secs())
+    };
+    let outcome = wait.await;
+    client.delete(&Resource::PODS, &key, &json!({"gracePeriodSeconds": 0})).await.ok();
+    outcome
+}
+
+#[cfg(test)]
+mod tests {
+    use isopod_kube_compose::Component;
+    use serde_json::Value;
+
+    use super::*;
+
+    /// Each service is its claims, as letters, and perhaps `@NODE`.
+    fn check(services: &[&str], placed: &[(&str, &str)], expected: &str) {
+        let mut application = Application::default();
+        for service in services {
+            let (claims, node) = service.split_once('@').unwrap_or((service, ""));
+            let volume = |it: char| json!({"persistentVolumeClaim": {"claimName": it.to_string()}});
+            let mut pod = json!({"volumes": Vec::from_iter(claims.chars().map(volume))});
+            if !node.is_empty() {
+                let rule = json!({"key": HOSTNAME_LABEL, "operator": "In", "values": [node]});
+                pod["affinity"]["nodeAffinity"]["requiredDuringSchedulingIgnoredDuringExecution"] =
+                    json!({"nodeSelectorTerms": [{"matchExpressions": [rule]}]});
+            }
+            application.claims.extend(claims.chars().map(|it| (it.to_string(), Value::Null)));
+            application.services.push(Component {
+                name: String::new(),
+                object_name: String::new(),
+                objects: vec![json!({"spec": {"template": {"spec": pod}}})],
+                dependencies: Vec::new(),
+            });
+        }
+        let nodes = ["a", "b", "c"].map(|name| {
+            view(&json!({"metadata": {"name": name, "labels": {HOSTNAME_LABEL: name}},
+                "status": {"conditions": [{"type": "Ready", "status": "True"}]}}))
+        });
+
+        let chosen = choose(&application, &placed.iter().copied().collect(), &nodes, Some("b"));
+        assert_eq!(String::from_iter(chosen.into_values()), expected, "{services:?}");
+    }
+
+    #[test]
+    fn volumes_stay_together_unless_constraints_part_them() {
+        check(&["x", "y", "z"], &[], "bbb");
+        check(&["x", "y"], &[("x", "c")], "cc");
+        check(&["x", "y@c"], &[], "cc");
+        check(&["x@a", "y@c", "yz"], &[], "acc");
+        check(&["x", "y", "yz"], &[("x", "a"), ("y", "c")], "acc");
+        check(&["x@nowhere"], &[], "");
+    }
+}

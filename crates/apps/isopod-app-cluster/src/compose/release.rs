@@ -1,0 +1,257 @@
+//! A release of a project on a cluster: all of its services change, or all return to the last good one.
+//!
+//! The client plans it ([`planning`]) and opens its transaction in the record. A server then takes
+//! its [`ticket`] and drives it ([`server`], [`site`]). Where none does, the client drives it.
+
+mod domains;
+mod observe;
+mod planning;
+mod revise;
+mod server;
+mod site;
+mod task;
+mod ticket;
+
+use std::collections::BTreeSet;
+use std::io::Write;
+
+use anyhow::{Context, Result, bail, ensure};
+use isopod_app_service::{self as service, Deployment, VariablePlan};
+use isopod_base::times::Timestamp;
+use isopod_client::api::apps::{self, Operation, Outcome, Release, Source, VariableUpdate};
+use isopod_command::output::{stderr, stdout};
+use isopod_compose::Project;
+use isopod_kube_client::{Client, Query};
+use isopod_kube_compose::Application;
+
+use super::history::{History, Services};
+use super::rollout::Options;
+use super::{Interrupted, lock, variables, warn};
+use crate::engine::Engine;
+use crate::server::Connection;
+pub(super) use domains::check as check_domains;
+use planning::Planner;
+pub(crate) use server::resume;
+pub use server::run_releases;
+use site::ClusterSite;
+pub(super) use task::Task;
+use ticket::Ticket;
+
+/// The request of an `up`.
+pub(crate) struct Change {
+    pub(crate) application: Application,
+    /// The services that are recorded in the release, and not started.
+    pub(crate) idle: Services,
+    /// The names of the objects of the file's other services, which stay as they are.
+    pub(crate) disabled: BTreeSet<String>,
+    pub(crate) removes_orphans: bool,
+    /// The images that no registry has, and the node whose engine has them.
+    pub(crate) built_images: BTreeSet<String>,
+    pub(crate) image_node: Option<String>,
+    /// The project that was converted, and its inputs.
+    pub(crate) origin: Option<(Project, Source)>,
+}
+
+/// The request of a `rollback`.
+pub(crate) struct Rollback<'a> {
+    pub(crate) number: Option<u64>,
+    /// The services that return, or none for all.
+    pub(crate) services: &'a [String],
+    pub(crate) is_dry_run: bool,
+}
+
+/// The request of `env set` or `env unset`.
+pub(crate) struct VariableChange<'a> {
+    pub(crate) update: &'a VariableUpdate,
+    /// The cluster and its machine's engine, which a stand-in for a missing source is converted with.
+    pub(crate) connection: &'a Connection,
+    pub(crate) engine: &'a Engine,
+}
+
+/// A command that makes a release.
+pub(crate) enum Request<'a> {
+    Up(&'a Change),
+    Rollback(Rollback<'a>),
+    Variables(VariableChange<'a>),
+}
+
+impl Change {
+    pub(crate) fn new(application: Application) -> Self {
+        Self {
+            application,
+            idle: Services::new(),
+            disabled: BTreeSet::new(),
+            removes_orphans: false,
+            built_images: BTreeSet::new(),
+            image_node: None,
+            origin: None,
+        }
+    }
+}
+
+impl Request<'_> {
+    fn command(&self) -> &'static str {
+        match self {
+            Self::Up(_) => "up",
+            Self::Rollback(_) => "rollback",
+            Self::Variables(_) => "env",
+        }
+    }
+}
+
+/// Makes a release under the project's lock, and returns when it has ended.
+pub(crate) async fn submit(
+    client: &Client,
+    project: &str,
+    query: &Query,
+    request: &Request<'_>,
+    options: &Options,
+) -> Result<()> {
+    let work = async {
+        let Some((mut history, id)) = begin(client, query, request, options).await? else {
+            return Ok(None);
+        };
+
+        // The ticket comes first, so that a server finishes every transaction that is stored.
+        let has_ticket = Ticket::new(project, query).file(client, &id).await?;
+        history.save(client).await?;
+        if has_ticket && history.is_stored() && ticket::await_pickup(client, &id).await {
+            return Ok(Some(id));
+        }
+
+        let outcome = site::finish(client, &mut history).await;
+        if has_ticket && !outcome.as_ref().is_err_and(Interrupted::is_cause_of) {
+            ticket::discard(client, &id).await;
+        }
+        outcome.map(|()| None)
+    };
+
+    let Some(id) = lock::hold(client, project, query, request.command(), work).await? else {
+        return Ok(());
+    };
+    ticket::follow(client, &id).await?;
+    // Another command may have got the lock before the server, and finished the release.
+    let release = find(client, query, &id).await?;
+    match release.outcome {
+        Outcome::Good | Outcome::Unchecked => Ok(()),
+        Outcome::Failed => bail!("release {} has failed: {}", release.number, release.cause),
+        Outcome::Pending => {
+            bail!("release {} is unfinished: see `isopod releases`", release.number)
+        }
+    }
+}
+
+/// Makes a release in this process, for a server that keeps other commands away by itself.
+pub(crate) async fn deploy(
+    client: &Client,
+    query: &Query,
+    change: &Change,
+    options: &Options,
+) -> Result<()> {
+    if let Some((mut history, _)) = begin(client, query, &Request::Up(change), options).await? {
+        site::finish(client, &mut history).await?;
+    }
+    Ok(())
+}
+
+/// Makes the release that is under way fail, and waits for the return.
+pub(crate) async fn cancel(client: &Client, project: &str, query: &Query) -> Result<()> {
+    let history = History::read(client, query).await?;
+    let application = &history.application;
+    let open = application.releases.last().filter(|_| application.transaction.is_some());
+    let release = open.with_context(|| format!("no release of {project} is under way"))?;
+    history.cancel(client, &release.request_id).await?;
+
+    lock::hold(client, project, query, "rollback", recover(client, query)).await?;
+    let number = release.number;
+    let has_failed = find(client, query, &release.request_id).await?.outcome == Outcome::Failed;
+    ensure!(has_failed, "release {number} was done before it was canceled");
+    Ok(writeln!(stdout(), "Release {number}  Canceled")?)
+}
+
+/// Returns the history with a new transaction that is not saved yet, and the ID of its request.
+/// A dry run has neither, and nor has a change of variables that needs no release.
+async fn begin(
+    client: &Client,
+    query: &Query,
+    request: &Request<'_>,
+    options: &Options,
+) -> Result<Option<(History, String)>> {
+    let mut history = recover(client, query).await?;
+    planning::note_completed(client, &mut history).await?;
+    let mut application = history.application.clone();
+    let mut site = ClusterSite::new(client, &mut history, options);
+    let findings = service::assess(&mut site, &mut application).await?;
+    site.history.application.clone_from(&application);
+
+    let proposal = match request {
+        Request::Up(change) => {
+            let mut proposal =
+                Planner::new(client, site.history, options).await?.up(change).await?;
+            proposal.deployments.extend(change.origin.clone().map(|(project, source)| {
+                Deployment {
+                    services: project.services.keys().cloned().collect(),
+                    project,
+                    source: Some(source),
+                }
+            }));
+            Some(proposal)
+        }
+        Request::Rollback(rollback) => {
+            Planner::new(client, site.history, options).await?.rollback(rollback).await?
+        }
+        Request::Variables(change) => {
+            let stand_in = stand_in(change, site.history).await?;
+            match service::plan_variables(&mut site, &application, change.update, stand_in).await? {
+                VariablePlan::Release(proposal) => Some(*proposal),
+                VariablePlan::Stored(note) => writeln!(stderr(), "{note}").map(|()| None)?,
+            }
+        }
+    };
+    let Some(mut proposal) = proposal else { return Ok(None) };
+
+    let apps::Request { id, mut author, .. } = apps::request(request.command(), Operation::Lock);
+    author.time = Timestamp::now().rfc3339();
+    proposal.release.request_id.clone_from(&id);
+    proposal.release.author = author;
+    service::begin(&mut site, &mut application, &findings, proposal).await?;
+    history.application = application;
+    Ok(Some((history, id)))
+}
+
+/// Returns the client's project as a source, with the running services that it reproduces.
+async fn stand_in(
+    change: &VariableChange<'_>,
+    history: &History,
+) -> Result<Option<(Source, BTreeSet<String>)>> {
+    let VariableChange { update, connection, engine } = change;
+    let source = update.stand_in.as_ref().and_then(|stand_in| stand_in.source.clone());
+    let Some(source) = source.filter(|_| history.application.current.is_some()) else {
+        return Ok(None);
+    };
+
+    let store = variables::Store::new(&connection.client, &source.name, &history.query.namespace);
+    let variables = store.read().await?.effective();
+    revise::reproduce(connection, engine, history, source, variables).await.map(Some)
+}
+
+/// Reads the history, and finishes the transaction of a driver that has died. Its failure is not
+/// the caller's.
+async fn recover(client: &Client, query: &Query) -> Result<History> {
+    let mut history = History::read(client, query).await?;
+    if history.application.transaction.is_some() {
+        writeln!(stderr(), "Finishing the previous release first")?;
+        match site::finish(client, &mut history).await {
+            Err(error) if history.application.transaction.is_some() => return Err(error),
+            Err(error) => warn(format!("{error:#}")),
+            Ok(()) => {}
+        }
+    }
+    Ok(history)
+}
+
+async fn find(client: &Client, query: &Query, request_id: &str) -> Result<Release> {
+    let releases = History::read(client, query).await?.application.releases;
+    let own = releases.into_iter().find(|release| release.request_id == request_id);
+    own.context("the release's outcome is unknown: see `isopod releases`")
+}

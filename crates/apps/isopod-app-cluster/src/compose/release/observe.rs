@@ -1,0 +1,234 @@
+//! Describes a project's pods to the application service, and sends requests through their routes.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+use anyhow::Result;
+use isopod_app_service::{Probe, is_data_path};
+use isopod_base::times::Timestamp;
+use isopod_kube_client::{Client, Key, Object, Query, Resource};
+use isopod_kube_types::core::{ContainerStatus, Pod, PodPhase, Volume};
+use isopod_kube_types::networking::Ingress;
+use isopod_kube_types::{ConditionType, Json, Meta};
+use isopod_kube_workload::{WORKLOAD_LABEL, object_name};
+use isopod_proxy::settings::RouteOptions;
+use isopod_transaction::verdict::{Check, Instance, Observation, State};
+use serde_json::Value;
+
+use super::super::history::History;
+use super::super::{of_services, removal, rollout};
+use super::domains::urls;
+use crate::lifecycle::{Controller, ControllerKind, claim_name, host_path, view};
+use crate::readiness;
+use crate::visit::{self, Visit};
+
+const ANNOTATION_PREFIX: &str = "proxy.isopod.io/";
+/// The age from which a pod that is not ready counts as unhealthy. Kubernetes does not tell the two
+/// apart.
+const UNREADY_LIMIT: Duration = Duration::from_secs(60);
+
+/// The times at which this process first saw each run of a container.
+#[derive(Default)]
+pub(super) struct Observer(RefCell<BTreeMap<String, Instant>>);
+
+impl Observer {
+    pub(super) async fn observe(&self, client: &Client, history: &History) -> Result<Observation> {
+        let pods = client.list(&Resource::PODS, &history.query).await?;
+        let names = BTreeMap::from_iter(history.services().map(|name| (object_name(name), name)));
+
+        let mut observation = Observation::new();
+        for resource in removal::CONTROLLERS {
+            for object in removal::list(client, &resource, &history.query).await? {
+                let controller: Controller = view(&object);
+                let workload = controller.workload();
+                let service = names.get(workload).map_or(workload, |name| name.as_str());
+                let instances = self.instances(&controller, &object, &pods)?;
+                observation.entry(service.to_owned()).or_default().extend(instances);
+            }
+        }
+        Ok(observation)
+    }
+
+    /// Returns a controller's pods. Where those do not tell its state, it is an instance itself.
+    fn instances(
+        &self,
+        controller: &Controller,
+        object: &Value,
+        pods: &[Value],
+    ) -> Result<Vec<Instance>> {
+        let is_data = |volume: &Volume| {
+            claim_name(volume).is_some()
+                || host_path(volume).is_some_and(|it| is_data_path(Path::new(it)))
+        };
+        let writes_data = controller.written_volumes().any(is_data);
+        let itself = |state: State| Instance {
+            name: format!("of {}", controller.name()),
+            id: format!("{} {}", controller.metadata.uid, controller.metadata.generation),
+            state,
+            writes_data,
+            ..Instance::default()
+        };
+
+        let conditions = &controller.status.conditions;
+        match controller.kind() {
+            _ if controller.is_stopped() => return Ok(vec![itself(State::Stopped(None))]),
+            ControllerKind::CronJob => return Ok(vec![itself(State::Scheduled)]),
+            ControllerKind::Job if conditions.is_true(ConditionType::Complete) => {
+                return Ok(vec![itself(State::Exited(0))]);
+            }
+            ControllerKind::Job if conditions.is_true(ConditionType::Failed) => {
+                return Ok(vec![itself(State::Exited(1))]);
+            }
+            _ => {}
+        }
+
+        let mut instances = Vec::new();
+        for value in
+            pods.iter().filter(|it| it.label(WORKLOAD_LABEL) == Some(controller.workload()))
+        {
+            let pod = Pod::from_json(value)?;
+            // The controller replaces a pod that was evicted.
+            if value.is_terminating() || pod.status.phase == Some(PodPhase::Failed) {
+                continue;
+            }
+            let is_outdated = !rollout::is_current(value, object);
+            instances.push(Instance { writes_data, is_outdated, ..self.describe(&pod, value) });
+        }
+
+        let current = instances.iter().filter(|instance| !instance.is_outdated).count();
+        match controller.kind() {
+            ControllerKind::Deployment if i64::try_from(current)? >= controller.replicas() => {}
+            ControllerKind::Job | ControllerKind::DaemonSet if current > 0 => {}
+            // No node meets its constraints, which is no fault.
+            ControllerKind::DaemonSet if readiness::is_ready(object) => {
+                instances.push(itself(State::Scheduled));
+            }
+            _ => instances.push(itself(State::Pending)),
+        }
+        Ok(instances)
+    }
+
+    fn describe(&self, pod: &Pod, value: &Value) -> Instance {
+        let status = pod.status.container_statuses.first().cloned().unwrap_or_default();
+        let run = format!("{} {}", pod.metadata.uid, status.restart_count);
+        let state = match rollout::final_exit_code(value) {
+            Some(code) => State::Exited(code),
+            None if pod.status.phase == Some(PodPhase::Succeeded) => State::Exited(0),
+            None if pod.spec.node_name.is_empty() => State::Blocked("no node takes it".to_owned()),
+            None => self.state(&status, &run),
+        };
+
+        let has_check = pod.spec.containers.iter().any(|it| it.readiness_probe.is_some());
+        let check = match state {
+            _ if status.ready && has_check => Check::Passing,
+            State::Running(age) if !status.ready && age > UNREADY_LIMIT => {
+                Check::Failing(String::new())
+            }
+            State::Running(_) if !status.ready => Check::Starting(String::new()),
+            _ => Check::Absent,
+        };
+        Instance {
+            name: pod.metadata.name.clone(),
+            id: pod.metadata.uid.clone(),
+            run,
+            state,
+            check,
+            restarts: status.restart_count.try_into().unwrap_or(u32::MAX),
+            ..Instance::default()
+        }
+    }
+
+    fn state(&self, status: &ContainerStatus, run: &str) -> State {
+        if let Some(running) = &status.state.running {
+            // The node's clock shortens the wait, and ours bounds it if the two differ. The node's
+            // time is rounded down to a second.
+            let started_s = running.started_at.as_ref().map_or(i64::MAX, |time| time.seconds());
+            let age_s = Timestamp::now().seconds().saturating_sub(started_s).saturating_sub(1);
+            let seen = *self.0.borrow_mut().entry(run.to_owned()).or_insert_with(Instant::now);
+            return State::Running(
+                Duration::from_secs(age_s.max(0).unsigned_abs()).max(seen.elapsed()),
+            );
+        }
+
+        let ended = status.state.terminated.as_ref().or(status.last_state.terminated.as_ref());
+        let reason = status.state.waiting.as_ref().map_or("", |waiting| waiting.reason.as_str());
+        match ended {
+            _ if reason.contains("Image") || reason.ends_with("Error") => {
+                State::Blocked(reason.to_owned())
+            }
+            Some(ended) => State::Restarting(ended.exit_code),
+            None => State::Pending,
+        }
+    }
+}
+
+/// Sends a request through each domain of a service, to the proxy on the node of one of its pods.
+pub(super) async fn probe(
+    client: &Client,
+    query: &Query,
+    service: &str,
+    instances: &[Instance],
+) -> Result<Probe> {
+    let is_serving = |it: &Instance| matches!(it.state, State::Running(_)) && !it.is_outdated;
+    let Some(index) = instances.iter().position(is_serving) else { return Ok(Probe::Answers) };
+    let ingresses =
+        client.list(&Resource::INGRESSES, &of_services(query, [object_name(service)])).await?;
+    if ingresses.is_empty() {
+        return Ok(Probe::Answers);
+    }
+
+    let key = Key::new(&query.namespace, &instances[index].name);
+    let Some(pod) = client.find(&Resource::PODS, &key).await? else {
+        return Ok(Probe::Fault(index, "was deleted".to_owned()));
+    };
+    // Every node runs the proxy.
+    let address = Pod::from_json(&pod)?.status.host_ip;
+
+    for ingress in &ingresses {
+        for (host, path) in targets(&Ingress::from_json(ingress)?) {
+            let problem = match visit::get(&address, &host, &path).await {
+                // The program need not know the name that stands for a wildcard.
+                Visit::RefusedHost(_) if host.starts_with("probe.") => continue,
+                Visit::RefusedHost(status) => {
+                    format!("it answers {status}, because the program refuses this host name")
+                }
+                // A server may not implement GET.
+                Visit::Status(..=499 | 501) => continue,
+                Visit::Status(status) => format!("it answers {status}"),
+                Visit::NoAnswer => "it does not answer".to_owned(),
+                // No release repairs a missing certificate, or a network that does not lead there.
+                Visit::NoEntry(error) => {
+                    let reason =
+                        format!("https://{host}{path} was not checked at {address}: {error:#}");
+                    return Ok(Probe::Unknown(reason));
+                }
+            };
+            return Ok(Probe::Fault(
+                index,
+                format!("does not serve https://{host}{path}: {problem}"),
+            ));
+        }
+    }
+    Ok(Probe::Answers)
+}
+
+/// Returns the hosts and paths to ask. A route in maintenance, or whose probe is off, has none.
+fn targets(ingress: &Ingress) -> Vec<(String, String)> {
+    let annotation = |key: &str| ingress.annotation(&format!("{ANNOTATION_PREFIX}{key}"));
+    if annotation("maintenance").is_some_and(|value| value != "false") {
+        return Vec::new();
+    }
+
+    let mut options = RouteOptions::default();
+    for key in ["health-path", "strip-prefix"] {
+        // The conversion has validated the value, and the proxy reports one that was edited since.
+        annotation(key).map(|value| options.set(key, value));
+    }
+    // A health path outside the route's prefix is one that only the pod's node can ask.
+    let target = |(host, path): (&str, &str)| {
+        Some((host.replace('*', "probe"), options.probe_targets(path)?.public?))
+    };
+    urls(ingress).filter_map(target).collect()
+}

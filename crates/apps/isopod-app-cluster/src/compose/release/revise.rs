@@ -1,0 +1,170 @@
+//! Plans a change of variables: converts the release's own source again, without its files.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use anyhow::{Context, Result};
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use isopod_app_service::Revision;
+use isopod_client::api::apps::{Source, StoredVariables};
+use isopod_compose::Project;
+use isopod_compose_executor::load_source;
+use isopod_kube_client::{Client, Query, Resource};
+use isopod_kube_compose::{Application, Component, Target, convert};
+use isopod_kube_workload::object_name;
+use serde_json::Value;
+
+use super::super::history::{History, ServiceRelease, Services};
+use super::super::inputs::{Inputs, narrow};
+use super::super::volumes::Deployed;
+use super::super::{certificates, data, data_node, images, new_target, placement, rollout};
+use crate::engine::Engine;
+use crate::lifecycle::{Controller, view};
+use crate::server::Connection;
+
+/// The services that a change of variables alters.
+#[derive(Default)]
+pub(super) struct Revised {
+    /// Those that are applied, each after those that it waits for.
+    pub(super) application: Application,
+    /// Those that are stopped or have no replicas, and only get their new definitions.
+    pub(super) idle: Vec<Component>,
+    /// The numbers of replicas that the change itself sets, by the names of the objects.
+    pub(super) replicas: BTreeMap<String, u32>,
+}
+
+/// Converts the changed services, and creates the claims that they lack.
+pub(super) async fn convert_revisions(
+    client: &Client,
+    history: &History,
+    revisions: &[Revision],
+) -> Result<Revised> {
+    let query = &history.query;
+    let deployed = Deployed::read(client, query).await?;
+    let controllers = deployed.typed_controllers();
+    let contents = store_contents(client, query).await?;
+    let is_stopped = |name: &str| {
+        controllers
+            .iter()
+            .find(|it| it.workload() == object_name(name))
+            .is_none_or(Controller::is_stopped)
+    };
+
+    let mut revised = Revised::default();
+    for revision in revisions.iter().filter(|revision| !revision.changed.is_empty()) {
+        let mut project = revision.after.clone();
+        let mut target = new_target(query);
+        Inputs::restore(&revision.source, &contents, &mut project, &mut target)?;
+        for name in revision.changed.iter().filter(|name| revision.new_image(name).is_some()) {
+            // The nodes pull it. Until the next `up`, it is taken to be made like the one before.
+            target.images.remove(name);
+        }
+
+        let mut application =
+            convert_for(client, query, &deployed, &mut project, &mut target).await?;
+        application.services.retain(|component| revision.changed.contains(&component.name));
+        data::check(&project, &deployed, &application)?;
+        super::check_domains(client, &project.name, &application).await?;
+        placement::keep_together(client, &mut application, query, None).await;
+        let namespace = super::super::namespace_object(&query.namespace, &project.name);
+        rollout::prepare(client, &namespace, &application, query).await?;
+
+        for component in application.services {
+            let count = revision.new_scale(&component.name);
+            revised.replicas.extend(count.map(|count| (component.object_name.clone(), count)));
+            // A job could not reach a dependency that is stopped.
+            let is_job = ServiceRelease::of(&component).is_job();
+            let is_blocked =
+                is_job && component.dependencies.iter().any(|it| is_stopped(&it.service));
+            match is_stopped(&component.name) || is_blocked {
+                true => revised.idle.push(component),
+                false => revised.application.services.push(component),
+            }
+        }
+    }
+
+    // A service waits only for those that are applied with it.
+    let applied =
+        BTreeSet::from_iter(revised.application.services.iter().map(|it| it.name.clone()));
+    for component in &mut revised.application.services {
+        component.dependencies.retain(|dependency| applied.contains(&dependency.service));
+    }
+    Ok(revised)
+}
+
+/// Converts a project with the facts that the cluster has at present.
+async fn convert_for(
+    client: &Client,
+    query: &Query,
+    deployed: &Deployed,
+    project: &mut Project,
+    target: &mut Target,
+) -> Result<Application> {
+    target.data_node = data_node(client, &project.name, query).await?;
+    deployed.describe(target);
+    data::pin(client, query, deployed, project, target).await?;
+    certificates::read_stored(client, project, query, target).await?;
+    Ok(convert(project, target)?)
+}
+
+/// Converts a client's project, for a release that has no source. Returns it as a source, with the
+/// services of the current release that it reproduces exactly.
+pub(super) async fn reproduce(
+    connection: &Connection,
+    engine: &Engine,
+    history: &History,
+    mut source: Source,
+    variables: StoredVariables,
+) -> Result<(Source, BTreeSet<String>)> {
+    let client = &connection.client;
+    let query = &history.query;
+    let running: &Services =
+        history.model(history.application.current.context("no release runs")?)?;
+    let deployed = Deployed::read(client, query).await?;
+
+    source.stored = variables;
+    source.data.clear();
+    let mut project = load_source(&source)?;
+    narrow(&mut project, &source.services, &[])?;
+    let mut target = new_target(query);
+    target.local_node = connection.local_node();
+    source.data = data::place(client, query, &deployed, &mut project, &mut target).await?;
+    for service in running.values() {
+        let controller: Controller = view(service.controller());
+        target.images.insert(service.service.clone(), controller.image().to_owned());
+    }
+    // An image that the file names is left to the file, so that a difference in it shows.
+    target.images.retain(|_, image| image.contains(":id-") || image.contains('@'));
+    images::read_configs(engine, &project, &mut target).await;
+
+    let application = convert_for(client, query, &deployed, &mut project, &mut target).await?;
+    Inputs::record(&mut source, &target, &[])?;
+    let is_same = |component: &&Component| {
+        let hash = ServiceRelease::of(component).summary().config_hash;
+        running.get(&component.object_name).is_some_and(|it| it.summary().config_hash == hash)
+    };
+    Ok((source, application.services.iter().filter(is_same).map(|it| it.name.clone()).collect()))
+}
+
+/// Returns the values of the project's Secrets and ConfigMaps that hold files.
+async fn store_contents(client: &Client, query: &Query) -> Result<Vec<Vec<u8>>> {
+    let values = |object: &Value, field: &str| {
+        let entries = object[field].as_object().into_iter().flatten();
+        Vec::from_iter(entries.filter_map(|(_, value)| value.as_str().map(str::to_owned)))
+    };
+    let mut contents = Vec::new();
+
+    let opaque = Query { fields: "type=Opaque".to_owned(), ..query.clone() };
+    for secret in client.list(&Resource::SECRETS, &opaque).await? {
+        for value in values(&secret, "data") {
+            contents.push(STANDARD.decode(value)?);
+        }
+    }
+    for config in client.list(&Resource::CONFIG_MAPS, query).await? {
+        contents.extend(values(&config, "data").into_iter().map(String::into_bytes));
+        for value in values(&config, "binaryData") {
+            contents.push(STANDARD.decode(value)?);
+        }
+    }
+    Ok(contents)
+}

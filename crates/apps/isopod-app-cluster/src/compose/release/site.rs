@@ -1,0 +1,388 @@
+//! The cluster and its Secrets as a site of the application service.
+
+use std::collections::BTreeSet;
+use std::convert::Infallible;
+use std::io::Write;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, anyhow, bail};
+use isopod_app_service::{
+    self as service, Event, Guidance, NOT_STORED, Probe, Proposal, Revision, Runtime, StepResult,
+    Store,
+};
+use isopod_client::api::apps::{
+    Application, Origin, PendingVariables, Source, StoredVariables, VariableChanges, Variables,
+};
+use isopod_command::output::{is_broken_pipe, stderr, stdout};
+use isopod_kube_client::{Client, Object, Resource};
+use isopod_kube_compose::Component;
+use isopod_kube_workload::object_name;
+use isopod_transaction::baseline::RuntimeLimits;
+use isopod_transaction::machine::{Return as Returned, Verdict};
+use isopod_transaction::verdict::{Instance, Observation};
+use serde_json::json;
+use tracing::Instrument;
+
+use super::super::history::{History, Services};
+use super::super::rollout::{self, Options};
+use super::super::volumes::Deployed;
+use super::super::{Interrupted, of_services, placement, removal, status_of, variables, warn};
+use super::observe::{self, Observer};
+use super::planning::{Planner, Return};
+use super::task::{self, Step, Task};
+use super::{Change, domains, revise};
+use crate::manifests::label;
+
+const CANCEL_POLL: Duration = Duration::from_secs(1);
+
+/// One project on a cluster, whose lock the caller holds.
+pub(super) struct ClusterSite<'a> {
+    client: &'a Client,
+    pub(super) history: &'a mut History,
+    /// The settings of the command that plans a release.
+    options: Options,
+    observer: Observer,
+    created: Instant,
+}
+
+/// Runs the record's transaction to its end. Fails unless it commits.
+pub(super) async fn finish(client: &Client, history: &mut History) -> Result<()> {
+    let span = tracing::info_span!(
+        "release",
+        namespace = %history.query.namespace,
+        release = history.application.releases.last().map(|release| release.number)
+    );
+    conclude(client, history).instrument(span).await
+}
+
+async fn conclude(client: &Client, history: &mut History) -> Result<()> {
+    let Some(task) = history.task.clone() else { return Ok(()) };
+    let mut application = history.application.clone();
+    let is_up = application.releases.last().is_some_and(|release| release.origin == Origin::Up);
+
+    let mut site = ClusterSite::new(client, history, &task.options);
+    let driven = service::conclude(&mut site, &mut application, true).await;
+    let Some(conclusion) = driven.map_err(|error| error.context(Interrupted))? else {
+        return Ok(());
+    };
+
+    match &conclusion.verdict {
+        verdict @ Verdict::Committed(_) => tracing::info!(?verdict, "the release is committed"),
+        verdict => tracing::warn!(?verdict, "the release has failed"),
+    }
+
+    let spared = match conclusion.verdict {
+        Verdict::Committed(_) if is_up => Some(&[][..]),
+        // A Job that did not run again stays for its log.
+        Verdict::Committed(_) | Verdict::Returned { result: Returned::Works, .. } => {
+            Some(&[Resource::JOBS][..])
+        }
+        Verdict::Returned { .. } | Verdict::Stayed | Verdict::Failed => None,
+    };
+    // The next release deletes what stays.
+    if let Some(spared) = spared
+        && let Err(error) = removal::prune(client, history, &history.query, spared).await
+    {
+        warn(format!("cannot delete the objects of older releases: {error:#}"));
+    }
+
+    match conclusion.message() {
+        Ok(line) => Ok(writeln!(stdout(), "{line}")?),
+        Err(text) if task.changes_variables => bail!("{text}\n{NOT_STORED}"),
+        Err(text) => Err(anyhow!(text)),
+    }
+}
+
+impl Store for ClusterSite<'_> {
+    type Error = anyhow::Error;
+    type Model = Services;
+    type Work = Task;
+
+    async fn save(&mut self, application: &Application) -> Result<()> {
+        let before = std::mem::replace(&mut self.history.application, application.clone());
+        let saved = self.history.save(self.client).await;
+        saved.inspect_err(|_| self.history.application = before)
+    }
+
+    fn model(&self, number: u64) -> Result<Services> {
+        self.history.model(number).cloned()
+    }
+
+    fn set_model(&mut self, number: u64, services: Services) -> Result<()> {
+        self.history.set_model(number, services);
+        Ok(())
+    }
+
+    fn set_work(&mut self, task: Task) -> Result<()> {
+        self.history.task = Some(task);
+        Ok(())
+    }
+
+    async fn source(&self, id: &str) -> Result<Option<Source>> {
+        self.history.source(self.client, id).await
+    }
+
+    async fn add_source(&mut self, id: &str, source: &Source) -> Result<bool> {
+        self.history.add_source(self.client, id, source).await
+    }
+
+    async fn variables(&self) -> Result<Variables> {
+        Ok(self.variable_store().read().await?.variables)
+    }
+
+    async fn inherited_variables(&self) -> Result<StoredVariables> {
+        Ok(self.variable_store().read().await?.inherited)
+    }
+
+    async fn change_variables(&mut self, changes: &VariableChanges) -> Result<()> {
+        self.variable_store().update(true, |it| it.change(changes.clone())).await.map(drop)
+    }
+
+    async fn pending(&self) -> Result<Option<PendingVariables>> {
+        Ok(self.variable_store().read().await?.pending)
+    }
+
+    async fn set_pending(&mut self, pending: Option<PendingVariables>) -> Result<()> {
+        self.variable_store().update(true, |it| it.pending.clone_from(&pending)).await.map(drop)
+    }
+}
+
+impl Runtime for ClusterSite<'_> {
+    const INSTANCE: &'static str = "pod";
+    const LIMITS: RuntimeLimits =
+        RuntimeLimits { starting: Duration::from_secs(300), unhealthy: Duration::from_secs(60) };
+
+    async fn observe(&self) -> Result<Observation> {
+        self.observer.observe(self.client, self.history).await
+    }
+
+    async fn probe(&self, service: &str, instances: &[Instance]) -> Result<Probe> {
+        observe::probe(self.client, &self.history.query, service, instances).await
+    }
+
+    async fn explain(&self, service: &str, _: &Instance) -> String {
+        let own = of_services(&self.history.query, [object_name(service)]);
+        // Without the diagnosis, the cause is still worth reporting.
+        let Ok(Deployed { controllers, .. }) = Deployed::read(self.client, &own).await else {
+            return String::new();
+        };
+        let component = Component {
+            name: service.to_owned(),
+            object_name: object_name(service),
+            objects: controllers,
+            dependencies: Vec::new(),
+        };
+        rollout::explain(self.client, &component, &self.history.query, &self.options).await
+    }
+
+    async fn apply(
+        &mut self,
+        application: &Application,
+        guidance: &Guidance,
+    ) -> Result<StepResult> {
+        let release = application.releases.last().context("the transaction has no release")?;
+        let work = self.apply_release(release.number, guidance);
+        judge_step(self.cancelable(&release.request_id, work).await)
+    }
+
+    async fn complete(&mut self, application: &Application) -> Result<StepResult> {
+        let release = application.releases.last().context("the transaction has no release")?;
+        let work = self.complete_release(release.number);
+        judge_step(self.cancelable(&release.request_id, work).await)
+    }
+
+    async fn revert(
+        &mut self,
+        application: &Application,
+        guidance: &Guidance,
+    ) -> Result<StepResult> {
+        judge_step(self.return_to_fallback(application, guidance).await)
+    }
+
+    fn mix(mut model: Services, other: &Services, services: &BTreeSet<String>) -> Services {
+        let spared = other.iter().filter(|(_, it)| services.contains(&it.service));
+        model.extend(spared.map(|(name, service)| (name.clone(), service.clone())));
+        model
+    }
+
+    async fn plan_revisions(
+        &mut self,
+        application: &Application,
+        revisions: &[Revision],
+    ) -> Result<Proposal<Services, Task>> {
+        let revised = revise::convert_revisions(self.client, self.history, revisions).await?;
+        let current = application.current.context("no release runs")?;
+        Planner::new(self.client, self.history, &self.options).await?.revise(current, revised).await
+    }
+
+    fn commit(&self, _: &mut Application) {}
+
+    async fn is_canceled(&self, request_id: &str) -> bool {
+        // The work itself meets an API that does not answer.
+        self.history.is_canceled(self.client, request_id).await.unwrap_or(false)
+    }
+
+    fn now(&self) -> Duration {
+        self.created.elapsed()
+    }
+
+    async fn sleep(&self, duration: Duration) {
+        // Each look at the pods is several requests to the API.
+        tokio::time::sleep(duration.max(Duration::from_millis(250))).await;
+    }
+
+    fn report(&self, event: Event<'_>) {
+        match event {
+            // Applying has reported each service.
+            Event::Waiting(_) | Event::Ready(_) => {}
+            Event::Returning { to, .. } => {
+                tracing::info!(to, "returning to the last good release");
+                // The return goes on without a reader.
+                writeln!(stderr(), "The release has failed; returning to release {to}").ok();
+            }
+            Event::Warning(text) => warn(text),
+        }
+    }
+}
+
+impl<'a> ClusterSite<'a> {
+    pub(super) fn new(client: &'a Client, history: &'a mut History, options: &Options) -> Self {
+        let options = options.clone();
+        Self { client, history, options, observer: Observer::default(), created: Instant::now() }
+    }
+
+    fn variable_store(&self) -> variables::Store<'_> {
+        variables::Store::new(
+            self.client,
+            &self.history.application.name,
+            &self.history.query.namespace,
+        )
+    }
+
+    fn task(&self) -> Result<&Task> {
+        self.history.task.as_ref().context("the transaction has no task")
+    }
+
+    async fn apply_release(&self, number: u64, guidance: &Guidance) -> Result<()> {
+        let task = self.task()?;
+        let query = &self.history.query;
+        let services = self.history.model(number)?;
+        let application =
+            task::assemble(self.client, &query.namespace, services, &task.steps).await?;
+
+        self.remove_controllers(&task.removed_first).await?;
+        self.replace_idle(services).await?;
+        rollout::deploy(self.client, &application, query, &task.options, guidance).await
+    }
+
+    /// Gives the stopped services of the task their definitions in a model, and starts none of them.
+    async fn replace_idle(&self, services: &Services) -> Result<()> {
+        let idle = self.task()?.idle.iter().filter(|name| services.contains_key(*name));
+        let steps = Vec::from_iter(idle.map(|name| Step::new(name)));
+        let namespace = &self.history.query.namespace;
+        for component in task::assemble(self.client, namespace, services, &steps).await?.services {
+            rollout::apply_stopped(self.client, &component).await?;
+        }
+        Ok(())
+    }
+
+    async fn complete_release(&self, number: u64) -> Result<()> {
+        let Self { client, history, .. } = self;
+        let task = self.task()?;
+        let query = &history.query;
+        let services = history.model(number)?;
+        let application = task::assemble(client, &query.namespace, services, &task.steps).await?;
+        rollout::await_published_ports(client, &application).await?;
+        domains::check_race(client, query, &task.new_hosts).await?;
+
+        let mut change = Change::new(application);
+        change.built_images.clone_from(&task.built_images);
+        change.image_node.clone_from(&task.image_node);
+        placement::copy_images(client, query, &change).await;
+
+        self.remove_controllers(&task.removed_last).await?;
+        // No release has an orphan that an earlier isopod deployed, so pruning would spare it.
+        let is_recorded =
+            |name: &&String| history.services().any(|service| object_name(service) == **name);
+        for name in task.removed_last.iter().filter(|name| !is_recorded(name)) {
+            removal::remove_objects(client, &of_services(query, [name])).await?;
+        }
+        Ok(())
+    }
+
+    async fn return_to_fallback(
+        &self,
+        application: &Application,
+        guidance: &Guidance,
+    ) -> Result<()> {
+        let open = application.transaction.as_ref().context("no transaction is open")?;
+        let fallback = open.fallback.context("there is no release to return to")?;
+        let task = self.task()?;
+        let query = &self.history.query;
+
+        let Return { removed, mut steps, services } =
+            Return::plan(application, self.history.model(fallback)?, &task.replicas);
+        let is_spared = |name: &str| open.spared.iter().any(|it| object_name(it) == name);
+        steps.retain(|step| !is_spared(&step.name) && !task.idle.contains(&step.name));
+        let earlier = task::assemble(self.client, &query.namespace, &services, &steps).await?;
+
+        // One of them may be a renamed database, which must be gone before the old one starts.
+        self.remove_controllers(&removed).await?;
+        self.replace_idle(&services).await?;
+        rollout::deploy(self.client, &earlier, query, &task.options.for_return(), guidance).await
+    }
+
+    /// Runs `work` until `rollback --cancel` names its request.
+    async fn cancelable(
+        &self,
+        request_id: &str,
+        work: impl Future<Output = Result<()>>,
+    ) -> Result<()> {
+        let watch = async || -> Result<Infallible> {
+            loop {
+                tokio::time::sleep(CANCEL_POLL).await;
+                if self.is_canceled(request_id).await {
+                    bail!("the release was canceled");
+                }
+            }
+        };
+        tokio::select! {
+            result = Box::pin(work) => result,
+            Err(error) = watch() => Err(error),
+        }
+    }
+
+    /// Deletes the controllers of services, and waits until their pods have ended. Their Secrets
+    /// stay, since an earlier release may need them.
+    async fn remove_controllers(&self, names: &[String]) -> Result<()> {
+        if names.is_empty() {
+            return Ok(());
+        }
+
+        let own = of_services(&self.history.query, names);
+        for resource in removal::CONTROLLERS {
+            for controller in removal::list(self.client, &resource, &own).await? {
+                let options = json!({"propagationPolicy": "Background"});
+                self.client.delete(&resource, &controller.key(), &options).await?;
+                tracing::debug!(object = %label(&controller), "deleted a controller");
+                writeln!(stdout(), "{} deleted", label(&controller))?;
+            }
+        }
+        removal::await_absence(self.client, &Resource::PODS, &own).await
+    }
+}
+
+/// Tells the failure of a step from the loss of the API.
+fn judge_step(result: Result<()>) -> Result<StepResult> {
+    match result {
+        Ok(()) => Ok(Ok(())),
+        Err(error) if is_loss(&error) => Err(error),
+        Err(error) => Ok(Err(format!("{error:#}"))),
+    }
+}
+
+/// Reports whether a failure comes from the loss of the API or of the reader of the output, and so
+/// says nothing of the release. The status of a request without an answer is 0.
+pub(super) fn is_loss(error: &anyhow::Error) -> bool {
+    matches!(status_of(error), Some(0 | 429 | 503 | 504)) || is_broken_pipe(error.as_ref())
+}

@@ -1,0 +1,239 @@
+//! Deletes the objects that a project no longer has, or all of them.
+
+use std::io::Write;
+use std::time::{Duration, Instant};
+
+use anyhow::{Result, ensure};
+use isopod_command::Parsed;
+use isopod_command::output::stdout;
+use isopod_compose::{Node, Project};
+use isopod_kube_client::{Client, Object, Query, Resource};
+use isopod_kube_compose::{ANONYMOUS_VOLUME, VOLUME_NAME};
+use isopod_kube_workload::object_name;
+use serde_json::Value;
+
+use super::super::manifests::label;
+use super::super::server::{self, Policy};
+use super::history::History;
+use super::{Loaded, load, lock, of_services, query, warn};
+use crate::commands::delete;
+
+/// The kinds of a service's objects, in the order of deletion.
+pub(super) const RESOURCES: [Resource; 9] = [
+    Resource::INGRESSES,
+    Resource::CRON_JOBS,
+    Resource::DEPLOYMENTS,
+    Resource::DAEMON_SETS,
+    Resource::JOBS,
+    Resource::SERVICES,
+    Resource::SECRETS,
+    Resource::CONFIG_MAPS,
+    Resource::NETWORK_POLICIES,
+];
+/// The kinds that run a service's pods.
+pub(super) const CONTROLLERS: [Resource; 4] =
+    [Resource::DEPLOYMENTS, Resource::DAEMON_SETS, Resource::JOBS, Resource::CRON_JOBS];
+const DELETION_TIMEOUT: Duration = Duration::from_secs(120);
+
+/// Lists objects. A project without a schedule needs no right to CronJobs.
+pub(crate) async fn list(
+    client: &Client,
+    resource: &Resource,
+    query: &Query,
+) -> Result<Vec<Value>> {
+    match client.list(resource, query).await {
+        Err(error) if error.code() == 403 && *resource == Resource::CRON_JOBS => Ok(Vec::new()),
+        listed => Ok(listed?),
+    }
+}
+
+/// Lists the objects of services, in the order of deletion.
+pub(crate) async fn objects(client: &Client, query: &Query) -> Result<Vec<(Resource, Value)>> {
+    let mut all = Vec::new();
+    for resource in RESOURCES {
+        let listed = list(client, &resource, query).await?;
+        all.extend(listed.into_iter().map(|object| (resource.clone(), object)));
+    }
+    Ok(all)
+}
+
+/// Deletes the objects that no release needs, apart from those of `spared` kinds.
+pub(super) async fn prune(
+    client: &Client,
+    history: &History,
+    query: &Query,
+    spared: &[Resource],
+) -> Result<()> {
+    for (resource, object) in objects(client, query).await? {
+        if !history.needs(&object) && !spared.contains(&resource) {
+            delete(client, &resource, &object).await?;
+        }
+    }
+    Ok(())
+}
+
+pub(crate) async fn down(flags: &Parsed) -> Result<()> {
+    let Loaded { project, named, .. } = load(flags, true).await?;
+    let connection = server::connect(flags, Policy::Running).await?;
+    // As in Compose, a name without a file means everything with the project's label.
+    let is_by_name =
+        flags.given("project-name") && !flags.given("file") || project.files.is_empty();
+    let query = query(flags, &project.name);
+    remove(&connection.client, flags, &project, is_by_name, &query, &named).await
+}
+
+/// Deletes the named services of a project, or all of them.
+pub(crate) async fn remove(
+    client: &Client,
+    flags: &Parsed,
+    project: &Project,
+    is_by_name: bool,
+    whole: &Query,
+    named: &[String],
+) -> Result<()> {
+    let names = Vec::from_iter(named.iter().map(|name| object_name(name)));
+    let selected = if named.is_empty() { whole.clone() } else { of_services(whole, &names) };
+
+    let claims = Resource::PERSISTENT_VOLUME_CLAIMS;
+    let own_claims = if named.is_empty() { client.list(&claims, whole).await? } else { Vec::new() };
+    let advice = if flags.on("cluster") { "--volumes" } else { "--cluster --volumes" };
+    let reason_to_keep = |claim: &Value| match flags.on("volumes") {
+        true => reason_to_keep(claim, project, is_by_name).map(str::to_owned),
+        false => Some(format!("{advice} deletes it")),
+    };
+
+    let doomed = objects(client, &selected).await?;
+    if flags.on("dry-run") {
+        let data = own_claims.iter().filter(|claim| reason_to_keep(claim).is_none());
+        for object in doomed.iter().map(|(_, object)| object).chain(data) {
+            writeln!(stdout(), "delete {}", label(object))?;
+        }
+        return Ok(());
+    }
+    if doomed.is_empty() && !flags.on("volumes") {
+        warn(format!("nothing to remove in the namespace {}", whole.namespace));
+    }
+
+    let work = async {
+        remove_objects(client, &selected).await?;
+        if !named.is_empty() {
+            History::read(client, whole).await?.forget(client, &names).await?;
+        }
+
+        for claim in &own_claims {
+            if let Some(reason) = reason_to_keep(claim) {
+                writeln!(stdout(), "{} kept; {reason}", label(claim))?;
+                continue;
+            }
+            delete(client, &claims, claim).await?;
+            if let Err(error) = await_absence(client, &claims, &Query::named(&claim.key())).await {
+                warn(error);
+            }
+        }
+        Ok(())
+    };
+    lock::hold(client, &project.name, whole, "down", work).await
+}
+
+/// Returns why `down --volumes` keeps a claim of the project. Compose deletes the volumes that the
+/// file declares and does not mark `external`, and the anonymous ones of its services.
+fn reason_to_keep(claim: &Value, project: &Project, is_by_name: bool) -> Option<&'static str> {
+    let is_its_claim = |(key, volume): &(&String, &Node)| {
+        let name = volume.get("name").and_then(Node::as_str).unwrap_or(key);
+        match claim.annotation(VOLUME_NAME) {
+            _ if is_external(volume) && object_name(name) == claim.name() => true,
+            Some(own) => own == name,
+            // The first release named a claim after its key, and recorded no name.
+            None => {
+                claim.annotation(ANONYMOUS_VOLUME).is_none() && object_name(key) == claim.name()
+            }
+        }
+    };
+    let declared = Vec::from_iter(project.volumes.iter().filter(is_its_claim));
+    let anonymous = claim.annotation(ANONYMOUS_VOLUME).and_then(|place| place.split_once(':'));
+
+    if declared.iter().any(|(_, volume)| is_external(volume)) {
+        Some("it is external")
+    } else if is_by_name
+        || !declared.is_empty()
+        || anonymous.is_some_and(|(service, _)| project.services.contains_key(service))
+    {
+        None
+    } else {
+        Some("it is no volume of the compose file's enabled services")
+    }
+}
+
+fn is_external(volume: &Node) -> bool {
+    volume.get("external").is_some_and(|value| value.as_bool() != Some(false))
+}
+
+/// Deletes the objects that a query selects, and waits until their pods have ended.
+pub(crate) async fn remove_objects(client: &Client, selected: &Query) -> Result<()> {
+    let mut has_waited = false;
+    for (resource, object) in objects(client, selected).await? {
+        // Pods stay isolated, and can reach each other, until they have ended.
+        if !has_waited && [Resource::SERVICES, Resource::NETWORK_POLICIES].contains(&resource) {
+            if let Err(error) = await_absence(client, &Resource::PODS, selected).await {
+                warn(error);
+            }
+            has_waited = true;
+        }
+        delete(client, &resource, &object).await?;
+    }
+    Ok(())
+}
+
+/// Waits until a query selects nothing.
+pub(crate) async fn await_absence(
+    client: &Client,
+    resource: &Resource,
+    query: &Query,
+) -> Result<()> {
+    let began = Instant::now();
+    while let Some(left) = client.list(resource, query).await?.first() {
+        let grace = left["metadata"]["deletionGracePeriodSeconds"].int().unsigned_abs();
+        ensure!(
+            began.elapsed().as_secs() < DELETION_TIMEOUT.as_secs().saturating_add(grace),
+            "{0} still exists; run `isopod explain -n {1} {0}`",
+            label(left),
+            query.namespace
+        );
+        tokio::time::sleep(Duration::from_millis(100)).await;
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use isopod_compose::{LoadOptions, Service, parse_yaml};
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn only_what_compose_would_delete_is_deleted() {
+        let node = |text: &str| parse_yaml(text, "test").unwrap().remove(0);
+        let mut project = Project::empty(&LoadOptions::default());
+        project.services.insert("db".into(), Service { name: "db".into(), node: node("{}") });
+        project.volumes.insert("data".into(), node("{name: shop_data}"));
+        project.volumes.insert("books".into(), node("{name: ledger, external: true}"));
+
+        for (name, annotations, is_by_name, is_kept) in [
+            ("data", json!({VOLUME_NAME: "shop_data"}), false, false),
+            ("data", json!({}), false, false),
+            ("data", json!({VOLUME_NAME: "other"}), false, true),
+            ("ledger", json!({VOLUME_NAME: "ledger"}), false, true),
+            ("ledger", json!({VOLUME_NAME: "shop_ledger"}), true, true),
+            ("old", json!({VOLUME_NAME: "shop_old"}), false, true),
+            ("old", json!({VOLUME_NAME: "shop_old"}), true, false),
+            ("db-1", json!({ANONYMOUS_VOLUME: "db:/d"}), false, false),
+            ("tool-1", json!({ANONYMOUS_VOLUME: "tool:/d"}), false, true),
+            ("data-1f2e3d", json!({}), false, true),
+        ] {
+            let claim = json!({"metadata": {"name": name, "annotations": annotations}});
+            let reason = reason_to_keep(&claim, &project, is_by_name);
+            assert_eq!(reason.is_some(), is_kept, "{claim}, by name: {is_by_name}");
+        }
+    }
+}

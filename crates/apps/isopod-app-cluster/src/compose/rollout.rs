@@ -1,0 +1,650 @@
+//! Applies a project's services in the order of `depends_on`, and waits for them.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Write as _;
+use std::io::Write;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, bail, ensure};
+use isopod_app_service::Guidance;
+use isopod_command::Parsed;
+use isopod_command::output::{align, sanitize, stdout};
+use isopod_compose::Condition;
+use isopod_kube_client::{Client, Key, Object, Patch, Query, Resource};
+use isopod_kube_compose::{Application, Component, PROJECT_LABEL};
+use isopod_kube_diagnosis::Finding;
+use isopod_kube_workload::WORKLOAD_LABEL;
+use isopod_kube_workload::extension::RUN_ONCE;
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+
+use super::super::manifests::label;
+use super::super::{MANAGER, jobs, lifecycle, logs, readiness, wait_timeout};
+use super::model::ControllerSpec;
+use super::{removal, resource_of, warn};
+use crate::causes::{self, Kubectl};
+
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+/// The time for which a service must stay ready. A program that fails at once is ready for a moment.
+const SETTLING_TIME: Duration = Duration::from_secs(1);
+/// The restarts after which a service counts as failed. The fourth comes after about 70 s.
+const RESTARTS_MAX: i64 = 4;
+/// The time for which a pod may fail to get its image, or a port may stay unavailable.
+const PATIENCE: Duration = Duration::from_secs(30);
+
+/// The time for which a container may run without opening its domain's port, unless the user has
+/// chosen a time-out.
+const PORT_PATIENCE: Duration = Duration::from_secs(120);
+/// The end of the names of the objects that lead the proxy to a service.
+const PROXY_SUFFIX: &str = "--proxy";
+
+/// The settings of a rollout.
+#[derive(Clone, Serialize, Deserialize)]
+pub(crate) struct Options {
+    pub(crate) timeout: Duration,
+    /// Whether the user has chosen the time-out.
+    #[serde(default)]
+    pub(crate) is_timeout_given: bool,
+    pub(super) port_patience: Duration,
+    pub(super) restarts_max: i64,
+    pub(super) kubectl: Kubectl,
+    /// Whether the pods of a failed service stay, so that the user can ask for their logs.
+    pub(crate) keeps_failed_pods: bool,
+}
+
+impl Options {
+    pub(crate) fn from_flags(flags: &Parsed) -> Self {
+        let timeout = wait_timeout(flags);
+        Self {
+            timeout,
+            is_timeout_given: flags.given("wait-timeout"),
+            port_patience: if flags.given("wait-timeout") { timeout } else { PORT_PATIENCE },
+            restarts_max: RESTARTS_MAX,
+            kubectl: Kubectl::from_flags(flags),
+            keeps_failed_pods: true,
+        }
+    }
+
+    /// Returns the settings for one service, which the rollout has `waited` for.
+    fn with_patience(&self, service: &str, guidance: &Guidance, waited: Duration) -> Self {
+        let patience = guidance.patience.get(service).copied().unwrap_or_default();
+        Self {
+            port_patience: self.port_patience.max(patience.silent),
+            restarts_max: if waited < patience.crashing { i64::MAX } else { self.restarts_max },
+            ..self.clone()
+        }
+    }
+
+    /// Returns the settings of the return after a failure, whose very cause may be a time-out.
+    pub(super) fn for_return(&self) -> Self {
+        Self { kubectl: self.kubectl.clone(), ..Self::from_flags(&Parsed::default()) }
+    }
+}
+
+/// Creates the namespace and the claims, after checking that nothing is in the way.
+pub(crate) async fn prepare(
+    client: &Client,
+    namespace: &Value,
+    application: &Application,
+    query: &Query,
+) -> Result<()> {
+    for (kind, name) in &application.external {
+        let resource = resource_of(&json!({"apiVersion": "v1", "kind": kind}))?;
+        ensure!(
+            client.find(&resource, &Key::new(&query.namespace, name)).await?.is_some(),
+            "the external {kind} {name} does not exist in the namespace {}",
+            query.namespace
+        );
+    }
+    let objects = application.services.iter().flat_map(|component| &component.objects);
+    for object in objects.chain(application.claims.values()) {
+        let existing = client.find(&resource_of(object)?, &object.key()).await?;
+        ensure!(
+            existing.is_none_or(|it| it.label(PROJECT_LABEL) == object.label(PROJECT_LABEL)),
+            "{} in the namespace {} belongs to something else; choose another --namespace",
+            label(object),
+            query.namespace
+        );
+    }
+    // A claim's spec cannot change, and a namespace may be somebody else's.
+    for object in [namespace].into_iter().chain(application.claims.values()) {
+        create_missing(client, object).await?;
+    }
+    Ok(())
+}
+
+/// Creates a namespace or a claim, unless it exists or the user may not see it.
+pub(crate) async fn create_missing(client: &Client, object: &Value) -> Result<()> {
+    let resource = resource_of(object)?;
+    match client.find(&resource, &object.key()).await {
+        Ok(Some(it)) if it.is_terminating() => {
+            bail!("{} is still being deleted; try again when it is gone", label(object))
+        }
+        Ok(Some(_)) => Ok(()),
+        Err(error) if error.code() == 403 => Ok(()),
+        _ => {
+            let created = client.create(&resource, object).await;
+            created.with_context(|| format!("cannot create {}", label(object)))?;
+            Ok(writeln!(stdout(), "{} created", label(object))?)
+        }
+    }
+}
+
+/// The progress of a service whose objects are applied.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Stage {
+    Applied,
+    Started,
+    Ready,
+    Completed,
+    Failed,
+}
+
+impl Stage {
+    /// Returns false while a service has only just become ready, and tracks since when it is.
+    fn is_settled(self, ready_since: &mut Option<Instant>, now: Instant) -> bool {
+        *ready_since = (self == Self::Ready).then(|| ready_since.unwrap_or(now));
+        ready_since.is_none_or(|since| now - since >= SETTLING_TIME)
+    }
+
+    fn meets(self, condition: Condition) -> bool {
+        self >= match condition {
+            Condition::Started => Self::Started,
+            Condition::Healthy => Self::Ready,
+            Condition::Completed => Self::Completed,
+        }
+    }
+}
+
+/// Applies services, and returns when all are ready or have completed.
+pub(super) async fn deploy(
+    client: &Client,
+    application: &Application,
+    query: &Query,
+    options: &Options,
+    guidance: &Guidance,
+) -> Result<()> {
+    let limits = guidance.patience.values().map(|patience| patience.starting);
+    let timeout = limits.fold(options.timeout, Duration::max);
+    let mut withheld = BTreeMap::new();
+    let (began, mut stages) = (Instant::now(), BTreeMap::<&str, Stage>::new());
+    let (mut ready_since, mut finished) = (BTreeMap::new(), BTreeSet::new());
+    let mut narrator = causes::Narrator::new(options.kubectl.clone());
+    loop {
+        let pods = client.list(&Resource::PODS, query).await?;
+        let mut waiting = None;
+        for component in &application.services {
+            let (name, goal) = (component.name.as_str(), goal(application, component));
+            if finished.contains(name) {
+                continue;
+            }
+            if !stages.contains_key(name) {
+                let is_met = |it: &isopod_compose::Dependency| {
+                    stages.get(it.service.as_str()).is_some_and(|stage| stage.meets(it.condition))
+                };
+                if guidance.finished.contains(name) {
+                    stages.insert(name, Stage::Completed);
+                    finished.insert(name);
+                } else if component.dependencies.iter().all(is_met) {
+                    withheld.insert(name, apply(client, component, query).await?);
+                    stages.insert(name, Stage::Applied);
+                }
+                waiting = waiting.or(Some(component));
+                continue;
+            }
+            // The verdict comes later. Waiting here would let it hold up the repair of the others.
+            let is_needed =
+                dependents(application, component).any(|it| it.condition != Condition::Started);
+            if guidance.broken.contains(name) && !is_needed {
+                for object in withheld.remove(name).unwrap_or_default() {
+                    apply_object(client, object).await?;
+                }
+                stages.insert(name, Stage::Started);
+                finished.insert(name);
+                continue;
+            }
+
+            let patient = options.with_patience(name, guidance, began.elapsed());
+            let stage = observe(client, component, &pods, &patient).await?;
+            if stages.insert(name, stage) != Some(stage) {
+                tracing::debug!(service = name, ?stage, "a service has reached a stage");
+            }
+            if matches!(stage, Stage::Ready | Stage::Completed) {
+                for object in withheld.remove(name).unwrap_or_default() {
+                    apply_object(client, object).await?;
+                }
+            }
+
+            let is_settled = stage.is_settled(ready_since.entry(name).or_default(), Instant::now());
+            if stage == Stage::Failed {
+                let cause = explain(client, component, query, options).await;
+                let message = format!("{name} failed{cause}");
+                ensure!(is_optional(application, component), "{message}");
+                warn(message);
+            } else if stage.meets(goal) && is_settled {
+                let state = match stage {
+                    Stage::Completed => "has completed",
+                    _ if is_scheduled(component) => "is scheduled",
+                    _ if ControllerSpec::of(controller(component)).replicas == Some(0) => {
+                        "has no replicas"
+                    }
+                    _ => "is ready",
+                };
+                writeln!(stdout(), "{name} {state}")?;
+            } else {
+                waiting = waiting.or(Some(component));
+                continue;
+            }
+            finished.insert(name);
+        }
+        let Some(first) = waiting else { return Ok(()) };
+        if began.elapsed() > timeout {
+            let cause = explain(client, first, query, options).await;
+            bail!("{} is not ready after {} s{cause}", first.name, timeout.as_secs());
+        }
+        if narrator.is_due() {
+            let mut unready = Vec::new();
+            for component in &application.services {
+                let name = component.name.as_str();
+                if stages.contains_key(name) && !finished.contains(name) {
+                    unready.extend(current(client, component).await);
+                }
+            }
+            narrator.narrate(client, &Vec::from_iter(&unready)).await;
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+}
+
+fn dependents<'a>(
+    application: &'a Application,
+    component: &'a Component,
+) -> impl Iterator<Item = &'a isopod_compose::Dependency> {
+    let all = application.services.iter().flat_map(|other| &other.dependencies);
+    all.filter(|dependency| dependency.service == component.name)
+}
+
+/// Returns the condition at which the wait for a service ends.
+fn goal(application: &Application, component: &Component) -> Condition {
+    let is_awaited =
+        dependents(application, component).any(|it| it.condition == Condition::Completed);
+    if is_awaited && controller(component)["kind"] == "Job" {
+        Condition::Completed
+    } else {
+        Condition::Healthy
+    }
+}
+
+fn is_optional(application: &Application, component: &Component) -> bool {
+    dependents(application, component).map(|dependency| dependency.required).max() == Some(false)
+}
+
+pub(crate) fn controller(component: &Component) -> &Value {
+    component.objects.last().unwrap_or(&Value::Null)
+}
+
+/// Returns the part of a controller that has its pod template.
+pub(super) fn pod_owner(controller: &Value) -> &Value {
+    controller.pointer("/spec/jobTemplate").unwrap_or(controller)
+}
+
+pub(crate) fn is_scheduled(component: &Component) -> bool {
+    controller(component)["kind"] == "CronJob"
+}
+
+/// Applies a service's objects. Returns those that must wait until its new pods are ready.
+async fn apply<'a>(
+    client: &Client,
+    component: &'a Component,
+    query: &Query,
+) -> Result<Vec<&'a Value>> {
+    let own = super::of_services(query, [&component.object_name]);
+    let new = controller(component);
+
+    // An earlier controller must not run beside the new one. A finished Job runs again, as
+    // compose starts an exited container again.
+    for resource in removal::CONTROLLERS {
+        for old in removal::list(client, &resource, &own).await? {
+            let is_finished = old.is_condition_true("Complete") || old.is_condition_true("Failed");
+            if is_finished || old.name() != new.name() || *resource.kind != *new["kind"].text() {
+                let options = json!({"propagationPolicy": "Background"});
+                client.delete(&resource, &old.key(), &options).await?;
+                removal::await_absence(client, &Resource::PODS, &own).await?;
+            } else if resource == Resource::CRON_JOBS {
+                let differs = |field: &&str| old["spec"][field] != new["spec"][field];
+                if ["schedule", "timeZone", "suspend"].iter().any(differs) {
+                    jobs::skip_past_times(client, &old.key()).await;
+                }
+            } else if resource != Resource::DEPLOYMENTS {
+                // Applying sets a Deployment's replicas, but does not undo the stop of the others.
+                lifecycle::resume(client, &old).await?;
+            }
+        }
+    }
+
+    let mut withheld = Vec::new();
+    for object in &component.objects {
+        // The old pods are reached by the old port and domains for as long as they serve.
+        if object.name().ends_with(PROXY_SUFFIX)
+            && client.find(&resource_of(object)?, &object.key()).await?.is_some()
+        {
+            withheld.push(object);
+            continue;
+        }
+        let applied = apply_object(client, object).await;
+        applied.with_context(|| format!("cannot apply {} of {}", label(object), component.name))?;
+    }
+    for pod in client.list(&Resource::PODS, &own).await? {
+        if final_exit_code(&pod).is_some() && is_current(&pod, new) {
+            match client.delete(&Resource::PODS, &pod.key(), &Value::Null).await {
+                Err(error) if !error.is_not_found() => return Err(error.into()),
+                _ => {}
+            }
+        }
+    }
+    writeln!(stdout(), "{} applied", label(new))?;
+    Ok(withheld)
+}
+
+/// Gives a stopped service its objects, and leaves it stopped. A Job is left out, since it would run.
+pub(super) async fn apply_stopped(client: &Client, component: &Component) -> Result<()> {
+    let new = controller(component);
+    let resource = resource_of(new)?;
+    if resource == Resource::JOBS || client.find(&resource, &new.key()).await?.is_none() {
+        return Ok(());
+    }
+
+    // A DaemonSet is stopped by a node selector, which is another manager's field and so stays.
+    let mut stopped = new.clone();
+    if resource == Resource::DEPLOYMENTS {
+        stopped["spec"]["replicas"] = 0.into();
+    } else if resource == Resource::CRON_JOBS {
+        stopped["spec"]["suspend"] = true.into();
+    }
+    for object in component.objects.iter().filter(|object| *object != new).chain([&stopped]) {
+        apply_object(client, object).await?;
+    }
+    Ok(writeln!(stdout(), "{} applied, and stays stopped", label(new))?)
+}
+
+pub(crate) async fn apply_object(client: &Client, object: &Value) -> Result<()> {
+    let path = resource_of(object)?.path(&object.key());
+    let path = format!("{path}?fieldManager={MANAGER}&force=true&fieldValidation=Strict");
+    client.patch(&path, Patch::Apply, object).await?;
+    tracing::debug!(object = %label(object), "applied an object");
+    Ok(())
+}
+
+/// Returns the exit code of a pod that runs once, if it has ended.
+pub(super) fn final_exit_code(pod: &Value) -> Option<i64> {
+    pod.annotation(RUN_ONCE)?;
+    pod["status"]["containerStatuses"][0]["state"]["terminated"]["exitCode"].as_i64()
+}
+
+async fn observe(
+    client: &Client,
+    component: &Component,
+    pods: &[Value],
+    options: &Options,
+) -> Result<Stage> {
+    // No run is a verdict on a release.
+    if is_scheduled(component) {
+        return Ok(Stage::Ready);
+    }
+
+    let applied = controller(component);
+    let object = client.get(&resource_of(applied)?, &applied.key()).await?;
+    let is_job = object["kind"] == "Job";
+    let current = Vec::from_iter(pods.iter().filter(|pod| is_current(pod, &object)));
+    let statuses = || current.iter().map(|pod| &pod["status"]["containerStatuses"][0]);
+    let is_ready = match is_job {
+        true => object["status"]["ready"].int() > 0,
+        false => readiness::is_ready(&object),
+    };
+    let completed = current.iter().filter(|pod| final_exit_code(pod) == Some(0)).count();
+    let running = statuses().filter(|status| status["ready"] == true).count();
+    let is_ready = is_ready || completed > 0 && completed + running == current.len();
+
+    let is_deaf = |pod| closed_port(pod).is_some_and(|(_, time)| time > options.port_patience);
+    let has_failed = current.iter().any(|pod| is_failing(pod, options) || is_deaf(pod));
+
+    Ok(if object.is_condition_true("Complete") || completed > 0 && completed == current.len() {
+        Stage::Completed
+    } else if object.is_condition_true("Failed") || has_failed {
+        Stage::Failed
+    } else if is_ready {
+        Stage::Ready
+    } else if !current.is_empty() && statuses().all(|status| status["state"]["running"].is_object())
+    {
+        Stage::Started
+    } else {
+        Stage::Applied
+    })
+}
+
+/// Returns whether a pod was made from a controller's present template.
+pub(super) fn is_current(pod: &Value, controller: &Value) -> bool {
+    let template = &controller["spec"]["template"];
+    let is_own = match controller["kind"].text() {
+        "Job" => pod.controller().is_some_and(|owner| owner["uid"] == controller.uid()),
+        _ => pod.label(WORKLOAD_LABEL) == controller.label(WORKLOAD_LABEL),
+    };
+    let is_same = |field: &str| pod["spec"][field] == template["spec"][field];
+    let in_container = |field: &&str| {
+        pod["spec"]["containers"][0][field] == template["spec"]["containers"][0][field]
+    };
+    let fields =
+        ["image", "command", "args", "env", "resources", "securityContext", "volumeMounts"];
+    let port = "/spec/containers/0/startupProbe/tcpSocket/port";
+    let is_own = is_own && pod.pointer(port) == template.pointer(port);
+    is_own && !pod.is_terminating() && is_same("volumes") && fields.iter().all(in_container)
+}
+
+/// Returns the port of a pod's domain if its container runs and has not opened it, and for how long.
+fn closed_port(pod: &Value) -> Option<(i64, Duration)> {
+    let port = pod["spec"]["containers"][0]["startupProbe"]["tcpSocket"]["port"].as_i64()?;
+    let status = &pod["status"]["containerStatuses"][0];
+    let started = status["state"]["running"]["startedAt"].seconds()?;
+    let seconds = isopod_base::times::Timestamp::now().seconds().saturating_sub(started).max(0);
+    (status["started"] != true).then(|| (port, Duration::from_secs(seconds.unsigned_abs())))
+}
+
+fn is_failing(pod: &Value, options: &Options) -> bool {
+    if let Some(code) = final_exit_code(pod) {
+        return code != 0;
+    }
+
+    let status = &pod["status"]["containerStatuses"][0];
+    let started = pod["status"]["startTime"].seconds().unwrap_or(i64::MAX);
+    let age = isopod_base::times::Timestamp::now().seconds().saturating_sub(started);
+    match status["state"]["waiting"]["reason"].text() {
+        "CrashLoopBackOff" => status["restartCount"].int() >= options.restarts_max,
+        "InvalidImageName" | "ErrImageNeverPull" => true,
+        "ImagePullBackOff" | "CreateContainerError" | "CreateContainerConfigError" => {
+            age > PATIENCE.as_secs().cast_signed()
+        }
+        _ => false,
+    }
+}
+
+async fn current(client: &Client, component: &Component) -> Option<Value> {
+    let applied = controller(component);
+    client.get(&resource_of(applied).ok()?, &applied.key()).await.ok()
+}
+
+/// Returns the lines of `isopod explain` for a service, each after a line break.
+pub(super) async fn explain(
+    client: &Client,
+    component: &Component,
+    query: &Query,
+    options: &Options,
+) -> String {
+    let kubectl = &options.kubectl;
+    let applied = controller(component);
+    let snapshot = causes::snapshot(client, &query.namespace).await;
+    let findings = current(client, component).await.map(|object| snapshot.diagnose(&object));
+    // The pods of a release that is withdrawn are gone before the user can ask for their logs.
+    let keeps_logs = options.keeps_failed_pods || applied["kind"] == "Job";
+    let describe = |finding: &Finding| match keeps_logs || !finding.advice.contains(" logs ") {
+        true => kubectl.describe(finding),
+        false => format!("\n  {}: {}", finding.object, sanitize(&finding.problem)),
+    };
+    let mut text = String::from_iter(findings.iter().flatten().map(describe));
+    let exits_cleanly = |pod: &Value| {
+        pod.label(WORKLOAD_LABEL) == Some(&component.object_name)
+            && pod["status"]["containerStatuses"][0]["lastState"]["terminated"]["exitCode"] == 0
+    };
+    if snapshot.0.iter().any(exits_cleanly) {
+        text += "\n  If the service is meant to end, give it `restart: \"no\"`.";
+    }
+
+    let is_unready = |pod: &&Value| {
+        pod["kind"] == "Pod"
+            && pod.label(WORKLOAD_LABEL) == Some(&component.object_name)
+            && !pod.is_terminating()
+            && !pod.is_condition_true("Ready")
+    };
+    let newest = |pod: &&Value| pod["metadata"]["creationTimestamp"].seconds();
+    let unready = snapshot.0.iter().filter(is_unready).max_by_key(newest);
+    if let Some(pod) = unready {
+        log_unready(component, pod);
+    }
+    if let Some((port, _)) = unready.and_then(closed_port) {
+        text += &format!(
+            "\n  Nothing accepts connections on port {port}, which is its x-isopod.port. It must \
+             listen there, and not only on 127.0.0.1. If it needs longer, add --wait-timeout."
+        );
+    }
+    if let Some(pod) = unready
+        && let Some(output) = logs::last_lines(client, &pod.key()).await
+    {
+        text += "\n  Its last output:";
+        text.extend(output.lines().map(|line| format!("\n    {}", sanitize(line))));
+    }
+    if keeps_logs {
+        write!(text, "\n  Its log: {kubectl} logs -n {} {}", query.namespace, label(applied)).ok();
+    }
+    text
+}
+
+/// Logs the state of a pod that holds a release up. Its findings may quote its output, so they go
+/// only to the user.
+fn log_unready(component: &Component, pod: &Value) {
+    let status = &pod["status"]["containerStatuses"][0];
+    let ended = [&status["state"], &status["lastState"]].map(|state| &state["terminated"]);
+    tracing::warn!(
+        service = component.name,
+        pod = %format_args!("{}/{}", pod.namespace(), pod.name()),
+        node = pod["spec"]["nodeName"].as_str().unwrap_or("none: it is not scheduled"),
+        waiting = status["state"]["waiting"]["reason"].as_str(),
+        exit_code = ended.iter().find_map(|run| run["exitCode"].as_i64()),
+        restarts = status["restartCount"].as_i64(),
+        closed_port = closed_port(pod).map(|(port, _)| port),
+        "a pod is not ready"
+    );
+}
+
+/// Waits until the services' published ports are open.
+pub(super) async fn await_published_ports(
+    client: &Client,
+    application: &Application,
+) -> Result<()> {
+    for service in application.services.iter().flat_map(published) {
+        await_ports(client, service).await?;
+    }
+    Ok(())
+}
+
+fn published(component: &Component) -> impl Iterator<Item = &Value> {
+    component.objects.iter().filter(|it| it["spec"]["type"].is_string())
+}
+
+/// Returns a table of the domains and the published ports.
+pub(super) async fn addresses(
+    client: &Client,
+    application: &Application,
+    query: &Query,
+) -> Result<String> {
+    let nodes = client.list(&Resource::NODES, &Query::default()).await.unwrap_or_default();
+    let node = nodes.first().map_or("NODE", |it| it["status"]["addresses"][0]["address"].text());
+    let pods = client.list(&Resource::PODS, query).await?;
+    let mut lines = String::new();
+    for component in &application.services {
+        let mut addresses = Vec::new();
+        for ingress in component.objects.iter().filter(|it| it["kind"] == "Ingress") {
+            addresses.extend(readiness::urls(ingress, node));
+            warn_about_entrance(client, ingress).await;
+        }
+        for service in published(component) {
+            let current = client.get(&Resource::SERVICES, &service.key()).await?;
+            addresses.extend(readiness::urls(&current, node));
+        }
+        for pod in pods.iter().filter(|pod| {
+            pod.label(WORKLOAD_LABEL) == Some(&component.object_name) && !pod.is_terminating()
+        }) {
+            addresses.extend(pod["spec"]["containers"][0]["ports"].items().iter().map(|port| {
+                let host = port["hostIP"].as_str().unwrap_or(pod["status"]["hostIP"].text());
+                let (number, suffix) = (&port["hostPort"], readiness::protocol_suffix(port));
+                format!("{host}:{number}{suffix} (on node {})", pod["spec"]["nodeName"].text())
+            }));
+        }
+        addresses.iter().try_for_each(|it| writeln!(lines, "  {}\t{it}", component.name))?;
+    }
+    Ok(align(&lines))
+}
+
+/// Warns if an Ingress's URLs will not work, because a node lacks a port or a host its certificate.
+async fn warn_about_entrance(client: &Client, applied: &Value) {
+    let Ok(ingress) = client.get(&Resource::INGRESSES, &applied.key()).await else { return };
+    let snapshot = causes::snapshot(client, ingress.namespace()).await;
+    for Finding { object, problem, advice } in snapshot.diagnose_entrance(&ingress) {
+        warn(format!("{object}: {problem}. {advice}"));
+    }
+}
+
+/// Waits until a Service's load balancer has an address, or has had the time to get one.
+async fn await_ports(client: &Client, service: &Value) -> Result<()> {
+    let began = Instant::now();
+    loop {
+        let current = client.get(&Resource::SERVICES, &service.key()).await?;
+        let has_address = !current["status"]["loadBalancer"]["ingress"].items().is_empty();
+        if has_address || current["spec"]["type"] != "LoadBalancer" {
+            return Ok(());
+        }
+        let about = format!("involvedObject.uid={},reason=SyncLoadBalancerFailed", current.uid());
+        let query = Query { fields: about, ..Query::in_namespace(service.namespace()) };
+        let events = client.list(&Resource::EVENTS, &query).await.unwrap_or_default();
+        // An event may be left from an earlier attempt, which the add-on repeats.
+        if let Some(event) = events.last().filter(|_| began.elapsed() > PATIENCE / 10) {
+            bail!("{}: {}", label(service), sanitize(event["message"].text()));
+        }
+        if began.elapsed() > PATIENCE {
+            warn(format!(
+                "{} has no address yet: the cluster may lack a load balancer",
+                label(service)
+            ));
+            return Ok(());
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn readiness_counts_only_without_interruption() {
+        let (start, mut since) = (Instant::now(), None);
+        for (stage, steps, expected) in [
+            (Stage::Ready, 0, false),
+            (Stage::Applied, 1, true),
+            (Stage::Ready, 2, false),
+            (Stage::Ready, 3, false),
+            (Stage::Ready, 4, true),
+        ] {
+            let now = start + SETTLING_TIME / 2 * steps;
+            assert_eq!(stage.is_settled(&mut since, now), expected, "step {steps}");
+        }
+    }
+}

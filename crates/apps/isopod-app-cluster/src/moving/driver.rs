@@ -1,0 +1,456 @@
+//! Carries out the moves of this machine, inside its server. So no move depends on its client, and
+//! one that is interrupted goes on when the server is back.
+
+use std::collections::BTreeMap;
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use isopod_base::files::FileError;
+use isopod_base::times::Timestamp;
+use isopod_client::api::apps::{self, Lock, Operation, Place};
+use isopod_command::Parsed;
+use isopod_kube_client::{Client, Informer, Query, Resource};
+use isopod_kube_operations::mirror::{Mirror, used_bytes};
+use isopod_kube_operations::objects;
+use isopod_kube_workload::label_value;
+use tokio::sync::Notify;
+use tokio::task::spawn_blocking;
+use tokio::time::sleep;
+
+use super::super::compose::{self, removal};
+use super::super::engine::Engine;
+use super::pair::{Pair, check_space};
+use super::phase::Phase;
+use super::record::{Container, Direction, Move, NAMESPACE, NODE_LABEL};
+use super::verdict::{Verdict, judge};
+use super::{cluster_side, domains, engine_side};
+
+pub(super) const RETRY_DELAY: Duration = Duration::from_secs(3);
+/// The second pass finds what changed during the first, which may have taken hours.
+pub(super) const LIVE_PASSES: u32 = 2;
+
+/// The outages of the API that a start may meet before it counts as failed.
+const OUTAGES_MAX: u32 = 5;
+
+/// One move that is being carried out.
+struct Driver<'a> {
+    client: &'a Client,
+    engine: isopod_client::Client,
+    has_ca: bool,
+    record: Move,
+    /// They remember which files are equal, which shortens the downtime.
+    mirrors: Vec<Mirror>,
+    /// The lock that keeps releases away from the engine's containers.
+    lock: Option<Lock>,
+}
+
+/// Carries out each move that names this server's node.
+///
+/// `has_ca` says that the server has an `--acme-server` of its own.
+pub async fn run_moves(client: &Client, node: &str, has_ca: bool) -> Infallible {
+    let labels = format!("{NODE_LABEL}={}", label_value(node));
+    let query = Query { labels, ..Query::in_namespace(NAMESPACE) };
+    let secrets = Informer::start(client, &Resource::SECRETS, query);
+    let changed = Arc::new(Notify::new());
+    let notifier = Arc::clone(&changed);
+    secrets.on_change(move |_| notifier.notify_one());
+
+    loop {
+        let mut has_failed = false;
+        for secret in secrets.list() {
+            let work = async {
+                let cached = Move::decode(&objects::decode(&secret)?)?;
+                if cached.phase.is_final() {
+                    return Ok(());
+                }
+                // A step must never run for a phase that is over.
+                let Some(record) = Move::read(client, &cached.plan.project).await? else {
+                    return Ok(());
+                };
+                let engine = Engine::from_flags(&Parsed::default())?.client;
+                Driver { client, engine, has_ca, record, mirrors: Vec::new(), lock: None }
+                    .run()
+                    .await
+            };
+            if let Err(error) = Box::pin(work).await {
+                tracing::warn!("cannot go on with a move: {error:#}");
+                has_failed = true;
+            }
+        }
+
+        if has_failed { sleep(RETRY_DELAY).await } else { changed.notified().await }
+    }
+}
+
+impl Driver<'_> {
+    async fn run(mut self) -> Result<()> {
+        // After a reboot, the engine and the node may need a moment. That must fail no step.
+        if self.record.phase != Phase::Requested {
+            self.engine.version().await.context("the engine does not answer")?;
+        }
+
+        let mut outages = 0;
+        while !self.record.phase.is_final() {
+            let phase = self.record.phase;
+            let project = self.record.plan.project.clone();
+            tracing::info!(project, ?phase, "moving");
+
+            let outcome = Box::pin(self.step(phase)).await;
+            let record = &mut self.record;
+            record.obstacle = None;
+            record.phase = match &outcome {
+                Ok(()) => phase.after_success(),
+                // The project may be serving in its new place, and a return would stop it again.
+                Err(error)
+                    if phase == Phase::Starting
+                        && compose::is_outage(error)
+                        && outages < OUTAGES_MAX =>
+                {
+                    outages += 1;
+                    phase
+                }
+                Err(_) => phase.after_failure(),
+            };
+            if let Err(error) = outcome {
+                tracing::warn!(project, ?phase, "a step of the move has failed: {error:#}");
+                let field =
+                    if record.phase == phase { &mut record.obstacle } else { &mut record.failure };
+                *field = Some(format!("{error:#}"));
+            }
+
+            if record.phase.is_final() {
+                record.plan.services.clear();
+            }
+            record.save(self.client).await?;
+            if record.phase == phase {
+                sleep(RETRY_DELAY).await;
+            }
+        }
+        Ok(())
+    }
+
+    async fn step(&mut self, phase: Phase) -> Result<()> {
+        if phase == Phase::Requested {
+            return Ok(());
+        }
+        if matches!(phase, Phase::Committing | Phase::Discarding) {
+            self.lock = None;
+        } else if self.lock.is_none() {
+            self.lock = self.engine.apps().lock(&self.record.plan.project, "move", |_| {}).await?;
+        }
+
+        match phase {
+            Phase::Checking => self.check().await,
+            Phase::Copying => self.copy().await,
+            Phase::Stopping => self.stop_source().await,
+            Phase::Finishing => self.finish().await,
+            Phase::Starting => self.start_target().await,
+            Phase::Committing => self.commit().await,
+            Phase::Inspecting => self.inspect().await,
+            Phase::Withdrawing => self.stop_target().await,
+            Phase::Comparing => self.compare().await,
+            Phase::CopyingBack => self.take_back().await,
+            Phase::Restarting => self.restart_source().await,
+            Phase::Discarding => self.discard().await,
+            Phase::Requested | Phase::Done | Phase::Failed => Ok(()),
+        }
+    }
+
+    fn is_to_cluster(&self) -> bool {
+        self.record.plan.direction == Direction::ToCluster
+    }
+
+    /// Looks for everything that would make the move fail, and changes nothing.
+    async fn check(&mut self) -> Result<()> {
+        let plan = &self.record.plan;
+        let containers = engine_side::describe(&self.engine, &plan.project).await?;
+        for service in &plan.running {
+            let mut own = containers.iter().filter(|it| it.service == service.name);
+            let exists =
+                own.any(|it| service.is_scheduled || it.was_running == self.is_to_cluster());
+            ensure!(exists, "the node's engine does not have {} as the plan expects", service.name);
+        }
+        engine_side::ensure_no_other_user(&self.engine, &plan.workload(), &containers).await?;
+        cluster_side::ensure_no_other_user(self.client, plan).await?;
+        domains::check(&self.engine, plan, self.has_ca).await?;
+
+        let pairs = self.pairs().await?;
+        let pairs = spawn_blocking(move || check_pairs(&pairs).map(|()| pairs)).await??;
+        self.record.answers = domains::answers(&plan.address, &plan.domains).await;
+        self.record.containers = containers;
+        self.record.pairs = pairs;
+        Ok(())
+    }
+
+    async fn copy(&mut self) -> Result<()> {
+        if !self.is_to_cluster() {
+            engine_side::disable_restarts(&self.engine, &self.record.containers).await?;
+        } else if let Err(error) =
+            domains::copy_certificates(self.client, &self.engine, &self.record.plan).await
+        {
+            self.record.notes.insert(format!("The cluster orders new certificates: {error:#}"));
+        }
+
+        self.pairs().await?.values().try_for_each(Pair::set_aside)?;
+        self.mirrors = self.new_mirrors().await?;
+        for _ in 0..LIVE_PASSES {
+            self.each_mirror(Mirror::copy_live).await?;
+        }
+        Ok(())
+    }
+
+    async fn stop_source(&mut self) -> Result<()> {
+        if self.record.stopped_at_ms == 0 {
+            self.record.stopped_at_ms = now_ms();
+        }
+        let Move { plan, containers, .. } = &self.record;
+        let present = engine_side::describe(&self.engine, &plan.project).await?;
+        let is_known = |new: &Container| containers.iter().any(|old| old.id == new.id);
+        ensure!(present.iter().all(is_known), "the project's containers were replaced meanwhile");
+        if !self.is_to_cluster() {
+            return cluster_side::stop(self.client, plan).await;
+        }
+
+        // From here on, commands ask the cluster, and so learn of the move.
+        let place = Place::Cluster { namespace: plan.namespace.clone() };
+        self.engine.apps().set_place(&plan.project, place).await?;
+        engine_side::disable_restarts(&self.engine, containers).await?;
+        engine_side::stop(&self.engine, &plan.workload(), containers).await
+    }
+
+    /// Puts the engine's proxy back on its ports, if an earlier version has begun the move.
+    async fn return_ports(&self) -> Result<()> {
+        let Some(ports) = self.record.proxy_ports else { return Ok(()) };
+        domains::set_proxy_ports(&self.engine, ports).await
+    }
+
+    /// Makes both sides equal while neither runs.
+    async fn finish(&mut self) -> Result<()> {
+        if self.mirrors.is_empty() {
+            self.mirrors = self.new_mirrors().await?;
+        }
+
+        self.await_rest().await?;
+        self.each_mirror(Mirror::finish).await?;
+        engine_side::ensure_no_other_user(&self.engine, &self.record.plan.workload(), &[]).await
+    }
+
+    /// Fails unless nothing uses the volumes, on either side.
+    async fn await_rest(&self) -> Result<()> {
+        cluster_side::await_rest(self.client, &self.record.plan).await?;
+        engine_side::ensure_no_other_user(&self.engine, &self.record.plan.workload(), &[]).await
+    }
+
+    async fn start_target(&mut self) -> Result<()> {
+        let plan = &self.record.plan;
+        let mut first_answer_ms = None;
+        if self.is_to_cluster() {
+            // The release also copies its images to a second node, which is no downtime.
+            let watch = async {
+                if !self.record.answers.is_empty() && self.await_answers().await.is_ok() {
+                    first_answer_ms = Some(now_ms());
+                }
+                std::future::pending().await
+            };
+            tokio::select! {
+                deployed = cluster_side::deploy(self.client, plan) => deployed?,
+                () = watch => {}
+            }
+        } else {
+            engine_side::start(&self.engine, &plan.workload(), &self.containers_to_start()).await?;
+        }
+        self.await_answers().await?;
+        self.record.started_at_ms = first_answer_ms.unwrap_or_else(now_ms);
+        Ok(())
+    }
+
+    async fn await_answers(&self) -> Result<()> {
+        let Move { plan, answers, .. } = &self.record;
+        let timeout = Duration::from_secs(plan.wait_timeout_s);
+        domains::await_answers(&plan.address, &plan.domains, answers, timeout).await
+    }
+
+    async fn commit(&mut self) -> Result<()> {
+        let pairs = self.pairs().await?;
+        let Move { plan, containers, notes, .. } = &mut self.record;
+        let is_to_cluster = plan.direction == Direction::ToCluster;
+        cluster_side::mark_claims(self.client, plan, !is_to_cluster).await?;
+        if is_to_cluster {
+            cluster_side::record_data_node(self.client, plan).await?;
+            engine_side::remove(&self.engine, &plan.project).await?;
+        } else {
+            engine_side::restore_restarts(&self.engine, containers).await?;
+            removal::remove_objects(self.client, &plan.query()).await?;
+            self.engine.apps().set_place(&plan.project, Place::Engine).await?;
+            let record = apps::request("move", Operation::Record(None));
+            self.engine.apps().run(&plan.project, &record).await?;
+        }
+
+        notes.extend(pairs.values().filter_map(Pair::drop_empty_aside));
+        self.return_ports().await
+    }
+
+    async fn inspect(&mut self) -> Result<()> {
+        let plan = &self.record.plan;
+        self.record.healthy_claims = if self.is_to_cluster() {
+            cluster_side::healthy_claims(self.client, plan).await?
+        } else {
+            engine_side::healthy_claims(&self.engine, &plan.workload(), &self.containers_to_start())
+                .await?
+        };
+        Ok(())
+    }
+
+    async fn stop_target(&mut self) -> Result<()> {
+        let Move { plan, containers, .. } = &self.record;
+        if !self.is_to_cluster() {
+            return engine_side::stop(&self.engine, &plan.workload(), containers).await;
+        }
+        removal::remove_objects(self.client, &plan.query()).await?;
+        removal::await_absence(self.client, &Resource::PODS, &plan.query()).await
+    }
+
+    async fn compare(&mut self) -> Result<()> {
+        self.await_rest().await?;
+        for (claim, Pair { source, destination, .. }) in self.pairs().await? {
+            let is_healthy = self.record.healthy_claims.contains(&claim);
+            let judged = spawn_blocking(move || judge(&source, &destination, is_healthy)).await?;
+            let verdict = judged.unwrap_or_else(|error| {
+                tracing::warn!(claim, "cannot compare both versions of a volume: {error}");
+                Verdict::KeepOld
+            });
+            tracing::debug!(claim, is_healthy, ?verdict, "compared both versions of a volume");
+            self.record.verdicts.insert(claim, verdict);
+        }
+        Ok(())
+    }
+
+    async fn take_back(&mut self) -> Result<()> {
+        self.await_rest().await?;
+        for (claim, pair) in self.pairs().await? {
+            // A record of version 1 has no verdicts, and its source may be half overwritten.
+            let verdict = self.record.verdicts.entry(claim.clone()).or_insert(Verdict::TakeBack);
+            let mut followed = *verdict;
+            let work = move || pair.follow(&claim, &mut followed).map(|note| (note, followed));
+            let (note, followed) = spawn_blocking(work).await??;
+            *verdict = followed;
+            self.record.notes.extend(note);
+        }
+        Ok(())
+    }
+
+    async fn restart_source(&mut self) -> Result<()> {
+        let Move { plan, containers, .. } = &self.record;
+        let waited = if self.is_to_cluster() {
+            // Whatever keeps the ports must not keep the containers down too.
+            let has_ports = self.return_ports().await;
+            let due = self.containers_to_start();
+            let waited =
+                engine_side::resume(&self.engine, &plan.workload(), containers, &due).await?;
+            has_ports?;
+            waited
+        } else {
+            cluster_side::restart(self.client, plan).await?
+        };
+
+        if let Err(error) = waited.and(self.await_answers().await) {
+            self.record.notes.insert(format!("It is started in its old place, but {error:#}"));
+        }
+        Ok(())
+    }
+
+    async fn discard(&mut self) -> Result<()> {
+        let mut doomed_claims = self.record.plan.new_claims.clone();
+        for claim in Vec::from_iter(self.record.plan.transfers.keys().cloned()) {
+            if self.record.verdicts.get(&claim) == Some(&Verdict::KeepOld) {
+                let kept = self.pair(&claim).await?.keep_copy()?;
+                doomed_claims.remove(&claim);
+                self.record.notes.insert(format!(
+                    "{claim} returns with its data from before the move. The version from the new \
+                     place may be damaged, or have later writes: it is in {}.",
+                    kept.display()
+                ));
+            }
+
+            // Nothing was set aside unless the checks have passed, and those need every directory.
+            if !doomed_claims.contains(&claim)
+                && let Ok(pair) = self.pair(&claim).await
+            {
+                spawn_blocking(move || pair.put_back()).await??;
+            }
+        }
+
+        let plan = &self.record.plan;
+        if self.is_to_cluster() {
+            cluster_side::discard(self.client, plan, &doomed_claims).await
+        } else {
+            engine_side::remove(&self.engine, &plan.project).await?;
+            self.return_ports().await
+        }
+    }
+
+    /// Returns the engine's containers that run if the application is there.
+    fn containers_to_start(&self) -> Vec<Container> {
+        let Move { plan, containers, .. } = &self.record;
+        let is_due = |container: &&Container| match plan.direction {
+            Direction::ToCluster => container.was_running,
+            Direction::ToEngine => plan.running.iter().any(|it| it.name == container.service),
+        };
+        let is_scheduled = |container: &&Container| {
+            plan.running.iter().any(|it| it.is_scheduled && it.name == container.service)
+        };
+        containers.iter().filter(is_due).filter(|it| !is_scheduled(it)).cloned().collect()
+    }
+
+    async fn pairs(&self) -> Result<BTreeMap<String, Pair>> {
+        let mut pairs = BTreeMap::new();
+        for claim in self.record.plan.transfers.keys() {
+            pairs.insert(claim.clone(), self.pair(claim).await?);
+        }
+        Ok(pairs)
+    }
+
+    async fn pair(&self, claim: &str) -> Result<Pair> {
+        // Between two renamings a directory is missing, and its path cannot be resolved again.
+        if let Some(pair) = self.record.pairs.get(claim) {
+            return Ok(pair.clone());
+        }
+
+        let plan = &self.record.plan;
+        let on_engine = engine_side::directory(&self.engine, &plan.transfers[claim]).await?;
+        let on_cluster = cluster_side::directory(self.client, plan, claim).await?;
+        let (source, destination) =
+            if self.is_to_cluster() { (on_engine, on_cluster) } else { (on_cluster, on_engine) };
+        Ok(Pair::new(source, destination, plan.requested_at_s))
+    }
+
+    async fn new_mirrors(&self) -> Result<Vec<Mirror>> {
+        let pairs = self.pairs().await?.into_values();
+        Ok(pairs.map(|pair| Mirror::new(pair.source, pair.destination)).collect())
+    }
+
+    async fn each_mirror(
+        &mut self,
+        action: fn(&mut Mirror) -> Result<(), FileError>,
+    ) -> Result<()> {
+        let mut mirrors = std::mem::take(&mut self.mirrors);
+        let work = move || mirrors.iter_mut().try_for_each(action).map(|()| mirrors);
+        self.mirrors = spawn_blocking(work).await?.context("the volumes cannot be copied")?;
+        Ok(())
+    }
+}
+
+/// Fails if a disk cannot take the copies that go to it.
+fn check_pairs(pairs: &BTreeMap<String, Pair>) -> Result<()> {
+    let mut copies = Vec::new();
+    for Pair { source, destination, .. } in pairs.values() {
+        copies.push((destination.as_path(), used_bytes(source)?));
+    }
+    check_space(copies)
+}
+
+pub(super) fn now_ms() -> i64 {
+    i64::try_from(Timestamp::now().nanos() / 1_000_000).unwrap_or_default()
+}

@@ -1,0 +1,322 @@
+//! `isopod move`: an application and its data, between a machine's engine and its cluster.
+//!
+//! The client plans and asks ([`planning`]), records the request in the cluster ([`record`]), and
+//! then only watches. The machine's server does the work ([`driver`]), in the order of [`phase`].
+//! A move to another machine's engine needs no cluster, and is in [`machines`].
+
+mod cluster_side;
+mod domains;
+mod driver;
+mod engine_side;
+pub(super) mod machines;
+mod pair;
+mod phase;
+mod planning;
+mod record;
+mod verdict;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::{IsTerminal, Write};
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, bail, ensure};
+use isopod_client::api::apps::{Lookup, Place};
+use isopod_command::output::{align, sanitize, stderr, stdout};
+use isopod_command::{Flag, Operands, Parsed, boolean, text, typed};
+use isopod_compose_executor::data::{self, Checkout};
+use isopod_kube_client::Client;
+
+use super::compose::{self, Loaded, lock, warn};
+use super::engine::Engine;
+use super::server::{self, Policy};
+use super::{block_on, confirm};
+use crate::Action;
+pub use driver::run_moves;
+use machines::LastMove;
+use phase::Phase;
+use planning::Planner;
+use record::{Direction, Move};
+use verdict::Verdict;
+
+/// The annotation of a claim that does not hold its project's present data.
+pub(super) const MOVED_TO_ENGINE: &str = "isopod.io/data-is-on-engine";
+
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+/// The time that a server gets to take a request.
+const PICKUP_TIMEOUT: Duration = Duration::from_secs(60);
+/// The time for which the client waits for a server that restarts.
+const OUTAGE_TIMEOUT: Duration = Duration::from_secs(300);
+
+const FLAGS: &[Flag] = &[
+    text("to", ' ', "The new place: cluster, engine, or the engine of ssh://USER@HOST"),
+    boolean("abandon", ' ', "End a move to another machine that is off for good"),
+    boolean("dry-run", ' ', "Print the plan, and change nothing"),
+    boolean("status", ' ', "Wait for the last move, and print its outcome"),
+    boolean("yes", 'y', "Do not ask"),
+    text("host", 'H', "Move on the server ssh://USER@HOST"),
+    text("kubeconfig", ' ', "Path of the kubeconfig on that machine (default: its server's)"),
+    text("namespace", 'n', "Namespace on the cluster (default: the project's name)"),
+    text("storage-class", ' ', "Local storage class of the new claims"),
+    text("volume-size", ' ', "Size of the new claims").default("10Gi"),
+    typed("wait-timeout", ' ', "uint16", "Seconds that the services get to become ready")
+        .default("300"),
+];
+
+/// `isopod move`.
+pub static MOVE: Action = Action {
+    names: &["move"],
+    usage: "[OPTIONS] --to cluster|engine|ssh://USER@HOST [DIR]\n--status|--abandon [DIR]",
+    summary: "Move an application and its data to the cluster, the engine or another machine",
+    details: "The volumes are copied while it runs. It is then stopped, the rest is copied and \
+        compared, and it starts in its new place. If that fails, it returns, and no data is deleted. The \
+        server does the work, and goes on without this command. The old data is kept.",
+    examples: &[
+        (
+            "move --to cluster",
+            "Move the project in the current directory to this machine's cluster",
+        ),
+        ("move --host ssh://root@server --to cluster", "Do so on a server"),
+        ("move --to engine --dry-run", "Print the plan for the way back"),
+        ("move --host ssh://root@old --to ssh://root@new", "Move it to another server"),
+    ],
+    flags: &[FLAGS, compose::FILE_FLAGS],
+    operands: Operands::AtLeast(0),
+    run: |(), flags| block_on(run(&flags)),
+    ..Action::DEFAULT
+};
+
+/// Reports whether a move of the project has been requested and has not ended.
+pub(super) async fn is_under_way(client: &Client, project: &str) -> Result<bool> {
+    Ok(Move::read(client, project).await?.is_some_and(|record| !record.phase.is_final()))
+}
+
+async fn run(flags: &Parsed) -> Result<()> {
+    let is_about_last = flags.on("status") || flags.on("abandon");
+    let direction = match flags.get("to") {
+        None if is_about_last => return follow_last(flags).await,
+        Some("cluster") if !is_about_last => Direction::ToCluster,
+        Some("engine") if !is_about_last => Direction::ToEngine,
+        Some(url) if !is_about_last && url.starts_with("ssh://") => {
+            return machines::run(flags, &load(flags, false).await?.project, url).await;
+        }
+        _ => {
+            bail!("expected --to cluster, --to engine, --to ssh://USER@HOST, --status or --abandon")
+        }
+    };
+    let loaded = load(flags, false).await?;
+    let project = &loaded.project;
+
+    let starts = direction == Direction::ToCluster && !flags.on("dry-run");
+    let connection =
+        server::connect(flags, if starts { Policy::StartNode } else { Policy::Running }).await?;
+    let client = &connection.client;
+    let name = &project.name;
+    lock::ensure_not_moving(client, name).await?;
+
+    let mut query = compose::query(flags, name);
+    match Engine::from_flags(flags)?.place_of(name).await? {
+        Place::Cluster { namespace } if !flags.given("namespace") => query.namespace = namespace,
+        Place::Elsewhere { host } => bail!("{name} has moved to {host}: use that --host"),
+        Place::Cluster { .. } | Place::Engine => {}
+    }
+
+    let planner = Planner::new(flags, &loaded, &connection, query.clone()).await?;
+    let proposal = planner.propose(direction).await?;
+    print_plan(name, &place(&proposal.plan), &proposal.rows)?;
+    if flags.on("dry-run") {
+        return Ok(());
+    }
+    ask(flags)?;
+
+    // No release on the cluster may be under way when the move begins.
+    let request = async {
+        if let Some(last) = Move::read(client, name).await? {
+            last.delete(client).await?;
+        }
+        Move::new(planner.prepare(proposal).await?).save(client).await
+    };
+    lock::hold(client, name, &query, "move", request).await?;
+    follow(client, name).await
+}
+
+async fn load(flags: &Parsed, is_existing: bool) -> Result<Loaded> {
+    let mut loaded = compose::load(flags, is_existing).await?;
+    ensure!(loaded.named.is_empty(), "a project moves as a whole, so no service can be named");
+
+    // The data is where the application has it, whichever checkout asks for the move.
+    if !is_existing && data::has_relative_data(&loaded.project) {
+        let engine = Engine::from_flags(flags)?;
+        if let Lookup::Known(record) = engine.client.apps().find(&loaded.project.name).await? {
+            let recorded = record.inventory.data_paths();
+            loaded.source.data =
+                data::place_data(&mut loaded.project, &recorded, Checkout::Remote)?;
+        }
+    }
+    Ok(loaded)
+}
+
+fn print_plan(project: &str, place: &str, rows: &BTreeSet<String>) -> Result<()> {
+    let rows = String::from_iter(rows.iter().map(|row| format!("  {row}\n")));
+    Ok(write!(stdout(), "Move {project} to {place}:\n{}", align(&rows))?)
+}
+
+fn ask(flags: &Parsed) -> Result<()> {
+    if !flags.on("yes") {
+        ensure!(std::io::stdin().is_terminal(), "add --yes to move it without a terminal");
+        ensure!(confirm("It is down for a moment. Move it?")?, "nothing was moved");
+    }
+    Ok(())
+}
+
+/// Follows a project's latest move, which the machine's engine or its cluster has recorded.
+async fn follow_last(flags: &Parsed) -> Result<()> {
+    ensure!(!flags.on("dry-run"), "--dry-run requires --to");
+    let name = load(flags, true).await?.project.name;
+    let between_machines = LastMove::find(flags, &name).await;
+    if flags.on("abandon") {
+        let none = || format!("{name} is not being moved to another machine");
+        let mut last = between_machines?.filter(LastMove::is_under_way).with_context(none)?;
+        if !flags.on("yes") {
+            ensure!(std::io::stdin().is_terminal(), "add --yes if the new machine is off");
+            let question = "If the new machine is on, both may run the project. Is it off?";
+            ensure!(confirm(question)?, "the move goes on");
+        }
+        last.abandon().await?;
+        return last.follow().await;
+    }
+
+    let last = match between_machines {
+        Ok(Some(last)) => last,
+        // An account without root can still follow a move of the cluster.
+        unknown => {
+            let connection = server::connect(flags, Policy::Running).await;
+            let connection = connection.map_err(|error| match unknown {
+                Err(cause) => cause,
+                Ok(_) => error.context(format!(
+                    "{name} has never been moved to another machine, and no cluster answers"
+                )),
+            });
+            return follow(&connection?.client, &name).await;
+        }
+    };
+    if !last.is_under_way()
+        && let Ok(connection) = server::connect(flags, Policy::Running).await
+        && let Ok(Some(record)) = Move::read(&connection.client, &name).await
+        && record.plan.requested_at_s > last.requested_at_s()
+    {
+        return follow(&connection.client, &name).await;
+    }
+    last.follow().await
+}
+
+fn place(plan: &record::Plan) -> String {
+    match plan.direction {
+        Direction::ToCluster => format!("the namespace {} of the cluster", plan.namespace),
+        Direction::ToEngine => format!("the engine of {}", plan.node),
+    }
+}
+
+/// Prints the progress of a project's move, until it has ended.
+async fn follow(client: &Client, project: &str) -> Result<()> {
+    let began = Instant::now();
+    let mut last_answer = began;
+    let mut progress = Progress::default();
+    loop {
+        let record = match Move::read(client, project).await {
+            Err(_) if last_answer.elapsed() < OUTAGE_TIMEOUT => {
+                tokio::time::sleep(POLL_INTERVAL * 5).await;
+                continue;
+            }
+            read => read
+                .context("the move goes on when the server is back; see `isopod move --status`")?,
+        };
+        let record = record.with_context(|| format!("{project} has never been moved"))?;
+        last_answer = Instant::now();
+        if record.phase.is_final() {
+            return report(&record);
+        }
+
+        progress.show(record.phase, record.obstacle.as_deref())?;
+
+        let is_ignored = record.phase == Phase::Requested && began.elapsed() > PICKUP_TIMEOUT;
+        if is_ignored && record.delete(client).await.is_ok() {
+            if record.plan.direction == Direction::ToCluster {
+                cluster_side::discard(client, &record.plan, &record.plan.new_claims).await?;
+            }
+            bail!(
+                "node {} has not begun, and nothing was moved: it must run `isopod server` of this \
+                 version on isopod's engine, and have no other move under way",
+                record.plan.node
+            );
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+}
+
+/// The last lines that were printed about a move.
+#[derive(Default)]
+struct Progress {
+    phase: Option<Phase>,
+    obstacle: Option<String>,
+}
+
+impl Progress {
+    fn show(&mut self, phase: Phase, obstacle: Option<&str>) -> Result<()> {
+        if self.phase != Some(phase) && phase != Phase::Requested {
+            writeln!(stderr(), "{}", phase.description())?;
+        }
+        if let Some(obstacle) = obstacle.filter(|it| Some(*it) != self.obstacle.as_deref()) {
+            warn(format!("the server keeps trying: {obstacle}"));
+        }
+        *self = Self { phase: Some(phase), obstacle: obstacle.map(str::to_owned) };
+        Ok(())
+    }
+}
+
+fn describe_failure(project: &str, verdicts: &BTreeMap<String, Verdict>, cause: &str) -> String {
+    let lines = Vec::from_iter(cause.lines().map(sanitize)).join("\n");
+    let data = match verdicts.values().any(|it| *it == Verdict::KeepOld) {
+        true => "is back on its data from before the move",
+        false => "has all its data where it was",
+    };
+    format!("{project} has not moved, and {data}: {lines}")
+}
+
+fn report(record: &Move) -> Result<()> {
+    let Move { plan, notes, failure, .. } = record;
+    notes.iter().try_for_each(|note| writeln!(stderr(), "{}", sanitize(note)))?;
+    if let Some(cause) = failure {
+        bail!(describe_failure(&plan.project, &record.verdicts, cause));
+    }
+
+    if plan.running.is_empty() {
+        writeln!(
+            stdout(),
+            "{} is now in {}, where `isopod up` starts it.",
+            plan.project,
+            place(plan)
+        )?;
+    } else {
+        let seconds = (record.started_at_ms - record.stopped_at_ms + 999) / 1000;
+        writeln!(
+            stdout(),
+            "{} runs in {}, and was down for at most {seconds} s.",
+            plan.project,
+            place(plan)
+        )?;
+    }
+    for answer in record.answers.keys() {
+        writeln!(stdout(), "https://{} answers.", sanitize(answer))?;
+    }
+    if !plan.transfers.is_empty() {
+        let flag = match plan.direction {
+            Direction::ToCluster => "--cluster=false",
+            Direction::ToEngine => "--cluster",
+        };
+        writeln!(
+            stdout(),
+            "Its old volumes stay until `isopod down {flag} --volumes` deletes them."
+        )?;
+    }
+    Ok(())
+}

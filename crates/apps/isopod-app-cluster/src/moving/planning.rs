@@ -1,0 +1,225 @@
+//! The client's part of a move: it reads the compose file, compares it with what runs, and creates
+//! everything on the target that starts nothing.
+//!
+//! Every volume that a container or pod mounts is either in the plan, or named as staying behind,
+//! or the move is refused.
+
+mod history;
+mod to_cluster;
+mod to_engine;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use anyhow::{Context, Result, ensure};
+use isopod_base::times::Timestamp;
+use isopod_client::api::apps::{Application as Record, Lookup, Source};
+use isopod_command::Parsed;
+use isopod_compose::{Condition, Project, ordered};
+use isopod_compose_executor::containers;
+use isopod_docker_types::{ContainerSummary, MountPoint};
+use isopod_kube_client::Query;
+use isopod_kube_compose::{Application, Target};
+use isopod_kube_types::core::{ConfigMap, Node, NodeAddressType, Secret};
+use isopod_kube_types::networking::Ingress;
+use isopod_kube_types::{Kind, Meta, PartialObject};
+
+use super::record::{Direction, EngineData, Plan, RunningService};
+use crate::compose::inputs::Inputs;
+use crate::compose::volumes::Deployed;
+use crate::compose::{self, History, Loaded, data, placement, rollout, variables};
+use crate::engine::Engine;
+use crate::lifecycle::view;
+use crate::server::Connection;
+use crate::wait_timeout;
+
+/// The surroundings of a plan.
+pub(super) struct Planner<'a> {
+    flags: &'a Parsed,
+    project: &'a Project,
+    source: &'a Source,
+    /// The engine's record of the project.
+    record: Option<Record>,
+    connection: &'a Connection,
+    engine: Engine,
+    query: Query,
+    node: Node,
+    deployed: Deployed,
+    containers: Vec<ContainerSummary>,
+}
+
+/// A plan that the user has yet to accept.
+pub(super) struct Proposal {
+    pub(super) plan: Plan,
+    /// The rows of the table that the user sees.
+    pub(super) rows: BTreeSet<String>,
+    /// The names that images get, each with the image.
+    tags: BTreeMap<String, String>,
+    /// The objects of a move to the cluster.
+    converted: Option<(Target, Application)>,
+    /// The releases before the one that moves there.
+    earlier: Vec<history::EarlierRelease>,
+}
+
+impl<'a> Planner<'a> {
+    pub(super) async fn new(
+        flags: &'a Parsed,
+        Loaded { project, source, .. }: &'a Loaded,
+        connection: &'a Connection,
+        query: Query,
+    ) -> Result<Self> {
+        let hostname = connection.node.as_deref();
+        let hostname =
+            hostname.context("the machine is no node of the cluster: name one with --host")?;
+        let is_own = |node: &Node| node.label("kubernetes.io/hostname") == Some(hostname);
+        let node = placement::nodes(&connection.client).await.into_iter().find(is_own);
+
+        let engine = Engine::from_flags(flags)?;
+        let record = match engine.client.apps().find(&project.name).await? {
+            Lookup::Known(record) => Some(*record),
+            Lookup::Unknown | Lookup::Unsupported => None,
+        };
+        Ok(Self {
+            node: node.context("the machine's Node is gone")?,
+            deployed: Deployed::read(&connection.client, &query).await?,
+            containers: containers(&engine.client, &project.name).await?,
+            flags,
+            project,
+            source,
+            record,
+            connection,
+            engine,
+            query,
+        })
+    }
+
+    pub(super) async fn propose(&self, direction: Direction) -> Result<Proposal> {
+        let mut addresses = self.node.status.addresses.iter();
+        let address = addresses.find(|entry| entry.r#type == Some(NodeAddressType::InternalIp));
+        let plan = Plan {
+            project: self.project.name.clone(),
+            namespace: self.query.namespace.clone(),
+            direction,
+            node: self.node.name().to_owned(),
+            hostname: self.connection.node.clone().unwrap_or_default(),
+            address: address.map(|entry| entry.address.clone()).unwrap_or_default(),
+            requested_at_s: Timestamp::now().seconds(),
+            transfers: BTreeMap::new(),
+            new_claims: BTreeSet::new(),
+            running: Vec::new(),
+            services: BTreeMap::new(),
+            domains: BTreeSet::new(),
+            wait_timeout_s: wait_timeout(self.flags).as_secs(),
+            source_id: None,
+        };
+        let mut proposal = Proposal {
+            plan,
+            rows: BTreeSet::new(),
+            tags: BTreeMap::new(),
+            converted: None,
+            earlier: Vec::new(),
+        };
+
+        match direction {
+            Direction::ToCluster => self.plan_to_cluster(&mut proposal).await?,
+            Direction::ToEngine => self.plan_to_engine(&mut proposal).await?,
+        }
+        Ok(proposal)
+    }
+
+    /// Creates the target's side, and returns the final plan.
+    pub(super) async fn prepare(&self, proposal: Proposal) -> Result<Plan> {
+        let Proposal { mut plan, tags, converted, earlier, rows: _ } = proposal;
+        for (name, image) in &tags {
+            self.engine.client.images().tag(image, name).await?;
+        }
+
+        let client = &self.connection.client;
+        let store = variables::Store::new(client, &self.project.name, &self.query.namespace);
+        let peer = variables::Peer::find(self.flags, self.connection)?;
+        let Some((target, application)) = converted else {
+            store.synchronize(peer.as_ref()).await?;
+            self.create_containers(&mut plan).await?;
+            return Ok(plan);
+        };
+        let namespace = compose::namespace_object(&self.query.namespace, &self.project.name);
+        rollout::prepare(client, &namespace, &application, &self.query).await?;
+        // The record names the Secrets and ConfigMaps, which together could not fit into it.
+        for object in application.services.iter().flat_map(|component| &component.objects) {
+            if matches!(view::<PartialObject>(object).kind.as_str(), ConfigMap::KIND | Secret::KIND)
+            {
+                rollout::apply_object(client, object).await?;
+            }
+        }
+
+        let mut source = self.source.clone();
+        source.stored = store.synchronize(peer.as_ref()).await?.effective();
+        let changed =
+            "the cluster had newer variables for the project, which the engine now has too";
+        ensure!(
+            source.stored == self.source.stored,
+            "{changed}: run `isopod up`, and move it then"
+        );
+        data::record(client, &self.query, self.project, &source.data, &application).await?;
+        self.store_history(earlier).await?;
+
+        Inputs::record(&mut source, &target, &[])?;
+        let id = isopod_base::id::full()[..16].to_owned();
+        let history = History::read(client, &self.query).await?;
+        plan.source_id = history.add_source(client, &id, &source).await?.then_some(id);
+        Ok(plan)
+    }
+}
+
+/// Returns the services that run, each after those that it depends on, and adds a row for each service.
+pub(super) fn running_services(
+    project: &Project,
+    running: &BTreeSet<&str>,
+    rows: &mut BTreeSet<String>,
+) -> Vec<RunningService> {
+    let mut services = Vec::new();
+    for service in ordered(project, &[], false) {
+        let name = service.name.clone();
+        if !running.contains(&*name) {
+            rows.insert(format!("skip\tservice {name}\tit does not run; the next `up` starts it"));
+            continue;
+        }
+
+        let awaited =
+            service.dependencies().into_iter().filter(|it| running.contains(&*it.service));
+        let awaits = awaited.map(|it| (it.service, it.condition == Condition::Healthy)).collect();
+        let is_scheduled = isopod_compose::jobs::is_scheduled(service);
+        let verb = if is_scheduled { "schedule" } else { "restart" };
+        rows.insert(format!("{verb}\tservice {name}\twith the image that it has now"));
+        services.push(RunningService { name, awaits, is_scheduled });
+    }
+    services
+}
+
+/// Reports whether a volume holds the engine's copy of a project's files.
+pub(super) fn is_copy(volume: &str) -> bool {
+    volume.contains("_isopod-files-")
+}
+
+fn add_transfer(plan: &mut Plan, claim: &str, mount: &MountPoint) -> Result<()> {
+    let data = match mount.kind.as_str() {
+        "volume" => EngineData::Volume(mount.name.clone()),
+        _ => EngineData::Directory(mount.source.clone().into()),
+    };
+    let known = plan.transfers.entry(claim.to_owned()).or_insert_with(|| data.clone());
+    ensure!(
+        *known == data,
+        "the claim {claim} stands for both the {known} and the {data}: run `isopod up` first"
+    );
+
+    let count = plan.transfers.values().filter(|other| **other == data).count();
+    ensure!(count == 1, "the {data} stands for two claims");
+    Ok(())
+}
+
+/// Returns the host and path of each rule.
+fn domains(ingress: &Ingress) -> impl Iterator<Item = (String, String)> {
+    ingress.spec.rules.iter().map(|rule| {
+        let first = rule.http.as_ref().and_then(|http| http.paths.first());
+        (rule.host.clone(), first.map(|it| it.path.clone()).unwrap_or_default())
+    })
+}

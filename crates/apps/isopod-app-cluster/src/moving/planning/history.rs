@@ -1,0 +1,144 @@
+//! Takes a project's earlier releases along to the cluster, so that `rollback` still reaches them.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use anyhow::{Context, Result, ensure};
+use isopod_client::api::apps::{Application as Record, Release, Source};
+use isopod_command::output::short_id;
+use isopod_compose_executor::load_source;
+use isopod_kube_compose::{Files, Target, convert};
+use isopod_transaction::history::is_usable;
+use serde_json::Value;
+
+use super::{Planner, Proposal};
+use crate::compose::history::{History, ServiceRelease, Services};
+use crate::compose::images::split_tag;
+use crate::compose::inputs::Inputs;
+use crate::compose::rollout;
+
+/// A release of the engine, as the cluster is to record it.
+pub(super) struct EarlierRelease {
+    entry: Release,
+    /// Its definitions, unless it cannot be brought along.
+    converted: Option<Converted>,
+}
+
+#[derive(Default)]
+struct Converted {
+    services: Services,
+    /// The Secrets and ConfigMaps of its mounts.
+    stores: Vec<Value>,
+    sources: BTreeMap<String, Source>,
+    /// The names that its images get, each with the image.
+    tags: BTreeMap<String, String>,
+}
+
+impl Planner<'_> {
+    /// Converts the releases before the one that runs, and adds a row for each that stays behind.
+    pub(super) async fn plan_history(
+        &self,
+        target: &Target,
+        proposal: &mut Proposal,
+    ) -> Result<()> {
+        let Some(record) = &self.record else { return Ok(()) };
+        let apps = self.engine.client.apps();
+        let sources = apps.sources(&record.name).await?;
+
+        let is_earlier = |release: &&Release| record.current.is_none_or(|now| release.number < now);
+        for release in record.releases.iter().filter(is_earlier) {
+            let mut converted = None;
+            if is_usable(release) {
+                match self.convert_release(record, release, &sources, target).await {
+                    Ok(whole) => converted = Some(whole),
+                    Err(error) => {
+                        proposal.rows.insert(format!("leave\trelease {}\t{error}", release.number));
+                    }
+                }
+            }
+            proposal.tags.extend(converted.iter().flat_map(|it| it.tags.clone()));
+            proposal.earlier.push(EarlierRelease { entry: release.clone(), converted });
+        }
+        Ok(())
+    }
+
+    async fn convert_release(
+        &self,
+        record: &Record,
+        release: &Release,
+        sources: &BTreeMap<String, Source>,
+        present: &Target,
+    ) -> Result<Converted> {
+        // The files come from this checkout, which has those of the release that runs.
+        let has_same_files =
+            record.current_release().is_some_and(|it| release.copies.is_subset(&it.copies));
+        ensure!(has_same_files, "it has other files, which only the engine keeps");
+
+        let mut converted = Converted::default();
+        for id in BTreeSet::from_iter(release.services.values().map(|it| &it.source_id)) {
+            let mut source = sources.get(id).context("an earlier isopod has made it")?.clone();
+            ensure!(
+                release.copies.is_empty() || source.directory == self.project.directory,
+                "it was deployed from another checkout"
+            );
+            let project = load_source(&source)?;
+            let own = || release.services.iter().filter(|(_, it)| it.source_id == *id);
+
+            let mut target = present.clone();
+            target.files = Files::default();
+            for (name, summary) in own() {
+                let config = self.engine.client.images().inspect(&summary.image_id).await?.config;
+                target.image_configs.insert(name.clone(), serde_json::to_value(config)?);
+                let repository = split_tag(summary.image.split('@').next().unwrap_or_default()).0;
+                let pinned = format!("{repository}:id-{}", short_id(&summary.image_id));
+
+                // A service that has not changed since must not restart at a rollback.
+                let now = record.current_release().and_then(|it| it.services.get(name));
+                if now.is_none_or(|now| {
+                    now.image_id != summary.image_id || now.image != summary.image
+                }) {
+                    converted.tags.insert(pinned.clone(), summary.image_id.clone());
+                    target.images.insert(name.clone(), pinned);
+                }
+            }
+
+            for component in convert(&project, &target)?.services {
+                let Some((_, summary)) = own().find(|(name, _)| **name == component.name) else {
+                    continue;
+                };
+                let service = ServiceRelease::of(&component);
+                let has_completed = summary.is_job && !rollout::is_scheduled(&component);
+                converted
+                    .stores
+                    .extend(component.objects.into_iter().filter(ServiceRelease::is_store));
+                converted.services.insert(component.object_name, service.completed(has_completed));
+            }
+            Inputs::record(&mut source, &target, &[])?;
+            converted.sources.insert(id.clone(), source);
+        }
+        Ok(converted)
+    }
+
+    /// Stores the earlier releases on the cluster. The move's own release follows them.
+    pub(super) async fn store_history(&self, earlier: Vec<EarlierRelease>) -> Result<()> {
+        let client = &self.connection.client;
+        let mut history = History::read(client, &self.query).await?;
+        if earlier.is_empty() || !history.application.releases.is_empty() {
+            return Ok(());
+        }
+
+        for EarlierRelease { entry, converted } in earlier {
+            let Some(Converted { services, stores, sources, .. }) = converted else {
+                history.import(entry, None);
+                continue;
+            };
+            for store in &stores {
+                rollout::apply_object(client, store).await?;
+            }
+            for (id, source) in &sources {
+                history.add_source(client, id, source).await?;
+            }
+            history.import(entry, Some(services));
+        }
+        history.save(client).await
+    }
+}

@@ -1,0 +1,199 @@
+//! The plan of a move from the engine to the cluster.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+
+use anyhow::{Result, bail, ensure};
+use isopod_client::api::optional;
+use isopod_command::output::short_id;
+use isopod_compose_executor::{Labeled, jobs, label_filter};
+use isopod_docker_types::ContainerSummary;
+use isopod_kube_compose::{Application, Target, VOLUME_NAME, convert};
+use isopod_kube_types::core::PersistentVolumeClaim;
+use isopod_kube_types::networking::Ingress;
+use isopod_kube_types::{Json, Kind, Meta, PartialObject};
+
+use super::{Planner, Proposal, add_transfer, domains, is_copy, running_services};
+use crate::compose::history::ServiceRelease;
+use crate::compose::images::{read_configs, split_tag};
+use crate::compose::placement::{SELECTED_NODE, admits};
+use crate::compose::{self, rollout, warn};
+use crate::lifecycle::{Controller, ControllerKind, claim_name, host_path, view};
+use crate::moving::MOVED_TO_ENGINE;
+use crate::moving::record::{EngineData, Plan};
+
+impl Planner<'_> {
+    pub(super) async fn plan_to_cluster(&self, proposal: &mut Proposal) -> Result<()> {
+        let name = &self.project.name;
+        ensure!(
+            self.deployed.controllers.is_empty(),
+            "{name} is on the cluster already; to replace that copy, run `isopod down --cluster` first"
+        );
+        let volumes = self.engine.client.volumes().list(&label_filter(name)).await?;
+        ensure!(
+            !self.containers.is_empty() || !volumes.is_empty(),
+            "the engine has nothing of {name}"
+        );
+        let old_claims: Vec<PersistentVolumeClaim> =
+            self.deployed.claims.iter().map(view).collect();
+        if old_claims.iter().any(|claim| claim.annotation(MOVED_TO_ENGINE).is_none()) {
+            warn(format!(
+                "{name} has volumes on the cluster too, which may be newer than the engine's"
+            ));
+        }
+
+        let mut target = compose::target(self.flags, &self.query);
+        target.local_node = self.connection.local_node();
+        target.data_node.clone_from(&self.connection.node);
+        self.deployed.describe(&mut target);
+        let client = &self.connection.client;
+        compose::certificates::read_stored(client, self.project, &self.query, &mut target).await?;
+        self.pin_images(&mut target, proposal).await?;
+        let mut application = convert(self.project, &target)?;
+        application.warnings.iter().for_each(warn);
+
+        let Proposal { plan, rows, .. } = proposal;
+        for (name, object) in &mut application.claims {
+            let mut claim: PersistentVolumeClaim = view(object);
+            if old_claims.iter().all(|old| old.name() != name) {
+                plan.new_claims.insert(name.clone());
+                claim.metadata.annotations.insert(SELECTED_NODE, self.node.name());
+                claim.metadata.annotations.insert(MOVED_TO_ENGINE, "true");
+                *object = claim.to_json();
+            }
+            if let Some(volume) = claim.annotation(VOLUME_NAME)
+                && optional(self.engine.client.volumes().inspect(volume).await)?.is_some()
+            {
+                plan.transfers.insert(name.clone(), EngineData::Volume(volume.to_owned()));
+            }
+        }
+
+        let scheduled = jobs::active_services(&self.engine.client, name, &self.containers).await?;
+        let mut running = BTreeSet::new();
+        for component in &application.services {
+            let controller: Controller = view(rollout::controller(component));
+            ensure!(
+                controller.claims().next().is_none() || admits(controller.pod(), &self.node),
+                "the constraints of {} keep it from node {}, which gets its volumes",
+                component.name,
+                plan.node
+            );
+
+            let own =
+                Vec::from_iter(self.containers.iter().filter(|it| it.service() == component.name));
+            for container in &own {
+                match_mounts(container, &controller, &application, plan, rows)?;
+            }
+            let count =
+                own.iter().filter(|it| matches!(&*it.state, "running" | "restarting")).count();
+            let is_scheduled = controller.kind() == ControllerKind::CronJob;
+            ensure!(
+                count == 0 || controller.kind() != ControllerKind::Job && !is_scheduled,
+                "the job {} still runs",
+                component.name
+            );
+
+            let mut release = ServiceRelease::of(component);
+            release.has_completed = !is_scheduled
+                && count == 0
+                && own.iter().any(|it| it.status.starts_with("Exited (0)"));
+            if count > 0 || is_scheduled && scheduled.contains(&component.name) {
+                running.insert(component.name.as_str());
+                for object in &component.objects {
+                    if view::<PartialObject>(object).kind == Ingress::KIND {
+                        plan.domains.extend(domains(&view(object)));
+                    }
+                }
+                let replicas =
+                    release.objects.last_mut().and_then(|it| it.pointer_mut("/spec/replicas"));
+                replicas.into_iter().for_each(|replicas| *replicas = count.into());
+            }
+            plan.services.insert(component.object_name.clone(), release);
+        }
+        plan.running = running_services(self.project, &running, rows);
+
+        for (claim, data) in &plan.transfers {
+            rows.insert(format!("copy\t{data}\tto the claim {claim} on node {}", plan.node));
+        }
+        let is_moved = |name: &String| {
+            plan.transfers.values().any(|it| *it == EngineData::Volume(name.clone()))
+        };
+        for volume in volumes.iter().filter(|it| !is_moved(&it.name) && !is_copy(&it.name)) {
+            rows.insert(format!(
+                "leave\tvolume {}\tno enabled service has a claim for it",
+                volume.name
+            ));
+        }
+        self.plan_history(&target, proposal).await?;
+        proposal.converted = Some((target, application));
+        Ok(())
+    }
+
+    /// Makes the pods use the very images that the containers have, and builds nothing.
+    async fn pin_images(&self, target: &mut Target, proposal: &mut Proposal) -> Result<()> {
+        read_configs(&self.engine, self.project, target).await;
+        for container in &self.containers {
+            let Some(service) = self.project.services.get(container.service()) else {
+                bail!(
+                    "{} is of no enabled service of the compose file: add its --profile, or remove it",
+                    container.name()
+                );
+            };
+
+            let images = self.engine.client.images();
+            let config = images.inspect(&container.image_id).await?.config;
+            target.image_configs.insert(service.name.clone(), serde_json::to_value(config)?);
+            // The name may have moved on to a newer image, which could refuse or upgrade the data.
+            let name = self.project.image_of(service);
+            let is_same = images.inspect(&name).await.is_ok_and(|it| it.id == container.image_id);
+            if service.at("build").is_some() || !is_same {
+                let repository = split_tag(name.split('@').next().unwrap_or_default()).0;
+                let pinned = format!("{repository}:id-{}", short_id(&container.image_id));
+                proposal.tags.insert(pinned.clone(), container.image_id.clone());
+                target.images.insert(service.name.clone(), pinned);
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Finds the place in a pod of everything that a container mounts.
+fn match_mounts(
+    container: &ContainerSummary,
+    controller: &Controller,
+    application: &Application,
+    plan: &mut Plan,
+    rows: &mut BTreeSet<String>,
+) -> Result<()> {
+    for mount in container.mounts.iter().filter(|it| matches!(&*it.kind, "bind" | "volume")) {
+        let mut in_pod = controller.container().into_iter().flat_map(|it| &it.volume_mounts);
+        let in_pod = in_pod.find(|it| Path::new(&it.mount_path) == Path::new(&mount.destination));
+        let volume =
+            in_pod.and_then(|it| controller.pod().volumes.iter().find(|own| own.name == it.name));
+        let place = format!("{} of {}", mount.destination, container.service());
+
+        if let Some(claim) = volume.and_then(claim_name) {
+            ensure!(
+                application.claims.contains_key(claim),
+                "{place} is an external volume, which cannot be moved"
+            );
+            add_transfer(plan, claim, mount)?;
+        } else if let Some(path) = volume.and_then(host_path) {
+            ensure!(
+                mount.kind != "bind" || Path::new(path) == Path::new(&mount.source),
+                "{place} is {} on the engine, but {path} in the compose file as it is read here",
+                mount.source
+            );
+            rows.insert(format!("keep\tpath {path}\tit is mounted from node {}", plan.node));
+        } else if volume.is_some_and(|it| it.empty_dir.is_some()) {
+            rows.insert(format!("leave\t{place}\treplicas get new anonymous volumes"));
+        } else {
+            // Secrets, configs and read-only files are sent again from the project.
+            ensure!(
+                !mount.rw,
+                "the compose file no longer has {place}, which holds data: run `isopod up` first"
+            );
+        }
+    }
+    Ok(())
+}

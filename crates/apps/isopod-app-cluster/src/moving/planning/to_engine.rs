@@ -1,0 +1,175 @@
+//! The plan of a move from the cluster to the engine.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+
+use anyhow::{Context, Result, bail, ensure};
+use isopod_client::api::apps::Place;
+use isopod_compose::Node;
+use isopod_compose_executor::{Labeled, containers, jobs};
+use isopod_kube_operations::objects;
+use isopod_kube_types::Meta;
+use isopod_kube_types::core::{PersistentVolumeClaim, Pod, PodPhase};
+use isopod_kube_types::networking::Ingress;
+use isopod_kube_workload::{WORKLOAD_LABEL, object_name};
+
+use super::{Planner, Proposal, add_transfer, domains, running_services};
+use crate::compose;
+use crate::lifecycle::{Controller, ControllerKind, claim_name, view};
+use crate::moving::record::Plan;
+
+impl Planner<'_> {
+    pub(super) async fn plan_to_engine(&self, proposal: &mut Proposal) -> Result<()> {
+        let name = &self.project.name;
+        ensure!(
+            !self.deployed.controllers.is_empty(),
+            "{name} does not run on the cluster; `isopod up` starts it"
+        );
+        ensure!(
+            self.containers.is_empty(),
+            "{name} has containers on the engine; `isopod down --cluster=false` removes them"
+        );
+
+        let client = &self.connection.client;
+        let pods: Vec<Pod> = objects::list(client, &self.query).await?;
+        let controllers = self.deployed.typed_controllers();
+        let Proposal { plan, rows, tags, .. } = proposal;
+        let mut running = BTreeSet::new();
+        for controller in &controllers {
+            let workload = controller.workload();
+            let service =
+                self.project.services.values().find(|it| object_name(&it.name) == workload);
+            let service = service.with_context(|| {
+                format!("{workload} is no enabled service of the compose file: add its --profile, or remove it")
+            })?;
+
+            let image = controller.image();
+            if service.at("build").is_some() || image.contains(":id-") {
+                let missing = || {
+                    format!("the engine lacks the image {image}; run `isopod up` through this node")
+                };
+                self.engine.inspect(image).await.with_context(missing)?;
+                tags.insert(self.project.image_of(service), image.to_owned());
+            }
+
+            let own =
+                Vec::from_iter(pods.iter().filter(|it| it.label(WORKLOAD_LABEL) == Some(workload)));
+            if controller.kind() == ControllerKind::Job {
+                ensure!(controller.status.active == 0, "the job {workload} still runs");
+            } else if controller.kind() == ControllerKind::CronJob {
+                let has_ended = |pod: &&Pod| {
+                    matches!(pod.status.phase, Some(PodPhase::Succeeded | PodPhase::Failed))
+                };
+                ensure!(own.iter().all(has_ended), "the job {workload} still runs");
+                running.extend((controller.spec.suspend != Some(true)).then_some(&*service.name));
+            } else if !own.iter().copied().all(has_succeeded) {
+                running.insert(service.name.as_str());
+            }
+
+            let is_written = |it: &Node| it.get("read_only").and_then(Node::as_bool) != Some(true);
+            let has_paths = controller.pod().volumes.iter().any(|it| it.host_path.is_some());
+            if let Some(pod) = own.iter().find(|it| it.spec.node_name != plan.node)
+                && has_paths
+                && controller.kind() != ControllerKind::DaemonSet
+                && service.items("volumes").iter().any(is_written)
+            {
+                bail!(
+                    "{workload} mounts paths of node {}: name that with --host",
+                    pod.spec.node_name
+                );
+            }
+            for claim in controller.claims() {
+                rows.insert(format!("copy\tclaim {claim}\tto the engine of node {}", plan.node));
+            }
+        }
+
+        for claim in self.deployed.claims.iter().map(view::<PersistentVolumeClaim>) {
+            if controllers.iter().flat_map(Controller::claims).all(|name| name != claim.name()) {
+                rows.insert(format!(
+                    "leave\tclaim {}\tno deployed service mounts it",
+                    claim.name()
+                ));
+            }
+        }
+        let ingresses: Vec<Ingress> = objects::list(client, &self.query).await?;
+        plan.domains.extend(ingresses.iter().flat_map(domains));
+        plan.running = running_services(self.project, &running, rows);
+        Ok(())
+    }
+
+    /// Creates the engine's containers without starting them, and finds each claim's counterpart.
+    pub(super) async fn create_containers(&self, plan: &mut Plan) -> Result<()> {
+        let project = self.project;
+        // Without a record, the new containers would make the engine look like the project's place.
+        let place = Place::Cluster { namespace: plan.namespace.clone() };
+        self.engine.client.apps().set_place(&project.name, place).await?;
+
+        let compose = |verb: &str, more: Vec<String>| {
+            let mut words =
+                vec!["compose".to_owned(), verb.to_owned(), "--cluster=false".to_owned()];
+            words.extend(compose::images::project_words(self.flags, project));
+            self.engine.run(words.into_iter().chain(more))
+        };
+
+        let mut words = vec!["--no-build".to_owned()];
+        let mut services = Vec::new();
+        let controllers = self.deployed.typed_controllers();
+        for service in project.services.values() {
+            let is_own = |it: &&Controller| it.workload() == object_name(&service.name);
+            let Some(controller) = controllers.iter().find(is_own) else { continue };
+            let replicas = controller.replicas();
+            words.extend((replicas > 0).then(|| format!("--scale={}={replicas}", service.name)));
+            services.push((service, controller));
+        }
+        words.push("--".to_owned());
+        words.extend(services.iter().map(|(service, _)| service.name.clone()));
+
+        let outcome = async {
+            ensure!(compose("create", words)?, "cannot create the containers on the engine");
+            let created = containers(&self.engine.client, &project.name).await?;
+            for (service, controller) in services {
+                if controller.kind() == ControllerKind::CronJob
+                    && controller.spec.suspend == Some(true)
+                {
+                    jobs::set_suspended(&self.engine.client, &project.name, &service.name, true)
+                        .await?;
+                }
+
+                let container = created.iter().find(|it| it.service() == service.name);
+                for (claim, path) in claim_mounts(controller) {
+                    let mut mounts = container.into_iter().flat_map(|it| &it.mounts);
+                    let found = mounts.find(|it| Path::new(&it.destination) == path).with_context(
+                        || {
+                            format!(
+                                "{} no longer mounts {}: run `isopod up` first",
+                                service.name,
+                                path.display()
+                            )
+                        },
+                    )?;
+                    add_transfer(plan, claim, found)?;
+                }
+            }
+            Ok(())
+        };
+        let outcome = outcome.await;
+        if outcome.is_err() {
+            compose("down", Vec::new())?;
+        }
+        outcome
+    }
+}
+
+/// Returns each claim that a service's container mounts, with the path there.
+fn claim_mounts(controller: &Controller) -> impl Iterator<Item = (&str, &Path)> {
+    let mounts = controller.container().into_iter().flat_map(|it| &it.volume_mounts);
+    mounts.filter_map(|mount| {
+        let volume = controller.pod().volumes.iter().find(|volume| volume.name == mount.name)?;
+        Some((claim_name(volume)?, Path::new(&mount.mount_path)))
+    })
+}
+
+fn has_succeeded(pod: &Pod) -> bool {
+    let end = pod.status.container_statuses.first().and_then(|it| it.state.terminated.as_ref());
+    end.is_some_and(|end| end.exit_code == 0)
+}

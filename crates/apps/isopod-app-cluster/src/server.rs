@@ -1,0 +1,235 @@
+//! Finds the cluster for `up` and `down`, and starts the local one.
+
+use std::io::Write;
+use std::net::UdpSocket;
+use std::os::unix::process::CommandExt;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, bail};
+use http::Method;
+use isopod_cli_extension::engine;
+use isopod_client::{Endpoint, PLAIN_PORT};
+use isopod_command::Parsed;
+use isopod_kube_client::{
+    Client, Config, Object, Query, Resource, SERVERS_EXTENSION, default_data_directory,
+};
+use isopod_kube_join::state;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+use super::tunnel;
+
+const START_TIMEOUT: Duration = Duration::from_secs(120);
+/// The time for an answer when the user has not asked for the cluster.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(20);
+
+/// The clusters that a command accepts.
+#[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) enum Policy {
+    /// The one that the flags name, if it runs.
+    Running,
+    /// The same, but the machine's own server is started if necessary.
+    Start,
+    /// As `Start`, and a server that was just started must have its node.
+    StartNode,
+    /// Only a running one of which the machine is a node. Having none is no error.
+    OwnOnly,
+}
+
+/// The context of an error of a server that runs, and cannot read its store.
+#[derive(Debug, thiserror::Error)]
+#[error("the server cannot read the cluster's state, as when it has lost its quorum")]
+struct NoStore;
+
+/// A cluster that has answered.
+pub(super) struct Connection {
+    pub(super) client: Client,
+    pub(super) config: Config,
+    /// The `kubernetes.io/hostname` of the machine that has the kubeconfig, if that is a node.
+    pub(super) node: Option<String>,
+    /// That machine, if it is behind SSH.
+    pub(super) host: Option<Endpoint>,
+}
+
+impl Connection {
+    /// Returns the cluster's address as the user knows it.
+    pub(super) fn address(&self) -> String {
+        self.host.as_ref().map_or_else(|| self.client.server().to_owned(), Endpoint::to_string)
+    }
+
+    /// Returns the node that has the project's files, which is this machine.
+    pub(super) fn local_node(&self) -> Option<String> {
+        self.node.clone().filter(|_| self.host.is_none())
+    }
+}
+
+/// Returns the machine behind SSH whose cluster is meant. Only the command line names one: a host
+/// in the environment is an engine's, as it is for kubectl.
+pub(super) fn ssh_host(flags: &Parsed) -> Result<Option<Endpoint>> {
+    let Some(host) = flags.get("host") else { return Ok(None) };
+    let endpoint = Endpoint::parse(host, PLAIN_PORT)?;
+    match endpoint {
+        Endpoint::Unix(_) => Ok(None),
+        _ if endpoint.is_ssh() => Ok(Some(endpoint)),
+        _ => bail!("{endpoint} is only an engine: use an ssh:// host, or --kubeconfig"),
+    }
+}
+
+fn named_kubeconfig(flags: &Parsed) -> Option<PathBuf> {
+    let named = flags.get("kubeconfig").map(Into::into).or_else(|| std::env::var_os("KUBECONFIG"));
+    named.filter(|path| !path.is_empty()).map(PathBuf::from)
+}
+
+fn own_kubeconfig() -> PathBuf {
+    default_data_directory().join(state::KUBECONFIG_FILE)
+}
+
+/// Returns whether the kubeconfig is that of this machine's own server.
+pub(super) fn is_local(flags: &Parsed) -> bool {
+    named_kubeconfig(flags).is_none_or(|path| path == own_kubeconfig())
+}
+
+/// Reads the kubeconfig. `~/.kube/config` is not read unless it is named: its current context may be
+/// a production cluster.
+pub(super) fn load_config(flags: &Parsed) -> Result<Config> {
+    let path = flags.get("kubeconfig").map(PathBuf::from).or(is_local(flags).then(own_kubeconfig));
+    Ok(Config::load(path.as_deref(), flags.get("context"))?)
+}
+
+/// Connects to the cluster that the flags name.
+pub(super) async fn connect(flags: &Parsed, policy: Policy) -> Result<Connection> {
+    find(flags, policy).await?.context("the machine is no node of a running cluster")
+}
+
+/// As [`connect`], but returns `None` if [`Policy::OwnOnly`] finds nothing.
+pub(super) async fn find(flags: &Parsed, policy: Policy) -> Result<Option<Connection>> {
+    match ssh_host(flags)? {
+        Some(host) => tunnel::open(&host, flags, policy).await,
+        None => {
+            warn_about_unused_host(flags);
+            connect_here(flags, policy).await
+        }
+    }
+}
+
+fn warn_about_unused_host(flags: &Parsed) {
+    let Ok(engine) = engine::client("isopod", &Parsed::default()) else { return };
+    if engine.endpoint.is_ssh() && !flags.given("host") && is_local(flags) {
+        super::compose::warn(format!(
+            "using this machine's cluster; for the server's, add --host {}",
+            engine.endpoint
+        ));
+    }
+}
+
+/// Connects with a kubeconfig of this machine.
+pub(super) async fn connect_here(flags: &Parsed, policy: Policy) -> Result<Option<Connection>> {
+    if policy == Policy::OwnOnly {
+        return probe(flags).await;
+    }
+    let first = attempt(flags).await;
+    let is_running = first.as_ref().map_or_else(anyhow::Error::is::<NoStore>, |_| true);
+    if is_running || policy == Policy::Running || !is_local(flags) || flags.given("context") {
+        return first.map(Some);
+    }
+
+    let log = default_data_directory().join("server.log");
+    let mut server = start(&log)?;
+    let began = Instant::now();
+    let mut problem = "did not start";
+    while server.try_wait()?.is_none() && began.elapsed() < START_TIMEOUT {
+        match attempt(flags).await {
+            Ok(found) if found.node.is_some() || policy == Policy::Start => return Ok(Some(found)),
+            Ok(_) => problem = "has no node",
+            Err(_) => {}
+        }
+        tokio::time::sleep(Duration::from_millis(100)).await;
+    }
+    bail!("the local cluster {problem}; see {}", log.display())
+}
+
+/// Connects if this machine is a node. No other machine is contacted, and no foreign kubeconfig is
+/// loaded, since its credential plugin may ask the user to log in.
+async fn probe(flags: &Parsed) -> Result<Option<Connection>> {
+    let path = named_kubeconfig(flags).unwrap_or_else(own_kubeconfig);
+    if !std::fs::read_to_string(path).is_ok_and(|text| text.contains(SERVERS_EXTENSION)) {
+        return Ok(None);
+    }
+
+    // A merged kubeconfig may choose another kind of cluster, or none. Neither makes this machine
+    // a node, so neither may fail a `down`.
+    let config = match load_config(flags) {
+        Ok(config) if config.source.is_none() => return Ok(None),
+        Err(error) if !is_local(flags) => {
+            super::compose::warn(format!("the project may also be on the cluster: {error:#}"));
+            return Ok(None);
+        }
+        loaded => loaded?,
+    };
+
+    let url = isopod_http::Url::parse(&config.server)?;
+    let address = url.host().trim_matches(['[', ']']).parse::<std::net::IpAddr>();
+    if !address.is_ok_and(|address| UdpSocket::bind((address, 0)).is_ok()) {
+        return Ok(None);
+    }
+
+    let answer = tokio::time::timeout(PROBE_TIMEOUT, attempt(flags)).await;
+    Ok(Some(answer.context("it does not answer")??).filter(|found| found.node.is_some()))
+}
+
+async fn attempt(flags: &Parsed) -> Result<Connection> {
+    let config = load_config(flags)?;
+    let client = Client::new(&config, super::MANAGER)?;
+    client.send(Method::GET, "/version", &Value::Null).await?;
+    let node = own_node(&nodes(&client).await.context(NoStore)?);
+    Ok(Connection { client, config, node, host: None })
+}
+
+/// Lists the nodes. A user who may not is treated as a remote one.
+pub(super) async fn nodes(client: &Client) -> Result<Vec<Value>> {
+    match client.list(&Resource::NODES, &Query::default()).await {
+        Err(error) if error.code() == 403 => Ok(Vec::new()),
+        listed => Ok(listed?),
+    }
+}
+
+/// Returns the host name label of the node that this machine is.
+fn own_node(nodes: &[Value]) -> Option<String> {
+    let boot = std::fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_default();
+    // Containers share the boot ID, and `ip_nonlocal_bind` lets any address be bound.
+    let is_own = |entry: &Value| {
+        entry["type"] == "InternalIP" && UdpSocket::bind((entry["address"].text(), 0)).is_ok()
+    };
+    let node = nodes.iter().find(|node| {
+        node["status"]["nodeInfo"]["bootID"] == boot.trim()
+            && node["status"]["addresses"].items().iter().any(is_own)
+    })?;
+    Some(node.label("kubernetes.io/hostname").unwrap_or(node.name()).to_owned())
+}
+
+fn start(log: &Path) -> Result<std::process::Child> {
+    anyhow::ensure!(
+        rustix::process::geteuid().is_root(),
+        "no cluster runs here, and a node needs root: use sudo, or set KUBECONFIG"
+    );
+    let data = default_data_directory();
+    anyhow::ensure!(
+        !data.join("agent/cred").exists() || data.join(state::KUBECONFIG_FILE).exists(),
+        "this machine has joined a cluster as an agent: pass a server's kubeconfig with --kubeconfig"
+    );
+    state::create_directory(&data)?;
+    let file = std::fs::File::options().create(true).append(true).open(log);
+    let file = file.with_context(|| format!("cannot open {}", log.display()))?;
+    let mut command = Command::new(std::env::current_exe()?);
+    command.arg("server").current_dir("/").stdin(Stdio::null()).stdout(Stdio::null()).stderr(file);
+    let server = command.process_group(0).spawn()?;
+    writeln!(
+        std::io::stderr(),
+        "Started isopod server as process {}; its log is {}",
+        server.id(),
+        log.display()
+    )?;
+    Ok(server)
+}

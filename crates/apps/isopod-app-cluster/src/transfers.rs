@@ -1,0 +1,73 @@
+//! The facts about compose projects that `cluster drain` and `cluster replace` need.
+
+use std::collections::BTreeMap;
+
+use anyhow::Result;
+use isopod_base::times::Timestamp;
+use isopod_kube_client::{Client, Query};
+use isopod_kube_compose::PROJECT_LABEL;
+use isopod_kube_operations::objects;
+use isopod_kube_operations::transfer::DEPENDENCY_DEPTH;
+use isopod_kube_types::Meta;
+use isopod_kube_types::lean::Pod;
+use isopod_kube_workload::WORKLOAD_LABEL;
+
+use super::compose::History;
+use super::lifecycle::Controllers;
+
+/// Marks the pods of compose projects, so that a drain stops them in the order of `compose stop`.
+pub async fn mark_stop_order(client: &Client, pods: &[Pod]) -> Result<()> {
+    for (project, pods) in by_project(pods) {
+        let controllers = Controllers::read(client, &project).await?;
+        let names = controllers.names();
+        let layers = controllers.layers(&names);
+
+        for pod in pods {
+            let is_own = |name: &&String| pod.label(WORKLOAD_LABEL) == Some(name.as_str());
+            let depth = layers.iter().position(|layer| layer.iter().any(is_own)).unwrap_or(0);
+            let mark = |pod: &mut Pod| {
+                pod.metadata.annotations.insert(DEPENDENCY_DEPTH, depth.to_string());
+            };
+            objects::patch(client, pod, mark).await?;
+        }
+    }
+    Ok(())
+}
+
+/// Returns advice for each project whose pods among `pods` have got other secrets since a backup.
+pub async fn changed_secrets(
+    client: &Client,
+    pods: &[Pod],
+    backup_time: Timestamp,
+) -> Result<Vec<String>> {
+    let mut advice = Vec::new();
+    for (project, pods) in by_project(pods) {
+        let history = History::read(client, &project).await?;
+        let services = Vec::from_iter(pods.iter().filter_map(|pod| pod.label(WORKLOAD_LABEL)));
+        if let Some(number) = history.release_with_other_secrets(backup_time, &services) {
+            let name = &history.application.name;
+            advice.push(format!(
+                "The secrets of {name} have changed since its backup, and a restored database has \
+                 its old password. If that is one of them, run `isopod rollback -p {name} {number}` \
+                 once the volumes are restored."
+            ));
+        }
+    }
+    Ok(advice)
+}
+
+/// Groups the pods of compose projects, each group with the query for its project's objects.
+fn by_project(pods: &[Pod]) -> Vec<(Query, Vec<&Pod>)> {
+    let mut groups = BTreeMap::<_, Vec<_>>::new();
+    for pod in pods {
+        if let Some(project) = pod.label(PROJECT_LABEL) {
+            groups.entry((pod.namespace(), project)).or_default().push(pod);
+        }
+    }
+
+    let query = |(namespace, project)| Query {
+        labels: format!("{PROJECT_LABEL}={project}"),
+        ..Query::in_namespace(namespace)
+    };
+    groups.into_iter().map(|(key, pods)| (query(key), pods)).collect()
+}
