@@ -3,6 +3,7 @@
 #[cfg(test)]
 mod simulation;
 
+use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
 use isopod_store::Membership;
@@ -43,7 +44,7 @@ impl Standing {
             Self::Recorded
         } else if !may_record(address, membership) {
             Self::Unroutable
-        } else if own.peer_urls != peer_urls(address) {
+        } else if own.peer_urls != urls_to_record(id, address, membership) {
             Self::Moved
         } else if has_leader {
             Self::Recorded
@@ -53,11 +54,32 @@ impl Standing {
     }
 }
 
-/// Returns whether a group may record an address: loopback only if it has no other kind.
+/// Returns whether a group may record an address: loopback only if all of it is on one machine.
 pub(crate) fn may_record(address: SocketAddr, membership: &Membership) -> bool {
     let urls = membership.members.values().flat_map(|member| &member.peer_urls);
-    let mut recorded = urls.filter_map(|url| peer_address(url));
-    !address.ip().is_loopback() || recorded.all(|other| other.ip().is_loopback())
+    let recorded = Vec::from_iter(urls.filter_map(|url| peer_address(url)));
+    let on_loopback = recorded.iter().filter(|other| other.ip().is_loopback()).count();
+
+    // A group on one machine has both kinds once a member has restarted with a network. Its ports
+    // tell it from a group in which an earlier release has recorded loopback by mistake.
+    let ports = BTreeSet::from_iter(recorded.iter().map(SocketAddr::port));
+    let is_mixed_on_one_machine = on_loopback > 0 && ports.len() == recorded.len();
+    !address.ip().is_loopback() || on_loopback == recorded.len() || is_mixed_on_one_machine
+}
+
+/// Returns the URLs that the group is to have for a member.
+///
+/// The store refuses a URL that it has for another, so two members that have swapped addresses would
+/// wait for each other. The first takes another spelling of its new address, which frees its old one.
+pub(crate) fn urls_to_record(id: u64, address: SocketAddr, membership: &Membership) -> Vec<String> {
+    let usual = peer_urls(address);
+    let mut others = membership.members.iter().filter(|(other, _)| **other != id);
+    if others.all(|(_, other)| other.peer_urls != usual) {
+        return usual;
+    }
+    // Every release reads a port with a leading zero.
+    let host_with_zero = SocketAddr::new(address.ip(), 0);
+    vec![format!("https://{host_with_zero}{}", address.port())]
 }
 
 pub(crate) fn peer_urls(address: SocketAddr) -> Vec<String> {

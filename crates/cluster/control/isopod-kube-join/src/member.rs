@@ -19,7 +19,7 @@ use serde_json::Value;
 use tokio::net::TcpStream;
 use tokio::time::{sleep, timeout};
 
-use crate::address::{Standing, may_record, peer_address, peer_urls};
+use crate::address::{Standing, may_record, peer_address, peer_urls, urls_to_record};
 use crate::enrollment::conflict;
 use crate::protocol::{MoveRequest, Proven, ServerRequest};
 use crate::token::{self, Side};
@@ -273,12 +273,11 @@ impl Member {
     /// Makes one attempt to have the group record a new address.
     async fn record_move(&self, address: SocketAddr) -> Result<()> {
         if self.store.status().leader != 0 {
-            let update = self.store.member_update(self.store.member_id(), peer_urls(address));
+            let id = self.store.member_id();
+            let urls = urls_to_record(id, address, &self.store.membership());
+            let update = self.store.member_update(id, urls);
             match timeout(DIAL_TIMEOUT, update).await {
                 Ok(Ok(())) => return Ok(()),
-                // Two members that have swapped addresses each wait for the other's to be free. The
-                // leader reaches this one all the same.
-                Ok(Err(StoreError::PeerUrlExists)) => return Ok(()),
                 Ok(Err(error)) => tracing::debug!(%error, "cannot record the new address"),
                 Err(_) => tracing::debug!("recording the new address has timed out"),
             }
@@ -333,13 +332,14 @@ impl Member {
         if !may_record(peer, &membership) {
             return Err(unavailable(format!("the other servers cannot reach {peer}")));
         }
+        let urls = urls_to_record(member, peer, &membership);
         // A member that hears no leader announces itself again and again.
-        if membership.members.get(&member).is_some_and(|known| known.peer_urls == peer_urls(peer)) {
+        if membership.members.get(&member).is_some_and(|known| known.peer_urls == urls) {
             return Ok(());
         }
 
         tracing::info!(member = format!("{member:x}"), %peer, "a server has a new address");
-        self.store.member_update(member, peer_urls(peer)).await.map_err(unavailable)
+        self.store.member_update(member, urls).await.map_err(unavailable)
     }
 
     /// Adds a server as a learner, and returns the members with it.

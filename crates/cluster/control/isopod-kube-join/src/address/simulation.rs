@@ -87,7 +87,11 @@ impl Group {
     }
 
     fn set_record(&mut self, index: usize, address: SocketAddr) {
-        self.record.members.get_mut(&(index as u64)).unwrap().peer_urls = peer_urls(address);
+        let urls = urls_to_record(index as u64, address, &self.record);
+        // The store refuses a URL that it has already.
+        if self.record.members.values().all(|member| member.peer_urls != urls) {
+            self.record.members.get_mut(&(index as u64)).unwrap().peer_urls = urls;
+        }
     }
 
     /// Returns whether a server reaches another at the address in its own copy.
@@ -97,7 +101,7 @@ impl Group {
         caller.running.is_some()
             && caller.has_lease
             && callee.is_reachable()
-            && callee.running.is_some_and(|address| *known == peer_urls(address))
+            && callee.running == peer_address(&known[0])
     }
 
     /// A server calls back at the address from which it was called.
@@ -226,9 +230,25 @@ fn a_member_that_was_recorded_at_loopback_announces_itself_although_its_copy_is_
 fn only_a_group_on_one_machine_records_loopback() {
     let mut group = Group::new();
     let loopback = |port| SocketAddr::new(Ipv4Addr::LOCALHOST.into(), port);
-    for index in 0..SERVERS {
-        assert!(!may_record(loopback(9), &group.record));
-        group.set_record(index, loopback(index as u16));
+    assert!(!may_record(loopback(9), &group.record));
+    group.set_record(0, loopback(PEER_PORT));
+    assert!(!may_record(loopback(9), &group.record));
+
+    // The last member has the machine's address on the LAN.
+    group.set_record(0, loopback(1));
+    group.set_record(1, loopback(2));
+    assert_eq!(Standing::of(0, loopback(1), &group.record, true), Standing::Recorded);
+    assert_eq!(Standing::of(2, loopback(3), &group.record, true), Standing::Moved);
+}
+
+#[test]
+fn two_members_swap_addresses() {
+    let mut group = Group::new();
+    let [_, b, c] = &mut group.machines[..] else { unreachable!() };
+    std::mem::swap(&mut b.lease, &mut c.lease);
+
+    assert!(group.converges(&mut Random(0)));
+    for (machine, member) in group.machines.iter().zip(group.record.members.values()) {
+        assert_eq!(member.peer_urls, peer_urls(machine.best_address()));
     }
-    assert!(may_record(loopback(9), &group.record));
 }
