@@ -42,6 +42,8 @@ pub(crate) struct Heartbeat {
     status_posted: Option<Time>,
     /// The time on this process's clock at which either changed. The node's own clock may differ.
     seen: Millis,
+    /// Whether it was there when this process began, and so may be of any age.
+    is_inherited: bool,
     suspicion: Suspicion,
 }
 
@@ -94,15 +96,17 @@ fn reconcile<'a>(plan: &mut Plan<'a>, node: &'a Node, heartbeat: &mut Option<Hea
         plan.wake(plan.now + OUTAGE_CHECK);
     }
     let may_evict = !is_spared && cache.every().any(is_ready);
-    let Heartbeat { lease_renewed, seen, suspicion, .. } = heartbeat;
+    let Heartbeat { lease_renewed, seen, is_inherited, suspicion, .. } = heartbeat;
     let is_silent = !is_spared && failover::is_silent(plan, node, *lease_renewed, *seen, suspicion);
     let mut taints = taints(node, readiness, may_evict, plan.time());
-    failover::set_taint(&mut taints, is_silent);
+    // A restart of the controllers is no sign of life.
+    let was_silent = *is_inherited && failover::is_tainted(node);
+    failover::set_taint(&mut taints, is_silent || was_silent);
     if taints != node.spec.taints {
         plan.update(node, |new| new.spec.taints = taints);
     }
     if is_silent {
-        failover::evict(plan, node);
+        failover::evict(plan, node, *seen);
     }
 
     // The node cannot say so itself, and Services must stop sending its pods traffic.
@@ -125,11 +129,13 @@ fn note_heartbeat<'a>(
     let lease = plan.cache.object::<Lease>(LEASE_NAMESPACE, node.name());
     let lease_renewed = lease.and_then(|lease| lease.spec.renew_time);
     let status_posted = node.status.conditions.get(Ready).and_then(|own| own.last_heartbeat_time);
+    let is_inherited = last.is_none();
     last.take_if(|last| last.lease_renewed != lease_renewed || last.status_posted != status_posted);
     last.get_or_insert(Heartbeat {
         lease_renewed,
         status_posted,
         seen: plan.now,
+        is_inherited,
         suspicion: Suspicion::None,
     })
 }

@@ -207,3 +207,25 @@ fn a_step_of_the_wall_clock_moves_dates_but_no_timeout() {
     let back = Scenario { clock_offset_s: |at| if at < 5 { 0 } else { -3580 }, ..scenario() };
     assert_eq!(back.deletions(), ["web@13"]);
 }
+
+#[test]
+fn a_singleton_moves_only_once_its_node_has_had_the_time_to_stop_it() {
+    let mut singleton = pod("mailer", true, json!({}));
+    singleton["metadata"]["annotations"] = json!({"isopod.io/singleton": "true"});
+    let scenario = Scenario { further_objects: vec![singleton], ..Scenario::default() };
+    assert_eq!(scenario.deletions(), ["mailer@45", "web@13"]);
+}
+
+#[test]
+fn a_node_stays_silent_across_a_restart_of_the_controllers_until_it_renews() {
+    let taints = json!([{"key": "isopod.io/silent", "effect": "NoSchedule"}]);
+    let mut manager = manager_with(vec![node("a", taints), lease("a", 13, 0)]);
+    for has_renewed in [false, true] {
+        manager.apply(Observed::decode(&lease("a", 13, has_renewed.into())), false);
+        let mut is_changed = false;
+        while let Some((_, Work::Writes(writes, _))) = manager.poll(START_S * 1000) {
+            is_changed |= writes.iter().any(|write| write.key.name == "a");
+        }
+        assert_eq!(is_changed, has_renewed);
+    }
+}
