@@ -8,6 +8,8 @@ pub mod mirror;
 #[doc(hidden)]
 pub mod objects;
 #[doc(hidden)]
+pub mod relocation;
+#[doc(hidden)]
 pub mod rotation;
 pub mod routes;
 pub mod simulate;

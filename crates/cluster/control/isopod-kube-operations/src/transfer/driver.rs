@@ -11,7 +11,7 @@ use isopod_kube_client::{Client, Config, Informer, Key, Patch, Query, Resource};
 use isopod_kube_planner::SELECTED_NODE;
 use isopod_kube_types::core::{
     Node, NodeSelector, NodeSelectorOperator, NodeSelectorRequirement, NodeSelectorTerm,
-    PersistentVolume, PersistentVolumeClaim, VolumeNodeAffinity,
+    PersistentVolume, PersistentVolumeClaim, PodPhase, VolumeNodeAffinity,
 };
 use isopod_kube_types::lean::Pod;
 use isopod_kube_types::meta::{DeleteOptions, ObjectMeta, Preconditions};
@@ -29,6 +29,7 @@ use super::record::{self, Transfer, Volume};
 use super::{Error, Result};
 use crate::mirror::Pass;
 use crate::objects;
+use crate::relocation::ScheduledRuns;
 use crate::routes::{MEMBERS, PREFIX};
 use crate::status::Members;
 
@@ -39,6 +40,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 const RETRY_DELAY: Duration = Duration::from_secs(2);
 /// The time for which a step that can be undone is tried again, as while the source restarts.
 const PATIENCE: Duration = Duration::from_secs(60);
+/// The time for which a drain waits for a scheduled run that has begun during the copy.
+const RUN_PATIENCE: Duration = Duration::from_secs(600);
 
 /// A server's settings.
 pub struct Options {
@@ -280,9 +283,14 @@ impl Driver {
     /// Evicts pods, and gives up if one outlasts its grace period by far. All volumes are detached
     /// meanwhile, so one such pod would keep every application of the node down.
     async fn stop_pods(&mut self, transfer: &Transfer, pods: &[Pod]) -> Result<()> {
-        let (depth, pods) = deepest(pods);
+        let run = scheduled_run(&self.client, pods).await?;
+        // A run comes before all others, which it may need. No new one can mount the volumes.
+        let (depth, pods) = if run.is_some() { (u32::MAX, Vec::new()) } else { deepest(pods) };
         self.stopping.take_if(|(id, last_depth, _)| *id != transfer.id || *last_depth > depth);
         let since = self.stopping.get_or_insert((transfer.id.clone(), depth, Instant::now())).2;
+        if let Some(run) = run.filter(|_| since.elapsed() > RUN_PATIENCE) {
+            return Err(Error::Refused(format!("the scheduled run {run} has not ended")));
+        }
 
         let periods = pods.iter().filter_map(|pod| pod.metadata.deletion_grace_period_seconds);
         let grace = Duration::from_secs(periods.max().unwrap_or(0).unsigned_abs());
@@ -425,6 +433,19 @@ fn affinity(hostname: &str) -> VolumeNodeAffinity {
     let term = NodeSelectorTerm { match_expressions: vec![host], ..Default::default() };
     let nodes = NodeSelector { node_selector_terms: vec![term], ..Default::default() };
     VolumeNodeAffinity { required: Some(Box::new(nodes)), ..Default::default() }
+}
+
+/// Returns one of the pods that is in the middle of a scheduled run.
+async fn scheduled_run(client: &Client, pods: &[Pod]) -> Result<Option<Key>> {
+    let is_running_job = |pod: &&Pod| {
+        pod.is_in(PodPhase::Running) && pod.controller().is_some_and(|it| it.kind == "Job")
+    };
+    let jobs = Vec::from_iter(pods.iter().filter(is_running_job));
+    if jobs.is_empty() {
+        return Ok(None);
+    }
+    let runs = ScheduledRuns::read(client).await?;
+    Ok(jobs.into_iter().find(|pod| runs.includes(pod)).map(Meta::key))
 }
 
 /// Returns the greatest [`DEPENDENCY_DEPTH`], and the pods that have it.

@@ -16,6 +16,7 @@ use isopod_kube_volumes::provisioned::DATA;
 use super::record::Volume;
 use super::{Error, Result};
 use crate::objects;
+use crate::relocation::{ScheduledRuns, probe};
 use crate::status::{Members, Role};
 
 /// The annotation of a volume of the local provisioner that names its node.
@@ -33,6 +34,7 @@ pub struct Survey {
     volumes: Vec<PersistentVolume>,
     claims: Vec<PersistentVolumeClaim>,
     classes: Vec<StorageClass>,
+    runs: ScheduledRuns,
     /// The pods of all nodes.
     pub pods: Vec<Pod>,
 }
@@ -45,6 +47,8 @@ pub struct Inventory {
     pub fixed_volumes: Vec<String>,
     /// The pods that get a successor on another node.
     pub pods: Vec<Pod>,
+    /// The runs of schedules that are under way.
+    pub runs: Vec<Pod>,
     /// The other pods, each with the reason. Those of DaemonSets and static ones belong to the node.
     pub stuck_pods: Vec<(Pod, &'static str)>,
 }
@@ -78,6 +82,8 @@ impl Survey {
             claims: objects::list(client, &all).await?,
             classes: objects::list(client, &all).await?,
             pods: objects::list(client, &all).await?,
+            // After the pods, so that the Job of each is known.
+            runs: ScheduledRuns::read(client).await?,
         })
     }
 
@@ -109,6 +115,7 @@ impl Survey {
         let fixed = Vec::from_iter(fixed.into_iter().map(|it| self.describe(it)));
 
         let mut pods = Vec::new();
+        let mut runs = Vec::new();
         let mut stuck_pods = Vec::new();
         for pod in self.pods.iter().filter(|it| it.spec.node_name == source && it.is_active()) {
             let owner = pod.controller().map(|owner| owner.kind.as_str());
@@ -116,6 +123,11 @@ impl Survey {
             let reason = match owner {
                 Some("DaemonSet" | "Node") if !uses(pod, &volumes) => continue,
                 Some("DaemonSet" | "Node") => "it belongs to this node, and mounts a volume",
+                _ if self.runs.includes(pod) => {
+                    runs.push(pod.clone());
+                    continue;
+                }
+                None if pod.label(probe::LABEL).is_some() => continue,
                 None => "no controller would replace it",
                 _ if uses(pod, &fixed) => "it mounts a volume that stays",
                 _ if !others.any(|node| admits(node, pod)) => "no other node can take it",
@@ -128,7 +140,7 @@ impl Survey {
         }
 
         let fixed_volumes = fixed.iter().map(|it| it.object.name().to_owned()).collect();
-        Inventory { volumes, fixed_volumes, pods, stuck_pods }
+        Inventory { volumes, fixed_volumes, pods, runs, stuck_pods }
     }
 
     /// Returns the server for an inventory's volumes: the `wanted` one, or else the one that has
@@ -212,7 +224,7 @@ fn is_open(node: &Node) -> bool {
     is_up(node) && !node.spec.unschedulable
 }
 
-fn admits(node: &Node, pod: &Pod) -> bool {
+pub(crate) fn admits(node: &Node, pod: &Pod) -> bool {
     let rules = NodeRules::of_pod(&pod.spec);
     let effects = [TaintEffect::NoSchedule, TaintEffect::NoExecute];
     is_open(node)
@@ -236,7 +248,7 @@ mod tests {
     }
 
     fn pod(name: &str, owner: &str, claim: &str, selector: Value) -> Pod {
-        let owners = json!([{"kind": owner, "controller": !owner.is_empty()}]);
+        let owners = json!([{"kind": owner, "uid": name, "controller": !owner.is_empty()}]);
         let volumes = json!([{"name": "v", "persistentVolumeClaim": {"claimName": claim}}]);
         let object = json!({"metadata": {"namespace": "shop", "name": name, "ownerReferences": owners},
             "spec": {"nodeName": "a", "nodeSelector": selector, "volumes": volumes}});
@@ -263,6 +275,7 @@ mod tests {
             volumes: [vec![volume("db", "a", "shop", "/s/db/mount/data")], more].concat(),
             claims: Vec::new(),
             classes: Vec::new(),
+            runs: ScheduledRuns(["invoices".into()].into()),
             pods,
         }
     }
@@ -273,6 +286,8 @@ mod tests {
             pod("db", "ReplicaSet", "db", json!({})),
             pod("logs", "DaemonSet", "other", json!({})),
             pod("writer", "DaemonSet", "db", json!({})),
+            pod("invoices", "Job", "db", json!({})),
+            pod("worker", "Job", "other", json!({})),
             pod("bare", "", "other", json!({})),
             pod("pinned", "ReplicaSet", "other", json!({"host": "a"})),
             pod("tied", "StatefulSet", "odd", json!({})),
@@ -281,7 +296,8 @@ mod tests {
 
         assert!(inventory.volumes.iter().map(Volume::backup_path).eq(["claim/shop/db"]));
         assert_eq!(inventory.fixed_volumes, ["odd"]);
-        assert!(inventory.pods.iter().map(Meta::name).eq(["db"]));
+        assert!(inventory.pods.iter().map(Meta::name).eq(["db", "worker"]));
+        assert!(inventory.runs.iter().map(Meta::name).eq(["invoices"]));
         let stuck = Vec::from_iter(inventory.stuck_pods.iter().map(|(pod, _)| pod.name()));
         assert_eq!(stuck, ["writer", "bare", "pinned", "tied"]);
     }

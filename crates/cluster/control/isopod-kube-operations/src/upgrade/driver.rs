@@ -15,7 +15,9 @@ use super::health::{self, Checks};
 use super::workloads::Workloads;
 use super::{
     Action, CURRENT, Cluster, Phase, Plan, PlanOptions, PlannedStep, Step, Target, Upgrade, binary,
+    drain,
 };
+use crate::relocation::{ImageCheck, StopOrder};
 use crate::status::{Members, Node};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
@@ -64,12 +66,13 @@ pub struct Driver<'a> {
     say: &'a dyn Fn(&str),
     /// The revision of the upgrade's record, which guards against a second command.
     revision: i64,
+    stop_order: StopOrder,
 }
 
 impl<'a> Driver<'a> {
     /// Creates a driver without contacting the cluster.
     pub fn new(client: &'a Client, options: &'a PlanOptions, say: &'a dyn Fn(&str)) -> Self {
-        Self { client, options, say, revision: 0 }
+        Self { client, options, say, revision: 0, stop_order: StopOrder::default() }
     }
 
     /// Reads the facts for a plan.
@@ -188,6 +191,38 @@ impl<'a> Driver<'a> {
         Ok(())
     }
 
+    /// Takes the pods off a node, once they can start elsewhere and its scheduled runs have ended.
+    async fn drain(&self, name: &str, action: &Action, timeout: Duration) -> Result<(), Stop> {
+        let client = self.client;
+        // Nothing must hold up a rollback.
+        if matches!(action, Action::UpdateOs(_)) {
+            let mut images = ImageCheck::new(client, timeout);
+            if let Some(obstacle) = drain::obstacle(client, name, &mut images).await? {
+                return Err(Stop::Failed(obstacle));
+            }
+            images.warnings.iter().for_each(|warning| (self.say)(warning));
+        }
+
+        until(timeout, Duration::ZERO, async || health::cordon(client, name).await.map(|()| None))
+            .await?;
+        match until(timeout, Duration::ZERO, async || drain::scheduled_run(client, name).await)
+            .await
+        {
+            Err(Stop::Failed(run)) => (self.say)(&format!("{name}: {run}; evicting it")),
+            waited => waited?,
+        }
+        until(timeout, Duration::ZERO, async || {
+            drain::evict_next(client, name, &self.stop_order).await
+        })
+        .await
+    }
+
+    /// Sets the order in which a node's pods stop before its reboot.
+    #[doc(hidden)]
+    pub fn set_stop_order(&mut self, order: StopOrder) {
+        self.stop_order = order;
+    }
+
     /// Runs steps until one fails, and returns that failure.
     async fn run_steps(
         &self,
@@ -265,7 +300,7 @@ impl<'a> Driver<'a> {
                 .await?;
             }
             if !matches!(planned.action, Action::Install(_)) {
-                until(timeout, Duration::ZERO, async || health::drain(client, name).await).await?;
+                self.drain(name, &planned.action, timeout).await?;
             }
         }
         let mut checks = patiently(|| Checks::begin(client, name, planned.is_server)).await?;

@@ -1,8 +1,7 @@
-//! The health checks after a machine's step, and the drain before a reboot.
+//! The health checks after a machine's step, and the cordon before a reboot.
 
 use std::collections::BTreeSet;
 
-use http::Method;
 use isopod_kube_client::{Client, Error, Key, Object, Patch, Query, Resource};
 use serde_json::{Value, json};
 
@@ -10,7 +9,6 @@ use crate::status::Members;
 
 /// Marks a node that an upgrade has cordoned, so that one that was cordoned before stays so.
 const CORDONED: &str = "isopod.io/cordoned-by-upgrade";
-const MIRROR: &str = "kubernetes.io/config.mirror";
 
 /// One machine, and the health that it must regain.
 pub(super) struct Checks<'a> {
@@ -89,41 +87,17 @@ pub(super) async fn control_plane_problem(
     Ok(members.problems().into_iter().next())
 }
 
-/// Cordons a node and asks for the eviction of its pods, which disruption budgets may refuse.
-/// Returns a pod that remains. Pods of DaemonSets and static pods stay, and so do those without a
-/// controller, which nothing would create again.
-pub(super) async fn drain(client: &Client, name: &str) -> Result<Option<String>, Error> {
-    let Some(node) = client.find(&Resource::NODES, &Key::new("", name)).await? else {
-        return Ok(None);
-    };
-    if node["spec"]["unschedulable"] != true {
-        set_cordon(client, name, true.into()).await?;
+/// Cordons a node, unless it is cordoned.
+pub(super) async fn cordon(client: &Client, name: &str) -> Result<(), Error> {
+    match client.find(&Resource::NODES, &Key::new("", name)).await? {
+        Some(node) if node["spec"]["unschedulable"] != true => {
+            set_cordon(client, name, true.into()).await
+        }
+        _ => Ok(()),
     }
-    let mut remaining = None;
-    for pod in pods(client, name).await? {
-        let is_replaceable = pod.controller().is_some_and(|owner| owner["kind"] != "DaemonSet");
-        let has_ended = matches!(pod["status"]["phase"].text(), "Succeeded" | "Failed");
-        if !is_replaceable || has_ended || pod.annotation(MIRROR).is_some() {
-            continue;
-        }
-        remaining.get_or_insert_with(|| format!("pod {} is still terminating", pod.key()));
-        if pod.is_terminating() {
-            continue;
-        }
-        let eviction = json!({"apiVersion": "policy/v1", "kind": "Eviction",
-            "metadata": {"name": pod.name(), "namespace": pod.namespace()}});
-        let path = format!("{}/eviction", Resource::PODS.path(&pod.key()));
-        match client.send(Method::POST, &path, &eviction).await {
-            Err(error) if !error.is_not_found() => {
-                remaining = Some(format!("pod {}: {error}", pod.key()))
-            }
-            _ => {}
-        }
-    }
-    Ok(remaining)
 }
 
-/// Undoes the cordon of [`drain`].
+/// Undoes [`cordon`].
 pub(super) async fn uncordon(client: &Client, name: &str) -> Result<(), Error> {
     match client.find(&Resource::NODES, &Key::new("", name)).await? {
         Some(node) if node.annotation(CORDONED).is_some() => {

@@ -7,6 +7,7 @@
 
 mod api;
 mod binary;
+mod drain;
 mod driver;
 mod failure;
 mod health;

@@ -1,0 +1,122 @@
+//! Finds the nodes that can take a pod. It does no IO.
+//!
+//! It knows a pod's rules for nodes, its requests for processors and memory, its host ports and its
+//! anti-affinity within a namespace. The scheduler may have further objections.
+
+use isopod_kube_planner::effective_requests;
+use isopod_kube_types::Meta;
+use isopod_kube_types::core::{ContainerPort, Node};
+use isopod_kube_types::lean::Pod;
+
+use crate::transfer::plan::admits;
+
+const HOSTNAME_LABEL: &str = "kubernetes.io/hostname";
+
+/// The nodes with their pods.
+pub struct Room<'a>(Vec<(&'a Node, Vec<&'a Pod>)>);
+
+impl<'a> Room<'a> {
+    /// Describes a cluster.
+    pub fn new(nodes: &'a [Node], pods: &'a [Pod]) -> Self {
+        let with_pods = |node: &'a Node| {
+            let own =
+                pods.iter().filter(|pod| pod.spec.node_name == node.name() && pod.is_active());
+            (node, own.collect())
+        };
+        Self(nodes.iter().map(with_pods).collect())
+    }
+
+    /// Returns the other nodes that can take a pod, first those with the most free memory.
+    pub fn candidates(&self, pod: &Pod) -> Vec<&'a Node> {
+        let mut found = Vec::new();
+        for (node, others) in self.0.iter().filter(|(node, _)| node.name() != pod.spec.node_name) {
+            let has = |resource| request(pod, resource) <= free(node, others, resource).max(0);
+            if admits(node, pod)
+                && has("cpu")
+                && has("memory")
+                && !others.iter().any(|other| excludes(pod, other) || excludes(other, pod))
+            {
+                found.push((*node, free(node, others, "memory")));
+            }
+        }
+        found.sort_by_key(|(_, free_bytes)| -free_bytes);
+        found.into_iter().map(|(node, _)| node).collect()
+    }
+
+    /// Counts a pod as one of a node from now on.
+    pub fn reserve(&mut self, node: &str, pod: &'a Pod) {
+        if let Some((_, pods)) = self.0.iter_mut().find(|(it, _)| it.name() == node) {
+            pods.push(pod);
+        }
+    }
+}
+
+/// Processors are in thousandths, and memory is in bytes.
+fn request(pod: &Pod, resource: &str) -> i128 {
+    effective_requests(pod).get(resource).copied().unwrap_or(0).into()
+}
+
+fn free(node: &Node, pods: &[&Pod], resource: &str) -> i128 {
+    let total = node.status.allocatable.get(resource);
+    let total = total.map_or(0, |it| if resource == "cpu" { it.millis() } else { it.units() });
+    total - pods.iter().map(|pod| request(pod, resource)).sum::<i128>()
+}
+
+/// Reports whether a pod cannot share a node with another.
+fn excludes(pod: &Pod, other: &Pod) -> bool {
+    let covers = |own: &ContainerPort, its: &ContainerPort| {
+        own.host_port == its.host_port
+            && own.protocol == its.protocol
+            && (own.host_ip.is_empty() || own.host_ip == its.host_ip)
+    };
+    let shares_port = host_ports(pod).any(|own| host_ports(other).any(|its| covers(own, its)));
+
+    let rules = pod.spec.affinity.as_ref().and_then(|it| it.pod_anti_affinity.as_ref());
+    let avoids = rules.into_iter().flat_map(|it| &it.required).any(|term| {
+        term.topology_key == HOSTNAME_LABEL
+            && term.namespaces.is_empty()
+            && term.namespace_selector.is_none()
+            && pod.namespace() == other.namespace()
+            && term.label_selector.as_ref().is_some_and(|it| it.matches(&other.metadata.labels))
+    });
+    shares_port || avoids
+}
+
+fn host_ports(pod: &Pod) -> impl Iterator<Item = &ContainerPort> {
+    pod.lasting_containers().flat_map(|it| &it.ports).filter(|port| port.host_port != 0)
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::super::fixture::{nodes, pod};
+    use super::*;
+
+    #[test]
+    fn a_pod_fits_beside_its_twin_unless_they_compete() {
+        let requesting = |amounts| json!({"containers": [{"resources": {"requests": amounts}}]});
+        let term = json!({"topologyKey": HOSTNAME_LABEL, "labelSelector": {"matchLabels": {"app": "web"}}});
+        let apart = json!({"requiredDuringSchedulingIgnoredDuringExecution": [term]});
+        for (spec, expected, once_c_has_one) in [
+            (json!({}), "bc", "bc"),
+            (requesting(json!({"memory": "512Mi", "cpu": "500m"})), "cb", "bc"),
+            (requesting(json!({"memory": "513Mi"})), "c", ""),
+            (requesting(json!({"cpu": "501m"})), "c", ""),
+            (json!({"containers": [{"ports": [{"hostPort": 80}]}]}), "c", ""),
+            (json!({"affinity": {"podAntiAffinity": apart}}), "c", ""),
+            (json!({"nodeSelector": {HOSTNAME_LABEL: "b"}}), "b", "b"),
+        ] {
+            let nodes = nodes();
+            let pods = ['a', 'b'].map(|node| pod(node, spec.clone()));
+            let names = |room: &Room<'_>| {
+                String::from_iter(room.candidates(&pods[0]).into_iter().map(Meta::name))
+            };
+
+            let mut room = Room::new(&nodes, &pods);
+            assert_eq!(names(&room), expected, "{spec}");
+            room.reserve("c", &pods[0]);
+            assert_eq!(names(&room), once_c_has_one, "{spec}");
+        }
+    }
+}

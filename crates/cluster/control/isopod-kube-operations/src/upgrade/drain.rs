@@ -1,0 +1,73 @@
+//! Takes the pods off a node that is about to reboot.
+
+use isopod_kube_client::{Client, Error, Query};
+use isopod_kube_types::Meta;
+use isopod_kube_types::core::{Node, PodPhase};
+use isopod_kube_types::lean::Pod;
+
+use crate::relocation::room::Room;
+use crate::relocation::{ImageCheck, ScheduledRuns, StopOrder};
+use crate::{objects, transfer};
+
+/// Returns a pod whose successor could get a node on which it cannot start. One that has no other
+/// place waits for this node, and so may one with a claim.
+pub(super) async fn obstacle(
+    client: &Client,
+    name: &str,
+    images: &mut ImageCheck<'_>,
+) -> Result<Option<String>, Error> {
+    let nodes: Vec<Node> = objects::list(client, &Query::default()).await?;
+    let all: Vec<Pod> = objects::list(client, &Query::default()).await?;
+    let room = Room::new(&nodes, &all);
+
+    let leaving = leaving(client, name).await?;
+    for pod in leaving.iter().filter(|pod| pod.is_ready() && pod.claims().next().is_none()) {
+        if let Some(obstacle) = images.obstacle(pod, &room.candidates(pod)).await? {
+            return Ok(Some(format!("pod {} cannot move: {obstacle}", pod.key())));
+        }
+    }
+    Ok(None)
+}
+
+/// Returns a scheduled run that is under way on the node.
+pub(super) async fn scheduled_run(client: &Client, name: &str) -> Result<Option<String>, Error> {
+    let pods = leaving(client, name).await?;
+    let runs = ScheduledRuns::read(client).await?;
+    let run = pods.iter().find(|pod| runs.includes(pod) && pod.is_in(PodPhase::Running));
+    Ok(run.map(|pod| format!("the scheduled run {} has not ended", pod.key())))
+}
+
+/// Evicts the pods whose turn it is. Returns one that is still there.
+pub(super) async fn evict_next(
+    client: &Client,
+    name: &str,
+    order: &StopOrder,
+) -> Result<Option<String>, Error> {
+    let pods = leaving(client, name).await?;
+    let deepest = pods.iter().map(|pod| order.depth(pod)).max();
+
+    let mut remaining = None;
+    for pod in pods.iter().filter(|pod| Some(order.depth(pod)) == deepest) {
+        remaining.get_or_insert_with(|| format!("pod {} is still terminating", pod.key()));
+        if pod.is_terminating() {
+            continue;
+        }
+        match transfer::evict(client, pod).await {
+            Ok(true) => {}
+            Ok(false) => remaining = Some(transfer::Error::Budget(pod.key()).to_string()),
+            Err(error) => remaining = Some(format!("pod {}: {error}", pod.key())),
+        }
+    }
+    Ok(remaining)
+}
+
+/// Returns the node's pods that a controller replaces.
+async fn leaving(client: &Client, name: &str) -> Result<Vec<Pod>, Error> {
+    let on_node = Query::with_fields(format!("spec.nodeName={name}"));
+    let mut pods: Vec<Pod> = objects::list(client, &on_node).await?;
+    pods.retain(|pod| {
+        let owner = pod.controller().map(|owner| owner.kind.as_str());
+        !pod.is_terminal() && !matches!(owner, None | Some("DaemonSet" | "Node"))
+    });
+    Ok(pods)
+}
