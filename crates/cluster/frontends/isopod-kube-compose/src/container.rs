@@ -9,7 +9,8 @@ use isopod_kube_workload::{
 };
 
 use crate::Converter;
-use crate::fields::{NO_DEVICES, NO_PROCESS_LIMIT, NO_SETTING};
+use crate::fields::{NO_DEVICES, NO_SETTING};
+use crate::node_settings::GATEWAY;
 use crate::spec::{
     self, Healthcheck, Hook, Limits, Privileges, Process, Reservations, ShortLimits, StartHook,
 };
@@ -155,6 +156,7 @@ impl Converter<'_> {
             let (name, address) = entry.split_once(['=', ':']).unwrap_or((entry, ""));
             match address.trim_matches(['[', ']']).parse() {
                 Ok(address) => hosts.push((name.to_owned(), address)),
+                Err(_) if address == GATEWAY && is_resolvable(name) => {}
                 Err(_) => {
                     self.omit("extra_hosts", &format!("{name} needs an IP address, not {address}"));
                 }
@@ -224,9 +226,8 @@ impl Converter<'_> {
         let ShortLimits { cpus: short_cpus, mem_limit, mem_reservation } = self.spec.limits;
         let spec::Resources { limits, reservations } = &self.spec.deployment.deploy.resources;
 
-        let Limits { cpus, memory, pids } = limits;
+        let Limits { cpus, memory, pids: _ /* See `node_settings`. */ } = limits;
         let limits = amounts(cpus.or(short_cpus), [*memory, mem_limit]);
-        self.ignore(&[pids], NO_PROCESS_LIMIT);
 
         let Reservations { cpus, memory, devices, generic_resources } = reservations;
         let reservations = amounts(*cpus, [*memory, mem_reservation]);

@@ -7,7 +7,6 @@ use crate::spec::Unconverted;
 use crate::{Converter, Result};
 
 pub(crate) const NO_SETTING: &str = "a pod has no such setting";
-pub(crate) const NO_PROCESS_LIMIT: &str = "a pod has no limit of its own on processes";
 pub(crate) const NO_DEVICES: &str = "a pod has host devices only if it is privileged";
 pub(crate) const NO_LABELS: &str = "only a service's labels reach the cluster";
 
@@ -112,19 +111,13 @@ impl Converter<'_> {
             memswap_limit,
             oom_kill_disable,
             oom_score_adj,
-            pids_limit,
-            platform,
             storage_opt,
-            ulimits,
             userns_mode,
             uts,
         } = &self.spec.unconverted;
 
         self.ignore(&[logging], "nodes keep the logs; read them with `kubectl logs`");
         self.ignore(&[devices, device_cgroup_rules], NO_DEVICES);
-        self.ignore(&[pids_limit], NO_PROCESS_LIMIT);
-        self.ignore(&[ulimits], "a pod has the limits of its node's engine");
-        self.ignore(&[platform], "each node runs the image for its own platform");
         self.ignore(&[cpu_period, cpu_quota], "use cpus");
         self.ignore(&[cpu_shares], "use deploy.resources.reservations.cpus");
 

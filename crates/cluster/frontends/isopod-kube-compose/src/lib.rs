@@ -24,10 +24,12 @@ mod grants;
 mod ingress;
 mod mounts;
 mod networks;
+mod node_settings;
 mod reachability;
 mod reader;
 mod recording;
 mod schedule;
+mod shared_networks;
 mod spec;
 
 use std::collections::BTreeMap;
@@ -214,6 +216,7 @@ impl<'a> Converter<'a> {
 
         let workload = self.workload()?;
         let (mut translated, omissions) = objects(&workload);
+        self.open_to_shared_networks(&workload, &mut translated);
         for omission in omissions {
             self.omit(omission.field.compose_name(), &omission.reason);
         }
@@ -247,7 +250,9 @@ impl<'a> Converter<'a> {
             ..Workload::default()
         };
         self.add_deployment(&mut workload)?;
+        self.add_node_settings(&mut workload)?;
         self.add_networks(&mut workload)?;
+        self.join_shared_networks(&mut workload);
         workload.container.mounts = self.mounts()?;
         self.add_image_volumes(&mut workload)?;
         self.keep_one_writer(&mut workload);

@@ -105,8 +105,8 @@ impl Converter<'_> {
     fn check_network(&mut self, key: &str, network: &Network) -> Result<()> {
         let field = &format!("networks.{key}");
         let Network {
-            attachable: _, // These two concern only the engine's containers.
-            name: _,
+            attachable: _, // It concerns only the engine's containers.
+            name,
             driver,
             driver_opts,
             enable_ipv4,
@@ -117,8 +117,8 @@ impl Converter<'_> {
             labels,
         } = network;
 
-        if *external {
-            let text = "is external, but on a cluster it connects only this namespace's services";
+        if *external && name.ends_with("_default") {
+            let text = "reaches another project only if that gives the network another name, or marks it external";
             self.warn(field, text);
         }
         if !matches!(driver.as_str(), "" | "bridge" | "overlay") {

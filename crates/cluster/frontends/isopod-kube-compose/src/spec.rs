@@ -32,6 +32,7 @@ pub(crate) struct ServiceSpec {
     pub(crate) networking: Networking,
     pub(crate) storage: Storage,
     pub(crate) deployment: Deployment,
+    pub(crate) node_settings: NodeSettings,
     pub(crate) unconverted: Unconverted,
     /// The fields that could not be read.
     pub(crate) faults: Vec<(Location, Fault)>,
@@ -45,6 +46,7 @@ impl Section for ServiceSpec {
             || self.networking.read_field(key, node, reader)
             || self.storage.read_field(key, node, reader)
             || self.deployment.read_field(key, node, reader)
+            || self.node_settings.read_field(key, node, reader)
             || self.unconverted.read_field(key, node, reader)
     }
 }
@@ -244,7 +246,7 @@ sections! {
     struct Limits {
         cpus: Option<f64>,
         memory: Option<i64>,
-        pids: Unused,
+        pids: Option<i64>,
     }
 
     struct Reservations {
@@ -268,6 +270,17 @@ sections! {
         failure_action: Unused,
         monitor: Unused,
         max_failure_ratio: Unused,
+    }
+
+    struct NodeSettings {
+        pids_limit: Option<i64>,
+        platform: String,
+        ulimits: Entries<Ulimit>,
+    }
+
+    struct Ulimit {
+        soft: i64,
+        hard: i64,
     }
 
     struct Unconverted {
@@ -302,12 +315,9 @@ sections! {
         models: Skipped,
         oom_kill_disable: Unused,
         oom_score_adj: Unused,
-        pids_limit: Unused,
-        platform: Unused,
         profiles: Skipped,
         provider: Skipped,
         storage_opt: Unused,
-        ulimits: Unused,
         use_api_socket: Skipped,
         userns_mode: Unused,
         uts: Unused,
@@ -323,7 +333,7 @@ sections! {
         internal: bool,
         ipam: Ipam,
         labels: Unused,
-        name: Skipped,
+        name: String,
     }
 
     struct Ipam {

@@ -82,6 +82,17 @@ fn fields_are_converted_named_or_refused() -> Result<()> {
         ("pre_start: [{user: app}]", r#""isopod.io/user.web-init-0":"app""#),
         ("pre_start: [{image: x}], scale: 2", "services.web.pre_start runs in every pod"),
         ("cpuset: '0'", "compose.yaml:1: services.web.cpuset does not carry over"),
+        ("ulimits: {nofile: 99}", "isopod.io/ulimits"),
+        ("ulimits: {rtprio: 99}", "ulimits.rtprio does not carry over"),
+        ("ulimits: {nofile: {soft: -1, hard: 9}}", "the soft limit exceeds the hard one"),
+        ("ulimits: {files: 9}", "there is no such limit"),
+        ("pids_limit: 7", r#""isopod.io/pids-limit":"7""#),
+        ("deploy: {resources: {limits: {pids: 8}}}", r#""isopod.io/pids-limit":"8""#),
+        ("extra_hosts: ['machine:host-gateway']", r#""isopod.io/host-gateway":"machine""#),
+        ("platform: linux/aarch64/v8", r#""values":["arm64"]"#),
+        ("platform: windows/amd64", "the nodes run Linux"),
+        ("labels: {isopod.io/singleton: 'yes'}", "must be true or false"),
+        ("labels: {isopod.io/singleton: true}, scale: 2", "allows only one replica"),
         ("runtime: runsc", "services.web.runtime: cannot run on a cluster"),
         ("pid: 'container:x'", "services.web.pid: cannot run on a cluster"),
         ("network_mode: none", r#""policyTypes":["Ingress","Egress"]"#),
@@ -211,6 +222,27 @@ fn converted(text: &str, prepare: impl FnOnce(&mut Target)) -> Result<Applicatio
 fn objects_of(application: &Application, service: &str) -> String {
     let component = application.services.iter().find(|component| component.name == service);
     json!(component.map(|component| &component.objects)).to_string()
+}
+
+#[test]
+fn only_external_and_named_networks_span_projects() -> Result<()> {
+    for (network, shared_as) in [
+        ("{}", None),
+        ("{name: shop_back}", None),
+        ("{external: true}", Some("back")),
+        ("{name: data}", Some("data")),
+    ] {
+        let file = format!(
+            "{{services: {{a: {{image: i, networks: [back]}}}}, networks: {{back: {network}}}}}"
+        );
+        let objects = objects_of(&converted(&file, |_| {})?, "a");
+        assert_eq!(objects.contains("namespaceSelector"), shared_as.is_some(), "{objects}");
+        assert!(
+            shared_as.is_none_or(|it| objects.contains(&format!(" a.{it}.kube-public."))),
+            "{objects}"
+        );
+    }
+    Ok(())
 }
 
 #[test]

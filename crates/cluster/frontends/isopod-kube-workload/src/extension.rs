@@ -1,6 +1,6 @@
 //! Annotations by which isopod's node and add-ons provide Docker's behaviour.
 //!
-//! Another Kubernetes ignores them. None gives a pod more than its spec could ask for.
+//! Another Kubernetes ignores them. None gives a pod more of its node than its spec could ask for.
 
 /// On a Service: names in [`ZONE`], separated by spaces, without the namespace and the zone. It
 /// also counts on a pod that has a label with the same key.
@@ -26,6 +26,25 @@ pub const SERVED_PORTS: &str = "isopod.io/served-ports";
 /// address answers a GET of each with a status below 500, or with 501.
 #[doc(hidden)]
 pub const SERVED_URLS: &str = "isopod.io/served-urls";
+/// On a pod: a JSON array of its containers' resource limits, each with `name`, `soft` and `hard`.
+#[doc(hidden)]
+pub const ULIMITS: &str = "isopod.io/ulimits";
+/// On a pod: the most processes of each container, within the node's limit for the pod.
+#[doc(hidden)]
+pub const PIDS_LIMIT: &str = "isopod.io/pids-limit";
+/// On a pod: names, separated by spaces, that its `/etc/hosts` has for the node's address.
+#[doc(hidden)]
+pub const HOST_GATEWAY: &str = "isopod.io/host-gateway";
+/// On a pod: its node stops it when it cannot reach the API, before another node starts it.
+#[doc(hidden)]
+pub const SINGLETON: &str = "isopod.io/singleton";
 
 /// The DNS zone of Docker-style names: `NAME.NETWORK.NAMESPACE.isopod.internal`.
 pub const ZONE: &str = "isopod.internal";
+/// The namespace in the names of a network that spans namespaces. Any Service can have such a name,
+/// as an entry `NAME.NETWORK.kube-public.` of [`DNS_NAMES`].
+#[doc(hidden)]
+pub const SHARED_NAMESPACE: &str = "kube-public";
+/// The prefix of the label that the pods of such a network have.
+#[doc(hidden)]
+pub const SHARED_NETWORK_PREFIX: &str = "shared-network.isopod.io/";

@@ -140,6 +140,31 @@ pub async fn certificate(client: &Client, host: &str) -> Result<Option<Issued>, 
     Ok(secret.as_ref().and_then(secrets::read_certificate))
 }
 
+/// Stores a certificate from elsewhere as if the issuer had got it.
+pub async fn import_certificate(client: &Client, issued: &Issued) -> Result<(), Error> {
+    secrets::publish(client, &Resource::SECRETS, &secrets::certificate_secret(issued).to_json())
+        .await
+}
+
+/// Returns the settings of each zone's DNS provider.
+pub async fn dns_providers(client: &Client) -> Result<BTreeMap<String, String>, Error> {
+    let found = client.find(&Resource::SECRETS, &secrets::dns_providers_key()).await?;
+    let secret: Option<Secret> = found.map(serde_json::from_value).transpose()?;
+    Ok(secrets::read_dns_providers(&secret.unwrap_or_default()))
+}
+
+/// Sets the DNS provider of one zone.
+pub async fn set_dns_provider(client: &Client, zone: &str, settings: &str) -> Result<(), Error> {
+    let key = secrets::dns_providers_key();
+    let secret = secrets::secret(&key, [(zone, settings.as_bytes())]).to_json();
+    match client.patch(&Resource::SECRETS.path(&key), Patch::Merge, &secret).await {
+        Err(error) if error.is_not_found() => {
+            client.create(&Resource::SECRETS, &secret).await.map(drop)
+        }
+        patched => patched.map(drop),
+    }
+}
+
 /// Returns the certificate of the private CA in PEM, once a local name has needed one.
 pub async fn private_ca(client: &Client) -> Result<Option<String>, Error> {
     let key = Key::new(CERTIFICATES_NAMESPACE, secrets::PRIVATE_CA);

@@ -109,17 +109,6 @@ impl Store for SecretStore<'_> {
     }
 
     async fn save_certificate(&mut self, issued: &Issued) -> Result<()> {
-        let certificate = &issued.certificate;
-        let data =
-            [("tls.crt", certificate.chain.as_bytes()), ("tls.key", certificate.key.as_bytes())];
-        let mut secret = secret(&certificate_key(issued.host()), data);
-        secret.r#type = "kubernetes.io/tls".into();
-        secret.metadata.annotations.extend([
-            (HOST_ANNOTATION, issued.host()),
-            (ISSUER_ANNOTATION, &issued.issuer),
-            (VERSION_ANNOTATION, VERSION),
-        ]);
-
         if let Some(authority) = self.state().await?.private_ca() {
             let map = ConfigMap {
                 metadata: ObjectMeta::named(CERTIFICATES_NAMESPACE, PRIVATE_CA),
@@ -128,7 +117,7 @@ impl Store for SecretStore<'_> {
             };
             self.publish(&Resource::CONFIG_MAPS, &map.to_json()).await?;
         }
-        self.publish(&Resource::SECRETS, &secret.to_json()).await
+        self.publish(&Resource::SECRETS, &certificate_secret(issued).to_json()).await
     }
 
     async fn present(&mut self, challenge: Option<Challenge>) -> Result<()> {
@@ -141,10 +130,7 @@ impl Store for SecretStore<'_> {
 
     async fn dns_providers(&mut self) -> Result<BTreeMap<String, String>> {
         let secret = self.find(&dns_providers_key()).await?.unwrap_or_default();
-        let zones = secret.data.keys().filter_map(|zone| {
-            Some((zone.trim_end_matches('.').to_ascii_lowercase(), secret_text(&secret, zone)?))
-        });
-        Ok(zones.collect())
+        Ok(read_dns_providers(&secret))
     }
 
     async fn present_in(&mut self, slot: usize, challenge: Option<Challenge>) -> Result<()> {
@@ -176,14 +162,42 @@ impl SecretStore<'_> {
         Ok(found.as_ref().map(Secret::from_json).transpose()?)
     }
 
-    /// Writes an object of the namespace, which is created when it is first needed.
     pub(super) async fn publish(&self, resource: &Resource, object: &Value) -> Result<()> {
-        let metadata = ObjectMeta::named("", CERTIFICATES_NAMESPACE);
-        let namespace = Namespace { metadata, ..Namespace::default() }.to_json();
-        self.client.apply(&Resource::NAMESPACES, &namespace, MANAGER).await?;
-        self.client.apply(resource, object, MANAGER).await?;
-        Ok(())
+        Ok(publish(self.client, resource, object).await?)
     }
+}
+
+/// Writes an object of the namespace, which is created when it is first needed.
+pub(super) async fn publish(
+    client: &Client,
+    resource: &Resource,
+    object: &Value,
+) -> std::result::Result<(), isopod_kube_client::Error> {
+    let metadata = ObjectMeta::named("", CERTIFICATES_NAMESPACE);
+    let namespace = Namespace { metadata, ..Namespace::default() }.to_json();
+    client.apply(&Resource::NAMESPACES, &namespace, MANAGER).await?;
+    client.apply(resource, object, MANAGER).await?;
+    Ok(())
+}
+
+pub(super) fn certificate_secret(issued: &Issued) -> Secret {
+    let certificate = &issued.certificate;
+    let data = [("tls.crt", certificate.chain.as_bytes()), ("tls.key", certificate.key.as_bytes())];
+    let mut secret = secret(&certificate_key(issued.host()), data);
+    secret.r#type = "kubernetes.io/tls".into();
+    secret.metadata.annotations.extend([
+        (HOST_ANNOTATION, issued.host()),
+        (ISSUER_ANNOTATION, &issued.issuer),
+        (VERSION_ANNOTATION, VERSION),
+    ]);
+    secret
+}
+
+pub(super) fn read_dns_providers(secret: &Secret) -> BTreeMap<String, String> {
+    let zones = secret.data.keys().filter_map(|zone| {
+        Some((zone.trim_end_matches('.').to_ascii_lowercase(), secret_text(secret, zone)?))
+    });
+    zones.collect()
 }
 
 /// Asks each serving node for the challenge, since the CA may reach any and asks only once.
@@ -216,7 +230,7 @@ pub(super) fn certificate_key(host: &str) -> Key {
     Key::new(CERTIFICATES_NAMESPACE, &name)
 }
 
-fn secret<const N: usize>(key: &Key, data: [(&str, &[u8]); N]) -> Secret {
+pub(super) fn secret<const N: usize>(key: &Key, data: [(&str, &[u8]); N]) -> Secret {
     Secret {
         metadata: ObjectMeta::named(&key.namespace, &key.name),
         data: data.map(|(name, bytes)| (name, bytes.to_vec())).into(),

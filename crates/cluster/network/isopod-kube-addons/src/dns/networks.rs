@@ -1,7 +1,8 @@
 //! Docker-style names: `NAME.NETWORK.NAMESPACE.isopod.internal`.
 //!
 //! A Service lists its names in an annotation, and a pod has its networks as search domains. The
-//! namespace in a name is always the Service's own, so no namespace can take another's names.
+//! namespace in a name is always the Service's own, so no namespace can take another's names. The
+//! exception is `kube-public`, which has the names of the networks that namespaces share.
 
 use std::net::IpAddr;
 
@@ -13,6 +14,7 @@ use simple_dns::Packet;
 
 pub(super) const ANNOTATION: &str = "isopod.io/dns-names";
 const SUFFIX: &str = ".isopod.internal";
+const SHARED: &str = ".kube-public.";
 pub(super) const INDEX: &str = "network-name";
 
 /// Returns whether a lowercase name is in the zone.
@@ -23,7 +25,11 @@ pub(super) fn contains(name: &str) -> bool {
 /// Returns the names of a Service or a pod.
 pub(super) fn names_of<T: Meta>(object: &T) -> Vec<String> {
     let names = object.annotation(ANNOTATION).unwrap_or_default().split_whitespace();
-    names.map(|name| format!("{name}.{}{SUFFIX}", object.namespace())).collect()
+    let in_full = |name: &str| match name.ends_with(SHARED) {
+        true => format!("{}{SUFFIX}", name.trim_end_matches('.')),
+        false => format!("{name}.{}{SUFFIX}", object.namespace()),
+    };
+    names.map(in_full).collect()
 }
 
 /// Returns the network domains that a pod's resolver at 127.0.0.11 added to a query as additional

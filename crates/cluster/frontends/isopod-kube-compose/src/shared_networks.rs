@@ -1,0 +1,76 @@
+//! The networks that connect projects: those that are `external`, or have a `name` of their own.
+//!
+//! Such a network is also one of its project, whose own services therefore keep their names.
+
+use isopod_kube_types::meta::{LabelSelector, LabelSelectorOperator, LabelSelectorRequirement};
+use isopod_kube_types::networking::NetworkPolicyPeer;
+use isopod_kube_workload::extension::{DNS_NAMES, SHARED_NAMESPACE, SHARED_NETWORK_PREFIX};
+use isopod_kube_workload::{
+    Attachment, Object, Workload, dns_names, label_value, network_domain, selector,
+};
+
+use crate::Converter;
+
+impl<'a> Converter<'a> {
+    /// Returns the name by which other projects know a network.
+    fn shared_name(&self, key: &str) -> Option<&'a str> {
+        let (key, network) = self.all.networks.get_key_value(key)?;
+        let name = if network.name.is_empty() { key } else { &network.name };
+        let is_named = !network.name.is_empty() && *name != format!("{}_{key}", self.project.name);
+        (network.external || is_named).then_some(name)
+    }
+
+    /// Makes the pods members of their shared networks.
+    pub(crate) fn join_shared_networks(&self, workload: &mut Workload) {
+        for name in workload.networks.iter().filter_map(|it| self.shared_name(&it.network)) {
+            workload.labels.insert(label(name), "true".to_owned());
+            workload.container.dns.searches.push(network_domain(SHARED_NAMESPACE, name));
+        }
+    }
+
+    /// Admits the other members, and gives them the service's names.
+    pub(crate) fn open_to_shared_networks(&self, workload: &Workload, objects: &mut [Object]) {
+        for Attachment { network, aliases, internal: _ } in &workload.networks {
+            let Some(name) = self.shared_name(network) else { continue };
+            let members = NetworkPolicyPeer {
+                namespace_selector: Some(every_namespace().into()),
+                pod_selector: Some(selector(&label(name), "true").into()),
+                ..Default::default()
+            };
+            let own = [std::slice::from_ref(&workload.name), aliases].concat();
+
+            for object in objects.iter_mut() {
+                if let Object::NetworkPolicy(policy) = object {
+                    // The first rule of each direction is the one for the networks.
+                    let from = policy.spec.ingress.first_mut().map(|rule| &mut rule.from);
+                    let to = policy.spec.egress.first_mut().map(|rule| &mut rule.to);
+                    from.into_iter().chain(to).for_each(|peers| peers.push(members.clone()));
+                }
+            }
+
+            // That is the Service with the virtual IP, or without one the headless one.
+            let mut all = objects.iter_mut().map(|object| &mut object.metadata_mut().annotations);
+            if let Some(annotations) = all.rfind(|it| it.contains_key(DNS_NAMES)) {
+                let mut names = annotations.remove(DNS_NAMES).unwrap_or_default();
+                names.extend(
+                    dns_names(&own, name).iter().map(|it| format!(" {it}.{SHARED_NAMESPACE}.")),
+                );
+                annotations.insert(DNS_NAMES, names);
+            }
+        }
+    }
+}
+
+/// An empty selector would mean the same, but manifests leave out what is empty.
+fn every_namespace() -> LabelSelector {
+    let has_name = LabelSelectorRequirement {
+        key: "kubernetes.io/metadata.name".into(),
+        operator: Some(LabelSelectorOperator::Exists),
+        ..Default::default()
+    };
+    LabelSelector { match_expressions: vec![has_name], ..Default::default() }
+}
+
+fn label(network: &str) -> String {
+    format!("{SHARED_NETWORK_PREFIX}{}", label_value(network))
+}
