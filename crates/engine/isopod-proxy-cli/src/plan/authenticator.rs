@@ -1,10 +1,59 @@
 //! Finds the service that a route's `forward_auth` names.
 
-use super::{Service, owner_of};
+use std::collections::BTreeMap;
+
+use super::{Claim, Service, owner_of};
+
+/// Services, by the guarded project and then by the name in its `forward_auth`.
+type Choices = BTreeMap<String, BTreeMap<String, String>>;
+
+/// Keeps a name with the project that it was first found in, for as long as a route uses it.
+/// Otherwise any namesake on a shared network would decide who gets in once the guard is gone.
+#[derive(Debug, Default)]
+pub(super) struct Guards {
+    earlier: Choices,
+    current: Choices,
+}
+
+impl Guards {
+    pub(super) fn of(claims: &[Claim]) -> Self {
+        let earlier = claims.iter().map(|claim| (claim.owner.clone(), claim.guards.clone()));
+        Self { earlier: earlier.collect(), current: Choices::new() }
+    }
+
+    pub(super) fn find<'a, 'c>(
+        &mut self,
+        name: &str,
+        guarded: &Service<'_>,
+        all: &'a [Service<'c>],
+    ) -> Result<&'a Service<'c>, String> {
+        let project = owner_of(guarded.name);
+        let earlier = self.earlier.get(project).and_then(|names| names.get(name));
+        let found = find(name, guarded, all).and_then(|service| match earlier {
+            Some(earlier) if ![project, owner_of(earlier)].contains(&owner_of(service.name)) => Err(format!(
+                "{name} was {earlier}, and {} may not take its place; to choose that one, use another of its names",
+                service.name
+            )),
+            _ => Ok(service),
+        });
+
+        let choice = found.as_ref().ok().map(|it| it.name.to_owned()).or_else(|| earlier.cloned());
+        let names = self.current.entry(project.to_owned()).or_default();
+        names.extend(choice.map(|service| (name.to_owned(), service)));
+        found
+    }
+
+    /// Puts the choices into the claims, which are stored.
+    pub(super) fn record(&self, claims: &mut [Claim]) {
+        for claim in claims {
+            claim.guards = self.current.get(&claim.owner).cloned().unwrap_or_default();
+        }
+    }
+}
 
 /// Returns the service of the same project with a name, else the container outside compose, else the
 /// one that has the name on a network of the `guarded` service.
-pub(super) fn find<'a, 'c>(
+fn find<'a, 'c>(
     name: &str,
     guarded: &Service<'_>,
     all: &'a [Service<'c>],

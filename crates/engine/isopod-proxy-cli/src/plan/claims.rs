@@ -15,11 +15,14 @@ use super::{Plan, Wish};
 pub(crate) struct Claim {
     host: String,
     path: String,
-    owner: String,
+    pub(super) owner: String,
     /// The domain's owner, if the claim depends on its consent. So the domain stays that project's
     /// while it is down and its guests are not.
     #[serde(default, rename = "guestOf", skip_serializing_if = "Option::is_none")]
     guest_of: Option<String>,
+    /// The service that each name in the owner's `forward_auth` has stood for.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(super) guards: BTreeMap<String, String>,
 }
 
 /// A route's `share_with`.
@@ -50,7 +53,7 @@ impl Claim {
     fn of(route: &Route) -> Self {
         let path = path_key(route.path.text());
         let owner = owner_of(&route.name).to_owned();
-        Self { host: route.host.clone(), path, owner, guest_of: None }
+        Self { host: route.host.clone(), path, owner, guest_of: None, guards: BTreeMap::new() }
     }
 
     fn has_place_of(&self, other: &Self) -> bool {

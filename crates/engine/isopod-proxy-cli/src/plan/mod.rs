@@ -72,6 +72,7 @@ pub(crate) struct Plan {
     /// All wishes, before the owners are known.
     wishes: Vec<Wish>,
     invitations: Vec<claims::Invitation>,
+    guards: authenticator::Guards,
 }
 
 /// A service's wish for a host's certificate.
@@ -127,7 +128,8 @@ pub(crate) fn trial(
 /// `claims` are those of the last plan, if there ever was one.
 pub(crate) fn plan(containers: &[Container], options: Options, claims: Option<&[Claim]>) -> Plan {
     let services = services(containers);
-    let mut plan = Plan::default();
+    let guards = authenticator::Guards::of(claims.unwrap_or_default());
+    let mut plan = Plan { guards, ..Plan::default() };
     for service in &services {
         own::add_routes(&mut plan, service, &services, options.https_port);
         if options.reads_traefik_labels {
@@ -147,6 +149,7 @@ pub(crate) fn plan(containers: &[Container], options: Options, claims: Option<&[
         ));
     }
     plan.settle_claims(claims);
+    plan.guards.record(&mut plan.claims);
     plan.settle_certificates();
     plan
 }

@@ -7,7 +7,7 @@ use isopod_proxy::settings::{self, RouteSpec};
 use isopod_proxy::{Middleware, PathMatch, Protocol, Route};
 
 use super::claims::Invitation;
-use super::{Plan, Service, Wish, authenticator, owner_of};
+use super::{Plan, Service, Wish, owner_of};
 use crate::settings::{DEFAULT_HTTP_PORT, DEFAULT_HTTPS_PORT};
 
 pub(super) const PREFIX: &str = "isopod.proxy.";
@@ -127,7 +127,7 @@ fn add_backends(
     plan.check_bypass(service, spec.port, route);
 
     let Some((name, port)) = spec.options.authenticator() else { return };
-    match authenticator::find(name, service, all) {
+    match plan.guards.find(name, service, all) {
         Ok(authenticator) => {
             let endpoints = plan.endpoints(authenticator, Some(port), "forward_auth");
             route.set_authenticator_endpoints(&endpoints);

@@ -265,6 +265,33 @@ fn further_routes_have_their_own_ports_and_guards() {
 }
 
 #[test]
+fn no_namesake_replaces_an_authenticator_that_is_gone() {
+    let on_edge = |name: &str, container: Container| Container {
+        dns_names: [("edge".to_owned(), [name.to_owned()].into())].into(),
+        ..container
+    };
+    let web =
+        on_edge("web", container("wiki/web", 2, "x.domain=a.test; x.forward_auth=http://auth:90/"));
+    let options = Options { reads_traefik_labels: false, https_port: 443 };
+
+    for guard in ["wiki/auth", "sso/auth"] {
+        let mut claims: Option<Vec<Claim>> = None;
+        for present in
+            [Some(guard), Some("shop/auth"), None, Some("shop/auth"), Some("auth"), Some(guard)]
+        {
+            let mut containers = vec![web.clone()];
+            containers.extend(present.map(|service| on_edge("auth", container(service, 3, ""))));
+            let plan = plan(&containers, options, claims.as_deref());
+
+            let is_asked = plan.routes[0].all_endpoints().any(|endpoint| endpoint.port() == 90);
+            assert_eq!(is_asked, present == Some(guard), "{guard}: {present:?}");
+            // Each plan may be that of a new process.
+            claims = serde_json::from_value(serde_json::to_value(&plan.claims).unwrap()).unwrap();
+        }
+    }
+}
+
+#[test]
 fn an_authenticator_of_another_project_is_found_on_a_shared_network() {
     let on = |network: &str, names: &[&str], container: Container| {
         let names = names.iter().map(|name| (*name).to_owned()).collect();

@@ -27,6 +27,7 @@ pub struct Demand {
     /// The hosts that need certificates.
     pub hosts: Hosts,
     /// The user's own certificates of wildcard hosts, which spare the names below them an order.
+    /// The key is the wildcard, or one of those names if only that may use the certificate.
     pub supplied_wildcards: BTreeMap<String, Certificate>,
     /// The hosts that the user wants ordered at once.
     pub retries: BTreeMap<String, Retry>,

@@ -46,7 +46,10 @@ impl Source {
 
         let has_choice = options.is_some_and(|it| it.route_choice != RouteChoice::None);
         let wildcard = wildcard_of(host).filter(|_| !has_choice);
-        let wildcard = wildcard.and_then(|name| Wildcard::find(name, &authority, demand));
+        let wildcard = wildcard.and_then(|name| match demand.supplied_wildcards.get(host) {
+            Some(certificate) => Some(Wildcard::Supplied(certificate.clone())),
+            None => Wildcard::find(name, &authority, demand),
+        });
         Self { wildcard, authority }
     }
 
@@ -129,6 +132,16 @@ mod tests {
         check("https://ca", "a.internal acme_server=https://ca", "https://ca");
         check("", "*.a.test acme_server=https://own", "https://own");
         check("", "a.localhost acme_server=letsencrypt", "private");
+    }
+
+    #[test]
+    fn a_supplied_wildcard_can_be_for_one_name() {
+        let mut demand = Demand::default();
+        let certificate = Certificate::new(vec!["*.x.org".into()], String::new(), String::new());
+        demand.supplied_wildcards.insert("a.x.org".into(), certificate);
+
+        assert!(Source::of("a.x.org", &demand).wildcard.is_some());
+        assert!(Source::of("b.x.org", &demand).wildcard.is_none());
     }
 
     #[test]

@@ -1,7 +1,7 @@
 //! The work of the server that holds the Lease: it tells the issuer what the Ingresses need, and
 //! publishes what comes of that.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 
@@ -11,6 +11,7 @@ use isopod_kube_auth::CERTIFICATES_NAMESPACE;
 use isopod_kube_client::{Client, Key, Query, Resource, TypedInformer, WorkQueue};
 use isopod_kube_ingress::{automatic_hosts, secret_text, wildcard_secrets};
 use isopod_kube_types::core::Secret;
+use isopod_kube_types::networking::Ingress;
 use isopod_kube_types::{Json, Kind, Meta};
 use isopod_proxy::issuer::{self, AcmeOptions, Demand, Hosts, Outcome, wildcard_of};
 use isopod_proxy::{Cause, Certificate};
@@ -168,25 +169,23 @@ impl Leader<'_> {
         Ok(())
     }
 
-    /// Returns the users' own certificates of the wildcards that cover some hosts. Among the
-    /// Ingresses of one wildcard, the oldest chooses.
+    /// Returns the user's own wildcard certificate of each host that takes one. Among the Ingresses
+    /// of one wildcard, the oldest chooses.
     async fn supplied_wildcards(&mut self, hosts: &Hosts) -> BTreeMap<String, Certificate> {
-        let covering = BTreeSet::from_iter(hosts.keys().filter_map(|host| wildcard_of(host)));
         let mut ingresses = ingress::served(self.context);
         ingresses.sort_by_key(|ingress| ingress.created());
-        let mut named = Vec::from_iter(ingresses.iter().flat_map(|it| wildcard_secrets(it)));
-        named.retain(|(wildcard, _)| covering.contains(wildcard));
+        let named = wildcard_offers(&ingresses, hosts);
         self.wildcards.retain(|key, _| named.iter().any(|(_, secret)| secret == key));
 
         let mut supplied = BTreeMap::new();
-        for (wildcard, key) in named {
+        for (host, key) in named {
             let Some(secret) = self.secret(key).await else { continue };
             let [chain, key] =
                 ["tls.crt", "tls.key"].map(|name| secret_text(&secret, name).unwrap_or_default());
-            let certificate = Certificate::new(vec![wildcard.clone()], chain, key);
+            let certificate = Certificate::new(Vec::from_iter(wildcard_of(&host)), chain, key);
             // The Ingress controller reports a Secret that cannot be used.
             if certificate.check_hosts().is_ok() {
-                supplied.entry(wildcard).or_insert(certificate);
+                supplied.entry(host).or_insert(certificate);
             }
         }
         supplied
@@ -223,6 +222,69 @@ fn record_event(context: &Context, host: &str, outcome: &Outcome) {
                 let message = format!("Issued a certificate for {host}");
                 context.events.normal(&ingress.reference(), "CertificateIssued", &message);
             }
+        }
+    }
+}
+
+/// Returns each host with the Secrets of the wildcards that it may take. `ingresses` are the oldest
+/// first, which is the one that a host belongs to.
+///
+/// Anyone can store a self-signed wildcard, so that of another namespace never replaces an order.
+fn wildcard_offers(ingresses: &[Arc<Ingress>], hosts: &Hosts) -> Vec<(String, Key)> {
+    let mut owners = BTreeMap::new();
+    for ingress in ingresses {
+        for host in automatic_hosts(ingress) {
+            owners.entry(host).or_insert(ingress.namespace());
+        }
+    }
+
+    let mut offers = Vec::new();
+    for (wildcard, secret) in ingresses.iter().flat_map(|ingress| wildcard_secrets(ingress)) {
+        for (host, acme) in hosts {
+            let is_own = owners.get(host).is_some_and(|owner| secret.namespace == *owner);
+            if wildcard_of(host).as_ref() == Some(&wildcard) && (is_own || acme.is_none()) {
+                offers.push((host.clone(), secret.clone()));
+            }
+        }
+    }
+    offers
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_wildcard_stops_only_the_orders_of_its_namespace() {
+        let ingress = |namespace: &str, host: &str, secret: &str| {
+            let path =
+                json!({"pathType": "Prefix", "path": "/", "backend": {"service": {"name": "web"}}});
+            let object = json!({
+                "metadata": {"namespace": namespace, "annotations": {"proxy.isopod.io/tls": "auto"}},
+                "spec": {
+                    "rules": [{"host": host, "http": {"paths": [path]}}],
+                    "tls": [{"hosts": ["*.x.org"], "secretName": secret}],
+                },
+            });
+            Arc::new(Ingress::from_json(&object).unwrap())
+        };
+        let ingresses = [
+            ingress("b", "b.x.org", ""),
+            ingress("a", "a.x.org", "own"),
+            ingress("a", "b.x.org", ""),
+        ];
+
+        for (acme, expected) in
+            [(Some(AcmeOptions::new("https://ca")), "a.x.org"), (None, "a.x.org b.x.org")]
+        {
+            let hosts = Hosts::from(["a.x.org", "b.x.org"].map(|it| (it.to_owned(), acme.clone())));
+            let offers = wildcard_offers(&ingresses, &hosts);
+            assert_eq!(
+                Vec::from_iter(offers.into_iter().map(|(host, _)| host)).join(" "),
+                expected
+            );
         }
     }
 }
