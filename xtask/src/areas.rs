@@ -27,7 +27,17 @@ const SERVICES: &[(&str, &[&str])] = &[
     ),
     (
         "apps",
-        &["isopod-client", "isopod-compose", "isopod-compose-executor", "isopod-docker-types"],
+        &[
+            "isopod-client",
+            "isopod-compose",
+            "isopod-compose-executor",
+            "isopod-docker-types",
+            "isopod-kube-client",
+            "isopod-kube-cron",
+            "isopod-kube-types",
+            "isopod-restic",
+            "isopod-status",
+        ],
     ),
     // The base image has one binary for its shell and its package manager.
     ("toolbox", &["isopod-apk-cli"]),

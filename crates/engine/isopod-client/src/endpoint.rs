@@ -81,6 +81,15 @@ impl Endpoint {
         Ok(Box::new(destination.connect(script)?))
     }
 
+    /// Returns the `ssh` command, with further options, that runs a script without single quotes.
+    #[doc(hidden)]
+    pub fn ssh_command(&self, options: &[&str], script: &str) -> io::Result<std::process::Command> {
+        let destination = self.ssh_destination().filter(|_| !script.contains('\''));
+        let mut command = std::process::Command::new("ssh");
+        command.args(destination.ok_or(io::ErrorKind::InvalidInput)?.arguments(options, script));
+        Ok(command)
+    }
+
     fn ssh_destination(&self) -> Option<ssh::Destination<'_>> {
         let Self::Tcp(address) = self else { return None };
         ssh::Destination::parse(address.strip_prefix(ssh::SCHEME)?).ok()

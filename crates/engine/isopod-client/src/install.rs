@@ -43,14 +43,16 @@ sh postinst configure
 /usr/bin/isopod version >/dev/null
 "#;
 
+/// The directory in which [`stage`] leaves `bin/`, `units/` and `postinst`.
+pub const STAGE_DIRECTORY: &str = "/var/lib/isopod/site/next";
+
 macro_rules! packaged {
     ($path:literal) => {
         include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../../../packaging/", $path))
     };
 }
 
-/// The script comes last, so an archive that is cut short installs nothing.
-const TEXTS: [(&str, &str); 8] = [
+const TEXTS: [(&str, &str); 7] = [
     ("units/isopod.service", packaged!("systemd/system/isopod.service")),
     ("units/isopod.socket", packaged!("systemd/system/isopod.socket")),
     ("units/isopod-server.service", packaged!("systemd/system/isopod-server.service")),
@@ -58,7 +60,6 @@ const TEXTS: [(&str, &str); 8] = [
     ("units/isopod-backup.service", packaged!("systemd/system/isopod-backup.service")),
     ("units/isopod-backup.timer", packaged!("systemd/system/isopod-backup.timer")),
     ("postinst", packaged!("deb/postinst")),
-    ("install", INSTALL),
 ];
 
 /// The programs that are installed too, if they lie beside this one.
@@ -113,6 +114,20 @@ pub async fn probe(endpoint: &Endpoint) -> Result<Machine, InstallError> {
 
 /// Installs this isopod on a machine that [`probe`] has examined, and starts its engine.
 pub async fn install(endpoint: &Endpoint, machine: &Machine) -> Result<(), InstallError> {
+    unpack(endpoint, machine, INSTALL).await
+}
+
+/// Copies this isopod to a machine's [`STAGE_DIRECTORY`], for an upgrade.
+pub async fn stage(endpoint: &Endpoint, machine: &Machine) -> Result<(), InstallError> {
+    let script = format!(
+        r#"set -eu; cd "$1"; umask 077; stage={STAGE_DIRECTORY}
+rm -rf $stage; mkdir -p $stage; cp -r bin units postinst $stage; chmod 755 $stage/bin/*"#
+    );
+    unpack(endpoint, machine, &script).await
+}
+
+/// Sends the files, and runs a script as root with their directory as its argument.
+async fn unpack(endpoint: &Endpoint, machine: &Machine, script: &str) -> Result<(), InstallError> {
     if machine.architecture != std::env::consts::ARCH {
         return Err(InstallError::Architecture(machine.architecture.clone()));
     }
@@ -122,7 +137,7 @@ pub async fn install(endpoint: &Endpoint, machine: &Machine) -> Result<(), Insta
 
     let failed = |source| InstallError::Io { endpoint: endpoint.clone(), source };
     let mut stream = endpoint.run_over_ssh(UNPACK).map_err(failed)?;
-    send_archive(&mut stream).await.map_err(failed)?;
+    send_archive(&mut stream, script).await.map_err(failed)?;
     let answer = read_answer(stream).await.map_err(failed)?;
     if !answer.lines().any(|line| line == "isopod-installed") {
         return Err(InstallError::Script(endpoint.clone()));
@@ -147,7 +162,7 @@ async fn read_answer(stream: Box<dyn Transport>) -> io::Result<String> {
     Ok(String::from_utf8_lossy(&bytes).into_owned())
 }
 
-async fn send_archive(stream: &mut Box<dyn Transport>) -> io::Result<()> {
+async fn send_archive(stream: &mut Box<dyn Transport>, script: &str) -> io::Result<()> {
     let own = std::env::current_exe()?;
     let companions = COMPANIONS.map(|name| (name, own.with_file_name(name)));
     let present = companions.into_iter().filter(|(_, path)| path.is_file());
@@ -156,7 +171,8 @@ async fn send_archive(stream: &mut Box<dyn Transport>) -> io::Result<()> {
         let size = file.metadata().await?.len();
         send_entry(stream, &format!("bin/{name}"), size, file).await?;
     }
-    for (name, text) in TEXTS {
+    // The script comes last, so an archive that is cut short installs nothing.
+    for (name, text) in TEXTS.into_iter().chain([("install", script)]) {
         send_entry(stream, name, text.len() as u64, text.as_bytes()).await?;
     }
 

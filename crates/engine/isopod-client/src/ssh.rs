@@ -116,7 +116,7 @@ impl<'a> Destination<'a> {
     }
 
     /// Returns the arguments of `ssh` for a script, which has no single quote.
-    fn arguments(&self, script: &str) -> Vec<String> {
+    pub(crate) fn arguments(&self, options: &[&str], script: &str) -> Vec<String> {
         let mut words = Vec::new();
         if let Some(user) = self.user {
             words.extend(["-l".to_owned(), user.to_owned()]);
@@ -126,7 +126,8 @@ impl<'a> Destination<'a> {
         }
         // Without this, a client whose link has died waits for the server for ever.
         words.extend(["-o", "ServerAliveInterval=30"].map(str::to_owned));
-        words.extend(["-o", "ConnectTimeout=30", "-T", "--", self.host].map(str::to_owned));
+        words.extend(["-o", "ConnectTimeout=30"].map(str::to_owned));
+        words.extend(options.iter().copied().chain(["--", self.host]).map(str::to_owned));
 
         // The login shell need not be a POSIX shell.
         words.push(format!("sh -c '{script}'"));
@@ -143,7 +144,7 @@ impl<'a> Destination<'a> {
         // outlive Ctrl+C, which `run` and `up` pass on to containers over this connection.
         let child = Command::new("/bin/sh")
             .args(["-c", r#"trap '' INT; exec ssh "$@""#, "isopod"])
-            .args(self.arguments(script))
+            .args(self.arguments(&["-T"], script))
             .stdin(OwnedFd::from(theirs.try_clone()?))
             .stdout(OwnedFd::from(theirs))
             .spawn()?;
@@ -203,7 +204,7 @@ mod tests {
 
     fn command_line(text: &str) -> Result<String, &'static str> {
         let destination = Destination::parse(text)?;
-        Ok(destination.arguments(&destination.dial_script()).join(" "))
+        Ok(destination.arguments(&["-T"], &destination.dial_script()).join(" "))
     }
 
     #[test]

@@ -85,6 +85,12 @@ pub(crate) fn connection_words(flags: &Parsed) -> Option<Vec<String>> {
     Some(words)
 }
 
+/// Reports only this machine's share of the cluster: its process and its directory.
+pub(crate) fn member_report(all: &[Process]) -> Report {
+    let Some(server) = all.iter().find(|it| it.runs("server")) else { return report(all) };
+    Report { directories: vec![data_directory(server)], ..daemon("cluster", &["server"], all) }
+}
+
 pub(crate) fn report(all: &[Process]) -> Report {
     let Some(server) = all.iter().find(|it| it.runs("server")) else {
         let agent = daemon("cluster", &["agent"], all);

@@ -26,6 +26,8 @@ impl Connection {
         let mut client = engine::client("isopod", &flags)?;
         client.start = false;
 
+        // The advice is for the machine on which the user has typed the command.
+        let words = crate::monitor::remote_name().map_or(words, |name| vec!["-H".to_owned(), name]);
         let program = words.iter().fold("isopod".to_owned(), |line, it| line + " " + &quote(it));
         Ok(Self { client, program, is_named: flags.given("host") || flags.given("context") })
     }

@@ -38,7 +38,7 @@ pub(crate) static COMMAND: Action = Action {
     ],
     flags: &[FLAGS, TLS_FLAGS, CLUSTER_FLAGS],
     operands: Operands::AtLeast(0),
-    run: |(), flags| block_on(run(&flags)).map(|()| 0),
+    run: |_, flags| block_on(run(&flags)).map(|()| 0),
     ..Action::DEFAULT
 };
 

@@ -19,6 +19,8 @@ mod explain;
 mod jobs;
 mod log_level;
 mod missing;
+#[doc(hidden)]
+pub mod monitor;
 mod outlook;
 mod parts;
 mod pods;
@@ -41,7 +43,7 @@ use isopod_command::{Command, Flag, Parsed, Program, Request, text};
 pub use explain::names_containers;
 
 /// A command, which returns its exit code.
-type Action = Command<(), Result<i32>>;
+type Action = Command<monitor::SiteProbe, Result<i32>>;
 
 const FLAGS: &[Flag] = &[
     text("host", 'H', "Engine socket (default: $ISOPOD_HOST, $DOCKER_HOST, or the local engine's)"),
@@ -50,6 +52,12 @@ const FLAGS: &[Flag] = &[
 
 /// Runs the command that the first argument names: `status`, `explain` or `log-level`.
 pub fn main(arguments: Vec<OsString>) -> i32 {
+    main_with_site(arguments, || None)
+}
+
+/// Like [`main`], with the source of the part `site`.
+#[doc(hidden)]
+pub fn main_with_site(arguments: Vec<OsString>, site: monitor::SiteProbe) -> i32 {
     let commands = [&status::COMMAND, &explain::COMMAND, &log_level::COMMAND];
     let program = Program {
         commands: commands.iter().map(|command| command.spec()).collect(),
@@ -57,7 +65,7 @@ pub fn main(arguments: Vec<OsString>) -> i32 {
         ..Program::new("isopod", "From ISO to pod in one binary")
     };
     let result = match program.select(&words(&arguments)) {
-        Ok(Request::Command { index, flags }) => (commands[index].run)((), flags),
+        Ok(Request::Command { index, flags }) => (commands[index].run)(site, flags),
         Ok(Request::Part { .. }) => unreachable!("the program has no parts"),
         Err(reply) => return reply.print(),
     };

@@ -131,6 +131,12 @@ pub(crate) fn backup() -> Option<Report> {
     }))
 }
 
+/// Returns the time of the last complete backup, in seconds since the epoch.
+pub(crate) fn last_backup_s() -> Option<i64> {
+    let record = BackupRecord::deserialize(&backup()?.details).ok()?;
+    Timestamp::parse(&record.last_success?.time).ok().map(Timestamp::seconds)
+}
+
 /// Returns the failure of the last backup of an engine, from its `/info`. A backup is of all its
 /// applications, and only its own machine has the record.
 pub(crate) fn failed_backup(client: &Client, info: &Value) -> Option<String> {

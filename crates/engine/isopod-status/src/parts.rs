@@ -19,9 +19,7 @@ pub(crate) const TIMEOUT: Duration = Duration::from_secs(10);
 /// Returns a part's report, or `None` if the part does not apply to this machine.
 type Probe = fn(&[Process]) -> Option<Report>;
 
-pub(crate) const PROBES: [Probe; 8] = [
-    |all| Some(crate::store::report(all)),
-    |all| Some(crate::cluster::report(all)),
+pub(crate) const PROBES: [Probe; 6] = [
     |all| Some(offers(all)),
     |all| Some(daemon("registry", &["registry"], all)).filter(|it| it.state != State::Stopped),
     |all| Some(daemon("dashboard", &["dashboard"], all)).filter(|it| it.state != State::Stopped),

@@ -13,17 +13,22 @@ use serde::Serialize;
 use serde_json::Value;
 
 use crate::connection::Connection;
+use crate::monitor::{SiteProbe, remote_name};
 use crate::processes::Process;
-use crate::{Action, FLAGS, alerts, block_on, engine, outlook, parts, supervisors, wants_json};
+use crate::{
+    Action, FLAGS, alerts, block_on, cluster, engine, outlook, parts, supervisors, wants_json,
+};
 
 /// The lines below a part that the screen shows. JSON has all.
 const NOTES_MAX: usize = 6;
+
+const NO_BACKUPS: &str = "Nothing is backed up: see `isopod site backups set --help`\n";
 
 /// The exit codes of `--check`, as Nagios plugins have them. 1 is left for a wrong command line.
 const CRITICAL: i32 = 2;
 const UNKNOWN: i32 = 3;
 
-const PARTS: [&str; 14] = [
+const PARTS: [&str; 15] = [
     "engine",
     "containers",
     "projects",
@@ -38,6 +43,7 @@ const PARTS: [&str; 14] = [
     "backup",
     "disk",
     "certificates",
+    "site",
 ];
 
 /// The parts that the Engine API reports. The others are found on this machine.
@@ -58,12 +64,13 @@ pub(crate) static COMMAND: Action = Action {
     details: "It starts nothing. Without --check, the exit code is 0 whether or not a problem is found.",
     examples: &[
         ("status", "See what runs, and what needs attention"),
+        ("status --host ssh://me@server", "Ask a server, which answers for its whole site"),
         ("status --require cluster", "Give a monitor an exit code"),
         ("status --webhook-file /etc/isopod/webhook --every 30s", "Send an alert for each change"),
         ("status --webhook-file /etc/isopod/webhook --test-alert", "See that alerts arrive"),
     ],
     flags: &[FLAGS, TLS_FLAGS, CHECK_FLAGS, alerts::FLAGS],
-    run: |(), flags| run(&flags),
+    run: |site, flags| run(&flags, site),
     ..Action::DEFAULT
 };
 
@@ -189,7 +196,7 @@ pub(crate) fn count(number: usize, noun: &str) -> String {
     format!("{number} {noun}{}", if number == 1 { "" } else { "s" })
 }
 
-fn run(flags: &Parsed) -> Result<i32> {
+fn run(flags: &Parsed, site: SiteProbe) -> Result<i32> {
     let is_json = wants_json(flags)?;
     let required = flags.list("require");
     if let Some(name) = required.iter().find(|name| !PARTS.contains(&name.as_str())) {
@@ -210,22 +217,30 @@ fn run(flags: &Parsed) -> Result<i32> {
             !is_json && !is_check,
             "a webhook cannot be combined with -o, --check or --require"
         );
-        return alerter.run(|| collect(flags, &machine)).map(|()| 0);
+        return alerter.run(|| collect(flags, &machine, cluster::report)).map(|()| 0);
     }
 
-    let reports = collect(flags, &machine)?;
+    let mut reports = collect(flags, &machine, cluster::report)?;
+    if matches!(machine, Machine::Local) {
+        reports.extend(site().map(Report::from));
+    }
+
     let code = if is_check { exit_code(&reports, required) } else { 0 };
     if is_json {
-        let machine = machine.name();
+        let machine = remote_name().unwrap_or_else(|| machine.name());
         print_json(&Vec::from_iter(
             reports.iter().map(|report| Labelled { machine: &machine, report }),
         ))?;
         return Ok(code);
     }
 
+    let advice = if lacks_backups(&reports) { NO_BACKUPS } else { "" };
     let text = screen(reports)?;
     match &machine {
-        Machine::Local => write!(stdout(), "{text}")?,
+        Machine::Local => {
+            let title = remote_name().map(|name| format!("On {name}:\n")).unwrap_or_default();
+            write!(stdout(), "{title}{text}{advice}")?;
+        }
         Machine::Remote(address) => writeln!(
             stdout(),
             "On {address}:\n{text}Not checked: its cluster, backups and disks. Run `isopod status` there."
@@ -234,10 +249,23 @@ fn run(flags: &Parsed) -> Result<i32> {
     Ok(code)
 }
 
-fn collect(flags: &Parsed, machine: &Machine) -> Result<Vec<Report>> {
+/// Returns whether there are applications, and no sign of a backup. The part `site` speaks for itself.
+fn lacks_backups(reports: &[Report]) -> bool {
+    let has = |part| reports.iter().any(|it| it.part == part && it.state != State::Stopped);
+    (has("projects") || has("cluster")) && !has("backup") && !has("site")
+}
+
+/// The examination of the cluster, which is the costly one.
+type ClusterProbe = fn(&[Process]) -> Report;
+
+pub(crate) fn collect(
+    flags: &Parsed,
+    machine: &Machine,
+    cluster: ClusterProbe,
+) -> Result<Vec<Report>> {
     let of_engine = || block_on(async { Ok(engine::reports(flags).await) });
     let mut reports = match machine {
-        Machine::Local => collect_local(of_engine)?,
+        Machine::Local => collect_local(of_engine, cluster)?,
         Machine::Remote(_) => of_engine()?,
     };
 
@@ -249,10 +277,15 @@ fn collect(flags: &Parsed, machine: &Machine) -> Result<Vec<Report>> {
 }
 
 /// Examines the parts of this machine while the engine is asked.
-fn collect_local(of_engine: impl FnOnce() -> Result<Vec<Report>>) -> Result<Vec<Report>> {
+fn collect_local(
+    of_engine: impl FnOnce() -> Result<Vec<Report>>,
+    cluster: ClusterProbe,
+) -> Result<Vec<Report>> {
     let processes = Process::all();
     let mut reports = std::thread::scope(|scope| {
         let processes = &processes;
+        let store = scope.spawn(move || Some(crate::store::report(processes)));
+        let cluster = scope.spawn(move || Some(cluster(processes)));
         let others = parts::PROBES.map(|probe| scope.spawn(move || probe(processes)));
 
         let mut reports = of_engine()?;
@@ -260,7 +293,7 @@ fn collect_local(of_engine: impl FnOnce() -> Result<Vec<Report>>) -> Result<Vec<
             reports.extend(supervisors::unattended(processes));
         }
 
-        for thread in others {
+        for thread in [store, cluster].into_iter().chain(others) {
             // A part that is left out would look healthy to a monitor.
             let Ok(report) = thread.join() else { bail!("a part could not be examined") };
             reports.extend(report);
@@ -278,7 +311,7 @@ fn exit_code(reports: &[Report], required: &[String]) -> i32 {
         |name: &str| reports.iter().any(|it| it.part == name && it.state != State::Stopped);
     // These parts describe files, and are there even if no process is.
     let mut services =
-        PARTS.iter().filter(|name| !["backup", "disk", "certificates"].contains(name));
+        PARTS.iter().filter(|name| !["backup", "disk", "certificates", "site"].contains(name));
 
     let is_missing =
         !services.any(|name| is_present(name)) || !required.iter().all(|it| is_present(it));

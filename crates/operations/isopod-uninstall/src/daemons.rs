@@ -14,8 +14,16 @@ use crate::processes::Process;
 
 const GRACE_PERIOD: Duration = Duration::from_secs(30);
 /// The parts that restart others, in an order in which none restarts one that has been stopped.
-const SUPERVISING: [&str; 7] =
-    ["backup", "restore", "engine-keeper", "engine", "swarm-member", "server", "agent"];
+const SUPERVISING: [&str; 8] = [
+    "backup",
+    "restore",
+    "engine-keeper",
+    "engine",
+    "site-agent",
+    "swarm-member",
+    "server",
+    "agent",
+];
 const REMOVE_PROFILE: &str = "/sys/kernel/security/apparmor/.remove";
 
 /// Stops the daemons. Containers outlive them.
@@ -49,7 +57,9 @@ fn is_ours(installation: &Installation, process: &Process, all: &[Process]) -> b
     match process.part.as_str() {
         "engine" => installation.is_engine(process),
         "engine-keeper" => children.any(|child| installation.is_engine(child)),
-        "dns-holder" => installation.exec_root.iter().any(|root| process.has_open(root)),
+        "dns-holder" | "site-agent" => {
+            installation.exec_root.iter().any(|root| process.has_open(root))
+        }
         "swarm-member" => process.names_file_in(&installation.data_root),
         "server" | "agent" => clusters().any(|cluster| runs_cluster(process, cluster, all)),
         // These would start the engine again.

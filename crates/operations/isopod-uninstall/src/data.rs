@@ -16,7 +16,7 @@ use crate::installation::{ENGINE_LOCK, EXEC_ROOT_OWNER, Installation};
 use crate::phase::Step;
 use crate::{mounts, say};
 
-const EXEC_ROOT: [&str; 15] = [
+const EXEC_ROOT: [&str; 16] = [
     "apps",
     "containers",
     "cri.sock",
@@ -28,12 +28,13 @@ const EXEC_ROOT: [&str; 15] = [
     "pods",
     "proxy",
     "runtime",
+    "site",
     "sockets",
     "swarm",
     "volumes",
     EXEC_ROOT_OWNER,
 ];
-const DATA_ROOT: [&str; 23] = [
+const DATA_ROOT: [&str; 24] = [
     "alerts",
     "applications",
     "apps",
@@ -52,6 +53,7 @@ const DATA_ROOT: [&str; 23] = [
     "images",
     "init",
     "proxy",
+    "site",
     "swarm",
     "volumes",
     "image-holds",

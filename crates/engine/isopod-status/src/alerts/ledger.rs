@@ -16,7 +16,7 @@ const DAEMONS: [&str; 3] = ["engine", "cluster", "store"];
 /// The faults that are known, and whether each was announced.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
-pub(super) struct Ledger {
+pub struct Ledger {
     pub(super) version: u32,
     /// The daemons that have been seen running.
     expected: BTreeSet<String>,
@@ -46,17 +46,35 @@ pub(super) enum Change {
 
 /// One change to announce.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub(super) struct Alert {
+pub struct Alert {
     pub(super) status: Change,
     pub(super) part: String,
     pub(super) key: String,
     pub(super) message: String,
 }
 
+impl Alert {
+    /// Returns the message that shows that a channel works.
+    pub fn test() -> Self {
+        let message = "alerts of isopod status arrive here".to_owned();
+        Self { status: Change::Test, part: String::new(), key: String::new(), message }
+    }
+
+    /// Returns it as one line about a machine.
+    pub fn line(&self, host: &str) -> String {
+        let Self { part, message, .. } = self;
+        isopod_command::output::sanitize(&match self.status {
+            Change::Firing => format!("Problem on {host}: {part}: {message}"),
+            Change::Resolved => format!("Resolved on {host}: {part}: {message}"),
+            Change::Test => format!("Test from {host}: {message}"),
+        })
+    }
+}
+
 impl Ledger {
     /// Notes the reports of one round, and returns the changes that have lasted for `hold_s`.
     /// They stay due until they are [confirmed](Self::confirm).
-    pub(super) fn observe(&mut self, reports: &[Report], now_s: i64, hold_s: i64) -> Vec<Alert> {
+    pub(crate) fn observe(&mut self, reports: &[Report], now_s: i64, hold_s: i64) -> Vec<Alert> {
         let present = self.present(reports);
         for ((part, key), message) in &present {
             let new = Entry { first_seen_s: now_s, ..Entry::default() };
@@ -95,7 +113,7 @@ impl Ledger {
     }
 
     /// Records that an alert was delivered.
-    pub(super) fn confirm(&mut self, alert: &Alert) {
+    pub fn confirm(&mut self, alert: &Alert) {
         let Some(entries) = self.faults.get_mut(&alert.part) else { return };
         match alert.status {
             Change::Firing => entries.entry(alert.key.clone()).or_default().is_announced = true,

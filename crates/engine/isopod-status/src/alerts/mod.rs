@@ -1,7 +1,7 @@
 //! `isopod status --webhook`: posts an alert for each change, once.
 
-mod ledger;
-mod webhook;
+pub(crate) mod ledger;
+pub(crate) mod webhook;
 
 use std::fs::{self, File};
 use std::io::{ErrorKind, Write};
@@ -16,7 +16,7 @@ use isopod_command::{Flag, Parsed, boolean, text};
 use isopod_http::RequestError;
 
 use crate::status::{Machine, Report, count};
-use ledger::{Alert, Change, FORMAT, Ledger};
+use ledger::{Alert, FORMAT, Ledger};
 use webhook::{Format, Throttled, Webhook};
 
 pub(crate) const FLAGS: &[Flag] = &[
@@ -78,7 +78,6 @@ impl Alerter {
             Machine::Local => url.trim().to_owned(),
             Machine::Remote(address) => format!("{} {address}", url.trim()),
         };
-        let name = format!("alerts/{}.json", Digest::sha256(identity.as_bytes()).short());
 
         let format = flags.get("webhook-format").map(Format::parse).transpose()?;
         Ok(Some(Self {
@@ -87,19 +86,13 @@ impl Alerter {
             is_test,
             interval,
             hold: duration("hold")?.unwrap_or(DEFAULT_HOLD),
-            ledger_path: crate::outlook::data_root().join(name),
+            ledger_path: ledger_path(&identity),
         }))
     }
 
     pub(crate) fn run(&self, collect: impl Fn() -> Result<Vec<Report>>) -> Result<()> {
         if self.is_test {
-            let message = "alerts of isopod status arrive here".to_owned();
-            return self.send(&Alert {
-                status: Change::Test,
-                part: String::new(),
-                key: String::new(),
-                message,
-            });
+            return self.send(&Alert::test());
         }
 
         let _lock = self.lock()?;
@@ -182,6 +175,11 @@ impl Alerter {
         writeln!(stdout(), "{text}").ok();
         Ok(())
     }
+}
+
+pub(crate) fn ledger_path(identity: &str) -> PathBuf {
+    let name = format!("alerts/{}.json", Digest::sha256(identity.as_bytes()).short());
+    crate::outlook::data_root().join(name)
 }
 
 fn load(path: &Path) -> Result<Ledger> {

@@ -32,7 +32,7 @@ impl Format {
             "slack" => Self::Slack,
             "discord" => Self::Discord,
             "ntfy" => Self::Ntfy,
-            _ => bail!("invalid --webhook-format {name:?}: expected json, slack, discord or ntfy"),
+            _ => bail!("invalid webhook format {name:?}: expected json, slack, discord or ntfy"),
         })
     }
 
@@ -79,7 +79,8 @@ impl std::fmt::Display for Throttled {
 
 impl std::error::Error for Throttled {}
 
-pub(super) struct Webhook {
+/// A URL that takes alerts.
+pub struct Webhook {
     /// Its path is a secret, and is never printed.
     url: Url,
     login: Option<(String, String)>,
@@ -93,14 +94,25 @@ impl Webhook {
         Ok(Self { format: format.unwrap_or_else(|| Format::of(&url)), url, login })
     }
 
+    /// Parses a URL, and the name of a format.
+    pub fn parse(url: &str, format: Option<&str>) -> Result<Self> {
+        Self::new(url, format.map(Format::parse).transpose()?)
+    }
+
+    /// Returns the part of the URL that is no secret.
+    pub fn authority(&self) -> String {
+        self.url.authority()
+    }
+
+    /// Requests the URL without a message.
+    pub fn ping(&self) -> Result<()> {
+        crate::block_on(self.deliver(Request::to(Method::GET, self.url.clone())))
+            .with_context(|| format!("cannot ping {}", self.url.authority()))
+    }
+
     /// Sends an alert about a machine, and returns its line.
-    pub(super) fn send(&self, alert: &Alert, host: &str) -> Result<String> {
-        let line = match alert.status {
-            Change::Firing => format!("Problem on {host}: {}: {}", alert.part, alert.message),
-            Change::Resolved => format!("Resolved on {host}: {}: {}", alert.part, alert.message),
-            Change::Test => format!("Test from {host}: {}", alert.message),
-        };
-        let line = sanitize(&line);
+    pub fn send(&self, alert: &Alert, host: &str) -> Result<String> {
+        let line = alert.line(host);
 
         let request = self.message(alert, host, &line)?;
         crate::block_on(self.deliver(request))

@@ -1,0 +1,124 @@
+//! Takes a command line to the server that it names.
+
+use std::ffi::OsString;
+use std::io::IsTerminal;
+use std::net::{Ipv4Addr, TcpListener};
+
+use anyhow::{Context, Result};
+use isopod_site::note;
+
+use crate::route::{self, INGRESS_COMMANDS, Route, Way};
+use crate::server::{NO_ISOPOD, SSH_FAILURE, Server, Session};
+
+const STATUS_UNKNOWN: i32 = 3;
+
+enum Outcome {
+    Exited(i32),
+    /// These words are to run on this machine.
+    RunHere(Vec<String>),
+}
+
+/// Runs a command line on the server that it names, and returns its exit code. Otherwise it
+/// returns `None`, and may have changed the arguments, which begin with the program's name.
+pub fn forward(arguments: &mut Vec<OsString>) -> Option<i32> {
+    let words = crate::words(arguments)?;
+    let route = route::route(&words, default_host).transpose()?;
+
+    match route.and_then(follow) {
+        Ok(Outcome::Exited(code)) => Some(code),
+        Ok(Outcome::RunHere(words)) => {
+            arguments.truncate(1);
+            arguments.extend(words.into_iter().map(OsString::from));
+            None
+        }
+        Err(error) => Some(crate::fail(&error)),
+    }
+}
+
+/// Returns the engine that the environment names, unless a client has chosen this machine.
+pub(crate) fn default_host() -> Option<String> {
+    let variable = |name| std::env::var(name).ok().filter(|value| !value.is_empty());
+    // The second holds global flags that name an engine.
+    if variable(isopod_status::monitor::REMOTE_NAME).or(variable("ISOPOD_ENGINE_FLAGS")).is_some() {
+        return None;
+    }
+    variable("ISOPOD_HOST").or(variable("DOCKER_HOST"))
+}
+
+fn follow(route: Route) -> Result<Outcome> {
+    let Route { host, words, installs, way } = route;
+    if installs && way != Way::Help {
+        Server::parse(&host)?.install_if_missing()?;
+    }
+
+    let host_flag = format!("--host={host}");
+    let with_host = |mut words: Vec<String>| {
+        words.insert(route::flags_end(&words), host_flag.clone());
+        Outcome::RunHere(words)
+    };
+    match way {
+        Way::Help => return Ok(Outcome::RunHere(words)),
+        Way::OwnFlag => return Ok(with_host(words)),
+        Way::Proxy if is_for_ingress(&host, &words)? => {
+            return Ok(with_host([vec!["cluster".to_owned()], words].concat()));
+        }
+        Way::Proxy => return Ok(Outcome::RunHere([vec![host_flag], words].concat())),
+        Way::Account | Way::Root => note(format!("On {host}:")),
+        Way::Report | Way::Dashboard => {}
+    }
+
+    let server = Server::parse(&host)?;
+    let code = run(&server, way, words.clone())?;
+    // A monitor expects a report, or the code for an unknown state, from a server that is down too.
+    if code == SSH_FAILURE && words[0] == "status" {
+        let is_required = route::has_flag(&words, &["--require"]);
+        return Ok(if is_required { Outcome::Exited(STATUS_UNKNOWN) } else { with_host(words) });
+    }
+    if code != NO_ISOPOD {
+        return Ok(Outcome::Exited(code));
+    }
+
+    let machine = server.probe()?;
+    if machine.has_docker && matches!(way, Way::Report | Way::Dashboard) {
+        return Ok(with_host(words));
+    }
+    server.offer_installation(&machine)?;
+    run(&server, way, words).map(Outcome::Exited)
+}
+
+fn is_for_ingress(host: &str, words: &[String]) -> Result<bool> {
+    let is_shared = words.get(1).is_some_and(|name| INGRESS_COMMANDS.contains(&name.as_str()));
+    match Server::parse(host) {
+        Ok(server) if is_shared && !route::has_flag(words, &["--format"]) => server.uses_ingress(),
+        // Any other address is that of an engine.
+        _ => Ok(false),
+    }
+}
+
+fn run(server: &Server, way: Way, mut words: Vec<String>) -> Result<i32> {
+    // A terminal lets the command ask questions, but would garble output that is redirected.
+    let is_interactive = std::io::stdin().is_terminal() && std::io::stdout().is_terminal();
+    let mut session = if is_interactive { Session::Terminal } else { Session::Pipes };
+
+    if way == Way::Dashboard {
+        // The link that the server prints is valid here if the port is the same.
+        let given = route::take_values(&mut words, "--port", "-p").pop();
+        let port = given.map_or(Ok(0), |text| text.parse()).context("invalid --port")?;
+        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, port));
+        let port =
+            listener.with_context(|| format!("cannot listen on port {port}"))?.local_addr()?.port();
+        words.insert(1, format!("--port={port}"));
+        session = Session::Tunnel(port);
+    }
+
+    let mut ssh = match way {
+        Way::Root => server.as_root(session, "isopod", &words)?,
+        _ => server.as_account(session, &words)?,
+    };
+    // Only `deploy` reads its input, and ssh would use up that of a script's loop.
+    if !is_interactive && words[0] != "deploy" {
+        ssh.stdin(std::process::Stdio::null());
+    }
+
+    Ok(ssh.status().context("cannot run ssh")?.code().unwrap_or(1))
+}

@@ -1,0 +1,77 @@
+//! `isopod site`, and `--host` for the commands that must run on a server.
+//!
+//! ```
+//! assert_eq!(isopod_site_cli::main(vec!["site".into(), "--help".into()]), 0);
+//! ```
+
+mod alerts;
+mod backups;
+mod forward;
+mod route;
+mod server;
+mod show;
+mod upgrade;
+
+use std::ffi::OsString;
+use std::io::Write;
+
+use anyhow::Result;
+use isopod_command::output::{sanitize, stderr, stdout};
+use isopod_command::{Command, Group, Program, Request};
+
+#[doc(hidden)]
+pub use forward::forward;
+use server::Site;
+
+type Action = Command<Site, Result<()>>;
+
+const GROUPS: &[Group] = &[
+    Group { name: "alerts", summary: "Manage the channels that get alerts and pings" },
+    Group { name: "backups", summary: "Set up the backups of all servers" },
+];
+
+/// Runs `isopod site`, and returns the exit code. The first argument is the command's name.
+pub fn main(arguments: Vec<OsString>) -> i32 {
+    let commands = [
+        &show::SHOW,
+        &backups::SET,
+        &backups::EXPORT,
+        &backups::RECOVER,
+        &alerts::ADD,
+        &alerts::REMOVE,
+        &alerts::TEST,
+        &upgrade::UPGRADE,
+    ];
+    let program = Program {
+        commands: commands.iter().map(|command| command.spec()).collect(),
+        groups: GROUPS,
+        ..Program::new("isopod site", "Set up, recover and upgrade a server or a cluster")
+    };
+    let Some(words) = words(&arguments) else {
+        return fail(&anyhow::anyhow!("an argument is not valid UTF-8"));
+    };
+
+    let result = match program.select(&words) {
+        Ok(Request::Command { index, flags }) => {
+            Site::from_flags(&flags).and_then(|site| (commands[index].run)(site, flags))
+        }
+        Ok(Request::Part { .. }) => unreachable!("the program has no parts"),
+        Err(reply) => return reply.print(),
+    };
+    result.map_or_else(|error| fail(&error), |()| 0)
+}
+
+/// Returns the arguments after the first, if all are text.
+fn words(arguments: &[OsString]) -> Option<Vec<String>> {
+    arguments.iter().skip(1).map(|word| word.to_str().map(str::to_owned)).collect()
+}
+
+fn say(line: impl AsRef<str>) -> Result<()> {
+    Ok(writeln!(stdout(), "{}", sanitize(line.as_ref()))?)
+}
+
+fn fail(error: &anyhow::Error) -> i32 {
+    // If standard error is closed, only the exit code is left.
+    writeln!(stderr(), "isopod: {}", isopod_base::chain(error.as_ref())).ok();
+    1
+}

@@ -1,0 +1,76 @@
+//! `isopod site upgrade`: sends this release to the servers, which install it.
+
+use anyhow::{Context, Result, bail, ensure};
+use isopod_client::install::{self, STAGE_DIRECTORY};
+use isopod_command::{Flag, Operands, Parsed, boolean, text};
+use isopod_site::calls::Call;
+use isopod_site::upgrade::Upgrade;
+use isopod_site::{block_on, note};
+
+use crate::server::{Server, Site};
+use crate::{Action, say};
+
+const FLAGS: &[Flag] = &[
+    boolean("allow-downgrade", ' ', "Install this version also where a newer one runs"),
+    boolean("dry-run", ' ', "Show the plan, and install nothing"),
+    text("host", 'H', "Any server of the site, as ssh://USER@HOST"),
+    boolean("rollback", ' ', "Take the last upgrade back"),
+];
+
+pub(crate) static UPGRADE: Action = Action {
+    names: &["upgrade"],
+    usage: "[OPTIONS] [ssh://USER@HOST...]",
+    summary: "Install this isopod, with its units and isobox, on a server or a cluster",
+    details: "Containers keep running, and an upgrade that causes a problem is taken back. A cluster replaces the program on all its machines, one at a time. Name its other machines to give them the units and isobox too.",
+    examples: &[
+        ("upgrade -H ssh://me@a", "Upgrade one server"),
+        ("upgrade -H ssh://me@a ssh://me@b ssh://me@c", "Upgrade a cluster"),
+        ("upgrade -H ssh://me@a --rollback", "Return to the previous release"),
+    ],
+    flags: &[FLAGS],
+    operands: Operands::AtLeast(0),
+    run: |site, flags| run(site, &flags),
+    ..Action::DEFAULT
+};
+
+fn run(site: Site, flags: &Parsed) -> Result<()> {
+    let Site::Remote(first) = site else {
+        bail!("this sends the running isopod to a server: pass --host ssh://USER@HOST");
+    };
+    let followers: Vec<Server> =
+        flags.operands.iter().map(|it| Server::parse(it)).collect::<Result<_>>()?;
+    let request = Upgrade {
+        is_rollback: flags.on("rollback"),
+        is_dry_run: flags.on("dry-run"),
+        allows_downgrade: flags.on("allow-downgrade"),
+        is_follower: false,
+    };
+
+    // Nothing changes unless every machine can be reached.
+    for server in [&first].into_iter().chain(&followers) {
+        let machine = server.probe()?;
+        ensure!(machine.has_isopod, "{} has no isopod to upgrade", server.0);
+        note(format!("Sending this release to {}", server.0));
+        block_on(install::stage(&server.0, &machine))?;
+    }
+
+    let others = call(&first, request)?;
+    for server in &followers {
+        call(server, Upgrade { is_follower: true, ..request })?;
+    }
+    if others.len() > followers.len() {
+        let others = others.join(", ");
+        note(format!("warning: of {others}, those that are not named keep their units and isobox"));
+    }
+
+    match request {
+        Upgrade { is_dry_run: true, .. } => say("Nothing was installed"),
+        Upgrade { is_rollback: true, .. } => say("The upgrade is taken back"),
+        _ => say(format!("Upgraded to {}", isopod_base::version::current())),
+    }
+}
+
+fn call(server: &Server, request: Upgrade) -> Result<Vec<String>> {
+    let staged = format!("{STAGE_DIRECTORY}/bin/isopod");
+    server.call(&staged, &Call::Upgrade(request)).with_context(|| server.0.to_string())
+}

@@ -1,0 +1,109 @@
+//! Starts this machine's scheduled backups, and tests its way to the repository.
+
+use std::process::{Child, Command, Stdio};
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result};
+use isopod_client::ServiceManager;
+use isopod_docker_types::Filters;
+use isopod_status::monitor;
+
+use crate::record::Backups;
+use crate::report::RepositoryTest;
+use crate::repository::{self, Need};
+use crate::schedule::Progress;
+
+const RETEST_PAUSE: Duration = Duration::from_secs(5 * 60);
+const ENGINE_TIMEOUT: Duration = Duration::from_secs(30);
+const PROJECT_LABEL: &str = "com.docker.compose.project";
+
+#[derive(Default)]
+pub(super) struct Runner {
+    /// The backup, which records its own outcome and goes on if the agent ends.
+    backup: Option<Child>,
+    test: Option<(RepositoryTest, Instant)>,
+}
+
+impl Runner {
+    pub(super) fn tick(&mut self, backups: &Backups, progress: &mut Progress) -> Result<()> {
+        self.test_repository(backups);
+        self.backup.take_if(|backup| !matches!(backup.try_wait(), Ok(None)));
+
+        let Some(timetable) = backups.timetable()? else {
+            *progress = Progress::default();
+            return Ok(());
+        };
+        // A backup that cannot even start uses up no attempt, so its failure stays in sight.
+        let mut next = progress.clone();
+        let is_due = !self.is_running()
+            && next.take_turn(&timetable, crate::now_s(), monitor::last_backup_s());
+        if is_due && rival_note().is_none() {
+            self.backup = Some(start(backups).context("cannot start the scheduled backup")?);
+        }
+        *progress = next;
+        Ok(())
+    }
+
+    pub(super) fn is_running(&self) -> bool {
+        self.backup.is_some()
+    }
+
+    pub(super) fn test(&self) -> Option<&RepositoryTest> {
+        self.test.as_ref().map(|(test, _)| test)
+    }
+
+    /// Tests each revision until it passes, so that a machine that joins need not wait for the night.
+    fn test_repository(&mut self, backups: &Backups) {
+        let is_settled = self.test.as_ref().is_some_and(|(test, time)| {
+            test.revision == backups.revision
+                && (test.failure.is_none() || time.elapsed() < RETEST_PAUSE)
+        });
+        if !is_settled {
+            let result = repository::test(&backups.access, Need::Write);
+            let failure = result.err().map(|error| format!("{error:#}"));
+            let test = RepositoryTest { revision: backups.revision.clone(), failure };
+            self.test = Some((test, Instant::now()));
+        }
+    }
+}
+
+fn start(backups: &Backups) -> Result<Child> {
+    let mut command = repository::command("backup", &backups.access)?;
+    command.arg("create").stdin(Stdio::null());
+    // A verification fails if it has nothing to try, as on a server that has just joined.
+    if backups.verifies && crate::block_on(has_projects())? {
+        command.arg("--verify=*");
+    }
+
+    tracing::info!("starting the scheduled backup");
+    Ok(command.spawn()?)
+}
+
+async fn has_projects() -> Result<bool> {
+    let engine = crate::engine(true);
+    let all = Filters::default();
+    let running =
+        tokio::time::timeout(ENGINE_TIMEOUT, engine.containers().list(false, &all)).await??;
+    Ok(running.iter().any(|container| container.labels.contains_key(PROJECT_LABEL)))
+}
+
+/// Says what starts this machine's backups in place of the agent, if anything does.
+pub(crate) fn rival_note() -> Option<String> {
+    let is_timer_active = || {
+        let mut systemctl = Command::new("systemctl");
+        systemctl.args(["is-active", "--quiet", "isopod-backup.timer"]).stderr(Stdio::null());
+        // In doubt, two backups are better than none.
+        systemctl.status().is_ok_and(|status| status.success())
+    };
+
+    let rival = if ServiceManager::detect().is_some() && is_timer_active() {
+        "isopod-backup.timer"
+    } else if monitor::has_backup_loop() {
+        "`isopod backup --every`"
+    } else {
+        return None;
+    };
+    Some(format!(
+        "{rival} starts this machine's backups; the site's schedule and --verify apply once it is stopped"
+    ))
+}

@@ -1,0 +1,167 @@
+//! The process that acts on the record: it copies it to this machine, starts the scheduled
+//! backups, and sends alerts. No failure of one of these stops the others.
+
+mod backups;
+
+use std::collections::BTreeMap;
+use std::ffi::OsString;
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+
+use anyhow::Result;
+use isopod_status::monitor::{self, Findings, Problem};
+use serde::{Deserialize, Serialize};
+
+use self::backups::Runner;
+pub(crate) use self::backups::rival_note;
+use crate::alerts::{Announcer, Outbox};
+use crate::cluster::Cluster;
+use crate::launcher::Tenure;
+use crate::record::Record;
+use crate::report::{self, Report};
+use crate::schedule::Progress;
+use crate::{STATE_DIRECTORY, document, host_name, now_s, store};
+
+/// The internal command that runs the agent.
+pub const PART: &str = "site-agent";
+const TICK: Duration = Duration::from_secs(2);
+const ROUND_PAUSE_MAX: Duration = Duration::from_secs(30);
+
+/// The state that outlasts the process. On a full disk, it lives in memory only.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+struct State {
+    progress: Progress,
+    outbox: Outbox,
+}
+
+#[derive(Default)]
+struct Agent {
+    /// The last record that could be read.
+    record: Record,
+    state: State,
+    runner: Runner,
+    announcer: Announcer,
+    last_round: Option<Instant>,
+    /// The latest failure of each of the agent's steps.
+    failures: BTreeMap<&'static str, String>,
+    /// The channels that have failed in the last round.
+    undelivered: Vec<Problem>,
+}
+
+/// Runs [`PART`].
+pub fn main(_: Vec<OsString>) -> i32 {
+    isopod_daemon::log::to_stderr(isopod_daemon::log::inherited_level(), false);
+    let tenure = match Tenure::claim() {
+        Ok(tenure) => tenure,
+        Err(error) => {
+            tracing::error!("cannot start the site's agent: {error:#}");
+            return 1;
+        }
+    };
+
+    let mut agent = Agent::default();
+    // Without its state the agent repeats alerts, which is better than sending none.
+    agent.state = agent.check("state", document::read(&state_path())).flatten().unwrap_or_default();
+    agent.record = agent.check("record", store::local()).flatten().unwrap_or_default();
+    while tenure.lasts() {
+        agent.tick();
+        std::thread::sleep(TICK);
+    }
+    0
+}
+
+fn state_path() -> PathBuf {
+    Path::new(STATE_DIRECTORY).join("agent.json")
+}
+
+impl Agent {
+    fn tick(&mut self) {
+        // The machine may join a cluster at any time, and its credentials are renewed.
+        let cluster = self.check("credentials", Cluster::of_this_machine()).flatten();
+        let cluster = cluster.as_ref();
+        let read = self.check("record", store::read(cluster));
+        if let Some(stored) = read {
+            self.check("files", store::update(cluster, |_| Ok(())));
+            if stored.content != self.record {
+                self.record = stored.content;
+                self.last_round = None;
+            }
+        }
+
+        if let Some(backups) = &self.record.backups {
+            let result = self.runner.tick(backups, &mut self.state.progress);
+            self.check("schedule", result);
+        }
+        if self.last_round.is_none_or(|time| time.elapsed() >= self.round_pause()) {
+            self.round(cluster);
+            self.last_round = Some(Instant::now());
+        }
+
+        self.check("state", document::write(&state_path(), &self.state));
+        self.check("troubles", report::write_troubles(self.troubles()));
+    }
+
+    /// Returns a pause in which a problem is seen twice within the shortest hold.
+    fn round_pause(&self) -> Duration {
+        let holds = self.record.channels.values().map(|it| Duration::from_secs(it.hold_s.into()));
+        holds.fold(ROUND_PAUSE_MAX, |pause, hold| pause.min(hold / 2))
+    }
+
+    /// Examines the machine, and tells the channels and the other servers.
+    fn round(&mut self, cluster: Option<&Cluster>) {
+        let channels = self.record.channels.clone();
+        self.failures.retain(|step, _| *step != "announcements" || !channels.is_empty());
+        if channels.is_empty() && cluster.is_none() {
+            self.undelivered.clear();
+            return;
+        }
+
+        let Some(findings) = self.check("examination", Findings::of_machine()) else { return };
+        let findings = findings.with_site(self.troubles());
+        // A backup that still runs may yet fail its trial.
+        let is_good = findings.has_good_backup() && !self.runner.is_running();
+        let report = Report {
+            time_s: now_s(),
+            problems: findings.problems(),
+            good_backup_s: monitor::last_backup_s().filter(|_| is_good),
+            repository_test: self.runner.test().cloned(),
+        };
+        self.undelivered = self.state.outbox.announce(&channels, &findings, &host_name());
+
+        let Some(cluster) = cluster else {
+            self.undelivered.extend(self.state.outbox.ping(&channels, &[report]));
+            return;
+        };
+        // An API that is down is one problem, which has been noted.
+        if self.failures.contains_key("record") {
+            return;
+        }
+        self.check("report", report::publish(cluster, report.clone()));
+        if !channels.is_empty() {
+            let result = self.announcer.round(cluster, &channels, report, self.round_pause());
+            let undelivered = self.check("announcements", result);
+            self.undelivered.extend(undelivered.into_iter().flatten());
+        }
+    }
+
+    fn troubles(&self) -> Vec<Problem> {
+        let failures = self.failures.iter().map(|(step, line)| Problem::new(*step, line));
+        let repository = self.runner.test().and_then(|test| test.failure.as_ref());
+        let repository = repository
+            .map(|why| Problem::new("repository", format!("no backup can be made: {why}")));
+        failures.chain(repository).chain(self.undelivered.iter().cloned()).collect()
+    }
+
+    /// Notes the outcome of a step. A lasting failure is logged once.
+    fn check<T>(&mut self, step: &'static str, result: Result<T>) -> Option<T> {
+        let has_failed_before = self.failures.remove(step).is_some();
+        if let Err(error) = &result {
+            if !has_failed_before {
+                tracing::warn!(step, "the site's agent: {error:#}");
+            }
+            self.failures.insert(step, format!("{error:#}"));
+        }
+        result.ok()
+    }
+}

@@ -1,0 +1,162 @@
+//! Writes the record's backups into `backup.yaml` and `backup.env`, which every backup and restore
+//! reads, also those of an older release. A machine's own keys and variables stay.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+
+use anyhow::{Context, Result};
+use isopod_base::Digest;
+use serde_json::Value;
+
+use crate::document::{read_text, write_text};
+use crate::record::{Access, Backups, is_credential};
+
+const SETTINGS: &str = "backup.yaml";
+const VARIABLES: &str = "backup.env";
+/// The hand-written file, with its comments.
+const ORIGINAL: &str = "backup.yaml.before-site";
+/// The machine's own keys. A backup leaves out `backup.*`, but saves this.
+const OWN_KEYS: &str = "site-own-backup.yaml";
+const HEADER: &str =
+    "# `isopod site backups set` writes this file. Keys that it does not set are kept.\n";
+/// The end of the variables that the user has written. Later assignments win.
+const VARIABLES_MARK: &str = "# `isopod site backups set` writes the rest of this file.\n";
+
+type Keys = BTreeMap<String, Value>;
+
+/// Makes the files agree with the record.
+pub(crate) fn apply(directory: &Path, backups: &Backups) -> Result<()> {
+    let own = write(directory, &backups.access, &backups.options, Keys::new())?;
+    write_text(&directory.join(OWN_KEYS), &render(&own))
+}
+
+/// Writes only files that no backup holds, so that a restore finds nothing in its way. After
+/// that restore, it also brings back the lost machine's own keys.
+pub(crate) fn apply_access(directory: &Path, access: &Access) -> Result<()> {
+    write(directory, access, &Keys::new(), read_keys(&directory.join(OWN_KEYS))?).map(drop)
+}
+
+/// Returns the keys that are not the site's.
+fn write(directory: &Path, access: &Access, options: &Keys, mut own: Keys) -> Result<Keys> {
+    // Each repository has its own file, so a change of the repository loses no password.
+    let address = Digest::sha256(access.location()?.to_string().as_bytes());
+    let password_file = directory.join(format!("backup.password.{}", address.short()));
+    write_text(&password_file, &format!("{}\n", access.password))?;
+    write_variables(&directory.join(VARIABLES), &access.variables)?;
+
+    let path = directory.join(SETTINGS);
+    if let Some(original) = read_text(&path)?.filter(|text| !text.starts_with(HEADER)) {
+        write_text(&directory.join(ORIGINAL), &original)?;
+    }
+
+    let mut shared = options.clone();
+    shared.insert("repo".to_owned(), access.repository.as_str().into());
+    shared.insert("password-file".to_owned(), password_file.to_string_lossy().into());
+    own.extend(read_keys(&path)?);
+    own.retain(|key, _| !shared.contains_key(key));
+    write_text(&path, &format!("{HEADER}{}{}", render(&shared), render(&own)))?;
+    Ok(own)
+}
+
+fn write_variables(path: &Path, variables: &BTreeMap<String, String>) -> Result<()> {
+    let old = read_text(path)?.unwrap_or_default();
+    if variables.is_empty() && !old.contains(VARIABLES_MARK) {
+        return Ok(());
+    }
+
+    let own = old.split(VARIABLES_MARK).next().unwrap_or_default();
+    let mut text = String::from_iter(own.lines().map(|line| format!("{line}\n"))) + VARIABLES_MARK;
+    text.extend(variables.iter().map(|(name, value)| format!("{name}='{value}'\n")));
+    write_text(path, &text)
+}
+
+/// Returns the backups that were set up by hand, as a start for the record.
+pub(crate) fn adopt(directory: &Path) -> Result<Option<Backups>> {
+    let mut keys = read_keys(&directory.join(SETTINGS))?;
+    let mut variables = read_variables(directory)?;
+    let setting = |key: &str, variable: &str| {
+        let value = keys.get(key).and_then(Value::as_str).map(str::to_owned);
+        value.or_else(|| variables.get(variable).cloned())
+    };
+
+    let Some(repository) = setting("repo", "RESTIC_REPOSITORY") else { return Ok(None) };
+    let password = match setting("password-file", "RESTIC_PASSWORD_FILE") {
+        Some(file) => read_text(Path::new(&file))?.map(|text| text.trim().to_owned()),
+        None => variables.get("RESTIC_PASSWORD").cloned(),
+    };
+
+    variables.retain(|name, _| is_credential(name));
+    keys.retain(|key, _| key.starts_with("keep-"));
+    let access = Access { repository, password: password.unwrap_or_default(), variables };
+    Ok(Some(Backups { options: keys, ..Backups::new(access) }))
+}
+
+/// Returns the variables of `backup.env`.
+pub(crate) fn read_variables(directory: &Path) -> Result<BTreeMap<String, String>> {
+    let text = read_text(&directory.join(VARIABLES))?.unwrap_or_default();
+    let lines = text.lines().map(str::trim).filter(|line| !line.starts_with(['#', ';']));
+
+    let mut variables = BTreeMap::new();
+    // systemd passes over a line without an equals sign too.
+    for (name, value) in lines.filter_map(|line| line.split_once('=')) {
+        let value = value.trim();
+        let inside = |quote: char| value.strip_prefix(quote)?.strip_suffix(quote);
+        let value = inside('\'').or_else(|| inside('"')).unwrap_or(value);
+        variables.insert(name.trim().to_owned(), value.to_owned());
+    }
+    Ok(variables)
+}
+
+fn read_keys(path: &Path) -> Result<Keys> {
+    let text = read_text(path)?.unwrap_or_default();
+    let keys = isopod_yaml::from_str::<Option<Keys>>(&text);
+    Ok(keys.with_context(|| format!("cannot read {}", path.display()))?.unwrap_or_default())
+}
+
+/// A value in JSON is valid YAML, whatever its text.
+fn render(keys: &Keys) -> String {
+    keys.iter().map(|(key, value)| format!("{key}: {value}\n")).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+
+    use super::*;
+
+    #[test]
+    fn settings_written_by_hand_are_adopted_and_kept() -> Result<()> {
+        let directory = tempfile::tempdir()?;
+        let etc = directory.path();
+        let yaml = "repo: /old # the disk\nkeep-daily: 3\npath: [/srv]\n";
+        fs::write(etc.join(SETTINGS), yaml)?;
+        fs::write(etc.join(VARIABLES), "RESTIC_PASSWORD=secret\nAWS_REGION=\"a\"")?;
+
+        let mut backups = adopt(etc)?.expect("backups");
+        assert_eq!(backups.access.password, "secret");
+        assert_eq!(backups.access.variables, [("AWS_REGION".into(), "a".into())].into());
+
+        backups.access.repository = "/new\nhost: \"b\" # c".to_owned();
+        backups.access.variables.insert("AWS_REGION".into(), "\"$b".into());
+        for _ in 0..2 {
+            apply(etc, &backups)?;
+            assert!(adopt(etc)? == Some(backups.clone()));
+            assert_eq!(fs::read_to_string(etc.join(ORIGINAL))?, yaml);
+        }
+
+        // A restore brings back only the copy of the machine's own keys.
+        fs::remove_file(etc.join(SETTINGS))?;
+        apply_access(etc, &backups.access)?;
+        assert_eq!(read_keys(&etc.join(SETTINGS))?["path"][0], "/srv");
+        Ok(())
+    }
+
+    #[test]
+    fn only_credentials_become_variables() {
+        for (name, value) in [("PATH", "/"), ("AWS_A\nPATH", "/"), ("AWS_A", "'\nPATH='/")] {
+            let variables = [(name.to_owned(), value.to_owned())].into();
+            let access = Access { repository: "/a".into(), password: "b".into(), variables };
+            assert!(access.location().is_err(), "{name}");
+        }
+    }
+}

@@ -1,0 +1,161 @@
+//! The server's side of the commands that read and change the record.
+
+use std::path::Path;
+use std::process::Stdio;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, ensure};
+use isopod_status::monitor::Alert;
+
+use crate::calls::Survey;
+use crate::channel::Channel;
+use crate::cluster::Cluster;
+use crate::record::{Access, Backups, Record};
+use crate::repository::{self, Need};
+use crate::{
+    CONFIG_DIRECTORY, backup_files, block_on, engine, host_name, launcher, note, report, schedule,
+    store,
+};
+
+/// The time for another server to start its agent and to test the repository.
+const SERVERS_TIMEOUT: Duration = Duration::from_secs(120);
+
+pub(crate) fn survey() -> Result<Survey> {
+    let record = read()?;
+    let manual_backups = match record.backups {
+        Some(_) => None,
+        None => backup_files::adopt(Path::new(CONFIG_DIRECTORY))?,
+    };
+    Ok(Survey { record, manual_backups })
+}
+
+pub(crate) fn uses_ingress() -> Result<bool> {
+    if Cluster::of_this_machine()?.is_none() {
+        return Ok(false);
+    }
+    Ok(block_on(engine(true).proxy().status())?.routes.is_empty())
+}
+
+pub(crate) fn set_backups(base: Option<String>, mut backups: Backups) -> Result<Vec<String>> {
+    if let Some(timetable) = backups.timetable()? {
+        // One missed run is not late yet, and another node's backup may be that of the last run.
+        let pause_hours = schedule::longest_pause_hours(&timetable, crate::now_s());
+        for (key, hours) in [("max-age", 2 * pause_hours), ("max-node-age", pause_hours + 2)] {
+            backups.options.insert(key.to_owned(), format!("{hours}h").into());
+        }
+    }
+
+    // A repository that was there before must not be replaced by an empty one on the wrong disk.
+    let Survey { record, manual_backups } = survey()?;
+    let earlier = record.backups.or(manual_backups);
+    let is_known = earlier.is_some_and(|it| it.access.repository == backups.access.repository);
+    note(format!("Testing {} from {}", backups.access.location()?, host_name()));
+    repository::test(&backups.access, if is_known { Need::Write } else { Need::Create })?;
+
+    let revision = isopod_base::id::full();
+    backups.revision.clone_from(&revision);
+    change(|record| {
+        let current = record.backups.replace(backups).map(|it| it.revision);
+        ensure!(current == base, "someone else has just changed the backups; try again");
+        Ok(())
+    })?;
+
+    // The settings are stored, so the client must keep their recovery file whatever fails now.
+    let failures = launcher::await_agent().and_then(|()| await_servers(&revision));
+    crate::agent::rival_note().into_iter().for_each(note);
+    Ok(failures.unwrap_or_else(|error| vec![format!("{error:#}")]))
+}
+
+/// Waits for the other servers' tests of a revision, and returns their failures.
+fn await_servers(revision: &str) -> Result<Vec<String>> {
+    let Some(cluster) = Cluster::of_this_machine()? else { return Ok(Vec::new()) };
+    for agent in cluster.agents()? {
+        note(format!(
+            "warning: the agent {agent} gets no password; list it under `remote` in a server's backup.yaml"
+        ));
+    }
+
+    let deadline = Instant::now() + SERVERS_TIMEOUT;
+    let mut failures = Vec::new();
+    for server in cluster.other_servers()? {
+        note(format!("Testing it from {server}"));
+        let failure = loop {
+            let test = report::read(&cluster, &server)?.and_then(|report| report.repository_test);
+            match test.filter(|test| test.revision == revision) {
+                Some(test) => break test.failure,
+                None if Instant::now() > deadline => break Some(report::SILENT.to_owned()),
+                None => std::thread::sleep(Duration::from_millis(500)),
+            }
+        };
+        failures.extend(failure.map(|failure| format!("{server}: {failure}")));
+    }
+    Ok(failures)
+}
+
+pub(crate) fn add_channel(name: String, channel: Channel) -> Result<()> {
+    channel.send(&Alert::test(), &host_name()).context("the channel was not added")?;
+    change(|record| {
+        let is_twin = |other: &Channel| other.url == channel.url && other.kind == channel.kind;
+        for (other_name, other) in &record.channels {
+            ensure!(*other_name == name || !is_twin(other), "the channel {other_name} is the same");
+        }
+        record.channels.insert(name, channel);
+        Ok(())
+    })?;
+    launcher::await_agent()
+}
+
+pub(crate) fn remove_channel(name: &str) -> Result<()> {
+    change(|record| record.channels.remove(name).map(drop).with_context(|| no_channel(name)))
+}
+
+pub(crate) fn test_channel(name: &str) -> Result<()> {
+    let channel = read()?.channels.remove(name).with_context(|| no_channel(name))?;
+    channel.send(&Alert::test(), &host_name())
+}
+
+fn no_channel(name: &str) -> String {
+    format!("there is no channel {name}; see `isopod site show`")
+}
+
+pub(crate) fn recover(access: Access, arguments: &[String]) -> Result<()> {
+    let directory = Path::new(CONFIG_DIRECTORY);
+    if let Some(own) = backup_files::adopt(directory)? {
+        ensure!(
+            own.access.repository == access.repository,
+            "this server backs up to another repository; recover on a new one, or use `isopod restore --repo`"
+        );
+    }
+    repository::test(&access, Need::Read)?;
+    block_on(engine(true).version())?;
+
+    // The agent starts as soon as the record is back, and must wait for the rest.
+    let lock = store::lock("record")?;
+    backup_files::apply_access(directory, &access)?;
+    let mut restore = repository::command("restore", &access)?;
+    let status = restore.args(arguments).stdin(Stdio::null()).stdout(std::io::stderr()).status()?;
+    backup_files::apply_access(directory, &access)?;
+    drop(lock);
+    ensure!(
+        status.success(),
+        "the restore has failed; correct the cause above, and run this again"
+    );
+
+    // The file may have newer credentials than the backup. A restored cluster does not run yet.
+    store::update(None, |record| {
+        let backups = record.backups.get_or_insert_with(|| Backups::new(access.clone()));
+        backups.access = access;
+        Ok(())
+    })?;
+    launcher::await_agent()
+}
+
+fn read() -> Result<Record> {
+    Ok(store::read(Cluster::of_this_machine()?.as_ref())?.content)
+}
+
+fn change(edit: impl FnOnce(&mut Record) -> Result<()>) -> Result<()> {
+    // The engine creates the directories, and starts the agent.
+    block_on(engine(true).version())?;
+    store::update(Cluster::of_this_machine()?.as_ref(), edit).map(drop)
+}

@@ -1,0 +1,96 @@
+//! Decides when a backup starts. It does no IO.
+
+use isopod_kube_cron::Timetable;
+use serde::{Deserialize, Serialize};
+
+const HOUR_S: i64 = 60 * 60;
+const ATTEMPTS_MAX: u8 = 3;
+const RETRY_PAUSE_S: i64 = 15 * 60;
+/// Enough times to see the weekend of a schedule that is hourly on working days.
+const TIMES_SAMPLED: usize = 200;
+
+/// A machine's progress through the schedule.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(crate) struct Progress {
+    /// The latest time that has come, or at first the moment of the set-up.
+    slot_s: Option<i64>,
+    attempts_left: u8,
+    next_attempt_s: i64,
+}
+
+impl Progress {
+    /// Returns whether a backup is to start now, and counts it. Any complete backup since the
+    /// scheduled time will do, whoever has made it. Times that were missed get one backup in all.
+    pub(crate) fn take_turn(
+        &mut self,
+        timetable: &Timetable,
+        now_s: i64,
+        last_backup_s: Option<i64>,
+    ) -> bool {
+        // A clock that was far ahead must not end the backups. A small step back repeats none.
+        let is_believable = |time_s: &i64| *time_s <= now_s + HOUR_S;
+        let since_s = self.slot_s.filter(is_believable).unwrap_or(now_s);
+        self.slot_s = Some(since_s);
+        if let (Some(slot_s), _) = timetable.around(since_s, now_s.max(since_s)) {
+            *self =
+                Self { slot_s: Some(slot_s), attempts_left: ATTEMPTS_MAX, next_attempt_s: now_s };
+        }
+
+        let is_served = last_backup_s.filter(is_believable) >= self.slot_s;
+        if is_served || self.attempts_left == 0 || now_s < self.next_attempt_s {
+            return false;
+        }
+        self.attempts_left -= 1;
+        self.next_attempt_s = now_s + RETRY_PAUSE_S;
+        true
+    }
+}
+
+/// Returns the longest pause between two backups, in whole hours.
+pub(crate) fn longest_pause_hours(timetable: &Timetable, now_s: i64) -> i64 {
+    let times = std::iter::successors(Some(now_s), |time| timetable.around(*time, *time).1);
+    let times = Vec::from_iter(times.take(TIMES_SAMPLED));
+    let longest_s = times.windows(2).map(|pair| pair[1] - pair[0]).max().unwrap_or(HOUR_S);
+    (longest_s + HOUR_S - 1) / HOUR_S
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Plays an hourly schedule at these minutes, and returns those at which a backup starts.
+    fn starts(minutes: &[i64], succeeds: bool, mut last_backup_s: Option<i64>) -> Vec<i64> {
+        let timetable = Timetable::parse_crontab("0 * * * *", "UTC").unwrap();
+        let mut progress = Progress::default();
+        let mut started = Vec::new();
+        for minute in minutes {
+            if progress.take_turn(&timetable, minute * 60, last_backup_s) {
+                started.push(*minute);
+                last_backup_s = succeeds.then_some(minute * 60);
+            }
+            // Each look may be a new process.
+            progress = serde_json::from_value(serde_json::to_value(progress).unwrap()).unwrap();
+        }
+        started
+    }
+
+    #[test]
+    fn each_time_gets_one_backup() {
+        let every_minute = Vec::from_iter(1..125);
+        assert_eq!(starts(&every_minute, true, None), [60, 120]);
+        assert_eq!(starts(&every_minute, false, None), [60, 75, 90, 120], "failures");
+        assert_eq!(starts(&[1, 500, 501, 530], true, None), [500], "a machine that was off");
+        assert_eq!(starts(&[1, 70, 120], true, Some(65 * 60)), [120], "a manual backup");
+        assert_eq!(starts(&[1, 60, 58, 60, 61], true, None), [60], "a step back");
+        assert_eq!(starts(&[1, 9000, 5, 60], true, None), [9000, 60], "a wrong clock");
+    }
+
+    #[test]
+    fn the_longest_pause_includes_weekends() {
+        for (schedule, hours) in [("0 3 * * *", 24), ("0 * * * 1-5", 49), ("@every 5s", 1)] {
+            let timetable = Timetable::parse_crontab(schedule, "UTC").unwrap();
+            assert_eq!(longest_pause_hours(&timetable, 0), hours, "{schedule}");
+        }
+    }
+}

@@ -1,0 +1,77 @@
+//! Reads and changes the record. One server keeps it in a file. In a cluster the API has it, and
+//! the file is each server's copy, which backups save and which serves while the API is down.
+
+use std::fs::File;
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, Result};
+
+use crate::cluster::{Cluster, Stored};
+use crate::record::Record;
+use crate::{CONFIG_DIRECTORY, RUN_DIRECTORY, backup_files, document};
+
+const SECRET: &str = "isopod-site";
+
+fn path() -> PathBuf {
+    Path::new(CONFIG_DIRECTORY).join("site.json")
+}
+
+/// Returns whether the site has a record.
+pub(crate) fn exists() -> Result<bool> {
+    if path().try_exists()? {
+        return Ok(true);
+    }
+    let Some(cluster) = Cluster::of_this_machine()? else { return Ok(false) };
+    Ok(cluster.read::<Record>(SECRET)?.is_some())
+}
+
+/// Returns this machine's file.
+pub(crate) fn local() -> Result<Option<Record>> {
+    document::read(&path())
+}
+
+/// Returns the record. A new cluster begins with that of its first server.
+pub(crate) fn read(cluster: Option<&Cluster>) -> Result<Stored<Record>> {
+    match cluster.map(|cluster| cluster.read(SECRET)).transpose()?.flatten() {
+        Some(stored) => Ok(stored),
+        None => Ok(Stored { content: local()?.unwrap_or_default(), revision: None }),
+    }
+}
+
+/// Changes the record, and brings this machine's files into line with it.
+pub(crate) fn update(
+    cluster: Option<&Cluster>,
+    change: impl FnOnce(&mut Record) -> Result<()>,
+) -> Result<Record> {
+    let _lock = lock("record")?;
+    let mut stored = read(cluster)?;
+    let before = stored.content.clone();
+    change(&mut stored.content)?;
+
+    let is_shared = stored.revision.is_some() && stored.content == before;
+    if let Some(cluster) = cluster.filter(|_| !is_shared) {
+        cluster.write(SECRET, &mut stored)?;
+    }
+    document::write(&path(), &stored.content)?;
+    if let Some(backups) = &stored.content.backups {
+        backup_files::apply(Path::new(CONFIG_DIRECTORY), backups)?;
+    }
+    Ok(stored.content)
+}
+
+/// Waits for one of this machine's locks, which lasts as long as the file is open.
+pub(crate) fn lock(name: &str) -> Result<File> {
+    let file = lock_file(name)?;
+    file.lock().with_context(|| format!("cannot lock the site's {name}"))?;
+    Ok(file)
+}
+
+pub(crate) fn lock_file(name: &str) -> Result<File> {
+    let path = Path::new(RUN_DIRECTORY).join(format!("{name}.lock"));
+    let mut options = File::options();
+    options.append(true).create(true).mode(0o600);
+
+    let opened = std::fs::create_dir_all(RUN_DIRECTORY).and_then(|()| options.open(&path));
+    opened.with_context(|| format!("cannot open {}", path.display()))
+}

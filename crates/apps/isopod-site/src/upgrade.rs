@@ -1,0 +1,260 @@
+//! Installs a staged release on this machine, or takes the last one back. The staged program runs
+//! this, so the installed one may be of any age.
+
+use std::fs;
+use std::io::{BufRead, BufReader};
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, bail, ensure};
+use isopod_base::version::{self, Version};
+use isopod_base::{Digest, files};
+use isopod_client::ServiceManager;
+use isopod_client::install::STAGE_DIRECTORY;
+use isopod_status::monitor::{Findings, Problem};
+use serde::{Deserialize, Serialize};
+
+use crate::cluster::Cluster;
+use crate::{STATE_DIRECTORY, block_on, document, engine, note, store};
+
+const PROGRAM: &str = "/usr/bin/isopod";
+/// The folders of a release, with the place and the mode of their files.
+const FOLDERS: [(&str, &str, u32); 2] =
+    [("units", "/usr/lib/systemd/system", 0o644), ("bin", "/usr/bin", 0o755)];
+/// The file beside the saved release that holds the checksum of the program that replaced it.
+const SUCCESSOR: &str = "successor";
+const HEALTH_TIMEOUT: Duration = Duration::from_secs(90);
+
+/// A request to change the installed release.
+#[derive(Clone, Copy, Serialize, Deserialize)]
+pub struct Upgrade {
+    /// Whether to return to the release before the last upgrade.
+    pub is_rollback: bool,
+    /// Whether only to say what would change.
+    pub is_dry_run: bool,
+    /// Whether an older version may replace a newer one.
+    pub allows_downgrade: bool,
+    /// Whether this is a further machine of a cluster, whose program another server has replaced.
+    pub is_follower: bool,
+}
+
+/// A file of a release.
+struct Item {
+    /// Its path inside the release.
+    name: PathBuf,
+    installed: PathBuf,
+    mode: u32,
+}
+
+pub(crate) fn run(request: Upgrade) -> Result<Vec<String>> {
+    // Every user must be able to run the programs, whatever the login's own mask.
+    rustix::process::umask(rustix::fs::Mode::from_raw_mode(0o022));
+    let result = change_release(request);
+    // A leftover only takes space until the next upgrade.
+    fs::remove_dir_all(STAGE_DIRECTORY).ok();
+    result
+}
+
+fn change_release(request: Upgrade) -> Result<Vec<String>> {
+    ensure!(
+        ServiceManager::detect() != Some(ServiceManager::HostOs),
+        "the container host OS is upgraded as a whole: see `isopod cluster upgrade --os-image` and `isopod host update`"
+    );
+    ensure!(
+        Path::new(PROGRAM).is_file(),
+        "isopod is not installed as {PROGRAM}; upgrade it as you have installed it"
+    );
+    let _lock = store::lock("upgrade")?;
+
+    let cluster = Cluster::of_this_machine()?;
+    let is_member = cluster.is_some() || isopod_status::monitor::runs_node();
+    let mut others = Vec::new();
+    match cluster {
+        _ if request.is_follower => {
+            ensure!(is_member, "this machine is in no cluster; upgrade it with --host")
+        }
+        Some(cluster) => {
+            others = [cluster.other_servers()?, cluster.agents()?].concat();
+            upgrade_cluster(request)?;
+        }
+        None if is_member => bail!(
+            "this machine is a node of a cluster; name a server that has the default data directory"
+        ),
+        None => return change_single_server(request).map(|()| others),
+    }
+
+    if !request.is_dry_run {
+        change_companions(request)?;
+    }
+    Ok(others)
+}
+
+/// The cluster replaces the program on all its machines, one at a time.
+fn upgrade_cluster(request: Upgrade) -> Result<()> {
+    let kubeconfig = isopod_kube_client::default_data_directory().join("kubeconfig");
+    let mut command = Command::new(Path::new(STAGE_DIRECTORY).join("bin/isopod"));
+    command.args(["cluster", "upgrade", "--kubeconfig"]).arg(kubeconfig);
+    command.args(request.is_rollback.then_some("--rollback"));
+    command.args(request.is_dry_run.then_some("--dry-run"));
+    command.args(request.allows_downgrade.then_some("--allow-downgrade"));
+    execute(&mut command)
+}
+
+/// Replaces all files but the program. The units apply from each service's next start.
+fn change_companions(request: Upgrade) -> Result<()> {
+    let is_companion = |item: &Item| item.installed != Path::new(PROGRAM);
+    if !request.is_rollback {
+        save_installed(is_companion)?;
+        install(Path::new(STAGE_DIRECTORY), is_companion)?;
+    } else if previous().exists() {
+        install(&previous(), is_companion)?;
+        fs::remove_dir_all(previous())?;
+    }
+
+    if ServiceManager::detect().is_some() {
+        execute(Command::new("systemctl").arg("daemon-reload"))?;
+    }
+    Ok(())
+}
+
+fn change_single_server(request: Upgrade) -> Result<()> {
+    if request.is_rollback {
+        ensure!(previous().join("bin/isopod").exists(), "there is no upgrade to take back");
+        note("Plan: return to the release before the last upgrade");
+        return if request.is_dry_run { Ok(()) } else { roll_back() };
+    }
+
+    let running = installed_version()?;
+    let staged = version::current();
+    ensure!(
+        request.allows_downgrade || Version::parse(staged) >= Version::parse(&running),
+        "the server runs {running}, which is newer than this {staged}; pass --allow-downgrade to install it"
+    );
+    note(format!("Plan: {running} -> {staged}"));
+    if request.is_dry_run {
+        return Ok(());
+    }
+
+    let known = Findings::of_machine()?.problems();
+    save_installed(|_| true)?;
+    let result = activate(Path::new(STAGE_DIRECTORY)).and_then(|()| await_health(&known));
+    if let Err(error) = &result {
+        note(format!("Taking the upgrade back: {error:#}"));
+        roll_back().context("the upgrade has failed, and so has the way back")?;
+    }
+    result.context("the upgrade has failed, and was taken back")
+}
+
+fn roll_back() -> Result<()> {
+    activate(&previous())?;
+    note(format!("The engine runs {}", running_version()?));
+    Ok(fs::remove_dir_all(previous())?)
+}
+
+/// Installs a release, and restarts the engine on it. Containers keep running.
+fn activate(release: &Path) -> Result<()> {
+    install(release, |_| true)?;
+    if ServiceManager::detect().is_some() {
+        let postinst = Path::new(STAGE_DIRECTORY).join("postinst");
+        execute(Command::new("sh").arg(postinst).args(["configure", "upgrade"]))?;
+    } else if running_version().is_ok() {
+        execute(Command::new(PROGRAM).args(["system", "shutdown"]))?;
+    }
+    // The installed program must start the engine, and not this staged one.
+    execute(Command::new(PROGRAM).args(["version", "--format=Started {{.Server.Version}}"]))
+}
+
+/// Waits until the machine has no problem that it did not have before.
+fn await_health(known: &[Problem]) -> Result<()> {
+    let running = running_version()?;
+    ensure!(running == version::current(), "the engine still runs {running}");
+
+    let began = Instant::now();
+    loop {
+        let mut problems = Findings::of_machine()?.problems();
+        problems.retain(|problem| known.iter().all(|it| it.key != problem.key));
+        let Some(problem) = problems.first() else { return Ok(()) };
+        ensure!(began.elapsed() < HEALTH_TIMEOUT, "{}", problem.line);
+        std::thread::sleep(Duration::from_secs(2));
+    }
+}
+
+/// Asks the program, since an upgrade may be the cure for an engine that does not start.
+fn installed_version() -> Result<String> {
+    let output = Command::new(PROGRAM).arg("--version").output()?;
+    let line = String::from_utf8_lossy(&output.stdout);
+    let version = line.trim().split([' ', ',']).nth(2);
+    Ok(version.with_context(|| format!("{PROGRAM} prints no version"))?.to_owned())
+}
+
+fn running_version() -> Result<String> {
+    Ok(block_on(engine(false).version())?.version)
+}
+
+fn previous() -> PathBuf {
+    Path::new(STATE_DIRECTORY).join("previous")
+}
+
+/// Saves the files that the staged release replaces. A repeated upgrade keeps those of its first
+/// run, since some installed files are new by then.
+fn save_installed(is_wanted: fn(&Item) -> bool) -> Result<()> {
+    let stage = Path::new(STAGE_DIRECTORY);
+    let successor = Digest::sha256(&fs::read(stage.join("bin/isopod"))?).to_string();
+    if document::read_text(&previous().join(SUCCESSOR))?.as_ref() == Some(&successor) {
+        return Ok(());
+    }
+
+    if previous().exists() {
+        fs::remove_dir_all(previous())?;
+    }
+    for (folder, ..) in FOLDERS {
+        fs::create_dir_all(previous().join(folder))?;
+    }
+    for item in items(stage)?.iter().filter(|item| is_wanted(item) && item.installed.exists()) {
+        copy(&item.installed, &previous().join(&item.name), item.mode)?;
+    }
+    document::write_text(&previous().join(SUCCESSOR), &successor)
+}
+
+fn install(release: &Path, is_wanted: fn(&Item) -> bool) -> Result<()> {
+    for item in items(release)?.into_iter().filter(is_wanted) {
+        item.installed.parent().map(fs::create_dir_all).transpose()?;
+        copy(&release.join(item.name), &item.installed, item.mode)?;
+    }
+    Ok(())
+}
+
+fn items(release: &Path) -> Result<Vec<Item>> {
+    let mut items = Vec::new();
+    for (folder, place, mode) in FOLDERS {
+        for entry in release.join(folder).read_dir()? {
+            let file = entry?.file_name();
+            items.push(Item {
+                name: Path::new(folder).join(&file),
+                installed: Path::new(place).join(file),
+                mode,
+            });
+        }
+    }
+    Ok(items)
+}
+
+fn copy(from: &Path, to: &Path, mode: u32) -> Result<()> {
+    let bytes = fs::read(from).with_context(|| format!("cannot read {}", from.display()))?;
+    Ok(files::replace(to, &bytes, mode)?)
+}
+
+/// Runs a step. Its output is relayed, so that it goes on when the client's connection breaks.
+fn execute(command: &mut Command) -> Result<()> {
+    let (output, writer) = std::io::pipe()?;
+    command.stdin(Stdio::null()).stdout(writer.try_clone()?).stderr(writer);
+    let mut child = command.spawn().with_context(|| format!("cannot run {command:?}"))?;
+    // The command holds its ends of the pipe until they are replaced.
+    command.stdout(Stdio::null()).stderr(Stdio::null());
+
+    BufReader::new(output).lines().map_while(Result::ok).for_each(note);
+    let status = child.wait()?;
+    ensure!(status.success(), "{command:?} has ended with {status}");
+    Ok(())
+}
