@@ -52,6 +52,7 @@ const SERVICES: &[(&str, &[&str])] = &[
             "isopod-engine",
             "isopod-images",
             "isopod-kube-client",
+            "isopod-kube-workload",
             "isopod-network",
             "isopod-pods",
             "isopod-runtime",

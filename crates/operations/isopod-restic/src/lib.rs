@@ -48,6 +48,6 @@ pub use repository::{Listing, Repository, Retention, Snapshot};
 pub use store::Relay;
 #[doc(hidden)]
 pub use store::ssh_options;
-pub use write::{Content, Opener, Part, Report, Writer};
+pub use write::{Content, Opener, Part, PauseEstimate, Report, Writer};
 
 type Result<T> = std::result::Result<T, Error>;

@@ -12,7 +12,7 @@ use rustix::fs::{Mode, OFlags};
 
 const MEMORY_BYTES: usize = 32 << 20;
 /// The space that is left to the applications, whose volumes are usually on the same disk.
-const RESERVE_BYTES: u64 = 512 << 20;
+pub(crate) const RESERVE_BYTES: u64 = 512 << 20;
 
 pub(crate) struct Spool {
     directory: PathBuf,

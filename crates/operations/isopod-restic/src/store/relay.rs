@@ -50,10 +50,24 @@ struct Greeting {
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 enum Request {
-    List { path: String },
-    Read { path: String, range: Option<Range<u64>> },
-    Write { path: String, length: u64 },
-    Remove { path: String },
+    List {
+        path: String,
+    },
+    Read {
+        path: String,
+        range: Option<Range<u64>>,
+    },
+    Write {
+        path: String,
+        length: u64,
+    },
+    Remove {
+        path: String,
+    },
+    /// A message for the lender itself. It is sent only to one that has offered to answer.
+    Ask {
+        message: String,
+    },
 }
 
 #[derive(Serialize, Deserialize)]
@@ -67,6 +81,7 @@ enum Reply {
 /// The lender's state.
 struct Loan<'a> {
     store: &'a dyn Store,
+    on_message: &'a dyn Fn(&str) -> io::Result<Vec<u8>>,
     /// The files that the borrower has created, and so may remove.
     created: BTreeSet<String>,
 }
@@ -75,11 +90,22 @@ impl Repository {
     /// Sends the repository's key to a [`Relay`], and serves its requests until `input` ends.
     /// Returns the IDs of the snapshots that it has saved.
     pub fn lend(&self, input: impl BufRead, output: impl Write) -> io::Result<Vec<String>> {
+        self.lend_and_answer(input, output, &|_| Err(ErrorKind::Unsupported.into()))
+    }
+
+    /// Like [`Repository::lend`], with a function that answers [`Relay::ask`].
+    #[doc(hidden)]
+    pub fn lend_and_answer(
+        &self,
+        input: impl BufRead,
+        output: impl Write,
+        on_message: &dyn Fn(&str) -> io::Result<Vec<u8>>,
+    ) -> io::Result<Vec<String>> {
         let mut channel = Channel { input, output };
         let name = self.files.name.clone();
         channel.send(&Greeting { version: VERSION, name, key: self.inner.key() }, &[])?;
 
-        let mut loan = Loan { store: &*self.files.store, created: BTreeSet::new() };
+        let mut loan = Loan { store: &*self.files.store, on_message, created: BTreeSet::new() };
         let served = loan.serve(&mut channel);
 
         // The lock of a borrower that was killed would keep a prune out until it is stale.
@@ -110,15 +136,18 @@ impl Loan<'_> {
     }
 
     fn answer(&mut self, request: Request, body: Bytes) -> io::Result<Bytes> {
-        let (Request::List { path }
+        if let Request::List { path }
         | Request::Read { path, .. }
         | Request::Write { path, .. }
-        | Request::Remove { path }) = &request;
-        let is_plain =
-            |name: &str| !name.is_empty() && name.bytes().all(|it| it.is_ascii_alphanumeric());
-        require(path.split('/').all(is_plain), "it is no file of a repository")?;
+        | Request::Remove { path } = &request
+        {
+            let is_plain =
+                |name: &str| !name.is_empty() && name.bytes().all(|it| it.is_ascii_alphanumeric());
+            require(path.split('/').all(is_plain), "it is no file of a repository")?;
+        }
 
         match request {
+            Request::Ask { message } => (self.on_message)(&message).map(Bytes::from),
             Request::List { path } => Ok(serde_json::to_vec(&self.store.list(&path)?)?.into()),
             Request::Read { path, range } => {
                 let length = range.as_ref().map_or(Some(0), |it| it.end.checked_sub(it.start));
@@ -181,6 +210,12 @@ impl Relay {
     /// Returns the repository's address, as the lender knows it.
     pub fn name(&self) -> &str {
         &self.name
+    }
+
+    /// Sends the lender a short message, and returns its answer. Other requests wait meanwhile.
+    #[doc(hidden)]
+    pub fn ask(&self, message: String) -> io::Result<Vec<u8>> {
+        self.store.call(&Request::Ask { message }, &[]).map(Vec::from)
     }
 
     /// Opens the repository.

@@ -1,6 +1,7 @@
 //! Round trips, failures at every write, locks, and the stores' common contract.
 
 mod damage;
+mod pauses;
 mod removal;
 mod requests;
 mod rest;

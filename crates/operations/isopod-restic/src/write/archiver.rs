@@ -4,18 +4,20 @@
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::ffi::CStr;
 use std::fs::File;
-use std::io::{self, Cursor, ErrorKind, Read};
+use std::io::{self, Cursor, ErrorKind, Read, Seek, SeekFrom};
 use std::os::fd::{AsFd, BorrowedFd};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use isopod_archive::{is_mount_point, list};
+use rustic_core::Id;
 use rustic_core::jiff::{SignedDuration, Timestamp};
 use rustic_core::repofile::{Node, NodeType};
-use rustic_core::{Id, TreeId};
 use rustix::fs::OFlags;
 
+use super::blocks::{BlockMap, Extent};
+use super::busy::{BusyFiles, Frozen, MIN_BUSY_BYTES, Original};
 use super::part::{Content, Filter, Opener, Part, Report};
 use crate::format::{Chunker, Handle, hash, node};
 use crate::packer::Packer;
@@ -26,10 +28,12 @@ use crate::{Error, Result, local};
 const CLOCK_RESOLUTION: SignedDuration = SignedDuration::from_secs(2);
 /// The time after which the kernel has written a dirty page back, with a wide margin.
 const WRITEBACK_TIME: SignedDuration = SignedDuration::from_secs(300);
+/// A file that nobody has written for this long is unlikely to change before the pause.
+const IDLE_TIME: SignedDuration = SignedDuration::from_hours(24);
 /// The number of a part's files that are synced one by one, before their whole file system is.
 const MAX_FILE_SYNCS: u32 = 256;
 /// Bounds the stack and the open descriptors.
-const MAX_DEPTH: usize = 900;
+pub(super) const MAX_DEPTH: usize = 900;
 const MAX_MESSAGES: usize = 20;
 
 pub(super) struct Archiver {
@@ -43,10 +47,44 @@ pub(super) struct Archiver {
     pub(super) added: HashSet<Id>,
     pub(super) added_bytes: u64,
     pub(super) warnings: BTreeSet<String>,
+    pub(super) busy: BusyFiles,
+}
+
+/// The treatment of large files that have changed.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Pass {
+    /// They are stored.
+    Plain,
+    /// They are stored, and their blocks are remembered.
+    Preload,
+    /// Their changed blocks are copied, and their nodes get no content.
+    CatchUp,
+    /// They are frozen, for [`Archiver::complete`] to store.
+    Capture,
+}
+
+/// A part that was read, apart from its frozen files.
+pub(super) struct Reading {
+    pub(super) path: PathBuf,
+    pub(super) skips_unreadable: bool,
+    scan: Scan,
+    draft: Option<Draft>,
+}
+
+/// A node whose content may be yet to store.
+struct Draft {
+    node: Node,
+    pending: Option<Pending>,
+}
+
+enum Pending {
+    File(PathBuf, Frozen),
+    Directory(Vec<Draft>),
 }
 
 /// The state of reading one part.
 struct Scan {
+    pass: Pass,
     root: PathBuf,
     is_excluded: Option<Filter>,
     skips_unreadable: bool,
@@ -66,15 +104,17 @@ struct Entry<'a> {
 }
 
 impl Archiver {
-    /// Stores a part, and returns its node unless it is unreadable and may be skipped.
-    pub(super) fn store(
+    /// Stores a part, apart from the files that the pass freezes.
+    pub(super) fn read(
         &mut self,
         part: Part,
         previous: Option<&Node>,
-    ) -> Result<(Option<Node>, Report)> {
+        pass: Pass,
+    ) -> Result<Reading> {
         let Part { path, content, is_excluded, skips_unreadable } = part;
         let root = if let Content::Files(root) = &content { root.clone() } else { path.clone() };
         let mut scan = Scan {
+            pass,
             root,
             is_excluded,
             skips_unreadable,
@@ -90,20 +130,48 @@ impl Archiver {
             }
             Content::Stream(opener) => self.store_stream(&path, opener),
             Content::Immutable(opener) => match previous.and_then(|it| self.reuse_stream(it)) {
-                Some(node) => Ok(node),
+                Some(node) => Ok(node.into()),
                 None => self.store_stream(&path, opener),
             },
         };
 
+        let draft = scan.tolerate(stored)?;
+        Ok(Reading { path, skips_unreadable, scan, draft })
+    }
+
+    /// Stores the rest of a part, and returns its node unless it is unreadable and may be skipped.
+    pub(super) fn complete(&mut self, reading: Reading) -> Result<(Option<Node>, Report)> {
+        let Reading { path, mut scan, draft, .. } = reading;
+        let node = draft.map(|it| self.complete_draft(&mut scan, it)).transpose()?.flatten();
+
         // The root of a part has another name in the snapshot.
         let name = node::synthetic(path.file_name().unwrap_or_default(), NodeType::File).name;
-        let node = scan.tolerate(stored)?.map(|node| Node { name, ..node });
+        let node = node.map(|node| Node { name, ..node });
         node.iter().for_each(|node| scan.count(node));
         scan.report.is_stored = node.is_some();
         Ok((node, scan.report))
     }
 
-    fn store_root(&mut self, scan: &mut Scan, previous: Option<&Node>) -> Result<Node> {
+    fn complete_draft(&mut self, scan: &mut Scan, draft: Draft) -> Result<Option<Node>> {
+        let Draft { mut node, pending } = draft;
+        match pending {
+            None => {}
+            Some(Pending::File(path, frozen)) => {
+                let stored = self.store_frozen(frozen, &path, &mut node);
+                return scan.tolerate(stored.map(|()| node));
+            }
+            Some(Pending::Directory(drafts)) => {
+                let mut nodes = Vec::with_capacity(drafts.len());
+                for draft in drafts {
+                    nodes.extend(self.complete_draft(scan, draft)?);
+                }
+                node.subtree = Some(self.trees.save(nodes, &self.packer)?);
+            }
+        }
+        Ok(Some(node))
+    }
+
+    fn store_root(&mut self, scan: &mut Scan, previous: Option<&Node>) -> Result<Draft> {
         let (parent, name) = local::open_parent(&scan.root).map_err(scan.failure(Path::new("")))?;
         let entry = Entry { parent: parent.as_fd(), name: &name, relative: Path::new("") };
 
@@ -120,40 +188,42 @@ impl Archiver {
         entry: Entry<'_>,
         mut node: Node,
         previous: Option<&Node>,
-    ) -> Result<Node> {
+    ) -> Result<Draft> {
         if let Some(previous) = previous.filter(|previous| self.is_unchanged(&node, previous)) {
             node.content.clone_from(&previous.content);
             node.meta.extended_attributes.clone_from(&previous.meta.extended_attributes);
-            return Ok(node);
+            return Ok(node.into());
         }
 
-        match node.node_type {
+        let pending = match node.node_type {
             NodeType::File => self.store_file(scan, entry, &mut node)?,
-            NodeType::Dir => node.subtree = Some(self.store_directory(scan, entry, previous)?),
-            _ => {}
-        }
+            NodeType::Dir => self.store_directory(scan, entry, &mut node, previous)?,
+            _ => None,
+        };
 
         let has_all = local::read_xattrs(entry.parent, entry.name, &mut node);
         if !has_all.map_err(scan.failure(entry.relative))? {
             let problem = "an extended attribute whose name is not UTF-8, which is left out";
             self.warnings.insert(format!("{} has {problem}", scan.path(entry.relative).display()));
         }
-        Ok(node)
+        Ok(Draft { node, pending })
     }
 
     fn store_directory(
         &mut self,
         scan: &mut Scan,
         entry: Entry<'_>,
+        node: &mut Node,
         previous: Option<&Node>,
-    ) -> Result<TreeId> {
+    ) -> Result<Option<Pending>> {
         let depth = entry.relative.components().count();
         if depth > MAX_DEPTH {
             return Err(scan.failure(entry.relative)(io::Error::other("it is nested too deeply")));
         }
         if depth > 0 && is_mount_point(entry.parent, entry.name) {
             scan.report.mount_points.push(scan.path(entry.relative));
-            return self.trees.save(Vec::new(), &self.packer);
+            node.subtree = Some(self.trees.save(Vec::new(), &self.packer)?);
+            return Ok(None);
         }
 
         let directory = local::open_directory(entry.parent, entry.name);
@@ -162,7 +232,7 @@ impl Archiver {
         let earlier = previous.map(|it| self.trees.descend(it)).transpose()?.flatten();
         let by_name: HashMap<_, _> = earlier.iter().flatten().map(|it| (&it.name, it)).collect();
 
-        let mut nodes = Vec::with_capacity(names.len());
+        let mut drafts = Vec::with_capacity(names.len());
         for name in &names {
             let relative = entry.relative.join(local::os_str(name));
             if scan.is_excluded.as_ref().is_some_and(|is_excluded| is_excluded(&relative)) {
@@ -179,19 +249,30 @@ impl Archiver {
                 Err(error) => Err(scan.failure(&relative)(error)),
             };
             if !has_vanished(&stored) {
-                nodes.extend(scan.tolerate(stored)?.inspect(|node| scan.count(node)));
+                drafts.extend(scan.tolerate(stored)?.inspect(|draft| scan.count(&draft.node)));
             }
         }
 
-        match previous.and_then(|previous| previous.subtree) {
-            Some(id) if earlier.as_ref() == Some(&nodes) => Ok(id),
-            _ => self.trees.save(nodes, &self.packer),
+        if drafts.iter().any(|draft| draft.pending.is_some()) {
+            return Ok(Some(Pending::Directory(drafts)));
         }
+
+        let nodes = Vec::from_iter(drafts.into_iter().map(|draft| draft.node));
+        node.subtree = Some(match previous.and_then(|previous| previous.subtree) {
+            Some(id) if earlier.as_ref() == Some(&nodes) => id,
+            _ => self.trees.save(nodes, &self.packer)?,
+        });
+        Ok(None)
     }
 
     /// Reads a file. A later backup skips it if its times are the same, so they must reveal every
     /// later write. Where they might not, the node gets a `ctime` that the file never has.
-    fn store_file(&mut self, scan: &mut Scan, entry: Entry<'_>, node: &mut Node) -> Result<()> {
+    fn store_file(
+        &mut self,
+        scan: &mut Scan,
+        entry: Entry<'_>,
+        node: &mut Node,
+    ) -> Result<Option<Pending>> {
         let age = |node: &Node| {
             node.meta.ctime.map_or(SignedDuration::ZERO, |it| Timestamp::now().duration_since(it))
         };
@@ -208,19 +289,61 @@ impl Archiver {
             node.meta.ctime = Some(Timestamp::now());
         }
 
-        // A file that grows as fast as it is read would never end.
-        let content = file.take(node.meta.size);
-        self.store_content(content, &scan.path(entry.relative), node)
+        let path = scan.path(entry.relative);
+        let size_bytes = node.meta.size;
+        let original = Original { path: &path, directory: entry.parent, file, size_bytes };
+        match if size_bytes < MIN_BUSY_BYTES { Pass::Plain } else { scan.pass } {
+            pass @ (Pass::Plain | Pass::Preload) => {
+                let may_change = pass == Pass::Preload && age(node) < IDLE_TIME;
+                let mut map = may_change.then(|| self.busy.new_map(size_bytes)).flatten();
+
+                // A file that grows as fast as it is read would never end.
+                node.meta.size = 0;
+                self.append(original.file.take(size_bytes), &path, node, map.as_mut())?;
+                if let Some(map) = map {
+                    self.busy.insert(path, map);
+                }
+            }
+            Pass::CatchUp => {
+                self.transferred.fetch_add(self.busy.catch_up(&original), Ordering::Relaxed);
+            }
+            Pass::Capture => {
+                let frozen = self.busy.freeze(original);
+                if frozen.outlasts_pause() {
+                    return Ok(Some(Pending::File(path, frozen)));
+                }
+                self.store_frozen(frozen, &path, node)?;
+            }
+        }
+        Ok(None)
     }
 
-    fn store_stream(&mut self, path: &Path, opener: Opener) -> Result<Node> {
+    fn store_frozen(&mut self, frozen: Frozen, path: &Path, node: &mut Node) -> Result<()> {
+        let (extents, mut file) = frozen.into_extents().map_err(Error::file("copy", path))?;
+        node.meta.size = 0;
+        for extent in extents {
+            match extent {
+                Extent::Stored { id, length } => {
+                    node.content.get_or_insert_default().push(id.into());
+                    node.meta.size += length;
+                }
+                Extent::Changed(range) => {
+                    file.seek(SeekFrom::Start(range.start)).map_err(Error::file("read", path))?;
+                    self.append((&file).take(range.end - range.start), path, node, None)?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn store_stream(&mut self, path: &Path, opener: Opener) -> Result<Draft> {
         let mut node = node::synthetic("".as_ref(), NodeType::File);
         node.meta.mtime = Some(Timestamp::now());
         node.meta.atime = node.meta.mtime;
 
         let stream = opener().map_err(Error::file("read", path))?;
-        self.store_content(stream, path, &mut node)?;
-        Ok(node)
+        self.append(stream.take(u64::MAX), path, &mut node, None)?;
+        Ok(node.into())
     }
 
     /// Returns an earlier node if the repository has its content. Its size is taken from the index,
@@ -234,16 +357,24 @@ impl Archiver {
         Some(node)
     }
 
-    fn store_content(&mut self, input: impl Read, path: &Path, node: &mut Node) -> Result<()> {
-        let mut content = Vec::new();
-        let mut size = 0;
+    /// Stores the input, and adds it to the end of a node's content and of its map.
+    fn append(
+        &mut self,
+        input: io::Take<impl Read>,
+        path: &Path,
+        node: &mut Node,
+        mut map: Option<&mut BlockMap>,
+    ) -> Result<()> {
+        let content = node.content.get_or_insert_default();
+        let limit = input.limit();
         let mut chunks = self.chunker.split(input);
-        chunks.reserve(node.meta.size);
+        chunks.reserve(limit);
         while let Some(chunk) = chunks.next().map_err(Error::file("read", path))? {
             let id = hash(&chunk);
             let length = chunk.len() as u64;
             content.push(id.into());
-            size += length;
+            node.meta.size += length;
+            map.iter_mut().for_each(|map| map.push(id, &chunk));
             self.transferred.fetch_add(length, Ordering::Relaxed);
 
             if !self.trees.blobs.index.contains(Handle::data(id)) && self.added.insert(id) {
@@ -251,9 +382,6 @@ impl Archiver {
                 self.packer.add(Handle::data(id), chunk)?;
             }
         }
-
-        node.content = Some(content);
-        node.meta.size = size;
         Ok(())
     }
 
@@ -267,6 +395,12 @@ impl Archiver {
             && previous.content.is_some()
             && facts(node) == facts(previous)
             && node::content(previous).all(is_stored)
+    }
+}
+
+impl From<Node> for Draft {
+    fn from(node: Node) -> Self {
+        Self { node, pending: None }
     }
 }
 
@@ -298,7 +432,7 @@ impl Scan {
     }
 
     /// Notes a file that cannot be read, if the part allows it. A failure of the repository stays one.
-    fn tolerate(&mut self, stored: Result<Node>) -> Result<Option<Node>> {
+    fn tolerate<T>(&mut self, stored: Result<T>) -> Result<Option<T>> {
         match stored {
             Err(error @ Error::File { .. }) if self.skips_unreadable => {
                 self.report.unreadable_count += 1;
@@ -317,6 +451,6 @@ impl Scan {
     }
 }
 
-fn has_vanished(stored: &Result<Node>) -> bool {
+fn has_vanished(stored: &Result<Draft>) -> bool {
     matches!(stored, Err(Error::File { source, .. }) if source.kind() == ErrorKind::NotFound)
 }

@@ -1,7 +1,11 @@
 //! Builds one snapshot from several steps, so that its caller can pause writers around each.
 
 mod archiver;
+mod blocks;
+mod busy;
+mod estimate;
 mod part;
+mod scratch;
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::ffi::OsStr;
@@ -11,7 +15,9 @@ use rustic_core::jiff::Zoned;
 use rustic_core::repofile::{Node, NodeType, SnapshotFile, SnapshotSummary};
 use rustic_core::{FileType, TreeId};
 
-use self::archiver::Archiver;
+use self::archiver::{Archiver, Pass, Reading};
+use self::busy::BusyFiles;
+pub use self::estimate::PauseEstimate;
 pub use self::part::{Content, Opener, Part, Report};
 use crate::blobs::Blobs;
 use crate::format::{Chunker, node};
@@ -34,6 +40,8 @@ pub struct Writer<'a> {
     latest: BTreeMap<PathBuf, Node>,
     /// The parts of each call of [`Writer::add`].
     steps: Vec<Vec<StoredPart>>,
+    /// The parts of [`Writer::capture`], until they become a step.
+    captured: Vec<Reading>,
 }
 
 struct StoredPart {
@@ -74,6 +82,7 @@ impl<'a> Writer<'a> {
             added: HashSet::new(),
             added_bytes: 0,
             warnings,
+            busy: BusyFiles::default(),
         };
         Ok(Self {
             lock,
@@ -82,18 +91,36 @@ impl<'a> Writer<'a> {
             parent: parent.cloned(),
             latest: BTreeMap::new(),
             steps: Vec::new(),
+            captured: Vec::new(),
         })
     }
 
     /// Stores parts without adding them, so that a later [`Writer::add`] reads only what changed.
     pub fn preload(&mut self, parts: Vec<Part>) -> Result<()> {
-        self.store(parts).map(drop)
+        self.archiver.busy = BusyFiles::default();
+        self.store(parts, Pass::Preload).map(drop)
+    }
+
+    /// Takes in the changes since the last [`Writer::preload`], so that [`Writer::capture`] finds
+    /// fewer. It is much faster than that, and can be repeated.
+    pub fn catch_up(&mut self, parts: Vec<Part>) -> Result<()> {
+        self.store(parts, Pass::CatchUp).map(drop)
+    }
+
+    /// Fixes the present content of preloaded parts as fast as possible, after which their files may
+    /// change again. The next [`Writer::go_online`] adds them to the snapshot.
+    pub fn capture(&mut self, parts: Vec<Part>) -> Result<()> {
+        for part in parts {
+            let reading = self.read(part, Pass::Capture)?;
+            self.captured.push(reading);
+        }
+        Ok(())
     }
 
     /// Stores parts, and adds them to the snapshot.
     pub fn add(&mut self, parts: Vec<Part>) -> Result<()> {
         if !parts.is_empty() {
-            let step = self.store(parts)?;
+            let step = self.store(parts, Pass::Plain)?;
             self.steps.push(step);
         }
         Ok(())
@@ -107,6 +134,7 @@ impl<'a> Writer<'a> {
 
     /// Takes the parts at or below a path out of the snapshot again. They stay preloaded.
     pub fn remove(&mut self, path: &Path) {
+        self.captured.retain(|reading| !reading.path.starts_with(path));
         for step in &mut self.steps {
             step.retain(|part| !part.path.starts_with(path));
         }
@@ -127,6 +155,18 @@ impl<'a> Writer<'a> {
                            for their upload";
             self.archiver.warnings.insert(warning.to_owned());
         }
+        self.add_captured()
+    }
+
+    fn add_captured(&mut self) -> Result<()> {
+        let captured = std::mem::take(&mut self.captured);
+        if captured.is_empty() {
+            return Ok(());
+        }
+
+        self.archiver.busy = BusyFiles::default();
+        let step = captured.into_iter().map(|it| self.complete(it)).collect::<Result<_>>()?;
+        self.steps.push(step);
         Ok(())
     }
 
@@ -142,6 +182,7 @@ impl<'a> Writer<'a> {
 
     /// Writes the snapshot.
     pub fn commit(mut self, host: &str, tags: &[String]) -> Result<Snapshot> {
+        self.add_captured()?;
         let parts = self.steps.iter().flatten();
         let nodes = parts.clone().filter_map(|part| {
             Some((part.path.strip_prefix("/").unwrap_or(&part.path), part.node.as_ref()?))
@@ -171,23 +212,27 @@ impl<'a> Writer<'a> {
         Ok(Snapshot(file))
     }
 
-    fn store(&mut self, parts: Vec<Part>) -> Result<Vec<StoredPart>> {
-        let mut stored = Vec::new();
-        for part in parts {
-            let path = part.path.clone();
-            let is_reported = part.skips_unreadable;
-            let previous = self.previous(&path)?;
-            let (node, report) = self.archiver.store(part, previous.as_ref())?;
+    fn store(&mut self, parts: Vec<Part>, pass: Pass) -> Result<Vec<StoredPart>> {
+        let store = |part| self.read(part, pass).and_then(|reading| self.complete(reading));
+        parts.into_iter().map(store).collect()
+    }
 
-            for point in report.mount_points.iter().filter(|_| !is_reported) {
-                let warning =
-                    format!("{} is another file system, and is left out", point.display());
-                self.archiver.warnings.insert(warning);
-            }
-            self.latest.extend(node.clone().map(|node| (path.clone(), node)));
-            stored.push(StoredPart { path, node, report });
+    fn read(&mut self, part: Part, pass: Pass) -> Result<Reading> {
+        let previous = self.previous(&part.path)?;
+        self.archiver.read(part, previous.as_ref(), pass)
+    }
+
+    fn complete(&mut self, reading: Reading) -> Result<StoredPart> {
+        let path = reading.path.clone();
+        let is_reported = reading.skips_unreadable;
+        let (node, report) = self.archiver.complete(reading)?;
+
+        for point in report.mount_points.iter().filter(|_| !is_reported) {
+            let warning = format!("{} is another file system, and is left out", point.display());
+            self.archiver.warnings.insert(warning);
         }
-        Ok(stored)
+        self.latest.extend(node.clone().map(|node| (path.clone(), node)));
+        Ok(StoredPart { path, node, report })
     }
 
     fn previous(&self, path: &Path) -> Result<Option<Node>> {
