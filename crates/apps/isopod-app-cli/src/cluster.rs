@@ -1,34 +1,29 @@
-//! Follows a project onto a cluster.
-//!
-//! This crate knows no Kubernetes. It runs the cluster's part of the program, which the binary
-//! may lack.
+//! Follows a project onto a cluster, where `isopod-app-cluster` carries the command out.
 
 pub(super) mod place;
 
 use std::collections::BTreeMap;
-use std::os::unix::process::CommandExt;
-use std::path::Path;
-use std::process::Stdio;
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Result, bail, ensure};
+use isopod_app_cluster::{
+    Address, Deployed, Reach, Selection, Survey, UpRequest, given_wait_timeout,
+};
 use isopod_client::api::RemoveOptions;
-use isopod_client::api::apps::{Application, FORWARD_LABEL, Place};
+use isopod_client::api::apps::{Application, Commit, FORWARD_LABEL, Place};
 use isopod_client::api::optional;
 use isopod_client::{Endpoint, PLAIN_PORT};
 use isopod_compose::Project;
 use isopod_compose_executor::{ClusterListing, Error, Labeled, all_containers};
-use isopod_docker_cli::args::{Flag, Parsed, boolean, spell, text};
-use isopod_docker_cli::session::Session;
+use isopod_docker_cli::args::{Flag, Parsed, boolean, text};
+use isopod_docker_cli::output::is_broken_pipe;
+use isopod_docker_cli::session::{Exit, Session};
 use isopod_docker_types::ContainerSummary;
-use serde::Deserialize;
-use tokio::io::AsyncWriteExt;
-use tokio::process::Command;
 
 use self::place::Effect;
 use super::console::warn;
 use super::project::{Existing, named};
 
-/// The internal part that acts on a project by its name.
+/// The internal part that a binary with the cluster has.
 pub const PART: &str = "kube-project";
 
 /// The flags that choose a cluster. In `compose logs`, `-n` is `--tail`.
@@ -40,29 +35,6 @@ pub(super) static CLUSTER_UP: &[Flag] = &[
     text("registry", ' ', "With --cluster: push the built images below this HOST[/PATH]"),
     text("storage-class", ' ', "With --cluster: storage class of new volumes"),
     text("volume-size", ' ', "With --cluster: size of new volumes"),
-];
-
-/// The flags of the engine's `up` that the cluster's has too.
-const UP_FLAGS_ON_CLUSTER: &[&str] = &[
-    "acme-server",
-    "build",
-    "detach",
-    "dry-run",
-    "env-file",
-    "file",
-    "host",
-    "no-build",
-    "profile",
-    "progress",
-    "project-directory",
-    "project-name",
-    "quiet-build",
-    "quiet-pull",
-    "remove-orphans",
-    "scale",
-    "wait",
-    "wait-timeout",
-    "yes",
 ];
 
 const fn flags(namespace: char) -> [Flag; 4] {
@@ -94,20 +66,10 @@ pub(super) struct ClusterProject {
     /// The selected services.
     pub(super) services: Vec<String>,
     pub(super) listing: ClusterListing,
-    details: Box<Details>,
-    /// The flags of [`PART`] that name the cluster and the project.
-    address: Vec<String>,
-}
-
-/// The fields of the cluster's answer beside those of [`ClusterListing`].
-#[derive(Default, Deserialize)]
-struct Details {
+    pub(super) deployed: Box<Deployed>,
     /// The ID of each started pod's container on the engine of its node, by the pod's name.
     container_ids: BTreeMap<String, String>,
-    /// Whether `isopod move` has not finished with the project.
     is_moving: bool,
-    /// The application's record, or the reason why it cannot be read.
-    record: Option<Result<Application, String>>,
 }
 
 /// Returns whether `--cluster` is given. Without it, the flags that depend on it are refused.
@@ -188,14 +150,14 @@ fn whole(project: &Project) -> Existing {
     Existing { project: project.clone(), services: Vec::new(), is_by_name: false }
 }
 
-/// Runs `up` on the cluster if the project is there, and then returns its exit code.
+/// Returns the request for an `up` whose project is on the cluster.
 pub(super) async fn follow_up(
     session: &Session,
     flags: &Parsed,
     project: &Project,
     is_create: bool,
-    checkout: Option<&Path>,
-) -> Result<Option<i32>> {
+    commit: Option<&Commit>,
+) -> Result<Option<UpRequest>> {
     if flags.off("cluster") && !is_create {
         return_to_engine(session, flags, project).await?;
     }
@@ -204,40 +166,9 @@ pub(super) async fn follow_up(
         return Err(found.refusal("create", "use `up`"));
     }
 
-    let mut all = super::up::UP.flags.iter().copied().flatten();
-    let is_unsupported = |flag: &&Flag| {
-        !UP_FLAGS_ON_CLUSTER.contains(&flag.long) && flags.given(flag.long) && !flags.off(flag.long)
-    };
-    if let Some(flag) = all.find(is_unsupported) {
-        refuse(flags, &[flag.long])?;
-    }
-
-    let mut words = spell(flags, super::up::UP.flags);
-    words.retain(|word| UP_FLAGS_ON_CLUSTER.contains(&flag_name(word)));
-    let mut command = program(session)?;
-    command.args(["up", "--cluster"]).args(words);
-    command.args(found.address.iter().filter(|word| word.starts_with("--namespace=")));
-    command.arg(format!("--host={}", session.client.endpoint)).arg("--").args(&flags.operands);
-    match checkout {
-        // The checkout stays locked, and may have to be restored.
-        Some(_) => wait_for(command).await.map(Some),
-        None => exec(command).map(Some),
-    }
-}
-
-/// Returns the name in `--NAME` or `--NAME=VALUE`.
-fn flag_name(word: &str) -> &str {
-    word.trim_start_matches('-').split('=').next().unwrap_or_default()
-}
-
-/// Runs `compose scale` on the cluster if the project is there.
-pub(super) async fn follow_scale(
-    session: &Session,
-    flags: &Parsed,
-    project: &Project,
-) -> Result<Option<i32>> {
-    let found = find_loaded(session, flags, project).await?;
-    found.map(|found| found.run(session, "scale", Vec::new(), &flags.operands)).transpose()
+    refuse(flags, &["backup"])?;
+    refuse_others(flags, super::up::UP.flags, isopod_app_cluster::UP.flags)?;
+    UpRequest::new(found.deployed.address, flags, commit.cloned()).map(Some)
 }
 
 /// Makes the engine a project's place, for `up --cluster=false`, unless it still runs on the cluster.
@@ -254,7 +185,7 @@ async fn return_to_engine(session: &Session, flags: &Parsed, project: &Project) 
     let found =
         ClusterProject::find(session, &unflagged, &existing, Some(&namespace), IfUnreachable::Warn);
     match found.await? {
-        Some(found) if found.details.is_moving => bail!("{name} is being moved"),
+        Some(found) if found.is_moving => bail!("{name} is being moved"),
         Some(found) if found.listing.has_services => {
             warn(format!(
                 "{name} runs on the cluster, and this starts a second copy with other volumes. \
@@ -300,8 +231,7 @@ async fn take_back(session: &Session, flags: &Parsed, name: &str) -> Result<()> 
 }
 
 impl ClusterProject {
-    /// Looks at the cluster that the flags name. Without `--cluster`, that is only one of which
-    /// the engine's machine is a node: `$KUBECONFIG` may lead to somebody's production.
+    /// Looks at the cluster that the flags name.
     /// `namespace` is the one in the engine's record.
     pub(super) async fn find(
         session: &Session,
@@ -310,42 +240,45 @@ impl ClusterProject {
         namespace: Option<&str>,
         if_unreachable: IfUnreachable,
     ) -> Result<Option<Self>> {
-        let endpoint = &session.client.endpoint;
-        let is_requested = flags.on("cluster");
-        if !is_requested
-            && (flags.off("cluster") || !session.has_cluster_part || !may_be_a_nodes(endpoint))
-        {
-            return Ok(None);
-        }
+        let Some(reach) = reach(session, flags) else { return Ok(None) };
 
-        let mut address = spell(flags, &[CLUSTER]);
-        address.extend(namespace.map(|name| format!("--namespace={name}")));
-        address.push(format!("--project-name={}", existing.project.name));
-        if session.is_host_named || !is_requested {
-            address.push(format!("--host={endpoint}"));
-        }
-        let known = existing.project.services.keys().chain(existing.project.disabled.keys());
-        address.extend(known.chain(&existing.services).map(|name| format!("--service={name}")));
-
-        let mut command = program(session)?;
-        command.args([PART, "list"]).args(&address).stdin(Stdio::null()).stdout(Stdio::piped());
-        command.args((if_unreachable == IfUnreachable::Fail).then_some("--must-answer"));
-        let output = command.spawn().context("ask the cluster")?.wait_with_output().await?;
-        ensure!(output.status.success(), "cannot list the project on the cluster");
-
-        let listing: Option<ClusterListing> =
-            serde_json::from_slice(&output.stdout).context("read the cluster's answer")?;
-        let details: Option<Details> =
-            serde_json::from_slice(&output.stdout).context("read the cluster's answer")?;
-        let details = Box::new(details.unwrap_or_default());
+        let mut address = address(session, flags)?;
+        address.namespace = namespace.map(str::to_owned).or(address.namespace);
         let Existing { project, services, .. } = existing.clone();
-        Ok(listing.map(|listing| Self { project, services, listing, details, address }))
+        let known = project.services.keys().chain(project.disabled.keys()).chain(&services);
+        let known = Vec::from_iter(known.cloned());
+
+        let ask = async {
+            let found = Deployed::find(address, reach, &project.name, &known).await?;
+            let Some(deployed) = found.map(Box::new) else { return Ok(None) };
+            let Survey { listing, container_ids, is_moving } = deployed.survey().await?;
+            anyhow::Ok(Some(Self {
+                project,
+                services,
+                listing,
+                deployed,
+                container_ids,
+                is_moving,
+            }))
+        };
+        match Box::pin(ask).await {
+            Err(error) if reach == Reach::OwnOnly => {
+                ensure!(
+                    if_unreachable == IfUnreachable::Warn,
+                    "the project may run on the cluster, and the cluster cannot be asked: \
+                     {error:#}; start it, or add --cluster=false"
+                );
+                // The command is then for the engine, which works without the cluster.
+                warn(format!("the project may also be on the cluster: {error:#}"));
+                Ok(None)
+            }
+            answer => answer,
+        }
     }
 
     /// Returns the application's record on the cluster.
     pub(super) fn record(&self) -> Result<Application> {
-        let record = self.details.record.clone().context("the cluster's answer has no record")?;
-        record.map_err(anyhow::Error::msg)
+        self.deployed.record.clone().map_err(anyhow::Error::msg)
     }
 
     /// Fails if a selected service is neither in the files nor on the cluster.
@@ -353,12 +286,17 @@ impl ClusterProject {
         for name in &self.services {
             let runs = self.listing.containers.iter().any(|pod| pod.service() == name);
             // A scheduled service has no pod before its first run.
-            let record = self.details.record.iter().flatten();
-            let mut releases = record.filter_map(Application::current_release);
+            let mut releases = self.deployed.record.iter().filter_map(Application::current_release);
             let is_deployed = runs || releases.any(|it| it.services.contains_key(name));
             ensure!(is_deployed || self.project.service(name).is_some(), "no such service: {name}");
         }
         Ok(())
+    }
+
+    /// Returns the selected services with the flags of `stop`, `start` or `restart`.
+    pub(super) fn selection(&self, flags: &Parsed) -> Selection<'_> {
+        let timeout = given_wait_timeout(flags);
+        Selection { services: &self.services, is_dry_run: flags.on("dry-run"), timeout }
     }
 
     /// Returns the selected pods.
@@ -385,7 +323,7 @@ impl ClusterProject {
 
         let mut containers = Vec::new();
         for pod in self.pods().filter(is_selected) {
-            let Some(id) = self.details.container_ids.get(&pod.id) else { continue };
+            let Some(id) = self.container_ids.get(&pod.id) else { continue };
             ensure!(
                 optional(session.client.containers().inspect(id).await)?.is_some(),
                 "the pod {} runs on another node of the cluster, and only that node's engine can \
@@ -414,53 +352,6 @@ impl ClusterProject {
             ));
         }
     }
-
-    /// Runs a command of [`PART`] that prints JSON. Returns `None` if it has failed and said why.
-    pub(super) async fn ask<T: serde::de::DeserializeOwned>(
-        &self,
-        session: &Session,
-        name: &str,
-        words: &[&str],
-    ) -> Result<Option<T>> {
-        let mut command = program(session)?;
-        command.args([PART, name]).args(&self.address).args(words);
-        command.stdin(Stdio::null()).stdout(Stdio::piped());
-        let output = command.spawn().context("ask the cluster")?.wait_with_output().await?;
-
-        let answer = output.status.success().then(|| serde_json::from_slice(&output.stdout));
-        answer.transpose().context("read the cluster's answer")
-    }
-
-    /// Runs a command of [`PART`] that reads a request as JSON, and returns its exit code.
-    pub(super) async fn send(
-        &self,
-        session: &Session,
-        name: &str,
-        request: &impl serde::Serialize,
-    ) -> Result<i32> {
-        let mut command = program(session)?;
-        command.args([PART, name]).args(&self.address).stdin(Stdio::piped());
-        let mut child = command.spawn().context("run the cluster's command")?;
-
-        let mut input = child.stdin.take().expect("it was piped");
-        // A command that ends without reading has said why.
-        input.write_all(&serde_json::to_vec(request)?).await.ok();
-        drop(input);
-        Ok(child.wait().await?.code().unwrap_or(1))
-    }
-
-    /// Runs a command of [`PART`], in place of this process.
-    pub(super) fn run(
-        &self,
-        session: &Session,
-        name: &str,
-        flags: Vec<String>,
-        operands: &[String],
-    ) -> Result<i32> {
-        let mut command = program(session)?;
-        command.args([PART, name]).args(&self.address).args(flags).arg("--").args(operands);
-        exec(command)
-    }
 }
 
 /// Fails if a flag is given that has no meaning for pods.
@@ -469,27 +360,6 @@ pub(super) fn refuse(flags: &Parsed, names: &[&str]) -> Result<()> {
         Some(name) => bail!("the project runs on the cluster, which does not support --{name}"),
         None => Ok(()),
     }
-}
-
-/// Returns the cluster's own `up` or `down`, which refuses the flags that it lacks.
-pub(super) fn forward(
-    session: &Session,
-    name: &str,
-    tables: &[&[Flag]],
-    flags: &Parsed,
-) -> Result<Command> {
-    let mut command = program(session)?;
-    let mut words = spell(flags, tables);
-    words.retain(|word| !word.starts_with("--all-resources"));
-    if flags.on("all-resources") {
-        super::console::warn("--all-resources has no effect on a cluster");
-    }
-    command.arg(name).args(words);
-    if session.is_host_named {
-        command.arg(format!("--host={}", session.client.endpoint));
-    }
-    command.arg("--").args(&flags.operands);
-    Ok(command)
 }
 
 /// Reports whether an engine is the one that a node on its machine would use. Any other socket,
@@ -507,19 +377,49 @@ fn may_be_a_nodes(endpoint: &Endpoint) -> bool {
     }
 }
 
-fn program(session: &Session) -> Result<Command> {
+/// Fails if one of a command's flags is given that the cluster's form of the command lacks.
+pub(super) fn refuse_others(flags: &Parsed, own: &[&[Flag]], supported: &[&[Flag]]) -> Result<()> {
+    let names =
+        |tables: &[&[Flag]]| Vec::from_iter(tables.iter().copied().flatten().map(|it| it.long));
+    let supported = names(supported);
+    let mut others = names(own);
+    others.retain(|name| !supported.contains(name) && *name != "all-resources");
+
+    if flags.on("all-resources") {
+        warn("--all-resources has no effect on a cluster");
+    }
+    refuse(flags, &others)
+}
+
+/// Returns the clusters that a command may use, if any.
+pub(super) fn reach(session: &Session, flags: &Parsed) -> Option<Reach> {
+    if flags.on("cluster") {
+        return Some(Reach::Named);
+    }
+    let may_follow = !flags.off("cluster") && session.has_cluster_part;
+    (may_follow && may_be_a_nodes(&session.client.endpoint)).then_some(Reach::OwnOnly)
+}
+
+/// Returns the way to the cluster. Without `--cluster`, it leads through the engine's machine.
+pub(super) fn address(session: &Session, flags: &Parsed) -> Result<Address> {
     ensure!(session.has_cluster_part, "this isopod was built without the cluster");
-    let mut command = Command::new("/proc/self/exe");
-    command.arg0("isopod").kill_on_drop(true);
-    Ok(command)
+    let is_through_engine = session.is_host_named || !flags.on("cluster");
+    let host = is_through_engine.then(|| session.client.endpoint.clone());
+    Ok(Address { host, ..Address::from_flags(flags)? })
 }
 
-/// Becomes the command, so that a signal reaches it.
-pub(super) fn exec(mut command: Command) -> Result<i32> {
-    Err(command.as_std_mut().exec()).context("run the cluster's command")
-}
-
-/// Runs the command, and returns its exit code.
-pub(super) async fn wait_for(mut command: Command) -> Result<i32> {
-    Ok(command.status().await.context("run the cluster's command")?.code().unwrap_or(1))
+/// Runs an operation on the cluster. Its exit code and message are those of the cluster's commands.
+pub(super) fn run(
+    operation: impl Future<Output = Result<()>>,
+) -> impl Future<Output = Result<i32>> {
+    // These futures are large, and would otherwise be part of every command's.
+    let operation = Box::pin(operation);
+    async {
+        let Err(error) = operation.await else { return Ok(0) };
+        match error.downcast_ref() {
+            Some(isopod_app_cluster::Exit(code)) => Ok(*code),
+            None if is_broken_pipe(&error) => Err(error),
+            None => Err(Exit::error(1, format!("isopod: {}", isopod_base::chain(error.as_ref())))),
+        }
+    }
 }

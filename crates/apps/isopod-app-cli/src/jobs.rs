@@ -61,7 +61,7 @@ pub(super) static RUN: Command = Command {
 
 async fn list(session: Rc<Session>, flags: Parsed) -> Result<i32> {
     let is_json = wants_json(&flags)?;
-    let Some(histories) = histories(&session, &flags).await? else { return Ok(1) };
+    let histories = histories(&session, &flags).await?;
 
     let jobs = Vec::from_iter(histories.into_iter().map(|history| history.job));
     if is_json {
@@ -77,7 +77,7 @@ async fn list(session: Rc<Session>, flags: Parsed) -> Result<i32> {
 
 async fn runs(session: Rc<Session>, flags: Parsed) -> Result<i32> {
     let is_json = wants_json(&flags)?;
-    let Some(mut histories) = histories(&session, &flags).await? else { return Ok(1) };
+    let mut histories = histories(&session, &flags).await?;
     if let Some(service) = flags.operands.first() {
         histories.retain(|history| history.job.service == *service);
         ensure!(!histories.is_empty(), "no scheduled service {service:?}: see `isopod jobs ls`");
@@ -108,9 +108,7 @@ async fn run(session: Rc<Session>, flags: Parsed) -> Result<i32> {
             (project.name, run)
         }
         Location::Cluster(found) => {
-            let words = ["--detach", "--", service];
-            let words = if is_detached { &words[..] } else { &words[1..] };
-            let Some(run) = found.ask(&session, "run-job", words).await? else { return Ok(1) };
+            let run = found.deployed.run_job(service, is_detached).await?;
             (found.project.name, run)
         }
     };
@@ -152,11 +150,11 @@ async fn run_on_engine(
     Ok(run)
 }
 
-/// Returns the project's scheduled services, or `None` if the cluster's part has printed an error.
-async fn histories(session: &Session, flags: &Parsed) -> Result<Option<Vec<JobHistory>>> {
+/// Returns the project's scheduled services.
+async fn histories(session: &Session, flags: &Parsed) -> Result<Vec<JobHistory>> {
     match cluster::locate(session, flags, &[]).await? {
-        Location::Engine(project, _) => on_engine(session, &project.name).await.map(Some),
-        Location::Cluster(found) => found.ask(session, "jobs", &[]).await,
+        Location::Engine(project, _) => on_engine(session, &project.name).await,
+        Location::Cluster(found) => found.deployed.jobs().await,
     }
 }
 

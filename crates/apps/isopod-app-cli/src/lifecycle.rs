@@ -11,7 +11,7 @@ use isopod_compose::{Observed, Plan, Project, Step, ordered};
 use isopod_compose_executor::{
     Event, Executor, Labeled, Object, Reporter, Status, containers, observe, plan_down,
 };
-use isopod_docker_cli::args::{Flag, Parsed, boolean, spell, text, typed};
+use isopod_docker_cli::args::{Flag, Parsed, boolean, text, typed};
 use isopod_docker_cli::commands::{Command, Operands};
 use isopod_docker_cli::output::stdout;
 use isopod_docker_cli::prompt::confirm;
@@ -155,12 +155,7 @@ async fn start(session: Rc<Session>, flags: Parsed) -> Result<i32> {
     let (project, services) = match cluster::locate(&session, &flags, &flags.operands).await? {
         Location::Engine(project, services) => (project, services),
         Location::Cluster(found) => {
-            return found.run(
-                &session,
-                "start",
-                spell(&flags, &[WAITING, DRY_RUN]),
-                &found.services,
-            );
+            return cluster::run(found.deployed.start(&found.selection(&flags))).await;
         }
     };
     let observed = observe(&session.client, &project).await?;
@@ -184,7 +179,7 @@ async fn stop(session: Rc<Session>, flags: Parsed) -> Result<i32> {
         Location::Engine(project, services) => (project, services),
         Location::Cluster(found) => {
             cluster::refuse(&flags, &["timeout"])?;
-            return found.run(&session, "stop", spell(&flags, &[DRY_RUN]), &found.services);
+            return cluster::run(found.deployed.stop(&found.selection(&flags))).await;
         }
     };
     let observed = observe(&session.client, &project).await?;
@@ -225,7 +220,7 @@ async fn restart(session: Rc<Session>, flags: Parsed) -> Result<i32> {
         Location::Engine(project, services) => (project, services),
         Location::Cluster(found) => {
             cluster::refuse(&flags, &["timeout"])?;
-            return found.run(&session, "restart", spell(&flags, &[DRY_RUN]), &found.services);
+            return cluster::run(found.deployed.restart(&found.selection(&flags))).await;
         }
     };
     let observed = observe(&session.client, &project).await?;
@@ -271,7 +266,9 @@ async fn down(session: Rc<Session>, flags: Parsed) -> Result<i32> {
         None => flags,
     };
     if cluster::is_requested(&flags)? {
-        return cluster::exec(cluster::forward(&session, "down", DOWN.flags, &flags)?);
+        cluster::refuse_others(&flags, DOWN.flags, isopod_app_cluster::DOWN.flags)?;
+        let address = cluster::address(&session, &flags)?;
+        return cluster::run(isopod_app_cluster::down(&address, &flags)).await;
     }
 
     let rmi = flags.get("rmi");
@@ -289,7 +286,7 @@ async fn down(session: Rc<Session>, flags: Parsed) -> Result<i32> {
                 "the project's volumes on the cluster stay: `down --cluster --volumes` deletes them",
             );
         }
-        return found.run(&session, "remove", spell(&flags, &[DRY_RUN]), &found.services);
+        return cluster::run(found.deployed.remove(&found.services, flags.on("dry-run"))).await;
     }
 
     let is_dry_run = flags.on("dry-run");

@@ -7,10 +7,11 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
+use isopod_app_cluster::{LogRequest, print_logs};
 use isopod_base::times::Timestamp;
 use isopod_client::api::{LogOptions, OutputStream};
 use isopod_compose_executor::{Labeled, containers, label_filter};
-use isopod_docker_cli::args::{Flag, Parsed, boolean, spell, text, typed};
+use isopod_docker_cli::args::{Flag, Parsed, boolean, text, typed};
 use isopod_docker_cli::commands::{Command, Operands};
 use isopod_docker_cli::output::{Out, stderr, stdout};
 use isopod_docker_cli::session::{Session, answered};
@@ -71,10 +72,14 @@ async fn run(session: Rc<Session>, flags: Parsed) -> Result<i32> {
         Location::Engine(project, services) => (project, services),
         Location::Cluster(found) => {
             cluster::refuse(&flags, &["until"])?;
-            let mut words = spell(&flags, &[FLAGS]);
-            words.retain(|word| !word.starts_with("--since=") && !word.starts_with("--no-color"));
-            words.push(format!("--since={}", options.since));
-            return found.run(&session, "logs", words, &found.services);
+            let request = LogRequest {
+                services: &found.services,
+                index: flags.int("index").filter(|index| *index > 0),
+                options: &options,
+                has_history: flags.on("history"),
+                has_prefix: !flags.on("no-log-prefix"),
+            };
+            return cluster::run(print_logs(&found.deployed, &request)).await;
         }
     };
 

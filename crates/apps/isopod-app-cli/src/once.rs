@@ -6,6 +6,7 @@ use std::path::Path;
 use std::rc::Rc;
 
 use anyhow::{Context, Result, anyhow, ensure};
+use isopod_app_cluster::{Exec, Overrides, run_one_off};
 use isopod_base::id;
 use isopod_client::api::apps::Lookup;
 use isopod_compose::{Project, UpOptions, labels, ordered, split_command};
@@ -83,12 +84,12 @@ async fn run(session: Rc<Session>, flags: Parsed) -> Result<i32> {
         Ok(loaded) => loaded,
         Err(error) => {
             let found = cluster::find_without_file(&session, &flags, error).await?;
-            return run_on_cluster(&session, &flags, &found);
+            return run_on_cluster(&flags, &found).await;
         }
     };
     let service = project.services.get(name).with_context(|| format!("no such service: {name}"))?;
     if let Some(found) = cluster::find_loaded(&session, &flags, &project).await? {
-        return run_on_cluster(&session, &flags, &found);
+        return run_on_cluster(&flags, &found).await;
     }
 
     let mut console = Console::new(&flags);
@@ -174,7 +175,7 @@ async fn image_after_return(
 }
 
 /// Runs the command in a new pod of the service's deployed release.
-fn run_on_cluster(session: &Session, flags: &Parsed, found: &ClusterProject) -> Result<i32> {
+async fn run_on_cluster(flags: &Parsed, found: &ClusterProject) -> Result<i32> {
     const UNSUPPORTED: [&str; 14] = [
         "build",
         "cap-add",
@@ -193,14 +194,16 @@ fn run_on_cluster(session: &Session, flags: &Parsed, found: &ClusterProject) -> 
     ];
     cluster::refuse(flags, &UNSUPPORTED)?;
 
-    let mut words = vec![format!("--stdin={}", !flags.off("interactive"))];
-    words.push(format!("--tty={}", has_tty(flags)));
-    for flag in ["entrypoint", "user", "workdir"] {
-        words.extend(flags.get(flag).map(|value| format!("--{flag}={value}")));
-    }
-    let variables = variables(&found.project, flags)?;
-    words.extend(variables.iter().map(|(name, value)| format!("--env={name}={value}")));
-    found.run(session, "run", words, &flags.operands)
+    let (service, command) = flags.operands.split_first().context("expected a service")?;
+    let has_input = !flags.off("interactive");
+    let exec = Exec { service, command, has_input, has_terminal: has_tty(flags) };
+    let overrides = Overrides {
+        entrypoint: flags.get("entrypoint"),
+        user: flags.get("user"),
+        working_directory: flags.get("workdir"),
+        environment: variables(&found.project, flags)?.into_iter().collect(),
+    };
+    cluster::run(run_one_off(&found.deployed, exec, &overrides)).await
 }
 
 /// Returns the variables of `--env-from-file` and `--env`.

@@ -4,8 +4,9 @@ use std::io::Write;
 use std::rc::Rc;
 
 use anyhow::{Context, Result, bail};
+use isopod_app_cluster::Exec;
 use isopod_compose_executor::{Labeled, all_containers};
-use isopod_docker_cli::args::{Flag, Parsed, boolean, list, spell, switch_on, text, typed};
+use isopod_docker_cli::args::{Flag, Parsed, boolean, list, switch_on, text, typed};
 use isopod_docker_cli::commands::{Command, Operands};
 use isopod_docker_cli::output::stdout;
 use isopod_docker_cli::session::Session;
@@ -138,10 +139,10 @@ async fn exec(session: Rc<Session>, flags: Parsed) -> Result<i32> {
             select(all, &flags, service)?[0].name().to_owned()
         }
         Location::Cluster(found) => {
-            let mut words = spell(&flags, &[INDEX]);
-            words.push(format!("--stdin={}", !flags.off("interactive")));
-            words.push(format!("--tty={terminal}"));
-            return found.run(&session, "exec", words, &flags.operands);
+            let has_input = !flags.off("interactive");
+            let exec = Exec { service, command, has_input, has_terminal: terminal };
+            let index = flags.int("index").filter(|index| *index > 0);
+            return cluster::run(found.deployed.exec(exec, index)).await;
         }
     };
 

@@ -5,10 +5,11 @@ use std::io::Write;
 use std::rc::Rc;
 
 use anyhow::{Context, Result, ensure};
+use isopod_app_cluster::{Rollback, Selection};
 use isopod_client::api::apps::Operation;
 use isopod_compose::{Project, UpOptions};
 use isopod_compose_executor::{Model, find_rollback, plan_up, read_recorded};
-use isopod_docker_cli::args::{Flag, Parsed, boolean, spell};
+use isopod_docker_cli::args::{Flag, Parsed, boolean};
 use isopod_docker_cli::commands::{Command, Operands};
 use isopod_docker_cli::output::stdout;
 use isopod_docker_cli::session::Session;
@@ -74,10 +75,12 @@ async fn run(session: Rc<Session>, flags: Parsed) -> Result<i32> {
         Location::Engine(project, named) => (project, named),
         Location::Cluster(found) => {
             cluster::refuse(&flags, &["data", "timeout"])?;
-            let mut words = spell(&flags, &[WAITING, DRY_RUN]);
-            words.extend(flags.on("cancel").then(|| "--cancel".to_owned()));
-            words.extend(to.map(|number| format!("--release={number}")));
-            return found.run(&session, "rollback", words, &found.services);
+            if flags.on("cancel") {
+                return cluster::run(found.deployed.cancel()).await;
+            }
+            let Selection { services, is_dry_run, timeout } = found.selection(&flags);
+            let rollback = Rollback { number: to, services, is_dry_run };
+            return cluster::run(found.deployed.roll_back(rollback, timeout)).await;
         }
     };
 

@@ -172,11 +172,11 @@ async fn rescale(session: Rc<Session>, flags: Parsed) -> Result<i32> {
         Ok(loaded) => loaded,
         Err(error) => {
             let found = cluster::find_without_file(&session, &flags, error).await?;
-            return found.run(&session, "scale", Vec::new(), &flags.operands);
+            return cluster::run(found.deployed.scale(&flags.operands)).await;
         }
     };
-    if let Some(code) = cluster::follow_scale(&session, &flags, &project).await? {
-        return Ok(code);
+    if let Some(found) = cluster::find_loaded(&session, &flags, &project).await? {
+        return cluster::run(found.deployed.scale(&flags.operands)).await;
     }
     let options = UpOptions {
         services,
@@ -241,12 +241,9 @@ pub(super) async fn deploy(
 ) -> Result<i32> {
     if cluster::is_requested(&flags)? {
         cluster::refuse(&flags, &["backup"])?;
-        let command = cluster::forward(&session, "up", UP.flags, &flags)?;
-        return match checkout {
-            // The checkout stays locked, and may have to be restored.
-            Some(_) => cluster::wait_for(command).await,
-            None => cluster::exec(command),
-        };
+        cluster::refuse_others(&flags, UP.flags, isopod_app_cluster::UP.flags)?;
+        let address = cluster::address(&session, &flags)?;
+        return cluster::run(isopod_app_cluster::up(&address, &flags, commit.cloned())).await;
     }
     run(session, flags, mode, checkout, commit).await
 }
@@ -295,9 +292,9 @@ async fn run(
     // On a cluster the project may need variables that this engine lacks, so its name decides.
     let no_start = mode == Mode::Create;
     if let Some(name) = name.filter(|_| read.is_ok() || !flags.off("cluster")) {
-        let followed = cluster::follow_up(&session, &flags, &named(name), no_start, checkout).await;
+        let followed = cluster::follow_up(&session, &flags, &named(name), no_start, commit).await;
         match followed {
-            Ok(Some(code)) => return Ok(code),
+            Ok(Some(request)) => return cluster::run(isopod_app_cluster::deploy(&request)).await,
             // A fault of the files is the better message.
             Err(error) if read.is_ok() => return Err(error),
             Ok(None) | Err(_) => {}

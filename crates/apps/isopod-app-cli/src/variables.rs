@@ -95,10 +95,7 @@ async fn unset(session: Rc<Session>, flags: Parsed) -> Result<i32> {
 async fn list(session: Rc<Session>, flags: Parsed) -> Result<i32> {
     let name = project_name(&flags)?;
     let variables = match locate(&session, &flags, &name).await? {
-        Some(found) => match found.ask(&session, "variables", &[]).await? {
-            Some(variables) => variables,
-            None => return Ok(1),
-        },
+        Some(found) => found.deployed.variables().await?,
         None => fetch(&session, &name).await?,
     };
 
@@ -145,7 +142,7 @@ async fn change(
     }
 
     if let Some(found) = on_cluster {
-        return found.send(session, "change-variables", &update).await;
+        return cluster::run(found.deployed.change_variables(&update)).await;
     }
     if session.client.apps().is_current().await? {
         let operation = Operation::ChangeVariables(update.into());

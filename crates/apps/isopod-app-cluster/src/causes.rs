@@ -5,7 +5,6 @@ use std::fmt::{self, Display, Formatter};
 use std::io::Write;
 use std::time::{Duration, Instant};
 
-use isopod_command::Parsed;
 use isopod_command::output::sanitize;
 use isopod_diagnosis::quote;
 use isopod_kube_client::{Client, Object, Query, Resource};
@@ -13,7 +12,7 @@ use isopod_kube_diagnosis::{Finding, KINDS, Snapshot};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::server;
+use crate::Address;
 
 /// The pause between two diagnoses. A healthy start is over before the first.
 const INTERVAL: Duration = Duration::from_secs(5);
@@ -23,13 +22,13 @@ const INTERVAL: Duration = Duration::from_secs(5);
 pub(super) struct Kubectl(String);
 
 impl Kubectl {
-    pub(super) fn from_flags(flags: &Parsed) -> Self {
-        if let Ok(Some(host)) = server::ssh_host(flags) {
+    pub(super) fn of(address: &Address) -> Self {
+        if let Ok(Some(host)) = address.ssh_host() {
             return Self(format!("isopod -H {} kubectl", quote(&host.to_string())));
         }
 
-        let spell = |name| Some(format!(" --{name} {}", quote(flags.get(name)?)));
-        let given = String::from_iter(["kubeconfig", "context"].into_iter().filter_map(spell));
+        let spell = |(name, value)| format!(" --{name} {}", quote(value));
+        let given = String::from_iter(address.kubeconfig_flags().map(spell));
         Self(format!("isopod kubectl{given}"))
     }
 

@@ -6,6 +6,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
+use isopod_client::api::apps::Commit;
 use isopod_command::output::stdout;
 use isopod_command::{Dialect, Flag, Operands, Parsed, Syntax, boolean, text, typed};
 use isopod_compose_executor::git::GitSource;
@@ -15,7 +16,9 @@ use serde_json::{Value, json};
 use crate::engine::Engine;
 use crate::manifests::{self, Folder, Manifest};
 use crate::server::{self, Connection, Policy};
-use crate::{Action, MANAGER, block_on, causes, compose, images, readiness, wait_timeout};
+use crate::{
+    Action, Address, MANAGER, UpRequest, block_on, causes, compose, images, readiness, wait_timeout,
+};
 
 /// How often, 100 ms apart, discovery is asked for a kind whose CRD was just applied.
 const DISCOVERY_TRIES: u32 = 30;
@@ -63,7 +66,7 @@ pub static UP: Action = Action {
     ],
     flags: &[FLAGS, UP_FLAGS, compose::PROJECT_FLAGS, compose::UP_FLAGS],
     operands: Operands::AtLeast(0),
-    run: |(), flags| block_on(up(&flags)),
+    run: |(), flags| block_on(up(&Address::from_flags(&flags)?, &flags, None)),
     ..Action::DEFAULT
 };
 
@@ -76,7 +79,7 @@ pub static DOWN: Action = Action {
     examples: &[("down --volumes shop", "Delete the application in shop/ and its data")],
     flags: &[FLAGS, DOWN_FLAGS, compose::PROJECT_FLAGS],
     operands: Operands::AtLeast(0),
-    run: |(), flags| block_on(down(&flags)),
+    run: |(), flags| block_on(down(&Address::from_flags(&flags)?, &flags)),
     ..Action::DEFAULT
 };
 
@@ -117,9 +120,10 @@ fn folder(flags: &Parsed) -> Result<Folder> {
     Folder::read(Path::new(flags.operands.first().map_or(".", String::as_str)))
 }
 
-async fn up(flags: &Parsed) -> Result<()> {
+/// Runs `up --cluster`, for manifests or a compose project. `commit` is the one that has the files.
+pub async fn up(address: &Address, flags: &Parsed, commit: Option<Commit>) -> Result<()> {
     if compose::is_meant(flags) {
-        return compose::up(flags).await;
+        return compose::deploy(&UpRequest::new(address.clone(), flags, commit)?).await;
     }
     let mut folder = folder(flags)?;
     let builds = if flags.on("no-build") { Vec::new() } else { images::plan(&folder) };
@@ -132,10 +136,10 @@ async fn up(flags: &Parsed) -> Result<()> {
             .iter()
             .try_for_each(|manifest| Ok(writeln!(stdout(), "apply {}", manifest.label())?));
     }
-    let connection = server::connect(flags, Policy::Start).await?;
+    let connection = server::connect(address, Policy::Start).await?;
     let client = connection.client.clone();
     let namespace = default_namespace(flags, &connection);
-    let engine = Engine::from_flags(flags)?;
+    let engine = Engine::of(address)?;
     for build in &builds {
         let id = build.run(&engine)?;
         folder
@@ -161,7 +165,7 @@ async fn up(flags: &Parsed) -> Result<()> {
         writeln!(stdout(), "{} applied", manifest.label())?;
         applied.push((resource, object));
     }
-    let kubectl = causes::Kubectl::from_flags(flags);
+    let kubectl = causes::Kubectl::of(address);
     readiness::wait(&client, &mut applied, wait_timeout(flags), kubectl).await?;
     readiness::print_urls(&client, &connection.address(), &applied).await
 }
@@ -184,12 +188,13 @@ async fn await_resource(
     )
 }
 
-async fn down(flags: &Parsed) -> Result<()> {
+/// Runs `down --cluster`, for manifests or a compose project.
+pub async fn down(address: &Address, flags: &Parsed) -> Result<()> {
     if compose::is_meant(flags) {
-        return compose::down(flags).await;
+        return compose::down(address, flags).await;
     }
     let folder = folder(flags)?;
-    let connection = server::connect(flags, Policy::Running).await?;
+    let connection = server::connect(address, Policy::Running).await?;
     let client = connection.client.clone();
     let namespace = default_namespace(flags, &connection);
     let discovery = Discovery::fetch(&client).await?;

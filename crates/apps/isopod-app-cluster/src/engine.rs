@@ -9,7 +9,7 @@ use isopod_client::{Client, Endpoint, PLAIN_PORT, image_path};
 use isopod_command::Parsed;
 use serde_json::Value;
 
-use super::server;
+use crate::Address;
 
 pub(super) struct Engine {
     /// The address that the command line or an SSH host gives it.
@@ -19,14 +19,17 @@ pub(super) struct Engine {
 
 impl Engine {
     pub(super) fn from_flags(flags: &Parsed) -> Result<Self> {
-        let parse = |host: &str| Endpoint::parse(host, PLAIN_PORT);
-        let named = server::ssh_host(flags)?.or(flags.get("host").map(parse).transpose()?);
+        Self::of(&Address::from_flags(flags)?)
+    }
+
+    pub(super) fn of(address: &Address) -> Result<Self> {
+        let named = address.ssh_host()?.or(address.host.as_ref()).cloned();
 
         // A node uses `$ISOPOD_HOST`, and never Docker's variables.
         let variable = std::env::var("ISOPOD_HOST").ok().filter(|host| !host.is_empty());
         let endpoint = match (&named, variable) {
             (Some(endpoint), _) => endpoint.clone(),
-            (None, Some(host)) => parse(&host)?,
+            (None, Some(host)) => Endpoint::parse(&host, PLAIN_PORT)?,
             (None, None) => Endpoint::default_socket(),
         };
         Ok(Self { named, client: Client::new(endpoint, false, None) })

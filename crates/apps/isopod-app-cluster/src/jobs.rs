@@ -5,8 +5,6 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use isopod_base::times::Timestamp;
-use isopod_command::Parsed;
-use isopod_command::output::print_json;
 use isopod_compose::jobs::{JobHistory, Outcome, Run, Schedule, format_time};
 use isopod_kube_client::{Client, Key, Patch, Query, Resource};
 use isopod_kube_compose::{PROJECT_LABEL, RUN_LABEL, SERVICE_NAME};
@@ -18,10 +16,9 @@ use isopod_kube_types::{Condition, ConditionType, Kind, Meta};
 use isopod_kube_workload::{WORKLOAD_LABEL, object_name};
 use serde_json::json;
 
+use super::Deployed;
 use super::compose::{lock, removal, warn};
-use super::follow::Deployed;
 use super::lifecycle::view;
-use super::server::{self, Policy};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(300);
 /// The controller's annotation of a Job. It starts no run beside a Job that has it.
@@ -29,47 +26,48 @@ const SCHEDULED_TIME: &str = "batch.kubernetes.io/cronjob-scheduled-timestamp";
 /// kubectl's annotation of a Job that somebody has made from a CronJob.
 const INSTANTIATE: &str = "cronjob.kubernetes.io/instantiate";
 
-/// Prints the scheduled services of a project as JSON. Without a name, those of all projects.
-pub(super) async fn print(flags: &Parsed) -> Result<()> {
-    let (connection, query, name) = if flags.given("project-name") {
-        let Deployed { connection, query, name, .. } = Deployed::connect(flags).await?;
-        (connection, query, Some(name))
-    } else {
-        let query = Query { labels: PROJECT_LABEL.to_owned(), ..Query::default() };
-        (server::connect(flags, Policy::Running).await?, query, None)
-    };
+impl Deployed {
+    /// Returns the scheduled services, with their runs.
+    pub async fn jobs(&self) -> Result<Vec<JobHistory>> {
+        list(&self.connection.client, &self.query, Some(&self.name)).await
+    }
 
-    let client = &connection.client;
+    /// Starts a run of a scheduled service, and waits for its end unless it `is_detached`.
+    pub async fn run_job(&self, service: &str, is_detached: bool) -> Result<Run> {
+        let Self { connection, query, name, .. } = self;
+        let client = &connection.client;
+        lock::ensure_not_moving(client, name).await?;
+
+        let all: Vec<CronJob> = objects::list(client, query).await?;
+        let cron = all.iter().find(|cron| cron.name() == object_name(service));
+        let cron = cron.with_context(|| format!("{name} has no scheduled service {service:?}"))?;
+        let mut job = start(client, cron, service).await?;
+
+        while !is_detached && end(&job).is_none() {
+            tokio::time::sleep(POLL_INTERVAL).await;
+            let found = objects::find(client, &job.key()).await?;
+            job = found.context("the run was deleted before its end")?;
+        }
+        Ok(describe(service, &job, &pods_of(client, cron).await?))
+    }
+}
+
+pub(super) async fn of_all_projects(client: &Client) -> Result<Vec<JobHistory>> {
+    list(client, &Query { labels: PROJECT_LABEL.to_owned(), ..Query::default() }, None).await
+}
+
+/// Lists scheduled services. `name` is their project's, which a label may have only in part.
+async fn list(client: &Client, query: &Query, name: Option<&str>) -> Result<Vec<JobHistory>> {
     let mut histories = Vec::new();
     for cron in
-        removal::list(client, &Resource::CRON_JOBS, &query).await?.iter().map(view::<CronJob>)
+        removal::list(client, &Resource::CRON_JOBS, query).await?.iter().map(view::<CronJob>)
     {
-        let project = name.as_deref().or(cron.label(PROJECT_LABEL)).unwrap_or_default();
+        let project = name.or(cron.label(PROJECT_LABEL)).unwrap_or_default();
         let jobs = jobs_of(client, &cron.key()).await?;
         let pods = pods_of(client, &cron).await?;
         histories.push(history(project, &cron, &jobs, &pods, Timestamp::now().seconds()));
     }
-    Ok(print_json(&histories)?)
-}
-
-/// Starts a run, waits for its end unless `--detach` is given, and prints it as JSON.
-pub(super) async fn run(flags: &Parsed) -> Result<()> {
-    let service = flags.operands.first().context("expected a service")?;
-    let Deployed { connection, query, name, .. } = Deployed::connect(flags).await?;
-    let client = &connection.client;
-    lock::ensure_not_moving(client, &name).await?;
-
-    let all: Vec<CronJob> = objects::list(client, &query).await?;
-    let cron = all.iter().find(|cron| cron.name() == object_name(service));
-    let cron = cron.with_context(|| format!("{name} has no scheduled service {service:?}"))?;
-    let mut job = start(client, cron, service).await?;
-
-    while !flags.on("detach") && end(&job).is_none() {
-        tokio::time::sleep(POLL_INTERVAL).await;
-        let found = objects::find(client, &job.key()).await?;
-        job = found.context("the run was deleted before its end")?;
-    }
-    Ok(print_json(&describe(service, &job, &pods_of(client, cron).await?))?)
+    Ok(histories)
 }
 
 /// Creates the Job of a manual run, unless another run has not ended.

@@ -7,11 +7,13 @@
 //! assert!(isopod_app_cluster::names_manifests(&["--cluster".into()]));
 //! ```
 
+mod address;
 mod causes;
 mod commands;
 mod compose;
+mod deployed;
 mod engine;
-mod follow;
+mod exec;
 mod images;
 mod jobs;
 mod lifecycle;
@@ -20,6 +22,7 @@ mod manifests;
 mod moving;
 mod one_off;
 mod pods;
+mod processes;
 mod readiness;
 mod server;
 mod transfers;
@@ -33,16 +36,30 @@ use anyhow::{Context, Result};
 use isopod_command::{Command, Parsed};
 use isopod_kube_client::Client;
 
+#[doc(hidden)]
+pub use address::Address;
 use commands::FLAGS;
 pub use commands::names_manifests;
 #[doc(hidden)]
-pub use commands::{DOWN, UP};
+pub use commands::{DOWN, UP, down, up};
 #[doc(hidden)]
-pub use compose::release::run_releases;
+pub use compose::release::{Rollback, run_releases};
 #[doc(hidden)]
-pub use follow::COMMANDS as PROJECT_COMMANDS;
+pub use compose::{UpRequest, deploy};
+#[doc(hidden)]
+pub use deployed::{Deployed, Reach, Survey};
+#[doc(hidden)]
+pub use exec::Exec;
+#[doc(hidden)]
+pub use lifecycle::Selection;
+#[doc(hidden)]
+pub use logs::{LogRequest, print as print_logs};
 #[doc(hidden)]
 pub use moving::{MOVE, run_moves};
+#[doc(hidden)]
+pub use one_off::{Overrides, run as run_one_off};
+#[doc(hidden)]
+pub use processes::COMMANDS as PROJECT_COMMANDS;
 use server::Policy;
 #[doc(hidden)]
 pub use transfers::{changed_secrets, mark_stop_order};
@@ -56,11 +73,12 @@ type Action = Command<(), Result<()>>;
 pub struct Exit(pub i32);
 
 const MANAGER: &str = "isopod-up";
+const DEFAULT_WAIT_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// Connects to the cluster of the machine that `--host` names.
 #[doc(hidden)]
 pub async fn connect_by_host(flags: &Parsed) -> Result<Client> {
-    Ok(server::connect(flags, Policy::Running).await?.client)
+    Ok(server::connect(&Address::from_flags(flags)?, Policy::Running).await?.client)
 }
 
 fn block_on(command: impl Future<Output = Result<()>>) -> Result<()> {
@@ -80,5 +98,13 @@ fn confirm(question: &str) -> Result<bool> {
 }
 
 fn wait_timeout(flags: &Parsed) -> Duration {
-    Duration::from_secs(flags.int("wait-timeout").unwrap_or(300).unsigned_abs())
+    given_wait_timeout(flags).unwrap_or(DEFAULT_WAIT_TIMEOUT)
+}
+
+/// Reads `--wait-timeout`.
+#[doc(hidden)]
+pub fn given_wait_timeout(flags: &Parsed) -> Option<Duration> {
+    // The limit keeps deadlines from overflowing.
+    let seconds = flags.int("wait-timeout")?.unsigned_abs().min(u32::MAX.into());
+    Some(Duration::from_secs(seconds))
 }

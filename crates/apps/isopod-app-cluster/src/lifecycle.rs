@@ -7,10 +7,10 @@ mod controller;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
+use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 pub(super) use controller::{Controller, ControllerKind, claim_name, host_path, view};
-use isopod_command::Parsed;
 use isopod_command::output::stdout;
 use isopod_compose::MAX_SCALE;
 use isopod_kube_client::{Client, Patch, Query, Resource};
@@ -20,9 +20,9 @@ use isopod_kube_workload::object_name;
 use serde_json::Value;
 
 use super::causes::Kubectl;
+use super::compose::rollout::Options;
 use super::compose::{self, History, lock, removal, volumes};
-use super::follow::Deployed;
-use super::{jobs, readiness, wait_timeout};
+use super::{DEFAULT_WAIT_TIMEOUT, Deployed, jobs, readiness};
 
 /// On a stopped Deployment: its replicas. On a DaemonSet, a node selector that no node meets.
 const STOPPED: &str = "isopod.io/stopped";
@@ -36,103 +36,131 @@ pub(super) struct Controllers {
     disabled: BTreeSet<String>,
 }
 
-pub(super) async fn stop(flags: &Parsed) -> Result<()> {
-    act(flags, "stop", async |client, controllers, selected| {
-        controllers.stop(client, &selected).await
-    })
-    .await
+/// The services that a command stops or starts, and its terms.
+pub struct Selection<'a> {
+    /// Their names, or none for all.
+    pub services: &'a [String],
+    /// Whether the steps are only printed.
+    pub is_dry_run: bool,
+    /// The user's time for services to become ready.
+    pub timeout: Option<Duration>,
 }
 
-pub(super) async fn start(flags: &Parsed) -> Result<()> {
-    act(flags, "start", async |client, controllers, selected| {
-        controllers.start(client, &controllers.with_dependencies(selected), flags).await
-    })
-    .await
-}
-
-pub(super) async fn restart(flags: &Parsed) -> Result<()> {
-    act(flags, "restart", async |client, controllers, selected| {
-        controllers.stop(client, &selected).await?;
-        controllers.start(client, &selected, flags).await
-    })
-    .await
-}
-
-/// Starts the stopped services among those that the operands name, or among all. It runs no job.
-pub(super) async fn start_stopped(flags: &Parsed) -> Result<()> {
-    let Deployed { connection, query, name, .. } = Deployed::connect(flags).await?;
-    let client = &connection.client;
-    let controllers = Controllers::read(client, &query).await?;
-
-    let named = BTreeSet::from_iter(flags.operands.iter().map(|it| object_name(it)));
-    let mut stopped = controllers.names();
-    stopped
-        .retain(|it| controllers.all[it].is_stopped() && (named.is_empty() || named.contains(it)));
-    if stopped.is_empty() {
-        return Ok(());
+impl Deployed {
+    /// Stops services, dependents first.
+    pub async fn stop(&self, selection: &Selection<'_>) -> Result<()> {
+        self.act(selection, "stop", async |client, controllers, selected| {
+            controllers.stop(client, &selected).await
+        })
+        .await
     }
-    lock::hold(client, &name, &query, "start", controllers.start(client, &stopped, flags)).await
-}
 
-pub(super) async fn scale(flags: &Parsed) -> Result<()> {
-    let Deployed { connection, query, name, .. } = Deployed::connect(flags).await?;
-    let client = &connection.client;
-    let work = async {
-        let controllers = Controllers::read(client, &query).await?;
-        let mut changes = Vec::new();
-        for entry in &flags.operands {
-            let parsed =
-                entry.split_once('=').and_then(|(name, it)| Some((name, it.parse().ok()?)));
-            let parsed = parsed.filter(|(_, count): &(_, u32)| *count <= MAX_SCALE);
-            let (service, count) = parsed.with_context(|| {
-                format!("invalid {entry:?}: expected SERVICE=COUNT, at most {MAX_SCALE}")
-            })?;
-            let controller = controllers.get(service)?;
-            ensure!(
-                controller.kind() == ControllerKind::Deployment,
-                "{service} is a job or a global service"
-            );
-            changes.push((controller, count));
-        }
+    /// Starts services with their dependencies.
+    pub async fn start(&self, selection: &Selection<'_>) -> Result<()> {
+        let options = Options::new(&self.address, selection.timeout);
+        self.act(selection, "start", async |client, controllers, selected| {
+            controllers.start(client, &controllers.with_dependencies(selected), &options).await
+        })
+        .await
+    }
 
-        let mut scaled = Vec::new();
-        for (controller, count) in changes {
-            let mut new = controller.clone();
-            new.metadata.annotations.remove(STOPPED);
-            new.spec.replicas = Some(count.into());
-            scaled.push((Resource::DEPLOYMENTS, controller.change_to(client, &new).await?));
-            writeln!(stdout(), "deployment/{} scaled to {count}", controller.name())?;
-        }
-        readiness::wait(client, &mut scaled, wait_timeout(flags), Kubectl::from_flags(flags)).await
-    };
-    lock::hold(client, &name, &query, "scale", work).await
-}
+    /// Stops services, and starts them again.
+    pub async fn restart(&self, selection: &Selection<'_>) -> Result<()> {
+        let options = Options::new(&self.address, selection.timeout);
+        self.act(selection, "restart", async |client, controllers, selected| {
+            controllers.stop(client, &selected).await?;
+            controllers.start(client, &selected, &options).await
+        })
+        .await
+    }
 
-/// Runs an action on the services that the operands name, or on all.
-async fn act(
-    flags: &Parsed,
-    verb: &str,
-    action: impl AsyncFnOnce(&Client, &Controllers, BTreeSet<String>) -> Result<()>,
-) -> Result<()> {
-    let Deployed { connection, query, name, .. } = Deployed::connect(flags).await?;
-    let client = &connection.client;
-    let work = async {
-        let controllers = Controllers::read(client, &query).await?;
-        ensure!(!controllers.all.is_empty(), "{name} is not deployed: run `isopod up`");
-        for service in &flags.operands {
-            controllers.get(service)?;
-        }
+    /// Starts the stopped services among those named, or among all. It runs no job.
+    pub(super) async fn start_stopped(
+        &self,
+        named: &[String],
+        timeout: Option<Duration>,
+    ) -> Result<()> {
+        let Self { connection, query, name, .. } = self;
+        let client = &connection.client;
+        let controllers = Controllers::read(client, query).await?;
 
-        let mut selected = BTreeSet::from_iter(flags.operands.iter().map(|it| object_name(it)));
-        if selected.is_empty() {
-            selected = controllers.names();
+        let named = BTreeSet::from_iter(named.iter().map(|it| object_name(it)));
+        let mut stopped = controllers.names();
+        stopped.retain(|it| {
+            controllers.all[it].is_stopped() && (named.is_empty() || named.contains(it))
+        });
+        if stopped.is_empty() {
+            return Ok(());
         }
-        if flags.on("dry-run") {
-            return selected.iter().try_for_each(|it| Ok(writeln!(stdout(), "{verb} {it}")?));
-        }
-        action(client, &controllers, selected).await
-    };
-    lock::hold(client, &name, &query, verb, work).await
+        let options = Options::new(&self.address, timeout);
+        lock::hold(client, name, query, "start", controllers.start(client, &stopped, &options))
+            .await
+    }
+
+    /// Sets numbers of replicas. Each entry is `SERVICE=COUNT`.
+    pub async fn scale(&self, entries: &[String]) -> Result<()> {
+        let Self { connection, query, name, .. } = self;
+        let client = &connection.client;
+        let work = async {
+            let controllers = Controllers::read(client, query).await?;
+            let mut changes = Vec::new();
+            for entry in entries {
+                let parsed =
+                    entry.split_once('=').and_then(|(name, it)| Some((name, it.parse().ok()?)));
+                let parsed = parsed.filter(|(_, count): &(_, u32)| *count <= MAX_SCALE);
+                let (service, count) = parsed.with_context(|| {
+                    format!("invalid {entry:?}: expected SERVICE=COUNT, at most {MAX_SCALE}")
+                })?;
+                let controller = controllers.get(service)?;
+                ensure!(
+                    controller.kind() == ControllerKind::Deployment,
+                    "{service} is a job or a global service"
+                );
+                changes.push((controller, count));
+            }
+
+            let mut scaled = Vec::new();
+            for (controller, count) in changes {
+                let mut new = controller.clone();
+                new.metadata.annotations.remove(STOPPED);
+                new.spec.replicas = Some(count.into());
+                scaled.push((Resource::DEPLOYMENTS, controller.change_to(client, &new).await?));
+                writeln!(stdout(), "deployment/{} scaled to {count}", controller.name())?;
+            }
+            readiness::wait(client, &mut scaled, DEFAULT_WAIT_TIMEOUT, Kubectl::of(&self.address))
+                .await
+        };
+        lock::hold(client, name, query, "scale", work).await
+    }
+
+    /// Runs an action on the selected services, with the project's lock.
+    async fn act(
+        &self,
+        selection: &Selection<'_>,
+        verb: &str,
+        action: impl AsyncFnOnce(&Client, &Controllers, BTreeSet<String>) -> Result<()>,
+    ) -> Result<()> {
+        let Self { connection, query, name, .. } = self;
+        let client = &connection.client;
+        let work = async {
+            let controllers = Controllers::read(client, query).await?;
+            ensure!(!controllers.all.is_empty(), "{name} is not deployed: run `isopod up`");
+            for service in selection.services {
+                controllers.get(service)?;
+            }
+
+            let mut selected =
+                BTreeSet::from_iter(selection.services.iter().map(|it| object_name(it)));
+            if selected.is_empty() {
+                selected = controllers.names();
+            }
+            if selection.is_dry_run {
+                return selected.iter().try_for_each(|it| Ok(writeln!(stdout(), "{verb} {it}")?));
+            }
+            action(client, &controllers, selected).await
+        };
+        lock::hold(client, name, query, verb, work).await
+    }
 }
 
 impl Controllers {
@@ -185,7 +213,7 @@ impl Controllers {
         &self,
         client: &Client,
         selected: &BTreeSet<String>,
-        flags: &Parsed,
+        options: &Options,
     ) -> Result<()> {
         let selected = selected - &self.disabled;
         for layer in self.layers(&selected) {
@@ -202,8 +230,7 @@ impl Controllers {
                 }
             }
 
-            let kubectl = Kubectl::from_flags(flags);
-            readiness::wait(client, &mut started, wait_timeout(flags), kubectl).await?;
+            readiness::wait(client, &mut started, options.timeout, options.kubectl.clone()).await?;
             layer.iter().try_for_each(|name| writeln!(stdout(), "{name} started"))?;
         }
         Ok(())

@@ -11,8 +11,8 @@ use futures_util::future::join_all;
 use futures_util::stream::FuturesUnordered;
 use http::{HeaderMap, Method};
 use isopod_base::times::Timestamp;
+use isopod_client::api::LogOptions;
 use isopod_client::query;
-use isopod_command::Parsed;
 use isopod_command::output::stdout;
 use isopod_compose_executor::Labeled;
 use isopod_docker_types::ContainerSummary;
@@ -20,8 +20,8 @@ use isopod_kube_client::{Client, Key, Object, Query, Resource};
 use isopod_kube_workload::{label_value, object_name};
 use isopod_log_archive::Selection;
 
+use super::Deployed;
 use super::compose::warn;
-use super::follow::Deployed;
 
 /// The longest line that is held back until it is whole.
 const LINE_MAX: usize = 64 << 10;
@@ -36,33 +36,44 @@ struct Range {
     tail: Option<u64>,
 }
 
-pub(super) async fn print(flags: &Parsed) -> Result<()> {
-    let deployed = &Deployed::connect(flags).await?;
-    let seconds = flags.get("since").and_then(|text| text.split('.').next()?.parse::<i64>().ok());
+/// The request of `compose logs`.
+pub struct LogRequest<'a> {
+    /// The services, or none for all.
+    pub services: &'a [String],
+    /// The number of the one replica to show.
+    pub index: Option<i64>,
+    /// The lines to show, as an engine takes them.
+    pub options: &'a LogOptions,
+    /// Whether the lines of removed pods come first.
+    pub has_history: bool,
+    /// Whether each line begins with its pod's name.
+    pub has_prefix: bool,
+}
+
+/// Prints the logs of an application's pods.
+pub async fn print(deployed: &Deployed, request: &LogRequest<'_>) -> Result<()> {
+    let seconds = request.options.since.split('.').next().and_then(|it| it.parse::<i64>().ok());
     let range = Range {
         since: seconds.map(|seconds| Timestamp::from_nanos(i128::from(seconds) * 1_000_000_000)),
         // As on the engine, anything but a count means all lines.
-        tail: flags.get("tail").and_then(|text| text.parse().ok()),
+        tail: request.options.tail.parse().ok(),
     };
 
-    if flags.on("history") {
-        print_stored(deployed, flags, range).await?;
+    if request.has_history {
+        print_stored(deployed, request, range).await?;
     }
 
-    let mut pods = select(deployed, flags).await?;
+    let mut pods = select(deployed, request).await?;
     let width = pods.iter().map(|pod| pod.name().len()).max().unwrap_or(0);
     let show = async |pod: ContainerSummary, range: Range| {
-        let prefix = if flags.on("no-log-prefix") {
-            String::new()
-        } else {
-            format!("{:width$}  | ", pod.id)
-        };
-        let printed = print_one(deployed, flags, &pod.id, range, &prefix).await;
+        let prefix =
+            if request.has_prefix { format!("{:width$}  | ", pod.id) } else { String::new() };
+        let printed = print_one(deployed, request, &pod.id, range, &prefix).await;
         printed.map(|last| (pod.id, last))
     };
 
     pods.retain(|pod| pod.state != "pending");
-    if !flags.on("follow") {
+    if !request.options.follow {
         for pod in pods {
             show(pod, range).await?;
         }
@@ -83,7 +94,7 @@ pub(super) async fn print(flags: &Parsed) -> Result<()> {
             rests.insert(name, Some(rest));
         }
 
-        let pods = select(deployed, flags).await?;
+        let pods = select(deployed, request).await?;
         if streams.is_empty() && pods.iter().all(|pod| pod.state == "exited") {
             return Ok(());
         }
@@ -101,7 +112,7 @@ pub(super) async fn print(flags: &Parsed) -> Result<()> {
 }
 
 /// Prints the lines of the project's removed pods, which their nodes keep.
-async fn print_stored(deployed: &Deployed, flags: &Parsed, range: Range) -> Result<()> {
+async fn print_stored(deployed: &Deployed, request: &LogRequest<'_>, range: Range) -> Result<()> {
     let client = &deployed.connection.client;
     let since = query(&[("sinceTime", &range.since.map(Timestamp::rfc3339).unwrap_or_default())]);
     let route = format!("logArchive/{}/{}", deployed.query.namespace, label_value(&deployed.name));
@@ -123,7 +134,7 @@ async fn print_stored(deployed: &Deployed, flags: &Parsed, range: Range) -> Resu
     }
 
     let selection = Selection {
-        services: flags.operands.iter().map(|service| object_name(service)).collect(),
+        services: request.services.iter().map(|service| object_name(service)).collect(),
         since: range.since,
         until: None,
         tail: range.tail.and_then(|count| count.try_into().ok()),
@@ -132,18 +143,18 @@ async fn print_stored(deployed: &Deployed, flags: &Parsed, range: Range) -> Resu
     selection.apply(&mut lines);
 
     let width = lines.iter().map(|line| line.container.len()).max();
-    let width = width.filter(|_| !flags.on("no-log-prefix"));
+    let width = width.filter(|_| request.has_prefix);
     for line in lines {
-        stdout().write_all(&line.render(width, flags.on("timestamps")))?;
+        stdout().write_all(&line.render(width, request.options.timestamps))?;
     }
     Ok(())
 }
 
-async fn select(deployed: &Deployed, flags: &Parsed) -> Result<Vec<ContainerSummary>> {
-    let index = flags.int("index").filter(|index| *index > 0);
+async fn select(deployed: &Deployed, request: &LogRequest<'_>) -> Result<Vec<ContainerSummary>> {
+    let index = request.index;
     let mut pods = deployed.containers().await?;
     pods.retain(|pod| {
-        (flags.operands.is_empty() || flags.operands.iter().any(|name| name == pod.service()))
+        (request.services.is_empty() || request.services.iter().any(|name| name == pod.service()))
             && index.is_none_or(|index| i64::from(pod.number()) == index)
     });
     Ok(pods)
@@ -152,13 +163,13 @@ async fn select(deployed: &Deployed, flags: &Parsed) -> Result<Vec<ContainerSumm
 /// Prints a pod's log, and returns the range of the lines that may follow.
 async fn print_one(
     deployed: &Deployed,
-    flags: &Parsed,
+    request: &LogRequest<'_>,
     pod: &str,
     range: Range,
     prefix: &str,
 ) -> Result<Range> {
     let parameters = query(&[
-        ("follow", if flags.on("follow") { "true" } else { "" }),
+        ("follow", if request.options.follow { "true" } else { "" }),
         ("sinceTime", &range.since.map(Timestamp::rfc3339).unwrap_or_default()),
         ("tailLines", &range.tail.map(|count| count.to_string()).unwrap_or_default()),
         ("timestamps", "true"),
@@ -182,7 +193,7 @@ async fn print_one(
         if let Some(time) = time {
             rest = Range { since: Some(Timestamp::from_nanos(time.nanos() + 1)), tail: None };
         }
-        let shown = if flags.on("timestamps") { line } else { text };
+        let shown = if request.options.timestamps { line } else { text };
         let shown = shown.strip_suffix(b"\n").unwrap_or(shown);
         stdout().write_all(&[prefix.as_bytes(), shown, b"\n"].concat())
     };

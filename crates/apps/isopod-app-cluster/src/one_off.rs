@@ -6,7 +6,6 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
-use isopod_command::Parsed;
 use isopod_compose::split_command;
 use isopod_docker_types::ContainerConfig;
 use isopod_kube_client::{Client, Key, Resource};
@@ -23,43 +22,52 @@ use tokio::signal::unix::{SignalKind, signal};
 
 use super::compose::lock;
 use super::engine::Engine;
-use super::follow::{Deployed, run_kubectl};
 use super::lifecycle::{Controller, Controllers};
-use super::wait_timeout;
+use super::{DEFAULT_WAIT_TIMEOUT, Deployed, Exec};
 
 /// The label of a one-off pod, with its name. It lacks the labels by which Services and
 /// ReplicaSets select pods.
 pub(super) const ONE_OFF_LABEL: &str = "isopod.io/one-off";
 
-pub(super) async fn run(flags: &Parsed) -> Result<()> {
-    let (service, command) = flags.operands.split_first().context("expected a service")?;
-    let Deployed { connection, query, name, .. } = Deployed::connect(flags).await?;
-    let client = &connection.client;
-    lock::ensure_not_moving(client, &name).await?;
+/// The settings of `compose run` that replace those of the service.
+#[derive(Default)]
+pub struct Overrides<'a> {
+    /// `--entrypoint`
+    pub entrypoint: Option<&'a str>,
+    /// `--user`
+    pub user: Option<&'a str>,
+    /// `--workdir`
+    pub working_directory: Option<&'a str>,
+    /// The names and values of further variables.
+    pub environment: Vec<(String, String)>,
+}
 
-    let controllers = Controllers::read(client, &query).await?;
+/// Runs a command in a new pod of a service, and deletes that afterwards.
+pub async fn run(deployed: &Deployed, exec: Exec<'_>, overrides: &Overrides<'_>) -> Result<()> {
+    let Exec { service, command, .. } = exec;
+    let Deployed { address, connection, query, name, .. } = deployed;
+    let client = &connection.client;
+    lock::ensure_not_moving(client, name).await?;
+
+    let controllers = Controllers::read(client, query).await?;
     let controller = controllers.get(service)?;
     let container =
         controller.container().with_context(|| format!("{service} has no container"))?;
-    let image = Engine::from_flags(flags)?.client.images().inspect(&container.image).await.ok();
+    let image = Engine::of(address)?.client.images().inspect(&container.image).await.ok();
     let config = image.map(|image| image.config.unwrap_or_default());
-    let command = command_line(flags, container, config.as_ref(), command)?;
+    let command = command_line(overrides, container, config.as_ref(), command)?;
 
     let mut interrupt = signal(SignalKind::interrupt())?;
     let mut terminate = signal(SignalKind::terminate())?;
     let mut hangup = signal(SignalKind::hangup())?;
-    let pod = objects::create(client, &pod(flags, controller)).await;
+    let pod = objects::create(client, &pod(overrides, controller)).await;
     let pod = pod.with_context(|| format!("cannot create a pod of {service}"))?;
 
     let work = async {
         isolate(client, controller, &pod).await?;
-        await_start(client, &pod.key(), wait_timeout(flags)).await?;
+        await_start(client, &pod.key(), DEFAULT_WAIT_TIMEOUT).await?;
 
-        let mut words = vec!["exec".to_owned(), format!("--namespace={}", query.namespace)];
-        words.extend(["stdin", "tty"].iter().filter(|it| flags.on(it)).map(|it| format!("--{it}")));
-        words.extend(["--quiet", pod.name(), "--"].map(str::to_owned));
-        words.extend(command);
-        run_kubectl(&connection.config, &words).await
+        deployed.exec_in(pod.name(), Exec { command: &command, ..exec }).await
     };
     let outcome = tokio::select! {
         outcome = work => outcome,
@@ -75,7 +83,7 @@ pub(super) async fn run(flags: &Parsed) -> Result<()> {
 
 /// Returns the entrypoint and the arguments. `image` is the image's configuration, if it is known.
 fn command_line(
-    flags: &Parsed,
+    overrides: &Overrides<'_>,
     container: &Container,
     image: Option<&ContainerConfig>,
     command: &[String],
@@ -85,7 +93,7 @@ fn command_line(
         |words: &[String]| Vec::from_iter(words.iter().map(|word| word.replace("$$", "$")));
     let arguments = unescape(&container.args);
 
-    let (mut line, default) = if let Some(entrypoint) = flags.get("entrypoint") {
+    let (mut line, default) = if let Some(entrypoint) = overrides.entrypoint {
         let split =
             split_command(entrypoint).map_err(|it| anyhow!("invalid --entrypoint: {it}"))?;
         (split.words, Vec::new())
@@ -109,7 +117,7 @@ fn command_line(
 }
 
 /// Returns the waiting pod. Its owner is the controller, so that `down` removes it.
-fn pod(flags: &Parsed, controller: &Controller) -> Pod {
+fn pod(overrides: &Overrides<'_>, controller: &Controller) -> Pod {
     let name = format!("{}-run-{}", controller.workload(), &isopod_base::id::full()[..8]);
     let template = controller.template().clone();
     let mut metadata = ObjectMeta {
@@ -133,7 +141,7 @@ fn pod(flags: &Parsed, controller: &Controller) -> Pod {
 
     if let Some(container) = spec.containers.first_mut() {
         make_waiting(container);
-        apply_flags(flags, container, &mut metadata);
+        apply_overrides(overrides, container, &mut metadata);
     }
     Pod { metadata, spec, ..Pod::default() }
 }
@@ -153,18 +161,22 @@ fn make_waiting(container: &mut Container) {
     };
 }
 
-fn apply_flags(flags: &Parsed, container: &mut Container, metadata: &mut ObjectMeta) {
-    if let Some(directory) = flags.get("workdir") {
+fn apply_overrides(
+    overrides: &Overrides<'_>,
+    container: &mut Container,
+    metadata: &mut ObjectMeta,
+) {
+    if let Some(directory) = overrides.working_directory {
         directory.clone_into(&mut container.working_dir);
     }
 
-    for (name, value) in flags.list("env").iter().filter_map(|entry| entry.split_once('=')) {
+    for (name, value) in &overrides.environment {
         let value = value.replace('$', "$$");
-        container.env.retain(|variable| variable.name != name);
+        container.env.retain(|variable| variable.name != *name);
         container.env.push(EnvVar { name: name.to_owned(), value, ..EnvVar::default() });
     }
 
-    if let Some(text) = flags.get("user") {
+    if let Some(text) = overrides.user {
         let (user, group) = text.split_once(':').unwrap_or((text, ""));
         let context = container.security_context.get_or_insert_default();
         context.run_as_user = user.parse::<u32>().ok().map(i64::from);

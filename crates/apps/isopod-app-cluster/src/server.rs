@@ -3,14 +3,14 @@
 use std::io::Write;
 use std::net::UdpSocket;
 use std::os::unix::process::CommandExt;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
 use http::Method;
 use isopod_cli_extension::engine;
-use isopod_client::{Endpoint, PLAIN_PORT};
+use isopod_client::Endpoint;
 use isopod_command::Parsed;
 use isopod_kube_client::{
     Client, Config, Object, Query, Resource, SERVERS_EXTENSION, default_data_directory,
@@ -20,6 +20,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::tunnel;
+use crate::Address;
 
 const START_TIMEOUT: Duration = Duration::from_secs(120);
 /// The time for an answer when the user has not asked for the cluster.
@@ -28,7 +29,7 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(20);
 /// The clusters that a command accepts.
 #[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum Policy {
-    /// The one that the flags name, if it runs.
+    /// The one that the address names, if it runs.
     Running,
     /// The same, but the machine's own server is started if necessary.
     Start,
@@ -65,58 +66,25 @@ impl Connection {
     }
 }
 
-/// Returns the machine behind SSH whose cluster is meant. Only the command line names one: a host
-/// in the environment is an engine's, as it is for kubectl.
-pub(super) fn ssh_host(flags: &Parsed) -> Result<Option<Endpoint>> {
-    let Some(host) = flags.get("host") else { return Ok(None) };
-    let endpoint = Endpoint::parse(host, PLAIN_PORT)?;
-    match endpoint {
-        Endpoint::Unix(_) => Ok(None),
-        _ if endpoint.is_ssh() => Ok(Some(endpoint)),
-        _ => bail!("{endpoint} is only an engine: use an ssh:// host, or --kubeconfig"),
-    }
-}
-
-fn named_kubeconfig(flags: &Parsed) -> Option<PathBuf> {
-    let named = flags.get("kubeconfig").map(Into::into).or_else(|| std::env::var_os("KUBECONFIG"));
-    named.filter(|path| !path.is_empty()).map(PathBuf::from)
-}
-
-fn own_kubeconfig() -> PathBuf {
-    default_data_directory().join(state::KUBECONFIG_FILE)
-}
-
-/// Returns whether the kubeconfig is that of this machine's own server.
-pub(super) fn is_local(flags: &Parsed) -> bool {
-    named_kubeconfig(flags).is_none_or(|path| path == own_kubeconfig())
-}
-
-/// Reads the kubeconfig. `~/.kube/config` is not read unless it is named: its current context may be
-/// a production cluster.
-pub(super) fn load_config(flags: &Parsed) -> Result<Config> {
-    let path = flags.get("kubeconfig").map(PathBuf::from).or(is_local(flags).then(own_kubeconfig));
-    Ok(Config::load(path.as_deref(), flags.get("context"))?)
-}
-
-/// Connects to the cluster that the flags name.
-pub(super) async fn connect(flags: &Parsed, policy: Policy) -> Result<Connection> {
-    find(flags, policy).await?.context("the machine is no node of a running cluster")
+/// Connects to the cluster that the address names.
+pub(super) async fn connect(address: &Address, policy: Policy) -> Result<Connection> {
+    find(address, policy).await?.context("the machine is no node of a running cluster")
 }
 
 /// As [`connect`], but returns `None` if [`Policy::OwnOnly`] finds nothing.
-pub(super) async fn find(flags: &Parsed, policy: Policy) -> Result<Option<Connection>> {
-    match ssh_host(flags)? {
-        Some(host) => tunnel::open(&host, flags, policy).await,
+pub(super) async fn find(address: &Address, policy: Policy) -> Result<Option<Connection>> {
+    match address.ssh_host()? {
+        Some(host) => tunnel::open(host, address, policy).await,
         None => {
-            warn_about_unused_host(flags);
-            connect_here(flags, policy).await
+            warn_about_unused_host(address);
+            connect_here(address, policy).await
         }
     }
 }
 
-fn warn_about_unused_host(flags: &Parsed) {
+fn warn_about_unused_host(address: &Address) {
     let Ok(engine) = engine::client("isopod", &Parsed::default()) else { return };
-    if engine.endpoint.is_ssh() && !flags.given("host") && is_local(flags) {
+    if engine.endpoint.is_ssh() && address.host.is_none() && address.is_local() {
         super::compose::warn(format!(
             "using this machine's cluster; for the server's, add --host {}",
             engine.endpoint
@@ -125,13 +93,13 @@ fn warn_about_unused_host(flags: &Parsed) {
 }
 
 /// Connects with a kubeconfig of this machine.
-pub(super) async fn connect_here(flags: &Parsed, policy: Policy) -> Result<Option<Connection>> {
+pub(super) async fn connect_here(address: &Address, policy: Policy) -> Result<Option<Connection>> {
     if policy == Policy::OwnOnly {
-        return probe(flags).await;
+        return probe(address).await;
     }
-    let first = attempt(flags).await;
+    let first = attempt(address).await;
     let is_running = first.as_ref().map_or_else(anyhow::Error::is::<NoStore>, |_| true);
-    if is_running || policy == Policy::Running || !is_local(flags) || flags.given("context") {
+    if is_running || policy == Policy::Running || !address.is_local() || address.context.is_some() {
         return first.map(Some);
     }
 
@@ -140,7 +108,7 @@ pub(super) async fn connect_here(flags: &Parsed, policy: Policy) -> Result<Optio
     let began = Instant::now();
     let mut problem = "did not start";
     while server.try_wait()?.is_none() && began.elapsed() < START_TIMEOUT {
-        match attempt(flags).await {
+        match attempt(address).await {
             Ok(found) if found.node.is_some() || policy == Policy::Start => return Ok(Some(found)),
             Ok(_) => problem = "has no node",
             Err(_) => {}
@@ -152,17 +120,17 @@ pub(super) async fn connect_here(flags: &Parsed, policy: Policy) -> Result<Optio
 
 /// Connects if this machine is a node. No other machine is contacted, and no foreign kubeconfig is
 /// loaded, since its credential plugin may ask the user to log in.
-async fn probe(flags: &Parsed) -> Result<Option<Connection>> {
-    let path = named_kubeconfig(flags).unwrap_or_else(own_kubeconfig);
+async fn probe(address: &Address) -> Result<Option<Connection>> {
+    let path = address.kubeconfig_path();
     if !std::fs::read_to_string(path).is_ok_and(|text| text.contains(SERVERS_EXTENSION)) {
         return Ok(None);
     }
 
     // A merged kubeconfig may choose another kind of cluster, or none. Neither makes this machine
     // a node, so neither may fail a `down`.
-    let config = match load_config(flags) {
+    let config = match address.load_config() {
         Ok(config) if config.source.is_none() => return Ok(None),
-        Err(error) if !is_local(flags) => {
+        Err(error) if !address.is_local() => {
             super::compose::warn(format!("the project may also be on the cluster: {error:#}"));
             return Ok(None);
         }
@@ -170,17 +138,17 @@ async fn probe(flags: &Parsed) -> Result<Option<Connection>> {
     };
 
     let url = isopod_http::Url::parse(&config.server)?;
-    let address = url.host().trim_matches(['[', ']']).parse::<std::net::IpAddr>();
-    if !address.is_ok_and(|address| UdpSocket::bind((address, 0)).is_ok()) {
+    let ip = url.host().trim_matches(['[', ']']).parse::<std::net::IpAddr>();
+    if !ip.is_ok_and(|ip| UdpSocket::bind((ip, 0)).is_ok()) {
         return Ok(None);
     }
 
-    let answer = tokio::time::timeout(PROBE_TIMEOUT, attempt(flags)).await;
+    let answer = tokio::time::timeout(PROBE_TIMEOUT, attempt(address)).await;
     Ok(Some(answer.context("it does not answer")??).filter(|found| found.node.is_some()))
 }
 
-async fn attempt(flags: &Parsed) -> Result<Connection> {
-    let config = load_config(flags)?;
+async fn attempt(address: &Address) -> Result<Connection> {
+    let config = address.load_config()?;
     let client = Client::new(&config, super::MANAGER)?;
     client.send(Method::GET, "/version", &Value::Null).await?;
     let node = own_node(&nodes(&client).await.context(NoStore)?);

@@ -8,7 +8,7 @@ use std::path::PathBuf;
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use isopod_client::{Endpoint, Transport};
-use isopod_command::{Dialect, Parsed, Syntax};
+use isopod_command::{Dialect, Syntax};
 use isopod_http::Url;
 use isopod_kube_client::{Client, Config};
 use serde::de::DeserializeOwned;
@@ -20,6 +20,7 @@ use tokio::io::{
 use tokio::net::{TcpListener, TcpStream};
 
 use super::server::{self, Connection, Policy};
+use crate::Address;
 
 const VERSION: u32 = 1;
 const LINE_MAX_BYTES: u64 = 1 << 20;
@@ -65,11 +66,11 @@ struct Access {
 /// Connects to a server's cluster. The tunnel lasts as long as the runtime.
 pub(super) async fn open(
     host: &Endpoint,
-    flags: &Parsed,
+    address: &Address,
     policy: Policy,
 ) -> Result<Option<Connection>> {
-    let spell = |name| Some(format!("--{name}={}", flags.get(name)?));
-    let words = ["kubeconfig", "context"].into_iter().filter_map(spell).collect();
+    let words =
+        address.kubeconfig_flags().map(|(name, value)| format!("--{name}={value}")).collect();
     let request = Request { version: VERSION, flags: words, purpose: Purpose::Describe(policy) };
 
     let access = match dial(host, &request).await?.0 {
@@ -166,15 +167,15 @@ async fn answer(input: &mut (impl AsyncBufRead + Unpin)) -> Result<(Reply, Optio
     let request = request.filter(|request| request.version == VERSION).context(different)?;
     let syntax = Syntax::new(Dialect::Pflag);
     let flags = isopod_command::parse(syntax, &[super::FLAGS], &request.flags, false);
-    let flags = flags.map_err(|_| anyhow!(different))?;
+    let address = Address::from_flags(&flags.map_err(|_| anyhow!(different))?)?;
 
     match request.purpose {
-        Purpose::Describe(policy) => match server::connect_here(&flags, policy).await? {
+        Purpose::Describe(policy) => match server::connect_here(&address, policy).await? {
             Some(connection) => Ok((Reply::Described(describe(connection)?.into()), None)),
             None => Ok((Reply::Absent, None)),
         },
         Purpose::Relay => {
-            let url = Url::parse(&server::load_config(&flags)?.server)?;
+            let url = Url::parse(&address.load_config()?.server)?;
             let stream = TcpStream::connect((bare_host(&url), url.port())).await?;
             stream.set_nodelay(true)?;
             Ok((Reply::Relaying, Some(stream)))

@@ -108,7 +108,7 @@ pub struct Exit {
 
 impl Exit {
     /// An error with this exit code.
-    pub(crate) fn error(code: i32, message: impl Into<String>) -> anyhow::Error {
+    pub fn error(code: i32, message: impl Into<String>) -> anyhow::Error {
         Self { code, message: message.into() }.into()
     }
 }

@@ -58,7 +58,7 @@ pub(crate) async fn find(
     };
 
     ensure!(
-        found.as_ref().is_none_or(|found| !found.details.is_moving),
+        found.as_ref().is_none_or(|found| !found.is_moving),
         "{name} is being moved; `isopod move --status` waits for the outcome"
     );
     Ok(found)
@@ -109,7 +109,7 @@ async fn infer(
     };
 
     let listing = &found.listing;
-    if listing.has_services || found.details.is_moving {
+    if listing.has_services || found.is_moving {
         return Ok(Some(found));
     }
     if listing.has_volumes && !is_recorded_here && effect == Effect::Starts {

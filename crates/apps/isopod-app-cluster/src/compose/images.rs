@@ -11,9 +11,9 @@ use std::collections::BTreeMap;
 use std::io::Write;
 
 use anyhow::{Context, Result, bail, ensure};
-use isopod_command::Parsed;
 use isopod_command::output::{short_id, stderr};
 use isopod_compose::{Project, Service};
+use isopod_compose_executor::ProjectLookup;
 use isopod_kube_client::Object;
 use isopod_kube_compose::Target;
 use isopod_kube_workload::object_name;
@@ -22,26 +22,27 @@ use serde_json::Value;
 use super::super::engine::Engine;
 use super::super::server::{self, Connection};
 use super::warn;
+use crate::UpRequest;
 
 /// Sets the images that the pods use, and their configurations.
 pub(super) async fn prepare(
-    flags: &Parsed,
+    request: &UpRequest,
     project: &Project,
     connection: &Connection,
     target: &mut Target,
 ) -> Result<()> {
-    let engine = &Engine::from_flags(flags)?;
+    let engine = &Engine::of(&request.address)?;
     let is_node = connection.node.is_some();
-    let is_built = |service: &&Service| service.at("build").is_some() && !flags.on("no-build");
+    let is_built = |service: &&Service| service.at("build").is_some() && request.builds;
     let built = Vec::from_iter(project.services.values().filter(is_built));
-    let registry = flags.get("registry").map(|prefix| prefix.trim_end_matches('/'));
+    let registry = request.registry.as_deref().map(|prefix| prefix.trim_end_matches('/'));
     if !is_node && registry.is_none() {
         let nodes = &server::nodes(&connection.client).await?;
         built
             .iter()
             .try_for_each(|service| require_on_a_node(&project.image_of(service), nodes))?;
     } else if !built.is_empty() {
-        let ids = build(engine, flags, project, &built)?;
+        let ids = build(engine, request, project, &built)?;
         for service in built {
             let image = project.image_of(service);
             let pinned = pin(engine, &image, ids.get(&image).unwrap_or(&image), registry).await?;
@@ -138,16 +139,16 @@ pub(crate) async fn read_configs(engine: &Engine, project: &Project, target: &mu
 /// Returns the IDs of the images by name, since another client may give a name to its own build.
 fn build(
     engine: &Engine,
-    flags: &Parsed,
+    request: &UpRequest,
     project: &Project,
     services: &[&Service],
 ) -> Result<BTreeMap<String, String>> {
     let ids = tempfile::NamedTempFile::new().context("cannot create a temporary file")?;
     let mut words = vec!["compose".to_owned(), "build".to_owned()];
     words.push(format!("--image-ids={}", ids.path().display()));
-    words.extend(project_words(flags, project));
-    words.extend(flags.get("progress").map(|mode| format!("--progress={mode}")));
-    words.extend(flags.on("quiet-build").then(|| "--quiet".to_owned()));
+    words.extend(project_words(&request.lookup, project));
+    words.extend(request.progress.as_ref().map(|mode| format!("--progress={mode}")));
+    words.extend(request.is_build_quiet.then(|| "--quiet".to_owned()));
     words.push("--".to_owned());
     words.extend(services.iter().map(|service| service.name.clone()));
     ensure!(engine.run(words)?, "cannot build the images of {}", project.name);
@@ -155,14 +156,14 @@ fn build(
 }
 
 /// Returns the flags by which a compose command of the engine loads the same project.
-pub(crate) fn project_words(flags: &Parsed, project: &Project) -> Vec<String> {
+pub(crate) fn project_words(lookup: &ProjectLookup, project: &Project) -> Vec<String> {
     let mut words = vec![format!("--project-name={}", project.name)];
     words.push(format!("--project-directory={}", project.directory.display()));
     // The project of a lone Dockerfile has no file.
     let files = project.files.iter().filter(|file| file.is_file());
     words.extend(files.map(|file| format!("--file={}", file.display())));
-    for flag in ["env-file", "profile"] {
-        words.extend(flags.list(flag).iter().map(|value| format!("--{flag}={value}")));
+    for (flag, values) in [("env-file", &lookup.env_files), ("profile", &lookup.profiles)] {
+        words.extend(values.iter().map(|value| format!("--{flag}={value}")));
     }
     words
 }

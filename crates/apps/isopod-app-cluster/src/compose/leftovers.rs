@@ -7,7 +7,6 @@ use anyhow::{Result, ensure};
 use isopod_client::Endpoint;
 use isopod_client::api::apps::Place;
 use isopod_client::api::optional;
-use isopod_command::Parsed;
 use isopod_compose::{Node, Project};
 use isopod_compose_executor::{Labeled, containers};
 use isopod_kube_client::{Object, Query};
@@ -21,6 +20,7 @@ use super::super::moving::MOVED_TO_ENGINE;
 use super::super::server::Connection;
 use super::volumes::{Deployed, claims_of};
 use super::{rollout, warn};
+use crate::{Address, UpRequest};
 
 /// Prints each path of its input that has files, until an empty line.
 const FIND_FILES: &str = "while read -r path && [ -n \"$path\" ]; do \
@@ -31,7 +31,7 @@ const ANSWER_MAX_BYTES: u64 = 1 << 20;
 ///
 /// Returns whether the cluster becomes the project's place: the engine runs no copy of it.
 pub(super) async fn check(
-    flags: &Parsed,
+    request: &UpRequest,
     connection: &Connection,
     project: &Project,
     application: &Application,
@@ -49,11 +49,12 @@ pub(super) async fn check(
     );
 
     // The engine of any other machine has a developer's copy, and another namespace is for one.
-    let is_own_namespace = flags.get("namespace").is_none_or(|it| it == object_name(name));
+    let is_own_namespace =
+        request.address.namespace.as_deref().is_none_or(|it| it == object_name(name));
     if connection.node.is_none() || !is_own_namespace {
         return Ok(false);
     }
-    let engine = Engine::from_flags(flags)?;
+    let engine = Engine::of(&request.address)?;
     // A node may run its pods on containerd, and have no engine.
     let Ok(on_engine) = containers(&engine.client, name).await else { return Ok(false) };
     let is_running = on_engine.iter().any(|container| container.state == "running");
@@ -89,7 +90,7 @@ pub(super) async fn check(
     if !problems.is_empty() {
         problems.iter().for_each(warn);
         warn("`isopod move --to cluster` moves a project with its data");
-        if std::io::stdin().is_terminal() && !flags.on("yes") {
+        if std::io::stdin().is_terminal() && !request.is_confirmed {
             ensure!(super::super::confirm("Go on without it?")?, "nothing was deployed");
         }
     }
@@ -97,10 +98,10 @@ pub(super) async fn check(
 }
 
 /// Notes in the engine's record that the project is on the cluster, so that commands follow it.
-pub(super) async fn record_place(flags: &Parsed, project: &str, query: &Query) {
+pub(super) async fn record_place(address: &Address, project: &str, query: &Query) {
     let place = Place::Cluster { namespace: query.namespace.clone() };
     let record = async {
-        Engine::from_flags(flags)?.client.apps().set_place(project, place).await?;
+        Engine::of(address)?.client.apps().set_place(project, place).await?;
         anyhow::Ok(())
     };
     if let Err(error) = record.await {

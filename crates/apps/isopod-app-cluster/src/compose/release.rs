@@ -50,14 +50,17 @@ pub(crate) struct Change {
     pub(crate) image_node: Option<String>,
     /// The project that was converted, and its inputs.
     pub(crate) origin: Option<(Project, Source)>,
+    pub(crate) commit: Option<apps::Commit>,
 }
 
 /// The request of a `rollback`.
-pub(crate) struct Rollback<'a> {
-    pub(crate) number: Option<u64>,
+pub struct Rollback<'a> {
+    /// The release to return to. The default is the last good one.
+    pub number: Option<u64>,
     /// The services that return, or none for all.
-    pub(crate) services: &'a [String],
-    pub(crate) is_dry_run: bool,
+    pub services: &'a [String],
+    /// Whether the plan is only printed.
+    pub is_dry_run: bool,
 }
 
 /// The request of `env set` or `env unset`.
@@ -85,6 +88,7 @@ impl Change {
             built_images: BTreeSet::new(),
             image_node: None,
             origin: None,
+            commit: None,
         }
     }
 }
@@ -188,6 +192,7 @@ async fn begin(
         Request::Up(change) => {
             let mut proposal =
                 Planner::new(client, site.history, options).await?.up(change).await?;
+            proposal.release.commit.clone_from(&change.commit);
             proposal.deployments.extend(change.origin.clone().map(|(project, source)| {
                 Deployment {
                     services: project.services.keys().cloned().collect(),

@@ -15,7 +15,8 @@ use serde_json::Value;
 use super::super::manifests::label;
 use super::super::server::{self, Policy};
 use super::history::History;
-use super::{Loaded, load, lock, of_services, query, warn};
+use super::{Loaded, load, lock, of_services, warn};
+use crate::Address;
 use crate::commands::delete;
 
 /// The kinds of a service's objects, in the order of deletion.
@@ -72,45 +73,66 @@ pub(super) async fn prune(
     Ok(())
 }
 
-pub(crate) async fn down(flags: &Parsed) -> Result<()> {
-    let Loaded { project, named, .. } = load(flags, true).await?;
-    let connection = server::connect(flags, Policy::Running).await?;
+/// The choices of a `down`.
+pub(crate) struct Removal<'a> {
+    /// The services to remove, or none for all.
+    pub(crate) named: &'a [String],
+    pub(crate) is_dry_run: bool,
+    pub(crate) volumes: Volumes,
+}
+
+/// The fate of a project's claims.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Volumes {
+    /// They stay, and the user learns the flags that would delete them.
+    Keep { flags: &'static str },
+    /// Those go that the compose file declares.
+    DeleteDeclared,
+    /// All go that have the project's label.
+    DeleteAll,
+}
+
+pub(crate) async fn down(address: &Address, flags: &Parsed) -> Result<()> {
+    let Loaded { project, named, .. } = load(address, flags, true).await?;
+    let connection = server::connect(address, Policy::Running).await?;
     // As in Compose, a name without a file means everything with the project's label.
     let is_by_name =
         flags.given("project-name") && !flags.given("file") || project.files.is_empty();
-    let query = query(flags, &project.name);
-    remove(&connection.client, flags, &project, is_by_name, &query, &named).await
+    let volumes = match flags.on("volumes") {
+        true if is_by_name => Volumes::DeleteAll,
+        true => Volumes::DeleteDeclared,
+        false => Volumes::Keep { flags: "--volumes" },
+    };
+    let removal = Removal { named: &named, is_dry_run: flags.on("dry-run"), volumes };
+    remove(&connection.client, &project, &address.query(&project.name), removal).await
 }
 
 /// Deletes the named services of a project, or all of them.
 pub(crate) async fn remove(
     client: &Client,
-    flags: &Parsed,
     project: &Project,
-    is_by_name: bool,
     whole: &Query,
-    named: &[String],
+    Removal { named, is_dry_run, volumes }: Removal<'_>,
 ) -> Result<()> {
     let names = Vec::from_iter(named.iter().map(|name| object_name(name)));
     let selected = if named.is_empty() { whole.clone() } else { of_services(whole, &names) };
 
     let claims = Resource::PERSISTENT_VOLUME_CLAIMS;
     let own_claims = if named.is_empty() { client.list(&claims, whole).await? } else { Vec::new() };
-    let advice = if flags.on("cluster") { "--volumes" } else { "--cluster --volumes" };
-    let reason_to_keep = |claim: &Value| match flags.on("volumes") {
-        true => reason_to_keep(claim, project, is_by_name).map(str::to_owned),
-        false => Some(format!("{advice} deletes it")),
+    let reason_to_keep = |claim: &Value| match volumes {
+        Volumes::Keep { flags } => Some(format!("{flags} deletes it")),
+        _ => reason_to_keep(claim, project, volumes == Volumes::DeleteAll).map(str::to_owned),
     };
 
     let doomed = objects(client, &selected).await?;
-    if flags.on("dry-run") {
+    if is_dry_run {
         let data = own_claims.iter().filter(|claim| reason_to_keep(claim).is_none());
         for object in doomed.iter().map(|(_, object)| object).chain(data) {
             writeln!(stdout(), "delete {}", label(object))?;
         }
         return Ok(());
     }
-    if doomed.is_empty() && !flags.on("volumes") {
+    if doomed.is_empty() && matches!(volumes, Volumes::Keep { .. }) {
         warn(format!("nothing to remove in the namespace {}", whole.namespace));
     }
 

@@ -7,7 +7,6 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
 use isopod_app_service::Guidance;
-use isopod_command::Parsed;
 use isopod_command::output::{align, sanitize, stdout};
 use isopod_compose::Condition;
 use isopod_kube_client::{Client, Key, Object, Patch, Query, Resource};
@@ -19,9 +18,10 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::super::manifests::label;
-use super::super::{MANAGER, jobs, lifecycle, logs, readiness, wait_timeout};
+use super::super::{MANAGER, jobs, lifecycle, logs, readiness};
 use super::model::ControllerSpec;
 use super::{removal, resource_of, warn};
+use crate::Address;
 use crate::causes::{self, Kubectl};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
@@ -47,20 +47,26 @@ pub(crate) struct Options {
     pub(crate) is_timeout_given: bool,
     pub(super) port_patience: Duration,
     pub(super) restarts_max: i64,
-    pub(super) kubectl: Kubectl,
+    pub(crate) kubectl: Kubectl,
     /// Whether the pods of a failed service stay, so that the user can ask for their logs.
     pub(crate) keeps_failed_pods: bool,
 }
 
+impl Default for Options {
+    fn default() -> Self {
+        Self::new(&Address::default(), None)
+    }
+}
+
 impl Options {
-    pub(crate) fn from_flags(flags: &Parsed) -> Self {
-        let timeout = wait_timeout(flags);
+    /// `timeout` is the user's `--wait-timeout`.
+    pub(crate) fn new(address: &Address, timeout: Option<Duration>) -> Self {
         Self {
-            timeout,
-            is_timeout_given: flags.given("wait-timeout"),
-            port_patience: if flags.given("wait-timeout") { timeout } else { PORT_PATIENCE },
+            timeout: timeout.unwrap_or(crate::DEFAULT_WAIT_TIMEOUT),
+            is_timeout_given: timeout.is_some(),
+            port_patience: timeout.unwrap_or(PORT_PATIENCE),
             restarts_max: RESTARTS_MAX,
-            kubectl: Kubectl::from_flags(flags),
+            kubectl: Kubectl::of(address),
             keeps_failed_pods: true,
         }
     }
@@ -77,7 +83,7 @@ impl Options {
 
     /// Returns the settings of the return after a failure, whose very cause may be a time-out.
     pub(super) fn for_return(&self) -> Self {
-        Self { kubectl: self.kubectl.clone(), ..Self::from_flags(&Parsed::default()) }
+        Self { kubectl: self.kubectl.clone(), ..Self::default() }
     }
 }
 

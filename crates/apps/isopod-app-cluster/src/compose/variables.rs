@@ -12,7 +12,6 @@ use isopod_base::times::Timestamp;
 use isopod_client::api::apps::{
     PREVIEW_INFIX, PendingVariables, Place, StoredVariables, Variable, VariableChanges, Variables,
 };
-use isopod_command::Parsed;
 use isopod_kube_client::{Client, Key, Resource};
 use isopod_kube_types::Json;
 use isopod_kube_types::core::Secret;
@@ -23,6 +22,7 @@ use super::super::engine::Engine;
 use super::super::server::Connection;
 use super::document::{self, Slot};
 use super::warn;
+use crate::Address;
 
 const TYPE: &str = "isopod.io/variables";
 const OWNER_LABEL: &str = "isopod.io/variables-of";
@@ -90,8 +90,8 @@ impl Document {
 
 impl Peer {
     /// Returns the engine that belongs to a connection, if one can be asked.
-    pub(crate) fn find(flags: &Parsed, connection: &Connection) -> Result<Option<Self>> {
-        let engine = Engine::from_flags(flags)?;
+    pub(crate) fn find(address: &Address, connection: &Connection) -> Result<Option<Self>> {
+        let engine = Engine::of(address)?;
         Ok(engine.is_there().then(|| Self { engine, is_node: connection.node.is_some() }))
     }
 
@@ -234,7 +234,7 @@ impl<'a> Store<'a> {
 /// an earlier isopod. The engine may start later than the server, or never.
 pub(super) async fn migrate(client: &Client) {
     let attempt = async || {
-        let engine = Engine::from_flags(&Parsed::default())?;
+        let engine = Engine::of(&Address::default())?;
         if !engine.is_there() {
             return anyhow::Ok(false);
         }

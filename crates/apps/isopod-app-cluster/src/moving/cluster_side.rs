@@ -5,7 +5,6 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
-use isopod_command::Parsed;
 use isopod_compose::{Condition, Dependency};
 use isopod_compose_executor::load_source;
 use isopod_kube_client::{Client, Key, Query, Resource};
@@ -145,7 +144,7 @@ pub(super) async fn deploy(client: &Client, plan: &Plan) -> Result<()> {
         change.origin = Some((load_source(&source)?, source));
     }
 
-    let mut options = Options::from_flags(&Parsed::default());
+    let mut options = Options::default();
     options.is_timeout_given = options.timeout.as_secs() != plan.wait_timeout_s;
     options.keeps_failed_pods = false;
     options.timeout = Duration::from_secs(plan.wait_timeout_s);
@@ -178,7 +177,7 @@ pub(super) async fn restart(client: &Client, plan: &Plan) -> Result<Result<()>> 
 
     let controllers = Controllers::read(client, &query).await?;
     let running = plan.running.iter().map(|service| object_name(&service.name)).collect();
-    let waited = controllers.start(client, &running, &Parsed::default()).await;
+    let waited = controllers.start(client, &running, &Options::default()).await;
     for service in plan.running.iter().filter(|_| waited.is_err()) {
         controllers.get(&service.name)?.resume_now(client).await?;
     }

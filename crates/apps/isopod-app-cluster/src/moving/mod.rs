@@ -31,6 +31,7 @@ use super::engine::Engine;
 use super::server::{self, Policy};
 use super::{block_on, confirm};
 use crate::Action;
+use crate::Address;
 pub use driver::run_moves;
 use machines::LastMove;
 use phase::Phase;
@@ -107,13 +108,16 @@ async fn run(flags: &Parsed) -> Result<()> {
     let project = &loaded.project;
 
     let starts = direction == Direction::ToCluster && !flags.on("dry-run");
-    let connection =
-        server::connect(flags, if starts { Policy::StartNode } else { Policy::Running }).await?;
+    let connection = server::connect(
+        &Address::from_flags(flags)?,
+        if starts { Policy::StartNode } else { Policy::Running },
+    )
+    .await?;
     let client = &connection.client;
     let name = &project.name;
     lock::ensure_not_moving(client, name).await?;
 
-    let mut query = compose::query(flags, name);
+    let mut query = Address::from_flags(flags)?.query(name);
     match Engine::from_flags(flags)?.place_of(name).await? {
         Place::Cluster { namespace } if !flags.given("namespace") => query.namespace = namespace,
         Place::Elsewhere { host } => bail!("{name} has moved to {host}: use that --host"),
@@ -140,7 +144,7 @@ async fn run(flags: &Parsed) -> Result<()> {
 }
 
 async fn load(flags: &Parsed, is_existing: bool) -> Result<Loaded> {
-    let mut loaded = compose::load(flags, is_existing).await?;
+    let mut loaded = compose::load(&Address::from_flags(flags)?, flags, is_existing).await?;
     ensure!(loaded.named.is_empty(), "a project moves as a whole, so no service can be named");
 
     // The data is where the application has it, whichever checkout asks for the move.
@@ -189,7 +193,7 @@ async fn follow_last(flags: &Parsed) -> Result<()> {
         Ok(Some(last)) => last,
         // An account without root can still follow a move of the cluster.
         unknown => {
-            let connection = server::connect(flags, Policy::Running).await;
+            let connection = server::connect(&Address::from_flags(flags)?, Policy::Running).await;
             let connection = connection.map_err(|error| match unknown {
                 Err(cause) => cause,
                 Ok(_) => error.context(format!(
@@ -200,7 +204,7 @@ async fn follow_last(flags: &Parsed) -> Result<()> {
         }
     };
     if !last.is_under_way()
-        && let Ok(connection) = server::connect(flags, Policy::Running).await
+        && let Ok(connection) = server::connect(&Address::from_flags(flags)?, Policy::Running).await
         && let Ok(Some(record)) = Move::read(&connection.client, &name).await
         && record.plan.requested_at_s > last.requested_at_s()
     {

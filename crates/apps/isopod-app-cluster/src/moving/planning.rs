@@ -24,6 +24,7 @@ use isopod_kube_types::networking::Ingress;
 use isopod_kube_types::{Kind, Meta, PartialObject};
 
 use super::record::{Direction, EngineData, Plan, RunningService};
+use crate::Address;
 use crate::compose::inputs::Inputs;
 use crate::compose::volumes::Deployed;
 use crate::compose::{self, History, Loaded, data, placement, rollout, variables};
@@ -135,7 +136,7 @@ impl<'a> Planner<'a> {
 
         let client = &self.connection.client;
         let store = variables::Store::new(client, &self.project.name, &self.query.namespace);
-        let peer = variables::Peer::find(self.flags, self.connection)?;
+        let peer = variables::Peer::find(&Address::from_flags(self.flags)?, self.connection)?;
         let Some((target, application)) = converted else {
             store.synchronize(peer.as_ref()).await?;
             self.create_containers(&mut plan).await?;

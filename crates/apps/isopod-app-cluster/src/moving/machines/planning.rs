@@ -20,7 +20,7 @@ use super::super::record::{EngineData, Workload};
 use super::agent::{Agent, Entry, Request};
 use super::forwarder;
 use crate::engine::Engine;
-use crate::{server, wait_timeout};
+use crate::wait_timeout;
 use mounts::Fate;
 
 /// One of the two machines.
@@ -68,7 +68,6 @@ impl Machine {
 impl<'a> Planner<'a> {
     pub(super) async fn new(flags: &'a Parsed, project: &'a Project, to: Endpoint) -> Result<Self> {
         // It refuses an engine on TCP, whose files are out of reach.
-        server::ssh_host(flags)?;
         let source = Machine::connect(Engine::from_flags(flags)?, &project.name).await?;
 
         let machine = install::probe(&to).await?;

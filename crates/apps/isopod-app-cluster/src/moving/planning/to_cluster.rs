@@ -42,7 +42,7 @@ impl Planner<'_> {
             ));
         }
 
-        let mut target = compose::target(self.flags, &self.query);
+        let mut target = compose::NewVolumes::from_flags(self.flags).target(&self.query);
         target.local_node = self.connection.local_node();
         target.data_node.clone_from(&self.connection.node);
         self.deployed.describe(&mut target);

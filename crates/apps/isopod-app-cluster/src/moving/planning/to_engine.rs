@@ -107,7 +107,7 @@ impl Planner<'_> {
         let compose = |verb: &str, more: Vec<String>| {
             let mut words =
                 vec!["compose".to_owned(), verb.to_owned(), "--cluster=false".to_owned()];
-            words.extend(compose::images::project_words(self.flags, project));
+            words.extend(compose::images::project_words(&compose::lookup(self.flags), project));
             self.engine.run(words.into_iter().chain(more))
         };
 

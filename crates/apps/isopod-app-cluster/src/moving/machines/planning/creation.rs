@@ -219,7 +219,7 @@ impl Planner<'_> {
         }
         let words = ["compose", "create", "--cluster=false", "--no-build", "--pull=missing"];
         let mut words = Vec::from_iter(words.map(str::to_owned));
-        words.extend(project_words(self.flags, self.project));
+        words.extend(project_words(&crate::compose::lookup(self.flags), self.project));
         words.extend(counts.iter().map(|(service, count)| format!("--scale={service}={count}")));
         ensure!(target.run(words)?, "cannot create the containers on the target");
 

@@ -1,0 +1,101 @@
+//! The choices of an `up` on a cluster, read from the command line once.
+
+use std::time::Duration;
+
+use anyhow::{Result, ensure};
+use isopod_client::api::apps::Commit;
+use isopod_command::Parsed;
+use isopod_compose_executor::ProjectLookup;
+use isopod_kube_client::Query;
+use isopod_kube_compose::Target;
+
+use super::{new_target, warn};
+use crate::{Address, given_wait_timeout};
+
+/// A request to deploy a compose project.
+pub struct UpRequest {
+    pub(super) address: Address,
+    pub(super) lookup: ProjectLookup,
+    /// The commit that has the project's files, if they were pushed or fetched.
+    pub(super) commit: Option<Commit>,
+    /// The entries of `--scale`.
+    pub(super) scale: Vec<String>,
+    pub(super) new_volumes: NewVolumes,
+    pub(super) wait_timeout: Option<Duration>,
+    pub(super) is_dry_run: bool,
+    pub(super) removes_orphans: bool,
+    /// Whether data may be left behind on the engine without a question.
+    pub(super) is_confirmed: bool,
+    pub(super) builds: bool,
+    /// The prefix below which built images are pushed.
+    pub(super) registry: Option<String>,
+    pub(super) progress: Option<String>,
+    pub(super) is_build_quiet: bool,
+}
+
+/// The settings of the claims that a project does not have yet.
+pub(crate) struct NewVolumes {
+    storage_class: Option<String>,
+    size: Option<String>,
+}
+
+impl UpRequest {
+    /// Reads the flags of `up`.
+    pub fn new(address: Address, flags: &Parsed, commit: Option<Commit>) -> Result<Self> {
+        ensure!(
+            !flags.on("backup"),
+            "a cluster does not support --backup: run `isopod backup` on the volumes' node first"
+        );
+        if flags.given("acme-server") {
+            warn("--acme-server has no effect on a cluster: set acme-server in each server.yaml");
+        }
+
+        Ok(Self {
+            address,
+            lookup: lookup(flags),
+            commit,
+            scale: flags.list("scale").to_vec(),
+            new_volumes: NewVolumes::from_flags(flags),
+            wait_timeout: given_wait_timeout(flags),
+            is_dry_run: flags.on("dry-run"),
+            removes_orphans: flags.on("remove-orphans"),
+            is_confirmed: flags.on("yes"),
+            builds: !flags.on("no-build"),
+            registry: flags.get("registry").map(str::to_owned),
+            progress: flags.get("progress").map(str::to_owned),
+            is_build_quiet: flags.on("quiet-build"),
+        })
+    }
+}
+
+impl NewVolumes {
+    pub(crate) fn from_flags(flags: &Parsed) -> Self {
+        Self {
+            storage_class: flags.get("storage-class").map(str::to_owned),
+            size: flags.get("volume-size").map(str::to_owned),
+        }
+    }
+
+    /// Returns the target of a conversion with these settings.
+    pub(crate) fn target(&self, query: &Query) -> Target {
+        let mut target = new_target(query);
+        target.storage_class.clone_from(&self.storage_class);
+        if let Some(size) = &self.size {
+            target.volume_size.clone_from(size);
+        }
+        target
+    }
+}
+
+/// Reads the flags and operands that select a project's files and services.
+pub(crate) fn lookup(flags: &Parsed) -> ProjectLookup {
+    ProjectLookup {
+        files: flags.list("file").to_vec(),
+        project_directory: flags.get("project-directory").map(str::to_owned),
+        name: flags.get("project-name").map(str::to_owned),
+        profiles: flags.list("profile").to_vec(),
+        env_files: flags.list("env-file").to_vec(),
+        operands: flags.operands.clone(),
+        ..ProjectLookup::default()
+    }
+}

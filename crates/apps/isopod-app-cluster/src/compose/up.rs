@@ -1,0 +1,182 @@
+//! The client's part of `up` on a cluster: it loads, builds and converts a project, and submits it.
+
+use std::io::Write;
+use std::time::Duration;
+
+use anyhow::Result;
+use isopod_client::api::apps::StoredVariables;
+use isopod_command::output::stdout;
+use isopod_compose::Project;
+use isopod_compose_executor::ProjectFiles;
+use isopod_kube_client::{Object, Query};
+use isopod_kube_compose::{Application, convert};
+use isopod_kube_workload::object_name;
+
+use super::inputs::{self, Inputs};
+use super::{
+    Loaded, UpRequest, announce, certificates, data, data_node, images, leftovers, lock,
+    namespace_object, placement, release, rollout, variables, volumes, warn,
+};
+use crate::engine::Engine;
+use crate::server::{self, Connection, Policy};
+
+/// A dry run works without a cluster, so it does not wait long for one.
+const DRY_RUN_PATIENCE: Duration = Duration::from_secs(5);
+
+/// Deploys a compose project, and returns when its release has ended.
+pub async fn deploy(request: &UpRequest) -> Result<()> {
+    let UpRequest { address, scale, .. } = request;
+    if request.is_dry_run {
+        // A dry run prints its objects, so it gets no stored variables.
+        let loaded = ProjectFiles::read(&request.lookup, None).load(StoredVariables::new())?;
+        let Loaded { mut project, named, .. } = announce(loaded);
+        inputs::narrow(&mut project, &named, scale)?;
+        return dry_run(request, project).await;
+    }
+
+    let (connection, Loaded { mut project, named, mut source }) = connect_and_load(request).await?;
+    inputs::narrow(&mut project, &named, scale)?;
+    let client = &connection.client;
+    let query = request.address.query(&project.name);
+    let mut target = request.new_volumes.target(&query);
+    target.local_node = connection.local_node();
+    target.data_node = data_node(client, &project.name, &query).await?;
+
+    let deployed = volumes::Deployed::read(client, &query).await?;
+    deployed.describe(&mut target);
+    source.data = data::place(client, &query, &deployed, &mut project, &mut target).await?;
+    release::check_domains(client, &project.name, &convert(&project, &target)?).await?;
+
+    certificates::read_stored(client, &project, &query, &mut target).await?;
+    images::prepare(request, &project, &connection, &mut target).await?;
+    let mut application = convert(&project, &target)?;
+    application.warnings.iter().for_each(warn);
+
+    deployed.check_no_data_is_left_behind(&application)?;
+    data::check(&project, &deployed, &application)?;
+    lock::ensure_not_moving(client, &project.name).await?;
+    let takes_over =
+        leftovers::check(request, &connection, &project, &application, &deployed).await?;
+
+    placement::keep_together(client, &mut application, &query, connection.node.as_deref()).await;
+    let namespace = namespace_object(&query.namespace, &project.name);
+    rollout::prepare(client, &namespace, &application, &query).await?;
+    deployed.record_names(client, &application).await?;
+    data::record(client, &query, &project, &source.data, &application).await?;
+    if deployed.controllers.is_empty() {
+        // The variables of a new project have only now got a namespace to be stored in.
+        let store = variables::Store::new(client, &project.name, &query.namespace);
+        store.synchronize(variables::Peer::find(&request.address, &connection)?.as_ref()).await?;
+    }
+    if takes_over {
+        leftovers::record_place(address, &project.name, &query).await;
+    }
+
+    let mut change = release::Change::new(application);
+    change.disabled = project.disabled.keys().map(|name| object_name(name)).collect();
+    change.removes_orphans = request.removes_orphans;
+    Inputs::record(&mut source, &target, scale)?;
+    change.commit.clone_from(&request.commit);
+    change.origin = Some((project.clone(), source));
+    if request.registry.is_none() {
+        change.built_images = target.images.into_values().filter(|it| !it.contains('@')).collect();
+        change.image_node.clone_from(&connection.node);
+    }
+    let options = rollout::Options::new(address, request.wait_timeout);
+
+    let retries = certificates::retry_failed(client, &change.application).await;
+    release::submit(client, &project.name, &query, &release::Request::Up(&change), &options)
+        .await?;
+    certificates::await_orders(client, &change.application, &retries).await;
+
+    let addresses = rollout::addresses(client, &change.application, &query).await?;
+    let place = format!("in the namespace {} of {}", query.namespace, connection.address());
+    write!(stdout(), "\nRunning {place}\n{addresses}")?;
+    placement::report(client, &query).await
+}
+
+/// Connects to the cluster for `up`, and loads the project with the variables that it stores.
+async fn connect_and_load(request: &UpRequest) -> Result<(Connection, Loaded)> {
+    let files = ProjectFiles::read(&request.lookup, None);
+    let Some(name) = files.name().map(str::to_owned) else {
+        // Without a name the project cannot load, and this says why.
+        files.load(StoredVariables::new())?;
+        anyhow::bail!("name the project with -p");
+    };
+    let query = request.address.query(&name);
+
+    let connection = match server::connect(&request.address, Policy::Running).await {
+        Ok(connection) => connection,
+        Err(_) => {
+            check_before_start(request, &files, &query)?;
+            server::connect(&request.address, Policy::StartNode).await?
+        }
+    };
+    let peer = variables::Peer::find(&request.address, &connection)?;
+    let store = variables::Store::new(&connection.client, &name, &query.namespace);
+    let stored = store.synchronize(peer.as_ref()).await?.effective();
+    Ok((connection, announce(files.load(stored)?)))
+}
+
+/// Refuses a file that cannot run, before a server is started for it.
+fn check_before_start(request: &UpRequest, files: &ProjectFiles, query: &Query) -> Result<()> {
+    // A fault that a stored variable may cure has to wait until those are known.
+    let is_curable = |error: &(dyn std::error::Error + 'static)| {
+        isopod_base::chain(error).to_string().contains("variable")
+    };
+    let found = match files.without_variables() {
+        Ok(found) => found,
+        Err(error) if is_curable(error) => return Ok(()),
+        Err(error) => anyhow::bail!("{}", isopod_base::chain(error)),
+    };
+
+    let mut project = found.project.clone();
+    inputs::narrow(&mut project, &found.services, &request.scale)?;
+    let mut target = request.new_volumes.target(query);
+    if request.address.ssh_host()?.is_none() {
+        if !request.address.is_local() {
+            return Ok(());
+        }
+        target.local_node = Some(String::new());
+    }
+    match convert(&project, &target) {
+        Err(error) if !is_curable(&error) => Err(error.into()),
+        _ => Ok(()),
+    }
+}
+
+/// Prints the manifests. They are those for a remote cluster unless this machine is a node.
+async fn dry_run(request: &UpRequest, mut project: Project) -> Result<()> {
+    let project = &mut project;
+    let query = request.address.query(&project.name);
+    let mut target = request.new_volumes.target(&query);
+    let look = async {
+        let connection = server::connect(&request.address, Policy::Running).await.ok()?;
+        let deployed = volumes::Deployed::read(&connection.client, &query).await.ok()?;
+        let data_node = data_node(&connection.client, &project.name, &query).await.ok()?;
+        Some((connection, data_node, deployed))
+    };
+    let found = tokio::time::timeout(DRY_RUN_PATIENCE, look).await.ok().flatten();
+    images::read_configs(&Engine::of(&request.address)?, project, &mut target).await;
+    if let Some((connection, data_node, deployed)) = found {
+        target.local_node = connection.local_node();
+        target.data_node = data_node;
+        deployed.describe(&mut target);
+        data::place(&connection.client, &query, &deployed, project, &mut target).await?;
+        let application = convert(project, &target)?;
+        release::check_domains(&connection.client, &project.name, &application).await?;
+    }
+
+    let Application { claims, services, warnings, .. } = convert(project, &target)?;
+    warnings.iter().for_each(warn);
+    let namespace = request
+        .address
+        .namespace
+        .is_none()
+        .then(|| namespace_object(&query.namespace, &project.name));
+    let objects = services.into_iter().flat_map(|component| component.objects);
+    for object in namespace.into_iter().chain(claims.into_values()).chain(objects) {
+        writeln!(stdout(), "---\n{}", isopod_yaml::to_string(&object)?.trim_end_matches('\n'))?;
+    }
+    Ok(())
+}

@@ -1,0 +1,189 @@
+//! An application on a cluster, known by its name alone, and the operations on its record.
+//!
+//! Those on its pods are in [`lifecycle`](crate::lifecycle), [`logs`](crate::logs),
+//! [`exec`](crate::exec), [`one_off`](crate::one_off) and [`jobs`](crate::jobs).
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use anyhow::Result;
+use isopod_client::api::apps::{Application, VariableUpdate, Variables};
+use isopod_compose::{LoadOptions, Project};
+use isopod_compose_executor::ClusterListing;
+use isopod_docker_types::ContainerSummary;
+use isopod_kube_client::{Object, Query, Resource};
+use isopod_kube_workload::object_name;
+use serde_json::Value;
+
+use crate::compose::release::{self, Request, Rollback, VariableChange};
+use crate::compose::removal::{self, Removal, Volumes};
+use crate::compose::{self, History, rollout, variables, warn};
+use crate::engine::Engine;
+use crate::server::{self, Connection, Policy};
+use crate::{Address, pods};
+
+/// An application on a cluster that has answered. It need not have any object there.
+pub struct Deployed {
+    /// The way to it.
+    pub address: Address,
+    /// The record, or the reason why it cannot be read.
+    pub record: Result<Application, String>,
+    pub(crate) connection: Connection,
+    pub(crate) query: Query,
+    pub(crate) name: String,
+    /// The names of services, by the names of their objects.
+    services: BTreeMap<String, String>,
+}
+
+/// The clusters that a command may use.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Reach {
+    /// The one that the address names.
+    Named,
+    /// The same, but only if the machine is its node: `$KUBECONFIG` may lead to somebody's production.
+    OwnOnly,
+}
+
+/// The objects of an application at one instant.
+pub struct Survey {
+    /// Its pods, and the kinds of objects that it has.
+    pub listing: ClusterListing,
+    /// The ID of each started pod's container on the engine of its node, by the pod's name.
+    pub container_ids: BTreeMap<String, String>,
+    /// Whether `isopod move` has not finished with it.
+    pub is_moving: bool,
+}
+
+impl Reach {
+    async fn connect(self, address: &Address) -> Result<Option<Connection>> {
+        let policy = match self {
+            Self::Named => Policy::Running,
+            Self::OwnOnly => Policy::OwnOnly,
+        };
+        server::find(address, policy).await
+    }
+}
+
+impl Deployed {
+    /// Connects, unless there is no cluster to ask. `services` are names that the application may have.
+    pub async fn find(
+        address: Address,
+        reach: Reach,
+        name: &str,
+        services: &[String],
+    ) -> Result<Option<Self>> {
+        let Some(connection) = reach.connect(&address).await? else { return Ok(None) };
+        let query = address.query(name);
+
+        // Without the record, a service is shown by the name of its objects.
+        let history = History::read(&connection.client, &query).await;
+        let known = history.iter().flat_map(History::services).chain(services);
+        let services = known.map(|it| (object_name(it), it.clone())).collect();
+        let record = history.map(|it| it.application).map_err(|error| format!("{error:#}"));
+        Ok(Some(Self { address, record, connection, query, name: name.to_owned(), services }))
+    }
+
+    /// Returns the pods as containers, sorted by service and age.
+    pub(super) async fn containers(&self) -> Result<Vec<ContainerSummary>> {
+        let client = &self.connection.client;
+        let all = client.list(&Resource::PODS, &self.query).await?;
+        let services = client.list(&Resource::SERVICES, &self.query).await?;
+        Ok(pods::describe(&self.name, all, &services, &self.services))
+    }
+
+    /// Lists its objects.
+    pub async fn survey(&self) -> Result<Survey> {
+        let client = &self.connection.client;
+        let has = async |resource: Resource| {
+            client.list(&resource, &self.query).await.map(|found| !found.is_empty())
+        };
+        let all = client.list(&Resource::PODS, &self.query).await?;
+        let services = client.list(&Resource::SERVICES, &self.query).await?;
+        let container_id = |pod: &Value| {
+            let (_, id) =
+                pod["status"]["containerStatuses"][0]["containerID"].text().split_once("://")?;
+            Some((pod.name().to_owned(), id.to_owned()))
+        };
+        let container_ids = all.iter().filter_map(container_id).collect();
+        let mut listing = ClusterListing {
+            containers: pods::describe(&self.name, all, &services, &self.services),
+            has_volumes: has(Resource::PERSISTENT_VOLUME_CLAIMS).await?,
+            ..ClusterListing::default()
+        };
+
+        // An interrupted `down` may have left any kind of object.
+        listing.has_services = !listing.containers.is_empty()
+            || !compose::objects(client, &self.query).await?.is_empty();
+        if !listing.has_services {
+            let everywhere = Query { namespace: String::new(), ..self.query.clone() };
+            let others = client.list(&Resource::PODS, &everywhere).await.unwrap_or_default();
+            let namespaces = BTreeSet::from_iter(others.iter().map(|it| it.namespace().to_owned()));
+            listing.other_namespaces.extend(namespaces);
+        }
+
+        let is_moving = super::moving::is_under_way(client, &self.name).await?;
+        Ok(Survey { listing, container_ids, is_moving })
+    }
+
+    /// Deletes the named services, or all of them. The volumes stay.
+    pub async fn remove(&self, named: &[String], is_dry_run: bool) -> Result<()> {
+        let name = Some(self.name.clone());
+        let project = Project::empty(&LoadOptions { name, ..LoadOptions::default() });
+        let volumes = Volumes::Keep { flags: "--cluster --volumes" };
+        let removal = Removal { named, is_dry_run, volumes };
+        removal::remove(&self.connection.client, &project, &self.query, removal).await
+    }
+
+    /// Makes the release that is under way fail, and waits for its return.
+    pub async fn cancel(&self) -> Result<()> {
+        release::cancel(&self.connection.client, &self.name, &self.query).await
+    }
+
+    /// Returns to an earlier release.
+    pub async fn roll_back(&self, rollback: Rollback<'_>, timeout: Option<Duration>) -> Result<()> {
+        let Rollback { services, is_dry_run, .. } = rollback;
+        self.submit(&Request::Rollback(rollback), timeout).await?;
+
+        if !is_dry_run {
+            // The release has started only the services that it has.
+            self.start_stopped(services, timeout).await?;
+            warn(
+                "data is not rolled back: volumes and databases are as the later release left them",
+            );
+        }
+        Ok(())
+    }
+
+    /// Returns the stored variables, with their values.
+    pub async fn variables(&self) -> Result<Variables> {
+        let peer = variables::Peer::find(&self.address, &self.connection)?;
+        Ok(self.variable_store().synchronize(peer.as_ref()).await?.variables)
+    }
+
+    /// Changes stored variables, and releases the running services with them.
+    pub async fn change_variables(&self, update: &VariableUpdate) -> Result<()> {
+        let Self { address, connection, query, name, .. } = self;
+
+        // Variables may come before the first deployment.
+        let namespace = compose::namespace_object(&query.namespace, name);
+        rollout::create_missing(&connection.client, &namespace).await?;
+        let peer = variables::Peer::find(address, connection)?;
+        self.variable_store().synchronize(peer.as_ref()).await?;
+
+        let change = VariableChange { update, connection, engine: &Engine::of(address)? };
+        self.submit(&Request::Variables(change), None).await?;
+
+        // A node's engine keeps a copy, for its builds and backups.
+        let node = peer.filter(variables::Peer::is_node);
+        self.variable_store().synchronize(node.as_ref()).await.map(drop)
+    }
+
+    async fn submit(&self, request: &Request<'_>, timeout: Option<Duration>) -> Result<()> {
+        let options = rollout::Options::new(&self.address, timeout);
+        release::submit(&self.connection.client, &self.name, &self.query, request, &options).await
+    }
+
+    fn variable_store(&self) -> variables::Store<'_> {
+        variables::Store::new(&self.connection.client, &self.name, &self.query.namespace)
+    }
+}
