@@ -1,10 +1,12 @@
 //! Runs an open transaction to its end: saves the record, performs a phase, and repeats.
 
+mod reinstate;
+
 use std::collections::BTreeSet;
 
 use isopod_app::{Application, Baseline, Phase, Release, Scrutiny, ServiceBaseline, Transaction};
 use isopod_transaction::machine::{self, Next, Remains, Return, Verdict};
-use isopod_transaction::verdict::{Health, Instance, SETTLE_TIME, State, healths};
+use isopod_transaction::verdict::{Health, Instance, Observation, RECOVERY_TIME, healths};
 use isopod_transaction::{baseline, history, summary};
 
 use crate::conclusion::Conclusion;
@@ -46,7 +48,7 @@ pub async fn conclude<R: Runtime>(
             Next::GiveUp(Phase::Apply | Phase::Verify) => Err(Failure::from(GIVEN_UP.to_owned())),
             Next::Perform(Phase::Revert) | Next::GiveUp(Phase::Revert) => {
                 let (result, cause) = match next {
-                    Next::Perform(_) => revert(site, application).await?,
+                    Next::Perform(_) => recover(site, application).await?,
                     Next::GiveUp(_) => (Return::Incomplete, GIVEN_UP.to_owned()),
                 };
                 conclusion.return_cause = cause;
@@ -156,23 +158,63 @@ async fn remains<R: Runtime>(
         return Ok(Remains::Services(BTreeSet::new()));
     };
 
-    // An instance that is about to crash at its start is not worth sparing.
-    let deadline = site.now() + SETTLE_TIME;
-    conclusion.spared = loop {
+    // An instance that is about to crash at its start is not worth sparing. One that has waited for
+    // its database by restarting may have just begun to migrate.
+    let holders = baseline.services.iter().filter(|(_, it)| it.is_changed && it.writes_data);
+    let holders = holders.map(|(name, _)| name.clone()).collect();
+    let observation = observe_settled(site, &holders).await?;
+    conclusion.spared = baseline::spared(release, baseline, &observation);
+    if failure.is_for_good {
+        return Ok(Remains::Whole);
+    }
+
+    let staying =
+        &conclusion.spared | &baseline::attempted_repairs(release, baseline, &observation);
+    Ok(Remains::Services(baseline::with_added_dependencies(release, baseline, staying)))
+}
+
+/// Observes the application once each instance of `services` runs steadily, or does not run.
+async fn observe_settled<R: Runtime>(
+    site: &R,
+    services: &BTreeSet<String>,
+) -> Result<Observation, R::Error> {
+    let deadline = site.now() + RECOVERY_TIME;
+    loop {
+        let is_late = site.now() >= deadline;
         let observation = site.observe().await?;
-        let spared = baseline::spared(release, baseline, &observation);
-        let is_young = |it: &Instance| matches!(it.state, State::Running(age) if age < SETTLE_TIME);
-        let mut instances = spared.iter().filter_map(|name| observation.get(name)).flatten();
-        if !instances.any(is_young) || site.now() >= deadline {
-            break spared;
+        let mut instances = services.iter().filter_map(|name| observation.get(name)).flatten();
+        if !instances.any(Instance::is_young) || is_late {
+            return Ok(observation);
         }
         site.sleep(POLL_INTERVAL).await;
+    }
+}
+
+/// Returns to the fallback, apart from the services that turn out to need the failed release.
+async fn recover<R: Runtime>(
+    site: &mut R,
+    application: &mut Application,
+) -> Result<(Return, String), R::Error> {
+    let (failed, open) = parts(application);
+    if let Some(to) = open.fallback {
+        site.report(Event::Returning { from: failed.number, to });
+    }
+
+    let attempt = site.observe().await?;
+    let (result, cause) = revert(site, application).await?;
+    if result != Return::Broken {
+        return Ok((result, cause));
+    }
+    let Some(reinstated) = reinstate::reinstate(site, application, &attempt).await? else {
+        return Ok((result, cause));
     };
 
-    Ok(match failure.is_for_good {
-        true => Remains::Whole,
-        false => Remains::Services(conclusion.spared.clone()),
-    })
+    if let Some(open) = &mut application.transaction {
+        open.spared.extend(reinstated);
+    }
+    site.save(application).await?;
+    // This returns whatever has not come up again, and verifies the other services.
+    revert(site, application).await
 }
 
 /// Returns to the fallback, and verifies that. The text is the cause of a failure.
@@ -184,7 +226,6 @@ async fn revert<R: Runtime>(
     let Some(fallback) = open.fallback.and_then(|number| application.release(number)) else {
         return Ok((Return::Incomplete, "its record is gone".to_owned()));
     };
-    site.report(Event::Returning { from: failed.number, to: fallback.number });
 
     // The user's --wait-timeout may be the very cause of the failure.
     let baseline = Baseline { timeout_s: None, ..baseline_of(failed, open) };

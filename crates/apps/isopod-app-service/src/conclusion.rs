@@ -56,7 +56,7 @@ impl Conclusion {
                 ", and is left running: what fails now was failing before it too.".to_owned()
             }
             (Verdict::Stayed, _) => {
-                format!(", and is left running: {}.\n{CHOICES}", reason_to_spare(&self.spared))
+                format!(", and is left running: {}.\n{CHOICES}", self.reason_to_spare(&self.spared))
             }
             (Verdict::Returned { to, result, spared }, _) => {
                 self.after_return(*to, *result, spared)
@@ -81,13 +81,22 @@ impl Conclusion {
             ),
         };
         if !spared.is_empty() {
-            text += &format!("\nThe rest is left running: {}.\n{CHOICES}", reason_to_spare(spared));
+            text += &format!(
+                "\nThe rest is left running: {}.\n{CHOICES}",
+                self.reason_to_spare(spared)
+            );
         }
         text
     }
-}
 
-fn reason_to_spare(services: &BTreeSet<String>) -> String {
-    let names = Vec::from_iter(services.iter().map(String::as_str)).join(", ");
-    format!("{names} may have changed the data already")
+    fn reason_to_spare(&self, services: &BTreeSet<String>) -> String {
+        let groups = [
+            (services & &self.spared, "may have changed the data already"),
+            (services - &self.spared, "may work only on the new release"),
+        ];
+        let groups = groups.into_iter().filter(|(names, _)| !names.is_empty());
+        let reasons =
+            groups.map(|(names, why)| format!("{} {why}", Vec::from_iter(names).join(", ")));
+        Vec::from_iter(reasons).join(", and ")
+    }
 }

@@ -136,7 +136,7 @@ pub struct Guidance {
     pub is_resumed: bool,
     /// The time that each service gets while another waits for it.
     pub patience: BTreeMap<String, Patience>,
-    /// The jobs that an earlier attempt has finished, and which must not run again.
+    /// The services to leave as they are, such as the jobs that an earlier attempt has finished.
     pub finished: BTreeSet<String>,
     /// The services that were broken before. Nothing waits for them, unless a dependent needs that.
     pub broken: BTreeSet<String>,

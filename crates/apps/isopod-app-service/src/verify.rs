@@ -11,6 +11,8 @@ use isopod_transaction::verdict::{Check, Instance, Judgement, Observation};
 use crate::site::{Event, Probe, Runtime};
 
 pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// The interval grows to this during a long wait, which leaves the processors to the services.
+const POLL_INTERVAL_MAX: Duration = Duration::from_millis(500);
 /// The wait after which its cause is printed. The first health checks of a program often fail.
 const EXPLAIN_AFTER: Duration = Duration::from_secs(20);
 /// The time for the proxy to open its port, and to get a certificate from the private CA.
@@ -101,7 +103,8 @@ impl Watch<'_> {
                     None => Outcome::Works(observation),
                 });
             }
-            site.sleep(POLL_INTERVAL).await;
+            let waited = site.now() - began;
+            site.sleep((waited / 5).clamp(POLL_INTERVAL, POLL_INTERVAL_MAX)).await;
         }
     }
 

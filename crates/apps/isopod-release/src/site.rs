@@ -78,6 +78,7 @@ impl<'a> EngineSite<'a> {
         // A failed job's container stays, for its logs.
         let added = attempted.filter(|(name, it)| !it.is_job && !task.present.contains(*name));
         goal.removed = added.map(|(name, _)| name.clone()).collect();
+        goal.removed.retain(|name| !open.spared.contains(name));
         add_missing_variables(&mut goal.model, &task.goal.model);
         Ok(goal)
     }

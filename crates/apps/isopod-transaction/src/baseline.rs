@@ -120,11 +120,16 @@ pub fn patience(
     let is_new = |name: &String| baseline.services.get(name).is_some_and(|it| it.is_changed);
     // A job has ended before its dependents start.
     let is_job = |name: &String| release.services.get(name).is_some_and(|it| it.is_job);
+    let has_data = |name: &String| baseline.services.get(name).is_some_and(|it| it.writes_data);
+    let uses_database = |name: &String| {
+        let dependencies = release.services.get(name).map(|it| &it.policy.dependencies);
+        dependencies.into_iter().flatten().any(|it| has_data(it) && !is_job(it))
+    };
     let may_migrate = |name: &String| {
         let Some(before) = baseline.services.get(name) else { return false };
         // One that has never worked may still be at the migration that an earlier release began.
         let is_starting_anew = before.is_changed || before.scrutiny == Scrutiny::Attempted;
-        is_starting_anew && before.writes_data && !is_job(name)
+        is_starting_anew && (has_data(name) || uses_database(name)) && !is_job(name)
     };
 
     let of = |name: &String, service: &ServiceSummary| {
@@ -132,9 +137,11 @@ pub fn patience(
         let limit = |default: Duration| timeout.unwrap_or(default).max(own);
         let dependencies = &service.policy.dependencies;
 
-        let crashing = if dependencies.iter().any(is_new) {
+        let has_ended = |other: &String| is_job(other) && dependencies.contains(other);
+        let may_wait_for = |other: &String| other != name && is_new(other) && !has_ended(other);
+        let crashing = if dependencies.iter().any(may_wait_for) {
             limit(DEFAULT_PATIENCE)
-        } else if !has_fallback || release.services.keys().any(|it| it != name && is_new(it)) {
+        } else if !has_fallback || release.services.keys().any(may_wait_for) {
             limit(CRASH_PATIENCE_IN_COMPANY)
         } else {
             // All that it could wait for is as it was, and the site is down meanwhile.
@@ -175,7 +182,7 @@ pub fn spared(
         let is_new = |instance: &Instance| !before.runs.contains_key(&instance.id);
         match service.policy.on_failure {
             OnFailure::Return => false,
-            OnFailure::Stay => instances.iter().all(is_new),
+            OnFailure::Stay => is_replaced(before, instances),
             OnFailure::SpareData => {
                 let has_data = |it: &Instance| it.writes_data && it.runs_steadily();
                 // While a predecessor is there, the data has not been given up.
@@ -185,6 +192,55 @@ pub fn spared(
     };
     let services = release.services.iter();
     services.filter(|(name, it)| is_spared(name, it)).map(|(name, _)| name.clone()).collect()
+}
+
+/// Returns the services that were broken before a release has replaced them. Their return would
+/// repair nothing, and might undo a fix because another service has failed.
+#[must_use]
+pub fn attempted_repairs(
+    release: &Release,
+    baseline: &Baseline,
+    observation: &Observation,
+) -> BTreeSet<String> {
+    let is_repair = |name: &String, before: &ServiceBaseline| {
+        let policy = release.services.get(name).map(|it| it.policy.on_failure);
+        before.scrutiny == Scrutiny::Attempted
+            && before.is_changed
+            && policy != Some(OnFailure::Return)
+            && observation.get(name).is_some_and(|instances| is_replaced(before, instances))
+    };
+    let services = baseline.services.iter();
+    services.filter(|(name, it)| is_repair(name, it)).map(|(name, _)| name.clone()).collect()
+}
+
+/// Reports whether a service has only new instances, and none of them was left unstarted.
+fn is_replaced(before: &ServiceBaseline, instances: &[Instance]) -> bool {
+    instances.iter().all(|it| !before.runs.contains_key(&it.id) && it.state != State::Stopped(None))
+}
+
+/// Extends services that stay on a failed release by the dependencies that it has added. The return
+/// would remove those from under them.
+#[must_use]
+pub fn with_added_dependencies(
+    release: &Release,
+    baseline: &Baseline,
+    mut staying: BTreeSet<String>,
+) -> BTreeSet<String> {
+    let is_added = |name: &&String| {
+        baseline.services.get(*name).is_some_and(|it| it.is_changed && it.runs.is_empty())
+            && release.services.get(*name).is_some_and(|it| !it.is_job)
+    };
+
+    let mut unvisited = Vec::from_iter(staying.iter().cloned());
+    while let Some(name) = unvisited.pop() {
+        let Some(service) = release.services.get(&name) else { continue };
+        for dependency in service.policy.dependencies.iter().filter(is_added) {
+            if staying.insert(dependency.clone()) {
+                unvisited.push(dependency.clone());
+            }
+        }
+    }
+    staying
 }
 
 /// Returns the jobs that an interrupted attempt at a release has run to their end.

@@ -8,7 +8,7 @@ use isopod_app::{Patience, ServiceKind};
 /// The time that an instance without a health check must have run to count as working.
 pub const SETTLE_TIME: Duration = Duration::from_secs(3);
 /// The same after a restart. The engine resets its restart delay after this time.
-const RECOVERY_TIME: Duration = Duration::from_secs(10);
+pub const RECOVERY_TIME: Duration = Duration::from_secs(10);
 /// The restarts after which an instance may count as crashing.
 const CRASH_LOOP_RESTARTS: u32 = 3;
 
@@ -126,6 +126,12 @@ impl Instance {
     #[must_use]
     pub fn runs_steadily(&self) -> bool {
         matches!(self.state, State::Running(age) if self.restarts == 0 || age >= RECOVERY_TIME)
+    }
+
+    /// Reports whether it runs, and has not yet done so for long enough to rule out a crash.
+    #[must_use]
+    pub fn is_young(&self) -> bool {
+        matches!(self.state, State::Running(age) if age < SETTLE_TIME || !self.runs_steadily())
     }
 
     /// Judges it after the release has `waited` for it.

@@ -23,7 +23,7 @@ use crate::execute::Executor;
 use crate::hooks;
 use crate::pre_start::PreStart;
 use crate::probe::await_reachable;
-use crate::wait::{Limits, POLL_INTERVAL, judge, last_check};
+use crate::wait::{Limits, judge, last_check, pause};
 
 /// The end of a standby name. No service's container has it, unless by its `container_name`.
 const STANDBY_SUFFIX: &str = ".standby";
@@ -288,6 +288,9 @@ async fn await_health(
 ) -> Result<Option<String>> {
     let began = Instant::now();
     let monitor = service.duration("deploy.update_config.monitor");
+    let patience = executor.patience(&service.name);
+    let mut restarts = 0;
+    let mut running_since = began;
 
     let reason = loop {
         let container = executor.client.containers().inspect(id).await?;
@@ -295,18 +298,26 @@ async fn await_health(
         let has_check = state.health.as_ref().is_some_and(|health| health.status != "none");
         let period = monitor.unwrap_or(if has_check { Duration::ZERO } else { MONITOR });
 
-        let is_patient = began.elapsed() < executor.patience(&service.name).unhealthy;
+        let has_crashed = state.restarting || container.restart_count > restarts;
+        if has_crashed {
+            restarts = container.restart_count;
+            running_since = Instant::now();
+        }
+        // It may be waiting, by restarting, for a database that the same release has replaced.
+        let is_hopeless = has_crashed && began.elapsed() >= patience.crashing;
+
+        let is_patient = began.elapsed() < patience.unhealthy;
         match judge(state, Condition::Started, is_patient) {
             Err(reason) => break reason,
             // A restart policy would hide that it crashes.
-            _ if state.restarting => break format!("exited ({})", state.exit_code),
-            _ if container.restart_count > 0 => break "exited and was restarted".to_owned(),
-            Ok(Some(_)) if began.elapsed() >= period => return Ok(None),
+            _ if is_hopeless && state.restarting => break format!("exited ({})", state.exit_code),
+            _ if is_hopeless => break "exited and was restarted".to_owned(),
+            Ok(Some(_)) if running_since.elapsed() >= period => return Ok(None),
             _ if limits.is_canceled() => return Err(Error::Canceled),
             _ if limits.deadline.is_some_and(|deadline| Instant::now() > deadline) => {
                 break format!("was not ready in time{}", last_check(state));
             }
-            _ => tokio::time::sleep(POLL_INTERVAL).await,
+            _ => pause(began).await,
         }
     };
     Ok(Some(reason))

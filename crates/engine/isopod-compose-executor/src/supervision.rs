@@ -29,7 +29,7 @@ pub struct Supervision {
     pub crash_loop_limit: Option<Duration>,
     /// The time that each service gets to become ready, where that is longer than Compose's.
     pub patience: BTreeMap<String, Patience>,
-    /// The services whose containers are neither replaced nor started.
+    /// The services whose containers are not created, replaced, started or waited for.
     pub untouched: BTreeSet<String>,
     /// Whether the caller undoes a plan that fails. A new container is then better left unstarted,
     /// since it may migrate the data.
@@ -65,10 +65,12 @@ impl Executor<'_> {
         self.supervision.patience.get(service).copied().unwrap_or_default()
     }
 
-    /// Reports whether a step would replace or start a container of [`Supervision::untouched`].
+    /// Reports whether a step would bring up or wait for a container of [`Supervision::untouched`].
     pub(crate) fn is_left_out(&self, step: &Step) -> bool {
         let service = match step {
-            Step::Recreate { service, .. } => Some(service),
+            Step::Create { service, .. }
+            | Step::Recreate { service, .. }
+            | Step::Wait { service, .. } => Some(service),
             Step::Start(name) | Step::Restart(name) => {
                 service_of(self.project, name).map(|service| &service.name)
             }

@@ -13,6 +13,7 @@ use crate::execute::Executor;
 use crate::supervision::CrashLoop;
 
 pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(100);
+const POLL_INTERVAL_MAX: Duration = Duration::from_millis(500);
 /// The wait after which its cause is printed. The first health checks of a program often fail.
 const EXPLAIN_AFTER: Duration = Duration::from_secs(20);
 /// The time in which a dependency without a health check may exit. That is the better explanation.
@@ -102,10 +103,15 @@ pub(crate) async fn wait(
                 executor.warn(format!("still waiting for container {name}, which {cause}"));
                 explain_at = None;
             }
-            tokio::time::sleep(POLL_INTERVAL).await;
+            pause(began).await;
         }
     }
     Ok(())
+}
+
+/// Sleeps between two looks at a container. A long wait leaves the processors to the services.
+pub(crate) async fn pause(began: Instant) {
+    tokio::time::sleep((began.elapsed() / 10).clamp(POLL_INTERVAL, POLL_INTERVAL_MAX)).await;
 }
 
 /// Returns the words by which scripts for docker compose know a failed dependency. A release has its

@@ -23,7 +23,7 @@ pub(crate) const GLACIAL_START: Duration = Duration::from_secs(300);
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Definition {
     pub(crate) image: String,
-    /// Its behaviour: `ok`, `crash`, `slow`, `glacial`, `stuck` or `mute`.
+    /// Its behaviour: `ok`, `crash`, `exit`, `slow`, `glacial`, `stuck`, `mute` or `retrying`.
     pub(crate) mode: String,
     pub(crate) greeting: String,
     pub(crate) has_data: bool,
@@ -156,6 +156,7 @@ impl Fake {
             _ if *is_job => (State::Exited(i64::from(mode == "crash")), Check::Absent),
             _ if container.is_sabotaged => (State::Restarting(1), Check::Absent),
             "crash" => (State::Restarting(1), Check::Absent),
+            "exit" => (State::Exited(1), Check::Absent),
             "slow" => healthy_after(SLOW_START),
             "glacial" => healthy_after(GLACIAL_START),
             "stuck" => healthy_after(Duration::MAX),
@@ -165,7 +166,7 @@ impl Fake {
             name: format!("shop-{name}-1"),
             id: container.id.to_string(),
             run: container.id.to_string(),
-            restarts: if state == State::Restarting(1) { 5 } else { 0 },
+            restarts: if state == State::Restarting(1) || mode == "retrying" { 5 } else { 0 },
             state,
             check,
             writes_data: *has_data,
@@ -284,7 +285,7 @@ impl Runtime for Fake {
             }
         }
         for (name, service) in model.iter().filter(|(_, it)| !it.is_job) {
-            if !self.has(name, service) {
+            if !self.has(name, service) && !guidance.finished.contains(name) {
                 self.create(name, service)?;
             }
         }

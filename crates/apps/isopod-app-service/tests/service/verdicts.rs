@@ -1,10 +1,11 @@
 //! Which releases succeed, which return, and which are left running.
 
 use isopod_app::Outcome;
+use isopod_app_service::assess;
 use isopod_transaction::machine::{Return, Verdict};
 
-use crate::fake::GLACIAL_START;
-use crate::shop::{Command, FIRST, Version, deployed, now};
+use crate::fake::{Fake, GLACIAL_START};
+use crate::shop::{Command, FIRST, Version, deployed, now, proposal_of};
 
 fn returned(result: Return, spared: &[&str]) -> Verdict {
     Verdict::Returned { to: 1, result, spared: spared.iter().map(|it| (*it).to_owned()).collect() }
@@ -111,4 +112,77 @@ fn a_return_that_does_not_work_is_not_called_a_success() {
 
     assert_eq!(conclusion.verdict, returned(Return::Broken, &[]));
     assert!(conclusion.message().unwrap_err().contains("so has the return to release 1"));
+}
+
+#[test]
+fn a_fix_stays_although_another_service_fails() {
+    let mut fake = deployed();
+    fake.containers.get_mut("web").unwrap().is_sabotaged = true;
+    let conclusion = fake.up(Version { web: (2, "ok"), db: (2, "crash"), ..FIRST });
+
+    assert_eq!(conclusion.verdict, returned(Return::Works, &["web"]));
+    assert_eq!([fake.image("web"), fake.image("db")], ["app:2", "db:1"]);
+    assert!(conclusion.message().unwrap_err().contains("web may work only on the new release"));
+}
+
+#[test]
+fn a_service_that_its_return_breaks_gets_the_new_release_again() {
+    for mode in ["crash", "mute"] {
+        let mut fake = deployed();
+        fake.models.get_mut(&1).unwrap().get_mut("web").unwrap().mode = mode.to_owned();
+        let conclusion = fake.up(Version { web: (2, "ok"), db: (2, "crash"), ..FIRST });
+
+        assert_eq!(conclusion.verdict, returned(Return::Works, &["web"]), "{mode}");
+        assert!(fake.works("web") && fake.works("db"));
+        assert_eq!(
+            [&fake.models[&2]["web"].image, &fake.models[&2]["db"].image],
+            ["app:2", "db:1"]
+        );
+        assert_eq!(fake.job_runs, 2);
+    }
+}
+
+#[test]
+fn a_holder_of_data_that_has_just_restarted_is_spared() {
+    let conclusion = deployed().up(Version { web: (2, "exit"), db: (2, "retrying"), ..FIRST });
+    assert_eq!(conclusion.verdict, returned(Return::Works, &["db"]));
+}
+
+#[test]
+fn a_job_that_has_ended_is_no_reason_to_wait_for_a_crashing_service() {
+    let mut fake = deployed();
+    let began = fake.clock.get();
+    fake.up(Version { web: (2, "crash"), ..FIRST });
+    assert!((fake.clock.get() - began).as_secs() < 10, "on the virtual clock");
+}
+
+/// Deploys a version whose compose file has `addition` after the text `anchor`.
+fn up_with(fake: &mut Fake, version: &Version, anchor: &str, addition: &str) -> Verdict {
+    let mut source = version.source(fake);
+    for text in source.texts.values_mut() {
+        *text = text.replace(anchor, &format!("{anchor}{addition}"));
+    }
+
+    let mut application = fake.record.clone();
+    let findings = now(assess(fake, &mut application)).unwrap();
+    now(fake.transact(application, &findings, proposal_of(source))).unwrap().unwrap().verdict
+}
+
+#[test]
+fn a_service_gets_time_to_migrate_the_database_that_it_depends_on() {
+    let version = Version { web: (2, "slow"), ..FIRST };
+    let dependency = "db: {condition: service_started}, ";
+    assert_eq!(
+        up_with(&mut deployed(), &version, "depends_on: {", dependency),
+        Verdict::Committed(2)
+    );
+}
+
+#[test]
+fn a_spared_service_keeps_its_new_dependency() {
+    let db_keys = "depends_on: [cache]";
+    let version = Version { web: (2, "crash"), db: (2, "ok"), db_keys, ..FIRST };
+    let added = "\n  cache: {image: cache}\n  unused: {image: cache}";
+    let verdict = up_with(&mut deployed(), &version, "services:", added);
+    assert_eq!(verdict, returned(Return::Works, &["cache", "db"]));
 }

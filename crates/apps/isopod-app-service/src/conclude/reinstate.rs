@@ -1,0 +1,85 @@
+//! Gives a service its new definition again if it ran with that, and does not work after the return.
+//!
+//! This is the fate of a program that migrates another service's database at its start: it has no
+//! volume by which to spare it, and its earlier version refuses the new tables. Without any return,
+//! as under Docker Compose, it would serve.
+
+use std::collections::BTreeSet;
+
+use isopod_app::{Application, OnFailure};
+use isopod_transaction::baseline;
+use isopod_transaction::verdict::{Health, Instance, Observation, State};
+
+use super::{baseline_of, guidance, observe_settled, parts};
+use crate::site::{Event, Guidance, Probe, Runtime};
+
+/// Starts those services again, and returns the ones that the return must now leave alone.
+/// `attempt` is the state before the return. Returns `None` if nothing was touched.
+pub(super) async fn reinstate<R: Runtime>(
+    site: &mut R,
+    application: &Application,
+    attempt: &Observation,
+) -> Result<Option<BTreeSet<String>>, R::Error> {
+    let (failed, open) = parts(application);
+    let baseline = baseline_of(failed, open);
+    let returned = site.observe().await?;
+
+    let mut victims = BTreeSet::new();
+    for (name, service) in &failed.services {
+        let may_stay = !service.is_job && service.policy.on_failure != OnFailure::Return;
+        let has_run = only_in(attempt, &returned, name).any(is_running);
+        if may_stay && has_run && is_broken(site, name, &returned).await? {
+            victims.insert(name.clone());
+        }
+    }
+    if victims.is_empty() || site.is_canceled(&failed.request_id).await {
+        return Ok(None);
+    }
+
+    for name in &victims {
+        let number = failed.number;
+        let text =
+            format!("service {name} fails after its return, and gets release {number} again");
+        site.report(Event::Warning(&text));
+    }
+    let needed = baseline::with_added_dependencies(failed, &baseline, victims.clone());
+    let others = failed.services.keys().filter(|name| !needed.contains(*name));
+    let guidance =
+        Guidance { finished: others.cloned().collect(), ..guidance::<R>(failed, open, &baseline) };
+    // One that is only too slow for this step is still better than one that cannot start.
+    if let Err(cause) = site.apply(application, &guidance).await? {
+        site.report(Event::Warning(&cause));
+    }
+
+    let present = observe_settled(site, &victims).await?;
+    victims.retain(|name| only_in(&present, &returned, name).any(Instance::runs_steadily));
+    Ok(Some(baseline::with_added_dependencies(failed, &baseline, victims)))
+}
+
+/// Returns the instances that count for a service in one observation, and not in the `other`.
+fn only_in<'a>(
+    observation: &'a Observation,
+    other: &'a Observation,
+    service: &'a str,
+) -> impl Iterator<Item = &'a Instance> {
+    let current = move |observation: &'a Observation| {
+        observation.get(service).into_iter().flatten().filter(|it| !it.is_outdated)
+    };
+    current(observation).filter(move |instance| current(other).all(|it| it.id != instance.id))
+}
+
+fn is_running(instance: &Instance) -> bool {
+    matches!(instance.state, State::Running(_))
+}
+
+async fn is_broken<R: Runtime>(
+    site: &R,
+    service: &str,
+    observation: &Observation,
+) -> Result<bool, R::Error> {
+    let Some(instances) = observation.get(service) else { return Ok(false) };
+    if instances.iter().any(|it| !it.is_outdated && it.health() == Health::Crashing) {
+        return Ok(true);
+    }
+    Ok(matches!(site.probe(service, instances).await?, Probe::Fault(..)))
+}
