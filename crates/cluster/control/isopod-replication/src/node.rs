@@ -1,0 +1,180 @@
+//! A node's next step. DESIGN.md has the reasons for the rules.
+
+use std::time::Duration;
+
+use crate::{Connection, Device, Disk, Handover, Role, Roles, State};
+
+/// The head start of the side that should win a claim. It outlasts an election in the store.
+const HEAD_START: Duration = Duration::from_secs(8);
+
+/// A node's knowledge of its own copy.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Observation {
+    /// The device, if it is configured.
+    pub device: Option<Device>,
+    /// The seat of the copy on its disk.
+    pub seat: Option<u64>,
+    /// The epoch for which the link is configured, unless an address has changed since.
+    pub link_epoch: Option<u64>,
+    /// The highest epoch that it has ever seen.
+    pub highest_epoch: u64,
+    /// The time since [`Device::is_replicating`] last held, or since the node began to look.
+    pub degraded_for: Duration,
+    /// Whether a pod has a volume mounted.
+    pub is_in_use: bool,
+}
+
+/// One step. One with roles first swaps them into the record, and goes on only if that succeeded.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Step {
+    /// Nothing is to be done.
+    Wait,
+    /// Configures the device, with a blank copy if there is none for this seat.
+    Start(Roles),
+    /// Resumes IO, or promotes the device.
+    Claim(Roles),
+    /// Only changes the record.
+    Record(Roles),
+    /// Connects in the record's epoch.
+    Connect {
+        /// Whether this side gives up the writes that only it has.
+        discards: bool,
+    },
+    /// Drops the link without telling the peer, so that a primary there freezes.
+    Disconnect,
+    /// Declares two blank copies equal.
+    SkipInitialSync,
+    /// Unmounts and becomes secondary.
+    Demote,
+    /// Kills the device's users, fails their IO, and removes the device.
+    Stop,
+    /// Deletes the copy.
+    Delete,
+    /// Reports that a person must decide.
+    Refuse(Refusal),
+}
+
+/// A state that the protocol does not leave by itself.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Refusal {
+    /// The record is older than the copy.
+    RecordRolledBack,
+    /// The only current copy is missing or incomplete.
+    NoData,
+}
+
+/// Returns the next step of a node.
+pub fn decide(node: &str, roles: &Roles, seen: &Observation) -> Step {
+    if roles.epoch < seen.highest_epoch {
+        return Step::Refuse(Refusal::RecordRolledBack);
+    }
+    let Some(member) = roles.member(node) else {
+        return match (seen.device, seen.seat) {
+            (Some(_), _) => Step::Stop,
+            (None, Some(_)) if roles.state == State::Current => Step::Delete,
+            (None, _) => Step::Wait,
+        };
+    };
+
+    let is_primary = roles.primary.node == node;
+    let has_copy = seen.seat == Some(member.seat);
+    let Some(device) = &seen.device else {
+        // Its disk may only be unmounted, and a blank copy would hide that.
+        if is_primary && !has_copy && matches!(roles.state, State::Stale | State::Syncing) {
+            return Step::Refuse(Refusal::NoData);
+        }
+        return Step::Start(roles.in_next_epoch());
+    };
+
+    let has_lost = device.role == Role::Primary && !is_primary;
+    if has_lost || !has_copy || device.disk == Disk::Diskless {
+        return Step::Stop;
+    }
+    if device.connection != Connection::StandAlone && seen.link_epoch != Some(roles.epoch) {
+        return Step::Disconnect;
+    }
+
+    let copy = Replica { node, roles, seen, device };
+    match (is_primary, device.role) {
+        (true, Role::Primary) => copy.serve(),
+        (true, Role::Secondary) => copy.promote(),
+        (false, _) => copy.stand_by(),
+    }
+}
+
+/// A member whose device has a disk.
+struct Replica<'a> {
+    node: &'a str,
+    roles: &'a Roles,
+    seen: &'a Observation,
+    device: &'a Device,
+}
+
+impl Replica<'_> {
+    fn serve(&self) -> Step {
+        let Self { roles, device, .. } = *self;
+        let state = match device.connection {
+            _ if device.is_replicating() => State::Current,
+            Connection::Syncing => State::Syncing,
+            _ => State::Stale,
+        };
+
+        let has_lost_standby = roles.state == State::Current && state != State::Current;
+        if device.is_frozen || has_lost_standby {
+            let yields = roles.handover == Some(Handover::Forced) && !self.has_waited();
+            return if yields { Step::Wait } else { self.claim() };
+        }
+        if state != roles.state {
+            return Step::Record(Roles { state, ..roles.clone() });
+        }
+        if roles.handover == Some(Handover::Planned) && !self.seen.is_in_use {
+            return Step::Demote;
+        }
+        self.connect()
+    }
+
+    fn promote(&self) -> Step {
+        let Device { disk, connection, .. } = *self.device;
+        let yields = self.roles.handover.is_some() && !self.has_waited();
+        let has_blank_peer = matches!(connection, Connection::Connected(_, Disk::Inconsistent));
+
+        match self.roles.state {
+            State::Current if disk == Disk::UpToDate && !yields => self.claim(),
+            State::Current => self.connect(),
+            _ if disk > Disk::Inconsistent => self.claim(),
+            State::Blank if has_blank_peer => Step::SkipInitialSync,
+            State::Blank => self.connect(),
+            State::Stale | State::Syncing => Step::Refuse(Refusal::NoData),
+        }
+    }
+
+    fn stand_by(&self) -> Step {
+        let is_current = self.roles.state == State::Current && self.device.disk == Disk::UpToDate;
+        let is_due = match self.roles.handover {
+            Some(Handover::Forced) => true,
+            Some(Handover::Planned) => !self.device.is_replicating(),
+            None => self.has_waited(),
+        };
+        if is_current && is_due { self.claim() } else { self.connect() }
+    }
+
+    /// The link goes first, or a resync could begin between the observation and the swap.
+    fn claim(&self) -> Step {
+        match self.device.connection {
+            Connection::StandAlone => Step::Claim(self.roles.claimed_by(self.node)),
+            _ => Step::Disconnect,
+        }
+    }
+
+    fn connect(&self) -> Step {
+        if self.device.connection != Connection::StandAlone {
+            return Step::Wait;
+        }
+        let is_behind = matches!(self.roles.state, State::Stale | State::Syncing);
+        Step::Connect { discards: is_behind && self.roles.standby.node == self.node }
+    }
+
+    fn has_waited(&self) -> bool {
+        self.seen.degraded_for >= HEAD_START
+    }
+}
