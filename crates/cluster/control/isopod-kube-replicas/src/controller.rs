@@ -1,0 +1,182 @@
+//! The controller: it places groups, gives claims their volumes, and makes pods follow the primary.
+//!
+//! It runs beside the other controllers, under their lease. It never decides which copy may write.
+
+mod claims;
+mod objects;
+mod pods;
+
+use std::collections::BTreeMap;
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use isopod_base::chain;
+use isopod_kube_client::{Client, Key, Query, Recorder, Resource, TypedInformer};
+use isopod_kube_types::Meta;
+use isopod_kube_types::core::{Node, PersistentVolume, PersistentVolumeClaim};
+use isopod_kube_types::lean::Pod;
+use isopod_replication::{Health, State, Survey, supervise};
+use serde_json::json;
+use tokio::sync::Notify;
+
+pub use self::objects::storage_class;
+use crate::group::{self, Groups, Record};
+use crate::report::{health, obstacle};
+use crate::{Error, Group, Result, decode, is_replicated};
+
+const PASS_INTERVAL: Duration = Duration::from_millis(500);
+
+struct Controller<'a> {
+    client: &'a Client,
+    recorder: &'a Recorder,
+    groups: Groups,
+    claims: TypedInformer<PersistentVolumeClaim>,
+    volumes: TypedInformer<PersistentVolume>,
+    nodes: TypedInformer<Node>,
+    pods: TypedInformer<Pod>,
+    /// The time since which a standby, by group and seat, has not been current.
+    degraded_since: BTreeMap<(String, u64), Instant>,
+    /// The last Event of each waiting claim, by its UID.
+    warnings: BTreeMap<String, String>,
+    has_namespace: bool,
+}
+
+/// Runs the controller. It watches only claims and records until it finds one of its own.
+pub async fn run(client: &Client, recorder: &Recorder) -> Infallible {
+    let all = Query::default;
+    let groups = group::watch(client);
+    let claims = TypedInformer::start(client, &Resource::PERSISTENT_VOLUME_CLAIMS, all(), decode);
+    await_work(&groups, &claims).await;
+
+    let mut controller = Controller {
+        client,
+        recorder,
+        groups,
+        claims,
+        volumes: TypedInformer::start(client, &Resource::PERSISTENT_VOLUMES, all(), decode),
+        nodes: TypedInformer::start(client, &Resource::NODES, all(), decode),
+        pods: TypedInformer::start(client, &Resource::PODS, all(), decode),
+        degraded_since: BTreeMap::new(),
+        warnings: BTreeMap::new(),
+        has_namespace: false,
+    };
+    controller.groups.synced().await;
+    controller.claims.synced().await;
+    controller.volumes.synced().await;
+    controller.nodes.synced().await;
+    controller.pods.synced().await;
+    loop {
+        controller.pass().await;
+        tokio::time::sleep(PASS_INTERVAL).await;
+    }
+}
+
+async fn await_work(groups: &Groups, claims: &TypedInformer<PersistentVolumeClaim>) {
+    let needed = Arc::new(Notify::new());
+    let on_group = Arc::clone(&needed);
+    groups.on_change(move |_| on_group.notify_one());
+    let on_claim = Arc::clone(&needed);
+    claims.on_change(move |change| {
+        let claim: &PersistentVolumeClaim = change.object();
+        if is_replicated(claim) {
+            on_claim.notify_one();
+        }
+    });
+    needed.notified().await;
+}
+
+/// Logs a failure, unless it only means that a cache was behind. The next pass tries again.
+fn log(action: &str, result: Result<()>) {
+    match result {
+        Err(Error::Api(error)) if error.is_conflict() || error.is_not_found() => {}
+        Err(error) => tracing::warn!("cannot {action}: {}", chain(&error)),
+        Ok(()) => {}
+    }
+}
+
+impl Controller<'_> {
+    async fn pass(&mut self) {
+        if !self.has_namespace {
+            let created = objects::create_namespace(self.client).await;
+            self.has_namespace = created.is_ok();
+            log("create the namespace of replicated volumes", created);
+        }
+
+        let groups = self.readable_groups();
+        self.degraded_since.retain(|(id, seat), _| {
+            let is_it = |it: &Group| it.id() == id && it.record.roles.standby.seat == *seat;
+            groups.iter().any(|it| is_it(it) && it.record.roles.state != State::Current)
+        });
+        log("label the primaries of replicated volumes", self.label_nodes().await);
+        for group in &groups {
+            log("move the pods of replicated volumes", self.move_pods(group).await);
+            log("update a group of replicated volumes", self.update(group).await);
+            log("update replicated volumes", self.update_volumes(group).await);
+        }
+        log("delete replicated volumes", self.delete_volumes().await);
+        self.admit_claims().await;
+    }
+
+    fn readable_groups(&self) -> Vec<Group> {
+        self.groups
+            .list()
+            .iter()
+            .filter_map(|group| group.as_ref().as_ref().ok().cloned())
+            .collect()
+    }
+
+    async fn update(&mut self, group: &Group) -> Result<()> {
+        let mut record = group.record.clone();
+        if record.is_deleted {
+            if record.reports.keys().all(|node| self.health(node) == Health::Removed) {
+                let version = &group.metadata.resource_version;
+                let options = json!({"preconditions": {"resourceVersion": version}});
+                self.client.delete(&Resource::SECRETS, &group::key(group.id()), &options).await?;
+            }
+            return Ok(());
+        }
+
+        let standby = (group.id().to_owned(), record.roles.standby.seat);
+        let since = *self.degraded_since.entry(standby).or_insert_with(Instant::now);
+        let mut spares = self.candidates();
+        spares.retain(|node| record.roles.member(node).is_none());
+        let survey = Survey {
+            primary: self.health(group.primary()),
+            standby: self.health(group.standby()),
+            spare: spares.first().map(String::as_str),
+            are_pods_settled: self.are_pods_settled(group),
+            degraded_for: since.elapsed(),
+        };
+        record.roles = supervise(&record.roles, &survey);
+        record.reports.retain(|node, _| record.roles.member(node).is_some());
+
+        self.follow_claims(&mut record).await?;
+        self.swap(group, record).await
+    }
+
+    async fn swap(&self, group: &Group, record: Record) -> Result<()> {
+        if record != group.record {
+            tracing::debug!(group = group.title(), roles = ?record.roles, volumes = ?record.volumes);
+            self.groups.observe(group.swap(self.client, record).await?);
+        }
+        Ok(())
+    }
+
+    fn health(&self, node: &str) -> Health {
+        health(self.nodes.get(&Key::new("", node)).as_deref())
+    }
+
+    /// Returns the nodes that can take a copy, those with the least replicated data first.
+    fn candidates(&self) -> Vec<String> {
+        let groups = self.readable_groups();
+        let load = |node: &String| {
+            let own = groups.iter().filter(|group| group.record.roles.member(node).is_some());
+            (own.map(Group::size_bytes).sum::<u64>(), node.clone())
+        };
+        let nodes = self.nodes.list().into_iter().filter(|node| obstacle(node).is_none());
+        let mut names = Vec::from_iter(nodes.map(|node| node.name().to_owned()));
+        names.sort_by_cached_key(load);
+        names
+    }
+}

@@ -1,0 +1,79 @@
+//! Keeps a group's pods on its primary.
+
+use std::sync::Arc;
+
+use isopod_kube_client::{Key, Patch, Resource};
+use isopod_kube_types::Meta;
+use isopod_kube_types::lean::Pod;
+use isopod_replication::Handover;
+use serde_json::{Map, Value, json};
+
+use super::Controller;
+use super::objects::PRIMARY;
+use crate::group::{self, PRIMARY_LABEL_PREFIX};
+use crate::{Group, Result};
+
+impl Controller<'_> {
+    /// Gives each primary the label that its volumes' node affinity names, and no other node.
+    pub(super) async fn label_nodes(&self) -> Result<()> {
+        let groups = self.readable_groups();
+        for node in self.nodes.list() {
+            let mut labels = Map::new();
+            for label in node.metadata.labels.keys() {
+                let Some(id) = label.strip_prefix(PRIMARY_LABEL_PREFIX) else { continue };
+                let is_outdated = match self.groups.get(&group::key(id)).as_deref() {
+                    Some(Ok(group)) => group.primary() != node.name(),
+                    Some(Err(_)) => false,
+                    None => true,
+                };
+                labels.extend(is_outdated.then(|| (label.to_owned(), Value::Null)));
+            }
+            let own = groups.iter().filter(|it| it.primary() == node.name());
+            let missing =
+                own.map(Group::primary_label).filter(|it| node.label(it) != Some(PRIMARY));
+            labels.extend(missing.map(|label| (label, PRIMARY.into())));
+
+            if !labels.is_empty() {
+                let patch = json!({"metadata": {"labels": labels}});
+                let path = Resource::NODES.path(&node.key());
+                self.nodes.observe(self.client.patch(&path, Patch::Merge, &patch).await?);
+            }
+        }
+        Ok(())
+    }
+
+    /// Deletes the pods on a former primary at once, since they cannot write, and stops those on a
+    /// primary that hands over.
+    pub(super) async fn move_pods(&self, group: &Group) -> Result<()> {
+        let is_handing_over = group.record.roles.handover == Some(Handover::Planned);
+        for pod in self.pods_of(group).iter().filter(|pod| !pod.spec.node_name.is_empty()) {
+            let mut options = json!({"preconditions": {"uid": pod.uid()}});
+            if pod.spec.node_name != group.primary() {
+                options["gracePeriodSeconds"] = 0.into();
+            } else if !is_handing_over || pod.is_terminating() {
+                continue;
+            }
+            self.client.delete(&Resource::PODS, &pod.key(), &options).await?;
+            tracing::info!(pod = %pod.key(), "the pod follows its volumes off {}", pod.spec.node_name);
+        }
+        Ok(())
+    }
+
+    pub(super) fn are_pods_settled(&self, group: &Group) -> bool {
+        let pods = self.pods_of(group);
+        let stays = |pod: &Arc<Pod>| pod.spec.node_name == group.primary() && !pod.is_terminating();
+        !pods.is_empty() && pods.iter().all(stays)
+    }
+
+    /// Returns the pods that have not ended, and use a volume of the group.
+    fn pods_of(&self, group: &Group) -> Vec<Arc<Pod>> {
+        let namespace = &group.record.namespace;
+        let is_in_group = |name: &str| {
+            let claim = self.claims.get(&Key::new(namespace, name));
+            claim.is_some_and(|claim| group.has_volume(&claim.spec.volume_name))
+        };
+        let mut pods = self.pods.list_in(namespace);
+        pods.retain(|pod| !pod.is_terminal() && pod.claims().any(|it| is_in_group(&it.name)));
+        pods
+    }
+}

@@ -1,0 +1,308 @@
+//! One DRBD 8.4 resource, through `drbdsetup` and `/proc/drbd`. No configuration file is involved.
+
+use std::fs;
+use std::io::ErrorKind;
+use std::net::{IpAddr, SocketAddr};
+use std::path::{Path, PathBuf};
+
+use isopod_base::{Digest, files};
+use isopod_replication::{Connection, Device, Disk, Role};
+use isopod_sys::requests::{self, LOOP_RESIZE};
+use serde::{Deserialize, Serialize};
+
+use crate::group::{PORTS, RUN_DIRECTORY};
+use crate::program::run;
+use crate::{Error, Group, Result, at};
+
+const STATUS: &str = "/proc/drbd";
+const HELPER_PARAMETER: &str = "/sys/module/drbd/parameters/usermode_helper";
+/// Its status lets a resync begin, and leaves IO frozen after `fence-peer`.
+const HELPER: &str = "/bin/true";
+const DRBD_MAJOR: u32 = 147;
+const SECTOR_BYTES: u64 = 512;
+
+const DISK_OPTIONS: &[&str] = &[
+    "--fencing=resource-and-stonith",
+    "--on-io-error=detach",
+    // The defaults slow a resync to 250 KiB/s while the application writes.
+    "--resync-rate=50M",
+    "--c-min-rate=20M",
+    "--c-fill-target=1M",
+];
+/// Intervals are in seconds, and time-outs in tenths. A silent peer is dropped after 4 s, and one
+/// whose disk hangs after 18 s.
+const NET_OPTIONS: &[&str] = &[
+    "--protocol=C",
+    "--cram-hmac-alg=sha256",
+    "--connect-int=2",
+    "--ping-int=2",
+    "--ping-timeout=20",
+    "--timeout=18",
+    "--ko-count=10",
+];
+
+#[derive(Clone)]
+pub(super) struct Drbd {
+    id: String,
+    minor: u16,
+}
+
+/// The settings of a connection. They are kept in `/run`, for as long as the kernel keeps its own.
+#[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Link {
+    pub(super) epoch: u64,
+    pub(super) own: IpAddr,
+    pub(super) peer: IpAddr,
+}
+
+/// Loads the module, and takes its calls to user space away from `drbdadm`.
+pub(super) fn prepare_kernel() -> Result<()> {
+    if !Path::new(STATUS).exists() {
+        run("modprobe", &["drbd"])?;
+    }
+    if !Path::new("/dev/loop-control").exists() {
+        run("modprobe", &["loop"])?;
+    }
+
+    let status = read_optional(Path::new(STATUS))?.unwrap_or_default();
+    if !status.starts_with("version: 8.4.") {
+        return Err(Error::Refused("the loaded DRBD is not the kernel's own, 8.4".into()));
+    }
+    if let Some((minor, _)) =
+        devices(&status).find(|(it, _)| !u16::try_from(*it).is_ok_and(|it| PORTS.contains(&it)))
+    {
+        return Err(Error::Refused(format!(
+            "/dev/drbd{minor} is not isopod's, and would lose its handlers; use another machine"
+        )));
+    }
+    let parameter = Path::new(HELPER_PARAMETER);
+    fs::write(parameter, HELPER).map_err(at("write", parameter))
+}
+
+pub(super) fn read_optional(path: &Path) -> Result<Option<String>> {
+    match fs::read_to_string(path) {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
+        read => read.map(Some).map_err(at("read", path)),
+    }
+}
+
+impl Drbd {
+    pub(super) fn of(group: &Group) -> Self {
+        Self { id: group.id().to_owned(), minor: group.record.port }
+    }
+
+    pub(super) fn path(&self) -> String {
+        format!("/dev/drbd{}", self.minor)
+    }
+
+    /// Returns the device's number as `mountinfo` has it.
+    pub(super) fn number(&self) -> String {
+        format!("{DRBD_MAJOR}:{}", self.minor)
+    }
+
+    pub(super) fn observe(&self) -> Result<Option<Device>> {
+        let status = read_optional(Path::new(STATUS))?.unwrap_or_default();
+        let Some((_, line)) = devices(&status).find(|(minor, _)| *minor == u32::from(self.minor))
+        else {
+            return Ok(None);
+        };
+
+        // A group whose record has vanished keeps running, and its port may be given out again.
+        if read_optional(&self.run_file("owner"))?.as_ref() != Some(&self.id) {
+            let message = format!("{} belongs to another group; reboot the node", self.path());
+            return Err(Error::Refused(message));
+        }
+        let unknown = || Error::Refused(format!("{STATUS} has the unknown state {line:?}"));
+        parse(line).map(Some).ok_or_else(unknown)
+    }
+
+    pub(super) fn size_bytes(&self) -> Result<u64> {
+        let path = self.sysfs().join("size");
+        let text = fs::read_to_string(&path).map_err(at("read", &path))?;
+        let sectors = text.trim().parse::<u64>().map_err(std::io::Error::other);
+        Ok(sectors.map_err(at("read", &path))? * SECTOR_BYTES)
+    }
+
+    pub(super) fn create_metadata(&self, metadata: &Path) -> Result<()> {
+        self.drbdmeta(metadata, "create-md")
+    }
+
+    /// Configures the device, without a connection.
+    pub(super) fn up(&self, data: &Path, metadata: &Path) -> Result<()> {
+        fs::create_dir_all(RUN_DIRECTORY).map_err(at("create", Path::new(RUN_DIRECTORY)))?;
+        files::replace_volatile(&self.run_file("owner"), self.id.as_bytes(), 0o600)?;
+        run("drbdsetup", &["new-resource", &self.resource()])?;
+        run("drbdsetup", &["new-minor", &self.resource(), &self.minor.to_string(), "0"])?;
+
+        // After a crash, the activity log names the blocks that may differ from the peer's.
+        self.drbdmeta(metadata, "apply-al")?;
+        let [data, metadata] = [data, metadata].map(Path::to_string_lossy);
+        self.setup("attach", &[&[&*data, &*metadata, "flexible"], DISK_OPTIONS].concat())?;
+
+        // The blocks of an interrupted resync may have been counted, and then lost with the cache.
+        if self.observe()?.is_some_and(|device| device.disk == Disk::Inconsistent) {
+            self.setup("invalidate", &[])?;
+        }
+        Ok(())
+    }
+
+    pub(super) fn down(&self) -> Result<()> {
+        run("drbdsetup", &["down", &self.resource()])
+    }
+
+    pub(super) fn link(&self) -> Result<Option<Link>> {
+        let path = self.run_file("link-1");
+        let link = read_optional(&path)?.map(|text| serde_json::from_str(&text));
+        link.transpose().map_err(at("read", &path))
+    }
+
+    pub(super) fn connect(&self, link: Link, key: &str, discards: bool) -> Result<()> {
+        let encoded = serde_json::to_vec(&link).expect("it has no map");
+        files::replace_volatile(&self.run_file("link-1"), &encoded, 0o600)?;
+
+        // DRBD takes at most 63 characters.
+        let secret = Digest::sha256(format!("{}:{key}", link.epoch).as_bytes());
+        let secret = format!("--shared-secret={}", &secret.hex()[..48]);
+        let resource = self.resource();
+        let [own, peer] = self.endpoints(link);
+        let mut arguments = [&["connect", &resource, &own, &peer, &secret], NET_OPTIONS].concat();
+        arguments.extend(discards.then_some("--discard-my-data"));
+        run("drbdsetup", &arguments)
+    }
+
+    /// Drops the link. Without `--force`, the two would agree to outdate the secondary.
+    pub(super) fn disconnect(&self) -> Result<()> {
+        let is_done = || -> Result<bool> {
+            Ok(self.observe()?.is_none_or(|it| it.connection == Connection::StandAlone))
+        };
+        if is_done()? {
+            return Ok(());
+        }
+
+        let unknown = || Error::Refused(format!("isopod did not connect {}", self.path()));
+        let [own, peer] = self.endpoints(self.link()?.ok_or_else(unknown)?);
+        let result = run("drbdsetup", &["disconnect", &own, &peer, "--force"]);
+        // The kernel may have given up first.
+        if is_done()? { Ok(()) } else { result }
+    }
+
+    /// Tells the loop devices below it that their file has grown.
+    pub(super) fn refresh_backing_size(&self) -> Result<()> {
+        let slaves = self.sysfs().join("slaves");
+        for entry in fs::read_dir(&slaves).map_err(at("list", &slaves))? {
+            let path = Path::new("/dev").join(entry.map_err(at("list", &slaves))?.file_name());
+            let device = fs::File::open(&path).map_err(at("open", &path))?;
+            requests::command(&device, &LOOP_RESIZE, 0).map_err(at("resize", &path))?;
+        }
+        Ok(())
+    }
+
+    /// Runs a command of `drbdsetup` that takes the minor.
+    pub(super) fn setup(&self, command: &str, options: &[&str]) -> Result<()> {
+        run("drbdsetup", &[&[command, &self.minor.to_string()], options].concat())
+    }
+
+    fn drbdmeta(&self, metadata: &Path, command: &str) -> Result<()> {
+        let minor = self.minor.to_string();
+        let metadata = metadata.to_string_lossy();
+        run("drbdmeta", &["--force", &minor, "v08", &metadata, "flex-external", command])
+    }
+
+    fn endpoints(&self, link: Link) -> [String; 2] {
+        [link.own, link.peer].map(|address| {
+            let family = if address.is_ipv6() { "ipv6" } else { "ipv4" };
+            format!("{family}:{}", SocketAddr::new(address, self.minor))
+        })
+    }
+
+    fn resource(&self) -> String {
+        format!("isopod-{}", self.id)
+    }
+
+    fn sysfs(&self) -> PathBuf {
+        format!("/sys/block/drbd{}", self.minor).into()
+    }
+
+    fn run_file(&self, extension: &str) -> PathBuf {
+        Path::new(RUN_DIRECTORY).join(format!("{}.{extension}", self.minor))
+    }
+}
+
+/// Returns each device's minor, and its line from the connection's state on.
+fn devices(status: &str) -> impl Iterator<Item = (u32, &str)> {
+    status.lines().filter_map(|line| {
+        let (minor, state) = line.split_once(": cs:")?;
+        Some((minor.trim().parse().ok()?, state))
+    })
+}
+
+/// Reads a line such as `Connected ro:Primary/Secondary ds:UpToDate/UpToDate C r-----`.
+fn parse(line: &str) -> Option<Device> {
+    let mut words = line.split_whitespace();
+    let state = words.next()?;
+    if state == "Unconfigured" {
+        return parse("StandAlone ro:Secondary/Unknown ds:Diskless/DUnknown r");
+    }
+    let (role, peer_role) = words.next()?.strip_prefix("ro:")?.split_once('/')?;
+    let (disk, peer_disk) = words.next()?.strip_prefix("ds:")?.split_once('/')?;
+    let is_frozen = words.last()?.starts_with('s');
+
+    let connection = match (state, parse_role(peer_role)) {
+        ("StandAlone", _) => Connection::StandAlone,
+        (_, None) => Connection::Connecting,
+        ("Connected" | "VerifyS" | "VerifyT", Some(role)) => {
+            Connection::Connected(role, parse_disk(peer_disk)?)
+        }
+        (_, Some(_)) => Connection::Syncing,
+    };
+    Some(Device { role: parse_role(role)?, disk: parse_disk(disk)?, connection, is_frozen })
+}
+
+fn parse_role(word: &str) -> Option<Role> {
+    match word {
+        "Primary" => Some(Role::Primary),
+        "Secondary" => Some(Role::Secondary),
+        _ => None,
+    }
+}
+
+fn parse_disk(word: &str) -> Option<Disk> {
+    match word {
+        "Diskless" | "Attaching" | "Failed" | "Negotiating" | "DUnknown" => Some(Disk::Diskless),
+        "Inconsistent" => Some(Disk::Inconsistent),
+        "Outdated" => Some(Disk::Outdated),
+        "Consistent" => Some(Disk::Consistent),
+        "UpToDate" => Some(Disk::UpToDate),
+        _ => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_states_of_proc_drbd_are_read() {
+        let status = "version: 8.4.11 (api:1/proto:86-101)
+
+ 0: cs:Unconfigured
+7700: cs:Connected ro:Secondary/Primary ds:UpToDate/UpToDate C r-----
+    ns:0 nr:28416 dw:28416 dr:0 al:8 bm:0 lo:0 pe:0 ua:0 ap:0 ep:1 wo:f oos:0
+7701: cs:WFConnection ro:Primary/Unknown ds:UpToDate/DUnknown C s-----
+7702: cs:StandAlone ro:Primary/Unknown ds:Diskless/DUnknown   s-----
+7703: cs:WFBitMapS ro:Primary/Secondary ds:UpToDate/Consistent C r-----";
+        let describe = |(minor, line)| {
+            let Device { role, disk, connection, is_frozen } = parse(line).unwrap();
+            format!("{minor} {role:?} {disk:?} {connection:?} {is_frozen}")
+        };
+        let expected = [
+            "0 Secondary Diskless StandAlone false",
+            "7700 Secondary UpToDate Connected(Primary, UpToDate) false",
+            "7701 Primary UpToDate Connecting true",
+            "7702 Primary Diskless StandAlone true",
+            "7703 Primary UpToDate Syncing false",
+        ];
+        assert_eq!(Vec::from_iter(devices(status).map(describe)), expected);
+        assert_eq!(parse("Connected ro:Primary/Secondary ds:New/UpToDate C r-----"), None);
+    }
+}

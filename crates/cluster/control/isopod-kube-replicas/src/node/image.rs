@@ -1,0 +1,135 @@
+//! A copy's files on the node's disk. `isopod-replication`'s DESIGN.md has the layout.
+
+use std::fs::{self, File};
+use std::io::{self, ErrorKind};
+use std::os::fd::AsFd;
+use std::os::unix::fs::{DirBuilderExt, MetadataExt};
+use std::path::{Path, PathBuf};
+
+use isopod_base::files;
+use isopod_base::units::human_size;
+use isopod_sys::loop_device::{AUTOCLEAR, DIRECT_IO, LoopDevice, Setup};
+use rustix::fs::{FallocateFlags, fallocate, fstatvfs};
+
+use super::drbd::{Drbd, read_optional};
+use crate::{Error, Result, at};
+
+/// Room for the activity log, and for a bit for each 4 KiB of the largest size.
+const METADATA_BYTES: u64 = 36 << 20;
+/// The share of the host's disk that a copy leaves free, so that it causes no eviction.
+const HEADROOM_PERCENT: u64 = 10;
+
+#[derive(Clone)]
+pub(super) struct Image {
+    pub(super) directory: PathBuf,
+}
+
+impl Image {
+    /// Returns the seat of the newest copy.
+    pub(super) fn seat(&self) -> Result<Option<u64>> {
+        let entries = match fs::read_dir(&self.directory) {
+            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
+            entries => entries.and_then(Iterator::collect::<io::Result<Vec<_>>>),
+        };
+        let seat = |entry: &fs::DirEntry| {
+            entry.file_name().to_str()?.strip_prefix("copy-")?.strip_suffix(".img")?.parse().ok()
+        };
+        Ok(entries.map_err(at("list", &self.directory))?.iter().filter_map(seat).max())
+    }
+
+    pub(super) fn highest_epoch(&self) -> Result<u64> {
+        let path = self.directory.join("epoch");
+        let Some(text) = read_optional(&path)? else { return Ok(0) };
+        text.trim().parse().map_err(io::Error::other).map_err(at("read", &path))
+    }
+
+    pub(super) fn save_epoch(&self, epoch: u64) -> Result<()> {
+        Ok(files::replace(&self.directory.join("epoch"), epoch.to_string().as_bytes(), 0o600)?)
+    }
+
+    /// Makes a blank copy, unless this seat has one. A copy of an earlier seat gives way to it.
+    pub(super) fn create(&self, drbd: &Drbd, seat: u64, bytes: u64) -> Result<()> {
+        match self.seat()? {
+            Some(old) if old == seat => return Ok(()),
+            Some(old) if old > seat => {
+                let old = self.file(old);
+                let old = old.display();
+                return Err(Error::Refused(format!(
+                    "{old} is newer than the record; move it away"
+                )));
+            }
+            Some(_) => self.delete()?,
+            None => {}
+        }
+
+        let created = fs::DirBuilder::new().recursive(true).mode(0o700).create(&self.directory);
+        created.map_err(at("create", &self.directory))?;
+        let temporary = self.directory.join("copy.new");
+        let file = File::create(&temporary).map_err(at("create", &temporary))?;
+        reserve(&temporary, bytes)?;
+        drbd.create_metadata(attach(&temporary, 0, METADATA_BYTES)?.path())?;
+
+        file.sync_all().map_err(at("sync", &temporary))?;
+        fs::rename(&temporary, self.file(seat)).map_err(at("rename", &temporary))?;
+        // The two directories above may be new too.
+        Ok(self.directory.ancestors().take(3).try_for_each(files::sync_directory)?)
+    }
+
+    /// Configures DRBD on the copy. The loop devices go when DRBD lets go of them.
+    pub(super) fn start(&self, drbd: &Drbd, seat: u64) -> Result<()> {
+        let metadata = attach(&self.file(seat), 0, METADATA_BYTES)?;
+        let data = attach(&self.file(seat), METADATA_BYTES, 0)?;
+        drbd.up(data.path(), metadata.path())
+    }
+
+    /// Reserves room for this much data, and again for the holes that `fstrim` has made.
+    pub(super) fn reserve(&self, seat: u64, bytes: u64) -> Result<()> {
+        reserve(&self.file(seat), bytes)
+    }
+
+    pub(super) fn delete(&self) -> Result<()> {
+        match fs::remove_dir_all(&self.directory) {
+            Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
+            removed => removed.map_err(at("delete", &self.directory)),
+        }
+    }
+
+    fn file(&self, seat: u64) -> PathBuf {
+        self.directory.join(format!("copy-{seat}.img"))
+    }
+}
+
+fn open(path: &Path) -> Result<File> {
+    File::options().read(true).write(true).open(path).map_err(at("open", path))
+}
+
+fn attach(path: &Path, offset: u64, size_limit: u64) -> Result<LoopDevice> {
+    // Both nodes must have one sector size, whatever their disks have.
+    let flags = AUTOCLEAR | DIRECT_IO;
+    let setup = Setup { offset, size_limit, flags, sector_bytes: 512, ..Setup::default() };
+    LoopDevice::attach_part(open(path)?.as_fd(), &setup).map_err(at("make a loop device of", path))
+}
+
+/// A write into a sparse file can fail long after it was accepted, so all space is taken at once.
+fn reserve(path: &Path, data_bytes: u64) -> Result<()> {
+    let file = open(path)?;
+    let metadata = file.metadata().map_err(at("inspect", path))?;
+    let bytes = metadata.len().max(METADATA_BYTES + data_bytes);
+    let missing = bytes.saturating_sub(metadata.blocks() * 512);
+    if missing == 0 && bytes == metadata.len() {
+        return Ok(());
+    }
+
+    let host = fstatvfs(&file).map_err(at("inspect", path))?;
+    let spare_blocks = host.f_bavail.saturating_sub(host.f_blocks / 100 * HEADROOM_PERCENT);
+    if missing > spare_blocks.saturating_mul(host.f_frsize) {
+        return Err(Error::Refused(format!(
+            "the disk has no room for a copy of {} with {HEADROOM_PERCENT}% to spare; free some space",
+            human_size(data_bytes)
+        )));
+    }
+
+    // The length comes last, so that DRBD never sees space that is not reserved.
+    fallocate(&file, FallocateFlags::KEEP_SIZE, 0, bytes).map_err(at("reserve", path))?;
+    file.set_len(bytes).and_then(|()| file.sync_all()).map_err(at("grow", path))
+}

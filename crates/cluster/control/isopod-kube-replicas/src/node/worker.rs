@@ -1,0 +1,371 @@
+//! The loop that carries out one group's steps on this node.
+//!
+//! Only this loop can end a freeze, so it never does IO on the device. That is left to a
+//! background job, of which one runs at a time.
+
+use std::path::Path;
+use std::sync::Arc;
+use std::thread::{self, JoinHandle};
+use std::time::{Duration, Instant};
+
+use isopod_base::chain;
+use isopod_kube_client::{Key, Resource};
+use isopod_replication::{Disk, Observation, Refusal, Role, Roles, State, Step, decide};
+use serde_json::Value;
+
+use super::drbd::{self, Drbd, Link};
+use super::filesystem::{Filesystem, Served};
+use super::image::Image;
+use super::{Host, users};
+use crate::group::{self, RUN_DIRECTORY, Record, Report};
+use crate::{Error, Group, Result, at};
+
+const TICK: Duration = Duration::from_millis(250);
+const RETRY_PAUSE: Duration = Duration::from_secs(1);
+const JOB_INTERVAL: Duration = Duration::from_secs(2);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(4);
+/// The pause before a failed disk is tried again. The standby takes over meanwhile.
+const FAILED_DISK_PAUSE: Duration = Duration::from_secs(20);
+/// The time after which a rebooted copy says that it waits for the other.
+const LONELY_AFTER: Duration = Duration::from_secs(30);
+const PROMOTE_ADVICE: &str = "see `isopod cluster volumes promote --help`";
+
+pub(super) struct Worker {
+    host: Arc<Host>,
+    key: Key,
+    span: tracing::Span,
+    drbd: Drbd,
+    image: Image,
+    filesystem: Filesystem,
+    replicating_at: Instant,
+    disk_failed_at: Option<Instant>,
+    job: Option<JoinHandle<Outcome>>,
+    job_due: Instant,
+    /// The outcome of the last job.
+    outcome: Outcome,
+    /// The last failure that was logged.
+    logged: Option<String>,
+}
+
+#[derive(Default)]
+struct Outcome {
+    report: Report,
+    served: Option<Served>,
+}
+
+impl Worker {
+    pub(super) fn new(host: Arc<Host>, group: &Group) -> Self {
+        let drbd = Drbd::of(group);
+        let directory = host.options.directory.join(group.id());
+        let filesystem = Filesystem {
+            drbd: drbd.clone(),
+            mount_point: directory.join("mount"),
+            link: Path::new(RUN_DIRECTORY).join(group.id()),
+        };
+        Self {
+            host,
+            key: group::key(group.id()),
+            span: tracing::info_span!("replica", group = group.title()),
+            drbd,
+            image: Image { directory },
+            filesystem,
+            replicating_at: Instant::now(),
+            disk_failed_at: None,
+            job: None,
+            job_due: Instant::now(),
+            outcome: Outcome::default(),
+            logged: None,
+        }
+    }
+
+    /// Runs until this node has nothing to do with the group any more.
+    pub(super) fn run(mut self) {
+        let _entered = self.span.clone().entered();
+        while let Some(group) = self.cached().filter(|group| self.host.is_involved_in(group)) {
+            let result = self.pass(&group);
+            let failure = result.as_ref().err().map(|error| chain(error).to_string());
+            if let Some(failure) = failure.as_ref().filter(|_| failure != self.logged) {
+                tracing::warn!("{failure}");
+            }
+            self.logged.clone_from(&failure);
+
+            match result {
+                // The next step follows at once, since writes may be waiting.
+                Ok(Step::Disconnect | Step::Claim(_)) => {}
+                Err(Error::Api(_) | Error::Timeout) => thread::sleep(TICK),
+                Ok(_) | Err(_) => {
+                    let pause = if failure.is_some() { RETRY_PAUSE } else { TICK };
+                    if let Err(error) = self.report(failure) {
+                        tracing::debug!("cannot report: {}", chain(&error));
+                    }
+                    thread::sleep(pause);
+                }
+            }
+        }
+    }
+
+    fn name(&self) -> &str {
+        &self.host.options.name
+    }
+
+    fn cached(&self) -> Option<Group> {
+        self.host.groups.get(&self.key)?.as_ref().as_ref().ok().cloned()
+    }
+
+    /// Takes one step, and returns it.
+    fn pass(&mut self, cached: &Group) -> Result<Step> {
+        if self.job.as_ref().is_some_and(JoinHandle::is_finished) {
+            self.join_job();
+        }
+
+        // The cache only says whether there is work. Without an API the link is left alone, since
+        // DRBD resumes by itself if that comes back.
+        let mut group = cached.clone();
+        let (mut seen, mut step) = self.plan(&group.record)?;
+        if step != Step::Wait {
+            let read = async { Ok(self.host.client.get(&Resource::SECRETS, &self.key).await?) };
+            group = self.request(read)?;
+            (seen, step) = self.plan(&group.record)?;
+        }
+
+        // A full or broken disk must not keep a frozen primary from going on or stopping.
+        let epoch = group.record.roles.epoch;
+        let is_new = seen.seat.is_some() && epoch > seen.highest_epoch;
+        let saved = if is_new { self.image.save_epoch(epoch) } else { Ok(()) };
+
+        if matches!(step, Step::Wait | Step::Connect { .. }) {
+            self.maintain(&group.record, &seen)?;
+        }
+        self.carry_out(&group, &seen, &step)?;
+        saved.map(|()| step)
+    }
+
+    fn plan(&mut self, record: &Record) -> Result<(Observation, Step)> {
+        let roles = &record.roles;
+        let device = self.drbd.observe()?;
+        if device.is_none_or(|device| device.is_replicating()) {
+            self.replicating_at = Instant::now();
+        }
+        let mounts = match roles.handover {
+            Some(_) => users::mounts(&self.drbd.number())?,
+            None => Vec::new(),
+        };
+        // A link to a Node that was deleted ends, so that the copy there gets a successor.
+        let link = self.drbd.link()?.filter(|link| self.link(roles).is_ok_and(|it| it == *link));
+        let seen = Observation {
+            device,
+            seat: self.image.seat()?,
+            link_epoch: link.map(|link| link.epoch),
+            highest_epoch: self.image.highest_epoch()?,
+            degraded_for: self.replicating_at.elapsed(),
+            is_in_use: mounts.iter().any(|mount| mount.is_volume),
+        };
+
+        let step = match (record.is_deleted, device) {
+            (true, Some(_)) => Step::Stop,
+            (true, None) => Step::Delete,
+            (false, _) => decide(self.name(), roles, &seen),
+        };
+        Ok((seen, step))
+    }
+
+    fn carry_out(&mut self, group: &Group, seen: &Observation, step: &Step) -> Result<()> {
+        let record = &group.record;
+        if *step != Step::Wait {
+            tracing::debug!(?seen, ?step);
+        }
+        match step {
+            Step::Wait => check_company(&record.roles, seen),
+            Step::Start(roles) => self.start(group, roles),
+            Step::Claim(roles) => self.claim(group, roles, seen),
+            Step::Record(roles) => {
+                self.swap(group, Record { roles: roles.clone(), ..record.clone() })?;
+                tracing::info!("the copy on {} is now {:?}", roles.standby.node, roles.state);
+                Ok(())
+            }
+            Step::Connect { discards } => {
+                self.drbd.connect(self.link(&record.roles)?, &record.secret, *discards)
+            }
+            Step::Disconnect => self.drbd.disconnect(),
+            Step::SkipInitialSync => self.drbd.setup("new-current-uuid", &["--clear-bitmap"]),
+            Step::Demote => self.demote(),
+            Step::Stop => self.stop(seen),
+            Step::Delete => {
+                tracing::info!("deleting this node's copy");
+                self.image.delete()
+            }
+            Step::Refuse(Refusal::RecordRolledBack) => Err(Error::Refused(format!(
+                "the record is older than the copy, as after a restore; {PROMOTE_ADVICE}"
+            ))),
+            Step::Refuse(Refusal::NoData) => Err(Error::Refused(format!(
+                "the copy in {} is missing or incomplete; mount its disk, or {PROMOTE_ADVICE}",
+                self.image.directory.display()
+            ))),
+        }
+    }
+
+    fn start(&mut self, group: &Group, roles: &Roles) -> Result<()> {
+        if self.disk_failed_at.is_some_and(|time| time.elapsed() < FAILED_DISK_PAUSE) {
+            return Err(Error::Refused("the disk has failed; see `dmesg` there".into()));
+        }
+        let seat = roles.member(self.name()).expect("only members start").seat;
+        drbd::prepare_kernel()?;
+        self.image.create(&self.drbd, seat, group.record.size_bytes)?;
+
+        let mut record = Record { roles: roles.clone(), ..group.record.clone() };
+        record.reports.entry(self.name().to_owned()).or_default();
+        self.swap(group, record)?;
+        self.image.start(&self.drbd, seat)
+    }
+
+    fn claim(&mut self, group: &Group, roles: &Roles, seen: &Observation) -> Result<()> {
+        self.swap(group, Record { roles: roles.clone(), ..group.record.clone() })?;
+        tracing::info!(epoch = roles.epoch, "this node has the only current copy");
+
+        self.job_due = Instant::now();
+        match seen.device.map(|device| device.role) {
+            Some(Role::Primary) => self.drbd.setup("resume-io", &[]),
+            // The swap has fenced the peer, which DRBD cannot know.
+            _ => self.drbd.setup("primary", &["--force"]),
+        }
+    }
+
+    fn demote(&mut self) -> Result<()> {
+        if self.job.is_some() {
+            return Ok(());
+        }
+        if !self.filesystem.is_mounted()? {
+            return self.drbd.setup("secondary", &[]);
+        }
+
+        let filesystem = self.filesystem.clone();
+        let report = self.outcome.report.clone();
+        self.start_job(move || {
+            let problem = filesystem.unmount().err().map(|error| chain(&error).to_string());
+            Outcome { report: Report { problem, ..report }, served: None }
+        })
+    }
+
+    fn stop(&mut self, seen: &Observation) -> Result<()> {
+        let Some(device) = seen.device else { return Ok(()) };
+        // A retry finds the disk that the first attempt has detached.
+        if device.disk == Disk::Diskless && self.logged.is_none() {
+            self.disk_failed_at = Some(Instant::now());
+        }
+        self.drbd.disconnect()?;
+
+        if device.role == Role::Primary {
+            tracing::info!("this node may not write any more; killing the volumes' pods");
+            self.filesystem.withdraw()?;
+            if device.disk != Disk::Diskless {
+                self.drbd.setup("detach", &["--force"])?;
+            }
+            // New writes now fail. The frozen ones will succeed, so nobody may be left to hear it.
+            users::kill_pods(&self.drbd.number())?;
+            self.drbd.setup("resume-io", &[])?;
+        }
+
+        self.join_job();
+        self.outcome = Outcome::default();
+        self.filesystem.unmount()?;
+        self.drbd.down()
+    }
+
+    /// Starts the periodic job: each member keeps its space reserved, and the primary serves.
+    fn maintain(&mut self, record: &Record, seen: &Observation) -> Result<()> {
+        let (Some(device), Some(seat)) = (seen.device, seen.seat) else { return Ok(()) };
+        if self.job.is_some() || Instant::now() < self.job_due {
+            return Ok(());
+        }
+
+        let record = record.clone();
+        let image = self.image.clone();
+        let filesystem = self.filesystem.clone();
+        let mut reserved_bytes = self.outcome.report.reserved_bytes;
+        self.start_job(move || {
+            let served = (device.role == Role::Primary).then(|| filesystem.serve(&record));
+            let reserved = image.reserve(seat, record.desired_bytes).and_then(|()| {
+                if reserved_bytes < record.desired_bytes {
+                    filesystem.drbd.refresh_backing_size()?;
+                    reserved_bytes = record.desired_bytes;
+                }
+                Ok(())
+            });
+
+            let (served, error) = match served.transpose() {
+                Ok(served) => (served, reserved.err()),
+                Err(error) => (None, Some(error)),
+            };
+            let problem = error.map(|error| chain(&error).to_string());
+            Outcome { report: Report { reserved_bytes, problem }, served }
+        })
+    }
+
+    fn start_job(&mut self, job: impl FnOnce() -> Outcome + Send + 'static) -> Result<()> {
+        let thread = thread::Builder::new().spawn(job);
+        self.job = Some(thread.map_err(at("start a thread for", &self.image.directory))?);
+        self.job_due = Instant::now() + JOB_INTERVAL;
+        Ok(())
+    }
+
+    fn join_job(&mut self) {
+        let Some(job) = self.job.take() else { return };
+        let outcome = job.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic));
+        let is_new = outcome.report.problem != self.outcome.report.problem;
+        if let Some(problem) = outcome.report.problem.as_ref().filter(|_| is_new) {
+            tracing::warn!("{problem}");
+        }
+        self.outcome = outcome;
+    }
+
+    /// Enters the last job's outcome and this pass's failure into the record.
+    fn report(&mut self, failure: Option<String>) -> Result<()> {
+        let served = self.outcome.served.take();
+        let Some(group) = self.cached() else { return Ok(()) };
+        let mut record = group.record.clone();
+        if record.roles.member(self.name()).is_none() {
+            return Ok(());
+        }
+
+        if let Some(served) = served.filter(|_| group.primary() == self.name()) {
+            served.apply_to(&mut record);
+        }
+        let mut report = self.outcome.report.clone();
+        report.problem = failure.or(report.problem);
+        if record.is_deleted && !self.image.directory.exists() {
+            record.reports.remove(self.name());
+        } else {
+            record.reports.insert(self.name().to_owned(), report);
+        }
+        if record == group.record { Ok(()) } else { self.swap(&group, record) }
+    }
+
+    fn link(&self, roles: &Roles) -> Result<Link> {
+        let peer = if roles.primary.node == self.name() { &roles.standby } else { &roles.primary };
+        let own = self.host.address_of(self.name())?;
+        Ok(Link { epoch: roles.epoch, own, peer: self.host.address_of(&peer.node)? })
+    }
+
+    fn swap(&self, group: &Group, record: Record) -> Result<()> {
+        self.request(group.swap(&self.host.client, record)).map(drop)
+    }
+
+    /// Waits for a request that returns the record, and shows that to the cache.
+    fn request(&self, request: impl Future<Output = Result<Value>>) -> Result<Group> {
+        let limited = async { tokio::time::timeout(REQUEST_TIMEOUT, request).await };
+        let secret = self.host.runtime.block_on(limited).map_err(|_| Error::Timeout)??;
+        self.host.groups.observe(secret.clone());
+        Group::decode(secret)
+    }
+}
+
+/// Fails if a copy counts as current, but cannot serve without the other.
+fn check_company(roles: &Roles, seen: &Observation) -> Result<()> {
+    let is_unproven = seen.device.is_some_and(|device| device.disk < Disk::UpToDate);
+    if roles.state == State::Current && is_unproven && seen.degraded_for > LONELY_AFTER {
+        return Err(Error::Refused(format!(
+            "this copy has restarted, and waits for the other; if that is lost, {PROMOTE_ADVICE}"
+        )));
+    }
+    Ok(())
+}
