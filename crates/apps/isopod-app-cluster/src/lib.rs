@@ -45,6 +45,8 @@ pub use commands::{DOWN, UP, down, up};
 #[doc(hidden)]
 pub use compose::release::{Rollback, run_releases};
 #[doc(hidden)]
+pub use compose::upkeep::run_upkeep;
+#[doc(hidden)]
 pub use compose::{UpRequest, deploy};
 #[doc(hidden)]
 pub use deployed::{Deployed, Reach, Survey};
@@ -62,7 +64,7 @@ pub use one_off::{Overrides, run as run_one_off};
 pub use processes::COMMANDS as PROJECT_COMMANDS;
 use server::Policy;
 #[doc(hidden)]
-pub use transfers::{changed_secrets, mark_stop_order};
+pub use transfers::{changed_secrets, stop_order};
 
 type Action = Command<(), Result<()>>;
 

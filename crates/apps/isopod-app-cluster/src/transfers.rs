@@ -6,8 +6,7 @@ use anyhow::Result;
 use isopod_base::times::Timestamp;
 use isopod_kube_client::{Client, Query};
 use isopod_kube_compose::PROJECT_LABEL;
-use isopod_kube_operations::objects;
-use isopod_kube_operations::transfer::DEPENDENCY_DEPTH;
+use isopod_kube_operations::relocation::StopOrder;
 use isopod_kube_types::Meta;
 use isopod_kube_types::lean::Pod;
 use isopod_kube_workload::WORKLOAD_LABEL;
@@ -15,8 +14,9 @@ use isopod_kube_workload::WORKLOAD_LABEL;
 use super::compose::History;
 use super::lifecycle::Controllers;
 
-/// Marks the pods of compose projects, so that a drain stops them in the order of `compose stop`.
-pub async fn mark_stop_order(client: &Client, pods: &[Pod]) -> Result<()> {
+/// Returns the order of `compose stop` for the pods of compose projects.
+pub async fn stop_order(client: &Client, pods: &[Pod]) -> Result<StopOrder> {
+    let mut order = StopOrder::default();
     for (project, pods) in by_project(pods) {
         let controllers = Controllers::read(client, &project).await?;
         let names = controllers.names();
@@ -24,14 +24,11 @@ pub async fn mark_stop_order(client: &Client, pods: &[Pod]) -> Result<()> {
 
         for pod in pods {
             let is_own = |name: &&String| pod.label(WORKLOAD_LABEL) == Some(name.as_str());
-            let depth = layers.iter().position(|layer| layer.iter().any(is_own)).unwrap_or(0);
-            let mark = |pod: &mut Pod| {
-                pod.metadata.annotations.insert(DEPENDENCY_DEPTH, depth.to_string());
-            };
-            objects::patch(client, pod, mark).await?;
+            order
+                .insert(pod, layers.iter().position(|layer| layer.iter().any(is_own)).unwrap_or(0));
         }
     }
-    Ok(())
+    Ok(order)
 }
 
 /// Returns advice for each project whose pods among `pods` have got other secrets since a backup.

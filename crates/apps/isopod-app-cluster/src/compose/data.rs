@@ -1,7 +1,7 @@
 //! The location of a project's data on a cluster: the node and path that `./data` got at first.
 //!
-//! The controllers that run have the last word, since `cluster replace` changes those. An annotation
-//! of the namespace keeps the locations while the project is down.
+//! The controllers that run have the last word, and an annotation of the namespace keeps the
+//! locations while the project is down. Neither ties a project to a machine that has left.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -13,12 +13,13 @@ use isopod_compose::{Node, Project};
 use isopod_compose_executor::data::{self, Checkout};
 use isopod_kube_client::{Client, Key, Object, Patch, Query, Resource};
 use isopod_kube_compose::{Application, DataLocation, Target};
-use isopod_kube_types::core::{HostPathType, NodeSelectorOperator, Volume};
+use isopod_kube_types::Meta;
+use isopod_kube_types::core::{self, HostPathType, NodeSelectorOperator, Volume};
 use isopod_kube_workload::{label_value, object_name};
 use serde_json::json;
 
-use super::rollout;
 use super::volumes::Deployed;
+use super::{data_node, data_node_annotation, placement, rollout, warn};
 use crate::lifecycle::{Controller, claim_name, host_path, view};
 
 const HOSTNAME_LABEL: &str = "kubernetes.io/hostname";
@@ -34,11 +35,28 @@ pub(crate) async fn place(
     project: &mut Project,
     target: &mut Target,
 ) -> Result<DataPaths> {
+    let nodes = placement::nodes(client).await;
+    let controllers = deployed.typed_controllers();
+    let is_local = target.local_node.is_some();
+    target.data_node.take_if(|name| is_obsolete(name, &nodes, &controllers, is_local));
+
     if !data::has_relative_data(project) {
         return Ok(DataPaths::new());
     }
     let mut known = read(client, query, &project.name).await?;
-    known.extend(mounted(project, &DataPaths::new(), &deployed.typed_controllers()));
+    known.extend(mounted(project, &DataPaths::new(), &controllers));
+    for location in known.values_mut().filter(|it| has_left(&it.node, &nodes)) {
+        // An empty directory in the place of a database must be the user's own choice.
+        match target.local_node.as_ref().filter(|_| location.path.exists()) {
+            Some(own) => location.node.clone_from(own),
+            None => warn(format!(
+                "{} was on {}, which has left the cluster: restore that path on a server with \
+                 `isopod backup extract`, and run `isopod up` there",
+                location.path.display(),
+                location.node
+            )),
+        }
+    }
 
     let is_here = known.values().all(|it| Some(&it.node) == target.local_node.as_ref());
     let checkout = match is_here {
@@ -51,6 +69,48 @@ pub(crate) async fn place(
     known.retain(|relative, location| paths.get(relative) == Some(&location.path));
     target.data_locations = known.into_values().collect();
     Ok(paths)
+}
+
+/// Reports whether a cluster no longer has a node. A user who may not list them sees none.
+fn has_left(hostname: &str, nodes: &[core::Node]) -> bool {
+    !nodes.is_empty() && nodes.iter().all(|node| node.label(HOSTNAME_LABEL) != Some(hostname))
+}
+
+/// Reports whether the machine from whose engine a project came has nothing of it any more: it is
+/// drained and no service needs it, or it has left and the paths that they had are restored here.
+fn is_obsolete(
+    hostname: &str,
+    nodes: &[core::Node],
+    controllers: &[Controller],
+    is_local: bool,
+) -> bool {
+    let tied = controllers.iter().filter(|it| required_node(it) == Some(hostname));
+    let mut paths = tied.flat_map(|it| &it.pod().volumes).filter_map(host_path);
+    if has_left(hostname, nodes) {
+        return paths.all(|path| is_local && Path::new(path).exists());
+    }
+
+    let is_drained =
+        nodes.iter().any(|it| it.label(HOSTNAME_LABEL) == Some(hostname) && it.spec.unschedulable);
+    // A project that is down does not show what it has there.
+    is_drained && !controllers.is_empty() && paths.next().is_none()
+}
+
+/// Forgets the project's first machine if [`place`] has found it obsolete. Otherwise its return
+/// would take over the paths that services have got elsewhere since.
+pub(crate) async fn record_node(
+    client: &Client,
+    query: &Query,
+    project: &str,
+    target: &Target,
+) -> Result<()> {
+    if target.data_node.is_some() || data_node(client, project, query).await?.is_none() {
+        return Ok(());
+    }
+    let patch = json!({"metadata": {"annotations": {data_node_annotation(project): null}}});
+    let path = Resource::NAMESPACES.path(&Key::new("", &query.namespace));
+    let patched = client.patch(&path, Patch::Merge, &patch).await;
+    patched.map(drop).context("cannot record that the project has left its first machine")
 }
 
 /// Tells the conversion which nodes have the data of a project whose paths are led there already.
@@ -209,4 +269,34 @@ async fn read(client: &Client, query: &Query, project: &str) -> Result<Locations
     serde_json::from_str(text).with_context(|| {
         format!("the annotation {key} of the namespace {} is damaged", query.namespace)
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_first_machine_is_forgotten_only_when_it_has_no_data() {
+        let rule = json!({"key": HOSTNAME_LABEL, "operator": "In", "values": ["a"]});
+        let required = json!({"nodeSelectorTerms": [{"matchExpressions": [rule]}]});
+        let tied = |path: &str| -> Controller {
+            view(&json!({"spec": {"template": {"spec": {"volumes": [{"hostPath": {"path": path}}],
+                "affinity": {"nodeAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": required}}}}}}))
+        };
+
+        for (only_node, is_cordoned, controller, expected) in [
+            ("a", false, Some(Controller::default()), false),
+            ("a", true, Some(Controller::default()), true),
+            ("a", true, Some(tied("/")), false),
+            ("a", true, None, false),
+            ("b", false, None, true),
+            ("b", false, Some(tied("/")), true),
+            ("b", false, Some(tied("/not/restored")), false),
+        ] {
+            let node = view(&json!({"metadata": {"labels": {HOSTNAME_LABEL: only_node}},
+                "spec": {"unschedulable": is_cordoned}}));
+            let found = is_obsolete("a", &[node], controller.as_slice(), true);
+            assert_eq!(found, expected, "{only_node} {is_cordoned} {controller:?}");
+        }
+    }
 }

@@ -7,6 +7,9 @@
 //! | any, with `--registry` | are pushed |
 //! | is no node | are not built: a node must have them already |
 
+pub(crate) mod digests;
+pub(crate) mod logins;
+
 use std::collections::BTreeMap;
 use std::io::Write;
 
@@ -49,80 +52,35 @@ pub(super) async fn prepare(
             target.images.insert(service.name.clone(), pinned);
         }
     }
+    let mut unpinned = digests::Unpinned::default();
     if is_node {
-        pin_pulled(engine, project, target).await?;
+        unpinned = digests::pin(
+            engine,
+            connection,
+            &request.address.query(&project.name),
+            project,
+            target,
+        )
+        .await?;
     }
     read_configs(engine, project, target).await;
-    pull_unknown(engine, project, target, is_node).await
+    warn_of_unknown(project, target);
+    unpinned.spare(project, target)
 }
 
-/// Pulls the images with `pull_policy: always`, and names each by its digest. A tag that has moved
-/// then makes a release, and a rollback brings the earlier image back.
-async fn pin_pulled(engine: &Engine, project: &Project, target: &mut Target) -> Result<()> {
-    let is_pulled =
-        |it: &&Service| it.text("pull_policy") == Some("always") && it.at("build").is_none();
-    for service in project.services.values().filter(is_pulled) {
-        let image = project.image_of(service);
-        if image.contains('@') {
-            continue;
-        }
-        if !engine.run(["pull", "--quiet", "--", &image])? {
+/// Names the images whose configuration is not known, since it says where they keep their data.
+fn warn_of_unknown(project: &Project, target: &Target) {
+    for (name, service) in &project.services {
+        if !target.image_configs.contains_key(name)
+            && !target.image_volumes.contains_key(&object_name(name))
+        {
             warn(format!(
-                "{image} is left to the nodes, so a release does not notice if its tag has moved"
-            ));
-            continue;
-        }
-
-        let repository = split_tag(&image).0;
-        let last_part = |name: &str| name.rsplit('/').next().map(str::to_owned);
-        let is_own = |digest: &&String| {
-            digest.split_once('@').is_some_and(|(name, _)| {
-                name == repository
-                    || repository.ends_with(name) && last_part(name) == last_part(repository)
-            })
-        };
-        let digests = engine.client.images().inspect(&image).await?.repo_digests;
-        match digests.iter().find(is_own) {
-            Some(pinned) => drop(target.images.insert(service.name.clone(), pinned.clone())),
-            None => warn(format!(
-                "{image} has no digest, so a release does not notice if its tag has moved"
-            )),
-        }
-    }
-    Ok(())
-}
-
-/// Pulls the images whose configuration is not known, since it says where they keep their data.
-async fn pull_unknown(
-    engine: &Engine,
-    project: &Project,
-    target: &mut Target,
-    is_node: bool,
-) -> Result<()> {
-    for service in project.services.values() {
-        if target.image_configs.contains_key(&service.name) {
-            continue;
-        }
-
-        // A failure is no error: the nodes may have credentials, or another node may have the image.
-        let image = project.image_of(service);
-        let may_pull =
-            service.at("build").is_none() && service.text("pull_policy") != Some("never");
-        if is_node && may_pull {
-            engine.run(["pull", "--quiet", "--", &image])?;
-        }
-
-        if let Ok(mut found) = engine.inspect(&image).await {
-            target.image_configs.insert(service.name.clone(), found["Config"].take());
-        } else if !target.image_volumes.contains_key(&object_name(&service.name)) {
-            warn(format!(
-                "the image {image} is not on this machine, so its VOLUMEs are not known; {} keeps only \
+                "the image {} is not on this machine, so its VOLUMEs are not known; {name} keeps only \
                  the data in the volumes that the compose file lists",
-                service.name
+                project.image_of(service)
             ));
         }
     }
-    Ok(())
 }
 
 /// Reads the health checks and ports of the images that the engine has, if it runs.

@@ -15,6 +15,7 @@ pub(super) mod removal;
 mod request;
 pub(super) mod rollout;
 mod up;
+pub(super) mod upkeep;
 pub(super) mod variables;
 pub(super) mod volumes;
 

@@ -5,22 +5,18 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::{Result, bail};
 use isopod_command::output::stdout;
-use isopod_kube_client::{Client, Query, Resource};
+use isopod_kube_client::{Client, Query};
 use isopod_kube_compose::Application;
 use isopod_kube_operations::objects;
-use isopod_kube_types::core::{
-    Container, Node, PersistentVolumeClaim, Pod, PodPhase, PodSpec, PullPolicy, RestartPolicy,
-    TaintEffect,
-};
-use isopod_kube_types::meta::ObjectMeta;
+use isopod_kube_operations::relocation::probe::{Outcome, Probe};
+use isopod_kube_types::core::{Node, PersistentVolumeClaim, Pod, PodPhase, PodSpec, TaintEffect};
 use isopod_kube_types::storage::StorageClass;
 use isopod_kube_types::{ConditionType, Json, Meta};
 use isopod_kube_workload::WORKLOAD_LABEL;
-use serde_json::json;
 
 use super::super::lifecycle::{Controller, claim_name, view};
 use super::release::Change;
@@ -31,7 +27,7 @@ pub(crate) const SELECTED_NODE: &str = "volume.kubernetes.io/selected-node";
 const LOCAL_PROVISIONER: &str = "rancher.io/local-path";
 const DEFAULT_CLASS: &str = "storageclass.kubernetes.io/is-default-class";
 const HOSTNAME_LABEL: &str = "kubernetes.io/hostname";
-const IMAGE_COPY_TIMEOUT: Duration = Duration::from_secs(300);
+pub(super) const IMAGE_COPY_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// Services that are connected by their claims, and so must run on one node.
 #[derive(Default)]
@@ -133,7 +129,7 @@ fn groups(controllers: &[Controller]) -> Vec<Group<'_>> {
 }
 
 /// Reports whether a node takes pods without tolerations.
-fn is_usable(node: &Node) -> bool {
+pub(super) fn is_usable(node: &Node) -> bool {
     node.status.conditions.is_true(ConditionType::Ready)
         && !node.spec.unschedulable
         && node.spec.taints.iter().all(|taint| taint.effect == Some(TaintEffect::PreferNoSchedule))
@@ -196,53 +192,18 @@ pub(super) async fn copy_images(client: &Client, query: &Query, change: &Change)
     }
 }
 
-/// Makes a node pull an image, through a pod whose command does not exist.
-async fn fetch(client: &Client, query: &Query, image: &str, node: &str) -> Result<()> {
-    let container = Container {
-        name: "copy".into(),
-        image: image.into(),
-        image_pull_policy: Some(PullPolicy::IfNotPresent),
-        command: vec!["/.isopod-copies-the-image".into()],
-        ..Container::default()
-    };
-    let spec = PodSpec {
-        node_name: node.into(),
-        restart_policy: Some(RestartPolicy::Never),
-        containers: vec![container],
-        automount_service_account_token: Some(false),
-        ..PodSpec::default()
-    };
-    let metadata = ObjectMeta {
-        generate_name: "copy-image-".into(),
-        ..ObjectMeta::named(&query.namespace, "")
-    };
-    let key = objects::create(client, &Pod { metadata, spec, ..Pod::default() }).await?.key();
-
-    let began = Instant::now();
-    let wait = async {
-        while began.elapsed() < IMAGE_COPY_TIMEOUT {
-            let pod: Pod = objects::get(client, &key).await?;
-            let status = pod.status.container_statuses.into_iter().next();
-            let state = status.map(|status| status.state).unwrap_or_default();
-            let waiting = state.waiting.unwrap_or_default();
-            match waiting.reason.as_str() {
-                "ImagePullBackOff" => bail!("{}", waiting.message),
-                "CreateContainerError" | "RunContainerError" => return Ok(()),
-                _ if state.terminated.is_some() || state.running.is_some() => return Ok(()),
-                _ => tokio::time::sleep(Duration::from_millis(200)).await,
-            }
-        }
-        bail!("node {node} has not fetched it after {} s", IMAGE_COPY_TIMEOUT.as_secs())
-    };
-    let outcome = wait.await;
-    client.delete(&Resource::PODS, &key, &json!({"gracePeriodSeconds": 0})).await.ok();
-    outcome
+/// Makes a node fetch an image of a project.
+pub(crate) async fn fetch(client: &Client, query: &Query, image: &str, node: &str) -> Result<()> {
+    match Probe::of_image(&query.namespace, image).run(client, node, IMAGE_COPY_TIMEOUT).await? {
+        Outcome::Fetched => Ok(()),
+        Outcome::Failed(cause) | Outcome::NotAdmitted(cause) => bail!("{cause}"),
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use isopod_kube_compose::Component;
-    use serde_json::Value;
+    use serde_json::{Value, json};
 
     use super::*;
 

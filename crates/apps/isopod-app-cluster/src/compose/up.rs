@@ -8,10 +8,11 @@ use isopod_client::api::apps::StoredVariables;
 use isopod_command::output::stdout;
 use isopod_compose::Project;
 use isopod_compose_executor::ProjectFiles;
-use isopod_kube_client::{Object, Query};
+use isopod_kube_client::Query;
 use isopod_kube_compose::{Application, convert};
 use isopod_kube_workload::object_name;
 
+use super::images::logins::Logins;
 use super::inputs::{self, Inputs};
 use super::{
     Loaded, UpRequest, announce, certificates, data, data_node, images, leftovers, lock,
@@ -61,6 +62,9 @@ pub async fn deploy(request: &UpRequest) -> Result<()> {
     placement::keep_together(client, &mut application, &query, connection.node.as_deref()).await;
     let namespace = namespace_object(&query.namespace, &project.name);
     rollout::prepare(client, &namespace, &application, &query).await?;
+    let logins = Logins::needed(&Engine::of(address)?, &connection, &application).await;
+    logins.store(client, &project.name, &query.namespace).await?;
+    data::record_node(client, &query, &project.name, &target).await?;
     deployed.record_names(client, &application).await?;
     data::record(client, &query, &project, &source.data, &application).await?;
     if deployed.controllers.is_empty() {

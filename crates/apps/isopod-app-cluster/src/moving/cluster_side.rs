@@ -25,6 +25,7 @@ use super::super::compose::rollout::{self, Options};
 use super::super::compose::{History, data_node_annotation, removal};
 use super::super::lifecycle::{Controller, Controllers, claim_name, view};
 use super::MOVED_TO_ENGINE;
+use super::maintenance::Pages;
 use super::record::Plan;
 use crate::commands::delete;
 
@@ -167,9 +168,11 @@ pub(super) async fn stop(client: &Client, plan: &Plan) -> Result<()> {
 
 /// Undoes [`stop`]. Returns the outcome of the wait for the services, which may have been broken
 /// before.
-pub(super) async fn restart(client: &Client, plan: &Plan) -> Result<Result<()>> {
+pub(super) async fn restart(client: &Client, plan: &Plan, pages: &Pages) -> Result<Result<()>> {
     let query = plan.query();
-    for service in History::read(client, &query).await?.present().values() {
+    let services = History::read(client, &query).await?.present();
+    pages.show_on_cluster(client, &services).await?;
+    for service in services.values() {
         for object in service.objects.iter().filter(|object| is_entrance(object)) {
             rollout::apply_object(client, object).await?;
         }

@@ -1,40 +1,56 @@
 //! The domains of an application that moves: their certificates, and their answers.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::Path;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
 use isopod_client::api::ProxyRequest;
-use isopod_kube_client::{Client, Error};
-use isopod_kube_operations::objects;
-use isopod_kube_types::Bytes;
-use isopod_kube_types::core::{Namespace, Secret};
-use isopod_kube_types::meta::ObjectMeta;
-use isopod_proxy::issuer::Issued;
+use isopod_kube_addons::orders;
+use isopod_kube_client::Client;
+use isopod_proxy::issuer::{DnsProvider, Issued};
 
+use super::engine_proxy::{self, ProxyFiles, is_in_zone, is_public, with_wildcards};
 use super::record::{Direction, Plan};
 use crate::visit::{self, Visit};
 
 const PORT_PATIENCE: Duration = Duration::from_secs(10);
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
-/// The namespace in which the cluster's issuer keeps its certificates.
-const CERTIFICATES: &str = "isopod-certificates";
+/// The label that stands for a wildcard in a visit.
+const SAMPLE_LABEL: &str = "isopod-move";
 
-/// Fails if the cluster could not renew the certificates. `has_ca` says whether its server has an ACME CA.
-pub(super) async fn check(engine: &isopod_client::Client, plan: &Plan, has_ca: bool) -> Result<()> {
-    if plan.domains.is_empty() || plan.direction == Direction::ToEngine {
+/// Fails if the new place could not renew the certificates. `has_ca` says whether the cluster's
+/// server has an ACME CA.
+pub(super) async fn check(
+    client: &Client,
+    engine: &isopod_client::Client,
+    plan: &Plan,
+    has_ca: bool,
+) -> Result<()> {
+    if plan.domains.is_empty() {
         return Ok(());
     }
+    let mut report = engine.proxy().report().await?;
+    let engines_ca =
+        report.project_authorities.remove(&plan.project).or(report.status.settings.acme_server);
 
-    let status = engine.proxy().status().await?;
-    if let Some(ca) = status.settings.acme_server.filter(|ca| !ca.is_empty() && !has_ca) {
-        bail!(
+    match (plan.direction, engines_ca.filter(|ca| !ca.is_empty())) {
+        (Direction::ToCluster, Some(ca)) if !has_ca => bail!(
             "the cluster could not renew the certificates: add `acme-server: {ca}` to \
              /etc/isopod/server.yaml on each server, and restart them"
-        );
+        ),
+        (Direction::ToEngine, None) if has_ca => {
+            for (host, _) in &plan.domains {
+                let issuer = orders::certificate(client, host).await?.map(|it| it.issuer);
+                if let Some(ca) = issuer.filter(|it| it.starts_with("https://")) {
+                    bail!(
+                        "the engine could not renew the certificate of {host}: run `isopod proxy set --acme-server {ca}`"
+                    );
+                }
+            }
+            Ok(())
+        }
+        _ => Ok(()),
     }
-    Ok(())
 }
 
 /// Sets the ports of the engine's proxy.
@@ -57,48 +73,60 @@ pub(super) async fn set_proxy_ports(
     Ok(())
 }
 
-/// Gives the cluster the certificates that a public CA has issued to the engine's proxy, unless it
-/// has its own. Without them the sites would wait for the CA.
+/// Gives the new place the certificates of a public CA, unless its own last longer, and the DNS
+/// providers that renew them. Returns lines for the user.
 pub(super) async fn copy_certificates(
     client: &Client,
     engine: &isopod_client::Client,
     plan: &Plan,
-) -> Result<()> {
-    let directory = Path::new(&engine.info().await?.docker_root_dir).join("proxy/certificates");
-    for (host, _) in plan.domains.iter().filter(|(host, _)| !host.contains(['*', '/'])) {
-        let Ok(text) = std::fs::read(directory.join(format!("{host}.json"))) else { continue };
-        let Issued { issuer, certificate, .. } = serde_json::from_slice(&text)?;
-        // The cluster has a private CA of its own.
-        if issuer == "private" {
-            continue;
-        }
-
-        let namespace =
-            Namespace { metadata: ObjectMeta::named("", CERTIFICATES), ..Namespace::default() };
-        unless_present(objects::create(client, &namespace).await)?;
-
-        let mut secret = Secret {
-            metadata: ObjectMeta::named(CERTIFICATES, &format!("host.{host}")),
-            r#type: "kubernetes.io/tls".into(),
-            ..Secret::default()
-        };
-        secret.metadata.annotations.extend([
-            ("proxy.isopod.io/host", host.as_str()),
-            ("proxy.isopod.io/issuer", &issuer),
-            ("proxy.isopod.io/version", "1"),
-        ]);
-        secret.data.insert("tls.crt", Bytes(certificate.chain.into()));
-        secret.data.insert("tls.key", Bytes(certificate.key.into()));
-        unless_present(objects::create(client, &secret).await)?;
+) -> Result<Vec<String>> {
+    if plan.domains.is_empty() {
+        return Ok(Vec::new());
     }
-    Ok(())
+    let files = ProxyFiles::of(engine).await?;
+    let hosts = with_wildcards(plan.domains.iter().map(|(host, _)| host));
+
+    for host in &hosts {
+        let on_engine = files.certificate(host)?.filter(is_public);
+        let on_cluster = orders::certificate(client, host).await?.filter(is_public);
+        match (plan.direction, &on_engine, &on_cluster) {
+            (Direction::ToCluster, Some(ours), theirs) if outlasts(ours, theirs.as_ref()) => {
+                orders::import_certificate(client, ours).await?;
+            }
+            (Direction::ToEngine, theirs, Some(ours)) if outlasts(ours, theirs.as_ref()) => {
+                files.save_certificate(host, &engine_proxy::encode(ours)?)?;
+            }
+            _ => {}
+        }
+    }
+
+    let on_engine = files.authorities()?.dns_providers;
+    let on_cluster = orders::dns_providers(client).await?;
+    let (mut ours, theirs) = match plan.direction {
+        Direction::ToCluster => (on_engine, on_cluster),
+        Direction::ToEngine => (on_cluster, on_engine),
+    };
+    ours.retain(|zone, _| {
+        !theirs.contains_key(zone) && hosts.iter().any(|it| is_in_zone(it, zone))
+    });
+    if plan.direction == Direction::ToEngine {
+        engine_proxy::add_dns_providers(engine, ours).await?;
+        return Ok(Vec::new());
+    }
+
+    let mut notes = Vec::new();
+    for (zone, settings) in &ours {
+        orders::set_dns_provider(client, zone, settings).await?;
+        if DnsProvider::parse(zone, settings).is_ok_and(|it| it.kind() == "command") {
+            notes.push(format!("Any server may renew the certificates of {zone}: give each the DNS provider's command."));
+        }
+    }
+    Ok(notes)
 }
 
-fn unless_present<T>(created: Result<T, Error>) -> Result<()> {
-    match created {
-        Err(error) if error.code() != 409 => Err(error.into()),
-        _ => Ok(()),
-    }
+fn outlasts(ours: &Issued, theirs: Option<&Issued>) -> bool {
+    let end = |issued: &Issued| issued.certificate.check().ok().map(|it| it.not_after.seconds());
+    end(ours) > theirs.and_then(end)
 }
 
 /// Returns the HTTP status of each domain and path that the machine at an address serves now.
@@ -127,8 +155,8 @@ pub(super) async fn await_answers(
         let Some(&old) = before.get(&format!("{host}{path}")) else { continue };
         loop {
             let problem = match request(address, host, path).await {
-                // A proxy without the route answers 404.
-                Ok(new) if new == old || new < 500 && new != 404 => break,
+                // A proxy without the route answers 404, and one without its password lets all in.
+                Ok(new) if new == old || new < 500 && new != 404 && old != 401 => break,
                 Ok(new) => format!("it answers {new}, and answered {old} before"),
                 Err(error) => format!("{error:#}"),
             };
@@ -140,7 +168,7 @@ pub(super) async fn await_answers(
 }
 
 async fn request(address: &str, host: &str, path: &str) -> Result<u16> {
-    match visit::get(address, host, path).await {
+    match visit::get(address, &host.replacen('*', SAMPLE_LABEL, 1), path).await {
         Visit::Status(status) | Visit::RefusedHost(status) => Ok(status),
         Visit::NoAnswer => bail!("it does not answer"),
         Visit::NoEntry(error) => Err(error),

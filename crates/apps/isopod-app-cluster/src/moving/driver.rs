@@ -19,8 +19,10 @@ use tokio::sync::Notify;
 use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 
-use super::super::compose::{self, removal};
+use super::super::compose::{self, History, removal};
 use super::super::engine::Engine;
+use super::engine_proxy::ProxyFiles;
+use super::maintenance::{self, Pages};
 use super::pair::{Pair, check_space};
 use super::phase::Phase;
 use super::record::{Container, Direction, Move, NAMESPACE, NODE_LABEL};
@@ -174,7 +176,7 @@ impl Driver<'_> {
         }
         engine_side::ensure_no_other_user(&self.engine, &plan.workload(), &containers).await?;
         cluster_side::ensure_no_other_user(self.client, plan).await?;
-        domains::check(&self.engine, plan, self.has_ca).await?;
+        domains::check(self.client, &self.engine, plan, self.has_ca).await?;
 
         let pairs = self.pairs().await?;
         let pairs = spawn_blocking(move || check_pairs(&pairs).map(|()| pairs)).await??;
@@ -187,11 +189,9 @@ impl Driver<'_> {
     async fn copy(&mut self) -> Result<()> {
         if !self.is_to_cluster() {
             engine_side::disable_restarts(&self.engine, &self.record.containers).await?;
-        } else if let Err(error) =
-            domains::copy_certificates(self.client, &self.engine, &self.record.plan).await
-        {
-            self.record.notes.insert(format!("The cluster orders new certificates: {error:#}"));
         }
+        let copied = domains::copy_certificates(self.client, &self.engine, &self.record.plan).await;
+        self.record.notes.extend(copied.context("the certificates cannot be copied")?);
 
         self.pairs().await?.values().try_for_each(Pair::set_aside)?;
         self.mirrors = self.new_mirrors().await?;
@@ -203,7 +203,10 @@ impl Driver<'_> {
 
     async fn stop_source(&mut self) -> Result<()> {
         if self.record.stopped_at_ms == 0 {
+            // The copy may have taken hours, and a stopped source no longer has its pages.
+            self.take_maintenance().await?;
             self.record.stopped_at_ms = now_ms();
+            self.record.save(self.client).await?;
         }
         let Move { plan, containers, .. } = &self.record;
         let present = engine_side::describe(&self.engine, &plan.project).await?;
@@ -218,6 +221,23 @@ impl Driver<'_> {
         self.engine.apps().set_place(&plan.project, place).await?;
         engine_side::disable_restarts(&self.engine, containers).await?;
         engine_side::stop(&self.engine, &plan.workload(), containers).await
+    }
+
+    /// Records the maintenance pages. The engine gets them now, and the cluster with its Ingresses.
+    async fn take_maintenance(&mut self) -> Result<()> {
+        let Move { plan, maintenance, answers, .. } = &mut self.record;
+        if plan.direction == Direction::ToCluster {
+            let files = ProxyFiles::of(&self.engine).await?;
+            *maintenance = Pages::on_engine(&files, &plan.project, &plan.services)?;
+        } else {
+            let services = History::read(self.client, &plan.query()).await?.present();
+            *maintenance = Pages::on_cluster(self.client, &services).await?;
+            maintenance.show_on_engine(&self.engine, &plan.project, &services).await?;
+        }
+        if !maintenance.is_empty() {
+            answers.extend(domains::answers(&plan.address, &plan.domains).await);
+        }
+        Ok(())
     }
 
     /// Puts the engine's proxy back on its ports, if an earlier version has begun the move.
@@ -247,9 +267,12 @@ impl Driver<'_> {
         let plan = &self.record.plan;
         let mut first_answer_ms = None;
         if self.is_to_cluster() {
+            self.record.maintenance.show_on_cluster(self.client, &plan.services).await?;
             // The release also copies its images to a second node, which is no downtime.
             let watch = async {
-                if !self.record.answers.is_empty() && self.await_answers().await.is_ok() {
+                let shows_start =
+                    !self.record.answers.is_empty() && self.record.maintenance.is_empty();
+                if shows_start && self.await_answers().await.is_ok() {
                     first_answer_ms = Some(now_ms());
                 }
                 std::future::pending().await
@@ -274,12 +297,15 @@ impl Driver<'_> {
 
     async fn commit(&mut self) -> Result<()> {
         let pairs = self.pairs().await?;
-        let Move { plan, containers, notes, .. } = &mut self.record;
+        let Move { plan, containers, notes, maintenance: pages, .. } = &mut self.record;
         let is_to_cluster = plan.direction == Direction::ToCluster;
         cluster_side::mark_claims(self.client, plan, !is_to_cluster).await?;
         if is_to_cluster {
             cluster_side::record_data_node(self.client, plan).await?;
             engine_side::remove(&self.engine, &plan.project).await?;
+            if !pages.is_empty() {
+                maintenance::clear_on_engine(&self.engine, plan).await?;
+            }
         } else {
             engine_side::restore_restarts(&self.engine, containers).await?;
             removal::remove_objects(self.client, &plan.query()).await?;
@@ -288,6 +314,13 @@ impl Driver<'_> {
             self.engine.apps().run(&plan.project, &record).await?;
         }
 
+        if !pages.is_empty() {
+            let command = if is_to_cluster { "cluster proxy" } else { "proxy" };
+            notes.insert(format!(
+                "Its maintenance page stays until `isopod {command} maintenance off {}`.",
+                plan.project
+            ));
+        }
         notes.extend(pairs.values().filter_map(Pair::drop_empty_aside));
         self.return_ports().await
     }
@@ -352,7 +385,7 @@ impl Driver<'_> {
             has_ports?;
             waited
         } else {
-            cluster_side::restart(self.client, plan).await?
+            cluster_side::restart(self.client, plan, &self.record.maintenance).await?
         };
 
         if let Err(error) = waited.and(self.await_answers().await) {
@@ -387,6 +420,9 @@ impl Driver<'_> {
             cluster_side::discard(self.client, plan, &doomed_claims).await
         } else {
             engine_side::remove(&self.engine, &plan.project).await?;
+            if !self.record.maintenance.is_empty() {
+                maintenance::clear_on_engine(&self.engine, plan).await?;
+            }
             self.return_ports().await
         }
     }

@@ -7,8 +7,11 @@
 mod cluster_side;
 mod domains;
 mod driver;
+mod engine_proxy;
 mod engine_side;
+mod losses;
 pub(super) mod machines;
+mod maintenance;
 mod pair;
 mod phase;
 mod planning;
@@ -52,6 +55,7 @@ const FLAGS: &[Flag] = &[
     text("to", ' ', "The new place: cluster, engine, or the engine of ssh://USER@HOST"),
     boolean("abandon", ' ', "End a move to another machine that is off for good"),
     boolean("dry-run", ' ', "Print the plan, and change nothing"),
+    boolean("force", ' ', "Accept the loss of the routes and networks that the plan marks LOSE"),
     boolean("status", ' ', "Wait for the last move, and print its outcome"),
     boolean("yes", 'y', "Do not ask"),
     text("host", 'H', "Move on the server ssh://USER@HOST"),
@@ -130,6 +134,7 @@ async fn run(flags: &Parsed) -> Result<()> {
     if flags.on("dry-run") {
         return Ok(());
     }
+    proposal.losses.check(flags)?;
     ask(flags)?;
 
     // No release on the cluster may be under way when the move begins.

@@ -23,8 +23,10 @@ use isopod_kube_types::core::{ConfigMap, Node, NodeAddressType, Secret};
 use isopod_kube_types::networking::Ingress;
 use isopod_kube_types::{Kind, Meta, PartialObject};
 
+use super::losses::Losses;
 use super::record::{Direction, EngineData, Plan, RunningService};
 use crate::Address;
+use crate::compose::images::logins::Logins;
 use crate::compose::inputs::Inputs;
 use crate::compose::volumes::Deployed;
 use crate::compose::{self, History, Loaded, data, placement, rollout, variables};
@@ -53,6 +55,10 @@ pub(super) struct Proposal {
     pub(super) plan: Plan,
     /// The rows of the table that the user sees.
     pub(super) rows: BTreeSet<String>,
+    pub(super) losses: Losses,
+    logins: Logins,
+    /// The images that the node must fetch for its engine.
+    missing_images: BTreeSet<String>,
     /// The names that images get, each with the image.
     tags: BTreeMap<String, String>,
     /// The objects of a move to the cluster.
@@ -115,6 +121,9 @@ impl<'a> Planner<'a> {
         let mut proposal = Proposal {
             plan,
             rows: BTreeSet::new(),
+            losses: Losses::default(),
+            logins: Logins::default(),
+            missing_images: BTreeSet::new(),
             tags: BTreeMap::new(),
             converted: None,
             earlier: Vec::new(),
@@ -124,12 +133,27 @@ impl<'a> Planner<'a> {
             Direction::ToCluster => self.plan_to_cluster(&mut proposal).await?,
             Direction::ToEngine => self.plan_to_engine(&mut proposal).await?,
         }
+        proposal.rows.extend(proposal.losses.rows());
         Ok(proposal)
     }
 
     /// Creates the target's side, and returns the final plan.
     pub(super) async fn prepare(&self, proposal: Proposal) -> Result<Plan> {
-        let Proposal { mut plan, tags, converted, earlier, rows: _ } = proposal;
+        let Proposal {
+            mut plan,
+            tags,
+            converted,
+            earlier,
+            logins,
+            missing_images,
+            rows: _,
+            losses: _,
+        } = proposal;
+        for image in &missing_images {
+            let fetched =
+                placement::fetch(&self.connection.client, &self.query, image, &plan.node).await;
+            fetched.with_context(|| format!("node {} cannot get the image {image}", plan.node))?;
+        }
         for (name, image) in &tags {
             self.engine.client.images().tag(image, name).await?;
         }
@@ -144,6 +168,7 @@ impl<'a> Planner<'a> {
         };
         let namespace = compose::namespace_object(&self.query.namespace, &self.project.name);
         rollout::prepare(client, &namespace, &application, &self.query).await?;
+        logins.store(client, &self.project.name, &self.query.namespace).await?;
         // The record names the Secrets and ConfigMaps, which together could not fit into it.
         for object in application.services.iter().flat_map(|component| &component.objects) {
             if matches!(view::<PartialObject>(object).kind.as_str(), ConfigMap::KIND | Secret::KIND)

@@ -19,6 +19,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use super::super::compose::history::Services;
+use super::maintenance::Pages;
 use super::pair::Pair;
 use super::phase::Phase;
 use super::verdict::Verdict;
@@ -119,6 +120,8 @@ pub(super) struct Move {
     pub(super) verdicts: BTreeMap<String, Verdict>,
     /// The HTTP status of each domain and path that answered before the move.
     pub(super) answers: BTreeMap<String, u16>,
+    #[serde(default)]
+    pub(super) maintenance: Pages,
     /// The HTTP and HTTPS ports of the engine's proxy, which version 1 lent to the cluster.
     pub(super) proxy_ports: Option<(u16, u16)>,
     /// The reason why it is being undone.
@@ -172,6 +175,7 @@ impl Move {
             healthy_claims: BTreeSet::new(),
             verdicts: BTreeMap::new(),
             answers: BTreeMap::new(),
+            maintenance: Pages::default(),
             proxy_ports: None,
             failure: None,
             obstacle: None,

@@ -45,6 +45,7 @@ impl Machine<'_> {
             never = crate::image_imports::maintain(self.flags, self.data), if crate::children::has_node(self.flags) => match never {},
             never = self.run_moves(), if self.role == Role::Server && self.has_engine() => match never {},
             never = isopod_app_cluster::run_releases(self.client, &kubeconfig), if self.role == Role::Server => match never {},
+            Err(error) = self.run_upkeep(), if self.role == Role::Server => error,
             Err(error) = crate::floating_address::maintain(self.client, self.flags), if self.role == Role::Server => error,
             Err(error) = self.describe_node(), if crate::children::has_node(self.flags) => error,
         }
@@ -53,6 +54,11 @@ impl Machine<'_> {
     /// Returns whether it runs pods on isopod's own engine.
     fn has_engine(&self) -> bool {
         crate::children::has_node(self.flags) && !self.flags.given("container-runtime-endpoint")
+    }
+
+    async fn run_upkeep(&self) -> Result<()> {
+        let name = component::machine_name(self.flags)?;
+        match isopod_app_cluster::run_upkeep(self.client, &name).await {}
     }
 
     async fn run_moves(&self) -> std::convert::Infallible {

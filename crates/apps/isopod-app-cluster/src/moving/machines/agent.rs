@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
 use std::os::fd::OwnedFd;
-use std::os::unix::fs::{DirBuilderExt, MetadataExt};
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
@@ -15,12 +15,12 @@ use isopod_client::api::ProxySettings;
 use isopod_client::api::apps::{self, Operation};
 use isopod_client::{Client, Endpoint, Transport};
 use isopod_command::Parsed;
-use isopod_proxy::issuer::Issued;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 
+use super::super::engine_proxy::{self, Authorities, ProxyFiles};
 use super::access::{self, Account, Login};
 use super::peer::{GREETING, LINE_MAX_BYTES, PREAMBLE_LINES_MAX, Peer, read_line, write_answer};
 use super::record::{Files, Incoming, Move, Side};
@@ -86,6 +86,12 @@ pub(super) struct Tls {
     pub(super) certificates: BTreeMap<String, String>,
     /// The project's own choice of a CA.
     pub(super) authority: Option<ProxySettings>,
+    /// The settings of each zone's provider.
+    #[serde(default)]
+    pub(super) dns_providers: BTreeMap<String, String>,
+    /// The maintenance pages, by the names that the user gave.
+    #[serde(default)]
+    pub(super) maintenance: BTreeMap<String, String>,
 }
 
 /// The client's connection to an agent.
@@ -261,40 +267,31 @@ impl Machine {
     }
 
     fn export_tls(&self, hosts: BTreeSet<String>) -> Result<Tls> {
-        #[derive(Deserialize)]
-        struct Authorities {
-            #[serde(default)]
-            projects: BTreeMap<String, ProxySettings>,
-        }
+        let files = ProxyFiles::new(&self.data_root);
+        let Authorities { mut projects, dns_providers } = files.authorities()?;
+        let mut tls = Tls {
+            certificates: BTreeMap::new(),
+            authority: projects.remove(&self.project),
+            dns_providers,
+            maintenance: files.maintenance()?,
+        };
+        tls.dns_providers
+            .retain(|zone, _| hosts.iter().any(|host| engine_proxy::is_in_zone(host, zone)));
+        tls.maintenance.retain(|name, _| {
+            hosts.contains(name) || name.split('/').next() == Some(&self.project)
+        });
 
-        let mut tls = Tls::default();
-        for host in hosts {
-            let Ok(text) = std::fs::read_to_string(self.certificate_path(&host)?) else { continue };
-            // The target has a private CA of its own.
-            if serde_json::from_str::<Issued>(&text)?.issuer != "private" {
-                tls.certificates.insert(host, text);
+        for host in engine_proxy::with_wildcards(&hosts) {
+            if let Some(issued) = files.certificate(&host)?.filter(engine_proxy::is_public) {
+                tls.certificates.insert(host, engine_proxy::encode(&issued)?);
             }
-        }
-        if let Ok(text) = std::fs::read(self.data_root.join("proxy/authorities.json")) {
-            let mut authorities: Authorities = serde_json::from_slice(&text)?;
-            tls.authority = authorities.projects.remove(&self.project);
         }
         Ok(tls)
     }
 
     fn import(&self, certificates: &BTreeMap<String, String>) -> Result<()> {
-        for (host, text) in certificates {
-            let path = self.certificate_path(host)?;
-            let directory = path.parent().expect("it is below the data root");
-            std::fs::DirBuilder::new().recursive(true).mode(0o700).create(directory)?;
-            files::replace(&path, text.as_bytes(), 0o600)?;
-        }
-        Ok(())
-    }
-
-    fn certificate_path(&self, host: &str) -> Result<PathBuf> {
-        ensure!(!host.contains('/'), "invalid host {host:?}");
-        Ok(self.data_root.join(format!("proxy/certificates/{host}.json")))
+        let files = ProxyFiles::new(&self.data_root);
+        certificates.iter().try_for_each(|(host, text)| files.save_certificate(host, text))
     }
 }
 

@@ -53,6 +53,7 @@ pub(super) async fn run(flags: &Parsed, project: &Project, url: &str) -> Result<
     if flags.on("dry-run") {
         return Ok(());
     }
+    proposal.losses.check(flags)?;
     ask(flags)?;
 
     let agent = planner.submit(proposal).await?;

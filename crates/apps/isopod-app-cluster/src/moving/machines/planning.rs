@@ -15,6 +15,8 @@ use isopod_compose::Project;
 use isopod_compose_executor::{Labeled, containers, jobs, label_filter};
 use isopod_docker_types::ContainerSummary;
 
+use super::super::engine_proxy::is_in_zone;
+use super::super::losses::Losses;
 use super::super::planning::{is_copy, running_services};
 use super::super::record::{EngineData, Workload};
 use super::agent::{Agent, Entry, Request};
@@ -44,6 +46,7 @@ pub(super) struct Planner<'a> {
 pub(super) struct Proposal {
     /// The rows of the table that the user sees.
     pub(super) rows: BTreeSet<String>,
+    pub(super) losses: Losses,
     workload: Workload,
     /// The services whose schedules are active.
     scheduled: BTreeSet<String>,
@@ -110,7 +113,11 @@ impl<'a> Planner<'a> {
         };
 
         let domains = self.describe_domains(&mut rows).await?;
-        let mut proposal = Proposal { rows, workload, scheduled, domains, paths };
+        let mut losses = Losses::default();
+        losses.add_engine_peers(engine, name, &self.containers).await?;
+        rows.extend(losses.rows());
+
+        let mut proposal = Proposal { rows, losses, workload, scheduled, domains, paths };
         self.describe_data(&mut proposal).await?;
         if self.target.is_none() {
             proposal.rows.insert("install\tisopod\ton the new machine".to_owned());
@@ -186,8 +193,15 @@ impl<'a> Planner<'a> {
             }
         }
 
-        for zone in report.dns_providers.keys().filter(|_| !domains.is_empty()) {
-            rows.insert(format!("leave\tDNS provider of {zone}\tset it again on the new machine"));
+        for (zone, kind) in &report.dns_providers {
+            if domains.iter().any(|(host, _)| is_in_zone(host, zone)) {
+                let remark = if kind == "command" {
+                    "install its command there"
+                } else {
+                    "unless the new machine has one"
+                };
+                rows.insert(format!("copy\tDNS provider of {zone}\t{remark}"));
+            }
         }
         for container in &self.containers {
             for port in container.ports.iter().filter(|port| port.public_port != 0) {

@@ -15,11 +15,13 @@ use isopod_kube_types::{Json, Kind, Meta, PartialObject};
 
 use super::{Planner, Proposal, add_transfer, domains, is_copy, running_services};
 use crate::compose::history::ServiceRelease;
-use crate::compose::images::{read_configs, split_tag};
+use crate::compose::images::logins::Logins;
+use crate::compose::images::{digests, read_configs, split_tag};
 use crate::compose::placement::{SELECTED_NODE, admits};
 use crate::compose::{self, rollout, warn};
 use crate::lifecycle::{Controller, ControllerKind, claim_name, host_path, view};
 use crate::moving::MOVED_TO_ENGINE;
+use crate::moving::engine_proxy;
 use crate::moving::record::{EngineData, Plan};
 
 impl Planner<'_> {
@@ -124,8 +126,33 @@ impl Planner<'_> {
                 volume.name
             ));
         }
+        self.take_inventory(&application, proposal).await?;
         self.plan_history(&target, proposal).await?;
         proposal.converted = Some((target, application));
+        Ok(())
+    }
+
+    /// Compares the conversion with what the engine serves, and finds the logins that must come along.
+    async fn take_inventory(
+        &self,
+        application: &Application,
+        proposal: &mut Proposal,
+    ) -> Result<()> {
+        let (engine, name) = (&self.engine.client, &self.project.name);
+        let objects = application.services.iter().flat_map(|component| &component.objects);
+        let mut planned = BTreeSet::new();
+        for ingress in objects.filter(|it| view::<PartialObject>(it).kind == Ingress::KIND) {
+            planned.extend(domains(&view(ingress)));
+        }
+        proposal.losses.add_routes(&engine_proxy::routes(engine, name).await?, &planned);
+        proposal.losses.add_engine_peers(engine, name, &self.containers).await?;
+
+        proposal.logins = Logins::needed(&self.engine, self.connection, application).await;
+        for repository in proposal.logins.repositories() {
+            proposal.rows.insert(format!(
+                "copy\tyour login for {repository}\tso that every node can pull it"
+            ));
+        }
         Ok(())
     }
 
@@ -151,6 +178,11 @@ impl Planner<'_> {
                 let pinned = format!("{repository}:id-{}", short_id(&container.image_id));
                 proposal.tags.insert(pinned.clone(), container.image_id.clone());
                 target.images.insert(service.name.clone(), pinned);
+            } else if digests::may_pull(service) && !name.contains('@') && !self.flags.on("dry-run")
+            {
+                let pinned =
+                    digests::choose(&self.engine, self.connection, service, &name, None).await?;
+                target.images.extend(pinned.map(|pinned| (service.name.clone(), pinned)));
             }
         }
         Ok(())

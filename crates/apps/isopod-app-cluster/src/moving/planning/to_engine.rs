@@ -5,6 +5,7 @@ use std::path::Path;
 
 use anyhow::{Context, Result, bail, ensure};
 use isopod_client::api::apps::Place;
+use isopod_client::api::optional;
 use isopod_compose::Node;
 use isopod_compose_executor::{Labeled, containers, jobs};
 use isopod_kube_operations::objects;
@@ -33,7 +34,8 @@ impl Planner<'_> {
         let client = &self.connection.client;
         let pods: Vec<Pod> = objects::list(client, &self.query).await?;
         let controllers = self.deployed.typed_controllers();
-        let Proposal { plan, rows, tags, .. } = proposal;
+        let Proposal { plan, rows, tags, missing_images, losses, .. } = proposal;
+        losses.add_cluster_peers(client, &self.query).await?;
         let mut running = BTreeSet::new();
         for controller in &controllers {
             let workload = controller.workload();
@@ -44,12 +46,14 @@ impl Planner<'_> {
             })?;
 
             let image = controller.image();
-            if service.at("build").is_some() || image.contains(":id-") {
-                let missing = || {
-                    format!("the engine lacks the image {image}; run `isopod up` through this node")
-                };
-                self.engine.inspect(image).await.with_context(missing)?;
-                tags.insert(self.project.image_of(service), image.to_owned());
+            let images = self.engine.client.images();
+            let wanted = optional(images.inspect(image).await)?.map(|it| it.id);
+            missing_images.extend(wanted.is_none().then(|| image.to_owned()));
+            // The file's name may stand for another image here, which could refuse or upgrade the data.
+            let name = self.project.image_of(service);
+            let named = optional(images.inspect(&name).await)?.map(|it| it.id);
+            if name != image && !name.contains('@') && (named.is_none() || named != wanted) {
+                tags.insert(name, image.to_owned());
             }
 
             let own =

@@ -98,6 +98,10 @@ async fn run(flags: &Parsed) -> Result<()> {
     if flags.on("dry-run") {
         return Ok(());
     }
+    if matches!(target, None | Some(Target::OsImage(_))) {
+        let pods = isopod_kube_operations::objects::list(&client, &Default::default()).await?;
+        driver.set_stop_order(super::transfer::stop_order(&client, &pods).await?);
+    }
     let (result, summary) = match (&target, latest) {
         (None, Some(latest)) => {
             (driver.roll_back(latest.clone(), &plan, timing).await, "Rolled back.".into())

@@ -8,18 +8,18 @@ use std::path::PathBuf;
 use anyhow::{Context, Result, bail, ensure};
 use http::Method;
 use isopod_base::times::Timestamp;
-use isopod_client::api::ProxySettings;
 use isopod_client::api::apps::{Place, VariableChanges};
 use isopod_client::api::optional;
 use isopod_client::api::proxy::ProxyCall;
+use isopod_client::api::{ProxyRoute, ProxySettings};
 use isopod_client::{Client, Endpoint, JsonLines, Payload, install, next_piece, query};
 use isopod_command::output::stderr;
 use isopod_compose_executor::{Labeled, containers, jobs};
 use isopod_docker_types::{ContainerSummary, JsonMessage};
 
-use super::super::super::engine_side;
 use super::super::super::planning::is_copy;
 use super::super::super::record::{EngineData, Workload};
+use super::super::super::{engine_proxy, engine_side};
 use super::super::access::{Admission, Login};
 use super::super::agent::{Agent, Entry, Request, Tls};
 use super::super::record::{Move, Side};
@@ -111,9 +111,16 @@ impl Planner<'_> {
     ) -> Result<Side> {
         let name = &self.project.name;
         self.send_variables(&target.engine.client).await?;
-        self.send_tls(target, proposal).await?;
+        let served = engine_proxy::routes(&self.source.engine.client, name).await?;
+        let hosts = served.iter().map(|route| route.host.clone()).collect();
+        let mut tls: Tls = self.source.agent.call(&Request::ExportTls(hosts)).await?;
+        let pages = std::mem::take(&mut tls.maintenance);
+        if !served.is_empty() {
+            self.send_tls(target, tls).await?;
+        }
         self.send_images(&target.engine.client).await?;
         let twins = self.create_containers(&target.engine, proposal).await?;
+        self.match_routes(&target.engine.client, &served, &pages).await?;
 
         let transfers = self.match_mounts(&twins, proposal)?;
         let (ours, theirs) = split(&transfers, &proposal.workload);
@@ -130,6 +137,32 @@ impl Planner<'_> {
         engine_side::disable_restarts(&target.engine.client, &target_side.containers).await?;
         target.agent.call::<()>(&Request::Expect { side: target_side, requested_at_s }).await?;
         Ok(source_side)
+    }
+
+    /// Checks that the target has each route that the source has `served`, and closes the same ones.
+    async fn match_routes(
+        &self,
+        to: &Client,
+        served: &[ProxyRoute],
+        pages: &BTreeMap<String, String>,
+    ) -> Result<()> {
+        let project = &self.project.name;
+        let theirs = engine_proxy::routes(to, project).await?;
+        for ProxyRoute { host, path, .. } in served.iter().filter(|_| !self.flags.on("force")) {
+            ensure!(
+                theirs.iter().any(|it| it.host == *host && it.path == *path),
+                "the new machine would not serve {host}{path}: if Traefik's labels define it, run \
+                 `isopod proxy set --traefik-labels` there; --force accepts the loss"
+            );
+        }
+
+        for (name, page) in pages {
+            if theirs.iter().any(|it| [project, &it.host, &it.service].contains(&name)) {
+                engine_proxy::set_maintenance(to, name, Some(page)).await?;
+                writeln!(stderr(), "{name} stays in maintenance: turn that off on both machines")?;
+            }
+        }
+        Ok(())
     }
 
     async fn send_variables(&self, to: &Client) -> Result<()> {
@@ -153,18 +186,15 @@ impl Planner<'_> {
     }
 
     /// The target cannot get certificates before DNS has changed.
-    async fn send_tls(&mut self, target: &mut Machine, proposal: &Proposal) -> Result<()> {
-        if proposal.domains.is_empty() {
-            return Ok(());
-        }
-        let hosts = proposal.domains.iter().map(|(host, _)| host.clone()).collect();
-        let Tls { mut certificates, authority } =
-            self.source.agent.call(&Request::ExportTls(hosts)).await?;
+    async fn send_tls(&self, target: &mut Machine, tls: Tls) -> Result<()> {
+        let Tls { mut certificates, authority, dns_providers, maintenance: _ } = tls;
 
         // A host that the target serves has a certificate there that is kept fresh.
         let served = target.engine.client.proxy().status().await?.routes;
         certificates.retain(|host, _| served.iter().all(|route| route.host != *host));
         target.agent.call::<()>(&Request::ImportCertificates(certificates)).await?;
+
+        engine_proxy::add_dns_providers(&target.engine.client, dns_providers).await?;
 
         let engines = self.source.engine.client.proxy().status().await?.settings;
         let ProxySettings { acme_server, acme_email, acme_challenge, acme_ca, .. } =

@@ -7,14 +7,14 @@ use isopod_command::{Operands, Parsed, boolean, text};
 use isopod_kube_client::Client;
 use isopod_kube_operations::objects;
 use isopod_kube_operations::transfer::plan::{Survey, is_up, uses};
-use isopod_kube_operations::transfer::{Kind, Transfer, evict};
+use isopod_kube_operations::transfer::{DEPENDENCY_DEPTH, Kind, Transfer, evict};
 use isopod_kube_types::Meta;
 use isopod_kube_types::lean::Pod;
 use tokio::time::sleep;
 
 use super::{
     FLAGS, Last, POLL_INTERVAL, ask, await_successors, await_users, follow, last_transfer,
-    other_rows, print_plan, remote, report_volumes, wait_timeout,
+    other_rows, preflight, print_plan, remote, report_volumes, stop_order, wait_timeout,
 };
 use crate::Action;
 use crate::operations::{CONNECTION_FLAGS, block_on, connect, say};
@@ -36,7 +36,11 @@ pub(crate) static COMMAND: Action = Action {
         CONNECTION_FLAGS,
         FLAGS,
         &[
-            boolean("force", 'f', "Also stop the pods that cannot run elsewhere"),
+            boolean(
+                "force",
+                'f',
+                "Also stop the pods that cannot run elsewhere, and runs that do not end",
+            ),
             text("to", ' ', "Server that gets the volumes (default: chosen by their pods' rules)"),
         ],
     ],
@@ -63,7 +67,7 @@ async fn run(flags: &Parsed) -> Result<()> {
     let survey = Survey::read(client).await?;
     let node = survey.node(name).with_context(|| format!("the cluster has no node {name}"))?;
     ensure!(is_up(node), "{name} is not ready; if it is gone, run `isopod cluster replace {name}`");
-    let inventory = survey.inventory(name);
+    let mut inventory = survey.inventory(name);
 
     let mut rows = Vec::new();
     let mut transfer = None;
@@ -78,6 +82,9 @@ async fn run(flags: &Parsed) -> Result<()> {
         rows.extend(claims.map(|claim| format!("copy\tclaim {claim}\tto {target}")));
         transfer = Some(Transfer::new(Kind::Drain, name, &target, inventory.volumes.clone()));
     }
+    rows.extend(
+        inventory.runs.iter().map(|pod| format!("await\tpod {}\ta scheduled run", pod.key())),
+    );
     rows.extend(other_rows(&inventory));
     print_plan(&format!("Drain {name}:"), &rows)?;
     if flags.on("dry-run") {
@@ -89,14 +96,27 @@ async fn run(flags: &Parsed) -> Result<()> {
     );
     ask(flags, QUESTION)?;
 
+    let target = transfer.as_ref().map(|it| it.target.as_str());
+    preflight::check(client, flags, &survey, &mut inventory, target).await?;
+    let order = stop_order(client, &inventory.pods).await?;
+    inventory.pods.sort_by_key(|pod| std::cmp::Reverse(order.depth(pod)));
+    await_runs(client, flags, &inventory.runs).await?;
+
     // A pod that was not ready before, such as a finished migration, is not waited for.
     let (stateful, stateless): (Vec<_>, Vec<_>) =
         inventory.pods.iter().cloned().partition(|pod| uses(pod, &inventory.volumes));
     let ready = |pods: &[Pod]| Vec::from_iter(pods.iter().filter(|pod| pod.is_ready()).cloned());
     if let Some(mut transfer) = transfer {
-        // A damaged record of one project must not keep a machine from being drained.
-        if let Err(error) = isopod_app_cluster::mark_stop_order(client, &stateful).await {
-            say(&format!("Some pods stop in no particular order: {error:#}"))?;
+        for pod in stateful.iter().filter(|pod| order.depth(pod) > 0) {
+            let depth = order.depth(pod).to_string();
+            match objects::patch(client, pod, |it| {
+                it.metadata.annotations.insert(DEPENDENCY_DEPTH, depth)
+            })
+            .await
+            {
+                Err(error) if error.is_not_found() => {}
+                marked => marked?,
+            }
         }
         transfer.submit(client, last.as_ref()).await?;
         finish_transfer(client, &transfer).await?;
@@ -109,6 +129,7 @@ async fn run(flags: &Parsed) -> Result<()> {
     if let Some(done) = last.as_ref().filter(is_own).filter(|_| inventory.volumes.is_empty()) {
         await_users(client, flags, done).await?;
     }
+    await_runs(client, flags, &Survey::read(client).await?.inventory(name).runs).await?;
     for pod in &stateless {
         remove(client, flags, pod).await?;
         await_successors(client, flags, &survey.pods, &ready(std::slice::from_ref(pod))).await?;
@@ -123,6 +144,26 @@ async fn run(flags: &Parsed) -> Result<()> {
         "{name} has got new pods or volumes meanwhile; it is cordoned now, so run this command again"
     );
     say(&format!("{name} is drained. `isopod kubectl uncordon {name}` lets it take pods again."))
+}
+
+/// Lets scheduled runs finish, since nothing would repeat them.
+async fn await_runs(client: &Client, flags: &Parsed, runs: &[Pod]) -> Result<()> {
+    let deadline = Instant::now() + wait_timeout(flags);
+    for pod in runs {
+        let key = pod.key();
+        say(&format!("Waiting for the scheduled run {key}"))?;
+        while objects::find::<Pod>(client, &key).await?.is_some_and(|now| !now.is_terminal()) {
+            if Instant::now() >= deadline {
+                ensure!(
+                    flags.on("force"),
+                    "the scheduled run {key} has not ended; raise --wait-timeout, or stop it with --force"
+                );
+                remove(client, flags, pod).await?;
+            }
+            sleep(POLL_INTERVAL).await;
+        }
+    }
+    Ok(())
 }
 
 /// Follows a transfer to its end, and says where the old data is.

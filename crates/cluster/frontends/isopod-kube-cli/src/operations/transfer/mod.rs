@@ -2,6 +2,7 @@
 
 mod backups;
 mod drain;
+mod preflight;
 mod remote;
 mod replace;
 
@@ -15,6 +16,7 @@ use isopod_command::output::{align, sanitize, stderr, stdout};
 use isopod_command::{Flag, Parsed, boolean, text, typed};
 use isopod_kube_client::{Client, Query};
 use isopod_kube_operations::objects;
+use isopod_kube_operations::relocation::StopOrder;
 use isopod_kube_operations::transfer::plan::{Inventory, uses};
 use isopod_kube_operations::transfer::{Kind, Phase, Transfer};
 use isopod_kube_types::Meta;
@@ -32,8 +34,13 @@ const OUTAGE_TIMEOUT: Duration = Duration::from_secs(300);
 const FLAGS: &[Flag] = &[
     boolean("dry-run", ' ', "Print the plan, and change nothing"),
     text("host", 'H', "Run the command on the server ssh://USER@HOST"),
-    typed("wait-timeout", ' ', "uint16", "Seconds that a pod gets to be ready again")
-        .default("300"),
+    typed(
+        "wait-timeout",
+        ' ',
+        "uint16",
+        "Seconds for an image to arrive, a run to end, or a pod to be ready",
+    )
+    .default("300"),
     boolean("yes", 'y', "Do not ask"),
 ];
 
@@ -69,6 +76,14 @@ fn other_rows(inventory: &Inventory) -> Vec<String> {
     rows.extend(inventory.stuck_pods.iter().map(stop));
     rows.extend(inventory.fixed_volumes.iter().map(leave));
     rows
+}
+
+/// Returns the order in which pods stop. A damaged record of one project must not hold up a machine.
+pub(super) async fn stop_order(client: &Client, pods: &[Pod]) -> Result<StopOrder> {
+    isopod_app_cluster::stop_order(client, pods).await.or_else(|error| {
+        say(&format!("The pods stop in no particular order: {error:#}"))?;
+        Ok(StopOrder::default())
+    })
 }
 
 fn print_plan(title: &str, rows: &[String]) -> Result<()> {

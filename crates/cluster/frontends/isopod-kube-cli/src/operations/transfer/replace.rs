@@ -16,8 +16,8 @@ use isopod_kube_types::lean::Pod;
 
 use super::backups::Repository;
 use super::{
-    FLAGS, Last, ask, await_successors, await_users, follow, last_transfer, other_rows, print_plan,
-    remote, report_volumes,
+    FLAGS, Last, ask, await_successors, await_users, follow, last_transfer, other_rows, preflight,
+    print_plan, remote, report_volumes,
 };
 use crate::Action;
 use crate::operations::{CONNECTION_FLAGS, block_on, connect, say};
@@ -40,6 +40,11 @@ pub(crate) static COMMAND: Action = Action {
         FLAGS,
         &[
             boolean("allow-empty", ' ', "Give an empty volume to each claim that has no backup"),
+            boolean(
+                "force",
+                'f',
+                "Go on although a pod lacks room or its image on the other nodes",
+            ),
             text(
                 "backup",
                 ' ',
@@ -62,7 +67,8 @@ struct ChosenBackup {
 
 async fn run(flags: &Parsed) -> Result<()> {
     if let Some(host) = flags.get("host") {
-        return remote::run(host, "replace", flags, &["allow-empty", "backup"], QUESTION).await;
+        return remote::run(host, "replace", flags, &["allow-empty", "backup", "force"], QUESTION)
+            .await;
     }
     let client = &connect(flags)?;
     let name = &flags.operands[0];
@@ -102,6 +108,9 @@ async fn run(flags: &Parsed) -> Result<()> {
     let mut rows = Vec::from_iter(member.map(|_| format!("remove\tserver {name}")));
     rows.extend(node.map(|_| format!("remove\tnode {name}")));
     let chosen = choose_backups(flags, &survey, &mut inventory, &target, &mut rows)?;
+    rows.extend(
+        inventory.runs.iter().map(|pod| format!("fail\tpod {}\ta scheduled run", pod.key())),
+    );
     rows.extend(other_rows(&inventory));
     print_plan(&format!("Replace {name}:"), &rows)?;
     let advice = advice_on_secrets(client, &survey, &chosen).await;
@@ -114,6 +123,7 @@ async fn run(flags: &Parsed) -> Result<()> {
         "no backup has the claims that are marked EMPTY; --allow-empty accepts that"
     );
     ask(flags, QUESTION)?;
+    preflight::check(client, flags, &survey, &mut inventory, Some(&target)).await?;
 
     let mut transfer = Transfer::new(Kind::Replace, name, &target, inventory.volumes);
     transfer.submit(client, last.as_ref()).await?;

@@ -1,0 +1,170 @@
+//! The registry logins of a project, with which every node pulls its private images.
+//!
+//! They are one Secret, which the namespace's default account names. So they are part of no pod
+//! template: a new password restarts nothing, and a rollback uses the present one.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::Write;
+
+use anyhow::{Context, Result};
+use isopod_client::image_path;
+use isopod_command::output::stdout;
+use isopod_kube_client::{Client, Error, Key};
+use isopod_kube_compose::Application;
+use isopod_kube_operations::objects;
+use isopod_kube_types::core::{LocalObjectReference, PullPolicy, Secret, ServiceAccount};
+use isopod_kube_types::meta::ObjectMeta;
+use isopod_kube_types::{Bytes, Kind};
+use isopod_kube_workload::object_name;
+use isopod_registry::{AuthConfig, Credentials, DockerConfig, Reference};
+use serde::{Deserialize, Serialize};
+
+use super::digests::is_made_on_a_node;
+use crate::compose::{rollout, status_of, warn};
+use crate::engine::Engine;
+use crate::lifecycle::{Controller, view};
+use crate::server::Connection;
+
+const FIELD: &str = ".dockerconfigjson";
+const ATTEMPTS_MAX: u32 = 5;
+
+/// Logins by repository, in the form of Docker's `config.json`. A node tries nothing else where it
+/// has a login, so one for a whole registry would break its public images when it expires.
+#[derive(Default, Serialize, Deserialize)]
+pub(crate) struct Logins {
+    auths: BTreeMap<String, AuthConfig>,
+}
+
+impl Logins {
+    /// Returns those of the user's logins that an application's images need. The others stay here.
+    pub(crate) async fn needed(
+        engine: &Engine,
+        connection: &Connection,
+        application: &Application,
+    ) -> Self {
+        let mut logins = Self::default();
+        for image in pulled_images(application) {
+            // The node reports an invalid name.
+            let Ok(reference) = Reference::parse(&image) else { continue };
+            let repository = format!("{}/{}", reference.domain(), reference.path());
+            if repository.starts_with("docker.io/library/")
+                || logins.auths.contains_key(&repository)
+            {
+                continue;
+            }
+
+            match own_login(reference.domain()).await {
+                Ok(Some(login)) if is_private(engine, connection, &image).await => {
+                    logins.auths.insert(repository, login);
+                }
+                Ok(_) => {}
+                Err(error) => warn(format!("the nodes get no login for {image}: {error:#}")),
+            }
+        }
+        logins
+    }
+
+    pub(crate) fn repositories(&self) -> impl Iterator<Item = &String> {
+        self.auths.keys()
+    }
+
+    /// Adds them to the project's. Its namespace must exist.
+    pub(crate) async fn store(
+        &self,
+        client: &Client,
+        project: &str,
+        namespace: &str,
+    ) -> Result<()> {
+        if self.auths.is_empty() {
+            return Ok(());
+        }
+        let key = Key::new(namespace, &format!("{}--logins", object_name(project)));
+
+        let mut attempts = 0;
+        loop {
+            attempts += 1;
+            let Err(error) = self.write(client, &key).await else { return Ok(()) };
+            match status_of(&error) {
+                // A controller creates a new namespace's account at the same time.
+                Some(409) if attempts < ATTEMPTS_MAX => {}
+                Some(403) => {
+                    warn(format!("the nodes do not get your registry login: {error:#}"));
+                    return Ok(());
+                }
+                _ => return Err(error.context("cannot store the project's registry logins")),
+            }
+        }
+    }
+
+    async fn write(&self, client: &Client, key: &Key) -> Result<()> {
+        let mut secret = objects::find(client, key).await?.unwrap_or_else(|| Secret {
+            metadata: ObjectMeta::named(&key.namespace, &key.name),
+            r#type: "kubernetes.io/dockerconfigjson".into(),
+            ..Secret::default()
+        });
+        let stored = secret.data.get(FIELD).map(|text| serde_json::from_slice::<Self>(&text.0));
+        let stored = stored
+            .transpose()
+            .with_context(|| format!("the Secret {key} is damaged; delete it"))?;
+
+        let mut all = stored.unwrap_or_default();
+        if self.auths.iter().any(|(name, login)| all.auths.get(name) != Some(login)) {
+            all.auths.extend(self.auths.clone());
+            secret.data.insert(FIELD, Bytes(serde_json::to_vec(&all)?));
+            save(client, &secret).await?;
+            let names = Vec::from_iter(self.repositories().cloned()).join(", ");
+            writeln!(stdout(), "secret/{} has your login for {names}", key.name)?;
+        }
+
+        let found = objects::find(client, &Key::new(&key.namespace, "default")).await?;
+        let metadata = ObjectMeta::named(&key.namespace, "default");
+        let mut account = found.unwrap_or(ServiceAccount { metadata, ..ServiceAccount::default() });
+        let reference = LocalObjectReference { name: key.name.clone(), ..Default::default() };
+        if !account.image_pull_secrets.contains(&reference) {
+            account.image_pull_secrets.push(reference);
+            save(client, &account).await?;
+        }
+        Ok(())
+    }
+}
+
+/// Creates an object, or replaces the version that was read.
+async fn save<K: Kind>(client: &Client, object: &K) -> Result<(), Error> {
+    let resource = objects::resource::<K>();
+    match object.meta().resource_version.is_empty() {
+        true => client.create(&resource, &object.to_json()).await.map(drop),
+        false => client.update(&resource, &object.to_json()).await.map(drop),
+    }
+}
+
+fn pulled_images(application: &Application) -> BTreeSet<String> {
+    let mut images = BTreeSet::new();
+    for component in &application.services {
+        let controller: Controller = view(rollout::controller(component));
+        let all = controller.pod().init_containers.iter().chain(&controller.pod().containers);
+        let pulled = all.filter(|it| it.image_pull_policy != Some(PullPolicy::Never));
+        images.extend(pulled.map(|container| container.image.clone()));
+    }
+    images
+}
+
+async fn own_login(registry: &str) -> Result<Option<AuthConfig>> {
+    let blank = AuthConfig::default();
+    let found = DockerConfig::load_default()?.credentials(registry).await?;
+    Ok(found.map(|credentials| match credentials {
+        Credentials::Basic { username, password } => AuthConfig { username, password, ..blank },
+        Credentials::IdentityToken { username, token } => {
+            AuthConfig { username, identitytoken: token, ..blank }
+        }
+        Credentials::RegistryToken(token) => AuthConfig { registrytoken: token, ..blank },
+    }))
+}
+
+/// Reports whether nodes get an image neither from each other, nor from its registry without a login.
+async fn is_private(engine: &Engine, connection: &Connection, image: &str) -> bool {
+    if !image.contains('@') && is_made_on_a_node(connection, image).await {
+        return false;
+    }
+    let path = format!("/distribution/{}/json", image_path(image));
+    engine.client.get::<serde_json::Value>(&path).await.is_err()
+}

@@ -1,0 +1,66 @@
+//! Shows that a node's pods can start elsewhere, before any of them is stopped.
+
+use anyhow::{Result, ensure};
+use isopod_command::Parsed;
+use isopod_kube_client::Client;
+use isopod_kube_operations::relocation::ImageCheck;
+use isopod_kube_operations::relocation::room::Room;
+use isopod_kube_operations::transfer::plan::{Inventory, Survey, uses};
+use isopod_kube_types::Meta;
+use isopod_kube_types::core::PodPhase;
+use isopod_kube_types::lean::Pod;
+
+use super::{print_plan, wait_timeout};
+use crate::operations::say;
+
+/// Fails if a pod would lack room or an image. With `--force`, such a pod counts as stuck instead.
+/// `target` is the server that gets the volumes.
+pub(super) async fn check(
+    client: &Client,
+    flags: &Parsed,
+    survey: &Survey,
+    inventory: &mut Inventory,
+    target: Option<&str>,
+) -> Result<()> {
+    let only_node = |pod: &Pod| target.filter(|_| uses(pod, &inventory.volumes));
+    // One that has never started loses nothing. Those without a choice get their room first.
+    let mut pods = Vec::from_iter(inventory.pods.iter().filter(|pod| pod.is_in(PodPhase::Running)));
+    pods.sort_by_key(|pod| only_node(pod).is_none());
+    if !pods.is_empty() {
+        say("Fetching the pods' images on their new nodes")?;
+    }
+
+    let mut room = Room::new(&survey.nodes, &survey.pods);
+    let mut images = ImageCheck::new(client, wait_timeout(flags));
+    let mut obstacles = Vec::new();
+    for pod in pods {
+        let mut nodes = room.candidates(pod);
+        nodes.retain(|node| only_node(pod).is_none_or(|name| name == node.name()));
+        let Some(first) = nodes.first() else {
+            let place = only_node(pod).unwrap_or("every other node");
+            obstacles.push((
+                pod.key(),
+                format!("{place} lacks the processors or memory, or has a pod that excludes it"),
+            ));
+            continue;
+        };
+        room.reserve(first.name(), pod);
+        obstacles.extend(images.obstacle(pod, &nodes).await?.map(|reason| (pod.key(), reason)));
+    }
+    images.warnings.iter().try_for_each(|warning| say(&format!("Warning: {warning}")))?;
+    if obstacles.is_empty() {
+        return Ok(());
+    }
+
+    let rows = obstacles.iter().map(|(pod, reason)| format!("STOP\tpod {pod}\t{reason}"));
+    print_plan("These could not start elsewhere:", &Vec::from_iter(rows))?;
+    ensure!(
+        flags.on("force"),
+        "nothing was changed, since the pods that are marked STOP would stay down; --force accepts \
+         that\nA compose project gets a registry's login from `isopod login` and `isopod up`."
+    );
+    let stuck =
+        inventory.pods.extract_if(.., |pod| obstacles.iter().any(|(key, _)| *key == pod.key()));
+    inventory.stuck_pods.extend(stuck.map(|pod| (pod, "it cannot start elsewhere")));
+    Ok(())
+}
