@@ -5,7 +5,7 @@
 
 use isopod_kube_types::core::{
     Node, NodeSelectorOperator, NodeSelectorRequirement, NodeSelectorTerm, PersistentVolume,
-    PersistentVolumeClaim, PersistentVolumeSpec, VolumePhase,
+    PersistentVolumeClaim, PersistentVolumeSpec, Secret, VolumePhase,
 };
 use isopod_kube_types::{Map, Meta};
 use serde_json::Value;
@@ -18,6 +18,8 @@ use crate::{Operation, Refusal, Request, require};
 const VOLUME_NODE_ANNOTATION: &str = "local.path.provisioner/selected-node";
 /// The annotation with which the scheduler asks for a claim's volume on a node.
 const CLAIM_NODE_ANNOTATION: &str = "volume.kubernetes.io/selected-node";
+/// The annotation that lists the nodes with a copy of a group of replicated volumes.
+const MEMBERS_ANNOTATION: &str = "isopod.io/members";
 const HOSTNAME_LABEL: &str = "kubernetes.io/hostname";
 
 /// Checks a write by the add-ons of `node`.
@@ -42,6 +44,10 @@ pub fn restrict_addons(request: &Request<'_>, node: &str, object: &Value) -> Res
         ("PersistentVolumeClaim", _) => (
             resizes_own_claim(request, node, object)?,
             "change only the capacity of claims on that node's volumes",
+        ),
+        ("Secret", _) => (
+            updates_own_replica_group(request, node, object)?,
+            "change only the records of replicated volumes of which that node has a copy",
         ),
         _ => return Ok(()),
     };
@@ -71,6 +77,23 @@ fn adds_only_own_addresses(
     };
     let mut entries = new.status.load_balancer.ingress.iter();
     Ok(keeps_metadata && entries.all(|entry| entry.hostname.is_empty() && is_known(&entry.ip)))
+}
+
+fn updates_own_replica_group(
+    request: &Request<'_>,
+    node: &str,
+    object: &Value,
+) -> Result<bool, Refusal> {
+    let without_data = |object: &Value| {
+        let mut secret: Secret = decode(object)?;
+        secret.data = Map::new();
+        secret.metadata.resource_version.clear();
+        Ok::<_, Refusal>(secret)
+    };
+
+    let old = without_data(request.old)?;
+    let mut members = old.annotation(MEMBERS_ANNOTATION).into_iter().flat_map(|it| it.split(','));
+    Ok(members.any(|member| member == node) && old == without_data(object)?)
 }
 
 fn resizes_own_volume(request: &Request<'_>, node: &str, object: &Value) -> Result<bool, Refusal> {

@@ -111,6 +111,7 @@ pub async fn run_extended(
                 term = next.and_then(Result::ok).unwrap_or_default();
                 tracing::warn!("the controllers lost their lease and wait for it");
             }
+            never = isopod_kube_replicas::run_controller(&client, &recorder) => match never {},
             () = driver::drive(manager, &pods, &executor, &recorder, metrics.as_deref()) => {}
         }
         metrics.iter().for_each(|metrics| metrics.set_leading(false));

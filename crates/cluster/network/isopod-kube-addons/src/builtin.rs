@@ -50,6 +50,7 @@ pub(crate) async fn run(context: Arc<Context>) -> Result<()> {
         ("traefik", BuiltIn::new(Resource::INGRESS_CLASSES, ingress::class(), Existing::Keep)),
         ("local-storage", storage_class(storage::default_class())),
         ("local-storage", storage_class(storage::sized_class())),
+        ("local-storage", storage_class(isopod_kube_replicas::storage_class())),
     ];
     for slice in dns::published_slices(&context) {
         objects.push(("coredns", BuiltIn::new(Resource::ENDPOINT_SLICES, slice, Existing::Update)));

@@ -183,6 +183,7 @@ pub async fn run_with(client: Client, options: Options, edge: EdgeOptions) -> Re
     };
     let addons: [(&str, Addon); _] = [
         ("builtin", Box::pin(builtin::run(context.clone()))),
+        ("replicas", Box::pin(storage::replicate(context.clone(), edge.wireguard))),
         ("flannel", pod_network),
         ("kube-proxy", Box::pin(services::run(context.clone(), dns_slices))),
         ("kube-proxy", Box::pin(health::run(context.clone()))),

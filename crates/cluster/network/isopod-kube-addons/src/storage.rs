@@ -92,6 +92,17 @@ pub(crate) async fn run(context: Arc<Context>) -> error::Result<()> {
     tokio::try_join!(work(&context, &queue), measure).map(drop)
 }
 
+/// Keeps this node's copies of replicated volumes. Like the mounts of local volumes, they do not
+/// depend on the add-on being enabled.
+pub(crate) async fn replicate(context: Arc<Context>, uses_wireguard: bool) -> error::Result<()> {
+    let Some(name) = context.options.node_name.clone() else { return Ok(()) };
+    let directory = context.options.storage_directory.join("replicas");
+    let options = isopod_kube_replicas::NodeOptions { name, directory, uses_wireguard };
+    let nodes = context.informers.nodes().clone();
+    let claims = context.informers.claims().clone();
+    match isopod_kube_replicas::run_node(context.client.clone(), options, nodes, claims).await {}
+}
+
 async fn work(context: &Context, queue: &WorkQueue<Job>) -> error::Result<()> {
     loop {
         let job = queue.next().await;

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 
 use isopod_kube_client::{Client, Key, Query};
 use isopod_kube_planner::NodeRules;
+use isopod_kube_replicas::Group;
 use isopod_kube_types::core::{
     Node, PersistentVolume, PersistentVolumeClaim, TaintEffect, VolumePhase,
 };
@@ -34,6 +35,7 @@ pub struct Survey {
     volumes: Vec<PersistentVolume>,
     claims: Vec<PersistentVolumeClaim>,
     classes: Vec<StorageClass>,
+    replica_groups: Vec<Group>,
     runs: ScheduledRuns,
     /// The pods of all nodes.
     pub pods: Vec<Pod>,
@@ -75,8 +77,15 @@ impl Survey {
             return Err(Error::Refused(format!("the store has no quorum; {advice}")));
         }
 
+        let replica_groups = match Group::list(client).await {
+            // Their volumes then count as tied to their node, and the plan says so.
+            Err(isopod_kube_replicas::Error::Api(error)) if error.code() == 403 => Vec::new(),
+            Err(isopod_kube_replicas::Error::Api(error)) => return Err(error.into()),
+            listed => listed.map_err(|error| Error::Refused(error.to_string()))?,
+        };
         Ok(Self {
             members,
+            replica_groups,
             nodes: objects::list(client, &all).await?,
             volumes: objects::list(client, &all).await?,
             claims: objects::list(client, &all).await?,
@@ -191,6 +200,11 @@ impl Survey {
         if let Some(node) = volume.annotation(VOLUME_NODE) {
             return node == source;
         }
+        // A current standby takes over by itself when the pods are evicted.
+        if let Some(group) = self.replica_groups.iter().find(|it| it.has_volume(volume.name())) {
+            let can_switch = group.copies() == 2 && self.node(group.standby()).is_some_and(is_open);
+            return group.primary() == source && !can_switch;
+        }
         let required = volume.spec.node_affinity.as_ref().and_then(|it| it.required.as_ref());
         let Some(selector) = required else { return false };
         let nodes = self.nodes.iter().filter(|node| selector.matches(&node.metadata));
@@ -275,6 +289,7 @@ mod tests {
             volumes: [vec![volume("db", "a", "shop", "/s/db/mount/data")], more].concat(),
             claims: Vec::new(),
             classes: Vec::new(),
+            replica_groups: Vec::new(),
             runs: ScheduledRuns(["invoices".into()].into()),
             pods,
         }
