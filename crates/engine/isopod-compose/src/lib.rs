@@ -37,6 +37,7 @@
 mod check;
 mod command;
 mod context;
+mod copies;
 mod emit;
 mod env_file;
 mod error;

@@ -1,6 +1,7 @@
 //! A compose project on a cluster: its flags, its loading, and the names of its objects.
 
 pub(super) mod certificates;
+mod copies;
 pub(super) mod data;
 mod document;
 pub(super) mod history;

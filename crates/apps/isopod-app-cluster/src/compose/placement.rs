@@ -148,10 +148,14 @@ pub(crate) async fn report(client: &Client, query: &Query) -> Result<()> {
         return Ok(());
     }
 
+    let mut replicated: Vec<PersistentVolumeClaim> = objects::list(client, query).await?;
+    replicated.retain(super::copies::is_replicated);
+    let has_one_copy = |claim: &str| replicated.iter().all(|it| it.name() != claim);
+
     let mut by_node = BTreeMap::<&str, BTreeSet<&str>>::new();
     let pods: Vec<Pod> = objects::list(client, query).await?;
     for pod in pods.iter().filter(|pod| pod.status.phase == Some(PodPhase::Running)) {
-        if pod.spec.volumes.iter().any(|volume| claim_name(volume).is_some()) {
+        if pod.spec.volumes.iter().filter_map(claim_name).any(has_one_copy) {
             let services = by_node.entry(&pod.spec.node_name).or_default();
             services.extend(pod.label(WORKLOAD_LABEL));
         }

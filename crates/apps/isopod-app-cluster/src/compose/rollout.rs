@@ -112,6 +112,7 @@ pub(crate) async fn prepare(
             query.namespace
         );
     }
+    super::copies::check(client, application).await?;
     // A claim's spec cannot change, and a namespace may be somebody else's.
     for object in [namespace].into_iter().chain(application.claims.values()) {
         create_missing(client, object).await?;

@@ -66,6 +66,11 @@ impl Converter<'_> {
         let may_be_directory = kind.is_directory()
             || kind == PathKind::Missing && (in_project.is_some() || !is_system);
 
+        let is_data = (in_project.is_some() || !is_system) && self.is_written(path);
+        if is_data && self.project.is_replicated()? {
+            return self.replicated_bind(field, path, kind);
+        }
+
         let target = self.target;
         let location = target.data_locations.iter().find(|it| path.starts_with(&it.path));
         let known = location.filter(|it| it.path == path).map(|it| it.is_created);

@@ -34,7 +34,10 @@ impl Converter<'_> {
         claim.metadata.labels.insert(PROJECT_LABEL, label_value(&self.project.name));
         claim.spec.access_modes = vec![AccessMode::ReadWriteOnce];
         claim.spec.resources.requests.insert("storage", size);
-        claim.spec.storage_class_name.clone_from(&self.target.storage_class);
+        claim.spec.storage_class_name = match self.project.is_replicated()? {
+            true => Some(crate::copies::CLASS.to_owned()),
+            false => self.target.storage_class.clone(),
+        };
         Ok(&mut self.claims.entry(name.to_owned()).or_insert(claim).metadata.annotations)
     }
 

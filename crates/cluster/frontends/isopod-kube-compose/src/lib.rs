@@ -17,6 +17,7 @@ mod binds;
 mod certificate;
 mod claims;
 mod container;
+mod copies;
 mod deploy;
 mod fields;
 mod files;
@@ -135,6 +136,7 @@ type Result<T> = std::result::Result<T, ComposeError>;
 /// # Errors
 /// A service cannot run without a field that does not carry over, or a file cannot be read.
 pub fn convert(project: &Project, target: &Target) -> Result<Application> {
+    copies::check_target(project, target)?;
     let all = ProjectSpec::read(project);
     let image_configs = image_configs(target)?;
 
@@ -260,6 +262,10 @@ impl<'a> Converter<'a> {
         let data_node = self.target.data_node.as_ref().filter(|_| self.needs_data_node);
         let local_node = self.target.local_node.as_ref().filter(|_| self.needs_local_node);
         if let Some(node) = self.node_of_data.or(data_node).or(local_node) {
+            if self.project.is_replicated()? {
+                let reason = "it needs files of this machine, so it could not follow a second copy";
+                return Err(self.refusal("volumes", reason));
+            }
             workload.placement.constraints.push(Constraint::on_node(node));
         }
         Ok(workload)

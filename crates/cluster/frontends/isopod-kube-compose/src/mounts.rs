@@ -134,6 +134,9 @@ impl Converter<'_> {
         let option = |name| driver_opts.get(name).unwrap_or_default();
         self.ignore(&[labels], NO_LABELS);
 
+        if *external && self.project.is_replicated()? {
+            self.warn(field, &format!("has the external volume {key}, which gets no second copy"));
+        }
         let name = match (driver.as_str(), option("type")) {
             _ if *external => self.external("PersistentVolumeClaim", name),
             ("" | "local", _) if option("o").contains("bind") => {

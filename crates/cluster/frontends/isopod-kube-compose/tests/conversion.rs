@@ -30,6 +30,11 @@ impl Source for Text {
 
 /// Returns the objects and warnings of a service with these fields as one text, or the error.
 fn outcome(fields: &str, local_node: Option<&str>) -> Result<String> {
+    outcome_with("", fields, local_node)
+}
+
+/// Like [`outcome`], with a further line at the top level.
+fn outcome_with(top: &str, fields: &str, local_node: Option<&str>) -> Result<String> {
     let directory = tempfile::tempdir()?;
     let root = directory.path();
     for name in ["conf", "linked"] {
@@ -39,7 +44,7 @@ fn outcome(fields: &str, local_node: Option<&str>) -> Result<String> {
     std::fs::write(root.join("large"), vec![0; 2 << 20])?;
     std::os::unix::fs::symlink("../conf/a", root.join("linked/link"))?;
     let text = format!(
-        "services: {{web: {{image: bb, {fields}}}}}
+        "{top}services: {{web: {{image: bb, {fields}}}}}
 volumes: {{data: {{}}, old: {{external: true}}, nas: {{driver_opts: {{type: nfs}}}}}}
 secrets: {{kept: {{external: true}}, unset: {{environment: NONE}}}}"
     );
@@ -503,4 +508,27 @@ fn a_field_of_a_definition_is_never_dropped_in_silence() {
 
     let found = complaints("secrets: [{source: s, mode: 0o4755}]", "secrets: {s: {content: a}}");
     assert!(found[0].contains("secrets[0].mode does not carry over"), "{found:?}");
+}
+
+#[test]
+fn two_copies_cover_all_data_or_are_refused() -> Result<()> {
+    let replicated = r#""storageClassName":"replicated""#;
+    for (copies, volumes, expected) in [
+        ("2", "data:/d", replicated),
+        ("'2'", "/anonymous", replicated),
+        ("2", "./new:/d", replicated),
+        ("1", "./new:/d", "hostPath"),
+        ("2", "./conf:/d:ro", "becomes a copy"),
+        ("2", "./conf:/d", "its files would not be copied"),
+        ("2", "./new:/d, ./new/part:/e:ro", "another mount is a part of it"),
+        ("2", "/srv/data:/d", "it is outside the project"),
+        ("2", "./large:/d:ro", "could not follow a second copy"),
+        ("2", "old:/d", "gets no second copy"),
+        ("3", "data:/d", "expected 1 or 2"),
+    ] {
+        let top = format!("x-isopod: {{copies: {copies}}}\n");
+        let text = outcome_with(&top, &format!("volumes: [{volumes}]"), Some("a"))?;
+        assert!(text.contains(expected), "{copies} {volumes}: {text}");
+    }
+    Ok(())
 }

@@ -27,6 +27,7 @@ pub fn reconcile(
     options: &UpOptions,
     drift: &Drift,
 ) -> Result<Plan> {
+    crate::copies::check_one_machine(project)?;
     let mut planner = Planner::new(project, observed, options);
     let selected = ordered(project, &options.services, options.no_deps);
     for service in selected.iter().filter(|service| planner.scale(service) > 0) {
