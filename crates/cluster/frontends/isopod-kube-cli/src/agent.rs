@@ -147,6 +147,7 @@ fn start(client: Client, flags: &Parsed) -> Result<impl Future<Output = Outcome>
         }
         #[cfg(feature = "offers")]
         let _executors = executors.map(tokio::spawn);
+        tokio::spawn(isopod_kube_replicas::announce(client.clone(), options.node_name.clone()));
         let Err(error) = isopod_kube_agent::run(client, options).await;
         Err(error.into())
     })

@@ -25,6 +25,7 @@ use isopod_proxy::parent::firewall;
 use serde_json::{Value, json};
 
 use crate::Action;
+use crate::operations::volumes;
 
 /// Longer than the slowest probe, in which every packet is lost.
 const NODE_TIMEOUT: Duration = Duration::from_secs(45);
@@ -35,7 +36,7 @@ pub(crate) static COMMAND: Action = Action {
     usage: "[OPTIONS]",
     summary: "Test the network between every pair of nodes",
     details: "Each node tries the others' TCP ports, and sends small and full-sized packets through \
-              the pod network.\nExits with 1 if a port is blocked, an MTU is wrong, or this machine's ufw blocks the Ingress.",
+              the pod network.\nExits with 1 if a port is blocked, an MTU is wrong, this machine's ufw blocks the Ingress, or a node lacks DRBD while a claim is replicated.",
     examples: &[("doctor", "Test this machine's cluster")],
     flags: &[&[
         text("context", ' ', "Context of the kubeconfig"),
@@ -58,6 +59,8 @@ fn run(flags: &Parsed) -> Result<()> {
     let (nodes, paths, mut problems) = runtime.block_on(examine(&config))?;
     let ingress = async { examine_ingress(&Client::new(&config, "isopod-doctor")?).await };
     problems.extend(runtime.block_on(ingress)?);
+    let replicas = async { volumes::examine(&Client::new(&config, "isopod-doctor")?).await };
+    problems.extend(runtime.block_on(replicas)?);
     let summary = match nodes {
         0 | 1 => "there is no second node, so no path to test".to_owned(),
         _ => format!("{paths} paths between {nodes} nodes work"),

@@ -68,6 +68,7 @@ const GROUPS: &[isopod_command::Group] = &[
     operations::proxy::GROUP,
     operations::secrets_encrypt::GROUP,
     operations::SNAPSHOT_GROUP,
+    operations::volumes::GROUP,
     tokens::GROUP,
 ];
 

@@ -14,6 +14,7 @@ mod status;
 mod stop;
 mod transfer;
 mod upgrade;
+pub(crate) mod volumes;
 
 use std::ffi::OsString;
 use std::io::Write;
@@ -53,6 +54,8 @@ pub(crate) static COMMANDS: &[&Action] = &[
     &transfer::DRAIN,
     &transfer::REPLACE,
     &upgrade::COMMAND,
+    &volumes::LIST,
+    &volumes::PROMOTE,
 ];
 
 pub(crate) const SNAPSHOT_GROUP: Group =

@@ -55,6 +55,9 @@ async fn status(flags: &Parsed) -> Result<()> {
     let mut problems = members.problems();
     let unready = nodes.iter().filter(|node| !node.ready);
     problems.extend(unready.map(|node| format!("node {} is not Ready", node.name)));
+    if members.has_quorum {
+        problems.extend(super::volumes::problems(&client).await?);
+    }
     let advice = advice(&members, &nodes);
     if is_json {
         let upgrade = overview.upgrade.as_ref().map(|upgrade| {

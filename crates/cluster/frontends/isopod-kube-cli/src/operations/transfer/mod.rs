@@ -93,7 +93,7 @@ fn print_plan(title: &str, rows: &[String]) -> Result<()> {
 }
 
 /// Fails unless the user agrees, or has passed `--yes`.
-fn ask(flags: &Parsed, question: &str) -> Result<()> {
+pub(super) fn ask(flags: &Parsed, question: &str) -> Result<()> {
     if flags.on("yes") {
         return Ok(());
     }

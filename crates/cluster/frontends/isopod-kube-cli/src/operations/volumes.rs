@@ -1,0 +1,126 @@
+//! `isopod cluster volumes`: the groups of replicated volumes.
+
+use std::io::Write;
+
+use anyhow::{Context, Result};
+use isopod_base::units::human_size;
+use isopod_command::output::{align, print_json, sanitize, stdout};
+use isopod_command::{Operands, Parsed, boolean};
+use isopod_kube_client::{Client, Query};
+use isopod_kube_operations::objects;
+use isopod_kube_overlay::diagnosis::Problem;
+use isopod_kube_replicas::{CLASS, Error, Group, lack};
+use isopod_kube_types::Meta;
+use isopod_kube_types::core::{Node, PersistentVolumeClaim};
+use serde_json::json;
+
+use super::transfer::ask;
+use super::{CONNECTION_FLAGS, OUTPUT_FLAGS, block_on, connect, say, wants_json};
+use crate::Action;
+
+pub(crate) const GROUP: isopod_command::Group =
+    isopod_command::Group { name: "volumes", summary: "List and recover replicated volumes" };
+
+pub(super) static LIST: Action = Action {
+    names: &["volumes list", "volumes ls"],
+    usage: "[OPTIONS]",
+    summary: "List the groups of replicated volumes, and the nodes of their copies",
+    examples: &[("volumes list", "Show a table"), ("volumes list -o json", "Print JSON")],
+    flags: &[CONNECTION_FLAGS, OUTPUT_FLAGS],
+    operands: Operands::None,
+    run: |(), flags| block_on(list(&flags)),
+    ..Action::DEFAULT
+};
+
+pub(super) static PROMOTE: Action = Action {
+    names: &["volumes promote"],
+    usage: "[OPTIONS] GROUP NODE",
+    summary: "Make one node's copy the current one, even if that loses writes",
+    details: "The loss of one machine needs no command. Use this after a second fault, or after \
+              restoring a snapshot. It says what is lost, and asks.",
+    examples: &[("volumes promote shop/shop b", "Go on with the copy on b")],
+    flags: &[CONNECTION_FLAGS, &[boolean("yes", 'y', "Do not ask")]],
+    operands: Operands::Exactly(2),
+    run: |(), flags| block_on(promote(&flags)),
+    ..Action::DEFAULT
+};
+
+async fn list(flags: &Parsed) -> Result<()> {
+    let is_json = wants_json(flags)?;
+    let groups = Group::list(&connect(flags)?).await?;
+    if is_json {
+        let describe = |group: &Group| {
+            json!({"name": group.title(), "copies": group.copies(), "primary": group.primary(),
+                "standby": group.standby(), "sizeBytes": group.size_bytes(), "port": group.port(),
+                "problems": group.problems()})
+        };
+        return Ok(print_json(&groups.iter().map(describe).collect::<serde_json::Value>())?);
+    }
+
+    let mut table = "GROUP\tCOPIES\tPRIMARY\tSTANDBY\tSIZE\tPORT\n".to_owned();
+    for group in &groups {
+        let [title, primary, standby] =
+            [&*group.title(), group.primary(), group.standby()].map(sanitize);
+        let size = human_size(group.size_bytes());
+        table += &format!(
+            "{title}\t{}\t{primary}\t{standby}\t{size}\t{}\n",
+            group.copies(),
+            group.port()
+        );
+    }
+    stdout().write_all(align(&table).as_bytes())?;
+    groups.iter().flat_map(Group::problems).try_for_each(|it| say(&format!("Problem: {it}")))
+}
+
+async fn promote(flags: &Parsed) -> Result<()> {
+    let client = connect(flags)?;
+    let title = &flags.operands[0];
+    let node = &flags.operands[1];
+    let group = Group::list(&client).await?.into_iter().find(|group| group.title() == *title);
+    let group = group
+        .with_context(|| format!("there is no group {title}; see `isopod cluster volumes list`"))?;
+
+    say(&group.loss_by_promoting(node)?)?;
+    ask(flags, &format!("Promote the copy on {node}?"))?;
+    group
+        .promote(&client, node)
+        .await
+        .context("cannot record the choice; run the command again")?;
+    say(&format!("Recorded. `isopod cluster volumes list` says if {node} cannot use its copy."))
+}
+
+/// Returns the problems of all groups.
+pub(super) async fn problems(client: &Client) -> Result<Vec<String>> {
+    match Group::list(client).await {
+        Ok(groups) => Ok(groups.iter().flat_map(Group::problems).collect()),
+        Err(Error::Api(error)) if error.code() == 403 => {
+            let unknown = "this user may not read the state of the replicated volumes";
+            Ok(Vec::from_iter(has_visible_claim(client).await?.then(|| unknown.to_owned())))
+        }
+        Err(error) => Ok(vec![isopod_base::chain(&error).to_string()]),
+    }
+}
+
+/// Names what each node lacks, in a cluster that uses replicated volumes.
+pub(crate) async fn examine(client: &Client) -> Result<Vec<Problem>> {
+    if !has_visible_claim(client).await? {
+        return Ok(Vec::new());
+    }
+    let nodes: Vec<Node> = objects::list(client, &Query::default()).await?;
+    let problem = |node: &Node| {
+        let lacking = lack(node)?;
+        Some(Problem {
+            message: format!("{} cannot hold a replicated volume: it lacks {lacking}", node.name()),
+            advice: format!("install {lacking} on {}", node.name()),
+        })
+    };
+    Ok(nodes.iter().filter_map(problem).collect())
+}
+
+/// Returns whether this user can see a claim of the replicated class.
+async fn has_visible_claim(client: &Client) -> Result<bool> {
+    match objects::list::<PersistentVolumeClaim>(client, &Query::default()).await {
+        Err(error) if error.code() == 403 => Ok(false),
+        claims => Ok(claims?.iter().any(|it| it.spec.storage_class_name.as_deref() == Some(CLASS))),
+    }
+}
