@@ -9,6 +9,7 @@
 //! ```
 
 mod application;
+mod apps;
 mod bake;
 mod build;
 mod cluster;
@@ -55,6 +56,7 @@ pub const COMMANDS: &[&Command] = &[
     &lifecycle::DOWN,
     &rollback::ROLLBACK,
     &releases::RELEASES,
+    &apps::APPS,
     &jobs::LIST,
     &jobs::RUNS,
     &jobs::RUN,

@@ -5,21 +5,26 @@ use std::rc::Rc;
 
 use anyhow::{Context, Result, bail, ensure};
 use isopod_base::times::Timestamp;
-use isopod_client::api::apps::{Application, Lookup, Origin, Outcome, Release};
+use isopod_client::api::apps::{Application, Commit, Lookup, Operation, Origin, Outcome, Release};
 use isopod_command::output::print_json;
-use isopod_docker_cli::args::{Flag, Parsed, text};
+use isopod_docker_cli::args::{Flag, Parsed, text, typed};
 use isopod_docker_cli::commands::{Command, Operands};
 use isopod_docker_cli::output::{ago, align, ellipsis, sanitize, stdout};
 use isopod_docker_cli::session::Session;
 
-use super::cluster::{self, CLUSTER_WITH_SHORT_FORMS, Location};
+use super::application::operate;
+use super::cluster::{self, CLUSTER_WITH_SHORT_FORMS, ClusterProject, Location};
+use super::console::Console;
 use super::git::Checkout;
 use super::project::{PROJECT_WITH_SHORT_FORMS, named};
 
 const NOTE_WIDTH: usize = 100;
 
-static FLAGS: &[Flag] =
-    &[text("format", ' ', "Output format: table or json"), text("output", 'o', "Same as --format")];
+static FLAGS: &[Flag] = &[
+    text("format", ' ', "Output format: table or json"),
+    typed("log", ' ', "int", "Print the output of the release with this number"),
+    text("output", 'o', "Same as --format"),
+];
 
 pub(super) static RELEASES: Command = Command {
     names: &["compose releases", "releases"],
@@ -29,6 +34,7 @@ pub(super) static RELEASES: Command = Command {
               returns to one that is kept.",
     examples: &[
         ("releases", "List the releases of the project in the current directory"),
+        ("releases --log 7", "Print what release 7 has printed"),
         ("releases --host ssh://me@server -p shop -o json", "Print a server's history as JSON"),
     ],
     flags: &[FLAGS, PROJECT_WITH_SHORT_FORMS, CLUSTER_WITH_SHORT_FORMS],
@@ -48,17 +54,22 @@ async fn run(session: Rc<Session>, flags: Parsed) -> Result<i32> {
         None => flags,
     };
 
-    let unexpected = "`releases` lists a whole project, and takes no service";
-    let application = match cluster::locate(&session, &flags, &flags.operands).await? {
-        Location::Engine(project, services) => {
-            ensure!(services.is_empty(), unexpected);
-            engine_record(&session, &project.name).await?
-        }
-        Location::Cluster(found) => {
-            ensure!(found.services.is_empty(), unexpected);
-            found.record()?
-        }
+    let location = cluster::locate(&session, &flags, &flags.operands).await?;
+    let (Location::Engine(_, services) | Location::Cluster(ClusterProject { services, .. })) =
+        &location;
+    ensure!(services.is_empty(), "`releases` lists a whole project, and takes no service");
+    let application = match &location {
+        Location::Engine(project, _) => engine_record(&session, &project.name).await?,
+        Location::Cluster(found) => found.record()?,
     };
+
+    if let Some(number) = flags.int("log") {
+        ensure!(!is_json, "--log prints text, and takes no format");
+        let release = u64::try_from(number).ok().and_then(|number| application.release(number));
+        let release = release.with_context(|| format!("there is no release {number}"))?;
+        print_output(&session, &location, release).await?;
+        return Ok(0);
+    }
 
     if is_json {
         let entries = application.releases.iter().rev().map(|release| Entry {
@@ -70,6 +81,21 @@ async fn run(session: Rc<Session>, flags: Parsed) -> Result<i32> {
         write!(stdout(), "{}", table(&application)).context("write to standard output")?;
     }
     Ok(0)
+}
+
+async fn print_output(session: &Session, location: &Location, release: &Release) -> Result<()> {
+    let missing = isopod_app_service::Error::NoOutput(release.number);
+    match location {
+        Location::Engine(project, _) => {
+            ensure!(session.client.apps().protocol().await? >= 3, missing);
+            let operation = Operation::ReadOutput(release.number);
+            operate(session, &Console::default(), &project.name, "releases", operation).await
+        }
+        Location::Cluster(found) => {
+            let outputs = found.deployed.outputs().await?;
+            Ok(write!(stdout(), "{}", outputs.of(release).ok_or(missing)?)?)
+        }
+    }
 }
 
 /// Returns a project's record on the engine or the cluster, if it has one.
@@ -109,9 +135,12 @@ fn table(application: &Application) -> String {
         let created = Timestamp::parse(&release.author.time).map(ago).unwrap_or_default();
         let mut earlier = application.releases[..index].iter();
         let mut note = note(release, earlier.rfind(|it| it.outcome != Outcome::Failed));
+        if !release.late_failure.is_empty() {
+            note += &format!("; {}", release.late_failure);
+        }
         if let Some(commit) = release.commit.as_ref().filter(|_| release.outcome != Outcome::Failed)
         {
-            note += &format!(" ({:.7} {})", commit.id, commit.subject);
+            note += &format!(" ({})", describe_commit(commit));
         }
 
         let cell = |text: &str| sanitize(&text.replace(['\t', '\n'], " "));
@@ -123,6 +152,12 @@ fn table(application: &Application) -> String {
         );
     }
     align(&text)
+}
+
+/// Returns a commit's short ID and subject. The suffix is that of `git describe --dirty`.
+pub(super) fn describe_commit(commit: &Commit) -> String {
+    let suffix = if commit.is_modified { "-dirty" } else { "" };
+    format!("{:.7}{suffix} {}", commit.id, commit.subject)
 }
 
 /// Says why a release failed, or else what it changed.

@@ -6,6 +6,7 @@ use std::path::Path;
 use std::rc::Rc;
 
 use anyhow::{Context, Result, anyhow, bail};
+use isopod_app_service::checkout_commit;
 use isopod_client::api::apps::{Commit, Operation, Options, Origin};
 use isopod_compose::{MAX_SCALE, Plan, Project, Service, UpOptions, ordered};
 use isopod_compose_executor::{
@@ -321,6 +322,9 @@ async fn run(
     let is_attached = !options.no_start && !flags.on("detach") && !options.wait;
     let place = application::place(&session, &project.name).await?;
     let is_owned = place.is_some();
+    let is_from_checkout = mode == Mode::Release && checkout.is_none();
+    let own_commit = is_from_checkout.then(|| checkout_commit(&project.directory)).flatten();
+    let commit = commit.or(own_commit.as_ref());
     let draft =
         is_owned.then(|| Draft::new(&session, &loaded, commit, &executor, &options, &flags));
     let is_release = mode == Mode::Release && !options.no_start;

@@ -29,6 +29,10 @@ static PREVIEWS: &[Flag] =
     &[boolean("previews", ' ', "Use the variables of the application's previews")];
 static CHANGE_FLAGS: &[Flag] =
     &[boolean("no-release", ' ', "Only store the change, for the next deployment")];
+static SET_FLAGS: &[Flag] = &[
+    boolean("generate", ' ', "Store a random --password as NAME, unless that has a value"),
+    boolean("password", ' ', "Tie the value to the data: only `rollback --data` takes it back"),
+];
 static LIST_FLAGS: &[Flag] = &[text("output", 'o', "Output format: table or json")];
 
 pub(super) static SET: Command = Command {
@@ -42,8 +46,9 @@ pub(super) static SET: Command = Command {
     examples: &[
         ("env set -p shop API_KEY <key.txt", "Set one variable"),
         ("env set -p shop --previews <preview.env", "Set several, for previews only"),
+        ("env set -p shop --generate DB_PASSWORD", "Give a new database its password"),
     ],
-    flags: &[PREVIEWS, CHANGE_FLAGS, PROJECT_WITH_SHORT_FORMS, CLUSTER_WITH_SHORT_FORMS],
+    flags: &[SET_FLAGS, PREVIEWS, CHANGE_FLAGS, PROJECT_WITH_SHORT_FORMS, CLUSTER_WITH_SHORT_FORMS],
     operands: Operands::AtMost(1),
     run: |session, flags| Box::pin(set(session, flags)),
     ..Command::DEFAULT
@@ -75,6 +80,7 @@ pub(super) static LIST: Command = Command {
 struct Row<'a> {
     name: &'a str,
     changed: &'a str,
+    is_password: bool,
 }
 
 async fn set(session: Rc<Session>, flags: Parsed) -> Result<i32> {
@@ -82,8 +88,10 @@ async fn set(session: Rc<Session>, flags: Parsed) -> Result<i32> {
         value,
         revision: isopod_base::id::full()[..16].to_owned(),
         time: Timestamp::now().rfc3339(),
+        is_password: flags.on("password") || flags.on("generate"),
     };
-    let values = read_values(flags.operands.first())?;
+    let name = flags.operands.first();
+    let values = if flags.on("generate") { generate(name)? } else { read_values(name)? };
     let values = values.into_iter().map(|(name, value)| (name, Some(variable(value))));
     change(&session, &flags, values.collect()).await
 }
@@ -100,12 +108,20 @@ async fn list(session: Rc<Session>, flags: Parsed) -> Result<i32> {
     };
 
     let stored = if flags.on("previews") { variables.previews } else { variables.own };
-    let rows = stored.iter().map(|(name, variable)| Row { name, changed: &variable.time });
+    let rows = stored.iter().map(|(name, variable)| Row {
+        name,
+        changed: &variable.time,
+        is_password: variable.is_password,
+    });
     match flags.get("output") {
         Some("json") => print_json(&Vec::from_iter(rows))?,
         None | Some("table") => {
             let age = |row: &Row<'_>| Timestamp::parse(row.changed).map(ago).unwrap_or_default();
-            let lines = String::from_iter(rows.map(|row| format!("{}\t{}\n", row.name, age(&row))));
+            let line = |row: Row<'_>| {
+                let mark = if row.is_password { " (password)" } else { "" };
+                format!("{}\t{}{mark}\n", row.name, age(&row))
+            };
+            let lines = String::from_iter(rows.map(line));
             write!(stdout(), "{}", align(&format!("NAME\tCHANGED\n{lines}")))?;
         }
         Some(other) => bail!("invalid format {other:?}: expected table or json"),
@@ -124,6 +140,7 @@ async fn change(
         changes: VariableChanges { is_for_previews: flags.on("previews"), values },
         is_deferred: flags.on("no-release"),
         is_limited: pushed::is_limited(),
+        keeps_values: flags.on("generate"),
         stand_in: None,
     };
     let is_released = !update.is_deferred && !update.changes.is_for_previews;
@@ -144,6 +161,11 @@ async fn change(
     if let Some(found) = on_cluster {
         return cluster::run(found.deployed.change_variables(&update)).await;
     }
+    let has_password = update.changes.values.values().flatten().any(|it| it.is_password);
+    ensure!(
+        !has_password || session.client.apps().protocol().await? >= 3,
+        "the server's isopod is too old to keep a password with its data: upgrade it"
+    );
     if session.client.apps().is_current().await? {
         let operation = Operation::ChangeVariables(update.into());
         application::operate(session, &Console::new(flags), &name, "env", operation).await?;
@@ -209,6 +231,12 @@ fn project_name(flags: &Parsed) -> Result<String> {
 async fn fetch(session: &Session, name: &str) -> Result<Variables> {
     let found = session.client.apps().variables(name).await?;
     found.context("this engine or socket stores no variables: upgrade it, or use --env-file")
+}
+
+/// Returns a random value of 128 bits, in hexadecimal so that it needs no escaping in a URL.
+fn generate(name: Option<&String>) -> Result<BTreeMap<String, String>> {
+    let name = name.filter(|name| is_name(name)).context("--generate needs a variable's name")?;
+    Ok([(name.clone(), isopod_base::id::full()[..32].to_owned())].into())
 }
 
 fn read_values(name: Option<&String>) -> Result<BTreeMap<String, String>> {

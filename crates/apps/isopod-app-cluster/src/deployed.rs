@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use anyhow::Result;
-use isopod_client::api::apps::{Application, VariableUpdate, Variables};
+use isopod_client::api::apps::{Application, Outputs, VariableUpdate, Variables};
 use isopod_compose::{LoadOptions, Project};
 use isopod_compose_executor::ClusterListing;
 use isopod_docker_types::ContainerSummary;
@@ -55,6 +55,14 @@ pub struct Survey {
 }
 
 impl Reach {
+    /// Returns the records of a cluster's applications, and the reason for each that cannot be read.
+    pub async fn records(self, address: &Address) -> Result<Vec<Result<Application, String>>> {
+        match self.connect(address).await? {
+            Some(connection) => compose::history::all_records(&connection.client).await,
+            None => Ok(Vec::new()),
+        }
+    }
+
     async fn connect(self, address: &Address) -> Result<Option<Connection>> {
         let policy = match self {
             Self::Named => Policy::Running,
@@ -152,6 +160,11 @@ impl Deployed {
             );
         }
         Ok(())
+    }
+
+    /// Returns the outputs of its last releases.
+    pub async fn outputs(&self) -> Result<Outputs> {
+        release::output::read(&self.connection.client, &self.name, &self.query).await
     }
 
     /// Returns the stored variables, with their values.

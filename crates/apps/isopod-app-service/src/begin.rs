@@ -105,7 +105,7 @@ pub async fn begin<R: Runtime>(
 ) -> Result<(), R::Error> {
     let Proposal { mut release, model, work, applied, deployments, timeout_s, variables } =
         proposal;
-    if variables.is_none() {
+    if variables.is_none() && release.origin == Origin::Up {
         check_variables(site, application, &deployments).await?;
     }
 
@@ -145,7 +145,11 @@ async fn check_variables<S: Store>(
     deployments: &[Deployment],
 ) -> Result<(), S::Error> {
     for source in deployments.iter().filter_map(|deployment| deployment.source.as_ref()) {
-        if source.stored != effective_variables(store).await? {
+        // An earlier isopod drops the mark of a password, so only the revisions are compared.
+        let present = effective_variables(store).await?;
+        let [read, present] = [&source.stored, &present]
+            .map(|all| all.iter().map(|(name, it)| (name, &it.revision, &it.value)));
+        if !read.eq(present) {
             return Err(Error::VariablesChanged(application.name.clone()).into());
         }
     }

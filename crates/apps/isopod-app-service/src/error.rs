@@ -7,6 +7,12 @@
 pub enum Error {
     #[error("the stored variables of {0} have changed since this command read them: run it again")]
     VariablesChanged(String),
+    #[error(transparent)]
+    Rollback(#[from] isopod_transaction::history::RollbackError),
+    #[error(
+        "the output of release {0} is not kept: a server has that of the last ten which it has run"
+    )]
+    NoOutput(u64),
     #[error("{application} has no stored variable {name:?}")]
     UnknownVariable { application: String, name: String },
     #[error(

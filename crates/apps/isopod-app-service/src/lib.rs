@@ -9,7 +9,8 @@
 //!                                      └───────┴─▶ return ─ verify
 //! ```
 //!
-//! `up` and `rollback` are planned by the runtime, and a change of variables by [`plan_variables`].
+//! `up` is planned by the runtime, a rollback by [`plan_rollback`], and a change of variables by
+//! [`plan_variables`]. After a commit, [`review`] keeps watching.
 //! The crate's items are plumbing between isopod's crates.
 //!
 //! ```
@@ -25,18 +26,23 @@
 //! ```
 
 mod begin;
+mod commit;
 mod conclude;
 mod conclusion;
 mod error;
 mod mounts;
 mod policy;
+mod review;
 mod revision;
+mod rollback;
 mod site;
 mod variables;
 mod verify;
 
 #[doc(hidden)]
 pub use begin::{Deployment, Proposal, assess, begin, describe};
+#[doc(hidden)]
+pub use commit::{COMMIT_QUERY, checkout_commit, parse_commit};
 #[doc(hidden)]
 pub use conclude::{conclude, without_checks};
 #[doc(hidden)]
@@ -46,7 +52,11 @@ pub use error::Error;
 #[doc(hidden)]
 pub use mounts::{Mount, check_mounts, is_data_path};
 #[doc(hidden)]
+pub use review::review;
+#[doc(hidden)]
 pub use revision::Revision;
+#[doc(hidden)]
+pub use rollback::{RollbackPlan, RollbackRequest, plan_rollback};
 #[doc(hidden)]
 pub use site::{Event, Guidance, Probe, Runtime, StepResult, Store};
 #[doc(hidden)]

@@ -6,6 +6,7 @@ use isopod_app::{Source, StoredVariables};
 use isopod_compose::{Kind, Node, Project, Service};
 use isopod_compose_executor::load_source;
 
+use crate::begin::Deployment;
 use crate::error::Error;
 
 /// The field by which a mount, secret or config names the copy of its file.
@@ -81,6 +82,11 @@ impl Revision {
             }
         }
         Ok(Self { source, before, after, services, changed })
+    }
+
+    /// Returns it as the origin of its services in a new release.
+    pub(crate) fn into_deployment(self) -> Deployment {
+        Deployment { project: self.after, source: Some(self.source), services: self.services }
     }
 
     /// Returns the services whose builds use a changed variable.
@@ -234,7 +240,8 @@ mod tests {
             absent: ["/shop/.env".into()].into(),
             ..Source::default()
         };
-        let variable = Variable { value: value.into(), revision: "1".into(), time: String::new() };
+        let variable =
+            Variable { value: value.into(), revision: "1".into(), ..Variable::default() };
         let services = ["db", "web"].map(String::from).into();
         Revision::new(source, services, &[("V".to_owned(), variable)].into(), is_confined)
     }

@@ -11,7 +11,7 @@ use isopod_app::{
 };
 use isopod_transaction::history;
 
-use crate::begin::{Deployment, Proposal};
+use crate::begin::Proposal;
 use crate::error::Error;
 use crate::revision::Revision;
 use crate::site::{Event, Runtime, Store};
@@ -42,10 +42,11 @@ pub async fn plan_variables<R: Runtime>(
 ) -> Result<VariablePlan<R::Model, R::Work>, R::Error> {
     let mut variables = site.variables().await?;
     let stored = if update.changes.is_for_previews { &variables.previews } else { &variables.own };
+    let requested = with_stored(update, stored);
     // A release that was left running has values that are not stored, and those must go too.
     let changes = match site.pending().await? {
-        Some(_) => update.changes.clone(),
-        None => real_changes(&application.name, &update.changes, stored)?,
+        Some(_) => requested,
+        None => real_changes(&application.name, &requested, stored)?,
     };
     if changes.values.is_empty() {
         return Ok(VariablePlan::Stored("Nothing has changed.".to_owned()));
@@ -80,11 +81,7 @@ pub async fn plan_variables<R: Runtime>(
 
     let mut proposal = site.plan_revisions(application, &revisions).await?;
     proposal.variables = Some(changes);
-    proposal.deployments.extend(revisions.into_iter().map(|revision| Deployment {
-        project: revision.after,
-        source: Some(revision.source),
-        services: revision.services,
-    }));
+    proposal.deployments.extend(revisions.into_iter().map(Revision::into_deployment));
     Ok(VariablePlan::Release(Box::new(proposal)))
 }
 
@@ -97,7 +94,22 @@ async fn store_now<S: Store>(store: &mut S, changes: &VariableChanges) -> Result
     store.change_variables(changes).await
 }
 
-/// Leaves out the values that are stored already, so that their revisions stay.
+/// Returns the requested changes with what they keep of the stored variables: the mark of a password,
+/// and the revision of a value that stays, since a new one would restart its services.
+fn with_stored(update: &VariableUpdate, stored: &StoredVariables) -> VariableChanges {
+    let mut changes = update.changes.clone();
+    for (name, new) in &mut changes.values {
+        let (Some(new), Some(old)) = (new, stored.get(name)) else { continue };
+        let is_password = new.is_password || old.is_password;
+        if update.keeps_values || new.value == old.value {
+            new.clone_from(old);
+        }
+        new.is_password = is_password;
+    }
+    changes
+}
+
+/// Leaves out the variables that are stored already.
 fn real_changes(
     application: &str,
     changes: &VariableChanges,
@@ -110,7 +122,7 @@ fn real_changes(
                 let (application, name) = (application.to_owned(), name.clone());
                 return Err(Error::UnknownVariable { application, name });
             }
-            (Some(new), Some(old)) if new.value == old.value => {}
+            (Some(new), Some(old)) if new == old => {}
             _ => drop(real.values.insert(name.clone(), value.clone())),
         }
     }

@@ -13,6 +13,7 @@
 
 mod journal;
 mod operation;
+mod output;
 mod policy;
 mod record;
 mod source;
@@ -22,8 +23,11 @@ mod variables;
 pub use journal::{Baseline, Phase, Scrutiny, ServiceBaseline, Transaction};
 #[doc(hidden)]
 pub use operation::{
-    Message, Operation, Options, PROTOCOL, Request, ServiceInfo, Submission, VariableUpdate,
+    Message, Operation, Options, PROTOCOL, REVIEW_TIMES, Request, ServiceInfo, Submission,
+    VariableUpdate,
 };
+#[doc(hidden)]
+pub use output::{Outputs, Transcript};
 #[doc(hidden)]
 pub use policy::{OnFailure, Patience, Policy, ServiceKind};
 #[doc(hidden)]

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
+use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
@@ -10,7 +11,11 @@ use crate::source::Source;
 use crate::variables::VariableChanges;
 
 /// The version of this module's messages. A server refuses the fields of a later one.
-pub const PROTOCOL: u32 = 2;
+pub const PROTOCOL: u32 = 3;
+
+/// The times after its commit at which a server looks at a good release again.
+pub const REVIEW_TIMES: [Duration; 3] =
+    [Duration::from_secs(15), Duration::from_secs(60), Duration::from_secs(300)];
 
 /// The answer to `GET /isopod/service`. An engine without that route speaks version 1.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
@@ -59,6 +64,15 @@ pub enum Operation {
     NoteStop(BTreeSet<String>),
     /// Answers with the sources of the kept releases by ID, as JSON. Since version 2.
     ReadSources,
+    /// Answers with the output of the release with this number. Since version 3.
+    ReadOutput(u64),
+    /// Looks whether a release still works, and marks it if not. Only the engine itself sends it.
+    Review {
+        /// The ID of the release's request.
+        request_id: String,
+        /// The time since its commit.
+        elapsed: Duration,
+    },
     /// Makes the release that is under way fail.
     Cancel,
     /// Holds the lock for as long as the client keeps the answer open.
@@ -106,6 +120,9 @@ pub struct VariableUpdate {
     pub is_deferred: bool,
     /// Whether a limited key asks, which must not gain privileges through a variable.
     pub is_limited: bool,
+    /// `--generate`: a value that is stored already stays. Since version 3.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub keeps_values: bool,
     /// The project as the client has it, for a release that has no source. The server uses it only
     /// if it gives exactly the services that run.
     pub stand_in: Option<Submission>,

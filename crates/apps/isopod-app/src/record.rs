@@ -135,6 +135,9 @@ pub struct Release {
     /// Whether it has failed and was left running. The releases before it may not fit the data.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub has_stayed: bool,
+    /// The fault that it has shown soon after it was found good, in one line.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub late_failure: String,
 }
 
 /// A commit of the project's repository.
@@ -147,6 +150,9 @@ pub struct Commit {
     pub subject: String,
     /// Its author's name.
     pub author: String,
+    /// Whether tracked files of the checkout differed from it.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_modified: bool,
 }
 
 /// A backup that `up --backup` has taken.
@@ -264,6 +270,14 @@ impl Application {
     #[must_use]
     pub fn current_release(&self) -> Option<&Release> {
         self.release(self.current?)
+    }
+
+    /// Returns the release of a request, if that was found good and nothing has happened since.
+    #[must_use]
+    pub fn release_to_review(&self, request_id: &str) -> Option<&Release> {
+        let last = self.releases.last().filter(|last| self.current == Some(last.number))?;
+        let is_good = last.outcome == Outcome::Good && last.late_failure.is_empty();
+        (is_good && last.request_id == request_id).then_some(last)
     }
 }
 

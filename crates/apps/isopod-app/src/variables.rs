@@ -29,7 +29,7 @@ pub struct Variables {
 }
 
 /// A stored value.
-#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Variable {
     /// The value, which may be a secret.
     pub value: String,
@@ -37,6 +37,9 @@ pub struct Variable {
     pub revision: String,
     /// The time of the change, in RFC 3339.
     pub time: String,
+    /// Whether it belongs to the data, as a database's password does, and not to a release.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_password: bool,
 }
 
 /// The body of `POST /isopod/variables/NAME`.
@@ -85,7 +88,7 @@ impl Variables {
 /// use isopod_app::{Variable, conceal_values};
 ///
 /// let stored = [("DEBUG", "0"), ("KEY", "s3cr3t")].map(|(name, value)| {
-///     (name.into(), Variable { value: value.into(), revision: "".into(), time: "".into() })
+///     (name.into(), Variable { value: value.into(), ..Variable::default() })
 /// });
 /// let text = conceal_values("mysql -h 127.0.0.1 -ps3cr3t debug=0", &stored.into());
 /// assert_eq!(text, "mysql -h 127.0.0.1 -p<stored KEY> debug=<stored DEBUG>");

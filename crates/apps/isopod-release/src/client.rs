@@ -2,11 +2,12 @@
 
 use std::collections::BTreeSet;
 use std::io::Write;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex};
 
-use isopod_app::{Message, Request};
+use isopod_app::{Message, Request, Transcript};
 use isopod_app_service::without_checks;
+use isopod_base::lock;
 use isopod_compose_executor::{Event, Reporter};
 use serde::Deserialize;
 
@@ -16,6 +17,7 @@ use crate::error::{Error, Result};
 #[derive(Default)]
 pub(crate) struct Peer {
     has_left: Arc<AtomicBool>,
+    transcript: Mutex<Transcript>,
 }
 
 impl Peer {
@@ -39,10 +41,21 @@ impl Peer {
 
     /// Sends a message. The operation goes on if nobody reads it.
     pub(crate) fn send(&self, message: &Message) {
+        match message {
+            Message::Progress(text) => lock(&self.transcript).push(text),
+            Message::Warning(text) => lock(&self.transcript).push(&format!("warning: {text}\n")),
+            _ => {}
+        }
+
         let mut line = serde_json::to_vec(message).unwrap_or_default();
         line.push(b'\n');
         // A write fails once the engine has gone, which the next request to it reports.
         std::io::stdout().write_all(&line).ok();
+    }
+
+    /// Returns the progress and the warnings that were sent since the last call.
+    pub(crate) fn take_transcript(&self) -> Transcript {
+        std::mem::take(&mut lock(&self.transcript))
     }
 
     pub(crate) fn note(&self, text: impl std::fmt::Display) {

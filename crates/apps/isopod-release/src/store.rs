@@ -7,8 +7,8 @@ use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
 use isopod_app::{
-    Application, DIRECTORY, Inventory, Options, PENDING_FILE, PendingVariables, Place, RECORD_FILE,
-    Source, VARIABLES_FILE, VERSION,
+    Application, DIRECTORY, Inventory, Options, Outputs, PENDING_FILE, PendingVariables, Place,
+    RECORD_FILE, Source, VARIABLES_FILE, VERSION,
 };
 use isopod_base::files::{self, FileError};
 use isopod_compose_executor::Model;
@@ -19,6 +19,7 @@ use crate::error::{Error, Result};
 
 const MODELS: &str = "models";
 const SOURCES: &str = "sources";
+const OUTPUTS_FILE: &str = "outputs.json";
 const STOPS_FILE: &str = "stops.json";
 const TASK_FILE: &str = "task.json";
 const HOLDS_FILE: &str = "holds.json";
@@ -182,6 +183,15 @@ impl Store {
 
     pub(crate) fn save_source(&self, id: &str, source: &Source) -> Result<()> {
         self.write(&self.source_path(id), &Versioned { version: VERSION, content: source })
+    }
+
+    pub(crate) fn outputs(&self) -> Result<Outputs> {
+        let file = read::<Versioned<Outputs>>(&self.directory.join(OUTPUTS_FILE))?;
+        Ok(file.map(|file| file.content).unwrap_or_default())
+    }
+
+    pub(crate) fn save_outputs(&self, content: &Outputs) -> Result<()> {
+        self.write(&self.directory.join(OUTPUTS_FILE), &Versioned { version: VERSION, content })
     }
 
     pub(crate) fn pending(&self) -> Result<Option<PendingVariables>> {

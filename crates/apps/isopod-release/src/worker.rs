@@ -98,6 +98,8 @@ fn describe(operation: &Operation) -> &'static str {
         Operation::Scale(_) => "scale services",
         Operation::NoteStop(_) => "record that services were stopped",
         Operation::ReadSources => "read the sources",
+        Operation::ReadOutput(_) => "read the output of a release",
+        Operation::Review { .. } => "look at a release again",
         Operation::Cancel => "cancel the release",
         Operation::Lock => "hold the lock for a client",
         Operation::Record(_) => "record a client's changes",

@@ -198,7 +198,8 @@ pub fn added_since(from: &Release, to: &Release) -> BTreeSet<String> {
 pub fn old_secrets_warning(number: u64, services: &[&str]) -> String {
     format!(
         "release {number} brings back earlier secrets of {}. A database refuses its earlier \
-         password, unless its data of that time has been restored",
+         password, unless its data of that time has been restored. `env set --password` keeps \
+         a variable out of rollbacks",
         services.join(", ")
     )
 }

@@ -24,7 +24,7 @@ const GROUPS: &[Group] = &[
 
 /// Titles of the overview, and the commands under them; the rest is found in the groups.
 const OVERVIEW: &[(&str, &[&str])] = &[
-    ("Run projects", &["up", "down", "releases", "rollback", "watch"]),
+    ("Run projects", &["up", "down", "apps", "releases", "rollback", "watch"]),
     ("Run containers", &["run", "exec", "ps", "logs", "stop", "rm"]),
     (
         "Containers",

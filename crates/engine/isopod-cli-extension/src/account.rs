@@ -18,9 +18,21 @@ use isopod_client::SYSTEM_SOCKET;
 /// The variables by which a user chooses an engine or its data.
 const CHOICES: [&str; 4] = ["DOCKER_CONTEXT", "DOCKER_HOST", "ISOPOD_DATA_ROOT", "ISOPOD_HOST"];
 /// The commands that act on an application or report on the site.
-const APPLICATION_COMMANDS: [&str; 12] = [
-    "backup", "compose", "down", "env", "explain", "jobs", "move", "releases", "restore",
-    "rollback", "status", "up",
+const APPLICATION_COMMANDS: [&str; 14] = [
+    "apps",
+    "backup",
+    "compose",
+    "dashboard",
+    "down",
+    "env",
+    "explain",
+    "jobs",
+    "move",
+    "releases",
+    "restore",
+    "rollback",
+    "status",
+    "up",
 ];
 /// The variables that would lead root to the account's own directories.
 const USER_DIRECTORIES: [&str; 5] =

@@ -2,8 +2,8 @@
 //!
 //! Each operation is a process, `isopod release-worker DATA_ROOT RUN_DIR NAME`, which reaches the
 //! engine on `RUN_DIR/engine.sock`. Its standard input is the request and ends when the client
-//! leaves. Its output is the answer. It never waits for the client, and this module knows neither
-//! the operations nor the messages.
+//! leaves. Its output is the answer. It never waits for the client, and this module reads neither
+//! a client's operation nor the messages.
 
 use std::fs::{DirBuilder, File};
 use std::io;
@@ -18,11 +18,11 @@ use std::time::Duration;
 use http::{Response, StatusCode};
 use isopod_app::{
     Application, Author, DIRECTORY, MOVE_FILE, Operation, PENDING_FILE, PROTOCOL, RECORD_FILE,
-    Request, ServiceInfo,
+    REVIEW_TIMES, Request, ServiceInfo,
 };
 use isopod_base::lock;
 use isopod_engine::Engine;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::process::{Child, ChildStdin};
@@ -52,6 +52,11 @@ pub(crate) struct Workers(Mutex<Option<File>>);
 enum Entry {
     Record(Box<Application>),
     Unreadable { name: String, unreadable: String },
+}
+
+#[derive(Deserialize)]
+struct RequestHeader {
+    id: String,
 }
 
 /// `GET /isopod/service`
@@ -97,10 +102,15 @@ pub(crate) async fn operate(mut call: Call) -> ApiResult<Reply> {
 
     let started = start(&call.api, &call.name, &request).await;
     let (child, input) = started.map_err(|error| internal("start the release worker", &error))?;
+    // The worker reports a request without an ID.
+    let header = serde_json::from_slice(&request);
     let (sender, mut lines) = mpsc::channel(LINES_MAX);
     tokio::spawn(async move {
         if !follow(child, Some(sender)).await {
-            recover(call.api, call.name).await;
+            recover(Arc::clone(&call.api), call.name.clone()).await;
+        }
+        if let Ok(RequestHeader { id }) = header {
+            review(&call.api, &call.name, &id).await;
         }
     });
 
@@ -135,14 +145,38 @@ pub(crate) fn resume(api: &Arc<Api>) {
     }
 }
 
-async fn recover(api: Arc<Api>, name: String) {
-    let author = Author {
-        name: "the engine".to_owned(),
-        command: "an interrupted release".to_owned(),
-        time: String::new(),
+/// Lets a worker look at the release of a request a few times, if that has made a good one.
+async fn review(api: &Arc<Api>, name: &str, request_id: &str) {
+    let committed = tokio::time::Instant::now();
+    // The commands that need a damaged record report it.
+    let is_due = || {
+        let found = record(&api.engine.config().data_root, name);
+        matches!(found, Ok(Some(it)) if it.release_to_review(request_id).is_some())
     };
-    let request = Request { id: String::new(), author, operation: Operation::Recover };
-    let request = serde_json::to_vec(&request).expect("a request is plain data");
+
+    for elapsed in REVIEW_TIMES {
+        tokio::time::sleep_until(committed + elapsed).await;
+        if !is_due() {
+            return;
+        }
+        let operation = Operation::Review { request_id: request_id.to_owned(), elapsed };
+        match start(api, name, &own_request("a look at the last release", operation)).await {
+            Ok((child, _input)) => drop(follow(child, None).await),
+            Err(error) => tracing::warn!(application = name, %error, "cannot start a worker"),
+        }
+    }
+}
+
+/// Encodes a request of the engine itself. Those who wait for the lock see its `purpose`.
+fn own_request(purpose: &str, operation: Operation) -> Vec<u8> {
+    let author =
+        Author { name: "the engine".to_owned(), command: purpose.to_owned(), time: String::new() };
+    let request = Request { id: String::new(), author, operation };
+    serde_json::to_vec(&request).expect("a request is plain data")
+}
+
+async fn recover(api: Arc<Api>, name: String) {
+    let request = own_request("an interrupted release", Operation::Recover);
 
     for _ in 0..RECOVERY_ATTEMPTS {
         match start(&api, &name, &request).await {

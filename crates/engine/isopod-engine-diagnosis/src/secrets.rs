@@ -8,38 +8,58 @@ use crate::container::Container;
 
 /// A shorter value, such as `1` or `true`, is also a word of the report's own sentences.
 const DISTINCT_BYTES_MIN: usize = 8;
+const WITHHELD: &str = "<withheld: the stored variables cannot be read>";
 
 /// The stored variables of one container's project.
 #[derive(Default)]
-pub(crate) struct Secrets(StoredVariables);
+pub(crate) struct Secrets {
+    stored: StoredVariables,
+    /// Whether they could not be read, so that any text of the container may hold one.
+    are_unknown: bool,
+}
 
 impl Secrets {
     /// Reads them. An engine that keeps none, or shows none to this client, gives an empty set.
     pub(crate) async fn read(client: &Client, container: &Container) -> Self {
         let Some(project) = container.project() else { return Self::default() };
-        let read = async |name| client.apps().variables(name).await.ok().flatten();
+        let read = async |name| client.apps().variables(name).await.map(Option::unwrap_or_default);
 
-        let mut stored = StoredVariables::new();
-        if let Some((application, _branch)) = project.split_once(PREVIEW_INFIX) {
-            stored = read(application).await.unwrap_or_default().previews;
+        let inherited = match project.split_once(PREVIEW_INFIX) {
+            Some((application, _branch)) => read(application).await.map(|it| it.previews),
+            None => Ok(StoredVariables::new()),
+        };
+        match (inherited, read(project).await) {
+            (Ok(mut stored), Ok(variables)) => {
+                stored.extend(variables.own);
+                Self { stored, are_unknown: false }
+            }
+            _ => Self { are_unknown: true, ..Self::default() },
         }
-        stored.extend(read(project).await.unwrap_or_default().own);
-        Self(stored)
     }
 
     /// Conceals them in the health check, before its words are quoted for a shell.
     pub(crate) fn conceal_in_check(&self, container: &mut Container) {
         let inspect = &mut container.inspect;
-        let words = inspect.config.healthcheck.iter_mut().flat_map(|check| &mut check.test);
+        // The first word is the kind of the check, such as `CMD`.
+        let words =
+            inspect.config.healthcheck.iter_mut().flat_map(|check| check.test.iter_mut().skip(1));
         let runs = inspect.state.health.iter_mut().flat_map(|health| &mut health.log);
         for text in words.chain(runs.map(|run| &mut run.output)) {
-            *text = conceal_values(text, &self.0);
+            *text = if self.are_unknown {
+                WITHHELD.to_owned()
+            } else {
+                conceal_values(text, &self.stored)
+            };
         }
     }
 
     /// Conceals the distinctive ones in a problem's sentences and in the lines of its log.
     pub(crate) fn conceal_in_problem(&self, mut problem: Problem) -> Problem {
-        let mut distinct = self.0.clone();
+        if self.are_unknown && !problem.log.is_empty() {
+            problem.log = vec![WITHHELD.to_owned()];
+        }
+
+        let mut distinct = self.stored.clone();
         distinct.retain(|_, variable| variable.value.len() >= DISTINCT_BYTES_MIN);
 
         for text in [&mut problem.problem, &mut problem.advice].into_iter().chain(&mut problem.log)

@@ -4,6 +4,7 @@ use std::io::Read;
 use std::path::{Path, PathBuf};
 
 use anyhow::Result;
+use isopod_app_service::{COMMIT_QUERY, parse_commit};
 use isopod_client::api::apps::Commit;
 
 use super::git::git;
@@ -12,15 +13,11 @@ use crate::console::warn;
 /// The first line of a pointer file. The specification of Git LFS limits those to 1024 bytes.
 const LFS_POINTER: &[u8] = b"version https://git-lfs.github.com/spec/v1";
 const LFS_POINTER_BYTES_MAX: u64 = 1024;
-const SUBJECT_CHARACTERS_MAX: usize = 200;
 
 /// Reads a commit's author and subject.
 pub(crate) fn read_commit(repository: &Path, id: &str) -> Result<Commit> {
-    let text =
-        git(repository, &["log", "-1", "--no-show-signature", "--format=%an%n%s", id, "--"])?;
-    let mut lines = text.lines().map(|line| line.chars().take(SUBJECT_CHARACTERS_MAX).collect());
-    let author = lines.next().unwrap_or_default();
-    Ok(Commit { id: id.to_owned(), author, subject: lines.next().unwrap_or_default() })
+    let text = git(repository, &[&COMMIT_QUERY[..], &[id, "--"]].concat())?;
+    Ok(parse_commit(&text))
 }
 
 /// Warns of the files that a commit only points to.

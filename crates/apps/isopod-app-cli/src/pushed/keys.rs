@@ -30,9 +30,9 @@ const OPTIONS_START: &str = "restrict,command=\"isopod deploy shell ";
 /// The commands of a limited key, each with its flags beside `--project-name`.
 const ALLOWED: [(&str, &[&str]); 10] = [
     ("up", &["file", "profile", "progress", "quiet-build", "wait", "wait-timeout", "build"]),
-    ("releases", &["format", "output"]),
+    ("releases", &["format", "log", "output"]),
     ("rollback", &["cancel", "wait", "wait-timeout"]),
-    ("env set", &["no-release", "previews"]),
+    ("env set", &["generate", "password", "no-release", "previews"]),
     ("env unset", &["no-release", "previews"]),
     ("env ls", &["output", "previews"]),
     ("compose ps", &["all", "format"]),

@@ -317,6 +317,10 @@ impl History {
         Ok(document::decode::<String>(&Secret::from_json(&secret)?)? == request_id)
     }
 
+    pub(super) fn record_key(&self) -> Key {
+        Key::new(&self.query.namespace, &self.name("record"))
+    }
+
     fn name(&self, suffix: &str) -> String {
         format!("{}--{suffix}", object_name(project(&self.query)))
     }

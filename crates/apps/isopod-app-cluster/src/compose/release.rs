@@ -5,7 +5,9 @@
 
 mod domains;
 mod observe;
+pub(crate) mod output;
 mod planning;
+mod review;
 mod revise;
 mod server;
 mod site;
@@ -16,7 +18,7 @@ use std::collections::BTreeSet;
 use std::io::Write;
 
 use anyhow::{Context, Result, bail, ensure};
-use isopod_app_service::{self as service, Deployment, VariablePlan};
+use isopod_app_service::{self as service, Deployment, RollbackRequest, VariablePlan};
 use isopod_base::times::Timestamp;
 use isopod_client::api::apps::{self, Operation, Outcome, Release, Source, VariableUpdate};
 use isopod_command::output::{stderr, stdout};
@@ -192,7 +194,8 @@ async fn begin(
         Request::Up(change) => {
             let mut proposal =
                 Planner::new(client, site.history, options).await?.up(change).await?;
-            proposal.release.commit.clone_from(&change.commit);
+            let of_checkout = || service::checkout_commit(&change.origin.as_ref()?.0.directory);
+            proposal.release.commit = change.commit.clone().or_else(of_checkout);
             proposal.deployments.extend(change.origin.clone().map(|(project, source)| {
                 Deployment {
                     services: project.services.keys().cloned().collect(),
@@ -203,7 +206,10 @@ async fn begin(
             Some(proposal)
         }
         Request::Rollback(rollback) => {
-            Planner::new(client, site.history, options).await?.rollback(rollback).await?
+            let Rollback { number: to, services, .. } = *rollback;
+            let request = RollbackRequest { to, services, restores_data: false };
+            let plan = service::plan_rollback(&site, &application, request).await?;
+            Planner::new(client, site.history, options).await?.rollback(rollback, plan).await?
         }
         Request::Variables(change) => {
             let stand_in = stand_in(change, site.history).await?;

@@ -264,7 +264,12 @@ mod tests {
 
     fn variable(value: &str, second: u32) -> Variable {
         let time = format!("2026-01-01T00:00:{second:02}Z");
-        Variable { value: value.to_owned(), revision: format!("r-{value}"), time }
+        Variable {
+            value: value.to_owned(),
+            revision: format!("r-{value}"),
+            time,
+            is_password: false,
+        }
     }
 
     #[test]

@@ -155,12 +155,10 @@ pub(crate) fn proposal_of(source: Source) -> Proposal<Model, <Fake as Store>::Wo
 
 fn update(name: &str, value: &str) -> VariableUpdate {
     let variable =
-        Variable { value: value.to_owned(), revision: value.to_owned(), time: String::new() };
+        Variable { value: value.to_owned(), revision: value.to_owned(), ..Variable::default() };
     let values = BTreeMap::from([(name.to_owned(), Some(variable))]);
     VariableUpdate {
         changes: VariableChanges { values, is_for_previews: false },
-        is_deferred: false,
-        is_limited: false,
-        stand_in: None,
+        ..VariableUpdate::default()
     }
 }

@@ -7,12 +7,13 @@ mod transact;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
+use std::time::Duration;
 
 use isopod_app::{
     Application, Author, Message, Operation, Options, Origin, Place, Request, Submission,
     VariableUpdate,
 };
-use isopod_app_service::{self as service, Deployment, NOT_STORED, VariablePlan};
+use isopod_app_service::{self as service, Deployment, NOT_STORED, RollbackRequest, VariablePlan};
 use isopod_compose_executor::{Model, remove_copies};
 use isopod_transaction::history;
 use isopod_transaction::verdict::healths;
@@ -59,6 +60,10 @@ impl Worker<'_> {
             }
             Operation::NoteStop(services) => self.note_stop(&services).await,
             Operation::ReadSources => self.send_sources(),
+            Operation::ReadOutput(number) => self.send_output(number),
+            Operation::Review { request_id, elapsed } => {
+                self.review(&author, &request_id, elapsed).await
+            }
             Operation::Cancel => self.cancel(&author).await,
             Operation::Lock => {
                 let _lock = self.lock(&author).await?;
@@ -147,14 +152,19 @@ impl Worker<'_> {
         let (application, survey, findings) = self.assess(&requester.author, hints).await?;
         let healths = healths(&findings.observation);
         let situation = Situation { application: &application, survey: &survey, healths: &healths };
-        let (goal, number) = self.rollback_goal(&situation, to, options, hints)?;
+        let restores_data = options.restore_from.is_some();
+        let request = RollbackRequest { to, services: &options.services, restores_data };
+        let plan = service::plan_rollback(&EngineSite::new(self), &application, request).await?;
+        let goal = self.rollback_goal(&situation, &plan, options, hints).await?;
         if is_dry_run {
             self.peer.send(&Message::Output(self.plan(&goal).await?));
             return Ok(());
         }
 
         let replicas = goal.options.scale.clone();
-        let proposal = self.propose(&situation, goal, &replicas, Origin::Rollback(number)).await?;
+        let origin = Origin::Rollback(plan.target.number);
+        let mut proposal = self.propose(&situation, goal, &replicas, origin).await?;
+        plan.complete(&mut proposal);
         self.transact(application, &findings, proposal, requester).await
     }
 
@@ -204,6 +214,32 @@ impl Worker<'_> {
         let text =
             serde_json::to_string(&sources).map_err(|error| Error::Failed(error.to_string()))?;
         self.peer.send(&Message::Output(text));
+        Ok(())
+    }
+
+    fn send_output(&self, number: u64) -> Result<()> {
+        let outputs = self.store.outputs()?;
+        let text = self.store.load()?.release(number).and_then(|release| outputs.of(release));
+        self.peer.send(&Message::Output(text.ok_or(service::Error::NoOutput(number))?.to_owned()));
+        Ok(())
+    }
+
+    async fn review(&self, author: &Author, request_id: &str, elapsed: Duration) -> Result<()> {
+        let site = EngineSite::new(self);
+        // Nobody has to wait for a look that finds nothing.
+        if !service::review(&site, &mut self.store.load()?, request_id, elapsed).await? {
+            return Ok(());
+        }
+
+        let _lock = self.lock(author).await?;
+        let mut application = self.store.load()?;
+        if service::review(&site, &mut application, request_id, elapsed).await? {
+            tracing::warn!(
+                release = application.current,
+                "the release has failed after its commit"
+            );
+            self.store.save(&application)?;
+        }
         Ok(())
     }
 

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use isopod_app::{
     Application, Inventory, Message, Options, Origin, Release, ServiceSummary, Submission,
 };
-use isopod_app_service::{Deployment, Proposal, Revision};
+use isopod_app_service::{Deployment, Proposal, Revision, RollbackPlan};
 use isopod_client::api::optional;
 use isopod_compose::ordered;
 use isopod_compose_executor::{Model, ServiceModel, data};
@@ -47,17 +47,17 @@ impl Worker<'_> {
         Ok(proposal)
     }
 
-    /// Returns the goal of `rollback`, and the number of the release that it goes to.
-    pub(super) fn rollback_goal(
+    /// Returns the goal of `rollback`.
+    pub(super) async fn rollback_goal(
         &self,
         situation: &Situation<'_>,
-        to: Option<u64>,
+        plan: &RollbackPlan<'_>,
         options: Options,
         hints: &Model,
-    ) -> Result<(Goal, u64)> {
+    ) -> Result<Goal> {
         let Situation { application, survey, .. } = situation;
         let named = options.services.clone();
-        let target = history::rollback_target(application, to, &named)?;
+        let target = plan.target;
         let is_selected = |name: &String| named.is_empty() || named.contains(name);
         let restore_from = options.restore_from.clone();
         let mut goal = self.return_to(target, is_selected, options)?;
@@ -71,11 +71,16 @@ impl Worker<'_> {
             goal.removed = history::added_since(current, target);
         }
         add_missing_variables(&mut goal.model, hints);
+        for revision in &plan.revisions {
+            for name in &revision.changed {
+                self.revise(&mut goal.model, revision, name).await?;
+            }
+        }
         // Restored data has the passwords of its release.
         if goal.options.restore_from.is_none() {
             self.warn_about_old_secrets(application, &goal, target.number);
         }
-        Ok((goal, target.number))
+        Ok(goal)
     }
 
     /// Returns the goal of `compose scale`: the release that runs, with other numbers of replicas.

@@ -1,7 +1,7 @@
 //! Runs a proposal's transaction through the service, and continues one that was interrupted.
 
 use isopod_app::{Application, Author};
-use isopod_app_service::{self as service, Proposal, without_checks};
+use isopod_app_service::{self as service, Proposal, Store, without_checks};
 use isopod_compose_executor::Model;
 use isopod_transaction::baseline::Findings;
 use isopod_transaction::history;
@@ -67,6 +67,17 @@ impl Worker<'_> {
         Ok(())
     }
 
+    /// Stores what the last release has printed, with its `ending`.
+    fn keep_output(&self, application: &Application, ending: &str) -> Result<()> {
+        let Some(release) = application.releases.last() else { return Ok(()) };
+        let mut transcript = self.peer.take_transcript();
+        transcript.push(&format!("{ending}\n"));
+
+        let mut outputs = self.store.outputs()?;
+        outputs.add(release, transcript);
+        self.store.save_outputs(&outputs)
+    }
+
     async fn drive(&self, site: EngineSite<'_>, application: Application) -> Result<()> {
         let release = application.releases.last().map(|release| release.number);
         let span = tracing::info_span!("release", release);
@@ -75,6 +86,12 @@ impl Worker<'_> {
 
     async fn conclude(&self, mut site: EngineSite<'_>, mut application: Application) -> Result<()> {
         self.restore(&mut application, site.task()?).await?;
+        // Restored data has its passwords, whether or not its release then works.
+        if site.task()?.goal.options.restore_from.is_some()
+            && let Some(pending) = site.pending().await?
+        {
+            site.change_variables(&pending.changes).await?;
+        }
 
         let is_verified = site.task()?.goal.options.wait;
         let conclusion = match service::conclude(&mut site, &mut application, is_verified).await {
@@ -89,6 +106,10 @@ impl Worker<'_> {
 
         let message = conclusion.message();
         let verdict = &conclusion.verdict;
+        let (Ok(ending) | Err(ending)) = &message;
+        if let Err(error) = self.keep_output(&application, ending) {
+            self.peer.warn(format!("the release's output is not kept: {}", error.summary()));
+        }
         self.remove_copies(conclusion.unused_copies.clone()).await;
         match message {
             Ok(line) => {

@@ -50,11 +50,16 @@ pub struct Lock {
 }
 
 impl Apps<'_> {
-    /// Reports whether the engine understands all of this program's operations.
+    /// Reports whether the engine stores sources, and releases changes of variables by itself.
     pub async fn is_current(self) -> Result<bool> {
+        Ok(self.protocol().await? >= 2)
+    }
+
+    /// Returns the engine's version of the [`PROTOCOL`].
+    pub async fn protocol(self) -> Result<u32> {
         match self.0.get::<ServiceInfo>("/isopod/service").await {
-            Err(error) if is_unsupported(&error) || error.status() == Some(405) => Ok(false),
-            info => Ok(info?.protocol >= PROTOCOL),
+            Err(error) if is_unsupported(&error) || error.status() == Some(405) => Ok(1),
+            info => Ok(info?.protocol),
         }
     }
 

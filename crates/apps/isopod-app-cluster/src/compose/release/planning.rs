@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
 
 use anyhow::{Context, Result, bail};
-use isopod_app_service::Proposal;
+use isopod_app_service::{Proposal, RollbackPlan};
 use isopod_client::api::apps::{Application, Origin, Release};
 use isopod_command::output::stdout;
 use isopod_kube_client::{Client, Object, Resource};
@@ -18,7 +18,7 @@ use super::super::model::{ControllerSpec, is_store, summarize};
 use super::super::rollout::{self, Options};
 use super::super::volumes::{Deployed, shared_storage};
 use super::super::warn;
-use super::revise::Revised;
+use super::revise::{Revised, convert_revisions};
 use super::task::{self, Step, Task};
 use super::{Change, Rollback, domains};
 use crate::lifecycle::{Controller, view};
@@ -95,12 +95,24 @@ impl<'a> Planner<'a> {
         number: u64,
         revised: Revised,
     ) -> Result<Proposal<Services, Task>> {
-        let Revised { application, idle, replicas: new_replicas } = revised;
-        let mut replicas = self.replicas();
-        replicas.extend(new_replicas);
-
         let mut services = self.history.model(number)?.clone();
-        for component in application.services.iter().chain(&idle) {
+        self.redefine(&mut services, &revised).await?;
+        let Revised { application, idle, .. } = revised;
+
+        let mut task = self.task(application.services.iter().map(Step::of).collect());
+        task.idle = idle.iter().map(|component| component.object_name.clone()).collect();
+        task.changes_variables = true;
+        task.new_hosts = domains::new_hosts(self.client, &self.history.query, &application).await?;
+
+        Ok(self.propose(Origin::Up, services, task))
+    }
+
+    /// Gives services their revised definitions, and creates the stores of those.
+    async fn redefine(&self, services: &mut Services, revised: &Revised) -> Result<()> {
+        let mut replicas = self.replicas();
+        replicas.extend(revised.replicas.clone());
+
+        for component in revised.application.services.iter().chain(&revised.idle) {
             let name = &component.object_name;
             let mut service = ServiceRelease::of(component);
             if let Some(old) = services.get(name) {
@@ -110,13 +122,8 @@ impl<'a> Planner<'a> {
             services.insert(name.clone(), service.scaled(replicas.get(name).copied()));
         }
 
-        let mut task = self.task(application.services.iter().map(Step::of).collect());
-        task.idle = idle.iter().map(|component| component.object_name.clone()).collect();
-        task.changes_variables = true;
-        task.new_hosts = domains::new_hosts(self.client, &self.history.query, &application).await?;
-        self.create_stores(&application.services).await?;
-        self.create_stores(&idle).await?;
-        Ok(self.propose(Origin::Up, services, task))
+        self.create_stores(&revised.application.services).await?;
+        self.create_stores(&revised.idle).await
     }
 
     async fn create_stores(&self, components: &[Component]) -> Result<()> {
@@ -145,11 +152,16 @@ impl<'a> Planner<'a> {
     pub(super) async fn rollback(
         &self,
         request: &Rollback<'_>,
+        plan: RollbackPlan<'_>,
     ) -> Result<Option<Proposal<Services, Task>>> {
         let application = &self.history.application;
-        let number =
-            history::rollback_target(application, request.number, request.services)?.number;
+        let number = plan.target.number;
         let mut wanted = self.history.model(number)?.clone();
+        if !plan.revisions.is_empty() {
+            // A dry run creates these stores too, since it reads them. The next release prunes them.
+            let revised = convert_revisions(self.client, self.history, &plan.revisions).await?;
+            self.redefine(&mut wanted, &revised).await?;
+        }
         if !request.services.is_empty() {
             wanted.retain(|_, service| request.services.contains(&service.service));
             wanted = self.history.present().into_iter().chain(wanted).collect();
@@ -190,7 +202,9 @@ impl<'a> Planner<'a> {
         }
 
         let task = Task { removed_first: removed, ..self.task(steps) };
-        Ok(Some(self.propose(Origin::Rollback(number), services, task)))
+        let mut proposal = self.propose(Origin::Rollback(number), services, task);
+        plan.complete(&mut proposal);
+        Ok(Some(proposal))
     }
 
     fn task(&self, steps: Vec<Step>) -> Task {

@@ -20,12 +20,14 @@ use isopod_daemon::log;
 use isopod_kube_client::{Client, Informer, Object, Query, Resource};
 use tokio::io::{AsyncBufReadExt, AsyncRead, BufReader};
 use tokio::sync::Notify;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
 use super::super::history::History;
 use super::super::{Interrupted, lock, variables, warn};
-use super::site;
+use super::review::Committed;
 use super::ticket::{self, Line, Ticket};
+use super::{output, site};
+use crate::Address;
 
 /// `EX_TEMPFAIL` of sysexits.h: the driver has left the transaction open.
 const INTERRUPTED: i32 = 75;
@@ -55,6 +57,7 @@ async fn attend_tickets(client: &Client, kubeconfig: &Path) -> Infallible {
 
     let mut attended = BTreeSet::new();
     let mut running = FuturesUnordered::new();
+    let mut watched = FuturesUnordered::new();
     loop {
         for secret in tickets.list() {
             let Some(id) = secret.name().strip_prefix(ticket::NAME_PREFIX) else { continue };
@@ -64,26 +67,31 @@ async fn attend_tickets(client: &Client, kubeconfig: &Path) -> Infallible {
         }
         tokio::select! {
             () = changed.notified() => {}
-            Some(id) = running.next() => drop(attended.remove(&id)),
+            Some((id, committed)) = running.next() => {
+                attended.remove(&id);
+                watched.extend(committed.map(|release| release.watch(client)));
+            }
+            Some(()) = watched.next() => {}
         }
     }
 }
 
-/// Takes one step for a ticket, and returns its ID after a pause.
-async fn attend(client: &Client, kubeconfig: &Path, id: String) -> String {
-    if let Err(error) = advance(client, kubeconfig, &id).await {
+/// Takes one step for a ticket, and returns its ID after a pause, with the release that it has committed.
+async fn attend(client: &Client, kubeconfig: &Path, id: String) -> (String, Option<Committed>) {
+    let committed = advance(client, kubeconfig, &id).await.unwrap_or_else(|error| {
         tracing::warn!(request = id, "cannot go on with a release: {error:#}");
-    }
+        None
+    });
     sleep(RETRY_DELAY).await;
-    id
+    (id, committed)
 }
 
-async fn advance(client: &Client, kubeconfig: &Path, id: &str) -> Result<()> {
-    let Some(ticket) = Ticket::read(client, id).await? else { return Ok(()) };
+async fn advance(client: &Client, kubeconfig: &Path, id: &str) -> Result<Option<Committed>> {
+    let Some(ticket) = Ticket::read(client, id).await? else { return Ok(None) };
     if ticket.exit_code.is_some() {
         sleep(OUTCOME_LIFETIME).await;
         ticket::discard(client, id).await;
-        return Ok(());
+        return Ok(None);
     }
     if !ticket.is_taken {
         Ticket::update(client, id, |ticket| ticket.is_taken = true).await?;
@@ -92,7 +100,7 @@ async fn advance(client: &Client, kubeconfig: &Path, id: &str) -> Result<()> {
     let Ticket { project, namespace, .. } = ticket;
     lock::await_free(client, &project, &namespace).await?;
     if Ticket::read(client, id).await?.is_none_or(|ticket| ticket.exit_code.is_some()) {
-        return Ok(());
+        return Ok(None);
     }
 
     tracing::info!(request = id, application = %project, namespace, "driving a release");
@@ -118,7 +126,18 @@ async fn advance(client: &Client, kubeconfig: &Path, id: &str) -> Result<()> {
 
     let code = child.wait().await?.code().filter(|code| *code != INTERRUPTED);
     tracing::info!(request = id, code, "the driver of a release has ended");
-    Ticket::update(client, id, |ticket| ticket.exit_code = ticket.exit_code.or(code)).await
+    let query = Address { namespace: Some(namespace), ..Address::default() }.query(&project);
+    // The client deletes the ticket once that has an exit code.
+    if code.is_some()
+        && let Ok(Some(ticket)) = Ticket::read(client, id).await
+        && let Err(error) = output::keep(client, &project, &query, id, ticket.transcript()).await
+    {
+        tracing::warn!(request = id, "the release's output is not kept: {error:#}");
+    }
+    Ticket::update(client, id, |ticket| ticket.exit_code = ticket.exit_code.or(code)).await?;
+
+    let committed = Committed { project, query, request_id: id.to_owned(), time: Instant::now() };
+    Ok((code == Some(0)).then_some(committed))
 }
 
 fn lines(pipe: impl AsyncRead + Unpin, wrap: fn(String) -> Line) -> impl Stream<Item = Line> {

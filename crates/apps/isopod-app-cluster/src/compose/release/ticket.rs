@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 use http::Method;
+use isopod_client::api::apps::Transcript;
 use isopod_command::output::{stderr, stdout};
 use isopod_kube_client::{Client, Key, Query, Resource};
 use isopod_kube_types::Json;
@@ -114,6 +115,14 @@ impl Ticket {
         let surplus = self.lines.len() - fitting.count();
         self.lines.drain(..surplus);
         self.dropped_lines += surplus;
+    }
+
+    pub(super) fn transcript(&self) -> Transcript {
+        let mut transcript = Transcript::default();
+        for Line::Stdout(text) | Line::Stderr(text) in &self.lines {
+            transcript.push(&format!("{text}\n"));
+        }
+        transcript
     }
 
     /// Returns the lines after the first `count`, and the number of all.

@@ -1,0 +1,174 @@
+//! Chooses the release that a rollback goes to, and keeps passwords with their data.
+//!
+//! A rollback brings back a release's variables. A database has its password in its data, though.
+//! So a variable that is marked as one keeps its present value, unless the data returns too.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use isopod_app::{Application, Outcome, Release, Source, StoredVariables, VariableChanges};
+use isopod_transaction::history;
+
+use crate::begin::Proposal;
+use crate::error::Error;
+use crate::revision::Revision;
+use crate::site::{Event, Runtime, Store};
+use crate::variables::effective_variables;
+
+/// The request of `rollback`.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct RollbackRequest<'a> {
+    /// The release to return to. The default is the last good one that makes a difference.
+    pub to: Option<u64>,
+    /// The services that return, or none for all.
+    pub services: &'a [String],
+    /// Whether the data of that release is restored first.
+    pub restores_data: bool,
+}
+
+/// A rollback, as far as it is the same on every runtime.
+#[non_exhaustive]
+pub struct RollbackPlan<'a> {
+    /// The release to return to.
+    pub target: &'a Release,
+    /// The changes that the runtime must make to its model, which give it the present passwords.
+    pub revisions: Vec<Revision>,
+    /// The changes that bring back the passwords of restored data.
+    restored: Option<VariableChanges>,
+}
+
+impl RollbackPlan<'_> {
+    /// Adds its sources and variables to the runtime's proposal.
+    pub fn complete<Model, Work>(self, proposal: &mut Proposal<Model, Work>) {
+        proposal.deployments.extend(self.revisions.into_iter().map(Revision::into_deployment));
+        proposal.variables = self.restored;
+    }
+}
+
+/// Plans a rollback.
+///
+/// # Errors
+/// There is no release to return to, or the site was lost.
+pub async fn plan_rollback<'a, R: Runtime>(
+    site: &R,
+    application: &'a Application,
+    request: RollbackRequest<'_>,
+) -> Result<RollbackPlan<'a>, R::Error> {
+    let mut passwords = effective_variables(site).await?;
+    passwords.retain(|_, variable| variable.is_password);
+
+    let target = choose_target(site, application, request, &passwords).await?;
+    if !target.late_failure.is_empty() {
+        let Release { number, late_failure, .. } = target;
+        site.report(Event::Warning(&format!("release {number} failed later: {late_failure}")));
+    }
+    let mut plan = RollbackPlan { target, revisions: Vec::new(), restored: None };
+    if passwords.is_empty() {
+        return Ok(plan);
+    }
+
+    for (id, services) in returning(target, request.services) {
+        let Some(source) = find_source(site, id).await? else {
+            let names = Vec::from_iter(services).join(", ");
+            let text = format!(
+                "the release's files were not stored, so {names} gets its earlier passwords"
+            );
+            site.report(Event::Warning(&text));
+            continue;
+        };
+        if request.restores_data {
+            let changes = plan.restored.get_or_insert_default();
+            for name in passwords.keys() {
+                let mut earlier = source.stored.get(name).cloned();
+                earlier.iter_mut().for_each(|variable| variable.is_password = true);
+                changes.values.insert(name.clone(), earlier);
+            }
+        } else {
+            let mut variables = source.stored.clone();
+            variables.extend(passwords.clone());
+            plan.revisions.push(Revision::new(source, services, &variables, false)?);
+        }
+    }
+    plan.revisions.retain(|revision| !revision.changed.is_empty());
+    Ok(plan)
+}
+
+async fn choose_target<'a, S: Store>(
+    store: &S,
+    application: &'a Application,
+    request: RollbackRequest<'_>,
+    passwords: &StoredVariables,
+) -> Result<&'a Release, S::Error> {
+    // After a failure, the last good release is the target even if it runs already.
+    let has_failed = application.releases.last().is_some_and(|it| it.outcome == Outcome::Failed);
+    let must_differ = request.to.is_none() && !has_failed && !passwords.is_empty();
+
+    let mut candidates = application.clone();
+    loop {
+        let target = history::rollback_target(&candidates, request.to, request.services);
+        let number = target.map_err(Error::from)?.number;
+        let target = application.release(number).expect("each candidate is one of the releases");
+
+        let Some(current) = application.current_release().filter(|_| must_differ) else {
+            return Ok(target);
+        };
+        if differs_beyond(store, [current, target], request.services, passwords).await? {
+            return Ok(target);
+        }
+        candidates
+            .releases
+            .iter_mut()
+            .filter(|it| it.number == number)
+            .for_each(|it| it.is_kept = false);
+    }
+}
+
+/// Reports whether two releases differ by more than the values of passwords.
+async fn differs_beyond<S: Store>(
+    store: &S,
+    [one, other]: [&Release; 2],
+    named: &[String],
+    passwords: &StoredVariables,
+) -> Result<bool, S::Error> {
+    let without_passwords = async |id: &str| {
+        let mut source = find_source(store, id).await?;
+        if let Some(source) = &mut source {
+            source.stored.retain(|name, _| !passwords.contains_key(name));
+        }
+        Ok::<_, S::Error>(source)
+    };
+    if one.copies != other.copies || !one.services.keys().eq(other.services.keys()) {
+        return Ok(true);
+    }
+
+    for ((name, one), other) in one.services.iter().zip(other.services.values()) {
+        if one.is_same(other) || !is_selected(name, named) {
+            continue;
+        }
+        let source = without_passwords(&one.source_id).await?;
+        let has_same_source =
+            source.is_some() && source == without_passwords(&other.source_id).await?;
+        if !has_same_source || one.image_id != other.image_id {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+/// Returns the services that a rollback starts, by the IDs of their sources. It runs no job.
+fn returning<'a>(target: &'a Release, named: &[String]) -> BTreeMap<&'a str, BTreeSet<String>> {
+    let mut by_id = BTreeMap::<&str, BTreeSet<String>>::new();
+    for (name, service) in &target.services {
+        if !service.is_job && is_selected(name, named) {
+            by_id.entry(&service.source_id).or_default().insert(name.clone());
+        }
+    }
+    by_id
+}
+
+fn is_selected(service: &String, named: &[String]) -> bool {
+    named.is_empty() || named.contains(service)
+}
+
+async fn find_source<S: Store>(store: &S, id: &str) -> Result<Option<Source>, S::Error> {
+    if id.is_empty() { Ok(None) } else { store.source(id).await }
+}
