@@ -9,6 +9,12 @@ use crate::graph::Graph;
 /// Areas that every other area may use.
 const COMMON: [&str; 2] = ["foundation", "shared"];
 
+/// The areas that lie above others, and may use any crate of those.
+const ABOVE: [(&str, &[&str]); 2] = [
+    ("apps", &["cluster", "engine", "images"]),
+    ("commands", &["apps", "cluster", "engine", "images", "store"]),
+];
+
 /// The service crates that an area may use besides. `isopod` and the test tools may use any crate.
 const SERVICES: &[(&str, &[&str])] = &[
     (
@@ -25,20 +31,7 @@ const SERVICES: &[(&str, &[&str])] = &[
             "isopod-transfer",
         ],
     ),
-    (
-        "apps",
-        &[
-            "isopod-client",
-            "isopod-compose",
-            "isopod-compose-executor",
-            "isopod-docker-types",
-            "isopod-kube-client",
-            "isopod-kube-cron",
-            "isopod-kube-types",
-            "isopod-restic",
-            "isopod-status",
-        ],
-    ),
+    ("apps", &["isopod-restic"]),
     // The base image has one binary for its shell and its package manager.
     ("toolbox", &["isopod-apk-cli"]),
     // Confined workers run under a seccomp filter.
@@ -64,7 +57,6 @@ const SERVICES: &[(&str, &[&str])] = &[
         "cluster",
         &[
             "isopod-app",
-            "isopod-app-service",
             "isopod-cgroups",
             "isopod-cli-extension",
             "isopod-client",
@@ -78,7 +70,6 @@ const SERVICES: &[(&str, &[&str])] = &[
             "isopod-registry",
             "isopod-store",
             "isopod-store-peers",
-            "isopod-transaction",
         ],
     ),
     (
@@ -130,8 +121,18 @@ fn may_use(area: &str, other_area: &str, name: &str) -> bool {
     let listed = SERVICES.iter().any(|(user, services)| *user == area && services.contains(&name));
     match area {
         "foundation" => other_area == area,
-        _ => other_area == area || COMMON.contains(&other_area) || listed,
+        _ => {
+            other_area == area
+                || COMMON.contains(&other_area)
+                || listed
+                || is_above(area, other_area)
+        }
     }
+}
+
+/// Reports whether an area lies above another.
+pub(crate) fn is_above(area: &str, other_area: &str) -> bool {
+    ABOVE.iter().any(|(upper, lower)| *upper == area && lower.contains(&other_area))
 }
 
 /// Checks that every build of tests enables the same features: see `isopod-features`.
@@ -176,5 +177,16 @@ mod tests {
         assert!(!may_use("engine", "runtime", "isopod-runtime-cli"));
         assert!(!may_use("store", "engine", "isopod-client"));
         assert!(!may_use("foundation", "shared", "isopod-command"));
+    }
+
+    #[test]
+    fn the_engine_and_the_cluster_know_only_the_vocabulary_of_applications() {
+        for area in ["engine", "cluster"] {
+            assert!(may_use("apps", area, "any"));
+            assert!(may_use(area, "apps", "isopod-app"));
+            for name in ["isopod-app-service", "isopod-app-cluster", "isopod-transaction"] {
+                assert!(!may_use(area, "apps", name), "{area} may use {name}");
+            }
+        }
     }
 }

@@ -41,6 +41,15 @@ impl Package {
         folder.and_then(|name| name.to_str()).unwrap_or_default()
     }
 
+    /// Returns the area whose tests exercise it. That of a command line is the one that it fronts.
+    pub(crate) fn tested_area(&self) -> &str {
+        match self.folder() {
+            "commands" if self.directory.ends_with("isopod-kube-cli") => "cluster",
+            "commands" => "engine",
+            folder => folder,
+        }
+    }
+
     /// Whether it is `isopod`, `xtask` or a test tool, which belong to no area of the product.
     pub(crate) fn is_top_level(&self) -> bool {
         self.directory.ends_with("xtask") || ["crates", "testkit"].contains(&self.folder())
@@ -99,10 +108,11 @@ impl Graph {
         for (name, package) in self.packages() {
             let suite = name.strip_prefix("isopod-").and_then(|name| name.strip_suffix("-suite"));
             let area = match suite {
+                Some("app") => "apps",
                 Some(area) => area,
                 None if name == "isopod" => "e2e",
                 None if package.is_top_level() => "tools",
-                None => package.folder(),
+                None => package.tested_area(),
             };
             areas.entry(area).or_default().push(name);
         }
@@ -143,7 +153,9 @@ impl Graph {
         for (name, package) in &self.0 {
             for need in &package.needs {
                 let Some(below) = self.0.get(need) else { continue };
-                let level = package.layer == below.layer;
+                // The commands of applications build on docker's, and the command lines on both.
+                let builds_on = crate::areas::is_above(package.folder(), below.folder());
+                let level = package.layer == below.layer && !builds_on;
                 if below.layer > package.layer || (level && matches!(package.layer, 1 | 3)) {
                     findings.push(format!(
                         "{name} (layer {}) must not depend on {need} (layer {})",

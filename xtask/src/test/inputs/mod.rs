@@ -207,7 +207,7 @@ impl<'a> Inputs<'a> {
     fn exercised(&self, areas: &[&str]) -> BTreeSet<&'a str> {
         let mut roots = vec![PRODUCT];
         for (name, package) in self.graph.packages() {
-            let is_named = areas.contains(&name) || areas.contains(&package.folder());
+            let is_named = areas.contains(&name) || areas.contains(&package.tested_area());
             if is_named || (areas.is_empty() && !package.is_top_level()) {
                 roots.push(name);
             }
