@@ -52,7 +52,7 @@ pub(crate) static SET: Action = Action {
     names: &["backups set"],
     usage: "[OPTIONS] [REPOSITORY]",
     summary: "Set up the site's backups, or change them",
-    details: "REPOSITORY is a folder of the server, sftp:[USER@]HOST:PATH, s3:HOST/BUCKET[/PREFIX] or rest:URL. It is created if it is new, and tested from every server. Settings that are not given stay as they are, also those of a hand-written backup.yaml.",
+    details: "REPOSITORY is a folder of the server, sftp:[USER@]HOST:PATH, s3:HOST/BUCKET[/PREFIX] or rest:URL. It is created if it is new, and tested from every server. Settings that are not given stay as they are, also those of a hand-written backup.yaml. With --password-file, there is no retention until you set one.",
     examples: &[
         (
             "backups set -H ssh://me@a --recovery-file ~/a.recovery sftp:nas:/backups",
@@ -92,7 +92,7 @@ pub(crate) static RECOVER: Action = Action {
 fn set(site: &Site, flags: &Parsed) -> Result<()> {
     let Survey { record, manual_backups } = site.call(Call::Survey)?;
     let stored = record.backups;
-    let mut backups = stored.clone().or(manual_backups).unwrap_or_else(first_backups);
+    let mut backups = stored.clone().or(manual_backups).unwrap_or_else(|| first_backups(flags));
     edit_access(&mut backups.access, flags)?;
     edit_policy(&mut backups, flags)?;
 
@@ -114,10 +114,14 @@ fn set(site: &Site, flags: &Parsed) -> Result<()> {
     say(summary)
 }
 
-/// Only a site without any backups gets a retention unasked, since that deletes backups.
-fn first_backups() -> Backups {
-    let options = DEFAULT_RETENTION.map(|(key, count)| (key.to_owned(), count.into())).into();
-    Backups { options, ..Backups::new(Access::default()) }
+/// A password of the user's may open a repository with backups, and none of those is deleted unasked.
+fn first_backups(flags: &Parsed) -> Backups {
+    let mut backups = Backups::new(Access::default());
+    if !flags.given("password-file") {
+        backups.options =
+            DEFAULT_RETENTION.map(|(key, count)| (key.to_owned(), count.into())).into();
+    }
+    backups
 }
 
 fn edit_access(access: &mut Access, flags: &Parsed) -> Result<()> {

@@ -21,7 +21,13 @@ enum Outcome {
 /// Runs a command line on the server that it names, and returns its exit code. Otherwise it
 /// returns `None`, and may have changed the arguments, which begin with the program's name.
 pub fn forward(arguments: &mut Vec<OsString>) -> Option<i32> {
-    let words = crate::words(arguments)?;
+    let mut words = crate::words(arguments)?;
+    if let Err(error) = crate::servers::add_host(&mut words) {
+        return Some(crate::fail(&error));
+    }
+    arguments.truncate(1);
+    arguments.extend(words.iter().map(OsString::from));
+
     let route = route::route(&words, default_host).transpose()?;
 
     match route.and_then(follow) {

@@ -9,6 +9,7 @@ mod backups;
 mod forward;
 mod route;
 mod server;
+mod servers;
 mod show;
 mod upgrade;
 

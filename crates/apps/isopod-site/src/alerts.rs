@@ -118,6 +118,7 @@ impl Announcer {
         cluster: &Cluster,
         channels: &Channels,
         mut own: Report,
+        others: BTreeMap<String, Option<Report>>,
         pause: Duration,
     ) -> Result<Vec<Problem>> {
         let name = cluster.own_name()?;
@@ -127,7 +128,6 @@ impl Announcer {
             return Ok(Vec::new());
         }
 
-        let others = report::of_other_servers(cluster)?;
         let silent = others.iter().filter(|(_, report)| report.is_none());
         let silent =
             silent.map(|(name, _)| Problem::new(name, format!("{name}: {}", report::SILENT)));

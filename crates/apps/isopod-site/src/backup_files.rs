@@ -91,6 +91,12 @@ pub(crate) fn adopt(directory: &Path) -> Result<Option<Backups>> {
     Ok(Some(Backups { options: keys, ..Backups::new(access) }))
 }
 
+/// Returns whether this machine's own keys list other machines to back up.
+pub(crate) fn has_remotes(directory: &Path) -> Result<bool> {
+    let keys = read_keys(&directory.join(OWN_KEYS))?;
+    Ok(keys.get("remote").and_then(Value::as_array).is_some_and(|list| !list.is_empty()))
+}
+
 /// Returns the variables of `backup.env`.
 pub(crate) fn read_variables(directory: &Path) -> Result<BTreeMap<String, String>> {
     let text = read_text(&directory.join(VARIABLES))?.unwrap_or_default();

@@ -25,6 +25,8 @@ pub(crate) struct Report {
     /// The time of the last backup, if that is complete and has passed its trial.
     pub(crate) good_backup_s: Option<i64>,
     pub(crate) repository_test: Option<RepositoryTest>,
+    /// Whether its backups include other machines.
+    pub(crate) has_remotes: bool,
 }
 
 #[derive(Clone, PartialEq, Serialize, Deserialize)]

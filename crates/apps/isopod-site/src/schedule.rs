@@ -19,12 +19,22 @@ pub(crate) struct Progress {
     next_attempt_s: i64,
 }
 
+/// The order in which servers begin.
+#[derive(Clone, Copy, Default, PartialEq)]
+pub(crate) enum Start {
+    #[default]
+    OnTime,
+    /// Another server has a list `remote`, and gets the time to back this machine up with itself.
+    AfterOthers,
+}
+
 impl Progress {
     /// Returns whether a backup is to start now, and counts it. Any complete backup since the
     /// scheduled time will do, whoever has made it. Times that were missed get one backup in all.
     pub(crate) fn take_turn(
         &mut self,
         timetable: &Timetable,
+        start: Start,
         now_s: i64,
         last_backup_s: Option<i64>,
     ) -> bool {
@@ -32,9 +42,14 @@ impl Progress {
         let is_believable = |time_s: &i64| *time_s <= now_s + HOUR_S;
         let since_s = self.slot_s.filter(is_believable).unwrap_or(now_s);
         self.slot_s = Some(since_s);
-        if let (Some(slot_s), _) = timetable.around(since_s, now_s.max(since_s)) {
-            *self =
-                Self { slot_s: Some(slot_s), attempts_left: ATTEMPTS_MAX, next_attempt_s: now_s };
+        if let (Some(slot_s), next_s) = timetable.around(since_s, now_s.max(since_s)) {
+            let half_way_s = next_s.map_or(i64::MAX, |next_s| (next_s - now_s) / 2);
+            let delay_s = if start == Start::OnTime { 0 } else { RETRY_PAUSE_S.min(half_way_s) };
+            *self = Self {
+                slot_s: Some(slot_s),
+                attempts_left: ATTEMPTS_MAX,
+                next_attempt_s: now_s + delay_s,
+            };
         }
 
         let is_served = last_backup_s.filter(is_believable) >= self.slot_s;
@@ -65,7 +80,7 @@ mod tests {
         let mut progress = Progress::default();
         let mut started = Vec::new();
         for minute in minutes {
-            if progress.take_turn(&timetable, minute * 60, last_backup_s) {
+            if progress.take_turn(&timetable, Start::OnTime, minute * 60, last_backup_s) {
                 started.push(*minute);
                 last_backup_s = succeeds.then_some(minute * 60);
             }
@@ -84,6 +99,18 @@ mod tests {
         assert_eq!(starts(&[1, 70, 120], true, Some(65 * 60)), [120], "a manual backup");
         assert_eq!(starts(&[1, 60, 58, 60, 61], true, None), [60], "a step back");
         assert_eq!(starts(&[1, 9000, 5, 60], true, None), [9000, 60], "a wrong clock");
+    }
+
+    #[test]
+    fn a_machine_that_another_has_saved_makes_no_backup() {
+        let timetable = Timetable::parse_crontab("0 * * * *", "UTC").unwrap();
+        for (last_backup_s, expected) in [(None, Some(75)), (Some(61 * 60), None)] {
+            let mut progress = Progress::default();
+            let starts = |minute: &i64| {
+                progress.take_turn(&timetable, Start::AfterOthers, minute * 60, last_backup_s)
+            };
+            assert_eq!((1..120).find(starts), expected);
+        }
     }
 
     #[test]

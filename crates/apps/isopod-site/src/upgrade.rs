@@ -19,6 +19,7 @@ use crate::cluster::Cluster;
 use crate::{STATE_DIRECTORY, block_on, document, engine, note, store};
 
 const PROGRAM: &str = "/usr/bin/isopod";
+const ENGINE_PID: &str = "/run/isopod/engine.pid";
 /// The folders of a release, with the place and the mode of their files.
 const FOLDERS: [(&str, &str, u32); 2] =
     [("units", "/usr/lib/systemd/system", 0o644), ("bin", "/usr/bin", 0o755)];
@@ -148,7 +149,7 @@ fn change_single_server(request: Upgrade) -> Result<()> {
 
 fn roll_back() -> Result<()> {
     activate(&previous())?;
-    note(format!("The engine runs {}", running_version()?));
+    note(format!("The engine runs {}", installed_version()?));
     Ok(fs::remove_dir_all(previous())?)
 }
 
@@ -158,18 +159,24 @@ fn activate(release: &Path) -> Result<()> {
     if ServiceManager::detect().is_some() {
         let postinst = Path::new(STAGE_DIRECTORY).join("postinst");
         execute(Command::new("sh").arg(postinst).args(["configure", "upgrade"]))?;
-    } else if running_version().is_ok() {
+    } else if block_on(engine(false).version()).is_ok() {
         execute(Command::new(PROGRAM).args(["system", "shutdown"]))?;
     }
     // The installed program must start the engine, and not this staged one.
-    execute(Command::new(PROGRAM).args(["version", "--format=Started {{.Server.Version}}"]))
+    execute(
+        Command::new(PROGRAM).args(["info", "--format=Running containers: {{.ContainersRunning}}"]),
+    )?;
+
+    // The link of a process whose file has been replaced ends in " (deleted)".
+    let pid = document::read_text(Path::new(ENGINE_PID))?.unwrap_or_default();
+    let program =
+        fs::read_link(format!("/proc/{}/exe", pid.trim())).context("cannot find the engine")?;
+    ensure!(program == Path::new(PROGRAM), "the engine still runs {}", program.display());
+    Ok(())
 }
 
 /// Waits until the machine has no problem that it did not have before.
 fn await_health(known: &[Problem]) -> Result<()> {
-    let running = running_version()?;
-    ensure!(running == version::current(), "the engine still runs {running}");
-
     let began = Instant::now();
     loop {
         let mut problems = Findings::of_machine()?.problems();
@@ -186,10 +193,6 @@ fn installed_version() -> Result<String> {
     let line = String::from_utf8_lossy(&output.stdout);
     let version = line.trim().split([' ', ',']).nth(2);
     Ok(version.with_context(|| format!("{PROGRAM} prints no version"))?.to_owned())
-}
-
-fn running_version() -> Result<String> {
-    Ok(block_on(engine(false).version())?.version)
 }
 
 fn previous() -> PathBuf {

@@ -11,7 +11,7 @@ use isopod_status::monitor;
 use crate::record::Backups;
 use crate::report::RepositoryTest;
 use crate::repository::{self, Need};
-use crate::schedule::Progress;
+use crate::schedule::{Progress, Start};
 
 const RETEST_PAUSE: Duration = Duration::from_secs(5 * 60);
 const ENGINE_TIMEOUT: Duration = Duration::from_secs(30);
@@ -19,6 +19,7 @@ const PROJECT_LABEL: &str = "com.docker.compose.project";
 
 #[derive(Default)]
 pub(super) struct Runner {
+    pub(super) start: Start,
     /// The backup, which records its own outcome and goes on if the agent ends.
     backup: Option<Child>,
     test: Option<(RepositoryTest, Instant)>,
@@ -36,7 +37,7 @@ impl Runner {
         // A backup that cannot even start uses up no attempt, so its failure stays in sight.
         let mut next = progress.clone();
         let is_due = !self.is_running()
-            && next.take_turn(&timetable, crate::now_s(), monitor::last_backup_s());
+            && next.take_turn(&timetable, self.start, crate::now_s(), monitor::last_backup_s());
         if is_due && rival_note().is_none() {
             self.backup = Some(start(backups).context("cannot start the scheduled backup")?);
         }

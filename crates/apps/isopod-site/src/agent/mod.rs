@@ -19,8 +19,8 @@ use crate::cluster::Cluster;
 use crate::launcher::Tenure;
 use crate::record::Record;
 use crate::report::{self, Report};
-use crate::schedule::Progress;
-use crate::{STATE_DIRECTORY, document, host_name, now_s, store};
+use crate::schedule::{Progress, Start};
+use crate::{CONFIG_DIRECTORY, STATE_DIRECTORY, backup_files, document, host_name, now_s, store};
 
 /// The internal command that runs the agent.
 pub const PART: &str = "site-agent";
@@ -121,11 +121,14 @@ impl Agent {
         let findings = findings.with_site(self.troubles());
         // A backup that still runs may yet fail its trial.
         let is_good = findings.has_good_backup() && !self.runner.is_running();
+        let has_remotes =
+            self.check("own keys", backup_files::has_remotes(Path::new(CONFIG_DIRECTORY)));
         let report = Report {
             time_s: now_s(),
             problems: findings.problems(),
             good_backup_s: monitor::last_backup_s().filter(|_| is_good),
             repository_test: self.runner.test().cloned(),
+            has_remotes: has_remotes.unwrap_or_default(),
         };
         self.undelivered = self.state.outbox.announce(&channels, &findings, &host_name());
 
@@ -138,8 +141,13 @@ impl Agent {
             return;
         }
         self.check("report", report::publish(cluster, report.clone()));
+        let Some(others) = self.check("servers", report::of_other_servers(cluster)) else { return };
+        let is_led = !report.has_remotes && others.values().flatten().any(|it| it.has_remotes);
+        self.runner.start = if is_led { Start::AfterOthers } else { Start::OnTime };
+
         if !channels.is_empty() {
-            let result = self.announcer.round(cluster, &channels, report, self.round_pause());
+            let result =
+                self.announcer.round(cluster, &channels, report, others, self.round_pause());
             let undelivered = self.check("announcements", result);
             self.undelivered.extend(undelivered.into_iter().flatten());
         }
