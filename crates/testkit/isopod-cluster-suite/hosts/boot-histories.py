@@ -4,6 +4,7 @@
 The faults end in any order. The cluster must then heal without a command. Run it in an empty
 directory under `scripts/hosts.sh isolate`. ISOPOD_TEST_SEED is the first seed, and
 ISOPOD_TEST_SEEDS their number. Each history begins where the last one has ended.
+ISOPOD_TEST_CLOCKS=1 adds wrong clocks, whose emulator is too slow for an unoptimised build.
 """
 
 import json
@@ -72,6 +73,8 @@ def await_health(numbers):
 def draw_faults(draw, host, number):
     """Prepares a host's next boot, and returns the commands that end its faults."""
     faults = [it for it in ["renamed", "read-only", "clock"] if draw.random() < 0.25]
+    if not os.environ.get("ISOPOD_TEST_CLOCKS"):
+        faults = [it for it in faults if it != "clock"]
     network = draw.choice([None, "no-address", "no-route", "modem"])
     faults += [network] if network else []
     for fault in faults:
