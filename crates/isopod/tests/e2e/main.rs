@@ -4,6 +4,7 @@ mod build_cache;
 mod compose;
 mod dispatch;
 mod documentation;
+mod histories;
 mod host;
 mod kills;
 mod kubernetes;
