@@ -27,6 +27,12 @@ fn main() -> ExitCode {
     });
 
     let mut arguments: Vec<OsString> = std::env::args_os().collect();
+    #[cfg(feature = "operations")]
+    if !parts::is_link(&arguments)
+        && let Some(code) = isopod_site_cli::forward(&mut arguments)
+    {
+        return ExitCode::from(u8::try_from(code).unwrap_or(1));
+    }
     #[cfg(feature = "engine")]
     if !isopod_cli::enter_account(&arguments) {
         return ExitCode::FAILURE;

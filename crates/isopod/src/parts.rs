@@ -1,6 +1,8 @@
 //! The table of parts. It feeds dispatch, `--help`, completion and the man pages.
 
 use isopod_command::Part;
+#[cfg(all(feature = "engine", not(feature = "operations")))]
+use isopod_status::main as status;
 
 /// The parts that the enabled cargo features include, in the order of `--help`.
 ///
@@ -63,7 +65,7 @@ pub(crate) const PARTS: &[Part] = &[
     Part::new("kubectl", "Manage a Kubernetes cluster, as kubectl does", isopod_kubectl::main)
         .links(&["kubectl"]),
     #[cfg(feature = "engine")]
-    Part::new("status", "Show every part that runs on this machine", isopod_status::main),
+    Part::new("status", "Show every part that runs on this machine", status),
     #[cfg(feature = "engine")]
     Part::new("log-level", "Show or change the log level of running daemons", isopod_status::main),
     #[cfg(all(feature = "engine", not(feature = "cluster")))]
@@ -105,13 +107,19 @@ pub(crate) const PARTS: &[Part] = &[
     #[cfg(feature = "engine")]
     Part::internal("proxy", isopod_proxy_cli::main).when(isopod_proxy_cli::is_internal),
     #[cfg(feature = "operations")]
+    Part::new("backup", "Back up volumes, definitions, images and the cluster", backup),
+    #[cfg(feature = "operations")]
+    Part::new("restore", "Restore a backup, or a part of one", backup),
+    #[cfg(feature = "operations")]
     Part::new(
-        "backup",
-        "Back up volumes, definitions, images and the cluster",
-        isopod_backup::main,
+        "site",
+        "Set up a site's backups and alerts, recover it and upgrade it",
+        isopod_site_cli::main,
     ),
     #[cfg(feature = "operations")]
-    Part::new("restore", "Restore a backup, or a part of one", isopod_backup::main),
+    Part::internal(isopod_site::calls::PART, isopod_site::calls::main),
+    #[cfg(feature = "operations")]
+    Part::internal(isopod_site::agent::PART, isopod_site::agent::main),
     #[cfg(feature = "engine")]
     Part::new(
         "uninstall",
@@ -163,6 +171,24 @@ pub(crate) const PARTS: &[Part] = &[
     Part::internal("dns-holder", isopod_network::dns::holder_main),
 ];
 
+/// Returns whether the program is called by the name of another, such as `kubectl`.
+#[cfg(feature = "operations")]
+pub(crate) fn is_link(arguments: &[std::ffi::OsString]) -> bool {
+    let name = arguments.first().and_then(|program| std::path::Path::new(program).file_name());
+    PARTS.iter().flat_map(|part| part.links).any(|link| name == Some(link.as_ref()))
+}
+
+#[cfg(feature = "operations")]
+fn backup(arguments: Vec<std::ffi::OsString>) -> i32 {
+    isopod_site::adopt_credentials(&arguments);
+    isopod_backup::main(arguments)
+}
+
+#[cfg(feature = "operations")]
+fn status(arguments: Vec<std::ffi::OsString>) -> i32 {
+    isopod_status::main_with_site(arguments, isopod_site::status_part)
+}
+
 /// Runs the engine. The registry runs inside its process, because it shares the engine's store.
 #[cfg(feature = "engine")]
 fn engine(arguments: Vec<std::ffi::OsString>) -> i32 {
@@ -172,7 +198,11 @@ fn engine(arguments: Vec<std::ffi::OsString>) -> i32 {
         &[Extension { name: "registry", serve: isopod_registry_server::ride }];
     let additions = Additions {
         extensions: EXTENSIONS,
-        front_ends: &[isopod_cri_server::start],
+        front_ends: &[
+            isopod_cri_server::start,
+            #[cfg(feature = "operations")]
+            |engine| Box::pin(async move { isopod_site::launch_agent(&engine.config().exec_root) }),
+        ],
         delegate: SWARM,
     };
     isopod_docker_api::engine_main_with(arguments, additions)

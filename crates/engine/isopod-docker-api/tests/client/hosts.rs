@@ -49,17 +49,24 @@ fn commands_reach_an_engine_over_ssh() {
     let explain = "DOCKER_HOST=unix:///absent isopod -H ssh://server.test explain job";
     assert!(script(&daemon, explain).contains("code 7"));
 
-    let everything = script(&daemon, "isopod -H ssh://server.test explain 2>&1");
-    assert!(everything.contains("checked: that machine's cluster"), "{everything}");
-
+    // These run on the server.
     let status = script(&daemon, "isopod status -H ssh://server.test");
     assert!(status.starts_with("On ssh://server.test:\nengine "), "{status}");
-    assert!(status.contains("Not checked: its cluster") && !status.contains("devbox"), "{status}");
+    assert!(!status.contains("Not checked") && status.contains("\ndisk "), "{status}");
 
     let json = script(&daemon, "isopod status -H ssh://server.test -o json");
     let labelled = json.matches(r#""machine": "ssh://server.test""#).count();
     assert!(labelled > 0 && labelled == json.matches(r#""part":"#).count(), "{json}");
-    let local = script(&daemon, "! isopod status -H ssh://server.test --require backup 2>&1");
+    let down = "isopod status -H ssh://other.test --require backup >/dev/null || echo $?";
+    assert_eq!(script(&daemon, down), "3");
+
+    // A URL with a socket names only an engine.
+    let engine = "isopod -H ssh://server.test${ENGINE#unix://}";
+    let everything = script(&daemon, &format!("{engine} explain 2>&1"));
+    assert!(everything.contains("checked: that machine's cluster"), "{everything}");
+    let status = script(&daemon, &format!("{engine} status"));
+    assert!(status.contains("Not checked: its cluster") && !status.contains("devbox"), "{status}");
+    let local = script(&daemon, &format!("! {engine} status --require backup 2>&1"));
     assert!(local.contains("run isopod status on that machine"), "{local}");
 
     let unknown = script(&daemon, "! isopod -H ssh://other.test ps 2>&1");
