@@ -6,9 +6,10 @@ use std::path::Path;
 
 use isopod_app::Submission;
 use isopod_base::units::binary_size;
+use isopod_client::api::optional;
 use isopod_compose::{Node, Project, Service, labels};
 use isopod_compose_executor::{Labeled, routes};
-use isopod_docker_types::Filters;
+use isopod_docker_types::{ContainerSummary, Filters};
 
 use super::{Engine, running};
 use crate::error::{Error, Result};
@@ -111,7 +112,7 @@ impl Engine<'_> {
                 (Some(twin), _) => format!("the service {}", twin.service),
                 (_, Some(holder)) if holder.label(labels::PROJECT) == project.name => continue,
                 (_, Some(holder)) => format!("the container {}", holder.name()),
-                _ if publication.is_bound() && !self.has_host_network(&containers) => {
+                _ if publication.is_bound() && !self.may_hold(&containers, publication).await? => {
                     "another program on the server".to_owned()
                 }
                 _ => continue,
@@ -125,10 +126,36 @@ impl Engine<'_> {
         Ok(())
     }
 
-    /// Reports whether a container of the application may itself be the program on a port.
-    fn has_host_network(&self, containers: &[isopod_docker_types::ContainerSummary]) -> bool {
-        let mut own = containers.iter().filter(|other| other.label(labels::PROJECT) == self.name);
-        own.any(|container| container.host_config.network_mode == "host")
+    /// Reports whether a container of the application may have a port that its summary lacks: on
+    /// the host's network, or between two restarts.
+    async fn may_hold(
+        &self,
+        containers: &[ContainerSummary],
+        publication: &Publication<'_>,
+    ) -> Result<bool> {
+        for own in containers.iter().filter(|other| other.label(labels::PROJECT) == self.name) {
+            if own.host_config.network_mode == "host" {
+                return Ok(true);
+            }
+            let Some(container) = optional(self.client.containers().inspect(&own.id).await)? else {
+                continue;
+            };
+
+            for (target, bindings) in &container.host_config.port_bindings {
+                let protocol = target.split_once('/').map_or("tcp", |(_, protocol)| protocol);
+                let has_port = bindings.iter().flatten().any(|binding| {
+                    let address = binding.host_ip.parse().ok();
+                    binding
+                        .host_port
+                        .parse()
+                        .is_ok_and(|port| publication.meets(address, port, protocol))
+                });
+                if has_port {
+                    return Ok(true);
+                }
+            }
+        }
+        Ok(false)
     }
 }
 

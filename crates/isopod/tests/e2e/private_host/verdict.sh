@@ -9,6 +9,7 @@ services:
     <<: *box
     command: sh -c 'echo $WEB >/tmp/version; test ! -e /flags/web-$WEB && exec sleep 9999'
     volumes: ["./flags:/flags:ro"]
+    ports: ["8080:80"]
   mailer:
     <<: *box
     command: sleep 9999
@@ -49,3 +50,7 @@ is "$migrating" isopod inspect -f '{{.Id}} {{.State.StartedAt}}' shop-db-1
 # The earlier release no longer starts, and the message says so.
 touch flags/web-2 flags/web-3
 fails 'so has the return' up 3 2
+
+# The port of the container that keeps restarting is not in the way of its fix.
+up 4 2
+is '4 2' versions
