@@ -42,7 +42,8 @@ settled_size() {
         sleep 2
     done
     sleep 5
-    du -kx --max-depth=2 "$HOSTS_DIR/server/lib/isopod" >../sizes
+    # The copy of the program and the reserve for a full disk are fixed, and large enough to hide a leak.
+    du -kx --exclude=isopod/init --exclude=build/reserve --max-depth=2 "$HOSTS_DIR/server/lib/isopod" >../sizes
     cat ../sizes >&2
     tail -n 1 ../sizes | cut -f1
 }
