@@ -25,6 +25,7 @@ services:
     x-isopod: {{domain: site.test, port: 80, tls: "off"}}
 volumes: {{data: {{}}}}
 """
+# The first host of scripts/hosts.sh.
 ADDRESS = "192.0.2.1"
 PAUSE_S = 0.05
 

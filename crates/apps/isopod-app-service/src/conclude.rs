@@ -79,7 +79,15 @@ pub async fn conclude<R: Runtime>(
         site.commit(application);
     }
     // After a partial return all services may work, which says nothing of the new values.
-    if matches!(conclusion.verdict, Verdict::Returned { .. }) && site.pending().await?.is_some() {
+    if let Verdict::Returned { spared, .. } = &conclusion.verdict
+        && site.pending().await?.is_some()
+    {
+        for name in spared {
+            let text = format!(
+                "service {name} runs with variables that are not stored: repeat `isopod env` before the next `up`"
+            );
+            site.report(Event::Warning(&text));
+        }
         site.set_pending(None).await?;
     }
     conclusion.unused_copies = history::expire(application);
@@ -170,7 +178,16 @@ async fn remains<R: Runtime>(
 
     let staying =
         &conclusion.spared | &baseline::attempted_repairs(release, baseline, &observation);
-    Ok(Remains::Services(baseline::with_added_dependencies(release, baseline, staying)))
+    Ok(Remains::Services(match may_rename(application) {
+        true => staying,
+        false => baseline::with_added_dependencies(release, baseline, staying),
+    }))
+}
+
+fn may_rename(application: &Application) -> bool {
+    let (release, open) = parts(application);
+    let fallback = open.fallback.and_then(|number| application.release(number));
+    fallback.is_none_or(|fallback| baseline::may_rename(release, fallback))
 }
 
 /// Observes the application once each instance of `services` runs steadily, or does not run.
@@ -202,7 +219,7 @@ async fn recover<R: Runtime>(
 
     let attempt = site.observe().await?;
     let (result, cause) = revert(site, application).await?;
-    if result != Return::Broken {
+    if result != Return::Broken || may_rename(application) {
         return Ok((result, cause));
     }
     let Some(reinstated) = reinstate::reinstate(site, application, &attempt).await? else {

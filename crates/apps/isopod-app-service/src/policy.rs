@@ -27,11 +27,15 @@ pub(crate) fn policy(project: &Project, service: &Service) -> Policy {
         _ => OnFailure::SpareData,
     };
 
+    // A job that it waits for has ended before it starts, and so excuses none of its troubles.
+    let mut dependencies = service.dependencies();
+    dependencies.retain(|it| it.condition != Condition::Completed);
+
     Policy {
         kind,
         patience_s: service.duration("deploy.update_config.monitor").unwrap_or_default().as_secs(),
         on_failure,
         is_optional: project.is_optional(name, Condition::Completed),
-        dependencies: service.dependencies().into_iter().map(|it| it.service).collect(),
+        dependencies: dependencies.into_iter().map(|it| it.service).collect(),
     }
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use isopod_app::{
     Application, Baseline, OnFailure, Outcome, Patience, Release, Scrutiny, ServiceBaseline,
-    ServiceSummary,
+    ServiceKind, ServiceSummary,
 };
 
 use crate::verdict::{Health, Instance, Observation, State, healths};
@@ -137,9 +137,12 @@ pub fn patience(
         let limit = |default: Duration| timeout.unwrap_or(default).max(own);
         let dependencies = &service.policy.dependencies;
 
-        let has_ended = |other: &String| is_job(other) && dependencies.contains(other);
-        let may_wait_for = |other: &String| other != name && is_new(other) && !has_ended(other);
-        let crashing = if dependencies.iter().any(may_wait_for) {
+        let may_wait_for = |other: &String| {
+            other != name
+                && is_new(other)
+                && release.services[other].policy.kind != ServiceKind::Job
+        };
+        let crashing = if dependencies.iter().any(is_new) {
             limit(DEFAULT_PATIENCE)
         } else if !has_fallback || release.services.keys().any(may_wait_for) {
             limit(CRASH_PATIENCE_IN_COMPANY)
@@ -215,11 +218,28 @@ pub fn attempted_repairs(
 
 /// Reports whether a service has only new instances, and none of them was left unstarted.
 fn is_replaced(before: &ServiceBaseline, instances: &[Instance]) -> bool {
-    instances.iter().all(|it| !before.runs.contains_key(&it.id) && it.state != State::Stopped(None))
+    let is_successor =
+        |it: &Instance| !before.runs.contains_key(&it.id) && it.state != State::Stopped(None);
+    !instances.is_empty() && instances.iter().all(is_successor)
+}
+
+/// Reports whether a release drops a service or a dependency of its `fallback`. One that it adds may
+/// then be the same under another name, and the two must never run on one volume.
+#[must_use]
+pub fn may_rename(release: &Release, fallback: &Release) -> bool {
+    let is_serving = |name: &&String| fallback.services.get(*name).is_some_and(|it| !it.is_job);
+    fallback.services.iter().any(|(name, old)| {
+        let Some(new) = release.services.get(name) else { return true };
+        old.policy
+            .dependencies
+            .iter()
+            .filter(is_serving)
+            .any(|it| !new.policy.dependencies.contains(it))
+    })
 }
 
 /// Extends services that stay on a failed release by the dependencies that it has added. The return
-/// would remove those from under them.
+/// would remove those from under them. The caller has ruled out [`may_rename`].
 #[must_use]
 pub fn with_added_dependencies(
     release: &Release,

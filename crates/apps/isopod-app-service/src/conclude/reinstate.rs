@@ -6,12 +6,13 @@
 
 use std::collections::BTreeSet;
 
-use isopod_app::{Application, OnFailure};
+use isopod_app::{Application, Baseline, OnFailure};
 use isopod_transaction::baseline;
 use isopod_transaction::verdict::{Health, Instance, Observation, State};
 
-use super::{baseline_of, guidance, observe_settled, parts};
+use super::{baseline_of, guidance, parts};
 use crate::site::{Event, Guidance, Probe, Runtime};
+use crate::verify::{Outcome, Watch};
 
 /// Starts those services again, and returns the ones that the return must now leave alone.
 /// `attempt` is the state before the return. Returns `None` if nothing was touched.
@@ -21,7 +22,8 @@ pub(super) async fn reinstate<R: Runtime>(
     attempt: &Observation,
 ) -> Result<Option<BTreeSet<String>>, R::Error> {
     let (failed, open) = parts(application);
-    let baseline = baseline_of(failed, open);
+    // The user's --wait-timeout may have cut the migration short.
+    let baseline = Baseline { timeout_s: None, ..baseline_of(failed, open) };
     let returned = site.observe().await?;
 
     let mut victims = BTreeSet::new();
@@ -46,14 +48,25 @@ pub(super) async fn reinstate<R: Runtime>(
     let others = failed.services.keys().filter(|name| !needed.contains(*name));
     let guidance =
         Guidance { finished: others.cloned().collect(), ..guidance::<R>(failed, open, &baseline) };
-    // One that is only too slow for this step is still better than one that cannot start.
+    // Some of them may come up although another fails, and each is judged below.
     if let Err(cause) = site.apply(application, &guidance).await? {
         site.report(Event::Warning(&cause));
     }
 
-    let present = observe_settled(site, &victims).await?;
-    victims.retain(|name| only_in(&present, &returned, name).any(Instance::runs_steadily));
-    Ok(Some(baseline::with_added_dependencies(failed, &baseline, victims)))
+    let mut staying = BTreeSet::new();
+    for name in victims {
+        let services = BTreeSet::from([name.clone()]);
+        let patience = guidance.patience.clone();
+        let watch =
+            Watch { release: failed, baseline: &baseline, patience, services, is_new: false };
+        let works = matches!(watch.run(site).await?, Outcome::Works(_));
+
+        let stays = |it: &Instance| works || it.writes_data && it.runs_steadily() && !it.is_young();
+        if only_in(&site.observe().await?, &returned, &name).any(stays) {
+            staying.insert(name);
+        }
+    }
+    Ok(Some(baseline::with_added_dependencies(failed, &baseline, staying)))
 }
 
 /// Returns the instances that count for a service in one observation, and not in the `other`.

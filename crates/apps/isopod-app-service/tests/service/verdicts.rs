@@ -186,3 +186,30 @@ fn a_spared_service_keeps_its_new_dependency() {
     let verdict = up_with(&mut deployed(), &version, "services:", added);
     assert_eq!(verdict, returned(Return::Works, &["cache", "db"]));
 }
+
+#[test]
+fn a_renamed_dependency_does_not_stay_beside_its_former_self() {
+    let mut fake = deployed();
+    let version = Version { db_keys: "depends_on: [old]", ..FIRST };
+    up_with(&mut fake, &version, "services:", "\n  old: {image: store}");
+
+    let version =
+        Version { web: (2, "crash"), db: (2, "ok"), db_keys: "depends_on: [new]", ..FIRST };
+    let verdict = up_with(&mut fake, &version, "services:", "\n  new: {image: store}");
+    assert_eq!(
+        verdict,
+        Verdict::Returned { to: 2, result: Return::Works, spared: ["db".to_owned()].into() }
+    );
+}
+
+#[test]
+fn a_service_that_works_on_neither_release_ends_on_the_earlier_one() {
+    let mut fake = deployed();
+    fake.models.get_mut(&1).unwrap().get_mut("web").unwrap().mode = "crash".to_owned();
+
+    assert_eq!(
+        fake.up(Version { web: (2, "mute"), ..FIRST }).verdict,
+        returned(Return::Broken, &[])
+    );
+    assert_eq!(fake.image("web"), "app:1");
+}
