@@ -29,6 +29,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 const SETTLING_TIME: Duration = Duration::from_secs(1);
 /// The restarts after which a service counts as failed. The fourth comes after about 70 s.
 const RESTARTS_MAX: i64 = 4;
+/// The times at which a node restarts a container that always crashes at once.
+const RESTART_TIMES_S: [u64; 4] = [0, 10, 30, 70];
 /// The time for which a pod may fail to get its image, or a port may stay unavailable.
 const PATIENCE: Duration = Duration::from_secs(30);
 
@@ -50,6 +52,9 @@ pub(crate) struct Options {
     pub(crate) kubectl: Kubectl,
     /// Whether the pods of a failed service stay, so that the user can ask for their logs.
     pub(crate) keeps_failed_pods: bool,
+    /// Whether the other services go on after one has failed.
+    #[serde(skip)]
+    outlasts_failures: bool,
 }
 
 impl Default for Options {
@@ -68,23 +73,37 @@ impl Options {
             restarts_max: RESTARTS_MAX,
             kubectl: Kubectl::of(address),
             keeps_failed_pods: true,
+            outlasts_failures: false,
         }
     }
 
     /// Returns the settings for one service, which the rollout has `waited` for.
-    fn with_patience(&self, service: &str, guidance: &Guidance, waited: Duration) -> Self {
-        let patience = guidance.patience.get(service).copied().unwrap_or_default();
+    fn with_patience(&self, component: &Component, guidance: &Guidance, waited: Duration) -> Self {
+        let Some(patience) = guidance.patience.get(&component.name) else { return self.clone() };
+        let stops_first = controller(component)["spec"]["strategy"]["type"] == "Recreate";
+        let restarts_max = match restarts_within(patience.crashing) {
+            _ if waited < patience.crashing => i64::MAX,
+            // It has nothing to wait for, and its site is down until the return.
+            1 if stops_first => 1,
+            // What it waits for may have come up since its last try, so it gets one more.
+            restarts => self.restarts_max.max(restarts + 1),
+        };
         Self {
             port_patience: self.port_patience.max(patience.silent),
-            restarts_max: if waited < patience.crashing { i64::MAX } else { self.restarts_max },
+            restarts_max,
             ..self.clone()
         }
     }
 
     /// Returns the settings of the return after a failure, whose very cause may be a time-out.
     pub(super) fn for_return(&self) -> Self {
-        Self { kubectl: self.kubectl.clone(), ..Self::default() }
+        Self { kubectl: self.kubectl.clone(), outlasts_failures: true, ..Self::default() }
     }
+}
+
+/// Returns the number of restarts that a crashing container gets in a time, up to [`RESTARTS_MAX`].
+fn restarts_within(time: Duration) -> i64 {
+    RESTART_TIMES_S.iter().map(|at_s| i64::from(*at_s <= time.as_secs())).sum()
 }
 
 /// Creates the namespace and the claims, after checking that nothing is in the way.
@@ -174,6 +193,8 @@ pub(super) async fn deploy(
     let limits = guidance.patience.values().map(|patience| patience.starting);
     let timeout = limits.fold(options.timeout, Duration::max);
     let mut withheld = BTreeMap::new();
+    let mut applied_at = BTreeMap::new();
+    let mut refusal = None;
     let (began, mut stages) = (Instant::now(), BTreeMap::<&str, Stage>::new());
     let (mut ready_since, mut finished) = (BTreeMap::new(), BTreeSet::new());
     let mut narrator = causes::Narrator::new(options.kubectl.clone());
@@ -193,8 +214,19 @@ pub(super) async fn deploy(
                     stages.insert(name, Stage::Completed);
                     finished.insert(name);
                 } else if component.dependencies.iter().all(is_met) {
-                    withheld.insert(name, apply(client, component, query).await?);
-                    stages.insert(name, Stage::Applied);
+                    match apply(client, component, query).await {
+                        Ok(objects) => {
+                            withheld.insert(name, objects);
+                            applied_at.insert(name, Instant::now());
+                            stages.insert(name, Stage::Applied);
+                        }
+                        Err(error) if options.outlasts_failures => {
+                            refusal.get_or_insert(error);
+                            stages.insert(name, Stage::Failed);
+                            finished.insert(name);
+                        }
+                        Err(error) => return Err(error),
+                    }
                 }
                 waiting = waiting.or(Some(component));
                 continue;
@@ -211,12 +243,13 @@ pub(super) async fn deploy(
                 continue;
             }
 
-            let patient = options.with_patience(name, guidance, began.elapsed());
+            let patient = options.with_patience(component, guidance, applied_at[name].elapsed());
             let stage = observe(client, component, &pods, &patient).await?;
             if stages.insert(name, stage) != Some(stage) {
                 tracing::debug!(service = name, ?stage, "a service has reached a stage");
             }
-            if matches!(stage, Stage::Ready | Stage::Completed) {
+            let is_outlasted = stage == Stage::Failed && options.outlasts_failures;
+            if matches!(stage, Stage::Ready | Stage::Completed) || is_outlasted {
                 for object in withheld.remove(name).unwrap_or_default() {
                     apply_object(client, object).await?;
                 }
@@ -226,7 +259,7 @@ pub(super) async fn deploy(
             if stage == Stage::Failed {
                 let cause = explain(client, component, query, options).await;
                 let message = format!("{name} failed{cause}");
-                ensure!(is_optional(application, component), "{message}");
+                ensure!(is_outlasted || is_optional(application, component), "{message}");
                 warn(message);
             } else if stage.meets(goal) && is_settled {
                 let state = match stage {
@@ -244,7 +277,7 @@ pub(super) async fn deploy(
             }
             finished.insert(name);
         }
-        let Some(first) = waiting else { return Ok(()) };
+        let Some(first) = waiting else { return refusal.map_or(Ok(()), Err) };
         if began.elapsed() > timeout {
             let cause = explain(client, first, query, options).await;
             bail!("{} is not ready after {} s{cause}", first.name, timeout.as_secs());
@@ -259,7 +292,7 @@ pub(super) async fn deploy(
             }
             narrator.narrate(client, &Vec::from_iter(&unready)).await;
         }
-        tokio::time::sleep(POLL_INTERVAL).await;
+        tokio::time::sleep((began.elapsed() / 20).clamp(POLL_INTERVAL, SETTLING_TIME / 2)).await;
     }
 }
 
@@ -412,6 +445,14 @@ async fn observe(
     let running = statuses().filter(|status| status["ready"] == true).count();
     let is_ready = is_ready || completed > 0 && completed + running == current.len();
 
+    // As on the engine, a restart policy may repeat a command that succeeds, unless it should serve.
+    let is_server = published(component).next().is_some()
+        || component.objects.iter().any(|it| it["kind"] == "Ingress");
+    let has_check = applied.pointer("/spec/template/spec/containers/0/readinessProbe").is_some();
+    if !is_server && !has_check && !current.is_empty() && statuses().all(rests_after_success) {
+        return Ok(Stage::Ready);
+    }
+
     let is_deaf = |pod| closed_port(pod).is_some_and(|(_, time)| time > options.port_patience);
     let has_failed = current.iter().any(|pod| is_failing(pod, options) || is_deaf(pod));
 
@@ -427,6 +468,12 @@ async fn observe(
     } else {
         Stage::Applied
     })
+}
+
+/// Returns whether a container has exited with 0, and waits for its restart.
+fn rests_after_success(status: &Value) -> bool {
+    status["state"]["waiting"]["reason"] == "CrashLoopBackOff"
+        && status["lastState"]["terminated"]["exitCode"] == 0
 }
 
 /// Returns whether a pod was made from a controller's present template.
@@ -638,7 +685,36 @@ async fn await_ports(client: &Client, service: &Value) -> Result<()> {
 
 #[cfg(test)]
 mod tests {
+    use isopod_client::api::apps::Patience;
+
     use super::*;
+
+    #[test]
+    fn a_crashing_pod_gets_a_try_after_its_patience_unless_its_site_is_down() {
+        let options = Options { restarts_max: 2, ..Options::default() };
+        for (strategy, patience_s, waited_s, expected) in [
+            ("Recreate", 5, 4, i64::MAX),
+            ("Recreate", 5, 5, 1),
+            ("RollingUpdate", 5, 5, 2),
+            ("Recreate", 20, 20, 3),
+            ("Recreate", 60, 60, 4),
+        ] {
+            let component = Component {
+                name: "web".to_owned(),
+                object_name: "web".to_owned(),
+                objects: vec![json!({"spec": {"strategy": {"type": strategy}}})],
+                dependencies: Vec::new(),
+            };
+            let patience =
+                Patience { crashing: Duration::from_secs(patience_s), ..Patience::default() };
+            let mut guidance = Guidance::default();
+            guidance.patience.insert("web".to_owned(), patience);
+
+            let patient =
+                options.with_patience(&component, &guidance, Duration::from_secs(waited_s));
+            assert_eq!(patient.restarts_max, expected, "{strategy}, {patience_s} s, {waited_s} s");
+        }
+    }
 
     #[test]
     fn readiness_counts_only_without_interruption() {

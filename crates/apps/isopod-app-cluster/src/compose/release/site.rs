@@ -320,9 +320,10 @@ impl<'a> ClusterSite<'a> {
         let task = self.task()?;
         let query = &self.history.query;
 
-        let Return { removed, mut steps, services } =
+        let Return { mut removed, mut steps, services } =
             Return::plan(application, self.history.model(fallback)?, &task.replicas);
         let is_spared = |name: &str| open.spared.iter().any(|it| object_name(it) == name);
+        removed.retain(|name| !is_spared(name));
         steps.retain(|step| !is_spared(&step.name) && !task.idle.contains(&step.name));
         let earlier = task::assemble(self.client, &query.namespace, &services, &steps).await?;
 
