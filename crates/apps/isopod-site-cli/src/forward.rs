@@ -74,6 +74,11 @@ fn follow(route: Route) -> Result<Outcome> {
     }
 
     let server = Server::parse(&host)?;
+    let can_ask_engine = matches!(way, Way::Report | Way::Dashboard);
+    if can_ask_engine && server.serves_only_engine()? {
+        return Ok(with_host(words));
+    }
+
     let code = run(&server, way, words.clone())?;
     // A monitor expects a report, or the code for an unknown state, from a server that is down too.
     if code == SSH_FAILURE && words[0] == "status" {
@@ -85,7 +90,7 @@ fn follow(route: Route) -> Result<Outcome> {
     }
 
     let machine = server.probe()?;
-    if machine.has_docker && matches!(way, Way::Report | Way::Dashboard) {
+    if machine.has_docker && can_ask_engine {
         return Ok(with_host(words));
     }
     server.offer_installation(&machine)?;

@@ -17,6 +17,8 @@ pub(crate) const NO_ISOPOD: i32 = 127;
 /// The exit code of `ssh` for a failure of its own.
 pub(crate) const SSH_FAILURE: i32 = 255;
 
+const COMMANDS_MARK: &str = "isopod-takes-commands";
+
 pub(crate) const FLAGS: &[Flag] = &[
     text("host", 'H', "Any server of the site, as ssh://USER@HOST (default: this machine)"),
     boolean("install", ' ', "Install this isopod on a server that has none"),
@@ -103,6 +105,15 @@ impl Server {
             Err(error) if error.is::<NoReply>() => Ok(false),
             answer => answer,
         }
+    }
+
+    /// Returns whether a login reaches only the engine's API: its key is forced to `dial-stdio`,
+    /// or the server's isopod is from before commands were sent there.
+    pub(crate) fn serves_only_engine(&self) -> Result<bool> {
+        let test = format!("isopod site --help >/dev/null && echo {COMMANDS_MARK}");
+        let output = self.ssh(Session::Pipes, &test, &[])?.output().context("cannot run ssh")?;
+        let is_reached = !matches!(output.status.code(), Some(NO_ISOPOD | SSH_FAILURE));
+        Ok(is_reached && !String::from_utf8_lossy(&output.stdout).contains(COMMANDS_MARK))
     }
 
     pub(crate) fn as_root(

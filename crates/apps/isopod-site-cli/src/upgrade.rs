@@ -1,7 +1,7 @@
 //! `isopod site upgrade`: sends this release to the servers, which install it.
 
 use anyhow::{Context, Result, bail, ensure};
-use isopod_client::install::{self, STAGE_DIRECTORY};
+use isopod_client::install;
 use isopod_command::{Flag, Operands, Parsed, boolean, text};
 use isopod_site::calls::Call;
 use isopod_site::upgrade::Upgrade;
@@ -47,16 +47,12 @@ fn run(site: Site, flags: &Parsed) -> Result<()> {
     };
 
     // Nothing changes unless every machine can be reached.
-    for server in [&first].into_iter().chain(&followers) {
-        let machine = server.probe()?;
-        ensure!(machine.has_isopod, "{} has no isopod to upgrade", server.0);
-        note(format!("Sending this release to {}", server.0));
-        block_on(install::stage(&server.0, &machine))?;
-    }
+    let first = Staged::send(first)?;
+    let followers: Vec<Staged> = followers.into_iter().map(Staged::send).collect::<Result<_>>()?;
 
-    let others = call(&first, request)?;
-    for server in &followers {
-        call(server, Upgrade { is_follower: true, ..request })?;
+    let others = first.call(request)?;
+    for follower in &followers {
+        follower.call(Upgrade { is_follower: true, ..request })?;
     }
     if others.len() > followers.len() {
         let others = others.join(", ");
@@ -70,7 +66,25 @@ fn run(site: Site, flags: &Parsed) -> Result<()> {
     }
 }
 
-fn call(server: &Server, request: Upgrade) -> Result<Vec<String>> {
-    let staged = format!("{STAGE_DIRECTORY}/bin/isopod");
-    server.call(&staged, &Call::Upgrade(request)).with_context(|| server.0.to_string())
+/// A server that has got this release.
+struct Staged {
+    server: Server,
+    program: String,
+}
+
+impl Staged {
+    fn send(server: Server) -> Result<Self> {
+        let machine = server.probe()?;
+        ensure!(machine.has_isopod, "{} has no isopod to upgrade", server.0);
+
+        note(format!("Sending this release to {}", server.0));
+        let program = block_on(install::stage(&server.0, &machine))?;
+        Ok(Self { server, program })
+    }
+
+    fn call(&self, request: Upgrade) -> Result<Vec<String>> {
+        self.server
+            .call(&self.program, &Call::Upgrade(request))
+            .with_context(|| self.server.0.to_string())
+    }
 }

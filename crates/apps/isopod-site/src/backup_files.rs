@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use isopod_base::Digest;
 use serde_json::Value;
 
@@ -19,10 +19,29 @@ const ORIGINAL: &str = "backup.yaml.before-site";
 const OWN_KEYS: &str = "site-own-backup.yaml";
 const HEADER: &str =
     "# `isopod site backups set` writes this file. Keys that it does not set are kept.\n";
-/// The end of the variables that the user has written. Later assignments win.
+/// The end of the variables that the user has written.
 const VARIABLES_MARK: &str = "# `isopod site backups set` writes the rest of this file.\n";
 
 type Keys = BTreeMap<String, Value>;
+
+/// Fails if a hand-written file has another repository or retention than the site. Only a command
+/// on this machine may replace those, since a shorter retention deletes backups.
+pub(crate) fn check_agreement(directory: &Path, backups: &Backups) -> Result<()> {
+    let path = directory.join(SETTINGS);
+    if read_text(&path)?.is_some_and(|text| text.starts_with(HEADER)) {
+        return Ok(());
+    }
+    let Some(own) = adopt(directory)? else { return Ok(()) };
+
+    let mut retention = backups.options.iter().filter(|(key, _)| key.starts_with("keep-"));
+    let keeps_the_same = retention.all(|(key, count)| own.options.get(key) == Some(count));
+    ensure!(
+        own.access.repository == backups.access.repository && keeps_the_same,
+        "its {} has another repository or retention than the site; `isopod site backups set` through that server replaces them",
+        path.display()
+    );
+    Ok(())
+}
 
 /// Makes the files agree with the record.
 pub(crate) fn apply(directory: &Path, backups: &Backups) -> Result<()> {
@@ -65,7 +84,13 @@ fn write_variables(path: &Path, variables: &BTreeMap<String, String>) -> Result<
     }
 
     let own = old.split(VARIABLES_MARK).next().unwrap_or_default();
-    let mut text = String::from_iter(own.lines().map(|line| format!("{line}\n"))) + VARIABLES_MARK;
+    // An adopted line must go, or the site could never remove that credential.
+    let is_adopted = |line: &str| {
+        line.split_once('=').is_some_and(|(name, _)| variables.contains_key(name.trim()))
+    };
+    let mut text = String::from_iter(
+        own.lines().filter(|line| !is_adopted(line)).map(|line| format!("{line}\n")),
+    ) + VARIABLES_MARK;
     text.extend(variables.iter().map(|(name, value)| format!("{name}='{value}'\n")));
     write_text(path, &text)
 }
@@ -86,7 +111,7 @@ pub(crate) fn adopt(directory: &Path) -> Result<Option<Backups>> {
     };
 
     variables.retain(|name, _| is_credential(name));
-    keys.retain(|key, _| key.starts_with("keep-"));
+    keys.retain(|key, _| key.starts_with("keep-") || key.ends_with("-age"));
     let access = Access { repository, password: password.unwrap_or_default(), variables };
     Ok(Some(Backups { options: keys, ..Backups::new(access) }))
 }
@@ -141,6 +166,10 @@ mod tests {
         let mut backups = adopt(etc)?.expect("backups");
         assert_eq!(backups.access.password, "secret");
         assert_eq!(backups.access.variables, [("AWS_REGION".into(), "a".into())].into());
+
+        check_agreement(etc, &backups)?;
+        backups.options.insert("keep-daily".into(), 1.into());
+        assert!(check_agreement(etc, &backups).is_err(), "that would delete backups");
 
         backups.access.repository = "/new\nhost: \"b\" # c".to_owned();
         backups.access.variables.insert("AWS_REGION".into(), "\"$b".into());

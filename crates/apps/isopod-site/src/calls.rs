@@ -14,7 +14,7 @@ use crate::channel::Channel;
 use crate::record::{Access, Backups, Record};
 pub use crate::repository::Need;
 use crate::upgrade::Upgrade;
-use crate::{operations, repository, upgrade};
+use crate::{operations, recovery, repository, upgrade};
 
 /// The internal command that answers one call.
 pub const PART: &str = "site-call";
@@ -114,7 +114,7 @@ fn answer(call: Call) -> Result<Value> {
         Call::AddChannel(name, channel) => to_value(operations::add_channel(name, channel)?),
         Call::RemoveChannel(name) => to_value(operations::remove_channel(&name)?),
         Call::TestChannel(name) => to_value(operations::test_channel(&name)?),
-        Call::Recover(access, arguments) => to_value(operations::recover(access, &arguments)?),
+        Call::Recover(access, arguments) => to_value(recovery::recover(access, &arguments)?),
         Call::Upgrade(request) => to_value(upgrade::run(request)?),
         Call::TestRepository(access, need) => to_value(repository::test_here(access, need)?),
     }?)

@@ -23,6 +23,7 @@ mod launcher;
 mod operations;
 #[doc(hidden)]
 pub mod record;
+mod recovery;
 mod report;
 mod repository;
 mod schedule;

@@ -1,7 +1,7 @@
 //! The server's side of the commands that read and change the record.
 
 use std::path::Path;
-use std::process::Stdio;
+
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
@@ -10,7 +10,7 @@ use isopod_status::monitor::Alert;
 use crate::calls::Survey;
 use crate::channel::Channel;
 use crate::cluster::Cluster;
-use crate::record::{Access, Backups, Record};
+use crate::record::{Backups, Record};
 use crate::repository::{self, Need};
 use crate::{
     CONFIG_DIRECTORY, backup_files, block_on, engine, host_name, launcher, note, report, schedule,
@@ -19,6 +19,9 @@ use crate::{
 
 /// The time for another server to start its agent and to test the repository.
 const SERVERS_TIMEOUT: Duration = Duration::from_secs(120);
+
+/// The pause between backups for which the defaults of `backup.yaml` are meant.
+const DEFAULT_PAUSE_HOURS: i64 = 24;
 
 pub(crate) fn survey() -> Result<Survey> {
     let record = read()?;
@@ -37,12 +40,20 @@ pub(crate) fn uses_ingress() -> Result<bool> {
 }
 
 pub(crate) fn set_backups(base: Option<String>, mut backups: Backups) -> Result<Vec<String>> {
-    if let Some(timetable) = backups.timetable()? {
+    // A timer has times of its own, which the ages in force were chosen for.
+    let timetable = backups.timetable()?;
+    if crate::agent::rival_note().is_none() {
+        let pause_hours = timetable
+            .map_or(DEFAULT_PAUSE_HOURS, |it| schedule::longest_pause_hours(&it, crate::now_s()));
         // One missed run is not late yet, and another node's backup may be that of the last run.
-        let pause_hours = schedule::longest_pause_hours(&timetable, crate::now_s());
         for (key, hours) in [("max-age", 2 * pause_hours), ("max-node-age", pause_hours + 2)] {
             backups.options.insert(key.to_owned(), format!("{hours}h").into());
         }
+    }
+    if backups.verifies && Cluster::of_this_machine()?.is_some() {
+        note(
+            "warning: --verify applies only to servers with projects on their engine; try the cluster's with `isopod backup verify`",
+        );
     }
 
     // A repository that was there before must not be replaced by an empty one on the wrong disk.
@@ -52,6 +63,7 @@ pub(crate) fn set_backups(base: Option<String>, mut backups: Backups) -> Result<
     note(format!("Testing {} from {}", backups.access.location()?, host_name()));
     repository::test(&backups.access, if is_known { Need::Write } else { Need::Create })?;
 
+    crate::recovery::discard()?;
     let revision = isopod_base::id::full();
     backups.revision.clone_from(&revision);
     change(|record| {
@@ -116,38 +128,6 @@ pub(crate) fn test_channel(name: &str) -> Result<()> {
 
 fn no_channel(name: &str) -> String {
     format!("there is no channel {name}; see `isopod site show`")
-}
-
-pub(crate) fn recover(access: Access, arguments: &[String]) -> Result<()> {
-    let directory = Path::new(CONFIG_DIRECTORY);
-    if let Some(own) = backup_files::adopt(directory)? {
-        ensure!(
-            own.access.repository == access.repository,
-            "this server backs up to another repository; recover on a new one, or use `isopod restore --repo`"
-        );
-    }
-    repository::test(&access, Need::Read)?;
-    block_on(engine(true).version())?;
-
-    // The agent starts as soon as the record is back, and must wait for the rest.
-    let lock = store::lock("record")?;
-    backup_files::apply_access(directory, &access)?;
-    let mut restore = repository::command("restore", &access)?;
-    let status = restore.args(arguments).stdin(Stdio::null()).stdout(std::io::stderr()).status()?;
-    backup_files::apply_access(directory, &access)?;
-    drop(lock);
-    ensure!(
-        status.success(),
-        "the restore has failed; correct the cause above, and run this again"
-    );
-
-    // The file may have newer credentials than the backup. A restored cluster does not run yet.
-    store::update(None, |record| {
-        let backups = record.backups.get_or_insert_with(|| Backups::new(access.clone()));
-        backups.access = access;
-        Ok(())
-    })?;
-    launcher::await_agent()
 }
 
 fn read() -> Result<Record> {

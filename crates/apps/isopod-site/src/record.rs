@@ -14,6 +14,8 @@ use crate::channel::Channel;
 #[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Record {
+    /// A random text that tells this site from the one that a joining server was before.
+    pub id: String,
     /// The backups, once they are set up.
     pub backups: Option<Backups>,
     /// The receivers of alerts and pings, by name.

@@ -79,7 +79,7 @@ fn open(access: &Access, need: Need) -> Result<()> {
 }
 
 /// Starts `backup` or `restore` again with the site's credentials for its storage. It returns if
-/// there are none, or if the command has a repository or any of those variables of its own.
+/// there are none, or if the command has a repository or a login of its own.
 pub fn adopt_credentials(arguments: &[OsString]) {
     // A restore may be the cure for a damaged record, so the command goes on.
     if let Err(error) = restart_with_credentials(arguments) {
@@ -97,9 +97,13 @@ fn restart_with_credentials(arguments: &[OsString]) -> Result<()> {
     }
 
     let Some(backups) = store::local()?.and_then(|record| record.backups) else { return Ok(()) };
-    let variables = backups.access.variables;
-    if variables.is_empty() || variables.keys().any(|name| std::env::var_os(name).is_some()) {
+    let is_set = |name: &str| std::env::var_os(name).is_some();
+    let has_login = ["AWS_ACCESS_KEY_ID", "RESTIC_REST_PASSWORD"].into_iter().any(is_set);
+    let variables =
+        Vec::from_iter(backups.access.variables.iter().filter(|(name, _)| !is_set(name)));
+    if has_login || variables.is_empty() {
         return Ok(());
     }
+    backup_files::check_agreement(Path::new(CONFIG_DIRECTORY), &backups)?;
     Err(own_command(part).args(arguments).envs(variables).exec().into())
 }

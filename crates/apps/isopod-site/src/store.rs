@@ -48,14 +48,35 @@ pub(crate) fn update(
     let mut stored = read(cluster)?;
     let before = stored.content.clone();
     change(&mut stored.content)?;
+    if stored.content.id.is_empty() {
+        stored.content.id = isopod_base::id::full();
+    }
 
     let is_shared = stored.revision.is_some() && stored.content == before;
     if let Some(cluster) = cluster.filter(|_| !is_shared) {
         cluster.write(SECRET, &mut stored)?;
     }
+
+    // A copy that cannot be read is repaired from the cluster's.
+    if let Ok(Some(former)) = local()
+        && former.id != stored.content.id
+    {
+        let aside = path().with_added_extension("before-cluster");
+        document::write(&aside, &former)?;
+        tracing::warn!(
+            "the cluster's settings replace this server's, which are now in {}",
+            aside.display()
+        );
+    }
     document::write(&path(), &stored.content)?;
-    if let Some(backups) = &stored.content.backups {
-        backup_files::apply(Path::new(CONFIG_DIRECTORY), backups)?;
+
+    // The agent reports a disagreement, and starts no backup while it lasts.
+    let directory = Path::new(CONFIG_DIRECTORY);
+    let is_requested = stored.content.backups != before.backups;
+    if let Some(backups) = &stored.content.backups
+        && (is_requested || backup_files::check_agreement(directory, backups).is_ok())
+    {
+        backup_files::apply(directory, backups)?;
     }
     Ok(stored.content)
 }

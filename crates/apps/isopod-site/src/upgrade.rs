@@ -11,7 +11,7 @@ use anyhow::{Context, Result, bail, ensure};
 use isopod_base::version::{self, Version};
 use isopod_base::{Digest, files};
 use isopod_client::ServiceManager;
-use isopod_client::install::STAGE_DIRECTORY;
+use isopod_client::install::STAGE_PREFIX;
 use isopod_status::monitor::{Findings, Problem};
 use serde::{Deserialize, Serialize};
 
@@ -53,7 +53,11 @@ pub(crate) fn run(request: Upgrade) -> Result<Vec<String>> {
     rustix::process::umask(rustix::fs::Mode::from_raw_mode(0o022));
     let result = change_release(request);
     // A leftover only takes space until the next upgrade.
-    fs::remove_dir_all(STAGE_DIRECTORY).ok();
+    fs::remove_dir_all(stage()?).ok();
+
+    if result.is_ok() && !request.is_dry_run {
+        warn_without_agent()?;
+    }
     result
 }
 
@@ -94,7 +98,7 @@ fn change_release(request: Upgrade) -> Result<Vec<String>> {
 /// The cluster replaces the program on all its machines, one at a time.
 fn upgrade_cluster(request: Upgrade) -> Result<()> {
     let kubeconfig = isopod_kube_client::default_data_directory().join("kubeconfig");
-    let mut command = Command::new(Path::new(STAGE_DIRECTORY).join("bin/isopod"));
+    let mut command = Command::new(stage()?.join("bin/isopod"));
     command.args(["cluster", "upgrade", "--kubeconfig"]).arg(kubeconfig);
     command.args(request.is_rollback.then_some("--rollback"));
     command.args(request.is_dry_run.then_some("--dry-run"));
@@ -107,7 +111,7 @@ fn change_companions(request: Upgrade) -> Result<()> {
     let is_companion = |item: &Item| item.installed != Path::new(PROGRAM);
     if !request.is_rollback {
         save_installed(is_companion)?;
-        install(Path::new(STAGE_DIRECTORY), is_companion)?;
+        install(&stage()?, is_companion)?;
     } else if previous().exists() {
         install(&previous(), is_companion)?;
         fs::remove_dir_all(previous())?;
@@ -137,9 +141,14 @@ fn change_single_server(request: Upgrade) -> Result<()> {
         return Ok(());
     }
 
+    if check_engine().is_ok() && is_installed(&stage()?)? {
+        note("The server has this release already");
+        return Ok(());
+    }
+
     let known = Findings::of_machine()?.problems();
     save_installed(|_| true)?;
-    let result = activate(Path::new(STAGE_DIRECTORY)).and_then(|()| await_health(&known));
+    let result = activate(&stage()?).and_then(|()| await_health(&known));
     if let Err(error) = &result {
         note(format!("Taking the upgrade back: {error:#}"));
         roll_back().context("the upgrade has failed, and so has the way back")?;
@@ -148,7 +157,15 @@ fn change_single_server(request: Upgrade) -> Result<()> {
 }
 
 fn roll_back() -> Result<()> {
-    activate(&previous())?;
+    // The old engine may refuse data that the new one has written.
+    if let Err(error) = activate(&previous()) {
+        activate(&stage()?)
+            .with_context(|| format!("neither release starts; the previous one: {error:#}"))?;
+        return Err(error.context(format!(
+            "the previous release does not start, so {} runs",
+            version::current()
+        )));
+    }
     note(format!("The engine runs {}", installed_version()?));
     Ok(fs::remove_dir_all(previous())?)
 }
@@ -157,9 +174,10 @@ fn roll_back() -> Result<()> {
 fn activate(release: &Path) -> Result<()> {
     install(release, |_| true)?;
     if ServiceManager::detect().is_some() {
-        let postinst = Path::new(STAGE_DIRECTORY).join("postinst");
-        execute(Command::new("sh").arg(postinst).args(["configure", "upgrade"]))?;
-    } else if block_on(engine(false).version()).is_ok() {
+        execute(Command::new("sh").arg(stage()?.join("postinst")).args(["configure", "upgrade"]))?;
+    }
+    // That restarts only a service, and not an engine that was started on first use.
+    if block_on(engine(false).version()).is_ok() && check_engine().is_err() {
         execute(Command::new(PROGRAM).args(["system", "shutdown"]))?;
     }
     // The installed program must start the engine, and not this staged one.
@@ -167,6 +185,11 @@ fn activate(release: &Path) -> Result<()> {
         Command::new(PROGRAM).args(["info", "--format=Running containers: {{.ContainersRunning}}"]),
     )?;
 
+    check_engine()
+}
+
+/// Fails unless the engine runs the installed program.
+fn check_engine() -> Result<()> {
     // The link of a process whose file has been replaced ends in " (deleted)".
     let pid = document::read_text(Path::new(ENGINE_PID))?.unwrap_or_default();
     let program =
@@ -177,9 +200,16 @@ fn activate(release: &Path) -> Result<()> {
 
 /// Waits until the machine has no problem that it did not have before.
 fn await_health(known: &[Problem]) -> Result<()> {
+    // An engine that was down has hidden the other problems, so none can be called new.
+    if known.iter().any(|problem| problem.key == "engine/") {
+        return Ok(());
+    }
+
     let began = Instant::now();
     loop {
         let mut problems = Findings::of_machine()?.problems();
+        // The two copies of a release may take a disk past its mark.
+        problems.retain(|problem| !problem.key.starts_with("disk/"));
         problems.retain(|problem| known.iter().all(|it| it.key != problem.key));
         let Some(problem) = problems.first() else { return Ok(()) };
         ensure!(began.elapsed() < HEALTH_TIMEOUT, "{}", problem.line);
@@ -195,6 +225,24 @@ fn installed_version() -> Result<String> {
     Ok(version.with_context(|| format!("{PROGRAM} prints no version"))?.to_owned())
 }
 
+/// Returns the release that this program is a part of.
+fn stage() -> Result<PathBuf> {
+    let program = std::env::current_exe()?;
+    let release =
+        program.ancestors().nth(2).filter(|it| it.to_string_lossy().starts_with(STAGE_PREFIX));
+    Ok(release.context("only a staged program installs itself")?.to_owned())
+}
+
+fn warn_without_agent() -> Result<()> {
+    let has_agent = Command::new(PROGRAM).args(["site", "--help"]).output()?.status.success();
+    if !has_agent && store::local()?.is_some() {
+        note(
+            "warning: this release runs no scheduled backups and sends no alerts after a reboot; enable isopod-backup.timer on the server",
+        );
+    }
+    Ok(())
+}
+
 fn previous() -> PathBuf {
     Path::new(STATE_DIRECTORY).join("previous")
 }
@@ -202,7 +250,7 @@ fn previous() -> PathBuf {
 /// Saves the files that the staged release replaces. A repeated upgrade keeps those of its first
 /// run, since some installed files are new by then.
 fn save_installed(is_wanted: fn(&Item) -> bool) -> Result<()> {
-    let stage = Path::new(STAGE_DIRECTORY);
+    let stage = &stage()?;
     let successor = Digest::sha256(&fs::read(stage.join("bin/isopod"))?).to_string();
     if document::read_text(&previous().join(SUCCESSOR))?.as_ref() == Some(&successor) {
         return Ok(());
@@ -226,6 +274,17 @@ fn install(release: &Path, is_wanted: fn(&Item) -> bool) -> Result<()> {
         copy(&release.join(item.name), &item.installed, item.mode)?;
     }
     Ok(())
+}
+
+fn is_installed(release: &Path) -> Result<bool> {
+    for item in items(release)? {
+        if !item.installed.exists()
+            || fs::read(item.installed)? != fs::read(release.join(item.name))?
+        {
+            return Ok(false);
+        }
+    }
+    Ok(true)
 }
 
 fn items(release: &Path) -> Result<Vec<Item>> {

@@ -43,8 +43,8 @@ sh postinst configure
 /usr/bin/isopod version >/dev/null
 "#;
 
-/// The directory in which [`stage`] leaves `bin/`, `units/` and `postinst`.
-pub const STAGE_DIRECTORY: &str = "/var/lib/isopod/site/next";
+/// The start of the directories in which [`stage`] leaves `bin/`, `units/` and `postinst`.
+pub const STAGE_PREFIX: &str = "/var/lib/isopod/site/next-";
 
 macro_rules! packaged {
     ($path:literal) => {
@@ -117,13 +117,17 @@ pub async fn install(endpoint: &Endpoint, machine: &Machine) -> Result<(), Insta
     unpack(endpoint, machine, INSTALL).await
 }
 
-/// Copies this isopod to a machine's [`STAGE_DIRECTORY`], for an upgrade.
-pub async fn stage(endpoint: &Endpoint, machine: &Machine) -> Result<(), InstallError> {
+/// Copies this isopod to a new directory of a machine, for an upgrade, and returns the program's
+/// path there. It removes those of earlier days that an interrupted upgrade has left.
+pub async fn stage(endpoint: &Endpoint, machine: &Machine) -> Result<String, InstallError> {
+    let stage = format!("{STAGE_PREFIX}{}", &isopod_base::id::full()[..12]);
     let script = format!(
-        r#"set -eu; cd "$1"; umask 077; stage={STAGE_DIRECTORY}
-rm -rf $stage; mkdir -p $stage; cp -r bin units postinst $stage; chmod 755 $stage/bin/*"#
+        r#"set -eu; cd "$1"; umask 077; mkdir -p {stage}
+find {STAGE_PREFIX}* -prune -mtime +0 -exec rm -r {{}} +
+cp -r bin units postinst {stage}; chmod 755 {stage}/bin/*"#
     );
-    unpack(endpoint, machine, &script).await
+    unpack(endpoint, machine, &script).await?;
+    Ok(format!("{stage}/bin/isopod"))
 }
 
 /// Sends the files, and runs a script as root with their directory as its argument.

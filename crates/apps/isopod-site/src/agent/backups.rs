@@ -60,7 +60,8 @@ impl Runner {
                 && (test.failure.is_none() || time.elapsed() < RETEST_PAUSE)
         });
         if !is_settled {
-            let result = repository::test(&backups.access, Need::Write);
+            let result = check_agreement(backups)
+                .and_then(|()| repository::test(&backups.access, Need::Write));
             let failure = result.err().map(|error| format!("{error:#}"));
             let test = RepositoryTest { revision: backups.revision.clone(), failure };
             self.test = Some((test, Instant::now()));
@@ -68,11 +69,17 @@ impl Runner {
     }
 }
 
+fn check_agreement(backups: &Backups) -> Result<()> {
+    crate::backup_files::check_agreement(crate::CONFIG_DIRECTORY.as_ref(), backups)
+}
+
 fn start(backups: &Backups) -> Result<Child> {
+    check_agreement(backups)?;
     let mut command = repository::command("backup", &backups.access)?;
     command.arg("create").stdin(Stdio::null());
     // A verification fails if it has nothing to try, as on a server that has just joined.
-    if backups.verifies && crate::block_on(has_projects())? {
+    // If the engine does not answer, the backup records that itself.
+    if backups.verifies && crate::block_on(has_projects()).unwrap_or(true) {
         command.arg("--verify=*");
     }
 

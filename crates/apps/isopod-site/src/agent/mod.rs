@@ -8,7 +8,7 @@ use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
 use isopod_status::monitor::{self, Findings, Problem};
 use serde::{Deserialize, Serialize};
 
@@ -20,7 +20,9 @@ use crate::launcher::Tenure;
 use crate::record::Record;
 use crate::report::{self, Report};
 use crate::schedule::{Progress, Start};
-use crate::{CONFIG_DIRECTORY, STATE_DIRECTORY, backup_files, document, host_name, now_s, store};
+use crate::{
+    CONFIG_DIRECTORY, STATE_DIRECTORY, backup_files, document, host_name, now_s, recovery, store,
+};
 
 /// The internal command that runs the agent.
 pub const PART: &str = "site-agent";
@@ -35,6 +37,23 @@ struct State {
     outbox: Outbox,
 }
 
+/// The things that can fail apart from each other.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Step {
+    Announcements,
+    Credentials,
+    Examination,
+    Files,
+    OwnKeys,
+    Record,
+    Recovery,
+    Report,
+    Schedule,
+    Servers,
+    State,
+    Troubles,
+}
+
 #[derive(Default)]
 struct Agent {
     /// The last record that could be read.
@@ -44,7 +63,7 @@ struct Agent {
     announcer: Announcer,
     last_round: Option<Instant>,
     /// The latest failure of each of the agent's steps.
-    failures: BTreeMap<&'static str, String>,
+    failures: BTreeMap<Step, String>,
     /// The channels that have failed in the last round.
     undelivered: Vec<Problem>,
 }
@@ -62,13 +81,24 @@ pub fn main(_: Vec<OsString>) -> i32 {
 
     let mut agent = Agent::default();
     // Without its state the agent repeats alerts, which is better than sending none.
-    agent.state = agent.check("state", document::read(&state_path())).flatten().unwrap_or_default();
-    agent.record = agent.check("record", store::local()).flatten().unwrap_or_default();
+    agent.state =
+        agent.check(Step::State, document::read(&state_path())).flatten().unwrap_or_default();
+    agent.record = agent.check(Step::Record, store::local()).flatten().unwrap_or_default();
     while tenure.lasts() {
         agent.tick();
         std::thread::sleep(TICK);
     }
     0
+}
+
+/// Settings that have vanished must not pass for a wish to end all backups and alerts.
+fn read_record(cluster: Option<&Cluster>) -> Result<Record> {
+    let record = store::read(cluster)?.content;
+    ensure!(
+        !record.id.is_empty(),
+        "{CONFIG_DIRECTORY}/site.json is gone, so backups and alerts end at the next restart"
+    );
+    Ok(record)
 }
 
 fn state_path() -> PathBuf {
@@ -78,28 +108,31 @@ fn state_path() -> PathBuf {
 impl Agent {
     fn tick(&mut self) {
         // The machine may join a cluster at any time, and its credentials are renewed.
-        let cluster = self.check("credentials", Cluster::of_this_machine()).flatten();
+        let cluster = self.check(Step::Credentials, Cluster::of_this_machine()).flatten();
         let cluster = cluster.as_ref();
-        let read = self.check("record", store::read(cluster));
-        if let Some(stored) = read {
-            self.check("files", store::update(cluster, |_| Ok(())));
-            if stored.content != self.record {
-                self.record = stored.content;
+        let is_whole = self.check(Step::Recovery, recovery::conclude(cluster)).is_some();
+        let read = self.check(Step::Record, read_record(cluster));
+        if let Some(record) = read {
+            if is_whole {
+                self.check(Step::Files, store::update(cluster, |_| Ok(())));
+            }
+            if record != self.record {
+                self.record = record;
                 self.last_round = None;
             }
         }
 
-        if let Some(backups) = &self.record.backups {
+        if is_whole && let Some(backups) = &self.record.backups {
             let result = self.runner.tick(backups, &mut self.state.progress);
-            self.check("schedule", result);
+            self.check(Step::Schedule, result);
         }
         if self.last_round.is_none_or(|time| time.elapsed() >= self.round_pause()) {
             self.round(cluster);
             self.last_round = Some(Instant::now());
         }
 
-        self.check("state", document::write(&state_path(), &self.state));
-        self.check("troubles", report::write_troubles(self.troubles()));
+        self.check(Step::State, document::write(&state_path(), &self.state));
+        self.check(Step::Troubles, report::write_troubles(self.troubles()));
     }
 
     /// Returns a pause in which a problem is seen twice within the shortest hold.
@@ -111,18 +144,18 @@ impl Agent {
     /// Examines the machine, and tells the channels and the other servers.
     fn round(&mut self, cluster: Option<&Cluster>) {
         let channels = self.record.channels.clone();
-        self.failures.retain(|step, _| *step != "announcements" || !channels.is_empty());
+        self.failures.retain(|step, _| *step != Step::Announcements || !channels.is_empty());
         if channels.is_empty() && cluster.is_none() {
             self.undelivered.clear();
             return;
         }
 
-        let Some(findings) = self.check("examination", Findings::of_machine()) else { return };
+        let Some(findings) = self.check(Step::Examination, Findings::of_machine()) else { return };
         let findings = findings.with_site(self.troubles());
         // A backup that still runs may yet fail its trial.
         let is_good = findings.has_good_backup() && !self.runner.is_running();
         let has_remotes =
-            self.check("own keys", backup_files::has_remotes(Path::new(CONFIG_DIRECTORY)));
+            self.check(Step::OwnKeys, backup_files::has_remotes(Path::new(CONFIG_DIRECTORY)));
         let report = Report {
             time_s: now_s(),
             problems: findings.problems(),
@@ -137,24 +170,29 @@ impl Agent {
             return;
         };
         // An API that is down is one problem, which has been noted.
-        if self.failures.contains_key("record") {
+        if self.failures.contains_key(&Step::Record) {
             return;
         }
-        self.check("report", report::publish(cluster, report.clone()));
-        let Some(others) = self.check("servers", report::of_other_servers(cluster)) else { return };
+        self.check(Step::Report, report::publish(cluster, report.clone()));
+        let Some(others) = self.check(Step::Servers, report::of_other_servers(cluster)) else {
+            return;
+        };
         let is_led = !report.has_remotes && others.values().flatten().any(|it| it.has_remotes);
         self.runner.start = if is_led { Start::AfterOthers } else { Start::OnTime };
 
         if !channels.is_empty() {
             let result =
                 self.announcer.round(cluster, &channels, report, others, self.round_pause());
-            let undelivered = self.check("announcements", result);
+            let undelivered = self.check(Step::Announcements, result);
             self.undelivered.extend(undelivered.into_iter().flatten());
         }
     }
 
     fn troubles(&self) -> Vec<Problem> {
-        let failures = self.failures.iter().map(|(step, line)| Problem::new(*step, line));
+        let failures = self
+            .failures
+            .iter()
+            .map(|(step, line)| Problem::new(format!("{step:?}").to_lowercase(), line));
         let repository = self.runner.test().and_then(|test| test.failure.as_ref());
         let repository = repository
             .map(|why| Problem::new("repository", format!("no backup can be made: {why}")));
@@ -162,11 +200,11 @@ impl Agent {
     }
 
     /// Notes the outcome of a step. A lasting failure is logged once.
-    fn check<T>(&mut self, step: &'static str, result: Result<T>) -> Option<T> {
-        let has_failed_before = self.failures.remove(step).is_some();
+    fn check<T>(&mut self, step: Step, result: Result<T>) -> Option<T> {
+        let has_failed_before = self.failures.remove(&step).is_some();
         if let Err(error) = &result {
             if !has_failed_before {
-                tracing::warn!(step, "the site's agent: {error:#}");
+                tracing::warn!(?step, "the site's agent: {error:#}");
             }
             self.failures.insert(step, format!("{error:#}"));
         }

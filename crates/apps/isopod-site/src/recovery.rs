@@ -1,0 +1,89 @@
+//! Brings a lost server back. The restored record may name an older address or credential than the
+//! recovery file, so a journal holds the file's until the record has taken them.
+
+use std::path::{Path, PathBuf};
+use std::process::Stdio;
+
+use anyhow::{Result, ensure};
+use serde::{Deserialize, Serialize};
+
+use crate::cluster::Cluster;
+use crate::record::{Access, Backups};
+use crate::repository::{self, Need};
+use crate::{
+    CONFIG_DIRECTORY, STATE_DIRECTORY, backup_files, block_on, document, engine, launcher, store,
+};
+
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct Journal {
+    access: Access,
+    is_restored: bool,
+}
+
+fn path() -> PathBuf {
+    Path::new(STATE_DIRECTORY).join("recovery.json")
+}
+
+pub(crate) fn recover(access: Access, arguments: &[String]) -> Result<()> {
+    let directory = Path::new(CONFIG_DIRECTORY);
+    if let Some(own) = backup_files::adopt(directory)? {
+        ensure!(
+            own.access.repository == access.repository,
+            "this server backs up to another repository; recover on a new one, or use `isopod restore --repo`"
+        );
+    }
+    repository::test(&access, Need::Read)?;
+    block_on(engine(true).version())?;
+
+    // The agent starts as soon as the record is back, and must wait for the rest.
+    // A site that is set up keeps its backups if this command was a mistake, which the restore refuses.
+    if store::local()?.is_none() {
+        document::write(&path(), &Journal { access: access.clone(), is_restored: false })?;
+    }
+    backup_files::apply_access(directory, &access)?;
+    let mut restore = repository::command("restore", &access)?;
+    let status = restore.args(arguments).stdin(Stdio::null()).stdout(std::io::stderr()).status()?;
+    backup_files::apply_access(directory, &access)?;
+
+    ensure!(
+        status.success(),
+        "the restore has failed; correct the cause above, and run this again"
+    );
+
+    document::write(&path(), &Journal { access, is_restored: true })?;
+    conclude(None)?;
+    launcher::await_agent()
+}
+
+/// Gives the record the recovery file's access, if a recovery has been made. It fails while the
+/// machine is half restored, when no backup may start.
+pub(crate) fn conclude(cluster: Option<&Cluster>) -> Result<()> {
+    let Some(Journal { access, is_restored }) = document::read(&path())? else { return Ok(()) };
+    ensure!(
+        is_restored,
+        "no backups run until `isopod site recover` has succeeded, or you delete {}",
+        path().display()
+    );
+
+    store::update(cluster, |record| {
+        let backups = record.backups.get_or_insert_with(|| Backups::new(access.clone()));
+        backups.access = access;
+        Ok(())
+    })?;
+
+    // A restored cluster has a record of its own, which can be changed only once it runs.
+    let has_server = isopod_kube_client::default_data_directory().join("server").exists();
+    if cluster.is_some() || !has_server {
+        discard()?;
+    }
+    Ok(())
+}
+
+/// Removes the journal, if there is one.
+pub(crate) fn discard() -> std::io::Result<()> {
+    match std::fs::remove_file(path()) {
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(()),
+        removed => removed,
+    }
+}
