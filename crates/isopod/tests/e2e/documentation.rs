@@ -180,3 +180,22 @@ fn only_blocks_of_the_language_are_found() {
     let text = "a\n```sh\none\n```\n```console\n$ no\n```\n```sh\ntwo\n```\n";
     assert_eq!(blocks(text, "sh"), ["one\n", "two\n"]);
 }
+
+#[test]
+fn the_task_guides_are_short_and_need_no_shell_on_a_server() {
+    let names =
+        "add-a-machine back-up cdn ci database deploy monitor replace-a-machine restore upgrade";
+    let mut lines = 0;
+    for name in names.split(' ') {
+        let path = repository().join(format!("docs/guides/{name}.md"));
+        let text = std::fs::read_to_string(path).expect("the guide exists");
+        let commands = [blocks(&text, "sh"), blocks(&text, "console")].concat().concat();
+        lines += commands.lines().filter(|line| !line.is_empty()).count();
+
+        // A CI job has no isopod.
+        let remote =
+            commands.split_whitespace().filter(|it| ["scp", "ssh", "systemctl"].contains(it));
+        assert_eq!(remote.count(), usize::from(name == "ci"), "{name}");
+    }
+    assert!(lines <= 60, "{lines} lines of commands");
+}

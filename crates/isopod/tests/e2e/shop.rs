@@ -40,8 +40,7 @@ pub(super) mod long {
 
     #[test]
     fn the_task_guides_lose_no_order() {
-        let programs =
-            ["dpkg-deb", "git", "mmdebstrap", "nft", "openssl", "pebble", "python3", "ssh"];
+        let programs = ["git", "mmdebstrap", "nft", "openssl", "pebble", "python3", "ssh", "sudo"];
         if !is_root() || programs.into_iter().any(|program| peer(program).is_none()) {
             return skip("shop", &format!("needs root, {}", programs.join(", ")));
         }

@@ -23,11 +23,16 @@ patiently() {
 }
 
 # laptop COMMAND...: runs in the project's directory, which no server sees.
-laptop() { on laptop env -C /var/lib/shop CURL_CA_BUNDLE="$work/root.crt" ISOPOD_REMOTE_BUILD=1 "$@"; }
+laptop() { on laptop env -C /var/lib/shop PATH="$work/next:$PATH" CURL_CA_BUNDLE="$work/root.crt" ISOPOD_REMOTE_BUILD=1 "$@"; }
 
 follow() {
+    # A reader answers these commands' questions.
+    local command agreed=()
+    for command in move restore uninstall 'cluster drain' 'cluster replace'; do
+        agreed+=(--replace "isopod $command " "isopod $command --yes ")
+    done
     laptop "$here/follow.py" --replace letsencrypt "https://$internet:14000/dir --acme-ca-file $work/pebble.crt" \
-        --replace https://alerts.example.com "http://$internet:8000" --replace 1a2b3c4d "${backup:-}" "$@"
+        --replace https://alerts.example.com "http://$internet:8000" --replace 1a2b3c4d "${backup:-}" "${agreed[@]}" "$@"
 }
 
 # point HOST: changes the domain's DNS record.
@@ -63,15 +68,14 @@ without_downtime() {
     [ $failed = 0 ]
 }
 
-# make_server HOST: gives it a /usr of its own with sshd and without isopod, and a package database.
+# make_server HOST: gives it a /usr of its own with sshd and without isopod.
 make_server() {
     lower=/usr
     [ -x /usr/sbin/sshd ] || lower=$ISOPOD_SSHD_ROOT/usr:/usr
     mkdir -p "$work/$1/usr" "$work/$1/usr.work"
     on "$1" sh -ec 'mount -t overlay -o "lowerdir=$0,upperdir=$1/usr,workdir=$1/usr.work" overlay /usr
         for own in "$HOSTS_DIR/bin" /srv /var/cache /var/tmp; do mount -t tmpfs -o mode=755 tmpfs "$own"; done
-        mkdir -p /var/lib/dpkg /var/lib/apt/lists /var/cache/apt/archives /var/log/apt /etc/systemd/system
-        touch /var/lib/dpkg/status' "$lower" "$work/$1"
+        mkdir -p /etc/systemd/system' "$lower" "$work/$1"
 }
 
 make_hosts() {
@@ -84,6 +88,11 @@ make_hosts() {
         on laptop cat /etc/ssh/ssh_config >ssh_config
         on "$host" cp ssh_config /etc/ssh/ssh_config
         for name in a new; do echo "$(hosts address $name) $name"; done | on "$host" tee -a /etc/hosts >/dev/null
+    done
+    for host in "${servers[@]}"; do
+        on "$host" sh -ec 'echo "me:*:1000:1000::/var/lib/me:/bin/sh" >>/etc/passwd; echo "me:*:::::::" >>/etc/shadow
+            echo "me ALL=(ALL) NOPASSWD:ALL" >/etc/sudoers.d/me
+            echo "127.0.1.1 $(uname -n)" >>/etc/hosts; install -d -o 1000 -g 1000 /var/lib/me'
     done
     on nas sh -ec 'echo "backup:*:34:34::/srv:/bin/sh" >>/etc/passwd; echo "backup:*:::::::" >>/etc/shadow
         install -d -o 34 /srv/isopod'
@@ -106,32 +115,28 @@ END
     hosts service internet python3 -uc 'import http.server as server
 class Hook(server.BaseHTTPRequestHandler):
     def do_POST(self):
-        print(self.rfile.read(int(self.headers["Content-Length"])))
+        print(self.rfile.read(int(self.headers.get("Content-Length", 0))))
         self.send_response(204)
         self.end_headers()
+    do_GET = do_POST
 server.HTTPServer(("", 8000), Hook).serve_forever()'
     patiently on internet curl -fs --cacert pebble.crt -o root.crt "https://$internet:15000/roots/0"
 }
 
-# next_package: gives the laptop a package with a later version, and a program with another checksum.
-next_package() {
-    sed -i 's/^Version: .*/&.1/' package/DEBIAN/control
-    echo >>package/usr/bin/isopod
-    on laptop dpkg-deb -Znone -b package /run/isopod.deb
+# next_release: gives the laptop a program with another checksum.
+next_release() {
+    mkdir -p next
+    { cat "$ISOPOD_BIN" && echo $SECONDS; } | install /dev/stdin next/isopod
 }
-
-install_isopod() { on "$1" dpkg -i "$deb"; }
 
 set_up() {
     mkdir "$work"
     cd "$work"
     touch orders
-    deb=$("$checkout/scripts/package" --fast --format deb --binaries "$(dirname "$(realpath "$ISOPOD_BIN")")" . | grep '\.deb$')
-    dpkg-deb -R "$deb" package
     make_hosts
     start_internet
     point a
-    install_isopod a
+    laptop isopod status --host ssh://me@a --install
     # In place of a pull. The server builds, since only it has this image.
     on a isopod import "$base" debian:12-slim
 }
@@ -143,9 +148,13 @@ tutorial() {
 }
 
 deploy() {
-    follow 'database/Describe the database' 'database/Store the password' 'deploy/Prepare the compose file' deploy/Deploy
+    laptop sed -i "s/^DOMAIN=.*/DOMAIN=$domain/" .env
+    follow 'database/Describe the database' 'database/Store the password' deploy/Deploy
     laptop curl -fsS -X PUT -d first "https://$domain/orders/1"
-    without_downtime follow 'deploy/Release a change' 'deploy/Roll back' 'deploy/Look inside'
+    without_downtime follow 'deploy/Release a change'
+    serves | grep '"release": "2"'
+    without_downtime follow 'deploy/Roll back' 'deploy/Look inside'
+    serves | grep '"release": "1"'
     with_downtime follow 'database/Change the password'
 }
 
@@ -175,7 +184,8 @@ ci() {
 }
 
 back_up() {
-    without_downtime follow back-up
+    # A scheduled backup would get in the way of the story's own.
+    without_downtime follow --replace 'backups set' 'backups set --schedule "@every 24h"' back-up
     [ "$(on a isopod backup --dry-run 2>&1 | grep -c 'not on this machine')" = 0 ]
 }
 
@@ -188,24 +198,23 @@ note_backup() {
 restore() {
     note_backup
     laptop curl -fsS -X PUT -d damage "https://$domain/orders/1"
-    follow 'restore/Choose a backup' 'restore/One file' 'restore/The whole project/'{1,2,3}
+    follow 'restore/Choose a backup' 'restore/One file' 'restore/The whole project/1'
     patiently on a sh -c '! isopod ps | grep -E "starting|unhealthy"'
-    follow 'restore/The whole project/4'
+    follow 'restore/The whole project/2'
     laptop grep -x first /run/1.txt
-    laptop grep 'dump complete' /run/shop.sql
+    laptop isopod backup dump --host ssh://me@a shop-db-1 "$backup" | grep 'dump complete'
     laptop curl -fsS "https://$domain/uploads/1.txt" | grep -x first
     nothing_is_lost
 
     # The story goes on with `a`, so that is not turned off.
     on a isopod backup
-    install_isopod new
     follow 'restore/A lost server'
     site=$(hosts address new) nothing_is_lost
 }
 
 # The copy on `new` stands in for a single server.
 move_single_server() {
-    follow --replace root@new root@other --replace root@a root@new 'replace-a-machine/A single server'
+    follow --replace me@new me@other --replace me@a me@new 'replace-a-machine/A single server'
     site=$(hosts address other) nothing_is_lost
     hosts power-off new other
 }
@@ -213,24 +222,19 @@ move_single_server() {
 monitor() {
     without_downtime follow monitor/{Look,'Get alerts','Watch from outside','Collect metrics'}
     hosts log internet | grep 'Test from a'
-}
-
-upgrade_one_server() {
-    follow 'upgrade/One server/'{1,2}
-    # Under systemd, the package does this.
-    on a sh -c 'isopod system shutdown && isopod ps'
-    follow 'upgrade/One server/3'
+    patiently on a sh -c 'curl -fsS http://127.0.0.1:9180/metrics | grep isopod_proxy_requests_total'
 }
 
 upgrade() {
-    next_package
-    without_downtime upgrade_one_server
+    next_release
+    without_downtime follow 'upgrade/One server'
 }
 
 add_machines() {
-    without_downtime follow 'add-a-machine/Join the machines' 'add-a-machine/Move the project/1'
-    with_downtime follow 'add-a-machine/Move the project/2'
-    without_downtime follow 'add-a-machine/Back up every machine' 'monitor/On a cluster'
+    without_downtime follow 'add-a-machine/Join the machines'
+    without_downtime laptop isopod up --host ssh://me@a
+    with_downtime follow 'add-a-machine/Move the project'
+    for host in a b c; do without_downtime laptop isopod backup --host ssh://me@$host; done
 
     laptop sed -i 's/^RELEASE = .*/RELEASE = "4"/' app/shop/settings.py
     without_downtime run_job
@@ -248,17 +252,17 @@ restore_on_cluster() {
 }
 
 upgrade_cluster() {
-    next_package
+    next_release
     without_downtime follow 'upgrade/A cluster'
 }
 
 replace_running_machine() {
     without_downtime follow 'add-a-machine/Add one more'
     point c
-    with_downtime follow 'replace-a-machine/A running machine/'{1,2}
+    with_downtime follow 'replace-a-machine/A running machine/1'
     on b isopod import "$base" debian:12-slim
-    with_downtime follow 'replace-a-machine/A running machine/3'
-    without_downtime follow 'replace-a-machine/A running machine/4'
+    with_downtime laptop isopod up --host ssh://me@b --cluster
+    without_downtime follow 'replace-a-machine/A running machine/2'
 }
 
 replace_lost_machine() {
@@ -266,6 +270,7 @@ replace_lost_machine() {
     hosts power-off b
     patiently on c sh -c 'isopod kubectl get node b | grep NotReady'
     follow 'replace-a-machine/A lost machine'
+    patiently serves
     nothing_is_lost
 }
 
