@@ -12,7 +12,7 @@ use isopod_client::api::apps::{
 use isopod_client::{ClientError, Endpoint};
 use isopod_command::output::sanitize;
 use isopod_compose::Node;
-use isopod_compose_executor::{Model, data, routes};
+use isopod_compose_executor::{Model, containers, data, routes};
 use isopod_docker_cli::output::{ago, stderr, stdout};
 use isopod_docker_cli::session::Session;
 
@@ -91,6 +91,14 @@ pub(super) async fn check_not_moved(
 ) -> Result<()> {
     if *was == Some(Place::Engine) && place(session, name).await? != *was {
         bail!("{name} has just been moved: run the command again");
+    }
+    Ok(())
+}
+
+/// Fails unless the engine has a container of the application, for `--existing`.
+pub(super) async fn check_deployed(session: &Session, name: &str) -> Result<()> {
+    if containers(&session.client, name).await?.is_empty() {
+        bail!(isopod_app_service::Error::NotDeployed(name.to_owned()));
     }
     Ok(())
 }

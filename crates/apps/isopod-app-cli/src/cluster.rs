@@ -8,8 +8,9 @@ use anyhow::{Result, bail, ensure};
 use isopod_app_cluster::{
     Address, Deployed, Reach, Selection, Survey, UpRequest, given_wait_timeout,
 };
+use isopod_app_service::Provenance;
 use isopod_client::api::RemoveOptions;
-use isopod_client::api::apps::{Application, Commit, FORWARD_LABEL, Place};
+use isopod_client::api::apps::{Application, FORWARD_LABEL, Place};
 use isopod_client::api::optional;
 use isopod_client::{Endpoint, PLAIN_PORT};
 use isopod_compose::Project;
@@ -156,7 +157,7 @@ pub(super) async fn follow_up(
     flags: &Parsed,
     project: &Project,
     is_create: bool,
-    commit: Option<&Commit>,
+    provenance: &Provenance,
 ) -> Result<Option<UpRequest>> {
     if flags.off("cluster") && !is_create {
         return_to_engine(session, flags, project).await?;
@@ -168,7 +169,7 @@ pub(super) async fn follow_up(
 
     refuse(flags, &["backup"])?;
     refuse_others(flags, super::up::UP.flags, isopod_app_cluster::UP.flags)?;
-    UpRequest::new(found.deployed.address, flags, commit.cloned()).map(Some)
+    UpRequest::new(found.deployed.address, flags, provenance.clone()).map(Some)
 }
 
 /// Makes the engine a project's place, for `up --cluster=false`, unless it still runs on the cluster.

@@ -18,6 +18,8 @@ use super::console::Console;
 use super::git::Checkout;
 use super::project::{PROJECT_WITH_SHORT_FORMS, named};
 
+/// The first version of the engine's protocol that keeps the outputs of releases.
+const OUTPUTS_PROTOCOL: u32 = 3;
 const NOTE_WIDTH: usize = 100;
 
 static FLAGS: &[Flag] = &[
@@ -87,7 +89,7 @@ async fn print_output(session: &Session, location: &Location, release: &Release)
     let missing = isopod_app_service::Error::NoOutput(release.number);
     match location {
         Location::Engine(project, _) => {
-            ensure!(session.client.apps().protocol().await? >= 3, missing);
+            ensure!(session.client.apps().protocol().await? >= OUTPUTS_PROTOCOL, missing);
             let operation = Operation::ReadOutput(release.number);
             operate(session, &Console::default(), &project.name, "releases", operation).await
         }

@@ -6,7 +6,7 @@ use std::path::Path;
 use std::rc::Rc;
 
 use anyhow::{Context, Result, anyhow, bail};
-use isopod_app_service::checkout_commit;
+use isopod_app_service::Provenance;
 use isopod_client::api::apps::{Commit, Operation, Options, Origin};
 use isopod_compose::{MAX_SCALE, Plan, Project, Service, UpOptions, ordered};
 use isopod_compose_executor::{
@@ -45,6 +45,7 @@ pub(super) static NO_DEPS: &[Flag] = &[boolean("no-deps", ' ', "Do not start dep
 
 static UP_FLAGS: &[Flag] = &[
     boolean("detach", 'd', "Run containers in the background"),
+    boolean("existing", ' ', "Fail unless the application is deployed there already"),
     boolean("no-start", ' ', "Create containers without starting them"),
     boolean("watch", 'w', "Update services when their source files change"),
     boolean("abort-on-container-exit", ' ', "Stop all containers when one exits"),
@@ -151,7 +152,7 @@ pub(super) static CREATE: Command = Command {
     examples: &[("compose create", "Create all containers of a project")],
     flags: &[CREATE_FLAGS, IMAGE_FLAGS, ORPHANS, TIMEOUT, PROJECT, DRY_RUN, CLUSTER],
     operands: Operands::AtLeast(0),
-    run: |session, flags| Box::pin(run(session, flags, Mode::Create, None, None)),
+    run: |session, flags| Box::pin(run(session, flags, Mode::Create, None, Provenance::Checkout)),
     ..Command::DEFAULT
 };
 
@@ -240,13 +241,17 @@ pub(super) async fn deploy(
     checkout: Option<&Path>,
     commit: Option<&Commit>,
 ) -> Result<i32> {
+    let provenance = match checkout {
+        Some(_) => Provenance::Sent(commit.cloned()),
+        None => Provenance::Checkout,
+    };
     if cluster::is_requested(&flags)? {
         cluster::refuse(&flags, &["backup"])?;
         cluster::refuse_others(&flags, UP.flags, isopod_app_cluster::UP.flags)?;
         let address = cluster::address(&session, &flags)?;
-        return cluster::run(isopod_app_cluster::up(&address, &flags, commit.cloned())).await;
+        return cluster::run(isopod_app_cluster::up(&address, &flags, provenance)).await;
     }
-    run(session, flags, mode, checkout, commit).await
+    run(session, flags, mode, checkout, provenance).await
 }
 
 /// Adds `--build` and `--wait` to the flags of `up`, unless others contradict them.
@@ -281,7 +286,7 @@ async fn run(
     flags: Parsed,
     mode: Mode,
     checkout: Option<&Path>,
-    commit: Option<&Commit>,
+    provenance: Provenance,
 ) -> Result<i32> {
     let files = ProjectFiles::read(&lookup(&flags, &flags.operands), None);
     let name = files.name().map(str::to_owned);
@@ -293,13 +298,20 @@ async fn run(
     // On a cluster the project may need variables that this engine lacks, so its name decides.
     let no_start = mode == Mode::Create;
     if let Some(name) = name.filter(|_| read.is_ok() || !flags.off("cluster")) {
-        let followed = cluster::follow_up(&session, &flags, &named(name), no_start, commit).await;
+        let followed =
+            cluster::follow_up(&session, &flags, &named(name), no_start, &provenance).await;
         match followed {
             Ok(Some(request)) => return cluster::run(isopod_app_cluster::deploy(&request)).await,
             // A fault of the files is the better message.
             Err(error) if read.is_ok() => return Err(error),
             Ok(None) | Err(_) => {}
         }
+    }
+
+    if flags.on("existing")
+        && let Ok(read) = &read
+    {
+        application::check_deployed(&session, &read.found.project.name).await?;
     }
 
     let rule = if mode == Mode::Release { DataRule::Application } else { DataRule::Checkout };
@@ -322,11 +334,9 @@ async fn run(
     let is_attached = !options.no_start && !flags.on("detach") && !options.wait;
     let place = application::place(&session, &project.name).await?;
     let is_owned = place.is_some();
-    let is_from_checkout = mode == Mode::Release && checkout.is_none();
-    let own_commit = is_from_checkout.then(|| checkout_commit(&project.directory)).flatten();
-    let commit = commit.or(own_commit.as_ref());
-    let draft =
-        is_owned.then(|| Draft::new(&session, &loaded, commit, &executor, &options, &flags));
+    let commit = (mode == Mode::Release).then(|| provenance.commit(&project.directory)).flatten();
+    let draft = is_owned
+        .then(|| Draft::new(&session, &loaded, commit.as_ref(), &executor, &options, &flags));
     let is_release = mode == Mode::Release && !options.no_start;
 
     // Everything that can be checked is, before the first build.

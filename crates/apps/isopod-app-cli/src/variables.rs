@@ -5,6 +5,7 @@ use std::io::{Read, Write};
 use std::rc::Rc;
 
 use anyhow::{Context, Result, bail, ensure};
+use isopod_app_service::Error::NotDeployed;
 use isopod_base::times::Timestamp;
 use isopod_client::api::apps::{
     Application, Lookup, Operation, Options, Submission, Variable, VariableChanges, VariableUpdate,
@@ -23,10 +24,14 @@ use super::console::Console;
 use super::project::{DataRule, PROJECT_WITH_SHORT_FORMS, lookup, named, prepare};
 use super::{application, install, pushed};
 
+/// The first version of the engine's protocol that keeps the mark of a password.
+const PASSWORDS_PROTOCOL: u32 = 3;
 const INPUT_BYTES_MAX: u64 = 1 << 20;
 
-static PREVIEWS: &[Flag] =
-    &[boolean("previews", ' ', "Use the variables of the application's previews")];
+static SCOPE: &[Flag] = &[
+    boolean("existing", ' ', "Fail unless the application is deployed there already"),
+    boolean("previews", ' ', "Use the variables of the application's previews"),
+];
 static CHANGE_FLAGS: &[Flag] =
     &[boolean("no-release", ' ', "Only store the change, for the next deployment")];
 static SET_FLAGS: &[Flag] = &[
@@ -48,7 +53,7 @@ pub(super) static SET: Command = Command {
         ("env set -p shop --previews <preview.env", "Set several, for previews only"),
         ("env set -p shop --generate DB_PASSWORD", "Give a new database its password"),
     ],
-    flags: &[SET_FLAGS, PREVIEWS, CHANGE_FLAGS, PROJECT_WITH_SHORT_FORMS, CLUSTER_WITH_SHORT_FORMS],
+    flags: &[SET_FLAGS, SCOPE, CHANGE_FLAGS, PROJECT_WITH_SHORT_FORMS, CLUSTER_WITH_SHORT_FORMS],
     operands: Operands::AtMost(1),
     run: |session, flags| Box::pin(set(session, flags)),
     ..Command::DEFAULT
@@ -59,7 +64,7 @@ pub(super) static UNSET: Command = Command {
     usage: "[OPTIONS] NAME...",
     summary: "Remove stored variables, and release the change",
     examples: &[("env unset -p shop API_KEY", "Remove one variable")],
-    flags: &[PREVIEWS, CHANGE_FLAGS, PROJECT_WITH_SHORT_FORMS, CLUSTER_WITH_SHORT_FORMS],
+    flags: &[SCOPE, CHANGE_FLAGS, PROJECT_WITH_SHORT_FORMS, CLUSTER_WITH_SHORT_FORMS],
     operands: Operands::AtLeast(1),
     run: |session, flags| Box::pin(unset(session, flags)),
     ..Command::DEFAULT
@@ -70,7 +75,7 @@ pub(super) static LIST: Command = Command {
     usage: "[OPTIONS]",
     summary: "List the names of the stored variables",
     examples: &[("env ls -p shop", "Show which variables are set, and since when")],
-    flags: &[PREVIEWS, LIST_FLAGS, PROJECT_WITH_SHORT_FORMS, CLUSTER_WITH_SHORT_FORMS],
+    flags: &[SCOPE, LIST_FLAGS, PROJECT_WITH_SHORT_FORMS, CLUSTER_WITH_SHORT_FORMS],
     operands: Operands::None,
     run: |session, flags| Box::pin(list(session, flags)),
     ..Command::DEFAULT
@@ -163,7 +168,7 @@ async fn change(
     }
     let has_password = update.changes.values.values().flatten().any(|it| it.is_password);
     ensure!(
-        !has_password || session.client.apps().protocol().await? >= 3,
+        !has_password || session.client.apps().protocol().await? >= PASSWORDS_PROTOCOL,
         "the server's isopod is too old to keep a password with its data: upgrade it"
     );
     if session.client.apps().is_current().await? {
@@ -186,11 +191,20 @@ async fn change(
 
 /// Returns the application on its cluster, or `None` if it belongs to the engine.
 async fn locate(session: &Session, flags: &Parsed, name: &str) -> Result<Option<ClusterProject>> {
-    match cluster::find_loaded(session, flags, &named(name.to_owned())).await {
+    let found = match cluster::find_loaded(session, flags, &named(name.to_owned())).await {
         // This may be the first command that a new server gets.
-        Err(error) => Err(install::explain(session, error).await),
-        found => found,
+        Err(error) => return Err(install::explain(session, error).await),
+        Ok(found) => found,
+    };
+
+    match &found {
+        Some(found) if flags.on("existing") => {
+            ensure!(found.listing.has_services, NotDeployed(name.to_owned()))
+        }
+        None if flags.on("existing") => application::check_deployed(session, name).await?,
+        _ => {}
     }
+    Ok(found)
 }
 
 /// Returns the project as it was pushed, or as it is in the working directory. The server lacks the

@@ -6,7 +6,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
-use isopod_client::api::apps::Commit;
+use isopod_app_service::Provenance;
 use isopod_command::output::stdout;
 use isopod_command::{Dialect, Flag, Operands, Parsed, Syntax, boolean, text, typed};
 use isopod_compose_executor::git::GitSource;
@@ -66,7 +66,7 @@ pub static UP: Action = Action {
     ],
     flags: &[FLAGS, UP_FLAGS, compose::PROJECT_FLAGS, compose::UP_FLAGS],
     operands: Operands::AtLeast(0),
-    run: |(), flags| block_on(up(&Address::from_flags(&flags)?, &flags, None)),
+    run: |(), flags| block_on(up(&Address::from_flags(&flags)?, &flags, Provenance::Checkout)),
     ..Action::DEFAULT
 };
 
@@ -120,10 +120,10 @@ fn folder(flags: &Parsed) -> Result<Folder> {
     Folder::read(Path::new(flags.operands.first().map_or(".", String::as_str)))
 }
 
-/// Runs `up --cluster`, for manifests or a compose project. `commit` is the one that has the files.
-pub async fn up(address: &Address, flags: &Parsed, commit: Option<Commit>) -> Result<()> {
+/// Runs `up --cluster`, for manifests or a compose project.
+pub async fn up(address: &Address, flags: &Parsed, provenance: Provenance) -> Result<()> {
     if compose::is_meant(flags) {
-        return compose::deploy(&UpRequest::new(address.clone(), flags, commit)?).await;
+        return compose::deploy(&UpRequest::new(address.clone(), flags, provenance)?).await;
     }
     let mut folder = folder(flags)?;
     let builds = if flags.on("no-build") { Vec::new() } else { images::plan(&folder) };

@@ -6,8 +6,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use anyhow::Result;
-use isopod_client::api::apps::{Application, Outputs, VariableUpdate, Variables};
+use anyhow::{Result, ensure};
+use isopod_client::api::apps::{Application, Outputs, Variable, VariableUpdate, Variables};
 use isopod_compose::{LoadOptions, Project};
 use isopod_compose_executor::ClusterListing;
 use isopod_docker_types::ContainerSummary;
@@ -188,7 +188,17 @@ impl Deployed {
 
         // A node's engine keeps a copy, for its builds and backups.
         let node = peer.filter(variables::Peer::is_node);
-        self.variable_store().synchronize(node.as_ref()).await.map(drop)
+        let stored = self.variable_store().synchronize(node.as_ref()).await?.variables;
+
+        let stored = if update.changes.is_for_previews { stored.previews } else { stored.own };
+        for (name, variable) in &update.changes.values {
+            let is_marked = |variable: Option<&Variable>| variable.is_some_and(|it| it.is_password);
+            ensure!(
+                is_marked(stored.get(name)) || !is_marked(variable.as_ref()),
+                "{name} is stored, but not as a password: upgrade every server, and repeat this"
+            );
+        }
+        Ok(())
     }
 
     async fn submit(&self, request: &Request<'_>, timeout: Option<Duration>) -> Result<()> {

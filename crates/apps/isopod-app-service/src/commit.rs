@@ -9,6 +9,16 @@ use isopod_app::Commit;
 pub const COMMIT_QUERY: [&str; 4] = ["log", "-1", "--no-show-signature", "--format=%H%n%an%n%s"];
 const LINE_CHARACTERS_MAX: usize = 200;
 
+/// The origin of a project's files.
+#[derive(Clone, Debug)]
+pub enum Provenance {
+    /// They are the user's own, and Git is asked about them.
+    Checkout,
+    /// They were pushed, fetched or unpacked. Git must not look at them: the configuration in an
+    /// archive's `.git` could make it run any command.
+    Sent(Option<Commit>),
+}
+
 /// Reads the answer to [`COMMIT_QUERY`].
 #[must_use]
 pub fn parse_commit(text: &str) -> Commit {
@@ -17,9 +27,19 @@ pub fn parse_commit(text: &str) -> Commit {
     Commit { id: next(), author: next(), subject: next(), is_modified: false }
 }
 
-/// Returns the commit of a project's checkout. It is only a note, so any failure means "none".
-#[must_use]
-pub fn checkout_commit(directory: &Path) -> Option<Commit> {
+impl Provenance {
+    /// Returns the commit that has the files of a project's directory.
+    #[must_use]
+    pub fn commit(&self, directory: &Path) -> Option<Commit> {
+        match self {
+            Self::Checkout => checkout_commit(directory),
+            Self::Sent(commit) => commit.clone(),
+        }
+    }
+}
+
+/// A commit is only a note, so any failure means that there is none.
+fn checkout_commit(directory: &Path) -> Option<Commit> {
     let git = |words: &[&str]| {
         let mut command = Command::new("git");
         command.args(["--no-optional-locks", "-c", "core.fsmonitor="]).args(words);

@@ -13,6 +13,13 @@ pub enum Error {
         "the output of release {0} is not kept: a server has that of the last ten which it has run"
     )]
     NoOutput(u64),
+    #[error(
+        "the release that runs may have a value for {0} already: pipe the one that it shall have \
+         to `env set --password {0}`"
+    )]
+    MayHaveValue(String),
+    #[error("{0} is not deployed there, and --existing forbids a copy without its data")]
+    NotDeployed(String),
     #[error("{application} has no stored variable {name:?}")]
     UnknownVariable { application: String, name: String },
     #[error(

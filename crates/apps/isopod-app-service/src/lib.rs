@@ -42,7 +42,7 @@ mod verify;
 #[doc(hidden)]
 pub use begin::{Deployment, Proposal, assess, begin, describe};
 #[doc(hidden)]
-pub use commit::{COMMIT_QUERY, checkout_commit, parse_commit};
+pub use commit::{COMMIT_QUERY, Provenance, parse_commit};
 #[doc(hidden)]
 pub use conclude::{conclude, without_checks};
 #[doc(hidden)]

@@ -5,14 +5,16 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use isopod_app::{Application, Outcome, Release, Source, StoredVariables, VariableChanges};
+use isopod_app::{
+    Application, Outcome, Release, Source, StoredVariables, Variable, VariableChanges,
+};
 use isopod_transaction::history;
 
 use crate::begin::Proposal;
 use crate::error::Error;
 use crate::revision::Revision;
 use crate::site::{Event, Runtime, Store};
-use crate::variables::effective_variables;
+use crate::variables::{effective_variables, find_source};
 
 /// The request of `rollback`.
 #[derive(Clone, Copy, Debug, Default)]
@@ -66,30 +68,51 @@ pub async fn plan_rollback<'a, R: Runtime>(
         return Ok(plan);
     }
 
+    let mut sources = Vec::new();
     for (id, services) in returning(target, request.services) {
-        let Some(source) = find_source(site, id).await? else {
-            let names = Vec::from_iter(services).join(", ");
-            let text = format!(
-                "the release's files were not stored, so {names} gets its earlier passwords"
-            );
-            site.report(Event::Warning(&text));
-            continue;
-        };
-        if request.restores_data {
-            let changes = plan.restored.get_or_insert_default();
-            for name in passwords.keys() {
-                let mut earlier = source.stored.get(name).cloned();
-                earlier.iter_mut().for_each(|variable| variable.is_password = true);
-                changes.values.insert(name.clone(), earlier);
-            }
-        } else {
-            let mut variables = source.stored.clone();
-            variables.extend(passwords.clone());
-            plan.revisions.push(Revision::new(source, services, &variables, false)?);
+        match find_source(site, id).await? {
+            Some(source) => sources.push((source, services)),
+            None => warn_of_earlier(site, &services, "its files were not stored"),
         }
     }
-    plan.revisions.retain(|revision| !revision.changed.is_empty());
+    if request.restores_data {
+        plan.restored = Some(earlier_passwords(&sources, &passwords));
+        return Ok(plan);
+    }
+
+    for (source, services) in sources {
+        let mut variables = source.stored.clone();
+        variables.extend(passwords.clone());
+        // A limited key may have stored the value, whoever asks now, so it may grant no privilege.
+        match Revision::new(source, services.clone(), &variables, true) {
+            Ok(revision) if revision.changed.is_empty() => {}
+            Ok(revision) => plan.revisions.push(revision),
+            Err(_) => warn_of_earlier(site, &services, "the present ones need a deployment"),
+        }
+    }
     Ok(plan)
+}
+
+fn warn_of_earlier<R: Runtime>(site: &R, services: &BTreeSet<String>, reason: &str) {
+    let names = Vec::from_iter(services.iter().map(String::as_str)).join(", ");
+    site.report(Event::Warning(&format!("the release gives {names} its own passwords: {reason}")));
+}
+
+/// Returns the values that passwords had in a release. One that was stored only later stays.
+fn earlier_passwords(
+    sources: &[(Source, BTreeSet<String>)],
+    passwords: &StoredVariables,
+) -> VariableChanges {
+    let mut changes = VariableChanges::default();
+    for name in passwords.keys() {
+        // After `up SERVICE` the sources may differ, and the newest value was the stored one.
+        let values = sources.iter().filter_map(|(source, _)| source.stored.get(name));
+        if let Some(earlier) = values.max_by_key(|variable| &variable.time) {
+            let marked = Variable { is_password: true, ..earlier.clone() };
+            changes.values.insert(name.clone(), Some(marked));
+        }
+    }
+    changes
 }
 
 async fn choose_target<'a, S: Store>(
@@ -167,8 +190,4 @@ fn returning<'a>(target: &'a Release, named: &[String]) -> BTreeMap<&'a str, BTr
 
 fn is_selected(service: &String, named: &[String]) -> bool {
     named.is_empty() || named.contains(service)
-}
-
-async fn find_source<S: Store>(store: &S, id: &str) -> Result<Option<Source>, S::Error> {
-    if id.is_empty() { Ok(None) } else { store.source(id).await }
 }

@@ -42,6 +42,11 @@ pub async fn plan_variables<R: Runtime>(
 ) -> Result<VariablePlan<R::Model, R::Work>, R::Error> {
     let mut variables = site.variables().await?;
     let stored = if update.changes.is_for_previews { &variables.previews } else { &variables.own };
+    if update.keeps_values && !update.changes.is_for_previews {
+        for name in update.changes.values.keys().filter(|name| !stored.contains_key(*name)) {
+            check_unused(site, application, name).await?;
+        }
+    }
     let requested = with_stored(update, stored);
     // A release that was left running has values that are not stored, and those must go too.
     let changes = match site.pending().await? {
@@ -83,6 +88,26 @@ pub async fn plan_variables<R: Runtime>(
     proposal.variables = Some(changes);
     proposal.deployments.extend(revisions.into_iter().map(Revision::into_deployment));
     Ok(VariablePlan::Release(Box::new(proposal)))
+}
+
+/// Fails if the release that runs may have a value for a variable from its files or its shell. A
+/// random one would lock the application out of its database.
+async fn check_unused<S: Store>(
+    store: &S,
+    application: &Application,
+    name: &str,
+) -> Result<(), S::Error> {
+    let mentions = |text: &String| {
+        text.split(|c: char| !c.is_ascii_alphanumeric() && c != '_').any(|word| word == name)
+    };
+    let services = application.current_release().into_iter().flat_map(|it| it.services.values());
+
+    for id in BTreeSet::from_iter(services.map(|service| &service.source_id)) {
+        if find_source(store, id).await?.is_none_or(|source| source.texts.values().any(mentions)) {
+            return Err(Error::MayHaveValue(name.to_owned()).into());
+        }
+    }
+    Ok(())
 }
 
 /// Stores changes, and keeps those that still wait for a release from undoing them later.
@@ -144,8 +169,7 @@ async fn sources_of<S: Store>(
     let mut sources = Vec::new();
     let mut lacking = BTreeSet::new();
     for (id, services) in by_id {
-        let source = if id.is_empty() { None } else { store.source(id).await? };
-        match source {
+        match find_source(store, id).await? {
             Some(source) => sources.push((source, services)),
             None => lacking.extend(services),
         }
@@ -190,4 +214,9 @@ pub(crate) async fn effective_variables<S: Store>(store: &S) -> Result<StoredVar
     let mut all = store.inherited_variables().await?;
     all.extend(store.variables().await?.own);
     Ok(all)
+}
+
+/// Returns a source. A release that an earlier isopod has made has an empty ID.
+pub(crate) async fn find_source<S: Store>(store: &S, id: &str) -> Result<Option<Source>, S::Error> {
+    if id.is_empty() { Ok(None) } else { store.source(id).await }
 }

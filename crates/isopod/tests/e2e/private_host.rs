@@ -6,6 +6,7 @@
 use std::path::Path;
 use std::process::Command;
 
+use isopod_app_suite::{Step, generate, scenarios};
 use isopod_testkit::{Limited, is_root, peer, remove_cgroups, skip, temp_dir};
 
 use super::users::text;
@@ -15,6 +16,20 @@ const PROGRAMS: [&str; 9] =
 
 /// Runs `private_host/NAME.sh` after `private_host/prelude.sh`.
 fn run(name: &str) {
+    run_with(name, &[]);
+}
+
+/// Runs scenarios of `isopod-app-suite` on the `engine` or on a `cluster`.
+fn run_scenarios(runtime: &str, scenarios: impl IntoIterator<Item = Vec<Step>>) {
+    let mut script = String::new();
+    for steps in scenarios {
+        script += "begin\n";
+        script.extend(steps.iter().map(|step| format!("{step}\n")));
+    }
+    run_with("scenarios", &[("RUNTIME", runtime), ("SCENARIOS", &script)]);
+}
+
+fn run_with(name: &str, variables: &[(&str, &str)]) {
     if !is_root() {
         return skip(name, "needs root");
     }
@@ -26,7 +41,7 @@ fn run(name: &str) {
     super::documentation::prepare(directory.path());
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
     let scripts = root.join("tests/e2e/private_host");
-    let cgroup = format!("isopod-{name}-{}", std::process::id());
+    let cgroup = format!("isopod-{name}-{}", rustix::thread::gettid().as_raw_nonzero());
 
     let mut command = Command::new("unshare");
     command.args(["--net", "--pid", "--kill-child", "--mount-proc"]);
@@ -34,6 +49,7 @@ fn run(name: &str) {
     command.arg(scripts.join("prelude.sh")).arg(scripts.join(format!("{name}.sh")));
     command.current_dir(directory.path()).env_clear().env("PROGRAM", super::isopod());
     command.env("PATH", "/run/bin:/usr/sbin:/usr/bin:/sbin:/bin").env("HOME", directory.path());
+    command.envs(variables.iter().copied());
 
     let output = Limited::seconds(900).output(&mut command);
     let removed = Limited::HANG.until("the cgroups are removed", || remove_cgroups(&cgroup));
@@ -130,4 +146,40 @@ fn a_released_backup_of_a_machine_restores_whole() {
 #[test]
 fn a_sudo_user_installs_and_deploys_with_one_login() {
     run("stock-server");
+}
+
+#[test]
+fn the_engine_passes_the_application_suite() {
+    run_scenarios("engine", scenarios().into_iter().chain([generate(1)]));
+}
+
+#[test]
+fn the_cluster_passes_the_application_suite() {
+    run_scenarios("cluster", scenarios().into_iter().chain([generate(1)]));
+}
+
+#[test]
+fn a_project_names_its_servers_and_its_pushes_follow_their_settings() {
+    run("team");
+}
+
+mod long {
+    use super::{generate, run_scenarios};
+
+    fn run_thirty_histories(runtime: &str) {
+        // A script's time is limited, so each runs five.
+        for first in (0..30).step_by(5) {
+            run_scenarios(runtime, (first..first + 5).map(generate));
+        }
+    }
+
+    #[test]
+    fn the_engine_agrees_with_the_model_of_the_record() {
+        run_thirty_histories("engine");
+    }
+
+    #[test]
+    fn the_cluster_agrees_with_the_model_of_the_record() {
+        run_thirty_histories("cluster");
+    }
 }

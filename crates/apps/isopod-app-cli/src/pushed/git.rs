@@ -12,38 +12,34 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, bail, ensure};
 use isopod_base::files;
 use isopod_client::api::apps::Place;
-use isopod_docker_cli::args::{Flag, Parsed, boolean, text};
+use isopod_docker_cli::args::Parsed;
 use isopod_docker_cli::commands::{Command, Operands};
 use isopod_docker_cli::output::{stderr, stdout};
 use isopod_docker_cli::session::Session;
 
+use super::settings::{self, Settings, USUAL_BRANCHES};
 use super::source::{AcceptedPush, Deployment, Source};
 use super::tree::Version;
-use super::{check_name, deploy, preview, read_commit, warn_about_missing_objects};
+use super::{check_name, deploy, preview, previews, read_commit, warn_about_missing_objects};
 use crate::application;
 use crate::console::warn;
 
-const BRANCH_SETTING: &str = "isopod.branch";
-const CLUSTER_SETTING: &str = "isopod.cluster";
-/// Production's branches, unless one is chosen.
-const USUAL_BRANCHES: [&str; 2] = ["main", "master"];
 const HOOK_MARK: &str = "isopod deploy receive";
 /// The time for Git to move a branch after its hook has accepted the push.
 const BRANCH_PATIENCE: Duration = Duration::from_secs(10);
-
-static INIT_FLAGS: &[Flag] = &[
-    text("branch", 'b', "Branch that production runs (default: main or master)"),
-    boolean("cluster", ' ', "Deploy to this machine's cluster from the first push on"),
-];
 
 pub(crate) static INIT: Command = Command {
     names: &["deploy init"],
     usage: "[OPTIONS] NAME",
     summary: "Create the repository ~/NAME.git, to which a push deploys an application",
     details: "Run it on the server. A push builds and releases there, and fails if the release does. \
-              Any branch but production's becomes a preview, until the branch is deleted.",
-    examples: &[("deploy init shop", "Prepare for `git push USER@SERVER:shop main`")],
-    flags: &[INIT_FLAGS],
+              Any branch but production's becomes a preview, until the branch is deleted. Run it again \
+              to change a setting.",
+    examples: &[
+        ("deploy init shop", "Prepare for `git push USER@SERVER:shop main`"),
+        ("deploy init shop -f compose.yaml -f compose.prod.yaml", "Name the files to deploy"),
+    ],
+    flags: &[settings::FLAGS],
     operands: Operands::Exactly(1),
     run: |_, flags| Box::pin(async move { init(&flags) }),
     ..Command::DEFAULT
@@ -74,15 +70,10 @@ struct Update {
 fn init(flags: &Parsed) -> Result<i32> {
     let name = &flags.operands[0];
     let repository = create_repository(name)?;
-    if let Some(branch) = flags.get("branch") {
-        git(&repository, &["check-ref-format", "--branch", branch])?;
-        git(&repository, &["config", BRANCH_SETTING, branch])?;
-    }
-    if flags.given("cluster") {
-        git(&repository, &["config", CLUSTER_SETTING, &flags.on("cluster").to_string()])?;
-    }
+    settings::store(&repository, flags)?;
 
-    let branch = flags.get("branch").unwrap_or(USUAL_BRANCHES[0]);
+    let settings = Settings::read(&repository)?;
+    let branch = settings.branch.as_deref().unwrap_or(USUAL_BRANCHES[0]);
     writeln!(stdout(), "git remote add server USER@SERVER:{name}\ngit push server {branch}")?;
     Ok(0)
 }
@@ -130,12 +121,7 @@ pub(super) fn create_repository(name: &str) -> Result<PathBuf> {
 async fn receive(session: Rc<Session>, flags: Parsed) -> Result<i32> {
     let name = &flags.operands[0];
     check_name(name)?;
-    let setting = |key| git(Path::new("."), &["config", key]).ok();
-    let chosen = setting(BRANCH_SETTING);
-    let is_production = |branch: &str| match &chosen {
-        Some(chosen) => chosen == branch,
-        None => USUAL_BRANCHES.contains(&branch),
-    };
+    let settings = Settings::read(Path::new("."))?;
 
     let updates = read_updates(std::io::stdin().lock())?;
     let mut branches = Vec::new();
@@ -151,19 +137,28 @@ async fn receive(session: Rc<Session>, flags: Parsed) -> Result<i32> {
 
     let has_moved =
         matches!(application::place(&session, name).await?, Some(Place::Cluster { .. }));
-    let is_on_cluster = has_moved || setting(CLUSTER_SETTING).as_deref() == Some("true");
-    let (project, preview) = match is_production(branch) {
+    let is_on_cluster = has_moved || settings.is_on_cluster;
+    let (project, preview) = match settings.is_production(branch) {
         true => (name.clone(), None),
         false => (preview::name(name, branch), Some(branch.to_owned())),
     };
     // An application that has a record follows it, also after a move back to the engine.
     let has_record = crate::releases::find_record(&session, &project).await?.is_some();
-    let words = Vec::from_iter((is_on_cluster && !has_record).then(|| "--cluster".to_owned()));
+    let mut words = Vec::from_iter((is_on_cluster && !has_record).then(|| "--cluster".to_owned()));
+    words.extend(settings.files.iter().map(|file| format!("--file={file}")));
+    words.extend(settings.profiles.iter().map(|profile| format!("--profile={profile}")));
 
     let Some(commit) = &update.commit else {
         ensure!(preview.is_some(), "{branch} runs production; `isopod down -p {name}` stops that");
-        return remove_preview(&session, &project).await;
+        return previews::remove(&session, &project).await.map(|()| 0);
     };
+    previews::expire(&session, name, &project, &settings).await?;
+    if preview.is_some() {
+        previews::check_limit(name, &project, &settings)?;
+    } else if settings.branch.is_none() {
+        check_not_stale(branch, commit)?;
+    }
+
     let source = Source::open(&project)?;
     check_base(&source, update).await?;
     let is_new_preview = preview.is_some() && update.base.is_none() && !has_record;
@@ -179,11 +174,26 @@ async fn receive(session: Rc<Session>, flags: Parsed) -> Result<i32> {
     } else if is_new_preview {
         // Git does not create the branch, so no deletion of it would ever remove the preview.
         drop(source);
-        if let Err(error) = remove_preview(&session, &project).await {
+        if let Err(error) = previews::remove(&session, &project).await {
             warn(format!("{error:#}"));
         }
     }
     outcome
+}
+
+/// Fails if a push to one of production's usual branches lacks commits of the other. A forgotten
+/// `master` would otherwise replace the site that `main` has deployed.
+fn check_not_stale(branch: &str, commit: &str) -> Result<()> {
+    for other in USUAL_BRANCHES.into_iter().filter(|other| *other != branch) {
+        let reference = format!("refs/heads/{other}");
+        let query = ["for-each-ref", "--format=%(refname)", "--no-merged", commit, &reference];
+        ensure!(
+            git(Path::new("."), &query)? != reference,
+            "production also runs {other}, and {branch} lacks commits of that: merge them, or choose \
+             one with `isopod deploy init --branch`"
+        );
+    }
+    Ok(())
 }
 
 /// Fails if another push has moved the branch while this one waited for its turn. Git would reject
@@ -241,34 +251,6 @@ fn export(commit: &str) -> Result<Version> {
     ensure!(status.success(), "git cannot export {commit}");
     warn_about_missing_objects(&version.directory());
     Ok(version)
-}
-
-/// Deletes a preview with its data. A project of that name which is no preview stays.
-async fn remove_preview(session: &Session, project: &str) -> Result<i32> {
-    let Some(source) = Source::open_existing(project)? else { return Ok(0) };
-    let is_on_cluster =
-        matches!(application::place(session, project).await?, Some(Place::Cluster { .. }));
-
-    let mut command = Process::new("/proc/self/exe");
-    std::os::unix::process::CommandExt::arg0(&mut command, "isopod");
-    // Below the home directory, `down` would find a compose file there, and remove its volumes too.
-    command.args(["down", "--volumes", "--project-name", project]).current_dir("/");
-    command.args(if is_on_cluster { ["--cluster"] } else { ["--rmi=local"] });
-    ensure!(command.status()?.success(), "the preview {project} cannot be removed");
-
-    // Its images all have its name, and that of no other project.
-    let filters = isopod_docker_types::Filters::default();
-    let images = session.client.images().list(&filters).await?.into_iter();
-    for tag in
-        images.flat_map(|image| image.repo_tags).filter(|it| it.starts_with(&format!("{project}:")))
-    {
-        if let Err(error) = session.client.images().remove(&tag, false).await {
-            warn(format!("the image {tag} stays: {}", isopod_base::chain(&error)));
-        }
-    }
-    source.delete()?;
-    writeln!(stderr(), "Removed the preview {project}")?;
-    Ok(0)
 }
 
 pub(super) fn git(repository: &Path, words: &[&str]) -> Result<String> {

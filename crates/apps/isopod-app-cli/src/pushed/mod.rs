@@ -8,6 +8,8 @@ mod confinement;
 mod git;
 mod keys;
 mod preview;
+mod previews;
+mod settings;
 mod source;
 mod tree;
 

@@ -13,6 +13,7 @@ use std::fs::{self, DirBuilder, File};
 use std::io::ErrorKind;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use isopod_base::{files, user_places};
@@ -99,6 +100,28 @@ impl Source {
     pub(super) fn find_tree(name: &str) -> Option<PathBuf> {
         let home = user_places::data_directory()?.join(SOURCES).join(name);
         Some(home.join("tree").join(name)).filter(|it| normalize_name(name) == name && it.is_dir())
+    }
+
+    /// Returns the names of the projects that were pushed to this account.
+    pub(super) fn names() -> Result<Vec<String>> {
+        let root = root()?;
+        let mut names = Vec::new();
+        for entry in root.read_dir().with_context(|| format!("list {}", root.display()))? {
+            names.extend(entry?.file_name().into_string());
+        }
+        names.retain(|name| Self::find_tree(name).is_some());
+        Ok(names)
+    }
+
+    /// Returns the time since a project's last deployment, each of which writes its state.
+    pub(super) fn idle_time(name: &str) -> Result<Duration> {
+        let path = root()?.join(name).join("state.json");
+        let written = path.metadata().and_then(|metadata| metadata.modified());
+        // A time in the future counts as now.
+        Ok(written
+            .with_context(|| format!("read {}", path.display()))?
+            .elapsed()
+            .unwrap_or_default())
     }
 
     /// Returns the tree. A lone Dockerfile's service has its name.

@@ -60,6 +60,7 @@ pub(super) const UP_FLAGS: &[Flag] = &[
         "Ignored with a warning: the CA is a setting of the cluster's servers",
     ),
     boolean("backup", ' ', "Refused: only the engine saves data before a release"),
+    boolean("existing", ' ', "Fail unless the application is deployed there already"),
     text("progress", ' ', "Progress output of builds: auto, plain, tty or quiet"),
     boolean("quiet-build", ' ', "Hide the build output"),
     boolean("quiet-pull", ' ', "Ignored: pulls show no progress"),

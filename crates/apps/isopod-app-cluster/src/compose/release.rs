@@ -194,8 +194,7 @@ async fn begin(
         Request::Up(change) => {
             let mut proposal =
                 Planner::new(client, site.history, options).await?.up(change).await?;
-            let of_checkout = || service::checkout_commit(&change.origin.as_ref()?.0.directory);
-            proposal.release.commit = change.commit.clone().or_else(of_checkout);
+            proposal.release.commit.clone_from(&change.commit);
             proposal.deployments.extend(change.origin.clone().map(|(project, source)| {
                 Deployment {
                     services: project.services.keys().cloned().collect(),

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use isopod_client::api::apps::Commit;
+use isopod_app_service::Provenance;
 use isopod_command::Parsed;
 use isopod_compose_executor::ProjectLookup;
 use isopod_kube_client::Query;
@@ -16,14 +16,14 @@ use crate::{Address, given_wait_timeout};
 pub struct UpRequest {
     pub(super) address: Address,
     pub(super) lookup: ProjectLookup,
-    /// The commit that has the project's files, if they were pushed or fetched.
-    pub(super) commit: Option<Commit>,
+    pub(super) provenance: Provenance,
     /// The entries of `--scale`.
     pub(super) scale: Vec<String>,
     pub(super) new_volumes: NewVolumes,
     pub(super) wait_timeout: Option<Duration>,
     pub(super) is_dry_run: bool,
     pub(super) removes_orphans: bool,
+    pub(super) must_exist: bool,
     /// Whether data may be left behind on the engine without a question.
     pub(super) is_confirmed: bool,
     pub(super) builds: bool,
@@ -41,7 +41,7 @@ pub(crate) struct NewVolumes {
 
 impl UpRequest {
     /// Reads the flags of `up`.
-    pub fn new(address: Address, flags: &Parsed, commit: Option<Commit>) -> Result<Self> {
+    pub fn new(address: Address, flags: &Parsed, provenance: Provenance) -> Result<Self> {
         ensure!(
             !flags.on("backup"),
             "a cluster does not support --backup: run `isopod backup` on the volumes' node first"
@@ -53,12 +53,13 @@ impl UpRequest {
         Ok(Self {
             address,
             lookup: lookup(flags),
-            commit,
+            provenance,
             scale: flags.list("scale").to_vec(),
             new_volumes: NewVolumes::from_flags(flags),
             wait_timeout: given_wait_timeout(flags),
             is_dry_run: flags.on("dry-run"),
             removes_orphans: flags.on("remove-orphans"),
+            must_exist: flags.on("existing"),
             is_confirmed: flags.on("yes"),
             builds: !flags.on("no-build"),
             registry: flags.get("registry").map(str::to_owned),

@@ -44,6 +44,9 @@ pub async fn deploy(request: &UpRequest) -> Result<()> {
     target.data_node = data_node(client, &project.name, &query).await?;
 
     let deployed = volumes::Deployed::read(client, &query).await?;
+    if request.must_exist && deployed.controllers.is_empty() {
+        return Err(isopod_app_service::Error::NotDeployed(project.name).into());
+    }
     deployed.describe(&mut target);
     source.data = data::place(client, &query, &deployed, &mut project, &mut target).await?;
     release::check_domains(client, &project.name, &convert(&project, &target)?).await?;
@@ -80,7 +83,7 @@ pub async fn deploy(request: &UpRequest) -> Result<()> {
     change.disabled = project.disabled.keys().map(|name| object_name(name)).collect();
     change.removes_orphans = request.removes_orphans;
     Inputs::record(&mut source, &target, scale)?;
-    change.commit.clone_from(&request.commit);
+    change.commit = request.provenance.commit(&project.directory);
     change.origin = Some((project.clone(), source));
     if request.registry.is_none() {
         change.built_images = target.images.into_values().filter(|it| !it.contains('@')).collect();

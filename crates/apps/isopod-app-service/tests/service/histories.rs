@@ -96,7 +96,7 @@ fn is_sound(command: &Command, fake: &Fake) -> bool {
             *migrate == "ok" && web.1 == "ok" && ["ok", "slow"].contains(&db.1)
         }
         Command::Set(name, _) => *name == "GREETING" && SERVERS.iter().all(|it| fake.works(it)),
-        Command::Rollback => false,
+        Command::Rollback | Command::SetPassword(..) => false,
     }
 }
 

@@ -4,6 +4,8 @@
 
 mod fake;
 mod histories;
+mod reviews;
 mod shop;
+mod suite;
 mod variables;
 mod verdicts;

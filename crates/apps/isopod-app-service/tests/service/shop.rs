@@ -6,12 +6,11 @@ use std::path::PathBuf;
 use futures_util::FutureExt;
 use isopod_app::{Application, Origin, Source, Variable, VariableChanges, VariableUpdate};
 use isopod_app_service::{
-    Conclusion, Deployment, Proposal, Store, VariablePlan, assess, begin, conclude, plan_variables,
-    settle_variables,
+    Conclusion, Deployment, Error, Proposal, RollbackRequest, Runtime, Store, VariablePlan, assess,
+    begin, conclude, plan_rollback, plan_variables, settle_variables,
 };
 use isopod_compose_executor::load_source;
 use isopod_transaction::baseline::Findings;
-use isopod_transaction::history;
 
 use crate::fake::{Fake, Fault, Model, model_of, propose};
 
@@ -32,6 +31,7 @@ pub(crate) enum Command {
     Up(Version),
     Rollback,
     Set(&'static str, String),
+    SetPassword(&'static str, String),
 }
 
 impl Version {
@@ -44,7 +44,7 @@ services:
   db: {{image: "db:{db_tag}", environment: {{MODE: {db}}}, volumes: ["data:/data"], {db_keys}}}
   web:
     image: "app:{web_tag}"
-    environment: {{MODE: "${{WEB_MODE:-{web}}}", GREETING: "${{GREETING:-}}"}}
+    environment: {{MODE: "${{WEB_MODE:-{web}}}", GREETING: "${{GREETING:-}}${{PASSWORD:+ $PASSWORD}}"}}
     ports: ["80:80"]
     depends_on: {{migrate: {{condition: service_completed_successfully}}}}
 volumes: {{data: {{}}}}
@@ -106,16 +106,23 @@ impl Fake {
         let proposal = match command {
             Command::Up(version) => proposal_of(version.source(self)),
             Command::Rollback => {
-                let Ok(target) = history::rollback_target(&application, None, &[]) else {
-                    return Ok(None);
+                let plan = match plan_rollback(self, &application, RollbackRequest::default()).await
+                {
+                    Err(Fault::Refused(Error::Rollback(_))) => return Ok(None),
+                    plan => plan?,
                 };
-                let model = self.model(target.number)?;
+                let mut model = self.model(plan.target.number)?;
+                for revision in &plan.revisions {
+                    model = Self::mix(model, &model_of(&revision.after), &revision.changed);
+                }
                 let mut proposal = propose(model, ["db", "web"].map(String::from).into());
-                proposal.release.origin = Origin::Rollback(target.number);
+                proposal.release.origin = Origin::Rollback(plan.target.number);
+                plan.complete(&mut proposal);
                 proposal
             }
-            Command::Set(name, value) => {
-                match plan_variables(self, &application, &update(name, value), None).await? {
+            Command::Set(name, value) | Command::SetPassword(name, value) => {
+                let update = update(name, value, matches!(command, Command::SetPassword(..)));
+                match plan_variables(self, &application, &update, None).await? {
                     VariablePlan::Stored(_) => return Ok(None),
                     VariablePlan::Release(proposal) => *proposal,
                 }
@@ -153,9 +160,13 @@ pub(crate) fn proposal_of(source: Source) -> Proposal<Model, <Fake as Store>::Wo
     proposal
 }
 
-fn update(name: &str, value: &str) -> VariableUpdate {
-    let variable =
-        Variable { value: value.to_owned(), revision: value.to_owned(), ..Variable::default() };
+pub(crate) fn update(name: &str, value: &str, is_password: bool) -> VariableUpdate {
+    let variable = Variable {
+        value: value.to_owned(),
+        revision: value.to_owned(),
+        is_password,
+        ..Variable::default()
+    };
     let values = BTreeMap::from([(name.to_owned(), Some(variable))]);
     VariableUpdate {
         changes: VariableChanges { values, is_for_previews: false },

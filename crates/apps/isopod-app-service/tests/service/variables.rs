@@ -2,11 +2,14 @@
 
 use std::time::Duration;
 
-use isopod_app_service::{Error, assess};
+use isopod_app::VariableUpdate;
+use isopod_app_service::{
+    Error, RollbackRequest, VariablePlan, assess, plan_rollback, plan_variables,
+};
 use isopod_transaction::machine::Verdict;
 
 use crate::fake::Fault;
-use crate::shop::{Command, FIRST, Version, deployed, now, proposal_of};
+use crate::shop::{Command, FIRST, Version, deployed, now, proposal_of, update};
 
 #[test]
 fn a_change_reaches_only_the_services_that_use_it() {
@@ -75,4 +78,46 @@ fn a_deployment_that_was_loaded_before_a_change_does_not_undo_it() {
     let result = now(fake.transact(application, &findings, stale));
     assert!(matches!(result, Err(Fault::Refused(Error::VariablesChanged(_)))));
     assert_eq!(fake.containers["web"].definition.greeting, "hello");
+}
+
+#[test]
+fn generating_a_password_that_exists_only_marks_it() {
+    let mut fake = deployed();
+    fake.set("PASSWORD", "first");
+
+    let generated = VariableUpdate { keeps_values: true, ..update("PASSWORD", "random", true) };
+    let record = fake.record.clone();
+    let plan = now(plan_variables(&mut fake, &record, &generated, None)).unwrap();
+    assert!(matches!(plan, VariablePlan::Stored(_)));
+    assert_eq!(
+        (fake.stored("PASSWORD"), fake.variables.own["PASSWORD"].is_password),
+        (Some("first"), true)
+    );
+}
+
+#[test]
+fn no_password_is_generated_for_a_variable_that_the_files_may_define() {
+    for (name, is_refused) in [("PASSWORD", true), ("WORD", false)] {
+        let mut fake = deployed();
+        let generated = VariableUpdate { keeps_values: true, ..update(name, "random", true) };
+        let record = fake.record.clone();
+        let plan = now(plan_variables(&mut fake, &record, &generated, None));
+        assert_eq!(matches!(plan, Err(Fault::Refused(Error::MayHaveValue(_)))), is_refused);
+    }
+}
+
+#[test]
+fn a_rollback_takes_no_privilege_from_a_password_and_deletes_none() {
+    let mut fake = deployed();
+    fake.up(Version { db_keys: "privileged: '${ROOT:-false}'", ..FIRST });
+    fake.variables.change(update("ROOT", "true", true).changes);
+
+    for restores_data in [false, true] {
+        let request = RollbackRequest { to: Some(1), services: &[], restores_data };
+        let mut proposal = proposal_of(FIRST.source(&fake));
+        proposal.deployments.clear();
+        now(plan_rollback(&fake, &fake.record, request)).unwrap().complete(&mut proposal);
+        assert!(proposal.deployments.is_empty());
+        assert!(proposal.variables.unwrap_or_default().values.is_empty());
+    }
 }

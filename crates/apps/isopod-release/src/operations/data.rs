@@ -77,7 +77,7 @@ impl Worker<'_> {
             self.store.save(application)?;
 
             match self.run_child(&["restore", &application.name, id]).await {
-                Ok(_) => return self.finish_restore(application, task, id),
+                Ok(_) => return self.finish_restore(application, task, id).await,
                 Err(_) if self.engine.client.version().await.is_err() => {
                     return Err(Error::Interrupted);
                 }
@@ -105,7 +105,19 @@ impl Worker<'_> {
     }
 
     /// Journals the restore. Once containers run on the data, it must never be done again.
-    fn finish_restore(&self, application: &mut Application, task: &Task, id: &str) -> Result<()> {
+    async fn finish_restore(
+        &self,
+        application: &mut Application,
+        task: &Task,
+        id: &str,
+    ) -> Result<()> {
+        // Restored data has its passwords, whether or not its release then works.
+        let request_id = application.releases.last().map(|release| &release.request_id);
+        if let Some(pending) = self.store.pending()?.filter(|it| Some(&it.request_id) == request_id)
+        {
+            self.engine.client.apps().change_variables(&application.name, &pending.changes).await?;
+        }
+
         let mut task = task.clone();
         task.goal.options.restore_from = None;
         self.store.save_task(&task)?;

@@ -1,7 +1,7 @@
 //! Runs a proposal's transaction through the service, and continues one that was interrupted.
 
 use isopod_app::{Application, Author};
-use isopod_app_service::{self as service, Proposal, Store, without_checks};
+use isopod_app_service::{self as service, Proposal, without_checks};
 use isopod_compose_executor::Model;
 use isopod_transaction::baseline::Findings;
 use isopod_transaction::history;
@@ -86,12 +86,6 @@ impl Worker<'_> {
 
     async fn conclude(&self, mut site: EngineSite<'_>, mut application: Application) -> Result<()> {
         self.restore(&mut application, site.task()?).await?;
-        // Restored data has its passwords, whether or not its release then works.
-        if site.task()?.goal.options.restore_from.is_some()
-            && let Some(pending) = site.pending().await?
-        {
-            site.change_variables(&pending.changes).await?;
-        }
 
         let is_verified = site.task()?.goal.options.wait;
         let conclusion = match service::conclude(&mut site, &mut application, is_verified).await {

@@ -125,12 +125,8 @@ mod tests {
     fn stored(pairs: &[(&str, &str)]) -> StoredVariables {
         let variable = |value: &str| Variable {
             value: value.to_owned(),
-            revision: format!(
-                "r-{is_password: false,
-}",
-                value.len()
-            ),
-            time: String::new(),
+            revision: format!("r-{}", value.len()),
+            ..Variable::default()
         };
         pairs.iter().map(|(name, value)| ((*name).to_owned(), variable(value))).collect()
     }

@@ -14,6 +14,7 @@ services:
   web:
     <<: *box
     command: sleep 9999
+    environment: [PASSWORD]
     volumes: [/run/tools/bin:/bin:ro, "db:/db", /anonymous, "${UPLOADS:-./uploads}:/uploads"]
     depends_on: {migrate: {condition: service_completed_successfully}}
 volumes: {db: {}}
@@ -23,6 +24,7 @@ state() { isopod exec shop-web-1 cat /release /db/schema /db/rows /anonymous/fil
 history() { isopod releases shop | awk 'NR > 1 { printf "%s%s ", $1, $2 == "*" ? $2 : "" }'; }
 
 build 1
+echo early | isopod env set -p shop --password PASSWORD
 isopod up -d shop
 write a
 isopod volume create neighbour
@@ -45,6 +47,7 @@ is '1* ' history
 
 MIGRATE='rm /db/rows' isopod up -d --backup shop
 write b
+echo late | isopod env set -p shop --no-release PASSWORD
 is '2 2 b b b' state
 id=$(ls /var/lib/repository/snapshots)
 [[ $(backup list) == *'complete, only shop'* ]]
@@ -74,8 +77,9 @@ await is '3* 2 1 ' history
 is '1 1 a a a' state
 grep -q edited shop/compose.yaml
 
-# The image's name still means the newest build.
+# The image's name still means the newest build, and the password is that of the restored data.
 isopod up -d shop
+[[ $(isopod exec shop-web-1 env) == *PASSWORD=early* ]]
 is '2 2 a a a' state
 fails 'rollback --data 1' isopod rollback --data --yes shop
 

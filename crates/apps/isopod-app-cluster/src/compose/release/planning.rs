@@ -157,8 +157,11 @@ impl<'a> Planner<'a> {
         let application = &self.history.application;
         let number = plan.target.number;
         let mut wanted = self.history.model(number)?.clone();
-        if !plan.revisions.is_empty() {
-            // A dry run creates these stores too, since it reads them. The next release prunes them.
+        if request.is_dry_run {
+            for name in plan.revisions.iter().flat_map(|revision| &revision.changed) {
+                writeln!(stdout(), "keep the present passwords of {name}")?;
+            }
+        } else if !plan.revisions.is_empty() {
             let revised = convert_revisions(self.client, self.history, &plan.revisions).await?;
             self.redefine(&mut wanted, &revised).await?;
         }

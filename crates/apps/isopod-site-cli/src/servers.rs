@@ -1,0 +1,213 @@
+//! `.isopod-servers`: the servers of the project in the working directory, in place of `--host`.
+
+use std::io::ErrorKind;
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
+use std::process::Stdio;
+
+use anyhow::{Context, Result, bail, ensure};
+use isopod_compose::FILE_NAMES;
+use isopod_site::note;
+use isopod_status::monitor::REMOTE_NAME;
+
+use crate::route::{flags_end, has_flag, take_values};
+use crate::server::{SSH_FAILURE, Server};
+
+const FILE_NAME: &str = ".isopod-servers";
+const SERVERS_MAX: usize = 10;
+
+/// The servers on which a command means the same.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Scope {
+    /// Any server of a cluster. On any but the first it gets this flag, which keeps it from acting
+    /// on an engine that has never had the application.
+    Site(Option<&'static str>),
+    /// Only the first: it acts on a machine's own files.
+    Machine,
+    /// None: it may replace a machine's data, and is as often run on that machine itself.
+    Unclear,
+}
+
+/// Adds `--host` to the words after `isopod`, if the working directory names servers for them.
+pub(crate) fn add_host(words: &mut Vec<String>) -> Result<()> {
+    let Some(scope) = scope(words) else { return Ok(()) };
+    let text = match std::fs::read_to_string(FILE_NAME) {
+        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
+        // The directory itself may be closed to this account, as after `sudo -u`.
+        Err(_) if std::fs::symlink_metadata(FILE_NAME).is_err() => return Ok(()),
+        _ if !is_users_command() => return Ok(()),
+        read => read.with_context(|| format!("cannot read {FILE_NAME}"))?,
+    };
+
+    let servers = parse(&text)?;
+    if let Some(doubt) = find_doubt(words, scope) {
+        bail!("this directory has {FILE_NAME}, but {doubt}: add --host, or run this elsewhere");
+    }
+    let (server, guard) = choose(&servers, scope)?;
+    note(format!("Using {}, from {FILE_NAME}", server.0));
+
+    let added = [format!("--host={}", server.0)].into_iter().chain(guard.map(str::to_owned));
+    let end = flags_end(words);
+    words.splice(end..end, added);
+    Ok(())
+}
+
+/// Returns the scope of a command that follows the file. `compose` never does: it is Docker's, and
+/// developers run `compose down --volumes` on their own copy.
+fn scope(words: &[String]) -> Option<Scope> {
+    let scope =
+        match words.iter().find(|word| !matches!(word.as_str(), "-D" | "--debug"))?.as_str() {
+            "up" | "env" => Scope::Site(Some("--existing")),
+            "apps" | "dashboard" | "explain" | "jobs" | "releases" | "rollback" | "site"
+            | "status" => Scope::Site(None),
+            "backup" | "deploy" | "down" | "move" | "proxy" => Scope::Machine,
+            "cluster" | "restore" => Scope::Unclear,
+            _ => return None,
+        };
+
+    let names_host = !take_values(&mut words.to_vec(), "--host", "-H").is_empty();
+    let stays_here = has_flag(words, &["--context", "--kubeconfig", "--help", "-h"]);
+    (!names_host && !stays_here).then_some(scope)
+}
+
+/// Reports whether a person or a script has run this command in a project, and named no engine.
+fn is_users_command() -> bool {
+    let identity = |path: &Path| path.metadata().ok().map(|it| (it.dev(), it.ino()));
+    let is_same = |one: &str, other: &Path| {
+        identity(one.as_ref()).is_some_and(|one| Some(one) == identity(other))
+    };
+
+    // The dashboard runs `up` in checkouts, whose files must not send it elsewhere.
+    let parent = format!("/proc/{}/exe", std::os::unix::process::parent_id());
+    let is_internal = is_same("/proc/self/exe", parent.as_ref());
+    // A command that arrives over SSH starts there, and must not be sent on. `sudo` changes $HOME.
+    let is_home =
+        std::env::home_dir().is_some_and(|home| is_same(".", &home)) || Path::new(".ssh").is_dir();
+    let names_engine = ["ISOPOD_HOST", "ISOPOD_ENGINE_FLAGS", REMOTE_NAME].into_iter().any(is_set);
+    !is_internal && !is_home && !names_engine
+}
+
+/// Returns a reason why the command may be meant for another machine than the file's.
+fn find_doubt(words: &[String], scope: Scope) -> Option<String> {
+    if scope == Scope::Unclear {
+        return Some("this command must name its machine".to_owned());
+    }
+    let uses_cluster = has_flag(words, &["--cluster"]);
+    let mut variables =
+        ["DOCKER_HOST", "DOCKER_CONTEXT"].into_iter().chain(uses_cluster.then_some("KUBECONFIG"));
+    if let Some(name) = variables.find(|name| is_set(name)) {
+        return Some(format!("${name} is set too"));
+    }
+
+    // Anybody can leave a file in a shared directory.
+    let owner = |path: &str| std::fs::symlink_metadata(path).map(|it| it.uid()).ok();
+    if owner(FILE_NAME) != owner(".") && owner(FILE_NAME) != owner("/proc/self/") {
+        return Some("another account owns that".to_owned());
+    }
+
+    let mut operands = words.to_vec();
+    let files = take_values(&mut operands, "--file", "-f");
+    let directories = take_values(&mut operands, "--project-directory", "--project-directory");
+    operands.retain(|word| FILE_NAMES.iter().any(|name| Path::new(word).join(name).is_file()));
+    let here = Path::new(".").canonicalize().unwrap_or_default();
+    let is_outside =
+        |path: &String| Path::new(path).canonicalize().is_ok_and(|it| !it.starts_with(&here));
+    let outside = [files, directories, operands].into_iter().flatten().find(is_outside);
+    outside.map(|path| format!("{path} lies outside it"))
+}
+
+fn is_set(variable: &str) -> bool {
+    std::env::var_os(variable).is_some_and(|value| !value.is_empty())
+}
+
+fn parse(text: &str) -> Result<Vec<Server>> {
+    let mut servers = Vec::new();
+    for (number, line) in (1..).zip(text.trim_start_matches('\u{feff}').lines()) {
+        let address = line.split('#').next().unwrap_or_default().trim();
+        if address.is_empty() {
+            continue;
+        }
+        let fault = || format!("{FILE_NAME}:{number}: expected one ssh://USER@HOST[:PORT]");
+        ensure!(!address.contains(|c: char| c.is_whitespace() || c == ','), fault());
+        servers.push(Server::parse(address).with_context(fault)?);
+    }
+
+    ensure!(
+        (1..=SERVERS_MAX).contains(&servers.len()),
+        "{FILE_NAME} must name 1 to {SERVERS_MAX} servers"
+    );
+    Ok(servers)
+}
+
+/// Returns the first server, or if that is down the next one of a cluster, with the scope's flag.
+fn choose(servers: &[Server], scope: Scope) -> Result<(&Server, Option<&'static str>)> {
+    let (first, others) = servers.split_first().context("no server is named")?;
+    let Scope::Site(guard) = scope else { return Ok((first, None)) };
+    if others.is_empty() || answers(first)? {
+        return Ok((first, None));
+    }
+
+    for server in others {
+        if answers(server)? && server.uses_ingress()? {
+            return Ok((server, guard));
+        }
+    }
+    bail!(
+        "{} does not answer, and no other machine in {FILE_NAME} is a running server of a cluster",
+        first.0
+    )
+}
+
+fn answers(server: &Server) -> Result<bool> {
+    let mut ssh = server.0.ssh_command(&["-T"], "true")?;
+    let status =
+        ssh.stdin(Stdio::null()).stdout(Stdio::null()).status().context("cannot run ssh")?;
+    Ok(status.code() != Some(SSH_FAILURE))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_commands_of_the_site_without_a_host_follow_the_file() {
+        for (line, expected) in [
+            ("up -d", Some(Scope::Site(Some("--existing")))),
+            ("--debug down", Some(Scope::Machine)),
+            ("restore --yes", Some(Scope::Unclear)),
+            ("compose down --volumes", None),
+            ("up -Hssh://b", None),
+            ("--host ssh://b up", None),
+            ("up --cluster --kubeconfig=k", None),
+            ("rm -f web", None),
+        ] {
+            assert_eq!(
+                scope(&Vec::from_iter(line.split(' ').map(str::to_owned))),
+                expected,
+                "{line}"
+            );
+        }
+    }
+
+    #[test]
+    fn the_file_is_read_as_editors_save_it() {
+        let read = |text| match parse(text) {
+            Ok(all) => Vec::from_iter(all.iter().map(|it| it.0.to_string())).join(" "),
+            Err(error) => error.to_string(),
+        };
+        assert_eq!(
+            read("\u{feff}# shop\r\n ssh://me@a \r\n\r\nssh://b:2 # spare"),
+            "ssh://me@a ssh://b:2"
+        );
+        for bad in [
+            "\nme@a",
+            "\nssh://a ssh://b",
+            "\nssh://a,b",
+            "\nunix:///a",
+            "\nssh://-oProxyCommand=x",
+        ] {
+            assert!(read(bad).starts_with(".isopod-servers:2: expected"), "{bad}");
+        }
+        assert!(read("# none").contains("1 to 10"));
+    }
+}

@@ -1,0 +1,79 @@
+# shellcheck shell=bash
+# Runs the $SCENARIOS of isopod-app-suite on the $RUNTIME. The database must never restart, or lose its row.
+isopod import rootfs.tar demo
+first_flags=()
+if [ "$RUNTIME" = cluster ]; then
+    isopod server --node-name node --node-ip 192.0.2.1 --disable metrics-server \
+        --kubelet-arg 'eviction-hard=nodefs.available<1Mi' --kubelet-arg image-gc-high-threshold=100 2>>/run/server.log &
+    await isopod kubectl wait --for=condition=Ready node/node
+    first_flags=(--cluster)
+fi
+
+count=0
+begin() {
+    [ $count = 0 ] || isopod down -p "$project"
+    project=shop$((++count))
+    # Only the first `up` names the cluster, and all other commands must follow.
+    flags=("${first_flags[@]}")
+}
+
+# up VERSION MODE SENDER
+up() {
+    local checkout=$project/$3
+    mkdir -p "$checkout"
+    cat >"$checkout/compose.yaml" <<YAML
+x-box: &box {image: demo, init: true, stop_grace_period: 1s}
+services:
+  db:
+    <<: *box
+    command: sh -c 'echo started >>/data/rows; exec sleep 9999'
+    volumes: ["./data:/data"]
+  web:
+    <<: *box
+    command: sh -c 'test \$\$MODE = ok && echo "$1 \$\$GREETING \$\$PASSWORD" >/tmp/page && exec sleep 9999'
+    environment: {MODE: "\${WEB_MODE:-$2}", GREETING: "\${GREETING:-}", PASSWORD: "\${PASSWORD:-}"}
+    healthcheck: {test: "test -e /tmp/page", interval: 1s, retries: 600}
+YAML
+    if [ "$3" = Archive ]; then
+        tar -C "$checkout" -c . | isopod up "${flags[@]}" -p "$project" -
+    else
+        isopod up "${flags[@]}" --wait -p "$project" "$checkout"
+    fi
+}
+store() { echo "$1" | isopod env set -p "$project" "${@:2}"; }
+rollback() { isopod rollback --wait -p "$project"; }
+inside() { isopod compose -p "$project" exec -T "$@" </dev/null; }
+
+# step RESULT PAGE COMMAND...
+step() {
+    local result=passes
+    echo "== $project: ${*:3}" >&2
+    "${@:3}" || result=fails
+    flags=()
+    is "$1" echo $result
+    is "$2" inside web cat /tmp/page
+    is started inside db cat /data/rows
+}
+eval "$SCENARIOS"
+
+# The record has each release's output and commit, and marks one that fails after it was found good.
+begin
+checkout=$project/Laptop
+step passes '1  ' up 1 ok Laptop
+git -C "$checkout" init -q
+git -C "$checkout" add compose.yaml
+git -C "$checkout" -c user.name=a -c user.email=a@test commit -qm 'Open the shop'
+step fails '1  ' up 2 exit Laptop
+step passes '3  ' up 3 ok Laptop
+# The command may end with its container.
+inside web sh -c 'kill -HUP 1' || true
+[[ $(isopod releases -p "$project" --log 2) == *'Release 2 has failed'* ]]
+[[ $(isopod releases -p "$project" --log 3) == *'Release 3  Deployed'* ]]
+fails 'no release 4' isopod releases -p "$project" --log 4
+is_marked() { [[ $(isopod apps | xargs) == *"$project $RUNTIME 3 failed later"*'-dirty Open the shop'* ]]; }
+await is_marked
+
+# The repository in an archive is not asked, since its configuration could run commands.
+cp -a "$checkout" "$project/Archive"
+step passes '4  ' up 4 ok Archive
+[[ $(isopod apps) != *'Open the shop'* ]]
