@@ -11,11 +11,7 @@ const SECTIONS: [(&str, &str, &[&str]); 8] = [
     ("The API server", "cluster/api/isopod-kube-apiserver", &["metrics"]),
     ("The controllers", "cluster/control/isopod-kube-controllers", &["metrics"]),
     ("The scheduler", "cluster/control/isopod-kube-scheduler", &["metrics"]),
-    (
-        "The controllers and the scheduler",
-        "cluster/frontends/isopod-kube-cli",
-        &["control/endpoint"],
-    ),
+    ("The controllers and the scheduler", "commands/isopod-kube-cli", &["control/endpoint"]),
     (
         "A node",
         "cluster/node/isopod-kube-agent",

@@ -41,7 +41,7 @@ fn the_page_has_the_defaults() {
     let network = "cluster/network/isopod-kube-network/src";
     let vxlan = constant(&format!("{network}/overlay.rs"), "VXLAN_PORT", "");
     let wireguard = constant(&format!("{network}/wireguard.rs"), "PORT", "");
-    let control = "cluster/frontends/isopod-kube-cli/src/control.rs";
+    let control = "commands/isopod-kube-cli/src/control.rs";
     let controllers = constant(control, "CONTROLLERS_PORT", "`secure-port`");
     let scheduler = constant(control, "SCHEDULER_PORT", "`secure-port`");
     let engine = constant("engine/isopod-docker-api/src/daemon/tls.rs", "PORT", "`engine --host`");

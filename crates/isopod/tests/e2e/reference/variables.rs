@@ -62,7 +62,7 @@ fn names_in_sources() -> BTreeSet<String> {
 
 /// Returns the variables that stand for flags of a server or agent, with those flags.
 fn flag_variables() -> Vec<(String, String)> {
-    let code = source("cluster/frontends/isopod-kube-cli/src/config_file.rs");
+    let code = source("commands/isopod-kube-cli/src/config_file.rs");
     let (pairs, _) = code.split_once("const PREFIXES").expect("the prefixes follow the table");
     let pairs = pairs.lines().filter_map(|line| {
         let (flag, suffix) = line.trim().strip_prefix("(\"")?.split_once("\", \"")?;

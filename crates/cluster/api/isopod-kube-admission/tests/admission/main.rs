@@ -23,7 +23,7 @@ use crate::cluster::{Address, Cluster};
 #[test]
 fn the_default_plugins_answer_as_upstream() {
     // The server's own tests send the same requests over HTTP.
-    run(include_str!("../../../../frontends/isopod-kube-cli/tests/server/admission.txt"));
+    run(include_str!("../../../../../commands/isopod-kube-cli/tests/server/admission.txt"));
 }
 
 #[test]

@@ -41,8 +41,9 @@ const FEATURE_GATES: Rule = Rule::new(
 const FEATURES_ON: &str = "CSIStorageCapacity EphemeralContainers InPlacePodVerticalScaling \
     IPv6DualStack MixedProtocolLBService PodLevelResources PodSecurity RecursiveReadOnlyMounts \
     RotateKubeletServerCertificate ServerSideApply SidecarContainers TTLAfterFinished \
-    UserNamespacesSupport ValidatingAdmissionPolicy WatchList";
-/// Gates whose features it never has.
+    ImageVolume UserNamespacesSupport ValidatingAdmissionPolicy WatchList";
+/// Gates whose features it never has. Earlier releases lacked `ImageVolume`, and a server that
+/// names it here must still start.
 const FEATURES_OFF: &str =
     "AllAlpha ClusterTrustBundle ImageVolume MutatingAdmissionPolicy NodeSwap";
 const TLS_VERSION: Rule = Rule::new(
