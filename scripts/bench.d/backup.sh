@@ -1,5 +1,5 @@
-# Sourced by scripts/bench: the growth of a repository when nothing has changed, and the peak memory
-# of a backup and a restore. GIGABYTES (10 by default) needs twice as much free disk.
+# Sourced by scripts/bench: the growth of a repository when nothing has changed, the peak memory
+# of a backup and a restore, and the pause. GIGABYTES (10 by default) needs twice as much free disk.
 
 say "Backup"
 need iproute2 nftables util-linux time
@@ -47,3 +47,7 @@ on a isopod volume rm data >/dev/null
 measure "restore of $1 GB" isopod restore
 END
 TMPDIR=$work ISOPOD_BIN=$isopod scripts/hosts.sh isolate sh "$work/run.sh" "$gigabytes"
+
+say "Backup of a busy database of 4 GB"
+need busybox-static btrfs-progs e2fsprogs xfsprogs
+TMPDIR=$work ISOPOD_BIN=$isopod scripts/hosts.sh isolate sh "$PWD/crates/operations/isopod-backup/bench/pause.sh" 4 xfs btrfs ext4

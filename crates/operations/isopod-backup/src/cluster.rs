@@ -12,15 +12,21 @@ use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use tokio::runtime::Runtime;
 
+use crate::engine::Engine;
+use crate::settings::Settings;
+
 const CA_CERTIFICATE: &str = "server/pki/ca.crt";
 const ADMIN_KUBECONFIG: &str = "server/cred/supervisor.kubeconfig";
 /// An agent's add-ons may read the pods, claims and volumes of the whole cluster.
 const ADDONS_KUBECONFIG: &str = "agent/cred/addons.kubeconfig";
 
+/// The label of `up --cluster`. Its value is the project's name, if that is a valid value.
+pub(crate) const PROJECT_LABEL: &str = "isopod.io/project";
 pub(crate) const HOSTNAME_LABEL: &str = "kubernetes.io/hostname";
 /// The path of a provisioned volume's data, below the volume's directory.
 pub(crate) const VOLUME_DATA: &str = "mount/data";
 
+#[derive(Clone)]
 pub(crate) struct Cluster {
     pub(crate) client: Client,
     pub(crate) data_dir: PathBuf,
@@ -126,6 +132,7 @@ pub(crate) struct Container {
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub(crate) struct VolumeMount {
+    pub(crate) mount_path: PathBuf,
     pub(crate) name: String,
     pub(crate) read_only: bool,
 }
@@ -162,6 +169,22 @@ pub(crate) struct ContainerStatus {
     /// `RUNTIME://ID`, or empty.
     #[serde(rename = "containerID")]
     pub(crate) container_id: String,
+    ready: bool,
+    state: ContainerState,
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(default)]
+struct ContainerState {
+    running: Option<serde::de::IgnoredAny>,
+    waiting: Option<Cause>,
+    terminated: Option<Cause>,
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(default)]
+struct Cause {
+    reason: String,
 }
 
 /// Returns whether a server keeps its state in a data directory.
@@ -191,6 +214,13 @@ impl Cluster {
             data_dir.join(if is_server(data_dir) { ADMIN_KUBECONFIG } else { ADDONS_KUBECONFIG });
         let client = client(kubeconfig.unwrap_or(&own))?;
         Ok(Self { client, data_dir: data_dir.to_owned(), runtime })
+    }
+
+    /// Returns the cluster, if this machine is one of its servers.
+    pub(crate) fn of_server(settings: &Settings, engine: &Engine) -> Result<Option<Self>> {
+        let data_dir = crate::places::cluster_directory(settings, engine)?;
+        let connect = || Self::connect(&data_dir, None, engine.runtime.clone());
+        is_server(&data_dir).then(connect).transpose()
     }
 
     pub(crate) fn run<T>(&self, future: impl Future<Output = T>) -> T {
@@ -305,7 +335,41 @@ impl Requirement {
     }
 }
 
+impl Pod {
+    pub(crate) fn project(&self) -> Option<&str> {
+        self.metadata.labels.get(PROJECT_LABEL).map(String::as_str)
+    }
+}
+
+impl PodSpec {
+    pub(crate) fn written_host_paths(&self) -> impl Iterator<Item = &Path> {
+        let is_written = |volume: &&PodVolume| {
+            let mut mounts = self.containers.iter().flat_map(|container| &container.volume_mounts);
+            mounts.any(|mount| mount.name == volume.name && !mount.read_only)
+        };
+        self.volumes.iter().filter(is_written).flat_map(|it| &it.host_path).map(|it| &*it.path)
+    }
+}
+
 impl PodStatus {
+    /// Returns whether a container runs, or is about to be started again.
+    pub(crate) fn is_running(&self) -> bool {
+        let is_up = |it: &ContainerStatus| it.state.running.is_some() || it.state.waiting.is_some();
+        self.phase == "Running" && self.container_statuses.iter().any(is_up)
+    }
+
+    /// Returns why the pod is not ready, as the predicate of a sentence.
+    pub(crate) fn problem(&self) -> Option<String> {
+        if self.container_statuses.is_empty() {
+            return Some(format!("is {}", self.phase));
+        }
+        let state = &self.container_statuses.iter().find(|status| !status.ready)?.state;
+        Some(match state.waiting.as_ref().or(state.terminated.as_ref()) {
+            Some(cause) => format!("does not run ({})", cause.reason),
+            None => "fails its health check".to_owned(),
+        })
+    }
+
     pub(crate) fn containers(&self) -> impl Iterator<Item = &ContainerStatus> {
         let others = self.init_container_statuses.iter().chain(&self.ephemeral_container_statuses);
         self.container_statuses.iter().chain(others)

@@ -8,9 +8,11 @@ mod catalog;
 mod cluster;
 mod commands;
 mod copied;
+mod deploy_keys;
 mod engine;
 mod hooks;
 mod host_image;
+mod lease;
 mod links;
 mod maintain;
 mod manifest;
@@ -20,6 +22,7 @@ mod pause;
 mod places;
 mod releases;
 mod remote;
+mod rendezvous;
 mod restorable;
 mod restore;
 mod rootless;
@@ -36,6 +39,7 @@ use std::io::Write;
 use isopod_command::{Command, Program, Request};
 
 use crate::remote::Starter;
+use crate::restore::application::order;
 
 const USAGE_CODE: i32 = 2;
 
@@ -66,6 +70,9 @@ fn dispatch(words: &[String], starter: Option<Starter>) -> i32 {
         [part, ..] if part == "restore" => run("isopod", &[&restore::COMMAND], words, starter),
         [_, first, rest @ ..] if first == pause::GUARD_COMMAND => {
             pause::guard_main(rest).unwrap_or_else(|error| report(&error, 1))
+        }
+        [_, first] if first == order::COMMAND => {
+            order::main(starter).map_or_else(|error| report(&error, 1), |()| 0)
         }
         [_, first, rest @ ..] if first == releases::COMMAND => releases::main(rest),
         _ => {

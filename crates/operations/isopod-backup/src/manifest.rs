@@ -9,6 +9,7 @@ use isopod_restic::Reader;
 use serde::{Deserialize, Serialize};
 
 use crate::copied::CopiedFile;
+use crate::deploy_keys::DeployKey;
 use crate::links::Link;
 
 pub(crate) const VERSION: u32 = 1;
@@ -52,6 +53,10 @@ pub(crate) struct Manifest {
     pub(crate) cluster: Option<Cluster>,
     /// The claims that other nodes save.
     pub(crate) distant: Vec<DistantData>,
+    /// The backups of other nodes that belong to this one, the newest first.
+    pub(crate) companions: Vec<Companion>,
+    /// The same in the backups of all machines that have paused together.
+    pub(crate) joint_id: Option<String>,
     /// The reasons for which the backup is incomplete.
     pub(crate) gaps: Vec<String>,
 }
@@ -103,6 +108,7 @@ pub(crate) struct Project {
     pub(crate) tree: Option<PathBuf>,
     /// The state, the versions and the Git repository of its pushes.
     pub(crate) pushes: BTreeSet<PathBuf>,
+    pub(crate) keys: Vec<DeployKey>,
 }
 
 /// Data that only an earlier backup has.
@@ -162,6 +168,15 @@ pub(crate) enum Outcome {
     Failed,
 }
 
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct Companion {
+    pub(crate) node: String,
+    /// The full ID of its backup.
+    pub(crate) backup: String,
+    /// The value of `--remote` that has reached it, if any.
+    pub(crate) destination: Option<String>,
+}
+
 /// A claim on another node.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct DistantData {
@@ -214,6 +229,11 @@ pub(crate) struct Cluster {
 impl Manifest {
     pub(crate) fn read(reader: &Reader<'_>) -> Result<Self> {
         Self::parse(&reader.read(Path::new(MANIFEST))?)
+    }
+
+    pub(crate) fn has_containers_of(&self, project: &str) -> bool {
+        let labels = self.containers.iter().map(|container| &container.config.labels);
+        labels.flat_map(|it| it.get(crate::engine::PROJECT_LABEL)).any(|name| name == project)
     }
 
     pub(crate) fn has_image(&self, id: &str) -> bool {

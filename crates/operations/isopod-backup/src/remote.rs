@@ -7,13 +7,21 @@ use std::fs::File;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::os::fd::AsFd;
 use std::process::{Command, Stdio};
+use std::sync::mpsc;
+use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
 use isopod_restic::{Relay, Repository};
 use serde::{Deserialize, Serialize};
 
+use crate::output::note;
+use crate::rendezvous::Party;
+use crate::restore::application::order::Order;
+use crate::save::JointBackup;
+
 pub(crate) const RELAY_COMMAND: &str = "relay";
 const MAX_COMMAND_BYTES: u64 = 1 << 20;
+const LAST_MESSAGES_TIME: Duration = Duration::from_secs(2);
 /// The status with which `ssh` reports a failure of its own.
 const SSH_FAILURE_CODE: i32 = 255;
 
@@ -23,14 +31,19 @@ pub(crate) struct Starter {
     pub(crate) relay: Relay,
     /// The cluster that it is a server of, and whose claims it checks after all backups.
     pub(crate) cluster_id: Option<String>,
+    pub(crate) joint: Option<JointBackup>,
+    pub(crate) order: Option<Order>,
 }
 
 /// The first line on the connection.
-#[derive(Serialize, Deserialize)]
+#[derive(Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-struct Invocation {
-    words: Vec<String>,
-    cluster_id: Option<String>,
+pub(crate) struct Invocation {
+    pub(crate) words: Vec<String>,
+    pub(crate) cluster_id: Option<String>,
+    /// An earlier isopod ignores it, and its manifest then lacks the ID.
+    pub(crate) joint: Option<JointBackup>,
+    pub(crate) order: Option<Order>,
 }
 
 /// The end of a command on another machine.
@@ -40,16 +53,16 @@ pub(crate) struct Outcome {
     pub(crate) result: Result<()>,
 }
 
-/// Runs `isopod` with these words on an SSH destination.
+/// Runs `isopod` on an SSH destination. With a party, other machines run at the same time, so each
+/// line of its messages names it.
 pub(crate) fn run(
     destination: &str,
-    words: &[String],
-    cluster_id: Option<String>,
+    invocation: &Invocation,
     repository: &Repository,
+    party: Option<&Party>,
 ) -> Outcome {
-    let invocation = Invocation { words: words.to_vec(), cluster_id };
     let mut saved = Vec::new();
-    let result = lend(destination, &invocation, repository, &mut saved);
+    let result = lend(destination, invocation, repository, party, &mut saved);
     Outcome { saved, result: result.with_context(|| destination.to_owned()) }
 }
 
@@ -57,6 +70,7 @@ fn lend(
     destination: &str,
     invocation: &Invocation,
     repository: &Repository,
+    party: Option<&Party>,
     saved: &mut Vec<String>,
 ) -> Result<()> {
     let line = serde_json::to_string(invocation)?;
@@ -66,14 +80,24 @@ fn lend(
         .args(["--", destination, "isopod", "backup", RELAY_COMMAND])
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
+        .stderr(if party.is_some() { Stdio::piped() } else { Stdio::inherit() })
         .spawn()
         .context("cannot run ssh")?;
     let mut replies = ssh.stdin.take().expect("it is piped");
     let requests = BufReader::new(ssh.stdout.take().expect("it is piped"));
 
+    let messages = ssh.stderr.take().map(|stream| forward(destination.to_owned(), stream));
+
     // Both pipes close when the loan ends, which ends the other side too.
-    let lent = writeln!(replies, "{line}").and_then(|()| repository.lend(requests, replies));
+    let lent = writeln!(replies, "{line}").and_then(|()| match party {
+        Some(party) => repository.lend_and_answer(requests, replies, &|it| party.answer(it)),
+        None => repository.lend(requests, replies),
+    });
+    party.into_iter().for_each(Party::leave);
     let status = ssh.wait()?;
+    // The master process of a shared connection may keep the stream open for ever.
+    messages.map(|ended| ended.recv_timeout(LAST_MESSAGES_TIME));
+
     match lent {
         Ok(ids) => *saved = ids,
         Err(error) if error.kind() == std::io::ErrorKind::InvalidData => return Err(error.into()),
@@ -89,6 +113,18 @@ fn lend(
     Ok(())
 }
 
+/// Prints a machine's messages after its name. The channel closes at their end.
+fn forward(destination: String, stream: impl Read + Send + 'static) -> mpsc::Receiver<()> {
+    let (running, ended) = mpsc::channel();
+    std::thread::spawn(move || {
+        for line in BufReader::new(stream).split(b'\n').map_while(Result::ok) {
+            note(format!("{destination}: {}", String::from_utf8_lossy(&line).trim_end()));
+        }
+        drop(running);
+    });
+    ended
+}
+
 /// Takes over the standard input and output. Returns the command's words.
 pub(crate) fn accept() -> Result<(Vec<String>, Starter)> {
     let mut input = BufReader::new(File::from(std::io::stdin().as_fd().try_clone_to_owned()?));
@@ -98,7 +134,7 @@ pub(crate) fn accept() -> Result<(Vec<String>, Starter)> {
 
     let mut line = String::new();
     (&mut input).take(MAX_COMMAND_BYTES).read_line(&mut line)?;
-    let Invocation { words, cluster_id } = serde_json::from_str(&line)
+    let Invocation { words, cluster_id, joint, order } = serde_json::from_str(&line)
         .with_context(|| format!("{RELAY_COMMAND} is internal to --remote"))?;
-    Ok((words, Starter { relay: Relay::connect(input, output)?, cluster_id }))
+    Ok((words, Starter { relay: Relay::connect(input, output)?, cluster_id, joint, order }))
 }

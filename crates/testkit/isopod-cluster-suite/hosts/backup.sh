@@ -147,3 +147,49 @@ rows() {
 lose() {
     for host; do hosts power-off "$host" && rm -rf "${HOSTS_DIR:?}/$host/lib"; done
 }
+
+# shop RELEASE [SERVICE]: deploys, from host a, two services on the nodes a and b. `web` writes the
+# file N once `db` has N - 1, and `db` once `web` has N. So at any instant they are at most one apart.
+shop() {
+    mkdir -p shop
+    cat >shop/compose.yaml <<EOF
+x-common: &common
+  image: bb
+  restart: always
+  stop_grace_period: 1s
+  stop_signal: SIGKILL
+  healthcheck: {test: 'test ! -e /data/broken && busybox nc \$\$PEER 80 </dev/null', interval: 1s, retries: 600}
+  command:
+    - sh
+    - -c
+    - |
+      busybox httpd -h /data; touch /data/0; n=1
+      until [ -e /go ]; do sleep 1; done
+      while :; do
+        if busybox wget -qO /dev/null http://\$\$PEER/\$\$((n - LEAD)) 2>/dev/null; then touch /data/\$\$n; n=\$\$((n + 1)); else sleep 0.05; fi
+      done
+services:
+  web: {<<: *common, environment: [PEER=db, LEAD=1, RELEASE$1=yes], volumes: ["files:/data"], deploy: {placement: {constraints: [node.hostname==a]}}}
+  db: {<<: *common, environment: [PEER=web, LEAD=0], volumes: ["rows:/data"], deploy: {placement: {constraints: [node.hostname==b]}}}
+  cache:
+    image: bb
+    restart: always
+    stop_signal: SIGKILL
+    command: sleep 99999
+    labels: {isopod.io/backup-command: echo dumped, isopod.io/backup-load-command: cat >/loaded}
+    deploy: {placement: {constraints: [node.hostname==b]}}
+  ${2:-}
+volumes: {files: {}, rows: {}}
+EOF
+    on a isopod up --cluster --wait shop
+}
+
+# in_shop SERVICE SCRIPT
+in_shop() { kubectl -n shop exec "deploy/$1" -- sh -c "$2"; }
+
+# shop_is_in_step: succeeds if the two services have the files of one instant.
+shop_is_in_step() {
+    files=$(in_shop web 'ls /data' | wc -l) rows=$(in_shop db 'ls /data' | wc -l)
+    echo "$files files, $rows rows" >&2
+    [ "$rows" -gt 3 ] && [ "$files" -ge "$rows" ] && [ "$files" -le $((rows + 1)) ]
+}

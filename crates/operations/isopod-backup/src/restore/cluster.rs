@@ -185,6 +185,10 @@ pub(super) fn saved_claims<'a>(
 }
 
 impl<'a> ClaimStep<'a> {
+    pub(super) fn new(data: &'a Data, claim: &'a Claim, target: &Path) -> Self {
+        Self { data, claim, target: resolved(target) }
+    }
+
     /// Describes the restore of a claim's data. Returns `None` if there is nothing to do.
     pub(super) fn plan(
         session: &Session<'_>,
@@ -193,7 +197,7 @@ impl<'a> ClaimStep<'a> {
         target: &Path,
         outline: &mut Outline,
     ) -> Result<Option<Self>> {
-        let step = Self { data, claim, target: resolved(target) };
+        let step = Self::new(data, claim, target);
         let is_hidden = step.disk().is_some_and(|mount| !is_mounted(&mount));
 
         let is_needed = if is_hidden && data.outcome == Outcome::Saved {
@@ -217,7 +221,7 @@ impl<'a> ClaimStep<'a> {
         directory.join("disk.img").exists().then(|| directory.join("mount"))
     }
 
-    fn prepare(&self) -> Result<Option<Transfer<'a>>> {
+    pub(super) fn prepare(&self) -> Result<Option<Transfer<'a>>> {
         let context = || format!("cannot create the volume of {}", self.data.name());
         self.create_volume().with_context(context)?;
         if self.data.outcome == Outcome::Saved {

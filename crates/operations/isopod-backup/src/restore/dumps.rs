@@ -106,30 +106,13 @@ impl Load<'_> {
 
         let engine = session.engine;
         let command = parse_command(LOAD_KEY, self.command)?;
-        let path = self.dump.saved_path();
-
-        // The command would take a dump that breaks off for a whole one.
-        session.reader.copy(&path, &mut io::sink())?;
+        check(session, self.dump)?;
 
         note(format!("Starting container/{}", self.name()));
         engine.run(engine.client.containers().start(self.name()))?;
         self.await_health(session)?;
 
-        let (input, mut sink) = io::pipe()?;
-        let name = self.name();
-        let load = || {
-            std::thread::scope(|scope| {
-                let input: Box<dyn Read + Send> = Box::new(input);
-                let loading = scope.spawn(move || engine.exec_with_input(name, command, input));
-                let copied = session.reader.copy(&path, &mut sink);
-                drop(sink);
-
-                // The command's own failure explains a broken pipe.
-                loading.join().expect("loading does not panic")?;
-                Ok(copied?)
-            })
-        };
-        with_progress(session.repository, &format!("Loading {}", self.dump.label()), load)
+        feed(session, self.dump, self.name(), command)
     }
 
     fn await_health(&self, session: &Session<'_>) -> Result<()> {
@@ -154,4 +137,33 @@ impl Load<'_> {
             std::thread::sleep(POLL_INTERVAL);
         }
     }
+}
+
+/// Reads a dump to its end, because a command would take one that breaks off for a whole one.
+pub(super) fn check(session: &Session<'_>, dump: &Dump) -> Result<()> {
+    Ok(session.reader.copy(&dump.saved_path(), &mut io::sink())?)
+}
+
+/// Runs a command in a container, with a dump on its standard input.
+pub(super) fn feed(
+    session: &Session<'_>,
+    dump: &Dump,
+    container: &str,
+    command: Vec<String>,
+) -> Result<()> {
+    let engine = session.engine;
+    let (input, mut sink) = io::pipe()?;
+    let load = || {
+        std::thread::scope(|scope| {
+            let input: Box<dyn Read + Send> = Box::new(input);
+            let loading = scope.spawn(move || engine.exec_with_input(container, command, input));
+            let copied = session.reader.copy(&dump.saved_path(), &mut sink);
+            drop(sink);
+
+            // The command's own failure explains a broken pipe.
+            loading.join().expect("loading does not panic")?;
+            Ok(copied?)
+        })
+    };
+    with_progress(session.repository, &format!("Loading {}", dump.label()), load)
 }

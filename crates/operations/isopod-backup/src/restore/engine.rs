@@ -312,7 +312,7 @@ impl<'a> EnginePlan<'a> {
     }
 }
 
-fn directory_of(volume: &Volume) -> Result<PathBuf> {
+pub(super) fn directory_of(volume: &Volume) -> Result<PathBuf> {
     match storage_of(volume) {
         Storage::Directory(path)
             if volume.options.contains_key("size") && !crate::engine::is_mounted(&path) =>

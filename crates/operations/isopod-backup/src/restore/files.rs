@@ -114,7 +114,7 @@ impl Session<'_> {
     }
 
     /// Returns something below a target that is not part of its data.
-    fn collateral(&self, target: &Path) -> Option<PathBuf> {
+    pub(super) fn collateral(&self, target: &Path) -> Option<PathBuf> {
         let mut own =
             self.settings.repository_folder().into_iter().chain([self.engine_root.clone()]);
         own.find(|it| it.starts_with(target)).or_else(|| mounts::mount_below(target))

@@ -1,6 +1,7 @@
 //! `isopod restore`: plans without changing anything, asks if something would be lost, and acts.
 
 mod addresses;
+pub(crate) mod application;
 mod cluster;
 mod containers;
 mod copy;
@@ -10,8 +11,8 @@ mod files;
 mod health;
 mod hold;
 mod images;
+mod keys;
 mod links;
-mod moved;
 mod namespaces;
 mod objects;
 mod plan;
@@ -34,6 +35,7 @@ use isopod_command::output::local_time;
 use isopod_command::{Flag, Operands, Parsed, boolean, list, text};
 use isopod_docker_types::Filters;
 use isopod_restic::{Reader, Repository};
+use serde::{Deserialize, Serialize};
 
 use self::copy::Renaming;
 use self::plan::{Outline, Plan};
@@ -41,8 +43,8 @@ use self::selection::Selection;
 use crate::commands::FROM_HOST;
 use crate::engine::{Engine, PROJECT_LABEL, resolved};
 use crate::manifest::Manifest;
-use crate::output::{confirm, note, say, warn};
-use crate::remote::Starter;
+use crate::output::{note, say, warn};
+use crate::remote::{Invocation, Starter};
 use crate::series::{self, Site};
 use crate::settings::{MACHINE_FLAGS, REPOSITORY_FLAGS, Settings};
 use crate::state::State;
@@ -67,7 +69,7 @@ const FLAGS: &[Flag] = &[
     ),
     text("kubeconfig", ' ', "Kubeconfig for --namespace and --claim (default: the server's)"),
     list("namespace", 'n', "Restore only this namespace, with its claims"),
-    list("project", ' ', "Restore only this compose project of the engine"),
+    list("project", ' ', "Restore only this compose project, on the engine or the cluster"),
     boolean("rejoin", ' ', "Of several servers, restore this one without the cluster's state"),
     text("remote", ' ', "Restore on this SSH destination instead of this machine"),
     text("to", ' ', "With --as, the directory for the project's files and bind mounts"),
@@ -79,7 +81,7 @@ pub(crate) static COMMAND: Action = Action {
     names: &["restore"],
     usage: "[OPTIONS] [BACKUP]",
     summary: "Restore a backup, or a part of one",
-    details: "It restores the newest backup unless one is named. It prints its plan, and asks before it replaces any data. Containers of another release are replaced by the saved ones, and Kubernetes objects that exist are left as they are. Restoring a whole cluster needs its server stopped; restoring a namespace or a claim needs it running.",
+    details: "It restores the newest backup unless one is named. It prints its plan, and asks before it replaces any data. A project returns to the saved release. With --namespace, objects that exist are left as they are. Restoring a whole cluster needs its server stopped; restoring a namespace or a claim needs it running.",
     examples: &[
         ("restore -r /mnt/backups -p password", "Restore everything on a new machine"),
         ("restore --project shop --dry-run", "See what restoring one compose project would do"),
@@ -104,7 +106,8 @@ struct Session<'a> {
     options: Options,
 }
 
-#[derive(Default)]
+#[derive(Clone, Copy, Default, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
 struct Options {
     is_dry_run: bool,
     /// Whether the manifest was renamed, to be restored beside the original.
@@ -117,6 +120,17 @@ struct Options {
 }
 
 impl Options {
+    fn from_flags(flags: &Parsed) -> Self {
+        Self {
+            is_dry_run: flags.on("dry-run"),
+            is_copy: flags.given("as"),
+            is_rollback: false,
+            keeps_containers: flags.on("keep-containers"),
+            accepts_damage: flags.on("accept-damage"),
+            ignores_space: flags.on("ignore-space"),
+        }
+    }
+
     /// A copy runs beside the original, and the `up` after a rollback must find the newest build.
     fn keeps_image_names(&self) -> bool {
         self.is_copy || self.is_rollback
@@ -127,7 +141,8 @@ fn run(flags: &Parsed, starter: Option<Starter>) -> Result<()> {
     let settings = Settings::load(flags)?.with_starter(starter);
     let mut selection = Selection::from_flags(flags)?;
     if let Some(destination) = flags.get("remote") {
-        return remote::run(destination, &remote_words(flags), None, &settings.open()?).result;
+        let invocation = Invocation { words: remote_words(flags), ..Invocation::default() };
+        return remote::run(destination, &invocation, &settings.open()?, None).result;
     }
 
     rootless::enter_for_engine(&settings);
@@ -161,41 +176,37 @@ fn run(flags: &Parsed, starter: Option<Starter>) -> Result<()> {
     note(format!("Backup {} of {}, taken {time}", backup.short_id(), backup.machine.host));
 
     let reader = repository.reader(&backup.snapshot)?;
-    let manifest = Manifest::read(&reader)?;
-    moved::check(&reader, &manifest, flags.list("project"))?;
-    let manifest = settings::split_shared_directories(&reader, manifest)?;
+    let whole = Session {
+        settings: &settings,
+        repository: &repository,
+        reader: &reader,
+        engine: &engine,
+        manifest: &Manifest::read(&reader)?,
+        engine_root: engine.data_root()?,
+        options: Options::from_flags(flags),
+    };
+    let request = application::Request {
+        session: &whole,
+        backup,
+        backups: &backups,
+        state: state.as_ref(),
+        is_confirmed: flags.on("yes"),
+    };
+    if request.run(&selection)? {
+        return Ok(());
+    }
+
+    let manifest = settings::split_shared_directories(&reader, Manifest::read(&reader)?)?;
     let manifest = rename(selection.apply(manifest)?, &selection, flags)?;
     manifest.gaps.iter().for_each(|gap| warn(format!("the backup is incomplete: {gap}")));
 
     let lock = |state: &State| state.yield_to_releases(|| lock_applications(&engine, &manifest))?;
     let _release_locks = state.as_ref().map(lock).transpose()?;
-    let session = Session {
-        settings: &settings,
-        repository: &repository,
-        reader: &reader,
-        engine: &engine,
-        manifest: &manifest,
-        engine_root: engine.data_root()?,
-        options: Options {
-            is_dry_run,
-            is_copy: flags.given("as"),
-            is_rollback: false,
-            keeps_containers: flags.on("keep-containers"),
-            accepts_damage: flags.on("accept-damage"),
-            ignores_space: flags.on("ignore-space"),
-        },
-    };
+    let session = Session { manifest: &manifest, ..whole };
 
     let plan = Plan::new(&session, &selection, flags.get("kubeconfig"))?;
-    plan.outline.steps.iter().for_each(say);
-    plan.refuse_obstacles()?;
+    plan.outline.agree(is_dry_run || flags.on("yes"))?;
     let Some(state) = state else { return Ok(()) };
-    if plan.outline.is_destructive && !flags.on("yes") {
-        confirm(
-            "The current state of what is marked REPLACE will be lost. Go on?",
-            "nothing was changed; pass --yes to lose the current state of what is marked REPLACE",
-        )?;
-    }
 
     // A copy must not clear the mark of the original's unfinished restore.
     let parts =

@@ -47,13 +47,7 @@ impl<'a> NamespacePlan<'a> {
         let runtime = session.engine.runtime.clone();
         let cluster = Cluster::connect(&data_dir, kubeconfig.map(Path::new), runtime)?;
         let node = cluster.own_node().context("a namespace or a claim needs a running cluster")?;
-        let mut plan = Self {
-            cluster,
-            claims: Vec::new(),
-            to_rebind: Vec::new(),
-            to_move: Vec::new(),
-            objects: Vec::new(),
-        };
+        let mut plan = Self::empty(cluster);
 
         for (data, claim) in saved_claims(session) {
             let node =
@@ -68,6 +62,23 @@ impl<'a> NamespacePlan<'a> {
         plan.plan_objects(session, selection, outline)?;
         plan.note_role_bindings(session, selection, outline);
         Ok(plan)
+    }
+
+    pub(super) fn empty(cluster: Cluster) -> Self {
+        Self {
+            cluster,
+            claims: Vec::new(),
+            to_rebind: Vec::new(),
+            to_move: Vec::new(),
+            objects: Vec::new(),
+        }
+    }
+
+    pub(super) fn has_volume(&self, name: &str) -> Result<bool> {
+        Ok(self
+            .cluster
+            .find::<Value>(&Resource::PERSISTENT_VOLUMES, &Key::new("", name))?
+            .is_some())
     }
 
     /// Rights in the whole cluster are not granted by the restore of one namespace.
@@ -93,7 +104,7 @@ impl<'a> NamespacePlan<'a> {
     }
 
     /// Returns the directory for a claim's data, and plans a PersistentVolume if it needs one.
-    fn place(
+    pub(super) fn place(
         &mut self,
         session: &Session<'_>,
         data: &Data,
@@ -279,7 +290,8 @@ impl<'a> NamespacePlan<'a> {
         if !self.objects.is_empty() {
             note(format!("Creating the objects ({})", self.objects.len()));
         }
-        let results = self.objects.iter().map(|(resource, object)| self.create(resource, object));
+        let results =
+            self.objects.iter().map(|(resource, object)| create(&self.cluster, resource, object));
         Ok(results.filter_map(Result::err).map(|error| format!("{error:#}")).collect())
     }
 
@@ -298,31 +310,29 @@ impl<'a> NamespacePlan<'a> {
             _ => Ok(()),
         }
     }
+}
 
-    fn create(&self, resource: &Resource, object: &Value) -> Result<()> {
-        let second = std::time::Duration::from_secs(1);
-        let mut backoff = isopod_base::Backoff::new(second, 4 * second, 0);
-        let mut attempt = 1;
-        loop {
-            match self.cluster.run(self.cluster.client.create(resource, object)) {
-                Err(error)
-                    if error.code() == 403
-                        && resource.kind == "Pod"
-                        && attempt < CREATE_ATTEMPTS =>
-                {
-                    std::thread::sleep(backoff.next_wait());
-                    attempt += 1;
-                }
-                Err(error) if error.reason() != "AlreadyExists" => {
-                    return Err(anyhow!(error).context(format!("cannot create {}", label(object))));
-                }
-                _ => return Ok(()),
+pub(super) fn create(cluster: &Cluster, resource: &Resource, object: &Value) -> Result<()> {
+    let second = std::time::Duration::from_secs(1);
+    let mut backoff = isopod_base::Backoff::new(second, 4 * second, 0);
+    let mut attempt = 1;
+    loop {
+        match cluster.run(cluster.client.create(resource, object)) {
+            Err(error)
+                if error.code() == 403 && resource.kind == "Pod" && attempt < CREATE_ATTEMPTS =>
+            {
+                std::thread::sleep(backoff.next_wait());
+                attempt += 1;
             }
+            Err(error) if error.reason() != "AlreadyExists" => {
+                return Err(anyhow!(error).context(format!("cannot create {}", label(object))));
+            }
+            _ => return Ok(()),
         }
     }
 }
 
-fn label(object: &Value) -> String {
+pub(super) fn label(object: &Value) -> String {
     format!("{}/{}", objects::kind(object).to_lowercase(), object.key())
 }
 

@@ -87,7 +87,7 @@ fn engine_names(reference: &str) -> [String; 2] {
     [name.to_owned(), format!("{name}:latest")]
 }
 
-fn collect_images(value: &Value, images: &mut BTreeSet<String>) {
+pub(super) fn collect_images(value: &Value, images: &mut BTreeSet<String>) {
     if let Some(image) = value.get("image").and_then(Value::as_str) {
         images.extend(engine_names(image));
     }
@@ -103,7 +103,7 @@ pub(super) fn text<'a>(object: &'a Value, pointer: &str) -> &'a str {
     object.pointer(pointer).and_then(Value::as_str).unwrap_or_default()
 }
 
-fn prepare_all(mut objects: Vec<Value>) -> Vec<Value> {
+pub(super) fn prepare_all(mut objects: Vec<Value>) -> Vec<Value> {
     let has_selector =
         |it: &&Value| kind(it) == "Service" && it.pointer("/spec/selector").is_some();
     let selecting: BTreeSet<_> =

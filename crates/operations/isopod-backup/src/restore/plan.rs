@@ -11,11 +11,12 @@ use super::hold::Hold;
 use super::selection::Selection;
 use super::space::Needs;
 use super::transfer::Staged;
-use super::{Session, files, links};
+use super::{Session, files, keys, links};
+use crate::deploy_keys::DeployKey;
 use crate::engine::resolved;
 use crate::links::Link;
 use crate::manifest::LastCopy;
-use crate::output::warn;
+use crate::output::{confirm, say, warn};
 use crate::state::data_root;
 
 pub(super) struct Plan<'a> {
@@ -23,6 +24,7 @@ pub(super) struct Plan<'a> {
     engine: EnginePlan<'a>,
     cluster: ClusterPlan<'a>,
     links: Vec<&'a Link>,
+    keys: BTreeSet<&'a DeployKey>,
 }
 
 /// The plan, in words.
@@ -41,6 +43,28 @@ pub(super) struct Outline {
 }
 
 impl Outline {
+    /// Prints the steps. Fails for an obstacle, or unless the user agrees to what will be lost.
+    pub(super) fn agree(&self, is_confirmed: bool) -> Result<()> {
+        self.steps.iter().for_each(say);
+        self.refuse_obstacles()?;
+        if is_confirmed || !self.is_destructive {
+            return Ok(());
+        }
+        confirm(
+            "The current state of what is marked REPLACE will be lost. Go on?",
+            "nothing was changed; pass --yes to lose the current state of what is marked REPLACE",
+        )
+    }
+
+    fn refuse_obstacles(&self) -> Result<()> {
+        ensure!(
+            self.obstacles.is_empty(),
+            "nothing was changed:\n  {}",
+            self.obstacles.join("\n  ")
+        );
+        Ok(())
+    }
+
     pub(super) fn step(&mut self, verb: &str, what: impl AsRef<str>) {
         self.steps.push(format!("{verb:<8} {}", what.as_ref()));
     }
@@ -60,6 +84,7 @@ impl<'a> Plan<'a> {
         let manifest = session.manifest;
         let mut outline = Outline::default();
         let links = links::plan(session, &mut outline);
+        let keys = keys::plan(session, &mut outline);
         let engine = EnginePlan::new(session, selection, &mut outline)?;
         let cluster = ClusterPlan::new(session, selection, kubeconfig, &mut outline)?;
 
@@ -77,13 +102,11 @@ impl<'a> Plan<'a> {
         if !session.options.ignores_space {
             outline.obstacles.extend(outline.needs.shortages(session.options.is_copy));
         }
-        Ok(Self { outline, engine, cluster, links })
+        Ok(Self { outline, engine, cluster, links, keys })
     }
 
     pub(super) fn refuse_obstacles(&self) -> Result<()> {
-        let obstacles = &self.outline.obstacles;
-        ensure!(obstacles.is_empty(), "nothing was changed:\n  {}", obstacles.join("\n  "));
-        Ok(())
+        self.outline.refuse_obstacles()
     }
 
     /// Carries the plan out, and returns what did not come back. `on_data` is called once the data
@@ -114,6 +137,8 @@ impl<'a> Plan<'a> {
         mut staged: Staged<'a>,
         on_data: impl FnOnce(bool),
     ) -> Result<Vec<String>> {
+        // These go first: once the record is in place, a second attempt would leave them out.
+        self.keys.iter().copied().for_each(keys::install);
         let mut failures = self.engine.load_images(session);
 
         // Nothing starts before all data is in place, or it might begin with an empty database.

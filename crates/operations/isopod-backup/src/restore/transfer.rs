@@ -40,7 +40,7 @@ impl<'a> Staged<'a> {
         Ok(staged)
     }
 
-    fn add(&mut self, session: &Session<'_>, transfer: Transfer<'a>) -> Result<()> {
+    pub(super) fn add(&mut self, session: &Session<'_>, transfer: Transfer<'a>) -> Result<()> {
         let Transfer { data, target } = &transfer;
         let name = data.name();
         session.create_parents(target)?;

@@ -99,6 +99,8 @@ fn remove(engine: &Engine) -> Result<()> {
 }
 
 fn remove_objects(engine: &Engine) -> Result<()> {
+    super::application::trial::remove(engine, &engine.data_root()?.join(DIRECTORY))?;
+
     let mut trials = Filters::default();
     trials.add("label", TRIAL_LABEL);
     let client = &engine.client;

@@ -7,9 +7,11 @@ use std::path::Path;
 use anyhow::{Result, ensure};
 use isopod_command::Parsed;
 use isopod_docker_types::ContainerInspect;
+use isopod_kube_workload::label_value;
 use isopod_restic::{Reader, Repository};
 
 use super::addresses::FixedAddresses;
+use super::application::{self, SavedApplication};
 use super::copy::Renaming;
 use super::selection::Selection;
 use super::{Options, Plan, Session, health, trials};
@@ -55,12 +57,29 @@ fn try_backup(settings: &Settings, request: &Request<'_>) -> Result<Vec<String>>
     let backup = Site::of(&engine)?.choose(&backups, request.backup, request.from_host)?.backup;
     let reader = repository.reader(&backup.snapshot)?;
 
+    let manifest = Manifest::read(&reader)?;
+    let trial = Trial { settings, repository: &repository, reader: &reader, engine: &engine };
+    let whole = trial.session(&manifest)?;
+
     let mut projects = request.projects.to_vec();
-    if projects.is_empty() || projects == ["*"] {
-        let manifest = Manifest::read(&reader)?;
+    let wants_all = projects.is_empty() || projects == ["*"];
+    let mut on_cluster = Vec::new();
+    // The server that has started this backup tries the cluster's projects, since it has all their data.
+    let is_led = settings.is_relayed() && manifest.joint_id.is_some();
+    for (name, namespaces) in application::cluster_projects(&whole) {
+        if wants_all && !is_led || projects.iter().any(|project| label_value(project) == name) {
+            for namespace in &namespaces {
+                let saved = SavedApplication::read(&whole, backup, &backups, &name, namespace)?;
+                if !wants_all || !saved.running_services()?.is_empty() {
+                    on_cluster.push((name.clone(), saved));
+                }
+            }
+        }
+    }
+    if wants_all {
         let running = manifest.containers.iter().filter(|container| container.state.running);
-        let names = running.filter_map(|it| it.config.labels.get(PROJECT_LABEL).cloned());
-        projects = Vec::from_iter(BTreeSet::from_iter(names));
+        let names = running.filter_map(project_of).chain(on_cluster.iter().map(|(name, _)| name));
+        projects = Vec::from_iter(BTreeSet::from_iter(names.cloned()));
     }
     ensure!(
         !projects.is_empty(),
@@ -68,11 +87,20 @@ fn try_backup(settings: &Settings, request: &Request<'_>) -> Result<Vec<String>>
         backup.short_id()
     );
 
-    let trial = Trial { settings, repository: &repository, reader: &reader, engine: &engine };
+    let try_project = |project: &str| {
+        let deployed =
+            Vec::from_iter(on_cluster.iter().filter(|(name, _)| *name == label_value(project)));
+        if deployed.is_empty() || manifest.has_containers_of(project) {
+            trial.run(project)?;
+        }
+        deployed.iter().try_for_each(|(_, saved)| {
+            trials::run(&engine, |directory| application::trial::run(&whole, saved, directory))
+        })
+    };
     let mut failures = Vec::new();
     for project in &projects {
         note(format!("Verifying {project} of backup {}", backup.short_id()));
-        match trial.run(project) {
+        match try_project(project) {
             Ok(()) => say(format!("Verified {project} of backup {}", backup.short_id())),
             Err(error) => failures.push(format!("{project}: {error:#}")),
         }
@@ -94,6 +122,13 @@ struct Trial<'a> {
 }
 
 impl Trial<'_> {
+    fn session<'a>(&'a self, manifest: &'a Manifest) -> Result<Session<'a>> {
+        let Self { settings, repository, reader, engine } = *self;
+        let options = Options { is_copy: true, ..Options::default() };
+        let engine_root = engine.data_root()?;
+        Ok(Session { settings, repository, reader, engine, manifest, engine_root, options })
+    }
+
     fn run(&self, project: &str) -> Result<()> {
         let manifest = Manifest::read(self.reader)?;
         let is_own = |it: &&ContainerInspect| project_of(it).is_some_and(|name| name == project);
@@ -140,15 +175,7 @@ impl Trial<'_> {
             "none of its containers was running, so there is nothing to try"
         );
 
-        let session = Session {
-            settings: self.settings,
-            repository: self.repository,
-            reader: self.reader,
-            engine: self.engine,
-            manifest: &manifest,
-            engine_root: self.engine.data_root()?,
-            options: Options { is_copy: true, ..Options::default() },
-        };
+        let session = self.session(&manifest)?;
         let plan = Plan::new(&session, selection, None)?;
         plan.refuse_obstacles()?;
         let failures = plan.run(&session, |_| {})?;

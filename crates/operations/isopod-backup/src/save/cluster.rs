@@ -235,13 +235,9 @@ impl Inventory {
 
     fn add_host_paths(&mut self, pod: &Pod) {
         let name = format!("pod {}/{}", pod.metadata.namespace, pod.metadata.name);
-        let mounts = || pod.spec.containers.iter().flat_map(|container| &container.volume_mounts);
-
-        for volume in &pod.spec.volumes {
-            let is_written = mounts().any(|mount| mount.name == volume.name && !mount.read_only);
-            if let Some(source) = volume.host_path.as_ref().filter(|_| is_written) {
-                self.add_bind(&source.path, Some(&name), None, None);
-            }
+        for path in pod.spec.written_host_paths() {
+            self.add_bind(path, Some(&name), pod.project(), None);
+            self.pod_binds.extend(pod.project().map(|_| resolved(path)));
         }
     }
 
@@ -254,8 +250,8 @@ impl Inventory {
         };
         let name = format!("{}/{}", metadata.namespace, metadata.name);
         let dump = Dump { name: name.clone(), service: deployment_of(pod), ..Dump::default() };
-        if metadata.annotations.contains_key(LOAD_KEY) {
-            warn(format!("pod {name}: a restore does not run {LOAD_KEY} in a pod"));
+        if metadata.annotations.contains_key(LOAD_KEY) && pod.project().is_none() {
+            warn(format!("pod {name}: a restore runs {LOAD_KEY} only for a compose project"));
         }
         let scopes = [Scope::Namespace(metadata.namespace.clone())].into();
 
@@ -290,7 +286,8 @@ fn deployment_of(pod: &Pod) -> Option<String> {
     Some(format!("deployment/{namespace}/{deployment}"))
 }
 
-fn command_container(pod: &Pod) -> Result<String> {
+/// Returns the ID of the container that runs a pod's backup and load commands.
+pub(crate) fn command_container(pod: &Pod) -> Result<String> {
     let first = pod.spec.containers.first().map(|container| &container.name);
     let name =
         pod.metadata.annotations.get(CONTAINER_KEY).or(first).context("it has no container")?;

@@ -1,9 +1,14 @@
 //! Saves one unit at one instant: reads it live, takes its locks, pauses all its writers once, and
-//! reads what has changed.
+//! captures what has changed.
+//!
+//! In a joint backup each machine takes these steps for the same namespace, and they meet between
+//! them. None captures before all have paused, so all data is of the moment of that meeting.
 
 use std::collections::BTreeSet;
 use std::io;
 use std::ops::Range;
+use std::sync::atomic::Ordering;
+use std::time::{Duration, Instant};
 
 use anyhow::Result;
 use isopod_base::times::Timestamp;
@@ -17,11 +22,20 @@ use super::store::{Job, unreadable};
 use super::units::{Scope, Unit};
 use super::writers::Survey;
 use crate::manifest::{Data, Owner};
-use crate::output::with_progress;
+use crate::output::{note, with_progress};
 use crate::pause::Pause;
+use crate::rendezvous::{Party, Vote};
+use crate::settings::Settings;
 
 /// The number of times that data is read while new writers keep starting.
 const ATTEMPTS: u32 = 3;
+/// The number of times that the inventory is taken while releases keep outdating it.
+const MAX_INVENTORIES: u32 = 10;
+/// A round that reads or copies less is so short that little changes meanwhile.
+const SETTLED_BYTES: u64 = 16 << 20;
+const MAX_CATCH_UPS: u32 = 3;
+/// The time for which a paused application waits for its other nodes to pause.
+const MAX_PAUSE_SKEW: Duration = Duration::from_secs(30);
 
 pub(super) struct UnitJob<'a> {
     pub(super) job: &'a Job<'a>,
@@ -29,8 +43,10 @@ pub(super) struct UnitJob<'a> {
     pub(super) unit: &'a Unit,
     /// The unit's releases, as the inventory describes them.
     pub(super) releases: &'a Releases,
-    /// Whether a later release ends the attempt. Otherwise it is a gap.
-    pub(super) may_begin_again: bool,
+    /// The number of inventories so far. With the last, a later release is a gap.
+    pub(super) inventory_count: u32,
+    /// Present if other machines save their share of the unit at the same instant.
+    pub(super) party: Option<&'a Party>,
 }
 
 pub(super) enum Attempt {
@@ -49,28 +65,44 @@ enum Reading {
     TooSlow,
     /// The engine could not pause the writers, for this reason.
     Unpaused(String),
+    /// The writers on other machines may not have been paused, for this reason.
+    Alone(String),
 }
 
 impl UnitJob<'_> {
     pub(super) fn run(&self, writer: &mut Writer<'_>, locks: &mut Locks) -> Result<Attempt> {
+        // No dump may be older than the release that the server has noted.
+        self.meet(Vote::Proceed)?;
         let mut gaps = Vec::new();
         for index in &self.unit.commands {
             gaps.extend(self.store_dump(writer, &self.inventory.commands[*index])?);
         }
-        self.preload(writer)?;
+        let read_bytes = self.preload(writer)?;
+        self.meet(Vote::Proceed)?;
+        self.catch_up(writer, read_bytes)?;
 
-        let mut doubts =
-            Vec::from_iter(locks.acquire(self.job, self.unit, &self.inventory.manifest)?);
-        if self.may_begin_again && self.is_outdated()? {
-            return Ok(Attempt::Outdated);
+        let may_begin_again = self.inventory_count < MAX_INVENTORIES;
+        let mut doubts = self.lock(locks)?;
+        if self.party.is_some() {
+            // This waits for uploads, which must not keep the other machines paused.
+            writer.go_offline()?;
+        }
+        if self.meet(Vote::object_if(may_begin_again && self.is_outdated()?))? == Vote::Object {
+            return self.abandon(writer);
         }
 
-        doubts.extend(self.store_data(writer)?);
-        if self.is_outdated()? {
-            if self.may_begin_again {
-                writer.go_online()?;
-                return Ok(Attempt::Outdated);
-            }
+        let reading = self.store_data(writer)?;
+        let is_outdated = self.is_outdated()?;
+        let retries_jointly = self.party.is_some()
+            && matches!(reading, Reading::Disturbed(_))
+            && self.inventory_count < ATTEMPTS;
+        if self.meet(Vote::object_if(may_begin_again && is_outdated || retries_jointly))?
+            == Vote::Object
+        {
+            return self.abandon(writer);
+        }
+        doubts.extend(self.doubt(reading));
+        if is_outdated {
             doubts.push("its containers kept being replaced; back up between releases".to_owned());
         }
 
@@ -81,6 +113,42 @@ impl UnitJob<'_> {
         let names = self.names();
         gaps.extend(doubts.iter().map(|it| format!("{names}: the copy may be inconsistent: {it}")));
         Ok(Attempt::Saved(gaps))
+    }
+
+    /// Waits for the other machines, if any, and returns whether one of all objects.
+    fn meet(&self, vote: Vote) -> Result<Vote> {
+        // A machine that is absent has failed, which the starter makes a gap.
+        self.party.map_or(Ok(vote), |party| Ok(Vote::object_if(party.meet(vote)?.has_objection)))
+    }
+
+    /// Waits until the other machines have paused too. Returns why they have not.
+    fn await_pauses(&self) -> Option<Reading> {
+        let error = self.party?.meet_within(Vote::Proceed, MAX_PAUSE_SKEW).err()?;
+        Some(Reading::Alone(format!("{error:#}")))
+    }
+
+    /// Returns why some lock is not to be had.
+    fn lock(&self, locks: &mut Locks) -> Result<Vec<String>> {
+        let mut doubts =
+            Vec::from_iter(locks.acquire(self.job, self.unit, &self.inventory.manifest)?);
+
+        // Of several servers, the starter locks for all.
+        let is_led = self.party.is_some() && self.job.settings.is_relayed();
+        if let Some(cluster) = self.inventory.server().filter(|_| !is_led) {
+            doubts.extend(locks.acquire_on(cluster, self.job, self.unit)?);
+        }
+        Ok(doubts)
+    }
+
+    fn abandon(&self, writer: &mut Writer<'_>) -> Result<Attempt> {
+        self.retract(writer).map(|()| Attempt::Outdated)
+    }
+
+    /// Takes the data out of the snapshot. It is stored first, so that the next reading builds on it.
+    fn retract(&self, writer: &mut Writer<'_>) -> Result<()> {
+        writer.go_online()?;
+        self.unit.data.iter().for_each(|index| writer.remove(&self.all()[*index].saved_path()));
+        Ok(())
     }
 
     fn is_outdated(&self) -> Result<bool> {
@@ -109,46 +177,69 @@ impl UnitJob<'_> {
     }
 
     /// Reads the data live, so that the locks and the pause cover only the changes since then.
-    fn preload(&self, writer: &mut Writer<'_>) -> Result<()> {
+    /// Returns the number of bytes that it has read.
+    fn preload(&self, writer: &mut Writer<'_>) -> Result<u64> {
         let data = &self.unit.data;
-        let is_locked = self.unit.projects().next().is_some();
+        let is_locked = self.unit.projects().chain(self.unit.namespaces()).next().is_some();
         if data.is_empty() || !is_locked && self.survey().writers(self.all(), data)?.is_empty() {
-            return Ok(());
+            return Ok(0);
         }
-
-        let step = format!("Reading {}", self.names_of(data));
-        Ok(with_progress(self.job.repository, &step, || writer.preload(self.parts(data)))?)
+        self.measure("Reading", || writer.preload(self.parts(data)))
     }
 
-    /// Adds the data to the snapshot, and returns why it may be inconsistent. Leaves the writer offline.
-    fn store_data(&self, writer: &mut Writer<'_>) -> Result<Option<String>> {
-        let mut attempt = 1;
-        let doubt = loop {
-            match self.read(writer)? {
-                Reading::Consistent => return Ok(None),
-                Reading::Disturbed(_) if attempt < ATTEMPTS => {}
-                Reading::Disturbed(reason) => break reason,
-                Reading::TooSlow => {
-                    break format!(
-                        "the pause ended before it was read; raise --max-pause from {}, or use a \
-                         backup command",
-                        go_duration(self.job.settings.max_pause)
-                    );
-                }
-                Reading::Unpaused(reason) => {
-                    break format!(
-                        "{reason}; stop its containers for the backup, or label them \
-                         isopod.io/backup-pause=false"
-                    );
-                }
+    /// Reads what has changed during a long reading, in rounds that get shorter.
+    fn catch_up(&self, writer: &mut Writer<'_>, mut read_bytes: u64) -> Result<()> {
+        for _ in 0..MAX_CATCH_UPS {
+            if read_bytes < SETTLED_BYTES {
+                break;
             }
+            let round = || writer.catch_up(self.parts(&self.unit.data));
+            read_bytes = self.measure("Catching up with", round)?;
+        }
+        Ok(())
+    }
 
-            self.unit.data.iter().for_each(|index| writer.remove(&self.all()[*index].saved_path()));
-            writer.go_online()?;
-            self.preload(writer)?;
-            attempt += 1;
-        };
-        Ok(Some(doubt))
+    fn measure(
+        &self,
+        verb: &str,
+        work: impl FnOnce() -> Result<(), isopod_restic::Error>,
+    ) -> Result<u64> {
+        let transferred = self.job.repository.transferred();
+        let before = transferred.load(Ordering::Relaxed);
+        with_progress(self.job.repository, &format!("{verb} {}", self.names()), work)?;
+        Ok(transferred.load(Ordering::Relaxed) - before)
+    }
+
+    /// Adds the data to the snapshot, and leaves the writer offline.
+    fn store_data(&self, writer: &mut Writer<'_>) -> Result<Reading> {
+        let mut reading = self.read(writer)?;
+        for _ in 1..ATTEMPTS {
+            if !matches!(reading, Reading::Disturbed(_)) || self.party.is_some() {
+                break;
+            }
+            self.retract(writer)?;
+            let read_bytes = self.preload(writer)?;
+            self.catch_up(writer, read_bytes)?;
+            reading = self.read(writer)?;
+        }
+        Ok(reading)
+    }
+
+    /// Returns why a reading may be inconsistent.
+    fn doubt(&self, reading: Reading) -> Option<String> {
+        match reading {
+            Reading::Consistent => None,
+            Reading::Disturbed(reason) | Reading::Alone(reason) => Some(reason),
+            Reading::TooSlow => Some(format!(
+                "the pause ended before it was read; raise --max-pause from {}, or use a backup \
+                 command",
+                go_duration(self.job.settings.max_pause)
+            )),
+            Reading::Unpaused(reason) => Some(format!(
+                "{reason}; stop its containers for the backup, or label them \
+                 isopod.io/backup-pause=false"
+            )),
+        }
     }
 
     fn read(&self, writer: &mut Writer<'_>) -> Result<Reading> {
@@ -161,8 +252,9 @@ impl UnitJob<'_> {
         let began = Timestamp::now();
         let writers = survey.writers(self.all(), &self.unit.data)?;
         if writers.is_empty() {
-            self.add(writer, &self.unit.data, "")?;
-            return self.judge(&self.unit.data, began..Timestamp::now());
+            let alone = self.await_pauses();
+            self.add(writer, &self.unit.data)?;
+            return alone.map_or_else(|| self.judge(&self.unit.data, began..Timestamp::now()), Ok);
         }
 
         // The project's own files change only under its lock, so they need not prolong the pause.
@@ -173,21 +265,30 @@ impl UnitJob<'_> {
         let (idle, busy): (BTreeSet<_>, _) = self.unit.data.iter().copied().partition(is_idle);
         let ids = Vec::from_iter(writers.iter().map(|writer| writer.id.as_str()));
         let names = BTreeSet::from_iter(writers.iter().map(|writer| writer.name.as_str()));
-        let remark = format!(", with {} paused", Vec::from_iter(names).join(", "));
+        let names = Vec::from_iter(names).join(", ");
+        let step = format!("Saving {}, with {names} paused", self.names_of(&busy));
 
         writer.go_offline()?;
         let journal = self.job.state.pause_journal();
         let paused_at = Timestamp::now();
         let pause = Pause::begin(self.job.engine, &ids, &journal, self.job.settings.max_pause);
-        self.add(writer, &busy, &remark)?;
+        let stopwatch = Instant::now();
+        let alone = self.await_pauses();
+        with_progress(self.job.repository, &step, || writer.capture(self.parts(&busy)))?;
         let running = survey.writers(self.all(), &busy)?;
         let resumed_at = Timestamp::now();
         let has_lasted = match pause {
             Ok(pause) => Ok(pause.release(&journal)?),
             Err(error) => Err(format!("{error:#}")),
         };
+        if has_lasted == Ok(true) {
+            note(format!("Unpaused after {:.2}s", stopwatch.elapsed().as_secs_f64()));
+        }
 
-        self.add(writer, &idle, "")?;
+        self.add(writer, &idle)?;
+        if let Some(alone) = alone {
+            return Ok(alone);
+        }
         match (has_lasted, running.first()) {
             (Err(reason), _) => Ok(Reading::Unpaused(reason)),
             (Ok(false), _) => Ok(Reading::TooSlow),
@@ -219,30 +320,16 @@ impl UnitJob<'_> {
         })
     }
 
-    fn add(&self, writer: &mut Writer<'_>, data: &BTreeSet<usize>, remark: &str) -> Result<()> {
+    fn add(&self, writer: &mut Writer<'_>, data: &BTreeSet<usize>) -> Result<()> {
         if data.is_empty() {
             return Ok(());
         }
-        let step = format!("Saving {}{remark}", self.names_of(data));
+        let step = format!("Saving {}", self.names_of(data));
         Ok(with_progress(self.job.repository, &step, || writer.add(self.parts(data)))?)
     }
 
     fn parts(&self, data: &BTreeSet<usize>) -> Vec<Part> {
-        let part = |data: &Data| {
-            let part = Part::new(data.saved_path(), Content::Files(data.path.clone()))
-                .skipping_unreadable();
-            let patterns = self.job.settings.exclude_files.clone();
-            if patterns.is_empty() {
-                return part;
-            }
-
-            let name = data.name();
-            part.excluding(move |relative| {
-                let path = format!("{name}/{}", relative.display());
-                patterns.iter().any(|pattern| matches(pattern, &path))
-            })
-        };
-        data.iter().map(|index| part(&self.all()[*index])).collect()
+        parts(self.job.settings, self.all(), data)
     }
 
     fn survey(&self) -> Survey<'_> {
@@ -253,16 +340,36 @@ impl UnitJob<'_> {
         &self.inventory.manifest.data
     }
 
-    /// Returns the names of the unit's data or, if it has none, of its dumps.
+    /// Returns the names of the unit's data or, if it has none, of its dumps and namespaces.
     fn names(&self) -> String {
         if !self.unit.data.is_empty() {
             return self.names_of(&self.unit.data);
         }
         let commands = self.unit.commands.iter().map(|index| &self.inventory.commands[*index]);
-        Vec::from_iter(commands.map(|command| command.dump.label())).join(", ")
+        let namespaces = self.unit.namespaces().map(|name| format!("namespace/{name}"));
+        Vec::from_iter(commands.map(|command| command.dump.label()).chain(namespaces)).join(", ")
     }
 
     fn names_of(&self, data: &BTreeSet<usize>) -> String {
         Vec::from_iter(data.iter().map(|index| self.all()[*index].name())).join(", ")
     }
+}
+
+/// Returns the parts for the data with these indexes.
+pub(super) fn parts(settings: &Settings, all: &[Data], indexes: &BTreeSet<usize>) -> Vec<Part> {
+    let part = |data: &Data| {
+        let part =
+            Part::new(data.saved_path(), Content::Files(data.path.clone())).skipping_unreadable();
+        let patterns = settings.exclude_files.clone();
+        if patterns.is_empty() {
+            return part;
+        }
+
+        let name = data.name();
+        part.excluding(move |relative| {
+            let path = format!("{name}/{}", relative.display());
+            patterns.iter().any(|pattern| matches(pattern, &path))
+        })
+    };
+    indexes.iter().map(|index| part(&all[*index])).collect()
 }

@@ -1,6 +1,7 @@
 //! The list of everything on this machine that a backup saves, leaves out or cannot reach.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::io::{self, ErrorKind};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
@@ -39,6 +40,8 @@ pub(super) struct Inventory {
     own_directories: Vec<PathBuf>,
     /// The bind mounts, by their real paths.
     pub(super) binds: BTreeMap<PathBuf, Bind>,
+    /// The real paths of the writable bind mounts of compose projects on the cluster.
+    pub(super) pod_binds: BTreeSet<PathBuf>,
     links: BTreeSet<Link>,
     /// The files that projects have read, and that do not exist, each with its project.
     pub(super) missing_files: BTreeMap<PathBuf, Option<String>>,
@@ -208,9 +211,21 @@ impl Inventory {
 
     pub(super) fn add_existing_path(&mut self, path: &Path, project: Option<&str>) {
         let is_empty = path.read_dir().is_ok_and(|mut entries| entries.next().is_none());
-        if let Some(real) = path.canonicalize().ok().filter(|_| !is_empty) {
-            self.add_links(path);
-            self.add_path(real, project);
+        match path.canonicalize() {
+            Ok(_) if is_empty => {}
+            Ok(real) => {
+                self.add_links(path);
+                self.add_path(real, project);
+            }
+            Err(it) if matches!(it.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => {}
+            Err(error) => self.add_unreadable(path, &error),
+        }
+    }
+
+    pub(super) fn add_unreadable(&mut self, path: &Path, error: &io::Error) {
+        let name = path.display().to_string();
+        if !self.is_excluded(&name) {
+            self.add_gap(&name, format!("cannot read it: {error}"));
         }
     }
 

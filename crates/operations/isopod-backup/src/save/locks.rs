@@ -6,9 +6,12 @@ use std::time::Duration;
 use anyhow::Result;
 use isopod_base::units::go_duration;
 use isopod_client::api::apps;
+use isopod_kube_client::{Key, Query};
 
 use super::store::Job;
 use super::units::Unit;
+use crate::cluster::Cluster;
+use crate::lease::{self, Lease};
 use crate::manifest::Manifest;
 use crate::output::{note, warn};
 
@@ -17,15 +20,43 @@ const MIN_WAIT: Duration = Duration::from_secs(30);
 
 /// The locks by the applications' names. Dropping them lets releases go on.
 #[derive(Default)]
-pub(super) struct Locks(BTreeMap<String, apps::Lock>);
+pub(super) struct Locks {
+    on_engine: BTreeMap<String, apps::Lock>,
+    on_cluster: BTreeMap<Key, Lease>,
+}
 
 impl Locks {
     pub(super) fn has_any_of(&self, unit: &Unit) -> bool {
-        unit.projects().any(|name| self.0.contains_key(name))
+        unit.projects().any(|name| self.on_engine.contains_key(name))
+            || unit.namespaces().any(|name| self.on_cluster.keys().any(|it| it.namespace == *name))
     }
 
     pub(super) fn release(&mut self) {
-        self.0.clear();
+        *self = Self::default();
+    }
+
+    /// Like [`Locks::acquire`], for the applications in the unit's namespaces.
+    pub(super) fn acquire_on(
+        &mut self,
+        cluster: &Cluster,
+        job: &Job<'_>,
+        unit: &Unit,
+    ) -> Result<Option<String>> {
+        for namespace in unit.namespaces() {
+            for key in lease::keys(cluster, Query::in_namespace(namespace))? {
+                if self.on_cluster.contains_key(&key) {
+                    continue;
+                }
+                let take = || Lease::take(cluster, &key, "backup", job.settings.retry_lock);
+                match job.state.yield_to_releases(take)? {
+                    Ok(Some(lease)) => drop(self.on_cluster.insert(key, lease)),
+                    Ok(None) => return Ok(Some(format!("another command keeps lease/{key}"))),
+                    // The comparison of the releases still finds one that comes between.
+                    Err(error) => warn(format!("{error:#}")),
+                }
+            }
+        }
+        Ok(None)
     }
 
     /// Takes the locks that a unit still lacks. Returns why one is not to be had in time.
@@ -42,7 +73,7 @@ impl Locks {
 
         let limit = job.settings.retry_lock.max(MIN_WAIT);
         for name in unit.projects().filter(|name| manifest.projects.contains_key(*name)) {
-            if self.0.contains_key(name) {
+            if self.on_engine.contains_key(name) {
                 continue;
             }
 
@@ -54,7 +85,7 @@ impl Locks {
 
             // The holder may be `up --backup` or `rollback --data`, which waits for this backup.
             match job.state.yield_to_releases(wait)? {
-                Ok(Ok(lock)) => self.0.extend(lock.map(|lock| (name.clone(), lock))),
+                Ok(Ok(lock)) => self.on_engine.extend(lock.map(|lock| (name.clone(), lock))),
                 // The comparison of the releases still finds one that comes between.
                 Ok(Err(error)) => warn(format!("cannot lock {name}: {error}")),
                 Err(_) => {

@@ -3,6 +3,7 @@
 mod cluster;
 mod configuration;
 mod engine;
+mod estimate;
 mod images;
 mod instant;
 mod inventory;
@@ -12,6 +13,7 @@ mod nodes;
 mod projects;
 mod pushed;
 mod releases;
+mod remotes;
 mod store;
 mod units;
 mod writers;
@@ -22,10 +24,13 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, bail, ensure};
 use isopod_base::units::human_size;
 use isopod_command::Parsed;
-use isopod_restic::{Access, Error, Reader, Repository, Retention};
+use isopod_restic::{Access, Error, Reader, Repository, Retention, Snapshot};
 
+pub(crate) use self::cluster::command_container;
 use self::inventory::Inventory;
 use self::losses::Previous;
+pub(crate) use self::remotes::JointBackup;
+use self::remotes::{Join, Joint};
 use crate::catalog::{self, Backup, Machine};
 use crate::engine::Engine;
 use crate::manifest::Manifest;
@@ -76,7 +81,7 @@ fn dry_run(settings: &Settings) -> Result<()> {
     let mut previous = None;
     match settings.open() {
         Ok(repository) => {
-            gaps = nodes::back_up(settings, &engine, &repository, &["--dry-run"])?.gaps;
+            gaps = remotes::one_by_one(settings, &engine, &repository, &["--dry-run"])?.gaps;
             let machine = Machine { host: catalog::host_name(), engine_id: engine.info()?.id };
             let backups = catalog::list(&repository)?;
             if let Some(newest) = backups.iter().rfind(|backup| backup.is_of(&machine)) {
@@ -93,6 +98,7 @@ fn dry_run(settings: &Settings) -> Result<()> {
     for item in &inventory.elsewhere {
         say(format!("Would need another node's backup of {}", item.name));
     }
+    estimate::print(settings, &engine, &inventory)?;
     gaps.extend(inventory.manifest.gaps);
     fail_on_gaps("the backup would be", &gaps)
 }
@@ -115,7 +121,6 @@ fn run_and_record(settings: impl Fn() -> Result<Settings>) -> Result<()> {
 /// Returns the ID of the new backup.
 fn run(settings: &Settings, state: &State) -> Result<String> {
     let engine = Engine::connect(settings)?;
-    let machine = Machine { host: catalog::host_name(), engine_id: engine.info()?.id };
     pause::resume(&state.pause_journal())?;
     if let Err(error) = trials::remove_abandoned(&engine, state) {
         warn(format!("{error:#}"));
@@ -123,37 +128,10 @@ fn run(settings: &Settings, state: &State) -> Result<String> {
 
     let mut repository = settings.open()?;
     repository.use_cache(&state.cache_directory());
-    let remotes = nodes::back_up(settings, &engine, &repository, &[])?;
-    let lock = settings.lock(&repository, Access::Shared)?;
-    let backups = catalog::list(&repository)?;
-
-    let parent = backups.iter().rfind(|backup| backup.is_of(&machine)).map(|it| &it.snapshot);
-    let mut reader = parent.map(|parent| repository.reader(parent)).transpose()?;
-    let previous = reader.as_mut().map(|reader| previous_backup(reader, &backups, &machine));
-    let previous = previous.transpose()?.flatten();
-    let take = || {
-        let earlier = previous.as_ref().map(|it| &it.manifest);
-        let mut inventory = Inventory::take(settings, &engine, earlier)?;
-        inventory.manifest.gaps.extend(remotes.gaps.iter().cloned());
-        inventory.manifest.gaps.extend(state.unfinished_restore());
-        nodes::account_for(&mut inventory, settings, &repository, &backups, &machine)?;
-        Ok(inventory)
-    };
-
-    let writer = match reader {
-        Some(reader) => reader.into_writer(&lock, parent)?,
-        None => repository.writer(&lock, None)?,
-    };
-    let job = store::Job {
-        settings,
-        engine: &engine,
-        repository: &repository,
-        state,
-        previous: previous.as_ref(),
-        backups: &backups,
-    };
-    let (snapshot, gaps) = job.store(writer, take, &machine)?;
-    drop(lock);
+    let Saved { snapshot, gaps, relayed } =
+        remotes::back_up(settings, &engine, &repository, |joint, join| {
+            save_machine(settings, state, &engine, &repository, joint, join)
+        })?;
 
     let id = snapshot.short_id();
     say(format!("Saved backup {id}, which added {}", human_size(snapshot.added_bytes())));
@@ -168,10 +146,56 @@ fn run(settings: &Settings, state: &State) -> Result<String> {
             settings.max_age,
         );
     }
-    let pruned = apply_retention(settings, &repository, &snapshot.id(), &remotes.saved);
+    let pruned = apply_retention(settings, &repository, &snapshot.id(), &relayed);
     fail_on_gaps(&format!("backup {id} is"), &gaps)?;
     pruned.with_context(|| format!("backup {id} is saved, but older ones cannot be deleted"))?;
     Ok(snapshot.id())
+}
+
+/// A new backup of this machine.
+struct Saved {
+    snapshot: Snapshot,
+    gaps: Vec<String>,
+    /// The IDs of the backups of `--remote`.
+    relayed: Vec<String>,
+}
+
+fn save_machine(
+    settings: &Settings,
+    state: &State,
+    engine: &Engine,
+    repository: &Repository,
+    joint: Option<Joint<'_>>,
+    join: Join<'_>,
+) -> Result<Saved> {
+    let machine = Machine { host: catalog::host_name(), engine_id: engine.info()?.id };
+    let lock = settings.lock(repository, Access::Shared)?;
+    let backups = catalog::list(repository)?;
+
+    let parent = backups.iter().rfind(|backup| backup.is_of(&machine)).map(|it| &it.snapshot);
+    let mut reader = parent.map(|parent| repository.reader(parent)).transpose()?;
+    let previous = reader.as_mut().map(|reader| previous_backup(reader, &backups, &machine));
+    let previous = previous.transpose()?.flatten();
+    let previous = previous.as_ref();
+    let take = || {
+        let mut inventory = Inventory::take(settings, engine, previous.map(|it| &it.manifest))?;
+        inventory.manifest.gaps.extend(state.unfinished_restore());
+        inventory.manifest.joint_id = joint.map(|joint| joint.backup.id.clone());
+        Ok(inventory)
+    };
+
+    let mut writer = match reader {
+        Some(reader) => reader.into_writer(&lock, parent)?,
+        None => repository.writer(&lock, None)?,
+    };
+    let job =
+        store::Job { settings, engine, repository, state, previous, backups: &backups, joint };
+    let mut inventory = job.store_inventory(&mut writer, take)?;
+
+    let remotes = join();
+    nodes::account_for(&mut inventory, settings, repository, &remotes, &machine)?;
+    let (snapshot, gaps) = job.commit(writer, inventory, &machine)?;
+    Ok(Saved { snapshot, gaps, relayed: remotes.saved.into_iter().map(|(_, id)| id).collect() })
 }
 
 /// Saves one project before a release, and returns the ID of the backup. Retention waits for the
@@ -206,16 +230,18 @@ pub(crate) fn project(
     let has_project =
         |it: &&Backup| it.machine == machine && it.project.as_ref().is_none_or(|it| it == name);
     let parent = backups.iter().rfind(has_project).map(|backup| &backup.snapshot);
-    let writer = repository.writer(&lock, parent)?;
+    let mut writer = repository.writer(&lock, parent)?;
     let job = store::Job {
         settings,
         engine,
         repository: &repository,
         state,
         previous: None,
+        joint: None,
         backups: &backups,
     };
-    let (snapshot, gaps) = job.store(writer, take, &machine)?;
+    let inventory = job.store_inventory(&mut writer, take)?;
+    let (snapshot, gaps) = job.commit(writer, inventory, &machine)?;
     refuse(&gaps).map(|()| snapshot.id())
 }
 

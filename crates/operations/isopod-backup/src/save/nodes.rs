@@ -1,4 +1,6 @@
-//! The other nodes of a cluster: starts their backups, and checks that their claims are saved.
+//! The other nodes of a cluster: checks that their claims are saved.
+
+use std::collections::BTreeSet;
 
 use anyhow::Result;
 use isopod_base::times::Timestamp;
@@ -6,12 +8,12 @@ use isopod_base::units::go_duration;
 use isopod_restic::Repository;
 
 use super::inventory::Inventory;
-use crate::catalog::{Backup, Machine};
-use crate::engine::Engine;
-use crate::manifest::{DistantData, Manifest, Outcome, Owner};
-use crate::output::{note, warn};
+use super::remotes::Remotes;
+use crate::catalog::{self, Backup, Machine};
+use crate::cluster;
+use crate::manifest::{Companion, DistantData, Manifest, Outcome, Owner};
+use crate::output::warn;
 use crate::settings::Settings;
-use crate::{cluster, places, remote};
 
 /// A claim or a dump that only another node can save.
 pub(super) struct Elsewhere {
@@ -21,53 +23,17 @@ pub(super) struct Elsewhere {
     pub(super) volume_name: Option<String>,
 }
 
-/// The outcome of the backups of `--remote`.
-#[derive(Default)]
-pub(super) struct Remotes {
-    /// The IDs of their backups.
-    pub(super) saved: Vec<String>,
-    pub(super) gaps: Vec<String>,
-}
-
-/// Backs up each machine of `--remote`, with further flags.
-pub(super) fn back_up(
-    settings: &Settings,
-    engine: &Engine,
-    repository: &Repository,
-    flags: &[&str],
-) -> Result<Remotes> {
-    if settings.remotes.is_empty() {
-        return Ok(Remotes::default());
-    }
-    let cluster_id = cluster::identity(&places::cluster_directory(settings, engine)?);
-
-    let mut words = vec!["backup".to_owned(), "create".to_owned()];
-    words.extend(flags.iter().copied().map(str::to_owned));
-    words.extend(settings.remote_flags.iter().cloned());
-    words.extend(settings.exclude.iter().map(|pattern| format!("--exclude={pattern}")));
-    words.extend(settings.exclude_files.iter().map(|pattern| format!("--exclude-files={pattern}")));
-
-    let mut remotes = Remotes::default();
-    for destination in &settings.remotes {
-        note(format!("On {destination}:"));
-        let outcome = remote::run(destination, &words, cluster_id.clone(), repository);
-        remotes.saved.extend(outcome.saved);
-        remotes.gaps.extend(outcome.result.err().map(|error| format!("{error:#}")));
-    }
-    note("On this machine:");
-    Ok(remotes)
-}
-
 /// Records which recent backup has each claim of another node. One that none has is a gap.
 pub(super) fn account_for(
     inventory: &mut Inventory,
     settings: &Settings,
     repository: &Repository,
-    backups: &[Backup],
+    remotes: &Remotes,
     machine: &Machine,
 ) -> Result<()> {
     let mut missing = std::mem::take(&mut inventory.elsewhere);
     let manifest = &mut inventory.manifest;
+    manifest.gaps.extend(remotes.gaps.iter().cloned());
 
     // A server that has started this backup answers for the nodes whose turn is yet to come.
     let own_id = manifest.cluster.as_ref().and_then(|it| cluster::identity(&it.data_dir));
@@ -76,13 +42,26 @@ pub(super) fn account_for(
         return Ok(());
     }
 
+    if missing.is_empty() && manifest.joint_id.is_none() {
+        return Ok(());
+    }
+
+    let destination_of = |backup: &Backup| {
+        remotes.saved.iter().find(|(_, id)| *id == backup.id).map(|(it, _)| it.clone())
+    };
     let is_recent = |backup: &&Backup| {
         let age = backup.snapshot.time().elapsed_at(Timestamp::now());
         backup.machine != *machine && backup.project.is_none() && age <= settings.max_node_age
     };
+    // Those of this run go first, whatever the nodes' clocks say.
+    let mut backups = catalog::list(repository)?;
+    backups.sort_by_key(|backup| destination_of(backup).is_some());
+
     let mut reader = None;
+    let mut apart = BTreeSet::new();
     for backup in backups.iter().rev().filter(is_recent) {
-        if missing.is_empty() {
+        let destination = destination_of(backup);
+        if missing.is_empty() && destination.is_none() {
             break;
         }
         let reader = match &mut reader {
@@ -91,14 +70,31 @@ pub(super) fn account_for(
         };
         reader.select(&backup.snapshot);
 
-        match Manifest::read(reader) {
-            Ok(other) => {
-                let covered = missing.extract_if(.., |item| item.is_covered_by(&other));
-                let saved = covered.filter(|item| item.outcome_in(&other) == Some(Outcome::Saved));
-                manifest.distant.extend(saved.filter_map(|item| item.record(Some(backup))));
+        let other = match Manifest::read(reader) {
+            Ok(other) => other,
+            Err(error) => {
+                warn(format!("backup {}: {error:#}", backup.short_id()));
+                continue;
             }
-            Err(error) => warn(format!("backup {}: {error:#}", backup.short_id())),
+        };
+        let covered = Vec::from_iter(missing.extract_if(.., |item| item.is_covered_by(&other)));
+        let is_joint = other.joint_id.is_some() && other.joint_id == manifest.joint_id;
+        for item in covered.iter().filter(|item| item.outcome_in(&other) == Some(Outcome::Saved)) {
+            manifest.distant.extend(item.record(Some(backup)));
+            apart.extend(item.node.clone().filter(|_| !is_joint));
         }
+
+        let node = other.cluster.and_then(|it| it.node).filter(|_| is_joint || !covered.is_empty());
+        let companion =
+            |node| Companion { node, backup: backup.snapshot.original_id(), destination };
+        manifest.companions.extend(node.map(companion));
+    }
+
+    for node in apart {
+        warn(format!(
+            "the claims of node {node} are of another instant than this backup; pass --remote \
+             root@{node}, with the same version of isopod there"
+        ));
     }
 
     let age = go_duration(settings.max_node_age);

@@ -56,19 +56,18 @@ impl Inventory {
             }
         }
 
-        let source = PushedSource::of(application);
-        source.iter().for_each(|source| self.add_pushed_source(source));
-
         let release = application.current_release().or(application.releases.last());
         let kept = application.releases.iter().filter(|release| release.is_kept);
         let services = kept.chain(release).flat_map(|release| release.services.values());
-        let saved = Project {
+        let mut saved = Project {
             directory: directory.map(Path::to_owned),
             volumes: inventory.volumes.iter().map(|volume| volume.name.clone()).collect(),
             images: services.map(|service| service.image_id.clone()).collect(),
-            tree: source.as_ref().map(PushedSource::tree),
-            pushes: source.iter().flat_map(PushedSource::history).collect(),
+            ..Project::default()
         };
+        if let Some(source) = PushedSource::of(application) {
+            self.add_pushed_source(&source, &mut saved);
+        }
         self.manifest.projects.insert(application.name.clone(), saved);
     }
 

@@ -1,12 +1,17 @@
 //! The files of an application that `git push` or `up -` has deployed. The next push changes the
 //! tree from the version that `state.json` names, so all of them must come back together.
 
+use std::collections::BTreeSet;
+use std::io;
 use std::path::{Path, PathBuf};
 
 use isopod_client::api::apps::Application;
 
 use super::inventory::Inventory;
+use crate::deploy_keys::{self, DeployKey, read_text};
 use crate::engine::{is_mounted, resolved};
+use crate::manifest::Project;
+use crate::output::warn;
 
 const SOURCES: &str = "isopod/sources";
 /// The default of `XDG_DATA_HOME`, below a home directory.
@@ -27,38 +32,53 @@ impl<'a> PushedSource<'a> {
         let tree = application.inventory.directory.ancestors().find(|it| it.ends_with(&suffix))?;
 
         let source = Self { name, directory: tree.parent()?.parent()? };
-        source.state().is_file().then_some(source)
+        // A state that cannot be looked at becomes a gap.
+        source.state().try_exists().unwrap_or(true).then_some(source)
     }
 
     pub(super) fn state(&self) -> PathBuf {
         self.directory.join("state.json")
     }
 
-    pub(super) fn tree(&self) -> PathBuf {
+    fn tree(&self) -> PathBuf {
         resolved(self.directory.join("tree").join(self.name))
     }
 
-    /// Returns the real paths of the state, the versions and the Git repository.
-    pub(super) fn history(&self) -> impl Iterator<Item = PathBuf> {
-        let own = [self.state(), self.directory.join("versions")];
-        own.into_iter().chain(self.repository()).map(resolved)
-    }
-
-    fn repository(&self) -> Option<PathBuf> {
+    /// Returns the home directory that the source lies in.
+    fn home(&self) -> Option<&Path> {
         let suffix = Path::new(DATA_HOME).join(SOURCES).join(self.name);
-        let home = self.directory.ancestors().nth(suffix.components().count())?;
-        let repository = home.join(format!("{}.git", self.name));
-
-        let hook = std::fs::read_to_string(repository.join("hooks/pre-receive")).ok()?;
-        hook.contains(HOOK_MARK).then_some(repository)
+        self.directory.ancestors().nth(suffix.components().count())
     }
+}
+
+/// Returns the accounts' home directories, if this is root. An account that pushes through `sudo`
+/// has its repository and keys at home, and the source in root's.
+fn all_homes() -> io::Result<BTreeSet<PathBuf>> {
+    if !rustix::process::geteuid().is_root() {
+        return Ok(std::env::home_dir().into_iter().collect());
+    }
+    let accounts = read_text(Path::new("/etc/passwd"))?;
+    let homes = accounts.lines().filter_map(|line| line.split(':').nth(5)).map(Path::new);
+    Ok(homes.filter(|home| home.is_absolute()).map(resolved).collect())
 }
 
 impl Inventory {
     /// Adds a pushed source. Call it after the application's bind mounts are known.
-    pub(super) fn add_pushed_source(&mut self, source: &PushedSource<'_>) {
-        for path in source.history() {
-            self.add_existing_path(&path, Some(source.name));
+    pub(super) fn add_pushed_source(&mut self, source: &PushedSource<'_>, project: &mut Project) {
+        project.tree = Some(source.tree());
+        project.pushes.extend([source.state(), source.directory.join("versions")].map(resolved));
+
+        let own = source.home().map(resolved);
+        let mut homes = all_homes().unwrap_or_else(|error| {
+            self.add_unreadable(Path::new("/etc/passwd"), &error);
+            BTreeSet::new()
+        });
+        homes.extend(own.clone());
+        for home in &homes {
+            self.add_account(home, Some(home) == own.as_ref(), source.name, project);
+        }
+        for path in &project.pushes {
+            self.add_existing_path(path, Some(source.name));
         }
 
         // A restore replaces a whole directory, so none that is saved may contain these.
@@ -67,6 +87,35 @@ impl Inventory {
             Vec::from_iter(self.binds.keys().filter(|it| it.starts_with(&tree)).cloned());
         apart.retain(|bind| self.is_excluded(&bind.display().to_string()) || is_mounted(bind));
         self.add_tree(&tree, &apart, source.name);
+    }
+
+    /// Notes an account's Git repository and deploy keys. An account that does not own the source
+    /// may have nothing to do with the application, so it cannot fail the backup.
+    fn add_account(&mut self, home: &Path, is_owner: bool, name: &str, project: &mut Project) {
+        let mut report = |path: &Path, error: io::Error| match is_owner {
+            true => self.add_unreadable(path, &error),
+            false => {
+                warn(format!("cannot look for pushes of {name} in {}: {error}", path.display()))
+            }
+        };
+
+        let repository = home.join(format!("{name}.git"));
+        match read_text(&repository.join("hooks/pre-receive")) {
+            Ok(hook) if hook.contains(HOOK_MARK) => {
+                project.pushes.insert(resolved(repository));
+            }
+            Ok(_) if repository.exists() => warn(format!(
+                "{} is not saved: it lacks the hook of `isopod deploy init`",
+                repository.display()
+            )),
+            Ok(_) => {}
+            Err(error) => report(&repository, io::Error::other(format!("its hook: {error}"))),
+        }
+
+        match DeployKey::list(home, name) {
+            Ok(keys) => project.keys.extend(keys),
+            Err(error) => report(&home.join(deploy_keys::FILE), error),
+        }
     }
 
     fn add_tree(&mut self, path: &Path, apart: &[PathBuf], project: &str) {

@@ -1,7 +1,7 @@
 //! Notices a release between the inventory and the reading of an application's data.
 //!
 //! The application's lock keeps releases out only while the data is read, and only those of `isopod
-//! up` on an engine. A comparison finds the earlier ones, and those of other tools and of a cluster.
+//! up`. A comparison finds the earlier ones, and those of other tools.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,9 +15,6 @@ use super::pushed::PushedSource;
 use super::units::Scope;
 use crate::cluster::{self, Cluster};
 use crate::engine::{CONFIG_HASH_LABEL, Engine, PROJECT_LABEL, TASK_LABEL, is_one_off};
-
-/// Selects the Secrets with the records of a cluster's applications.
-const CLUSTER_RECORDS: &str = "type=isopod.io/application";
 
 /// The facts about each scope that every release changes. They are only compared.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -101,7 +98,7 @@ impl Releases {
     }
 
     fn add_cluster(&mut self, cluster: &Cluster) -> Result<()> {
-        let query = Query::with_fields(CLUSTER_RECORDS.to_owned());
+        let query = Query::with_fields(crate::lease::RECORDS.to_owned());
         for record in cluster.list::<cluster::Secret>(&Resource::SECRETS, &query)? {
             let cluster::Metadata { namespace, name, resource_version, .. } = record.metadata;
             self.add(Scope::Namespace(namespace), format!("record {name} {resource_version}"));

@@ -11,6 +11,8 @@ use super::inventory::{Inventory, matches};
 use super::locks::Locks;
 use super::losses::{self, Previous};
 use super::releases::Releases;
+use super::remotes::Joint;
+use super::units::{Scope, Unit};
 use super::writers::Survey;
 use super::{pushed, units};
 use crate::catalog::{Backup, Machine, PINNED_TAG};
@@ -22,8 +24,6 @@ use crate::state::State;
 
 /// The types of file systems that hold nothing to save: tmpfs, proc, sysfs, devpts and cgroup2.
 const VOLATILE_FILE_SYSTEMS: [i128; 5] = [0x0102_1994, 0x9fa0, 0x6265_6572, 0x1cd1, 0x6367_7270];
-/// The number of times that the inventory is taken while releases keep outdating it.
-const MAX_INVENTORIES: u32 = 10;
 /// The directory of a backup with the cluster's objects.
 const CLUSTER_DIRECTORY: &str = "/cluster";
 
@@ -34,6 +34,7 @@ pub(super) struct Job<'a> {
     pub(super) state: &'a State,
     pub(super) previous: Option<&'a Previous>,
     pub(super) backups: &'a [Backup],
+    pub(super) joint: Option<Joint<'a>>,
 }
 
 /// A unit that is in the snapshot.
@@ -44,14 +45,14 @@ struct SavedUnit {
 }
 
 impl Job<'_> {
-    /// Returns the snapshot, and the reasons for which it is incomplete. `take` takes the inventory.
-    pub(super) fn store(
+    /// Adds the images and the manifest. Returns the snapshot, and why it is incomplete.
+    pub(super) fn commit(
         &self,
         mut writer: Writer<'_>,
-        take: impl Fn() -> Result<Inventory>,
+        inventory: Inventory,
         machine: &Machine,
     ) -> Result<(Snapshot, Vec<String>)> {
-        let Inventory { mut manifest, commands, .. } = self.store_inventory(&mut writer, take)?;
+        let Inventory { mut manifest, commands, .. } = inventory;
         for command in commands {
             let size_bytes = writer.report(&command.dump.saved_path()).map(|it| it.size_bytes);
             manifest
@@ -72,7 +73,7 @@ impl Job<'_> {
     }
 
     /// Stores the objects, dumps and data, and returns the inventory that describes them.
-    fn store_inventory(
+    pub(super) fn store_inventory(
         &self,
         writer: &mut Writer<'_>,
         take: impl Fn() -> Result<Inventory>,
@@ -84,15 +85,7 @@ impl Job<'_> {
             let (mut inventory, releases) = Releases::around(self.engine, &take)?;
             self.store_objects(writer, &mut inventory)?;
 
-            let may_begin_again = count < MAX_INVENTORIES;
-            if self.store_units(
-                writer,
-                &inventory,
-                &releases,
-                &mut saved,
-                &mut locks,
-                may_begin_again,
-            )? {
+            if self.store_units(writer, &inventory, &releases, &mut saved, &mut locks, count)? {
                 inventory.manifest.gaps.extend(saved.into_iter().flat_map(|unit| unit.gaps));
                 return Ok(inventory);
             }
@@ -109,14 +102,16 @@ impl Job<'_> {
         releases: &Releases,
         saved: &mut Vec<SavedUnit>,
         locks: &mut Locks,
-        may_begin_again: bool,
+        inventory_count: u32,
     ) -> Result<bool> {
         let manifest = &inventory.manifest;
         let survey = Survey::new(self.engine, inventory);
         let writers = survey.writers(&manifest.data, &units::wanted(manifest))?;
         let mut units = units::divide(manifest, &inventory.commands, writers);
+        let joint_units = self.take_joint_units(&mut units);
 
         // A unit that was saved for an earlier inventory stays, if this one says the same of it.
+        // A joint one never does, so that all machines repeat the same.
         for earlier in std::mem::take(saved) {
             let position = units.iter().position(|unit| {
                 unit.saved_paths(inventory) == earlier.paths
@@ -133,10 +128,13 @@ impl Job<'_> {
 
         // Releases wait for the unit that is still locked, so it goes first.
         units.sort_by_key(|unit| !locks.has_any_of(unit));
-        for unit in &units {
+        let party = self.joint.map(|joint| joint.party);
+        let alone = units.iter().map(|unit| (unit, None));
+        for (unit, party) in alone.chain(joint_units.iter().map(|unit| (unit, party))) {
             let paths = unit.saved_paths(inventory);
             let releases = releases.of(&unit.scopes);
-            let job = UnitJob { job: self, inventory, unit, releases: &releases, may_begin_again };
+            let job =
+                UnitJob { job: self, inventory, unit, releases: &releases, inventory_count, party };
 
             let Attempt::Saved(gaps) = job.run(writer, locks)? else {
                 paths.iter().for_each(|path| writer.remove(path));
@@ -145,6 +143,25 @@ impl Job<'_> {
             saved.push(SavedUnit { paths, releases, gaps });
         }
         Ok(true)
+    }
+
+    /// Returns one unit for each namespace of a joint backup, even if this machine has nothing of it.
+    fn take_joint_units(&self, units: &mut Vec<Unit>) -> Vec<Unit> {
+        let mut joint_units: Vec<Unit> = Vec::new();
+        for namespace in self.joint.iter().flat_map(|joint| &joint.backup.namespaces) {
+            let scope = Scope::Namespace(namespace.clone());
+            if joint_units.iter().any(|unit| unit.scopes.contains(&scope)) {
+                warn(format!(
+                    "namespace {namespace} shares a saved directory with another, so this machine \
+                     saves it at that one's instant; give each its own --path"
+                ));
+            }
+            joint_units.push(match units.iter().position(|unit| unit.scopes.contains(&scope)) {
+                Some(position) => units.remove(position),
+                None => Unit { scopes: [scope].into(), ..Unit::default() },
+            });
+        }
+        joint_units
     }
 
     fn store_objects(&self, writer: &mut Writer<'_>, inventory: &mut Inventory) -> Result<()> {

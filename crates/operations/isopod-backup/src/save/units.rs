@@ -72,6 +72,13 @@ impl Unit {
         })
     }
 
+    pub(super) fn namespaces(&self) -> impl Iterator<Item = &String> {
+        self.scopes.iter().filter_map(|scope| match scope {
+            Scope::Namespace(name) => Some(name),
+            _ => None,
+        })
+    }
+
     /// Returns the places of its parts in the backup.
     pub(super) fn saved_paths(&self, inventory: &Inventory) -> BTreeSet<PathBuf> {
         let data = self.data.iter().map(|index| inventory.manifest.data[*index].saved_path());

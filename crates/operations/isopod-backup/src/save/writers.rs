@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::ops::Range;
+use std::path::PathBuf;
 
 use anyhow::{Context, Result};
 use isopod_base::times::Timestamp;
@@ -11,7 +12,7 @@ use isopod_kube_client::{Query, Resource};
 use super::inventory::{Inventory, PAUSE_KEY, switch};
 use super::units::Scope;
 use crate::cluster::{Cluster, Pod, PodVolume};
-use crate::engine::{Engine, reaches, summary_name, surrounds};
+use crate::engine::{Engine, reaches, resolved, summary_name, surrounds};
 use crate::manifest::{Data, Owner};
 
 /// A running container, with the indexes of the data that it can write to.
@@ -20,7 +21,7 @@ pub(super) struct Writer {
     pub(super) id: String,
     pub(super) name: String,
     pub(super) data: BTreeSet<usize>,
-    /// Its application on the engine. A pod's follows from its claims.
+    /// Its application.
     pub(super) scopes: BTreeSet<Scope>,
 }
 
@@ -28,12 +29,13 @@ pub(super) struct Writer {
 pub(super) struct Survey<'a> {
     engine: &'a Engine,
     node: Option<(&'a Cluster, &'a str)>,
+    pod_binds: &'a BTreeSet<PathBuf>,
 }
 
 impl<'a> Survey<'a> {
     pub(super) fn new(engine: &'a Engine, inventory: &'a Inventory) -> Self {
         let node = inventory.manifest.cluster.as_ref().and_then(|cluster| cluster.node.as_deref());
-        Self { engine, node: inventory.cluster.as_ref().zip(node) }
+        Self { engine, node: inventory.cluster.as_ref().zip(node), pod_binds: &inventory.pod_binds }
     }
 
     /// Returns the containers that may change the data with these indexes now, and allow a pause.
@@ -54,8 +56,11 @@ impl<'a> Survey<'a> {
             }
         }
 
-        let has_claims = among.iter().any(|index| matches!(data[*index].owner, Owner::Claim(_)));
-        if let Some((cluster, node)) = self.node.filter(|_| has_claims) {
+        let is_of_pods = |index: &usize| {
+            matches!(data[*index].owner, Owner::Claim(_))
+                || self.pod_binds.iter().any(|bind| bind.starts_with(&data[*index].path))
+        };
+        if let Some((cluster, node)) = self.node.filter(|_| among.iter().any(is_of_pods)) {
             let query = Query::with_fields(format!("spec.nodeName={node}"));
             for pod in cluster.list::<Pod>(&Resource::PODS, &query)? {
                 let writes = |index: &usize| pod_writes(&pod, &data[*index]);
@@ -67,7 +72,9 @@ impl<'a> Survey<'a> {
         let is_claim = |index: &&usize| matches!(data[**index].owner, Owner::Claim(_));
         for index in among.iter().filter(is_claim).filter(|_| self.node.is_none()) {
             for id in crate::mounts::containers_using(&data[*index].path) {
-                self.add_container(&id, &id[..12], &BTreeSet::from([*index]), &mut writers)?;
+                let name = id[..12].to_owned();
+                let writer = Writer { id, name, data: [*index].into(), scopes: BTreeSet::new() };
+                self.add_if_running(writer, &mut writers)?;
             }
         }
         Ok(writers)
@@ -99,21 +106,10 @@ impl<'a> Survey<'a> {
         Ok(None)
     }
 
-    fn add_container(
-        &self,
-        id: &str,
-        name: &str,
-        written: &BTreeSet<usize>,
-        writers: &mut Vec<Writer>,
-    ) -> Result<()> {
-        let state = self.engine.find_container(id)?.map(|container| container.state);
+    fn add_if_running(&self, writer: Writer, writers: &mut Vec<Writer>) -> Result<()> {
+        let state = self.engine.find_container(&writer.id)?.map(|container| container.state);
         if state.is_some_and(|state| state.running && !state.paused) {
-            writers.push(Writer {
-                id: id.to_owned(),
-                name: name.to_owned(),
-                data: written.clone(),
-                scopes: BTreeSet::new(),
-            });
+            writers.push(writer);
         }
         Ok(())
     }
@@ -132,14 +128,21 @@ impl<'a> Survey<'a> {
         for status in pod.status.containers() {
             let advice = || format!("cannot pause pod {name}; annotate it with {PAUSE_KEY}=false");
             let Some(id) = status.engine_id().with_context(advice)? else { continue };
-            self.add_container(id, &name, &written, writers)?;
+            let scopes = [Scope::Namespace(pod.metadata.namespace.clone())].into();
+            let writer =
+                Writer { id: id.to_owned(), name: name.clone(), data: written.clone(), scopes };
+            self.add_if_running(writer, writers)?;
         }
         Ok(())
     }
 }
 
 fn pod_writes(pod: &Pod, data: &Data) -> bool {
-    let Owner::Claim(claim) = &data.owner else { return false };
+    let Owner::Claim(claim) = &data.owner else {
+        // Other pods with a `hostPath` are often the node's own services, which must go on.
+        let mut binds = pod.spec.written_host_paths().map(resolved);
+        return pod.project().is_some() && binds.any(|bind| bind.starts_with(&data.path));
+    };
     let uses = |volume: &PodVolume| match &volume.persistent_volume_claim {
         Some(source) => source.claim_name == claim.name && !source.read_only,
         None => {

@@ -17,6 +17,9 @@ fn all_writers_of_an_application_share_one_pause() {
     machine.ok("up --detach shop", "");
     machine.ok("run -d --name other --network none -v other:/data demo sleep 100000", "");
 
+    let plan = machine.ok("backup --dry-run", "");
+    assert!(plan.contains("Would pause shop-db-1, shop-web-1 for about "), "{plan}");
+
     let output = machine.output("backup --exclude image/*", "");
     let steps = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.success(), "{steps}");

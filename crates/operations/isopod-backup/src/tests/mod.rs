@@ -1,6 +1,7 @@
 //! The commands on real engines: a round trip, refusals, gaps, and a backup that is killed.
 
 mod completeness;
+mod databases;
 mod histories;
 mod instants;
 mod restores;

@@ -6,6 +6,7 @@
 
 mod kills;
 mod layout;
+mod writers;
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -73,15 +74,7 @@ impl Random {
 
 impl<'a> History<'a> {
     fn new(world: &'a World, seed: u64, uses_restic: bool) -> Self {
-        // The programs are mounted, since a large image would take most of the time and of the damage.
-        let packed = Command::new("tar")
-            .args(["-C", "rootfs", "-cf", "small.tar", "etc"])
-            .current_dir(&world.directory)
-            .status();
-        assert!(packed.expect("tar runs").success());
-        let machine = world.machine("old");
-        machine.ok("import small.tar demo", "");
-
+        let machine = machine_with_small_image(world);
         let mut random = Random(seed);
         let layout = Layout::new(&machine, &mut random);
         machine.ok("up --detach site/shop", "");
@@ -266,6 +259,18 @@ fn assert_damage_is_named(
     assert!(restored.keys().all(|path| expected.contains_key(path)), "{restored:?}");
 }
 
+fn machine_with_small_image(world: &World) -> Machine<'_> {
+    // The programs are mounted, since a large image would take most of the time and of the damage.
+    let packed = Command::new("tar")
+        .args(["-C", "rootfs", "-cf", "small.tar", "etc"])
+        .current_dir(&world.directory)
+        .status();
+    assert!(packed.expect("tar runs").success());
+    let machine = world.machine("old");
+    machine.ok("import small.tar demo", "");
+    machine
+}
+
 fn errors(output: &Output) -> String {
     String::from_utf8_lossy(&output.stderr).into_owned()
 }
@@ -282,6 +287,11 @@ fn complete_backups_restore() {
     run(1, false).inspect(|tally| assert!(tally.whole + tally.damaged > 0));
 }
 
+#[test]
+fn a_busy_application_restores_to_one_instant() {
+    writers::run(1);
+}
+
 mod long {
     use std::sync::Mutex;
 
@@ -291,13 +301,22 @@ mod long {
     /// A history waits for locks most of the time.
     const THREADS: usize = 6;
 
-    /// `BACKUP_SEEDS=FIRST-LAST` chooses other histories.
     #[test]
     fn complete_backups_restore_beside_restic() {
         if peer("restic").is_none() {
             return skip("backup histories beside restic", "it needs restic");
         }
-        let seeds = std::env::var("BACKUP_SEEDS").unwrap_or_else(|_| "1-500".to_owned());
+        run_all("1-500", |seed| super::run(seed, true));
+    }
+
+    #[test]
+    fn busy_applications_restore_to_one_instant() {
+        run_all("1-200", super::writers::run);
+    }
+
+    /// `BACKUP_SEEDS=FIRST-LAST` chooses other histories.
+    fn run_all<T: std::fmt::Debug + Send + 'static>(default_seeds: &str, run: fn(u64) -> T) {
+        let seeds = std::env::var("BACKUP_SEEDS").unwrap_or_else(|_| default_seeds.to_owned());
         let (first, last) = seeds.split_once('-').unwrap_or((&seeds, &seeds));
         let [first, last] = [first, last].map(|seed| seed.parse::<u64>().expect("a number"));
 
@@ -309,7 +328,7 @@ mod long {
                 scope.spawn(|| {
                     while let Some(seed) = next() {
                         let thread = std::thread::Builder::new().name(format!("seed {seed}"));
-                        let history = thread.spawn(move || super::run(seed, true));
+                        let history = thread.spawn(move || run(seed));
                         match history.expect("a thread").join() {
                             Ok(tally) => println!("seed {seed}: {tally:?}"),
                             Err(_) => lock(&failed).push(seed),

@@ -1,0 +1,132 @@
+//! The SSH keys of `isopod deploy allow`. They share `authorized_keys` with the keys of people, which
+//! a restore must leave alone, so they are saved as single lines.
+
+use std::fs::File;
+use std::io::{self, ErrorKind, Read, Write};
+use std::os::unix::fs::{MetadataExt, fchown};
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, Result, ensure};
+use rustix::fs::{Mode, OFlags, mkdirat, openat};
+use rustix::io::Errno;
+use serde::{Deserialize, Serialize};
+
+pub(crate) const FILE: &str = ".ssh/authorized_keys";
+const OPTIONS_START: &str = "restrict,command=\"isopod deploy shell ";
+const MAX_FILE_BYTES: u64 = 16 << 20;
+
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) struct DeployKey {
+    /// The home directory of its account.
+    home: PathBuf,
+    line: String,
+}
+
+/// Reads a file of any account, who may have put a pipe in its place. A missing one is empty.
+pub(crate) fn read_text(path: &Path) -> io::Result<String> {
+    let flags = OFlags::RDONLY | OFlags::NONBLOCK | OFlags::NOCTTY | OFlags::CLOEXEC;
+    let file = match rustix::fs::open(path, flags, Mode::empty()) {
+        Err(Errno::NOENT | Errno::NOTDIR) => return Ok(String::new()),
+        opened => File::from(opened?),
+    };
+    let mut bytes = Vec::new();
+    file.take(MAX_FILE_BYTES).read_to_end(&mut bytes)?;
+    Ok(String::from_utf8_lossy(&bytes).into_owned())
+}
+
+impl DeployKey {
+    /// Returns an account's keys that may deploy an application.
+    pub(crate) fn list(home: &Path, application: &str) -> io::Result<Vec<Self>> {
+        let may_deploy = |line: &&str| {
+            split(line).is_some_and(|(names, _)| names.split(' ').any(|name| name == application))
+        };
+        let text = read_text(&home.join(FILE))?;
+        let lines = text.lines().filter(may_deploy);
+        Ok(lines.map(|line| Self { home: home.to_owned(), line: line.to_owned() }).collect())
+    }
+
+    pub(crate) fn name(&self) -> String {
+        let (names, key) = split(&self.line).unwrap_or_default();
+        let comment = key.splitn(3, ' ').nth(2).unwrap_or("without a comment");
+        format!("the deploy key {comment} for {names}, in {}", self.home.join(FILE).display())
+    }
+
+    /// Appends the line, unless the file has the key with any options.
+    pub(crate) fn install(&self) -> Result<()> {
+        let key = split(&self.line).filter(|_| !self.line.contains(['\n', '\r']));
+        let blob = key.and_then(|(_, key)| key.split_whitespace().nth(1));
+        let blob = blob.context("it is no limited key")?;
+
+        let text = read_text(&self.home.join(FILE))?;
+        let lines = text.lines().filter(|line| !line.starts_with('#'));
+        if lines.flat_map(str::split_whitespace).any(|word| word == blob) {
+            return Ok(());
+        }
+
+        let separator = if text.is_empty() || text.ends_with('\n') { "" } else { "\n" };
+        let mut file = self.open_to_append()?;
+        file.write_all(format!("{separator}{}\n", self.line).as_bytes())?;
+        Ok(file.sync_all()?)
+    }
+
+    /// Follows no link, by which the account could lead root to the keys of another.
+    fn open_to_append(&self) -> Result<File> {
+        let home = File::open(&self.home).context("cannot open the account's home directory")?;
+        let account = home.metadata()?;
+        let give = |file: &File| fchown(file, Some(account.uid()), Some(account.gid()));
+        let safe = OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC;
+
+        let is_new = mkdirat(&home, ".ssh", Mode::RWXU).is_ok();
+        let directory = File::from(openat(&home, ".ssh", safe | OFlags::DIRECTORY, Mode::empty())?);
+        if is_new {
+            give(&directory)?;
+        }
+
+        let open = |flags| {
+            let flags = flags | safe | OFlags::WRONLY | OFlags::APPEND;
+            openat(&directory, "authorized_keys", flags, Mode::RUSR | Mode::WUSR).map(File::from)
+        };
+        let file = match open(OFlags::CREATE | OFlags::EXCL) {
+            Ok(file) => give(&file).map(|()| file)?,
+            Err(error) if error.kind() == ErrorKind::AlreadyExists => open(OFlags::empty())?,
+            Err(error) => return Err(error.into()),
+        };
+        ensure!(file.metadata()?.uid() == account.uid(), "the file is another account's");
+        Ok(file)
+    }
+}
+
+/// Returns the applications and the public key of a limited key's line.
+fn split(line: &str) -> Option<(&str, &str)> {
+    line.strip_prefix(OPTIONS_START)?.split_once("\" ")
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+
+    use super::*;
+
+    #[test]
+    fn only_the_applications_keys_come_back_and_only_once() -> Result<()> {
+        let home = tempfile::tempdir()?;
+        let file = home.path().join(FILE);
+        let limited = |names, blob| format!("{OPTIONS_START}{names}\" ssh-ed25519 {blob} ci\n");
+        fs::create_dir(home.path().join(".ssh"))?;
+        fs::write(&file, limited("blog shop", "A") + &limited("shop2", "B") + "ssh-rsa OLD\n")?;
+        let keys = DeployKey::list(home.path(), "shop")?;
+
+        fs::write(&file, "ssh-rsa NEW")?;
+        keys.iter().chain(&keys).try_for_each(DeployKey::install)?;
+        assert_eq!(
+            fs::read_to_string(&file)?,
+            format!("ssh-rsa NEW\n{}", limited("blog shop", "A"))
+        );
+
+        fs::remove_file(&file)?;
+        fs::write(home.path().join("other"), "")?;
+        std::os::unix::fs::symlink("../other", &file)?;
+        assert!(keys[0].install().is_err());
+        Ok(())
+    }
+}

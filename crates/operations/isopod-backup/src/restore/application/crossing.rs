@@ -1,0 +1,305 @@
+//! Restores the data that an engine has saved into a cluster's deployment of the project, and back.
+//!
+//! Volumes and claims have different names, so the two are matched by where a service mounts them.
+//! Containers cannot stand in for pods, so the release that is deployed stays.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, Result};
+use isopod_client::api::apps;
+use isopod_docker_types::MountPoint;
+use isopod_kube_client::{Key, Object};
+use isopod_kube_workload::{WORKLOAD_LABEL, object_name};
+
+use super::on_cluster::{await_services, stop_locked, whole_data};
+use super::order::Item;
+use super::saved::{InBackup, SavedApplication, host_data};
+use super::transfers::{self, Host, Nodes, Transfers};
+use super::workloads::{self, Deployed, Storage};
+use super::{Request, containers_of};
+use crate::engine::{PROJECT_LABEL, SERVICE_LABEL, name_of, summary_name};
+use crate::manifest::{Data, Dump, Outcome};
+use crate::output::note;
+use crate::restore::engine::directory_of;
+use crate::restore::release::is_up;
+use crate::restore::{Outline, objects};
+
+/// A service, by its name on a cluster, and a path in its containers.
+type Slot = (String, PathBuf);
+
+/// A directory that the deployed project mounts.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+struct Target {
+    host: Host,
+    path: PathBuf,
+    name: String,
+}
+
+pub(super) fn to_engine(request: &Request<'_>, saved: &SavedApplication) -> Result<()> {
+    let session = request.session;
+    let engine = session.engine;
+    let project = &saved.name;
+    let on_wait = |holder: &apps::Author| {
+        note(format!("Waiting for `{}` of {}", holder.command, holder.name))
+    };
+    let lock = || engine.run(engine.client.apps().lock(project, "restore", on_wait));
+    let _lock =
+        request.state.map(|state| state.yield_to_releases(lock)).transpose()?.transpose()?;
+
+    let mut outline = begin(request, project, "a cluster");
+    let data = whole_data(session, saved, &mut outline)?;
+    let sources = saved.mounts()?.into_iter().filter(|mount| mount.is_writable);
+    let sources = sources
+        .filter_map(|it| Some(((it.service, it.destination), data.get(&it.storage)?.clone())));
+
+    let mut containers = containers_of(engine, project)?;
+    let target_of = |wanted: &Slot| {
+        let mut mounts = containers.iter().flat_map(|it| slots(&it.labels, &it.mounts));
+        let Some((_, mount)) = mounts.find(|(slot, _)| slot == wanted) else { return Ok(None) };
+        if mount.kind == "bind" {
+            return Ok(Some(Target {
+                host: Host::Local,
+                path: mount.source.clone().into(),
+                name: mount.source.clone(),
+            }));
+        }
+        let path = directory_of(&engine.run(engine.client.volumes().inspect(&mount.name))?)?;
+        Ok(Some(Target { host: Host::Local, path, name: format!("volume/{}", mount.name) }))
+    };
+    let transfers = pair(sources.collect(), target_of, &mut outline);
+
+    containers.retain(is_up);
+    containers.sort_by_key(|container| container.created);
+    containers
+        .iter()
+        .for_each(|it| outline.step("restart", format!("container/{}", summary_name(it))));
+    note_dumps(saved, |_| true, &mut outline);
+    let Some(state) = request.agree(&outline)? else { return Ok(()) };
+
+    let api = || engine.client.containers();
+    let stop =
+        || containers.iter().rev().try_for_each(|it| Ok(engine.run(api().stop(&it.id, None))?));
+    let start = || containers.iter().try_for_each(|it| Ok(engine.run(api().start(&it.id))?));
+    transfers.run(session, state, project, stop, start)?;
+    state.end_restore(&transfers::parts(project));
+    start().with_context(|| format!("the data is restored, but {project} does not start"))
+}
+
+pub(super) fn to_cluster(request: &Request<'_>, deployed: &Deployed) -> Result<()> {
+    let session = request.session;
+    let Deployed { cluster, project, namespace } = deployed;
+    let nodes = Nodes::list(session, cluster)?;
+    let lease =
+        request.state.map(|_| deployed.lock(session.settings.retry_lock)).transpose()?.flatten();
+
+    let controllers = deployed.controllers()?;
+    let mounts = workloads::mounts(controllers.iter())?;
+    let pods = deployed.pods()?;
+    let pod_of = |service: &str| {
+        pods.iter()
+            .find(|it| it.metadata.labels.get(WORKLOAD_LABEL).is_some_and(|it| it == service))
+    };
+    let target_of = |(service, destination): &Slot| {
+        let mount =
+            mounts.iter().find(|it| it.service == *service && it.destination == *destination);
+        let Some(mount) = mount.filter(|mount| mount.holds_data()) else { return Ok(None) };
+        let unplaced = || format!("{} is on no node; start {service} first", mount.storage);
+
+        let (node, path) = match &mount.storage {
+            Storage::Claim(name) => {
+                let (node, volume) =
+                    nodes.holder(&Key::new(namespace, name))?.with_context(unplaced)?;
+                (node, volume.spec.path().context("its claim is on a storage system")?.to_owned())
+            }
+            Storage::Host(path) => {
+                let node = nodes.named(pod_of(service).map(|pod| pod.spec.node_name.as_str()));
+                (node.with_context(unplaced)?, path.clone())
+            }
+        };
+        Ok(Some(Target { host: nodes.host(node), path, name: mount.storage.to_string() }))
+    };
+
+    let mut outline = begin(request, project, "an engine");
+    let sources = engine_sources(request, project, &mut outline);
+    let transfers = pair(sources, target_of, &mut outline);
+    let services =
+        controllers.iter().filter(|it| !objects::kind(it).ends_with("Job")).map(Object::name);
+    let running = services.filter(|name| pod_of(name).is_some_and(|pod| pod.status.is_running()));
+    let running = BTreeSet::from_iter(running.map(str::to_owned));
+    running.iter().for_each(|service| outline.step("restart", service));
+    let Some(state) = request.agree(&outline)? else { return Ok(()) };
+
+    let start = || workloads::create(cluster, &controllers);
+    transfers.run(
+        session,
+        state,
+        project,
+        || stop_locked(deployed, &controllers, lease.as_ref()),
+        start,
+    )?;
+    state.end_restore(&transfers::parts(project));
+    start().context("the data is restored; `isopod up` starts the project")?;
+    drop(lease);
+    await_services(session, deployed, &running)
+}
+
+fn begin(request: &Request<'_>, project: &str, place: &str) -> Outline {
+    let mut outline = Outline::default();
+    if !request.session.options.keeps_containers {
+        outline.obstacles.push(format!(
+            "{project} was saved on {place}, so only its data can come back here; deploy a release \
+             that fits that data, and pass --keep-containers"
+        ));
+    }
+    outline
+}
+
+/// Returns the data that a project's saved containers could write to.
+fn engine_sources(
+    request: &Request<'_>,
+    project: &str,
+    outline: &mut Outline,
+) -> Vec<(Slot, InBackup<Data>)> {
+    let manifest = request.session.manifest;
+    let backup = &request.backup.id;
+    let mut sources = Vec::new();
+    for container in &manifest.containers {
+        let labels = &container.config.labels;
+        if labels.get(PROJECT_LABEL).is_none_or(|name| name != project) {
+            continue;
+        }
+
+        for (slot, mount) in slots(labels, &container.mounts) {
+            let data = match mount.kind.as_str() {
+                "bind" => host_data(manifest, project, Path::new(&mount.source)),
+                _ => manifest.data.iter().find(|it| it.volume_name() == Some(&mount.name)).cloned(),
+            };
+            match data {
+                Some(item) => {
+                    sources.push((slot, InBackup { backup: backup.clone(), node: None, item }))
+                }
+                None => outline
+                    .step("skip", format!("{} of {}: it is not saved", mount.destination, slot.0)),
+            }
+        }
+        let dumps = manifest.dumps.iter().filter(|dump| dump.name == name_of(container));
+        dumps.for_each(|dump| note_dump(dump, backup, outline));
+    }
+    sources
+}
+
+fn slots<'a>(
+    labels: &'a BTreeMap<String, String>,
+    mounts: &'a [MountPoint],
+) -> impl Iterator<Item = (Slot, &'a MountPoint)> {
+    let holds_data = |mount: &&MountPoint| match mount.kind.as_str() {
+        "bind" => mount.rw && !workloads::is_runtime_path(Path::new(&mount.source)),
+        kind => mount.rw && kind == "volume",
+    };
+    mounts.iter().filter(holds_data).filter_map(|mount| {
+        Some(((object_name(labels.get(SERVICE_LABEL)?), mount.destination.clone().into()), mount))
+    })
+}
+
+/// Gives each saved directory the place that is mounted where it was. Each must have one of its own.
+fn pair(
+    sources: Vec<(Slot, InBackup<Data>)>,
+    target_of: impl Fn(&Slot) -> Result<Option<Target>>,
+    outline: &mut Outline,
+) -> Transfers {
+    let mut pairs: BTreeMap<Target, InBackup<Data>> = BTreeMap::new();
+    let mut homeless = BTreeMap::new();
+    for (slot, data) in sources {
+        let name = data.item.name();
+        match target_of(&slot) {
+            _ if data.item.outcome == Outcome::Failed => {
+                outline.obstacles.push(format!("the backup lacks {name}"))
+            }
+            Ok(Some(target)) => {
+                let rival = pairs.insert(target.clone(), data).map(|other| other.item.name());
+                if let Some(rival) = rival.filter(|rival| *rival != name) {
+                    outline
+                        .obstacles
+                        .push(format!("{} would get both {rival} and {name}", target.name));
+                }
+            }
+            Ok(None) if data.item.outcome == Outcome::Excluded => {}
+            Ok(None) => drop(homeless.insert(name, slot)),
+            Err(error) => outline.obstacles.push(format!("{name}: {error:#}")),
+        }
+    }
+
+    let mut transfers = Transfers::default();
+    for (Target { host, path, name }, data) in pairs {
+        homeless.remove(&data.item.name());
+        let name = format!("{name}, from {}", data.item.name());
+        transfers.add(host, Item { data, target: path }, &name, true, outline);
+    }
+    for (name, (service, path)) in homeless {
+        outline.obstacles.push(format!(
+            "{name} has no place: {service} has no volume at {} here; deploy one",
+            path.display()
+        ));
+    }
+    transfers
+}
+
+/// Names the dumps of some services, which are left to the user.
+pub(super) fn note_dumps(
+    saved: &SavedApplication,
+    is_left: impl Fn(&str) -> bool,
+    outline: &mut Outline,
+) {
+    let services = saved.own_objects().filter(|it| workloads::is_controller(it)).map(Object::name);
+    for dump in services.filter(|name| is_left(name)).filter_map(|name| saved.dump_of(name)) {
+        note_dump(&dump.item, &dump.backup, outline);
+    }
+}
+
+fn note_dump(dump: &Dump, backup: &str, outline: &mut Outline) {
+    let command = format!("isopod backup dump {} {backup:.8}", dump.name);
+    outline.step("note", format!("{} is not loaded; `{command}` prints it", dump.label()));
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::manifest::Owner;
+
+    /// Each word is `SERVICE=VOLUME`.
+    fn plan(saved: &str, deployed: &str) -> String {
+        let source = |(service, name): (&str, &str)| {
+            let item =
+                Data::new(Owner::Volume { name: name.into() }, PathBuf::new(), Outcome::Saved);
+            (
+                (service.to_owned(), "/data".into()),
+                InBackup { backup: String::new(), node: None, item },
+            )
+        };
+        let target_of = |(service, _): &Slot| {
+            let name =
+                deployed.split(' ').find_map(|word| word.strip_prefix(&format!("{service}=")));
+            Ok(name.map(|name| Target { host: Host::Local, path: name.into(), name: name.into() }))
+        };
+
+        let mut outline = Outline::default();
+        pair(
+            saved.split(' ').filter_map(|it| it.split_once('=')).map(source).collect(),
+            target_of,
+            &mut outline,
+        );
+        if outline.obstacles.is_empty() { outline.steps } else { outline.obstacles }.join("; ")
+    }
+
+    #[test]
+    fn each_directory_needs_a_place_of_its_own() {
+        assert_eq!(plan("db=a job=a", "db=x"), "REPLACE  x, from volume/a");
+        assert_eq!(plan("db=a web=a", "db=x web=x"), "REPLACE  x, from volume/a");
+        assert_eq!(plan("db=a web=b", "db=x web=x"), "x would get both volume/a and volume/b");
+        assert_eq!(
+            plan("db=a", "pg=x"),
+            "volume/a has no place: db has no volume at /data here; deploy one"
+        );
+    }
+}

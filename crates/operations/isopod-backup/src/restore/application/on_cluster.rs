@@ -1,0 +1,271 @@
+//! Returns an application on a cluster to a backup: its data on all nodes, its release and its record.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use anyhow::{Context, Result, ensure};
+use isopod_kube_client::{Key, Object, Resource};
+use serde_json::Value;
+
+use super::Request;
+use super::order::Item;
+use super::saved::{InBackup, SavedApplication};
+use super::transfers::{self, Nodes, Transfers};
+use super::workloads::{self, Deployed, Storage, is_same_object};
+use crate::lease::Lease;
+use crate::manifest::{Data, Dump, Owner};
+use crate::output::note;
+use crate::restore::namespaces::{NamespacePlan, label};
+use crate::restore::{Outline, Session, objects};
+
+/// The start of the path of a volume with `x-isopod.copies`.
+const REPLICAS_DIRECTORY: &str = "/run/isopod-replicas/";
+
+/// The differences between the present release and the saved one, apart from the controllers.
+#[derive(Default)]
+struct Changes {
+    to_create: Vec<Value>,
+    to_replace: Vec<Value>,
+    to_delete: Vec<Value>,
+}
+
+pub(super) fn restore(request: &Request<'_>, saved: &SavedApplication) -> Result<()> {
+    let session = request.session;
+    let project = &saved.name;
+    let cluster = &super::server(session, project)?;
+    let nodes = Nodes::list(session, cluster)?;
+    let deployed = Deployed {
+        cluster: cluster.clone(),
+        project: project.clone(),
+        namespace: saved.namespace.clone(),
+    };
+    let lease =
+        request.state.map(|_| deployed.lock(session.settings.retry_lock)).transpose()?.flatten();
+
+    let mut outline = Outline::default();
+    let mut volumes = NamespacePlan::empty(cluster.clone());
+    let mut transfers = plan_data(session, saved, &nodes, &mut volumes, &mut outline)?;
+    let mut changes = Changes::of_claims(saved, &deployed, &mut outline)?;
+
+    let present = deployed.controllers()?;
+    let keeps_release = session.options.keeps_containers && !present.is_empty();
+    let mut controllers = present.clone();
+    if !keeps_release {
+        controllers =
+            saved.own_objects().filter(|it| workloads::is_controller(it)).cloned().collect();
+        changes.add_settings(saved, deployed.settings()?, &mut outline);
+        transfers.images = saved.images();
+    }
+    describe_controllers(&present, &controllers, &mut outline);
+
+    let loads = transfers::loads(saved)?;
+    for (service, dump) in &loads {
+        outline.replace(format!("the data of {service}: {} is loaded into it", dump.item.label()));
+    }
+    super::crossing::note_dumps(saved, |service| !loads.contains_key(service), &mut outline);
+    let Some(state) = request.agree(&outline)? else { return Ok(()) };
+
+    let stop = || stop_locked(&deployed, &present, lease.as_ref());
+    transfers.run(session, state, project, stop, || workloads::create(cluster, &present))?;
+
+    let finish = || {
+        let failures = volumes.run(session, &[])?;
+        ensure!(failures.is_empty(), "{}", failures.join("; "));
+        changes.apply(&deployed)?;
+        load_dumps(&deployed, &nodes, &controllers, loads)?;
+        workloads::create(cluster, &controllers)
+    };
+    finish().with_context(|| format!("{project} is half restored; fix this and run it again"))?;
+    state.end_restore(&transfers::parts(project));
+    drop(lease);
+
+    let mut services = saved.running_services()?;
+    services.retain(|name| controllers.iter().any(|it| it.name() == name));
+    await_services(session, &deployed, &services)
+}
+
+pub(super) fn stop_locked(
+    deployed: &Deployed,
+    controllers: &[Value],
+    lease: Option<&Lease>,
+) -> Result<()> {
+    ensure!(lease.is_none_or(Lease::is_held), "another command has taken the project's lock");
+    deployed.stop(controllers)
+}
+
+pub(super) fn await_services(
+    session: &Session<'_>,
+    deployed: &Deployed,
+    services: &BTreeSet<String>,
+) -> Result<()> {
+    let Deployed { cluster, project, namespace } = deployed;
+    note(format!("Waiting for {project}"));
+    let ready =
+        workloads::await_ready(cluster, namespace, services, session.settings.verify_timeout);
+    ready.map(drop).with_context(|| format!("{project} is restored, but does not run"))
+}
+
+fn plan_data(
+    session: &Session<'_>,
+    saved: &SavedApplication,
+    nodes: &Nodes<'_>,
+    volumes: &mut NamespacePlan<'_>,
+    outline: &mut Outline,
+) -> Result<Transfers> {
+    let mut transfers = Transfers::default();
+    for data in whole_data(session, saved, outline)?.into_values() {
+        let name = data.item.name();
+        let saved_node = nodes.named(data.node.as_deref());
+        let mut locate = || {
+            let Owner::Claim(claim) = &data.item.owner else {
+                let node =
+                    saved_node.context("its node is not in the cluster; restore that first")?;
+                return anyhow::Ok((node, data.item.path.clone(), true));
+            };
+
+            // The data goes where the claim is, or was. That of a lost node comes here.
+            let holder =
+                nodes.holder(&Key::new(&claim.namespace, &claim.name))?.map(|(node, _)| node);
+            let path = objects::text(&claim.volume, "/spec/local/path");
+            ensure!(
+                holder.is_some() || !path.starts_with(REPLICAS_DIRECTORY),
+                "it is replicated, and only `isopod up` can create its copies; run that first"
+            );
+            let node = holder.or(saved_node).or(nodes.own.as_ref());
+            let node = node.context("its node is not in the cluster, and this server has none")?;
+            let old_volume = volumes.has_volume(&claim.volume_name)?;
+            let target = volumes.place(session, &data.item, claim, node, outline)?;
+            Ok((node, target, holder.is_some() || old_volume))
+        };
+
+        match locate() {
+            Ok((node, target, exists)) => {
+                transfers.add(nodes.host(node), Item { data, target }, &name, exists, outline)
+            }
+            Err(error) => outline.obstacles.push(format!("{name}: {error:#}")),
+        }
+    }
+    Ok(transfers)
+}
+
+/// Returns an application's data. A part that is missing would stay at another instant than the rest.
+pub(super) fn whole_data(
+    session: &Session<'_>,
+    saved: &SavedApplication,
+    outline: &mut Outline,
+) -> Result<BTreeMap<Storage, InBackup<Data>>> {
+    let (data, gaps) = saved.data()?;
+    for gap in gaps {
+        if session.options.accepts_damage {
+            outline.step("skip", gap);
+        } else {
+            outline.obstacles.push(format!(
+                "{gap}; name the server that backs up all nodes with --from-host, or pass \
+                 --accept-damage to restore the rest"
+            ));
+        }
+    }
+    Ok(data)
+}
+
+fn describe_controllers(present: &[Value], wanted: &[Value], outline: &mut Outline) {
+    let [present, wanted] = [present, wanted].map(|all| objects::prepare_all(all.to_vec()));
+    for object in &wanted {
+        match present.iter().find(|it| is_same_object(it, object)) {
+            None => outline.step("create", label(object)),
+            Some(it) if it.get("spec") == object.get("spec") => {
+                outline.step("restart", label(object))
+            }
+            Some(_) => outline
+                .replace(format!("{}: it is of another release than the backup's", label(object))),
+        }
+    }
+    for object in present.iter().filter(|it| !wanted.iter().any(|own| is_same_object(it, own))) {
+        outline
+            .replace(format!("{}: the backup's release has none, so it is removed", label(object)));
+    }
+}
+
+/// Starts each service that gets a dump, while the others stay stopped.
+fn load_dumps(
+    deployed: &Deployed,
+    nodes: &Nodes<'_>,
+    controllers: &[Value],
+    loads: BTreeMap<String, InBackup<Dump>>,
+) -> Result<()> {
+    for (service, dump) in loads {
+        let own = Vec::from_iter(controllers.iter().filter(|it| it.name() == service).cloned());
+        workloads::create(&deployed.cluster, &own)?;
+        let loaded = nodes.load(&deployed.project, &deployed.namespace, &service, dump);
+        loaded.with_context(|| format!("cannot load the dump of {service}"))?;
+    }
+    Ok(())
+}
+
+impl Changes {
+    /// Plans the namespace and the claims, which are never replaced or deleted.
+    fn of_claims(
+        saved: &SavedApplication,
+        deployed: &Deployed,
+        outline: &mut Outline,
+    ) -> Result<Self> {
+        let mounted = Vec::from_iter(saved.mounts()?.into_iter().map(|mount| mount.storage));
+        let mut changes = Self::default();
+        for object in &saved.objects {
+            let is_used = workloads::belongs_to(object, &saved.name)
+                || mounted.contains(&Storage::Claim(object.name().to_owned()));
+            let resource = match objects::kind(object) {
+                "Namespace" => Resource::NAMESPACES,
+                "PersistentVolumeClaim" if is_used => Resource::PERSISTENT_VOLUME_CLAIMS,
+                _ => continue,
+            };
+
+            match deployed.cluster.find::<Value>(&resource, &object.key())? {
+                Some(present) if present.is_terminating() => {
+                    outline.obstacles.push(format!(
+                        "{}: it is being deleted; wait until it is gone",
+                        label(object)
+                    ));
+                }
+                Some(_) => {}
+                None => {
+                    outline.step("create", label(object));
+                    changes.to_create.push(object.clone());
+                }
+            }
+        }
+        Ok(changes)
+    }
+
+    fn add_settings(
+        &mut self,
+        saved: &SavedApplication,
+        mut present: Vec<Value>,
+        outline: &mut Outline,
+    ) {
+        let content = |object: &Value| objects::prepare_all(vec![object.clone()]);
+        for object in saved.own_objects().filter(|it| workloads::is_setting(it)) {
+            match present.extract_if(.., |it| is_same_object(it, object)).next() {
+                Some(it) if content(&it) == content(object) => {}
+                Some(_) => {
+                    outline.replace(label(object));
+                    self.to_replace.push(object.clone());
+                }
+                None => {
+                    outline.step("create", label(object));
+                    self.to_create.push(object.clone());
+                }
+            }
+        }
+
+        for object in &present {
+            outline.replace(format!("{}: the backup has none, so it is removed", label(object)));
+        }
+        self.to_delete = present;
+    }
+
+    fn apply(&self, Deployed { cluster, .. }: &Deployed) -> Result<()> {
+        self.to_delete.iter().try_for_each(|object| workloads::delete(cluster, object))?;
+        workloads::create(cluster, &self.to_create)?;
+        self.to_replace.iter().try_for_each(|object| workloads::replace(cluster, object))
+    }
+}

@@ -1,0 +1,246 @@
+//! One node's share of an application's restore, which the server sends it over the relay.
+
+use std::collections::BTreeSet;
+use std::path::PathBuf;
+
+use anyhow::{Context, Result, ensure};
+use isopod_command::Parsed;
+use isopod_restic::Repository;
+use serde::{Deserialize, Serialize};
+
+use super::saved::InBackup;
+use crate::cluster::Cluster;
+use crate::engine::{Engine, resolved};
+use crate::manifest::{Data, Dump, Image, Manifest, Outcome, Owner};
+use crate::output::warn;
+use crate::remote::Starter;
+use crate::rendezvous::{Party, Vote};
+use crate::restore::cluster::ClaimStep;
+use crate::restore::hold::Hold;
+use crate::restore::space::Needs;
+use crate::restore::transfer::{Staged, Transfer};
+use crate::restore::{Options, Session, dumps, images};
+use crate::settings::Settings;
+use crate::state::State;
+use crate::{catalog, places};
+
+/// The word after `backup`. It has the version, so that an isopod refuses one that it does not know.
+pub(crate) const COMMAND: &str = "restore-share-1";
+
+#[derive(Clone, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct Order {
+    pub(super) project: String,
+    /// An SSH destination may lead to another machine by now.
+    pub(super) node_uid: String,
+    pub(super) task: Task,
+}
+
+#[derive(Clone, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(super) enum Task {
+    Restore(Share),
+    Load(Load),
+}
+
+#[derive(Clone, Default, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct Share {
+    pub(super) items: Vec<Item>,
+    pub(super) images: Vec<InBackup<Image>>,
+    pub(super) options: Options,
+}
+
+#[derive(Clone, Serialize, Deserialize)]
+pub(super) struct Item {
+    pub(super) data: InBackup<Data>,
+    pub(super) target: PathBuf,
+}
+
+#[derive(Clone, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct Load {
+    pub(super) dump: InBackup<Dump>,
+    pub(super) container_id: String,
+    pub(super) command: Vec<String>,
+}
+
+/// The machine that carries out a task.
+#[derive(Clone, Copy)]
+pub(super) struct Worker<'a> {
+    pub(super) settings: &'a Settings,
+    pub(super) repository: &'a Repository,
+    pub(super) engine: &'a Engine,
+}
+
+/// Carries out the order of a server.
+pub(crate) fn main(starter: Option<Starter>) -> Result<()> {
+    let internal = || format!("{COMMAND} is internal to `isopod restore`");
+    let mut starter = starter.with_context(internal)?;
+    let Order { project, node_uid, task } = starter.order.take().with_context(internal)?;
+    let party = Party::over(starter.relay.clone());
+    let settings = Settings::load(&Parsed::default())?.with_starter(Some(starter));
+
+    let state = State::lock()?;
+    let engine = Engine::connect(&settings)?;
+    let data_dir = places::cluster_directory(&settings, &engine)?;
+    let node = Cluster::connect(&data_dir, None, engine.runtime.clone())?.own_node()?;
+    ensure!(
+        node.is_some_and(|node| node.metadata.uid == node_uid),
+        "this machine is not the node that has the data; correct its name in the server's ~/.ssh/config"
+    );
+
+    let worker = Worker { settings: &settings, repository: &settings.open()?, engine: &engine };
+    match task {
+        Task::Load(load) => worker.load(&load),
+        Task::Restore(share) => {
+            let parts = super::transfers::parts(&project);
+            worker.restore(&share, Some(&party), || state.begin_restore(&parts))?;
+            state.end_restore(&parts);
+            Ok(())
+        }
+    }
+}
+
+/// Waits for all machines, and fails if one has failed.
+pub(super) fn meet(party: &Party) -> Result<()> {
+    ensure!(!party.meet(Vote::Proceed)?.has_absence, Canceled);
+    Ok(())
+}
+
+/// The end of a task because of another's failure.
+#[derive(Debug)]
+pub(super) struct Canceled;
+
+impl std::fmt::Display for Canceled {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("the restore has failed on another machine")
+    }
+}
+
+impl<'a> Worker<'a> {
+    pub(super) fn of(session: &Session<'a>) -> Self {
+        Self { settings: session.settings, repository: session.repository, engine: session.engine }
+    }
+
+    /// Writes the data beside its targets, and exchanges the two once the application has stopped.
+    pub(super) fn restore(
+        &self,
+        share: &Share,
+        party: Option<&Party>,
+        on_exchange: impl FnOnce(),
+    ) -> Result<()> {
+        let meet = || party.map_or(Ok(()), meet);
+        let mut staged = Staged::default();
+        let mut prepare = || {
+            self.stage(share, &mut staged)?;
+            // The server stops the application between these two.
+            meet().and_then(|()| meet())?;
+
+            let hold = Hold::take(&self.engine.data_root()?, &staged.transfers())?;
+            staged.check_unused()?;
+            meet().map(|()| hold)
+        };
+
+        let prepared = prepare();
+        if prepared.is_ok() {
+            on_exchange();
+            let targets = staged.transfers().into_iter().map(|it| it.target.clone());
+            let occupied = BTreeSet::from_iter(targets.filter(|target| target.exists()));
+            staged.install(&occupied)?;
+        }
+        let result = prepared.map(drop);
+        if let Err(error) = staged.remove_previous() {
+            warn(format!("{error:#}"));
+        }
+        result
+    }
+
+    pub(super) fn load(&self, load: &Load) -> Result<()> {
+        let Load { dump, container_id, command } = load;
+        self.open(&dump.backup, Options::default(), |session| {
+            dumps::check(session, &dump.item)?;
+            dumps::feed(session, &dump.item, container_id, command.clone())
+        })
+    }
+
+    fn stage<'s>(&self, share: &'s Share, staged: &mut Staged<'s>) -> Result<()> {
+        // As in `Staged::new`, a target inside another goes first.
+        let mut items = Vec::from_iter(&share.items);
+        items.sort_by(|one, other| other.target.cmp(&one.target));
+        for item in items {
+            self.open(&item.data.backup, share.options, |session| {
+                stage_item(session, item, staged)
+            })?;
+        }
+        if let Some(flawed) = staged.flawed.first().filter(|_| !share.options.accepts_damage) {
+            anyhow::bail!(
+                "{} lacks files; `restore --accept-damage` takes the rest",
+                flawed.data.name()
+            );
+        }
+
+        for InBackup { backup, item: image, .. } in &share.images {
+            if self.lacks(image, share.options)? {
+                self.open(backup, share.options, |session| images::load(session, image))?;
+            }
+        }
+        Ok(())
+    }
+
+    /// A pod finds its image by a name, which may be another image's by now.
+    fn lacks(&self, image: &Image, options: Options) -> Result<bool> {
+        for name in &image.names {
+            let current = self.engine.find_image(name)?;
+            if current.is_none_or(|id| id != image.id && !options.keeps_image_names()) {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    fn open(
+        &self,
+        id: &str,
+        options: Options,
+        work: impl FnOnce(&Session<'_>) -> Result<()>,
+    ) -> Result<()> {
+        let Self { settings, repository, engine } = *self;
+        let backups = catalog::list(repository)?;
+        let reader = &repository.reader(&catalog::find(&backups, id)?.snapshot)?;
+        let manifest = &Manifest::read(reader)?;
+        let engine_root = engine.data_root()?;
+        work(&Session { settings, repository, reader, engine, manifest, engine_root, options })
+    }
+}
+
+fn stage_item<'s>(session: &Session<'_>, item: &'s Item, staged: &mut Staged<'s>) -> Result<()> {
+    let data = &item.data.item;
+    let target = resolved(&item.target);
+    let is_saved = data.outcome == Outcome::Saved;
+    // An excluded claim keeps what it has, or comes back empty.
+    if let Owner::Claim(claim) = &data.owner
+        && (is_saved || !target.exists())
+    {
+        ClaimStep::new(data, claim, &target).prepare()?;
+    }
+    if !is_saved {
+        return Ok(());
+    }
+
+    if let Some(other) = session.collateral(&target) {
+        anyhow::bail!(
+            "replacing {} would also delete {}; move that away",
+            target.display(),
+            other.display()
+        );
+    }
+    isopod_restic::remove_stage(&target)?;
+    let mut needs = Needs::default();
+    // Damage is named when the files are written.
+    needs.add(&target, session.reader.disk_bytes(&data.saved_path()).unwrap_or(0));
+    let shortages = needs.shortages(session.options.is_copy);
+    ensure!(shortages.is_empty() || session.options.ignores_space, "{}", shortages.join("; "));
+
+    staged.add(session, Transfer { data, target })
+}

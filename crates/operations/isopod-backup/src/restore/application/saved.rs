@@ -1,0 +1,200 @@
+//! A cluster's application as a server's backup has it, together with the backups of the other nodes.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
+
+use anyhow::{Context, Result, ensure};
+use isopod_kube_client::Object;
+use isopod_kube_workload::{WORKLOAD_LABEL, label_value};
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+use super::workloads::{self, Mount, Storage};
+use crate::catalog::Backup;
+use crate::cluster::{PROJECT_LABEL, Pod};
+use crate::manifest::{Data, Dump, Image, Manifest, Outcome, Owner};
+use crate::output::warn;
+use crate::restore::{Session, objects};
+
+pub(in crate::restore) struct SavedApplication {
+    pub(super) name: String,
+    pub(super) namespace: String,
+    /// All objects of the namespace, as they were saved.
+    pub(super) objects: Vec<Value>,
+    /// The manifest of each node, the server's first.
+    manifests: Vec<InBackup<Manifest>>,
+}
+
+/// Something with the backup that holds it.
+#[derive(Clone, Serialize, Deserialize)]
+pub(super) struct InBackup<T> {
+    /// The backup's ID.
+    pub(super) backup: String,
+    /// The node that has made it.
+    pub(super) node: Option<String>,
+    pub(super) item: T,
+}
+
+/// Returns the namespaces of each project that was deployed on the cluster. `down` keeps the
+/// namespace and the claims, so only a workload counts.
+pub(in crate::restore) fn cluster_projects(
+    session: &Session<'_>,
+) -> BTreeMap<String, BTreeSet<String>> {
+    let mut projects: BTreeMap<_, BTreeSet<_>> = BTreeMap::new();
+    for namespace in session.manifest.cluster.iter().flat_map(|cluster| &cluster.namespaces) {
+        // Damage here must not keep the other projects from coming back.
+        let saved = objects::saved(session.reader, namespace).unwrap_or_else(|error| {
+            warn(format!("namespace {namespace}: {error:#}"));
+            Vec::new()
+        });
+        let controllers = saved.iter().filter(|it| workloads::is_controller(it));
+        for project in controllers.filter_map(|it| it.label(PROJECT_LABEL)) {
+            projects.entry(project.to_owned()).or_default().insert(namespace.clone());
+        }
+    }
+    projects
+}
+
+pub(super) fn namespace_of(session: &Session<'_>, project: &str) -> Result<Option<String>> {
+    let namespaces = cluster_projects(session).remove(&label_value(project));
+    let mut namespaces = Vec::from_iter(namespaces.into_iter().flatten());
+    ensure!(
+        namespaces.len() < 2 || session.manifest.has_containers_of(project),
+        "{project} is in several namespaces; choose one with --namespace: {}",
+        namespaces.join(", ")
+    );
+    Ok(namespaces.pop())
+}
+
+impl SavedApplication {
+    pub(in crate::restore) fn read(
+        session: &Session<'_>,
+        backup: &Backup,
+        backups: &[Backup],
+        name: &str,
+        namespace: &str,
+    ) -> Result<Self> {
+        // An earlier isopod named the other backups only with their claims.
+        let companions = session.manifest.companions.iter().map(|it| &it.backup);
+        let ids = companions.chain(session.manifest.distant.iter().flat_map(|it| &it.backup));
+        let mut related = vec![backup];
+        for id in ids {
+            match backups.iter().find(|it| it.snapshot.original_id().starts_with(id)) {
+                Some(other) if related.iter().any(|known| known.id == other.id) => {}
+                Some(other) => related.push(other),
+                None => warn(format!("backup {id:.8} of another node has been deleted")),
+            }
+        }
+
+        let mut reader = session.repository.reader(&backup.snapshot)?;
+        let mut manifests = Vec::new();
+        for backup in related {
+            reader.select(&backup.snapshot);
+            let item =
+                Manifest::read(&reader).with_context(|| format!("backup {}", backup.short_id()))?;
+            let node = item.cluster.as_ref().and_then(|cluster| cluster.node.clone());
+            manifests.push(InBackup { backup: backup.id.clone(), node, item });
+        }
+
+        let objects = objects::saved(session.reader, namespace)?;
+        Ok(Self { name: name.to_owned(), namespace: namespace.to_owned(), objects, manifests })
+    }
+
+    pub(super) fn own_objects(&self) -> impl Iterator<Item = &Value> {
+        self.objects.iter().filter(|object| workloads::belongs_to(object, &self.name))
+    }
+
+    pub(super) fn mounts(&self) -> Result<Vec<Mount>> {
+        workloads::mounts(self.own_objects())
+    }
+
+    /// Returns the services that were running, apart from jobs.
+    pub(in crate::restore) fn running_services(&self) -> Result<BTreeSet<String>> {
+        let mut services = BTreeSet::new();
+        for object in self.own_objects().filter(|it| objects::kind(it) == "Pod") {
+            let is_service = object.controller().is_some_and(|owner| objects::kind(owner) != "Job");
+            if is_service
+                && !object.is_terminating()
+                && Pod::deserialize(object)?.status.is_running()
+            {
+                services.extend(object.label(WORKLOAD_LABEL).map(str::to_owned));
+            }
+        }
+        Ok(services)
+    }
+
+    /// Returns the saved or excluded data of each storage that has any, and why others have none.
+    pub(super) fn data(&self) -> Result<(BTreeMap<Storage, InBackup<Data>>, Vec<String>)> {
+        let mounted = self.mounts()?.into_iter().filter(Mount::holds_data).map(|it| it.storage);
+        let claims = self.own_objects().filter(|it| objects::kind(it) == "PersistentVolumeClaim");
+        let claims = claims.map(|claim| Storage::Claim(claim.name().to_owned()));
+
+        let mut found = BTreeMap::new();
+        let mut gaps = Vec::new();
+        for storage in BTreeSet::from_iter(mounted.chain(claims)) {
+            let data = match &storage {
+                Storage::Claim(name) => {
+                    // A claim that was never bound has no data.
+                    let Some(volume) = self.volume_of(name) else { continue };
+                    self.find(|manifest| claim_data(manifest, volume))
+                }
+                Storage::Host(path) => self.find(|manifest| host_data(manifest, &self.name, path)),
+            };
+            match data.filter(|data| data.item.outcome != Outcome::Failed) {
+                Some(data) => drop(found.insert(storage, data)),
+                None => gaps.push(format!("the backup lacks {storage}")),
+            }
+        }
+        Ok((found, gaps))
+    }
+
+    pub(super) fn dump_of(&self, service: &str) -> Option<InBackup<Dump>> {
+        let deployment = Some(format!("deployment/{}/{service}", self.namespace));
+        self.find(|manifest| manifest.dumps.iter().find(|it| it.service == deployment).cloned())
+    }
+
+    /// Returns the saved images that its workloads name.
+    pub(super) fn images(&self) -> Vec<InBackup<Image>> {
+        let mut names = BTreeSet::new();
+        let controllers = self.own_objects().filter(|it| workloads::is_controller(it));
+        controllers.for_each(|object| objects::collect_images(object, &mut names));
+
+        let image =
+            |name| self.find(|all| all.images.iter().find(|it| it.names.contains(name)).cloned());
+        names.iter().filter_map(image).collect()
+    }
+
+    fn volume_of(&self, claim: &str) -> Option<&str> {
+        let mut claims =
+            self.objects.iter().filter(|it| objects::kind(it) == "PersistentVolumeClaim");
+        let claim = claims.find(|it| it.name() == claim)?;
+        Some(objects::text(claim, "/spec/volumeName")).filter(|name| !name.is_empty())
+    }
+
+    fn find<T>(&self, pick: impl Fn(&Manifest) -> Option<T>) -> Option<InBackup<T>> {
+        self.manifests.iter().find_map(|InBackup { backup, node, item }| {
+            Some(InBackup { item: pick(item)?, backup: backup.clone(), node: node.clone() })
+        })
+    }
+}
+
+fn claim_data(manifest: &Manifest, volume: &str) -> Option<Data> {
+    let is_it = |data: &&Data| matches!(&data.owner, Owner::Claim(it) if it.volume_name == volume);
+    manifest.data.iter().find(is_it).cloned()
+}
+
+/// Returns the data of a project's bind mount, which is saved under its real path.
+pub(super) fn host_data(manifest: &Manifest, project: &str, source: &Path) -> Option<Data> {
+    let real = crate::links::follow(&manifest.links, source);
+    let is_it = |data: &&Data| {
+        data.path == real
+            && matches!(&data.owner, Owner::Host { projects } if projects.iter().any(|it| it == project))
+    };
+    if let Some(data) = manifest.data.iter().chain(&manifest.unsaved).find(is_it) {
+        return Some(data.clone());
+    }
+
+    let nested = manifest.nested.iter().find(is_it)?;
+    let outer = manifest.data.iter().find(|outer| real.starts_with(&outer.path))?;
+    Some(Data { outcome: outer.outcome, is_partial: outer.is_partial, ..nested.clone() })
+}

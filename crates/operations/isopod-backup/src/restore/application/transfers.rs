@@ -1,0 +1,234 @@
+//! The server's side of moving an application's data and dumps into place on its nodes.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use anyhow::{Context, Result, anyhow, ensure};
+use isopod_kube_client::{Key, Object, Query, Resource};
+
+use super::order::{self, Canceled, Item, Load, Order, Share, Task, Worker};
+use super::saved::{InBackup, SavedApplication};
+use super::workloads;
+use crate::cluster::{Cluster, Node, PersistentVolume, PersistentVolumeClaim};
+use crate::hooks::{LOAD_KEY, parse_command};
+use crate::manifest::{Dump, Image, Outcome};
+use crate::remote::{self, Invocation};
+use crate::rendezvous::{Barrier, Party};
+use crate::restore::{Outline, Session};
+use crate::state::State;
+
+/// The machine on which a task runs.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Host {
+    Local,
+    Remote { node: String, uid: String, destination: String },
+}
+
+pub(super) struct Nodes<'a> {
+    session: &'a Session<'a>,
+    cluster: &'a Cluster,
+    all: Vec<Node>,
+    pub(super) own: Option<Node>,
+}
+
+/// The data that each machine gets.
+#[derive(Default)]
+pub(super) struct Transfers {
+    items: BTreeMap<Host, Vec<Item>>,
+    /// Each machine that gets data loads those of these that it lacks, and so does this one.
+    pub(super) images: Vec<InBackup<Image>>,
+}
+
+/// Returns the mark of a project's unfinished restore.
+pub(super) fn parts(project: &str) -> BTreeSet<String> {
+    crate::restore::selection::Selection::of_project(project).parts()
+}
+
+impl<'a> Nodes<'a> {
+    pub(super) fn list(session: &'a Session<'a>, cluster: &'a Cluster) -> Result<Self> {
+        let all = cluster.list(&Resource::NODES, &Query::default());
+        let all = all.context("a project on the cluster needs its server running")?;
+        Ok(Self { session, cluster, all, own: cluster.own_node()? })
+    }
+
+    pub(super) fn named(&self, name: Option<&str>) -> Option<&Node> {
+        self.all.iter().find(|node| Some(node.metadata.name.as_str()) == name)
+    }
+
+    /// Returns the volume of a claim with its node, if both exist.
+    pub(super) fn holder(&self, claim: &Key) -> Result<Option<(&Node, PersistentVolume)>> {
+        let claim: Option<PersistentVolumeClaim> =
+            self.cluster.find(&Resource::PERSISTENT_VOLUME_CLAIMS, claim)?;
+        let Some(name) = claim.map(|it| it.spec.volume_name).filter(|name| !name.is_empty()) else {
+            return Ok(None);
+        };
+        let volume: Option<PersistentVolume> =
+            self.cluster.find(&Resource::PERSISTENT_VOLUMES, &Key::new("", &name))?;
+        let Some(volume) = volume else { return Ok(None) };
+
+        let nodes = Vec::from_iter(self.all.iter().filter(|node| volume.spec.is_on(node)));
+        ensure!(
+            nodes.len() < 2,
+            "its volume {name} is not tied to one node; restore it with --claim"
+        );
+        Ok(nodes.first().map(|node| (*node, volume)))
+    }
+
+    /// Another node is reached as the backup reached it, or else by its name.
+    pub(super) fn host(&self, node: &Node) -> Host {
+        let name = &node.metadata.name;
+        if self.own.as_ref().is_some_and(|own| own.metadata.name == *name) {
+            return Host::Local;
+        }
+        let mut companions = self.session.manifest.companions.iter().filter(|it| it.node == *name);
+        let destination = companions.find_map(|it| it.destination.clone());
+        let destination = destination.unwrap_or_else(|| format!("root@{name}"));
+        Host::Remote { node: name.clone(), uid: node.metadata.uid.clone(), destination }
+    }
+
+    /// Waits for a service that has been started, and gives its load command the dump.
+    pub(super) fn load(
+        &self,
+        project: &str,
+        namespace: &str,
+        service: &str,
+        dump: InBackup<Dump>,
+    ) -> Result<()> {
+        let limit = self.session.settings.verify_timeout;
+        let pods =
+            workloads::await_ready(self.cluster, namespace, &[service.to_owned()].into(), limit)?;
+        let pod = pods.first().context("it has no pod")?;
+
+        let command = pod.metadata.annotations.get(LOAD_KEY).context("it has no load command")?;
+        let command = parse_command(LOAD_KEY, command)?;
+        let load = Load { dump, container_id: crate::save::command_container(pod)?, command };
+        let node = self.named(Some(&pod.spec.node_name)).context("its node has just joined")?;
+        self.host(node).run(Worker::of(self.session), project, Task::Load(load), None)
+    }
+}
+
+/// Returns the dumps to load, by service. As on the engine, one whose data is all saved needs none.
+pub(super) fn loads(saved: &SavedApplication) -> Result<BTreeMap<String, InBackup<Dump>>> {
+    let (data, _) = saved.data()?;
+    let mut loads = BTreeMap::new();
+    for controller in saved.own_objects().filter(|it| workloads::is_controller(it)) {
+        let mut mounts = workloads::mounts([controller].into_iter())?;
+        mounts.retain(|mount| mount.is_writable && mount.holds_data());
+        let is_saved =
+            |storage| data.get(storage).is_some_and(|it| it.item.outcome == Outcome::Saved);
+        let has_all_data = !mounts.is_empty() && mounts.iter().all(|it| is_saved(&it.storage));
+
+        let can_load =
+            workloads::template(controller).is_some_and(|it| it.annotation(LOAD_KEY).is_some());
+        if let Some(dump) = saved.dump_of(controller.name()).filter(|_| can_load && !has_all_data) {
+            loads.insert(controller.name().to_owned(), dump);
+        }
+    }
+    Ok(loads)
+}
+
+impl Host {
+    fn run(
+        &self,
+        worker: Worker<'_>,
+        project: &str,
+        task: Task,
+        party: Option<&Party>,
+    ) -> Result<()> {
+        match (self, task) {
+            (Self::Local, Task::Load(load)) => worker.load(&load),
+            (Self::Local, Task::Restore(share)) => worker.restore(&share, party, || {}),
+            (Self::Remote { uid, destination, .. }, task) => {
+                let invocation = Invocation {
+                    words: vec!["backup".to_owned(), order::COMMAND.to_owned()],
+                    order: Some(Order { project: project.to_owned(), node_uid: uid.clone(), task }),
+                    ..Invocation::default()
+                };
+                remote::run(destination, &invocation, worker.repository, party).result
+            }
+        }
+    }
+}
+
+impl Transfers {
+    /// Plans to put data into a place of this name, which may hold some already.
+    pub(super) fn add(
+        &mut self,
+        host: Host,
+        item: Item,
+        name: &str,
+        exists: bool,
+        outline: &mut Outline,
+    ) {
+        let place = match &host {
+            Host::Local => name.to_owned(),
+            Host::Remote { node, destination, .. } => {
+                format!("{name} on node {node} (ssh {destination})")
+            }
+        };
+        match (item.data.item.outcome, exists) {
+            (Outcome::Saved, true) => outline.replace(place),
+            (Outcome::Saved, false) => outline.step("restore", place),
+            _ => outline.step("skip", format!("{name}: its data was excluded")),
+        }
+        self.items.entry(host).or_default().push(item);
+    }
+
+    /// Replaces the data on all machines, or on none. `stop` stops the application, and `resume`
+    /// undoes that if nothing is replaced after all.
+    pub(super) fn run(
+        mut self,
+        session: &Session<'_>,
+        state: &State,
+        project: &str,
+        stop: impl FnOnce() -> Result<()>,
+        resume: impl FnOnce() -> Result<()>,
+    ) -> Result<()> {
+        self.items.entry(Host::Local).or_default();
+        let worker = Worker::of(session);
+        let mut has_stopped = false;
+        let mut has_begun = false;
+
+        let results = std::thread::scope(|scope| {
+            let (party, others) = Barrier::parties(self.items.len());
+            let mut threads = Vec::new();
+            for ((host, items), other) in self.items.into_iter().zip(others) {
+                let share = Share { items, images: self.images.clone(), options: session.options };
+                threads.push(
+                    scope.spawn(move || {
+                        host.run(worker, project, Task::Restore(share), Some(&other))
+                    }),
+                );
+            }
+
+            // These are the meetings of `Worker::restore`: staged, stopped, and unused.
+            let directed = order::meet(&party).and_then(|()| {
+                has_stopped = true;
+                stop()?;
+                order::meet(&party)?;
+                order::meet(&party)?;
+                has_begun = true;
+                state.begin_restore(&parts(project));
+                Ok(())
+            });
+            drop(party);
+            let others = threads.into_iter().map(|it| it.join().expect("a restore does not panic"));
+            Vec::from_iter(others.chain([directed]))
+        });
+        if results.iter().all(Result::is_ok) {
+            return Ok(());
+        }
+
+        let causes = results.into_iter().filter_map(Result::err).filter(|it| !it.is::<Canceled>());
+        let causes = Vec::from_iter(causes.map(|error| format!("{error:#}"))).join("\n  ");
+        ensure!(
+            !has_begun,
+            "{project} is half restored, and stays stopped; run this again:\n  {causes}"
+        );
+        if has_stopped {
+            resume().with_context(|| {
+                format!("{causes}\nNo data was replaced, but {project} is stopped")
+            })?;
+        }
+        Err(anyhow!("no data was replaced:\n  {causes}"))
+    }
+}

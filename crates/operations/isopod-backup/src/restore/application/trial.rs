@@ -1,0 +1,355 @@
+//! Tries a cluster's application in a namespace of its own, with one pod for each service.
+//!
+//! All pods run on this server's node, and their data lies in the trial's directory. So a trial
+//! needs no other machine, and leaves no volume behind.
+
+use std::collections::BTreeMap;
+use std::io::ErrorKind;
+use std::os::unix::ffi::OsStrExt;
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, ensure};
+use isopod_kube_client::{Object, Query, Resource};
+use isopod_kube_workload::extension::{DNS_NAMES, RUN_ONCE, SHARED_NETWORK_PREFIX, ZONE};
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use super::order::{Item, Share, Worker};
+use super::saved::SavedApplication;
+use super::transfers::{self, Nodes};
+use super::workloads::{self, Storage};
+use crate::cluster::{Cluster, PROJECT_LABEL, PodVolume};
+use crate::engine::{Engine, TRIAL_LABEL};
+use crate::hooks::COMMAND_KEY;
+use crate::manifest::Outcome;
+use crate::restore::{Session, objects};
+
+/// The file of a trial's directory that names the server's data directory.
+const CLUSTER_FILE: &str = "cluster";
+/// The nftables table that exists while the node enforces a NetworkPolicy.
+const POLICY_TABLE: &str = "isopod-kube-policy";
+const POLICY_LIMIT: Duration = Duration::from_secs(60);
+/// The pods of a trial whose command was killed end after this time, even if nobody removes them.
+const MAX_LIFETIME: Duration = Duration::from_secs(12 * 3600);
+/// The capabilities that reach no further than the pod.
+const HARMLESS_CAPABILITIES: [&str; 12] = [
+    "AUDIT_WRITE",
+    "CHOWN",
+    "DAC_OVERRIDE",
+    "FOWNER",
+    "FSETID",
+    "IPC_LOCK",
+    "KILL",
+    "NET_BIND_SERVICE",
+    "SETGID",
+    "SETPCAP",
+    "SETUID",
+    "SYS_CHROOT",
+];
+
+/// Turns the saved objects into the trial's.
+struct Isolation<'a> {
+    saved_namespace: &'a str,
+    namespace: &'a str,
+    node: &'a str,
+    /// The restored copies of the data.
+    copies: BTreeMap<Storage, PathBuf>,
+}
+
+pub(in crate::restore) fn run(
+    session: &Session<'_>,
+    saved: &SavedApplication,
+    directory: &Path,
+) -> Result<()> {
+    let cluster = &super::server(session, &saved.name)?;
+    let nodes = Nodes::list(session, cluster)?;
+    let node = nodes.own.as_ref().context("a trial runs on this server's node, and it has none")?;
+    let services = saved.running_services()?;
+    ensure!(!services.is_empty(), "none of its pods was running, so there is nothing to try");
+    let (data, gaps) = saved.data()?;
+    ensure!(gaps.is_empty(), "{}", gaps.join("; "));
+
+    // A short name, because it is part of each search domain.
+    let namespace = &format!("verify-{}", &isopod_base::id::full()[..6]);
+    isopod_base::files::replace(
+        &directory.join(CLUSTER_FILE),
+        cluster.data_dir.as_os_str().as_bytes(),
+        0o600,
+    )?;
+    workloads::create(cluster, &closed_namespace(namespace, &session.engine.info()?.id))?;
+    await_enforcement()?;
+
+    let mut isolation = Isolation {
+        saved_namespace: &saved.namespace,
+        namespace,
+        node: &node.metadata.name,
+        copies: BTreeMap::new(),
+    };
+    let mut share = Share { items: Vec::new(), images: saved.images(), options: session.options };
+    for (storage, data) in data.into_iter().filter(|(_, it)| it.item.outcome == Outcome::Saved) {
+        let target = directory.join(share.items.len().to_string());
+        isolation.copies.insert(storage, target.clone());
+        share.items.push(Item { data, target });
+    }
+    Worker::of(session).restore(&share, None, || {})?;
+    workloads::create(
+        cluster,
+        &Vec::from_iter(saved.objects.iter().filter_map(|it| isolation.setting(it))),
+    )?;
+
+    let controllers = saved
+        .own_objects()
+        .filter(|it| workloads::is_controller(it) && services.contains(it.name()));
+    let pods = controllers.map(|it| isolation.pod(it)).collect::<Result<Vec<_>>>()?;
+    for (service, dump) in transfers::loads(saved)? {
+        workloads::create(
+            cluster,
+            &Vec::from_iter(pods.iter().filter(|it| it.name() == service).cloned()),
+        )?;
+        let loaded = nodes.load(&saved.name, namespace, &service, dump);
+        loaded.with_context(|| format!("cannot load the dump of {service}"))?;
+    }
+
+    workloads::create(cluster, &pods)?;
+    workloads::await_ready(cluster, namespace, &services, session.settings.verify_timeout).map(drop)
+}
+
+/// Removes the namespace of the trial in a directory, if it has one, and waits for its pods to end.
+pub(in crate::restore) fn remove(engine: &Engine, directory: &Path) -> Result<()> {
+    let data_dir = match std::fs::read_to_string(directory.join(CLUSTER_FILE)) {
+        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
+        text => PathBuf::from(text?),
+    };
+    if !crate::cluster::is_server(&data_dir) {
+        return Ok(());
+    }
+
+    let cluster = Cluster::connect(&data_dir, None, engine.runtime.clone())?;
+    let own = Query {
+        labels: format!("{TRIAL_LABEL}={}", owner(&engine.info()?.id)),
+        ..Query::default()
+    };
+    for namespace in cluster.list::<Value>(&Resource::NAMESPACES, &own)? {
+        // The pods go first, so that none outlives the policy.
+        workloads::await_no_pods(&cluster, &Query::in_namespace(namespace.name()))?;
+        if !namespace.is_terminating() {
+            workloads::delete(&cluster, &namespace)?;
+        }
+    }
+    Ok(())
+}
+
+/// Another server may have a trial at the same time.
+fn owner(engine_id: &str) -> String {
+    isopod_kube_workload::label_value(engine_id)
+}
+
+/// Returns a namespace whose pods reach only each other and the cluster's DNS.
+fn closed_namespace(name: &str, engine_id: &str) -> [Value; 2] {
+    let neighbours = json!([{"podSelector": {}}]);
+    let dns = json!({
+        "to": [{
+            "namespaceSelector": {"matchLabels": {"kubernetes.io/metadata.name": "kube-system"}},
+            "podSelector": {"matchLabels": {"k8s-app": "kube-dns"}},
+        }],
+        "ports": [{"port": 53, "protocol": "UDP"}, {"port": 53, "protocol": "TCP"}],
+    });
+    let policy = json!({
+        "apiVersion": "networking.k8s.io/v1",
+        "kind": "NetworkPolicy",
+        "metadata": {"namespace": name, "name": "trial"},
+        "spec": {
+            "podSelector": {},
+            "policyTypes": ["Ingress", "Egress"],
+            "ingress": [{"from": neighbours}],
+            "egress": [{"to": neighbours}, dns],
+        },
+    });
+    let metadata = json!({"name": name, "labels": {TRIAL_LABEL: owner(engine_id)}});
+    [json!({"apiVersion": "v1", "kind": "Namespace", "metadata": metadata}), policy]
+}
+
+/// The trial has production's credentials, so it must not run where its policy has no effect.
+fn await_enforcement() -> Result<()> {
+    let began = Instant::now();
+    while !isopod_netfilter::ruleset::chains()?.iter().any(|chain| chain.table == POLICY_TABLE) {
+        ensure!(
+            began.elapsed() < POLICY_LIMIT,
+            "a trial needs isopod's NetworkPolicy to isolate it; start the server without \
+             --disable-network-policy"
+        );
+        std::thread::sleep(Duration::from_millis(200));
+    }
+    Ok(())
+}
+
+impl Isolation<'_> {
+    /// Returns the copy of an object that pods may need, unless it would be noticed outside.
+    fn setting(&self, saved: &Value) -> Option<Value> {
+        let is_needed = match objects::kind(saved) {
+            "ConfigMap" => true,
+            "Secret" => ["Opaque", "kubernetes.io/dockerconfigjson"]
+                .contains(&objects::text(saved, "/type")),
+            "Service" => {
+                objects::text(saved, "/spec/type") == "ClusterIP"
+                    && saved.pointer("/spec/externalIPs").is_none()
+            }
+            _ => false,
+        };
+        is_needed.then(|| {
+            let mut copy = saved.clone();
+            copy["metadata"]["namespace"] = self.namespace.into();
+            remove_keys(&mut copy, "/metadata", &["managedFields"]);
+            disown(&mut copy);
+            remove_keys(&mut copy, "/spec/selector", &[PROJECT_LABEL]);
+            copy
+        })
+    }
+
+    fn pod(&self, controller: &Value) -> Result<Value> {
+        let template = workloads::template(controller).context("a workload has no pod template")?;
+        let mut pod = json!({"apiVersion": "v1", "kind": "Pod", "metadata": template["metadata"], "spec": template["spec"]});
+        pod["metadata"]["name"] = controller.name().into();
+        pod["metadata"]["namespace"] = self.namespace.into();
+        disown(&mut pod);
+        // A service may fail until its database is up, for which `depends_on` made it wait.
+        remove_keys(&mut pod, "/metadata/annotations", &[COMMAND_KEY, RUN_ONCE]);
+
+        let spec = &mut pod["spec"];
+        remove_keys(
+            spec,
+            "",
+            &["hostIPC", "hostNetwork", "hostPID", "nodeSelector", "topologySpreadConstraints"],
+        );
+        let term = json!({"matchFields": [{"key": "metadata.name", "operator": "In", "values": [self.node]}]});
+        spec["affinity"] = json!({"nodeAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": {"nodeSelectorTerms": [term]}}});
+        spec["tolerations"] = json!([{"operator": "Exists", "effect": "NoSchedule"}]);
+        spec["terminationGracePeriodSeconds"] = 1.into();
+        spec["activeDeadlineSeconds"] = MAX_LIFETIME.as_secs().into();
+
+        let [old, new] =
+            [self.saved_namespace, self.namespace].map(|name| format!(".{name}.{ZONE}"));
+        for domain in entries(spec, "/dnsConfig/searches") {
+            *domain = domain.text().replace(&old, &new).into();
+        }
+        for list in ["/containers", "/initContainers"] {
+            entries(spec, list).for_each(confine);
+        }
+
+        let mounts = workloads::mounts([controller].into_iter())?;
+        let is_written =
+            |storage: &Storage| mounts.iter().any(|it| it.storage == *storage && it.is_writable);
+        for volume in entries(spec, "/volumes") {
+            self.redirect(volume, is_written)?;
+        }
+        Ok(pod)
+    }
+
+    /// Points a volume at its copy. Of the node's own files, only those that are read stay.
+    fn redirect(&self, volume: &mut Value, is_written: impl Fn(&Storage) -> bool) -> Result<()> {
+        let PodVolume { name, persistent_volume_claim, host_path, .. } =
+            PodVolume::deserialize(&*volume)?;
+        let claim = persistent_volume_claim.map(|source| Storage::Claim(source.claim_name));
+        let Some(storage) = claim.or(host_path.map(|source| Storage::Host(source.path))) else {
+            return Ok(());
+        };
+
+        // A read-only mount does not keep anybody from using a socket.
+        let is_plain =
+            |path: &Path| !workloads::is_runtime_path(path) && (path.is_file() || path.is_dir());
+        match (self.copies.get(&storage), &storage) {
+            (Some(path), _) => *volume = json!({"name": name, "hostPath": {"path": path}}),
+            (None, Storage::Host(path)) if !is_written(&storage) && is_plain(path) => {}
+            (None, _) => *volume = json!({"name": name, "emptyDir": {}}),
+        }
+        Ok(())
+    }
+}
+
+/// Takes an object out of its project and of the networks that projects share, where the others
+/// would find it by the original's name.
+fn disown(object: &mut Value) {
+    if let Some(Value::Object(labels)) = object.pointer_mut("/metadata/labels") {
+        labels.retain(|key, _| key != PROJECT_LABEL && !key.starts_with(SHARED_NETWORK_PREFIX));
+    }
+    if let Some(names) = object.annotation(DNS_NAMES) {
+        let own = Vec::from_iter(names.split(' ').filter(|name| !name.ends_with('.'))).join(" ");
+        object["metadata"]["annotations"][DNS_NAMES] = own.into();
+    }
+}
+
+fn confine(container: &mut Value) {
+    remove_keys(container, "/securityContext", &["privileged"]);
+    entries(container, "/ports").for_each(|port| remove_keys(port, "", &["hostIP", "hostPort"]));
+    entries(container, "/volumeMounts")
+        .for_each(|mount| remove_keys(mount, "", &["mountPropagation"]));
+    if let Some(Value::Array(added)) = container.pointer_mut("/securityContext/capabilities/add") {
+        added.retain(|name| HARMLESS_CAPABILITIES.contains(&name.text()));
+    }
+    // The original may have reserved most of the node's processors.
+    container["resources"]["requests"]["cpu"] = "0".into();
+}
+
+fn entries<'a>(value: &'a mut Value, pointer: &str) -> impl Iterator<Item = &'a mut Value> {
+    value.pointer_mut(pointer).and_then(Value::as_array_mut).into_iter().flatten()
+}
+
+fn remove_keys(value: &mut Value, pointer: &str, keys: &[&str]) {
+    if let Some(Value::Object(fields)) = value.pointer_mut(pointer) {
+        fields.retain(|key, _| !keys.contains(&key.as_str()));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_trial_gets_nothing_of_the_original_or_the_node() -> Result<()> {
+        let host = |name, path| json!({"name": name, "hostPath": {"path": path}});
+        let claim = |name| json!({"name": name, "persistentVolumeClaim": {"claimName": name}});
+        let empty = |name| json!({"name": name, "emptyDir": {}});
+        let controller = json!({"kind": "Deployment", "metadata": {"name": "db"}, "spec": {"template": {
+            "metadata": {
+                "labels": {PROJECT_LABEL: "shop", format!("{SHARED_NETWORK_PREFIX}shops"): "true"},
+                "annotations": {DNS_NAMES: "db.default db.shops.shared."},
+            },
+            "spec": {
+                "hostNetwork": true,
+                "dnsConfig": {"searches": ["default.shop.isopod.internal"]},
+                "volumes": [claim("data"), claim("cache"), host("logs", "/var"), host("run", "/run"), host("usr", "/usr")],
+                "containers": [{
+                    "ports": [{"containerPort": 1, "hostPort": 1}],
+                    "securityContext": {"privileged": true, "capabilities": {"add": ["SYS_ADMIN", "CHOWN"]}},
+                    "volumeMounts": [{"name": "logs"}, {"name": "run", "readOnly": true}, {"name": "usr", "readOnly": true}],
+                }],
+            },
+        }}});
+        let copies = [(Storage::Claim("data".into()), "/trial/0".into())].into();
+        let isolation =
+            Isolation { saved_namespace: "shop", namespace: "trial", node: "a", copies };
+
+        let pod = isolation.pod(&controller)?;
+        let volumes = [
+            host("data", "/trial/0"),
+            empty("cache"),
+            empty("logs"),
+            empty("run"),
+            host("usr", "/usr"),
+        ];
+        assert_eq!(pod["spec"]["volumes"], json!(volumes));
+        for word in ["shop", "hostNetwork", "hostPort", "privileged", "SYS_ADMIN"] {
+            assert!(!pod.to_string().contains(word), "{word}: {pod}");
+        }
+
+        for public in [
+            json!({"kind": "Ingress"}),
+            json!({"kind": "Service", "spec": {"type": "LoadBalancer"}}),
+            json!({"kind": "Secret", "type": "isopod.io/application"}),
+        ] {
+            assert_eq!(isolation.setting(&public), None);
+        }
+        Ok(())
+    }
+}

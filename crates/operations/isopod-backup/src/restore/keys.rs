@@ -1,0 +1,28 @@
+//! Brings back the deploy keys of the applications that are new to this machine. On one that has
+//! the application, a missing key has been revoked.
+
+use std::collections::BTreeSet;
+
+use isopod_client::api::apps;
+
+use super::{Outline, Session};
+use crate::deploy_keys::DeployKey;
+use crate::output::warn;
+
+pub(super) fn plan<'a>(session: &Session<'a>, outline: &mut Outline) -> BTreeSet<&'a DeployKey> {
+    let is_new = |name: &str| {
+        let record = session.engine_root.join(apps::DIRECTORY).join(name);
+        !session.options.is_copy && matches!(record.try_exists(), Ok(false))
+    };
+    let projects = session.manifest.projects.iter().filter(|(name, _)| is_new(name));
+    let keys = BTreeSet::from_iter(projects.flat_map(|(_, project)| &project.keys));
+    keys.iter().for_each(|key| outline.step("allow", key.name()));
+    keys
+}
+
+/// The new machine may have other accounts, and the application runs without its keys.
+pub(super) fn install(key: &DeployKey) {
+    if let Err(error) = key.install() {
+        warn(format!("cannot add {}: {error:#}; run `isopod deploy allow`", key.name()));
+    }
+}
