@@ -144,6 +144,11 @@ fn a_released_backup_of_a_machine_restores_whole() {
 }
 
 #[test]
+fn every_command_works_on_a_restored_server() {
+    run("backup-lost-server");
+}
+
+#[test]
 fn a_sudo_user_installs_and_deploys_with_one_login() {
     run("stock-server");
 }
