@@ -84,6 +84,8 @@ def main():
     subprocess.run(["hosts", "create", "server"], check=True)
     subprocess.run(["on", "server", "isopod", "import", archive, "base"], stdout=subprocess.DEVNULL, check=True)
 
+    # Without it, `up --cluster` starts the local server.
+    del os.environ["KUBECONFIG"]
     flags = ["--cluster"] if runtime == "cluster" else []
     release(flags, 0, crashes=False)
     good = []

@@ -32,7 +32,7 @@ END
 
 release() {
     head -c 100000 /dev/urandom >code
-    on server env VERSION="$1" isopod up --wait >../log 2>&1 || { cat ../log && exit 1; }
+    on server env VERSION="$1" isopod up --build --wait >../log 2>&1 || { cat ../log && exit 1; }
 }
 
 # Prints the size in KiB once the engine has removed the expired images: the base and five releases stay.
