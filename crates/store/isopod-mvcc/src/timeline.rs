@@ -59,6 +59,13 @@ impl Timeline {
         after.checked_sub(1).map(|at| self.moments[at])
     }
 
+    /// Returns the size of the versions that were superseded since the last moment.
+    #[doc(hidden)]
+    pub fn undated_bytes(&self) -> u64 {
+        let dated = self.moments.back().map_or(0, |moment| moment.superseded_bytes);
+        self.superseded_bytes.saturating_sub(dated)
+    }
+
     /// Counts a version that only the history still needs.
     pub(crate) fn supersede(&mut self, key: &[u8], value: &[u8]) {
         if self.budget_bytes > 0 {

@@ -227,7 +227,7 @@ impl Applier {
     fn install(&mut self, received: Received) {
         let Received { metadata, state, .. } = received;
         self.shared.note(&state);
-        self.dates.look_at(&state);
+        self.dates.look_at(&state, self.shared.date_step_bytes.load(Ordering::Relaxed));
 
         let old = {
             let mut current = self.shared.write();
@@ -290,7 +290,7 @@ impl Applier {
             }
 
             self.shared.note(&state);
-            self.dates.look_at(&state);
+            self.dates.look_at(&state, self.shared.date_step_bytes.load(Ordering::Relaxed));
             if !state.is_cleaned() && self.compacting.is_none() {
                 self.compacting = Some(self.shared.clock.now());
             }

@@ -27,9 +27,14 @@ impl Dates {
         Self { clock, history_bytes, wanted: !state.is_dated(history_bytes), at: None }
     }
 
-    /// Looks at the state after a change.
-    pub(crate) fn look_at(&mut self, state: &State) {
-        self.wanted = !state.is_dated(self.history_bytes);
+    /// Looks at the state after a change. A date can wait until `step_bytes` have been superseded,
+    /// unless it brings a new budget or begins the history.
+    pub(crate) fn look_at(&mut self, state: &State, step_bytes: u64) {
+        let timeline = state.timeline();
+        let can_wait = timeline.budget_bytes() == self.history_bytes
+            && timeline.bounds().is_some()
+            && timeline.undated_bytes() < step_bytes;
+        self.wanted = !can_wait && !state.is_dated(self.history_bytes);
     }
 
     /// Returns the time until [`Dates::request`] is due, or `None` if nothing needs a date or
@@ -52,5 +57,35 @@ impl Dates {
         // The two clocks need not agree on when exactly the second was full.
         let time_s = (self.clock.wall() + SECOND / 2).as_secs();
         Request::Date(DateRequest { time_s, history_bytes: self.history_bytes })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use isopod_mvcc::{Command, PutRequest};
+
+    use super::*;
+    use crate::clock::SystemClock;
+
+    #[test]
+    fn a_date_waits_for_its_step() {
+        // The first date sets the budget. Each later write supersedes a little over 1,000 bytes.
+        for (step_bytes, expected) in [(0, 21), (10_000, 3), (1 << 20, 1)] {
+            let mut state = State::new();
+            let mut dates = Dates::new(Arc::new(SystemClock::default()), 1 << 30, &state);
+            let mut count = 0;
+            for index in 1..=21 {
+                let value = vec![0; 1000].into();
+                let put = PutRequest { key: "key".into(), value, ..PutRequest::default() };
+                state.apply(index, 1, &Command::internal(Request::Put(put)));
+
+                dates.look_at(&state, step_bytes);
+                if dates.wanted {
+                    state.apply(index, 1, &Command::internal(dates.request()));
+                    count += 1;
+                }
+            }
+            assert_eq!(count, expected, "with a step of {step_bytes}");
+        }
     }
 }

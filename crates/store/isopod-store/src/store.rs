@@ -221,6 +221,15 @@ impl Store {
         look(&self.inner.shared.read())
     }
 
+    /// Dates the history only once for each `bytes` of superseded versions, not after each change.
+    ///
+    /// A date is a synced write of its own. A user that never reads the history by time needs dates
+    /// only as the places at which it is cut to its budget.
+    #[doc(hidden)]
+    pub fn set_date_step(&self, bytes: u64) {
+        self.inner.shared.date_step_bytes.store(bytes, Ordering::Relaxed);
+    }
+
     /// The whole state at this moment, to be read without holding anybody up.
     #[must_use]
     pub fn snapshot(&self) -> Snapshot {

@@ -1,7 +1,7 @@
 //! The watch cache: every current object, and for each collection a window of recent events.
 //!
 //! Watchers pull from the window with a cursor, so a slow one delays nobody. One that falls out
-//! of the window gets `Compacted`.
+//! of the window gets `Compacted`. All windows share one [`Budget`].
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::ops::Bound;
@@ -9,10 +9,11 @@ use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 use tokio::sync::watch;
 
+use crate::budget::{Budget, Superseded};
 use crate::{Key, Object, Result, Revision, StorageError};
 
-/// The most that one collection's events may hold.
-const WINDOW_BYTES: usize = 32 << 20;
+/// The room that is made when the windows are full, so that not every write looks at all of them.
+const EVICTION_BYTES: usize = 128 << 10;
 /// The most events that a watcher takes at once.
 const BATCH_EVENTS: usize = 256;
 
@@ -102,15 +103,13 @@ impl Collection {
         self.events.range(start..)
     }
 
-    fn trim(&mut self, through: Revision) {
-        while let Some(oldest) = self.events.front().map(|event| &event.object) {
-            if oldest.revision > through && self.event_bytes <= WINDOW_BYTES {
-                break;
-            }
-            self.dropped = oldest.revision;
-            self.event_bytes -= memory_of(oldest);
-            self.events.pop_front();
-        }
+    /// Drops the oldest event, and returns its size.
+    fn drop_oldest(&mut self) -> usize {
+        let Some(oldest) = self.events.pop_front() else { return 0 };
+        let bytes = memory_of(&oldest.object);
+        self.dropped = oldest.object.revision;
+        self.event_bytes -= bytes;
+        bytes
     }
 }
 
@@ -128,6 +127,38 @@ struct State {
     /// The revision of the last compaction. Older lists expire even if their collection has not
     /// changed since, as Kubernetes' conformance tests require of a `continue` token.
     compacted: Revision,
+    /// The size of all current objects.
+    object_bytes: usize,
+    /// The size of all collections' events.
+    event_bytes: usize,
+    superseded: Superseded,
+}
+
+impl State {
+    /// Drops the events up to a revision.
+    fn trim(&mut self, through: Revision) {
+        for collection in self.collections.values_mut() {
+            while collection.events.front().is_some_and(|event| event.object.revision <= through) {
+                self.event_bytes -= collection.drop_oldest();
+            }
+        }
+    }
+
+    /// Drops events until they fit the budget. The largest window loses them, so that a busy
+    /// resource does not end the watches of a quiet one. Each window keeps its newest event, which
+    /// its watchers may not have had the time to take.
+    fn evict(&mut self, budget: Budget) {
+        while self.event_bytes > budget.event_bytes {
+            let windows = self.collections.values_mut().filter(|it| it.events.len() > 1);
+            let Some(largest) = windows.max_by_key(|it| it.event_bytes) else { return };
+
+            let mut freed = 0;
+            while freed < EVICTION_BYTES && largest.events.len() > 1 {
+                freed += largest.drop_oldest();
+            }
+            self.event_bytes -= freed;
+        }
+    }
 }
 
 #[derive(Default)]
@@ -148,9 +179,10 @@ impl Cache {
     /// Replaces the content with a snapshot. Watchers from before it get `Compacted`.
     pub(crate) fn load(&self, revision: Revision, objects: Vec<(Key, Object)>) {
         let mut state = self.write();
+        state.trim(Revision::MAX);
+        state.object_bytes = objects.iter().map(|(_, object)| memory_of(object)).sum();
         for collection in state.collections.values_mut() {
             collection.objects.clear();
-            collection.trim(Revision::MAX);
             collection.dropped = revision;
             collection.changed.send_replace(());
         }
@@ -182,27 +214,45 @@ impl Cache {
                 Some((key, Event { object: Arc::new(object), previous, deleted }))
             })
             .collect();
+
         let mut state = self.write();
+        let mut superseded_bytes = 0;
         for (key, event) in events {
+            let bytes = memory_of(&event.object);
+            superseded_bytes += event.previous.as_deref().map_or(0, memory_of);
+            state.event_bytes += bytes;
+            if !event.deleted {
+                state.object_bytes += bytes;
+            }
+
             let collection = state.collections.entry(key.collection).or_default();
             match event.deleted {
                 true => collection.objects.remove(&key.path),
                 false => collection.objects.insert(key.path, Arc::clone(&event.object)),
             };
-            collection.event_bytes += memory_of(&event.object);
+            collection.event_bytes += bytes;
             collection.events.push_back(event);
-            collection.trim(0);
             collection.changed.send_replace(());
         }
+        state.object_bytes -= superseded_bytes;
         state.revision = revision;
+
+        let budget = Budget::of(state.object_bytes);
+        state.evict(budget);
+        state.superseded.add(revision, superseded_bytes, budget);
         drop(state);
+
         self.revision.send_replace(revision);
+    }
+
+    pub(crate) fn compaction_target(&self) -> Revision {
+        self.read().superseded.compaction_target
     }
 
     pub(crate) fn compact(&self, revision: Revision) {
         let mut state = self.write();
         state.compacted = revision.min(state.revision);
-        state.collections.values_mut().for_each(|collection| collection.trim(revision));
+        state.trim(revision);
     }
 
     pub(crate) fn get(&self, key: &Key) -> Option<Arc<Object>> {
@@ -316,6 +366,83 @@ impl Watch {
             if !events.is_empty() {
                 return Ok(events);
             }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use bytes::Bytes;
+
+    use super::*;
+    use crate::object::Owner;
+
+    /// With what the cache adds, an object of this size counts as a little over 1 MiB.
+    const LARGE: usize = 1 << 20;
+
+    fn put(cache: &Cache, collection: &str, name: &str, bytes: usize) {
+        let revision = *cache.revision.borrow() + 1;
+        let key = Key::new(collection, "", name);
+        let payload = Bytes::from(format!(r#"{{"metadata":{{}},"data":"{}"}}"#, "x".repeat(bytes)));
+        let object = Object::new(&key.path, revision, 0, payload, Owner::Object);
+        cache.apply(revision, vec![(key, object)]);
+    }
+
+    fn window(cache: &Cache, collection: &str) -> usize {
+        cache.read().collections[collection].events.len()
+    }
+
+    #[test]
+    fn busy_resources_share_the_budget_and_spare_a_quiet_one() {
+        let cache = Arc::new(Cache::default());
+        (0..5).for_each(|_| put(&cache, "quiet", "x", 100));
+        for collection in ["a", "b", "c"].repeat(20) {
+            put(&cache, collection, "x", LARGE);
+        }
+
+        assert_eq!(["a", "b", "c"].map(|name| window(&cache, name)), [5, 5, 5]);
+        assert_eq!(cache.watch("quiet", 0).poll().unwrap().len(), 5);
+        assert_eq!(cache.watch("a", 0).poll().err(), Some(StorageError::Compacted));
+
+        let uncompacted = *cache.revision.borrow() - cache.compaction_target();
+        assert!((8..=10).contains(&uncompacted), "{uncompacted}");
+    }
+
+    #[test]
+    fn the_budget_grows_with_the_objects() {
+        let cache = Cache::default();
+        (0..40).for_each(|name| put(&cache, "a", &name.to_string(), LARGE));
+        assert_eq!(window(&cache, "a"), 40);
+        assert_eq!(cache.compaction_target(), 0, "nothing is superseded");
+
+        (0..40).for_each(|name| put(&cache, "a", &name.to_string(), 100));
+        assert_eq!(window(&cache, "a"), 15 + 40);
+    }
+
+    #[test]
+    fn the_counts_hold_through_any_history() {
+        let cache = Cache::default();
+        let mut seed = 7u32;
+        let mut draw = |limit: usize| {
+            seed = seed.wrapping_mul(1_664_525).wrapping_add(1_013_904_223);
+            (seed >> 8) as usize % limit
+        };
+        for _ in 0..1000 {
+            let revision = *cache.revision.borrow();
+            let key = Key::new(["a", "b", "c"][draw(3)], "", ["x", "y"][draw(2)]);
+            match draw(300) {
+                0 => cache.load(revision, Vec::new()),
+                1..4 => cache.compact(revision - 10),
+                4..15 => cache.apply(revision + 1, vec![(key, None)]),
+                _ => put(&cache, &key.collection, &key.path[1..], draw(LARGE)),
+            }
+
+            let state = cache.read();
+            let objects = state.collections.values().flat_map(|it| it.objects.values());
+            let events = state.collections.values().flat_map(|it| &it.events);
+            assert_eq!(state.object_bytes, objects.map(|it| memory_of(it)).sum::<usize>());
+            assert_eq!(state.event_bytes, events.map(|it| memory_of(&it.object)).sum::<usize>());
+            assert!(state.event_bytes <= 16 << 20);
         }
     }
 }

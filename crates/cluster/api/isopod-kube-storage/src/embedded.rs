@@ -12,10 +12,11 @@ use isopod_mvcc::{
 };
 use isopod_store::{Store, StoreConfig, StoreError, WatchItem};
 
+use crate::budget::HISTORY_BYTES;
 use crate::{Backend, Batch, Entry, Result, Revision, StorageError, Transaction};
 
-/// The budget of compacted versions that stay readable for `isopod cluster history`.
-const HISTORY_BYTES: u64 = 32 << 20;
+/// The precision with which the history keeps its budget. Each record holds its own time.
+const DATE_STEP_BYTES: u64 = 256 << 10;
 /// More than etcd's 1.5 MiB, because JSON holds a Secret's 1 MiB as base64.
 const REQUEST_BYTES: usize = 2 << 20;
 const PAGE_KEYS: usize = 1000;
@@ -44,11 +45,12 @@ impl Embedded {
     pub async fn open(directory: &Path) -> Result<Self> {
         let store = Store::open(Self::config(directory)).map_err(StorageError::unavailable)?;
         store.wait_ready().await.map_err(convert)?;
-        Ok(Self(store))
+        Ok(Self::new(store))
     }
 
     /// Uses a member that was opened with [`Self::config`].
     pub fn new(store: Store) -> Self {
+        store.set_date_step(DATE_STEP_BYTES);
         Self(store)
     }
 

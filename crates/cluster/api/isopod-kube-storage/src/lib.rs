@@ -21,6 +21,7 @@
 //! ```
 
 mod backend;
+mod budget;
 mod cache;
 mod embedded;
 mod history;

@@ -212,6 +212,13 @@ impl Storage {
         }
     }
 
+    /// Returns the revision to which the backend must be compacted for its superseded versions to
+    /// fit the server's memory budget. It is 0 while they fit.
+    #[doc(hidden)]
+    pub fn compaction_target(&self) -> Revision {
+        self.mirror.cache.compaction_target()
+    }
+
     /// Returns up to `limit` versions of an object, the newest first.
     pub async fn history(&self, key: &Key, limit: usize) -> Result<History> {
         history::read(&self.mirror, key, limit).await

@@ -16,6 +16,8 @@ const MAINTENANCE_INTERVAL: Duration = Duration::from_secs(10);
 const KEPT_REVISIONS: Revision = 32_768;
 /// The revisions between two early compactions. They stay in memory on top of those kept.
 const COMPACTION_STEP: Revision = 4096;
+/// The time that other servers' caches get to pass a revision before it is compacted for its size.
+const COMPACTION_DELAY: Duration = Duration::from_secs(1);
 
 /// Restores deleted system objects, and deletes old Events.
 pub(crate) struct Maintenance {
@@ -68,7 +70,11 @@ impl Maintenance {
 
 impl Compactor {
     pub(crate) async fn run(self, shutdown: Shutdown) {
-        tokio::join!(self.compact(&shutdown), self.compact_early(&shutdown));
+        tokio::join!(
+            self.compact(&shutdown),
+            self.compact_early(&shutdown),
+            self.keep_budget(&shutdown)
+        );
     }
 
     /// Compacts to the revision of one interval ago, so that at least that much stays watchable.
@@ -80,6 +86,28 @@ impl Compactor {
             if let Err(error) = self.storage.compact(target).await {
                 tracing::warn!(%error, "compaction failed");
             }
+        }
+    }
+
+    /// Compacts the embedded store when its superseded versions outgrow the memory budget. An
+    /// external one keeps them on its disk, and they are all the history that it has.
+    async fn keep_budget(&self, shutdown: &Shutdown) {
+        let backend = self.storage.backend();
+        if self.interval.is_zero() || !backend.shares_memory() {
+            return;
+        }
+
+        let mut compacted = 0;
+        let mut target = 0;
+        while shutdown.pause(COMPACTION_DELAY).await {
+            if target > compacted {
+                match backend.compact(target).await {
+                    Ok(()) | Err(StorageError::Compacted) => compacted = target,
+                    // The periodic compaction warns of a failure that lasts.
+                    Err(error) => tracing::debug!(%error, target, "compaction failed"),
+                }
+            }
+            target = self.storage.compaction_target();
         }
     }
 
