@@ -1,5 +1,7 @@
 //! Leader election on a Lease, compatible with client-go's.
 
+mod sole;
+
 use std::time::Duration;
 
 use serde_json::{Value, json};
@@ -60,8 +62,19 @@ pub struct Leadership {
     lease: Value,
     /// Never longer than the duration in the stored Lease.
     term: LeaseTerm,
-    /// When the last successful write was sent.
+    /// When the last successful renewal began, which on a sole server may be a read.
     renewed: Instant,
+    /// When the last successful write was sent.
+    written: Instant,
+    /// The time before which this leader does not ask again whether its server is alone.
+    next_census: Instant,
+}
+
+/// A rival's view of a Lease. Expiry is measured on our clock, from when we saw the Lease change.
+struct Observation {
+    revision: u64,
+    duration: Duration,
+    since: Instant,
 }
 
 impl Leadership {
@@ -73,12 +86,20 @@ impl Leadership {
 
     /// Like [`Self::acquire`], with the term that [`Self::hold`] returned.
     pub async fn acquire_for(client: &Client, key: &Key, identity: &str, term: LeaseTerm) -> Self {
-        // Expiry is measured on our clock, from when we saw the Lease change.
-        let mut seen = (0, Instant::now());
+        let mut seen = Observation { revision: 0, duration: Duration::ZERO, since: Instant::now() };
         loop {
             let renewed = Instant::now();
             match try_acquire(client, key, identity, term, &mut seen).await {
-                Ok(Some(lease)) => return Self { client: client.clone(), lease, term, renewed },
+                Ok(Some(lease)) => {
+                    return Self {
+                        client: client.clone(),
+                        lease,
+                        term,
+                        renewed,
+                        written: renewed,
+                        next_census: renewed,
+                    };
+                }
                 Ok(None) => sleep(FOLLOWER_INTERVAL).await,
                 Err(error) => {
                     tracing::debug!(lease = %key, "cannot acquire: {error}");
@@ -107,12 +128,46 @@ impl Leadership {
         }
     }
 
+    /// Returns the stored Leases if they show that this leader runs on the only server.
+    async fn leases_if_alone(&mut self) -> Option<sole::Leases> {
+        // A lengthened term must stand in the Lease, since its deadline outlasts the usual wait.
+        if self.term.seconds != LEASE_SECONDS || Instant::now() < self.next_census {
+            return None;
+        }
+
+        match sole::Leases::read(&self.client).await {
+            Ok(leases) if leases.is_alone(self.lease["spec"]["holderIdentity"].text()) => {
+                return Some(leases);
+            }
+            Ok(_) => {}
+            // An ordinary renewal is always safe, and needs fewer rights.
+            Err(error) => tracing::debug!("cannot list the servers: {error}"),
+        }
+        self.next_census = Instant::now() + sole::WRITE_INTERVAL;
+        None
+    }
+
     /// Returns whether the Lease is still ours.
     async fn renew(&mut self) -> Result<bool, Error> {
+        let began = Instant::now();
+        let alone = self.leases_if_alone().await;
+        let is_long = alone.as_ref().is_some_and(|leases| leases.has_marked(&self.lease));
+        if is_long && self.written.elapsed() < sole::WRITE_INTERVAL {
+            return Ok(true);
+        }
+
         self.lease["spec"]["renewTime"] = crate::now_micro().into();
         self.lease["spec"]["leaseDurationSeconds"] = self.term.seconds.into();
+        match alone {
+            Some(_) => sole::mark(&mut self.lease),
+            None => sole::unmark(&mut self.lease),
+        }
+
         match self.client.update(&Resource::LEASES, &self.lease).await {
-            Ok(lease) => self.lease = lease,
+            Ok(lease) => {
+                self.lease = lease;
+                self.written = began;
+            }
             // An earlier renewal may have been written although its response was lost.
             Err(error) if error.is_conflict() => {
                 let lease = self.client.get(&Resource::LEASES, &self.lease.key()).await?;
@@ -133,7 +188,7 @@ async fn try_acquire(
     key: &Key,
     identity: &str,
     term: LeaseTerm,
-    seen: &mut (u64, Instant),
+    seen: &mut Observation,
 ) -> Result<Option<Value>, Error> {
     let now = crate::now_micro();
     let spec = |transitions: i64| {
@@ -145,16 +200,37 @@ async fn try_acquire(
             "metadata": {"name": key.name, "namespace": key.namespace}, "spec": spec(0)});
         return client.create(&Resource::LEASES, &lease).await.map(Some);
     };
-    if seen.0 != lease.revision() {
-        *seen = (lease.revision(), Instant::now());
-    }
+
     let holder = lease["spec"]["holderIdentity"].text();
-    let duration = Duration::from_secs(lease["spec"]["leaseDurationSeconds"].int().unsigned_abs());
-    if !holder.is_empty() && holder != identity && seen.1.elapsed() < duration {
-        return Ok(None);
+    if !holder.is_empty() && holder != identity {
+        let revision = lease.revision();
+        let duration = duration_for(client, &lease, identity).await;
+        if (seen.revision, seen.duration) != (revision, duration) {
+            *seen = Observation { revision, duration, since: Instant::now() };
+        }
+        if seen.since.elapsed() < duration {
+            return Ok(None);
+        }
     }
+
     lease["spec"] = spec(lease["spec"]["leaseTransitions"].int() + i64::from(holder != identity));
     client.update(&Resource::LEASES, &lease).await.map(Some)
+}
+
+/// Returns the time for which another holder's Lease must stand still before `identity` takes it.
+async fn duration_for(client: &Client, lease: &Value, identity: &str) -> Duration {
+    if sole::is_marked(lease) {
+        let holder = lease["spec"]["holderIdentity"].text();
+        match sole::Leases::read(client).await {
+            Ok(leases) if leases.is_on_other_server(identity, holder) => {
+                return Duration::from_secs(LEASE_SECONDS);
+            }
+            Ok(_) => {}
+            // The written duration is always safe.
+            Err(error) => tracing::debug!("cannot list the servers: {error}"),
+        }
+    }
+    Duration::from_secs(lease["spec"]["leaseDurationSeconds"].int().unsigned_abs())
 }
 
 #[cfg(test)]

@@ -30,6 +30,7 @@ pub(crate) use wireguard::forbid_plaintext;
 
 use crate::agent::Agent;
 use crate::api;
+use crate::peers::Peers;
 
 /// The kubelet's timing.
 const USUAL_LEASE: LeaseTiming = LeaseTiming {
@@ -193,17 +194,23 @@ struct LeaseTiming {
 /// Renews the Lease by which the control plane knows that the node is alive.
 pub(crate) async fn renew_lease(agent: Arc<Agent>) {
     let mut backoff = Backoff::without_jitter(RETRY_FIRST, USUAL_LEASE.interval / 5);
-    let project_arrived = Arc::new(Notify::new());
-    let notifier = Arc::clone(&project_arrived);
+    let may_shorten = Arc::new(Notify::new());
+    let notifier = Arc::clone(&may_shorten);
     agent.pods.on_change(move |change| {
         if change.old.is_none() && change.object().label(PROJECT_LABEL).is_some() {
             notifier.notify_one();
         }
     });
+    if let Some(peers) = &agent.peers {
+        let notifier = Arc::clone(&may_shorten);
+        peers.on_join(move || notifier.notify_one());
+    }
 
     loop {
         let has_project = agent.pods.list().iter().any(|pod| pod.label(PROJECT_LABEL).is_some());
-        let timing = if has_project { SHORT_LEASE } else { USUAL_LEASE };
+        // The pods of the only node have nowhere to move, so frequent writes would gain nothing.
+        let can_fail_over = has_project && !agent.peers.as_ref().is_some_and(Peers::is_alone);
+        let timing = if can_fail_over { SHORT_LEASE } else { USUAL_LEASE };
         let renew = async {
             let lease = lease(&*agent.node()?, timing.duration_s);
             api::merge_or_create(&agent.client, &Resource::LEASES, &lease).await.ok()
@@ -213,10 +220,11 @@ pub(crate) async fn renew_lease(agent: Arc<Agent>) {
 
         if is_renewed {
             backoff.reset();
-            // A project's first pod shortens the Lease at once, since the node may be lost next.
+            // A project's first pod or a second node shortens the Lease at once, since this node
+            // may be lost next.
             tokio::select! {
                 () = sleep(timing.interval) => {}
-                () = project_arrived.notified(), if !has_project => {}
+                () = may_shorten.notified(), if !can_fail_over => {}
             }
         } else {
             sleep(backoff.next_wait()).await;

@@ -46,6 +46,20 @@ impl Peers {
         self.nodes.list()
     }
 
+    /// Returns whether the cluster is known to have no other node.
+    pub(crate) fn is_alone(&self) -> bool {
+        self.nodes.is_synced() && self.nodes.list().len() == 1
+    }
+
+    /// Calls `handler` whenever a node joins.
+    pub(crate) fn on_join(&self, handler: impl Fn() + Send + 'static) {
+        self.nodes.on_change(move |change| {
+            if change.old.is_none() {
+                handler();
+            }
+        });
+    }
+
     /// Returns a client of a node's API. The credentials are read each time, since they are renewed.
     pub(crate) fn connect(&self, node: &Node) -> Result<Client, ConnectError> {
         let address = NodeView::from(node).addresses(NodeAddressType::InternalIp).first().copied();
