@@ -2,7 +2,7 @@
 //! defaults of the types inside it.
 
 use base64::Engine;
-use isopod_kube_schema::{Message, Quantity};
+use isopod_kube_schema::{Message, Object, Quantity};
 use serde_json::{Map, Value, json};
 
 use super::fill;
@@ -43,6 +43,10 @@ pub(super) fn apply(message: &Message, object: &mut Value) {
         }
         ("core.v1", "Volume") if object.as_object().is_some_and(|volume| volume.len() == 1) => {
             object["emptyDir"] = json!({});
+        }
+        ("core.v1", "ImageVolumeSource") => {
+            let policy = pull_policy(object["reference"].as_str().unwrap_or_default());
+            fill(object, "pullPolicy", policy);
         }
         ("core.v1", "Secret") => secret(object),
         ("core.v1", "ServiceSpec") => service(object),
@@ -143,17 +147,50 @@ fn pod(spec: &mut Value) {
             }
         }
     }
-    if !spec["resources"]["limits"].is_null() {
-        for name in ["cpu", "memory"] {
-            let request = container_total(spec, "requests", name)
-                .map_or(spec["resources"]["limits"][name].clone(), |total| {
-                    total.to_string().into()
-                });
-            if !request.is_null() {
-                fill(&mut spec["resources"]["requests"], name, request);
-            }
+    pod_huge_page_limits(spec);
+    pod_requests(spec);
+}
+
+/// A pod with resources of its own gets its containers' huge pages, unless it names that size.
+fn pod_huge_page_limits(spec: &mut Value) {
+    if ["requests", "limits"].iter().all(|list| spec["resources"][list].is_null()) {
+        return;
+    }
+
+    let containers = ["containers", "initContainers"].iter().flat_map(|list| spec[list].items());
+    let sizes = Vec::from_iter(containers.flat_map(|own| huge_pages(&own["resources"]["limits"])));
+    for name in sizes {
+        if spec["resources"]["requests"][&name].is_null()
+            && let Some(total) = container_total(spec, "limits", &name)
+        {
+            fill(&mut spec["resources"]["limits"], &name, total.to_string());
         }
     }
+}
+
+/// A pod with limits requests what its containers do, or else its limits. Huge pages cannot be
+/// overcommitted, so their request is always the limit.
+fn pod_requests(spec: &mut Value) {
+    let limits = spec["resources"]["limits"].clone();
+    if limits.is_null() {
+        return;
+    }
+
+    for name in ["cpu", "memory"] {
+        let total = container_total(spec, "requests", name).map(|total| total.to_string().into());
+        if let Some(request) = total.or_else(|| limits.get(name).cloned()) {
+            fill(&mut spec["resources"]["requests"], name, request);
+        }
+    }
+    for name in huge_pages(&limits) {
+        fill(&mut spec["resources"]["requests"], &name, limits[&name].clone());
+    }
+}
+
+/// Returns the names in a resource list that are sizes of huge pages.
+fn huge_pages(amounts: &Value) -> impl Iterator<Item = String> {
+    let names = amounts.as_object().into_iter().flat_map(Map::keys);
+    names.filter(|name| name.starts_with("hugepages-")).cloned()
 }
 
 /// Returns the most of a resource that a pod's containers have at one time. `amounts` is

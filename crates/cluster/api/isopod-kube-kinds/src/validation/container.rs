@@ -281,6 +281,11 @@ fn resources(resources: &Cursor<'_>) {
     {
         resource(name, &amount);
     }
+    huge_pages(resources);
+    requests_within_limits(resources);
+}
+
+pub(super) fn huge_pages(resources: &Cursor<'_>) {
     let all = [resources.get("limits").set_fields(&[]), resources.get("requests").set_fields(&[])]
         .concat();
     if all.iter().any(|name| name.starts_with("hugepages-"))
@@ -289,7 +294,6 @@ fn resources(resources: &Cursor<'_>) {
     {
         resources.forbidden("HugePages require cpu or memory");
     }
-    requests_within_limits(resources);
 }
 
 pub(super) fn requests_within_limits(resources: &Cursor<'_>) {

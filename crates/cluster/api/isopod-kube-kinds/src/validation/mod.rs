@@ -58,8 +58,21 @@ impl Resource {
     /// `subresource`, which is empty for the object itself.
     ///
     /// An update may keep a fault that the stored object has. An object from before a rule was
-    /// added could otherwise never be scaled, nor lose its finalizers.
+    /// added could otherwise never be scaled, nor lose its finalizers. For the same reason, a
+    /// default that is newer than the stored object is no change to an immutable field.
     pub fn validate(&self, subresource: &str, new: &Value, old: Option<&Value>) -> Vec<FieldError> {
+        let errors = self.new_faults(subresource, new, old);
+        if let Some(old) = old.filter(|_| !errors.is_empty()) {
+            let mut defaulted = old.clone();
+            self.set_defaults(&mut defaulted);
+            if defaulted != *old && self.new_faults(subresource, new, Some(&defaulted)).is_empty() {
+                return Vec::new();
+            }
+        }
+        errors
+    }
+
+    fn new_faults(&self, subresource: &str, new: &Value, old: Option<&Value>) -> Vec<FieldError> {
         let mut errors = self.faults(subresource, new, old);
         if let Some(old) = old.filter(|_| !errors.is_empty()) {
             let stored = self.faults(subresource, old, Some(old));
@@ -213,6 +226,69 @@ mod tests {
         assert_eq!(resource.validate("", &stored, None).len(), 1);
         assert_eq!(resource.validate("", &cron_job("@every 1d", true), Some(&stored)), []);
         assert_eq!(resource.validate("", &cron_job("@every 2d", false), Some(&stored)).len(), 1);
+    }
+
+    /// Returns a pod with its defaults, and its faults.
+    fn checked_pod(mut spec: Value, resources: &Value) -> (Value, Vec<String>) {
+        let resource = Resource::of_kind("v1", "Pod").unwrap();
+        spec["containers"] = json!([{"name": "c", "image": "i", "resources": resources}]);
+        let mut pod = json!({"metadata": {"name": "p", "namespace": "n"}, "spec": spec});
+        resource.renormalize(&mut pod);
+        resource.set_defaults(&mut pod);
+
+        let errors = resource.validate("", &pod, None).iter().map(ToString::to_string).collect();
+        (pod, errors)
+    }
+
+    #[test]
+    fn image_volumes_and_pod_level_resources_are_checked() {
+        let volume = |image| json!({"volumes": [{"name": "v", "image": image}]});
+        for (spec, expected) in [
+            (volume(json!({})), "spec.volumes[0].image.reference: Required value"),
+            (
+                volume(json!({"reference": "i", "pullPolicy": "Often"})),
+                "spec.volumes[0].image.pullPolicy: Unsupported value",
+            ),
+            (
+                json!({"os": {"name": "windows"}, "resources": {"limits": {"cpu": "1"}}}),
+                "spec.resources: Forbidden: may not be set for a windows pod",
+            ),
+            (
+                json!({"resources": {"limits": {"hugepages-2Mi": "2Mi"}}}),
+                "spec.resources: Forbidden: HugePages require cpu or memory",
+            ),
+        ] {
+            let (_, errors) = checked_pod(spec, &json!({}));
+            assert!(matches!(&errors[..], [only] if only.starts_with(expected)), "{errors:?}");
+        }
+    }
+
+    #[test]
+    fn a_pod_with_resources_gets_the_huge_pages_of_its_containers() {
+        let container = json!({"limits": {"memory": "1Gi", "hugepages-2Mi": "4Mi"}});
+        let (pod, errors) =
+            checked_pod(json!({"resources": {"requests": {"cpu": "1"}}}), &container);
+
+        let expected = json!({"limits": {"hugepages-2Mi": "4Mi"},
+            "requests": {"cpu": "1", "memory": "1Gi", "hugepages-2Mi": "4Mi"}});
+        assert_eq!(pod["spec"]["resources"], expected);
+        assert!(errors.is_empty(), "{errors:?}");
+    }
+
+    #[test]
+    fn a_pod_from_before_a_default_can_be_updated() {
+        let resource = Resource::of_kind("v1", "Pod").unwrap();
+        let spec = json!({"volumes": [{"name": "v", "image": {"reference": "i"}}]});
+        let (mut pod, _) = checked_pod(spec, &json!({}));
+        pod["metadata"]["resourceVersion"] = "1".into();
+        assert_eq!(pod["spec"]["volumes"][0]["image"]["pullPolicy"], "Always");
+
+        let mut stored = pod.clone();
+        stored["spec"]["volumes"][0]["image"] = json!({"reference": "i"});
+        assert_eq!(resource.validate("", &pod, Some(&stored)), []);
+
+        pod["spec"]["volumes"][0]["image"]["pullPolicy"] = "Never".into();
+        assert_eq!(resource.validate("", &pod, Some(&stored)).len(), 1);
     }
 
     #[test]

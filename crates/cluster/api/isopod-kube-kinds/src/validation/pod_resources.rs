@@ -5,6 +5,10 @@ use super::cursor::Cursor;
 use crate::defaults::container_total;
 
 pub(super) fn validate(resources: &Cursor<'_>, spec: &Cursor<'_>) {
+    if spec.get("os.name").text() == "windows" {
+        return resources.forbidden("may not be set for a windows pod");
+    }
+
     resources
         .find("claims")
         .inspect(|claims| claims.forbidden("claims may not be set for Resources at pod-level"));
@@ -25,6 +29,7 @@ pub(super) fn validate(resources: &Cursor<'_>, spec: &Cursor<'_>) {
     }
 
     container::requests_within_limits(resources);
+    container::huge_pages(resources);
     totals_within_pod(resources, spec);
     limits_within_pod(resources, spec);
 }

@@ -19,6 +19,7 @@ pub(super) const PERSISTENT_SOURCES: &str = "hostPath gcePersistentDisk awsElast
 fn required_fields(kind: &str) -> &'static [&'static str] {
     match kind {
         "hostPath" | "local" => &["path"],
+        "image" => &["reference"],
         "secret" => &["secretName"],
         "configMap" => &["name"],
         "persistentVolumeClaim" => &["claimName"],
@@ -98,6 +99,7 @@ fn settings(kind: &str, source: &Cursor<'_>) {
         "emptyDir" if source.get("sizeLimit").text().starts_with('-') => {
             source.get("sizeLimit").forbidden("SizeLimit field must be a valid resource quantity");
         }
+        "image" => source.get("pullPolicy").one_of("Always IfNotPresent Never"),
         "csi" => csi::driver_name(&source.get("driver")),
         "secret" | "configMap" => keys(source),
         "downwardAPI" => downward_files(source),

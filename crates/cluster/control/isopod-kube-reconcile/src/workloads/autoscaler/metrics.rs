@@ -421,6 +421,16 @@ fn request(pod: &Pod, resource: &str, container: Option<&str>) -> Result<f64, Re
         return Ok(amount(request));
     }
 
+    // The containers of a pod with requests of its own need not all have one.
+    let has_own = pod.spec.resources.as_ref().is_some_and(|own| !own.requests.is_empty());
+    if has_own && container.is_none() {
+        let requests =
+            pod.lasting_containers().filter_map(|own| own.resources.requests.get(resource));
+        if let Some(total) = requests.map(amount).reduce(|sum, own| sum + own) {
+            return Ok(total);
+        }
+    }
+
     let meant =
         pod.lasting_containers().filter(|own| container.is_none_or(|name| name == own.name));
     let requests = meant.map(|own| {
