@@ -32,7 +32,11 @@ Commands:
           UPDATE_EXPECT=1 rewrites the golden graph.
   api DIR Print the public items of the crates in the checkout DIR. After a release, they
           go into xtask/golden/released-api.txt, which tidy checks.
-  kube-schema DIR
+  kube-diff NEW [OLD]
+          Print what a release of Kubernetes changes in the API, and which new fields no code
+          reads. OLD defaults to the release that isopod implements. It needs Go.
+          Example: cargo xtask kube-diff 1.37.3
+  kube-schema RELEASE|DIR
           Print isopod-kube-schema's table of types. DIR holds checkouts of Kubernetes' api,
           apimachinery, apiextensions-apiserver and kube-aggregator at one release.
   version Print the version and the commit that a build of these sources gets.
@@ -48,7 +52,11 @@ fn main() -> ExitCode {
         },
         ["ledger", ref rest @ ..] => test::ledger::report(&root(), rest),
         ["tidy"] => tidy(),
-        ["kube-schema", sources] => kube::render(Path::new(sources)).map(|text| print(&text)),
+        ["kube-schema", origin] => kube::render(origin).map(|text| print(&text)),
+        ["kube-diff", new] => kube::diff::report(&root(), new, None).map(|text| print(&text)),
+        ["kube-diff", new, old] => {
+            kube::diff::report(&root(), new, Some(old)).map(|text| print(&text))
+        }
         ["api", checkout] => api::render(Path::new(checkout)).map(|text| print(&text)),
         ["size"] => size::report(&root()).map(|text| print(&text)),
         ["version"] => version(),

@@ -1,0 +1,74 @@
+//! The feature gates of a Kubernetes release. A field behind a gate that is off is in the schema,
+//! but kube-apiserver drops it.
+
+use std::collections::BTreeMap;
+
+use anyhow::{Context, Result, ensure};
+
+use super::upstream::Release;
+
+/// A generated file with each gate's stages, the oldest first, and with sorted keys in each.
+const LIST: &str = "test/compatibility_lifecycle/reference/versioned_feature_list.yaml";
+
+/// The state of a gate in one release.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(super) struct Gate {
+    pub(super) is_on: bool,
+    /// `Alpha`, `Beta`, `GA` or `Deprecated`.
+    pub(super) stage: String,
+}
+
+/// The gates by name.
+pub(super) type Gates = BTreeMap<String, Gate>;
+
+pub(super) fn load(release: Release) -> Result<Gates> {
+    let path = release.download("kubernetes")?.join(LIST);
+    let context = || format!("read {}", path.display());
+    let text = std::fs::read_to_string(&path).with_context(context)?;
+    parse(&text, release.minor).with_context(context)
+}
+
+fn parse(text: &str, minor: u32) -> Result<Gates> {
+    let mut gates = Gates::new();
+    let mut name = "";
+    let mut gate = Gate::default();
+    for line in text.lines() {
+        match line.trim_start_matches([' ', '-']).split_once(": ") {
+            Some(("name", value)) => name = value,
+            Some(("default", value)) => gate.is_on = value == "true",
+            Some(("preRelease", value)) => value.clone_into(&mut gate.stage),
+            Some(("version", value)) => {
+                let since = value.trim_matches('"').strip_prefix("1.");
+                let since = since.and_then(|since| since.parse::<u32>().ok());
+                if since.with_context(|| format!("{name} has the version {value}"))? <= minor {
+                    gates.insert(name.to_owned(), gate.clone());
+                }
+            }
+            _ => {}
+        }
+    }
+    ensure!(!gates.is_empty(), "it lists no feature gate, so its format has probably changed");
+    Ok(gates)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_gate_has_its_last_stage_up_to_the_release() {
+        let text = r#"
+- name: Wings
+  versionedSpecs:
+  - default: false
+    preRelease: Alpha
+    version: "1.9"
+  - default: true
+    preRelease: Beta
+    version: "1.11"
+"#;
+        assert_eq!(parse(text, 10).unwrap()["Wings"], Gate { is_on: false, stage: "Alpha".into() });
+        assert_eq!(parse(text, 11).unwrap()["Wings"], Gate { is_on: true, stage: "Beta".into() });
+        assert!(parse("gates: []", 11).is_err());
+    }
+}
