@@ -5,8 +5,9 @@
 use_conda_peers() {
     command -v micromamba >/dev/null || fail "installing Kubernetes and OpenTofu needs micromamba on PATH"
     prefix=$target/peers
-    packages="docker-buildx docker-compose kubernetes-client=1.34.3 kubernetes-helm
-        kubernetes-node=1.34.3 kubernetes-server=1.34.3 opentofu=1.11 prometheus restic seaweedfs"
+    kubernetes=$(kubernetes_version)
+    packages="docker-buildx docker-compose kubernetes-client=$kubernetes kubernetes-helm
+        kubernetes-node=$kubernetes kubernetes-server=$kubernetes opentofu=1.11 prometheus restic seaweedfs"
     if [ "$(cat "$prefix/.packages" 2>/dev/null)" != "$packages" ]; then
         note "installing: $packages"
         # shellcheck disable=SC2086

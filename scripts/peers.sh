@@ -73,8 +73,9 @@ if [ ! -e "$VELERO/.complete" ]; then
     go -C "$VELERO/source" mod init velero
     # `go install` refuses a module that replaces another, so this one repeats Velero's replacement.
     # The Kubernetes libraries are those of the cluster's version.
+    kubernetes=$(kubernetes_version)
     go -C "$VELERO/source" mod edit -require $module@v1.18.3 -require $module-plugin-for-aws@v1.14.3 \
-        -require k8s.io/cli-runtime@v0.34.3 -require sigs.k8s.io/controller-runtime@v0.22.4 \
+        -require "k8s.io/cli-runtime@v0.${kubernetes#1.}" -require sigs.k8s.io/controller-runtime@v0.22.4 \
         -replace github.com/kopia/kopia=github.com/project-velero/kopia@v0.0.0-20251230033609-d946b1e75197
     CGO_ENABLED=0 go -C "$VELERO/source" build -mod=mod -gcflags='all=-N -l' -ldflags='-s -w' -o "$VELERO/" \
         $module/cmd/velero $module/cmd/velero-restore-helper \

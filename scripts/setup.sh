@@ -13,6 +13,13 @@ fail() {
     exit 1
 }
 
+# kubernetes_version: prints the release of Kubernetes that isopod implements, without its v.
+kubernetes_version() {
+    sed -n 's/^pub const VERSION: &str = "v\(.*\)+isopod";$/\1/p' \
+        "$root/crates/cluster/api/isopod-kube-kinds/src/release.rs" | grep . ||
+        fail "release.rs of isopod-kube-kinds has no constant VERSION"
+}
+
 as_root() {
     if [ "$(id -u)" = 0 ]; then
         "$@"

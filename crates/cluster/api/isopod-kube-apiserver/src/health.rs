@@ -81,8 +81,10 @@ pub(crate) fn version() -> Response {
         "aarch64" => "arm64",
         other => other,
     };
-    let version = json!({"major": "1", "minor": "34", "emulationMajor": "1", "emulationMinor": "34",
-        "minCompatibilityMajor": "1", "minCompatibilityMinor": "33", "gitVersion": KUBERNETES_VERSION,
+    let minor = isopod_kube_kinds::release::minor();
+    let [minor, previous] = [minor, minor - 1].map(|number| number.to_string());
+    let version = json!({"major": "1", "minor": minor, "emulationMajor": "1", "emulationMinor": minor,
+        "minCompatibilityMajor": "1", "minCompatibilityMinor": previous, "gitVersion": KUBERNETES_VERSION,
         "gitCommit": "", "gitTreeState": "", "buildDate": "", "goVersion": "", "compiler": "rustc",
         "platform": format!("linux/{architecture}")});
     respond_json(200, &version)

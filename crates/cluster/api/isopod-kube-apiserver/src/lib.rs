@@ -79,6 +79,6 @@ pub use status::ApiError;
 pub use tls::Tls;
 
 /// The Kubernetes release whose API is served.
-pub const KUBERNETES_VERSION: &str = "v1.34.3+isopod";
+pub const KUBERNETES_VERSION: &str = isopod_kube_kinds::release::VERSION;
 
 type Result<T> = std::result::Result<T, ApiError>;

@@ -210,7 +210,11 @@ impl Metrics {
         text.family("kubernetes_build_info", "gauge", "The served Kubernetes version.");
         text.labelled(
             "kubernetes_build_info",
-            &[("major", "1"), ("minor", "34"), ("git_version", KUBERNETES_VERSION)],
+            &[
+                ("major", "1"),
+                ("minor", &isopod_kube_kinds::release::minor().to_string()),
+                ("git_version", KUBERNETES_VERSION),
+            ],
             1,
         );
         text.process();

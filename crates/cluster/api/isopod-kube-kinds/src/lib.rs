@@ -22,6 +22,8 @@ mod fields;
 pub mod json_path;
 mod metadata;
 mod pod_strategy;
+#[doc(hidden)]
+pub mod release;
 mod resource;
 mod scale;
 mod strategy;

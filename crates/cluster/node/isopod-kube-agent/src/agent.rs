@@ -76,8 +76,8 @@ impl Agent {
         let cgroups = Cgroups::new(&options.cgroup_root, systemd, options.pod_pids_max)?;
         let on_node = Query::with_fields(format!("spec.nodeName={}", options.node_name));
         let own = Query::named(&Key::new("", &options.node_name));
-        let http =
-            isopod_http::Options { user_agent: "kube-probe/1.34".into(), ..Default::default() };
+        let user_agent = format!("kube-probe/1.{}", isopod_kube_kinds::release::minor());
+        let http = isopod_http::Options { user_agent, ..Default::default() };
 
         let agent = Arc::new(Self {
             recorder: Recorder::start(&client, "kubelet", &options.node_name),

@@ -52,7 +52,7 @@ pub use options::Options;
 use crate::agent::Agent;
 
 /// The Kubernetes version that the node reports.
-const KUBELET_VERSION: &str = "v1.34.3+isopod";
+const KUBELET_VERSION: &str = isopod_kube_kinds::release::VERSION;
 
 /// A failure that prevents the agent from starting.
 #[derive(Debug, thiserror::Error)]
