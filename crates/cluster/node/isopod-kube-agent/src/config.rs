@@ -48,6 +48,8 @@ pub(crate) enum Error {
         "volume {0:?} requested recursive read-only mode, but it is not supported by the runtime"
     )]
     NoRecursiveReadOnly(String),
+    #[error("subPath {path:?} of the image volume {volume:?} must be relative and contain no '..'")]
+    ImageSubpath { volume: String, path: String },
     #[error("volume {0:?} is not a block volume")]
     NotBlock(String),
     #[error("{annotation}: unknown signal {0:?}", annotation = docker::STOP_SIGNAL)]

@@ -22,6 +22,7 @@ use self::markers::Markers;
 use self::reference::{is_local, repository, split, with_default_tag};
 use self::sharing::{Outcome, Sharing, Stage};
 use crate::agent::Agent;
+use crate::config::annotations;
 use crate::runtime::{CallError, Runtime, call};
 use crate::worker::Worker;
 use crate::{Options, describe};
@@ -40,6 +41,13 @@ pub(crate) struct Images {
 #[derive(Default)]
 pub(crate) struct PullFailures(HashMap<String, Failure>);
 
+impl PullFailures {
+    /// Returns whether the last pull of an image has failed.
+    pub(crate) fn contains(&self, image: &str) -> bool {
+        with_default_tag(image).is_ok_and(|reference| self.0.contains_key(&reference))
+    }
+}
+
 struct Failure {
     count: u32,
     next_attempt: Instant,
@@ -48,7 +56,33 @@ struct Failure {
     is_outdated: bool,
 }
 
-/// The search for one container's image.
+/// An image that a container runs or mounts.
+#[derive(Clone, Copy)]
+pub(crate) struct ImageRequest<'a> {
+    pub(crate) container: &'a str,
+    pub(crate) image: &'a str,
+    /// The volume as which it is mounted; `None` for the container's own image.
+    pub(crate) volume: Option<&'a str>,
+    policy: Option<&'a PullPolicy>,
+}
+
+impl<'a> ImageRequest<'a> {
+    /// Returns the images of the volumes that a container mounts, and then its own.
+    pub(crate) fn all(pod: &'a Pod, spec: &'a ContainerSpec) -> Vec<Self> {
+        let policy = spec.image_pull_policy.as_ref();
+        let own = Self { container: &spec.name, image: &spec.image, volume: None, policy };
+
+        let is_mounted = |name: &str| spec.volume_mounts.iter().any(|mount| mount.name == name);
+        let mounted = pod.spec().volumes.iter().filter_map(|volume| {
+            let source = volume.image.as_deref().filter(|_| is_mounted(&volume.name))?;
+            let policy = source.pull_policy.as_ref();
+            Some(Self { image: &source.reference, volume: Some(&volume.name), policy, ..own })
+        });
+        mounted.chain([own]).collect()
+    }
+}
+
+/// The search for one image.
 struct Search<'a> {
     worker: &'a Worker,
     pod: &'a Pod,
@@ -70,17 +104,16 @@ impl Images {
     }
 }
 
-/// Returns a container's image, after a copy from another node or a pull if its policy demands one.
+/// Returns an image, after a copy from another node or a pull if its policy demands one.
 pub(crate) async fn ensure(
     worker: &Worker,
     pod: &Pod,
-    spec: &ContainerSpec,
+    request: ImageRequest<'_>,
     sandbox: &v1::PodSandboxConfig,
     failures: &mut PullFailures,
 ) -> Result<v1::Image, Reason> {
-    let container = spec.name.as_str();
-    let text = spec.image.as_str();
-    let policy = spec.image_pull_policy.clone().unwrap_or(PullPolicy::IfNotPresent);
+    let ImageRequest { container, image: text, policy, volume: _ } = request;
+    let policy = policy.cloned().unwrap_or(PullPolicy::IfNotPresent);
     let reference = with_default_tag(text).map_err(|error| {
         let message = format!("Failed to apply default image tag {text:?}: couldn't parse image name {text:?}: {error}");
         worker.warning(container, "InspectFailed", &message);
@@ -354,10 +387,14 @@ fn image_spec(reference: &str) -> v1::ImageSpec {
 /// Removes unused images that the agent has pulled, least recently used first, until `bytes` are
 /// freed. Other images may belong to the engine's other users. Returns the bytes freed.
 pub(crate) async fn collect(agent: &Agent, bytes: u64) -> Result<u64, CallError> {
-    let containers = agent.runtime.containers(None).await?.into_iter();
-    let used: HashSet<_> = containers
-        .flat_map(|it| [it.image_ref, it.image_id, it.image.unwrap_or_default().image])
-        .collect();
+    let mut used = HashSet::new();
+    for container in agent.runtime.containers(None).await? {
+        let mounted = container.annotations.get(annotations::MOUNTED_IMAGES);
+        used.extend(mounted.iter().flat_map(|ids| ids.split(',')).map(str::to_owned));
+        let named = container.image.unwrap_or_default().image;
+        used.extend([container.image_ref, container.image_id, named]);
+    }
+
     let mut unused = Vec::new();
     for image in
         call(agent.runtime.images().list_images(v1::ListImagesRequest::default())).await?.images

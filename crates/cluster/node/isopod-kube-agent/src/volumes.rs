@@ -103,8 +103,9 @@ impl Volumes {
         let is_running = worker.observation().ready_sandbox().is_some();
         let occasion = if is_running { Occasion::Adoption } else { Occasion::Start };
         let consumer = Consumer { worker, pod, occasion };
-        let used =
-            Vec::from_iter(pod.spec().volumes.iter().filter(|volume| consumer.uses(&volume.name)));
+        // The runtime mounts an image itself, when it creates a container.
+        let on_node = pod.spec().volumes.iter().filter(|volume| volume.image.is_none());
+        let used = Vec::from_iter(on_node.filter(|volume| consumer.uses(&volume.name)));
 
         // A member that does not mount the group's volume still keeps it for later members.
         let mut has_failed = false;
@@ -182,8 +183,9 @@ impl Consumer<'_> {
             csi: inline,
             persistent_volume_claim,
             ephemeral,
-            image,
             other,
+            // The runtime mounts this.
+            image: _,
             // These are projections.
             config_map: _,
             secret: _,
@@ -210,8 +212,7 @@ impl Consumer<'_> {
         } else if ephemeral.is_some() {
             persistent::mount(self, claim(&format!("{}-{name}", self.pod.name()), false)).await
         } else {
-            let kind = other.iter().next().map(|(kind, _)| kind.as_str());
-            let kind = image.as_ref().map(|_| "image").or(kind).ok_or(Error::NoSource)?;
+            let kind = other.iter().next().map(|(kind, _)| kind.as_str()).ok_or(Error::NoSource)?;
             Err(Error::Unsupported(format!("volume type {kind}")))
         }
     }

@@ -13,6 +13,8 @@ pub(crate) const HASH: &str = "io.kubernetes.container.hash";
 pub(crate) const CRASHES: &str = "dev.isopod.container.crashes";
 /// The container's `resources` as JSON. They are compared by amount, never as text.
 pub(crate) const RESOURCES: &str = "dev.isopod.container.resources";
+/// The IDs of the container's image volumes, separated by commas. They must not be collected.
+pub(crate) const MOUNTED_IMAGES: &str = "dev.isopod.container.mounted-images";
 const RESTART_COUNT: &str = "io.kubernetes.container.restartCount";
 /// This and the next two are the kubelet's, for tools that look at the runtime alone.
 const MESSAGE_PATH: &str = "io.kubernetes.container.terminationMessagePath";

@@ -1,5 +1,6 @@
 //! A container's configuration, and the files on the node that it refers to.
 
+use std::collections::BTreeMap;
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
@@ -43,6 +44,8 @@ pub(crate) struct ContainerRequest<'a> {
     pub(crate) volumes: &'a Volumes,
     pub(crate) devices: &'a [ContainerEdits],
     pub(crate) image: &'a v1::Image,
+    /// The images that the container mounts, by the names of their volumes.
+    pub(crate) image_volumes: &'a BTreeMap<String, v1::ImageSpec>,
     pub(crate) users: &'a v1::UserNamespace,
     pub(crate) attempt: u32,
     pub(crate) crashes: u32,
@@ -129,6 +132,10 @@ impl ContainerRequest<'_> {
             }),
             ..Default::default()
         };
+        if !self.image_volumes.is_empty() {
+            let ids = Vec::from_iter(self.image_volumes.values().map(|it| it.image.as_str()));
+            config.annotations.insert(annotations::MOUNTED_IMAGES.into(), ids.join(","));
+        }
         self.devices.iter().for_each(|edits| edits.apply(&mut config));
         super::docker::apply(pod, spec, &mut config)?;
         // With these, a file has the same owner in the pod as on the node.
@@ -225,26 +232,14 @@ impl ContainerRequest<'_> {
             // `Pod::unsupported` refuses these.
             other: _,
         } = request;
-        let volume = self.volumes.get(name).filter(|volume| !volume.is_block);
-        let volume = volume.ok_or_else(|| Error::NoVolume {
-            volume: name.clone(),
-            container: container.to_owned(),
-        })?;
-
         let subpath = match sub_path_expr.as_str() {
             "" => sub_path.clone(),
             expression => environment.expand_all(expression)?,
         };
-        let mut source = volume.path.clone();
-        if !subpath.is_empty() {
-            let target = self.worker.directory.subpath(name, container, index);
-            let bind = move || bind_subpath(&source, subpath.as_ref(), &target).map(|()| target);
-            source = blocking(bind).await.map_err(|error| Error::Subpath {
-                volume: name.clone(),
-                container: container.to_owned(),
-                source: Box::new(error),
-            })?;
-        }
+        let source = match self.image_volumes.get(name) {
+            Some(image) => image_source(name, image, &subpath)?,
+            None => self.node_source(container, index, name, subpath).await?,
+        };
 
         let propagation = match mount_propagation {
             Some(MountPropagation::HostToContainer) => {
@@ -264,11 +259,44 @@ impl ContainerRequest<'_> {
         };
 
         Ok(v1::Mount {
-            readonly: *read_only || volume.is_read_only,
-            selinux_relabel: volume.is_owned,
+            container_path: Path::new("/").join(mount_path).display().to_string(),
+            readonly: *read_only || source.readonly,
             propagation: propagation.into(),
             recursive_read_only,
-            ..mount(&source, mount_path)
+            ..source
+        })
+    }
+
+    /// Returns the source of a container's mount number `index`, for a volume on the node.
+    async fn node_source(
+        &self,
+        container: &str,
+        index: usize,
+        name: &str,
+        subpath: String,
+    ) -> Result<v1::Mount, Error> {
+        let volume = self.volumes.get(name).filter(|volume| !volume.is_block);
+        let volume = volume.ok_or_else(|| Error::NoVolume {
+            volume: name.to_owned(),
+            container: container.to_owned(),
+        })?;
+
+        let mut source = volume.path.clone();
+        if !subpath.is_empty() {
+            let target = self.worker.directory.subpath(name, container, index);
+            let bind = move || bind_subpath(&source, subpath.as_ref(), &target).map(|()| target);
+            source = blocking(bind).await.map_err(|error| Error::Subpath {
+                volume: name.to_owned(),
+                container: container.to_owned(),
+                source: Box::new(error),
+            })?;
+        }
+
+        Ok(v1::Mount {
+            host_path: source.display().to_string(),
+            readonly: volume.is_read_only,
+            selinux_relabel: volume.is_owned,
+            ..Default::default()
         })
     }
 
@@ -318,7 +346,7 @@ impl ContainerRequest<'_> {
 
             let volume = Path::new(&outer.host_path);
             if self.volumes.is_projected(volume) {
-                let is_directory = Path::new(&inner.host_path).is_dir();
+                let is_directory = inner.image.is_some() || Path::new(&inner.host_path).is_dir();
                 isopod_kube_volumes::create_mount_point(volume, path, is_directory)?;
             }
         }
@@ -361,6 +389,22 @@ impl ContainerRequest<'_> {
         }
         Ok(mounts)
     }
+}
+
+/// Returns the source of a mount for an image volume.
+fn image_source(volume: &str, image: &v1::ImageSpec, subpath: &str) -> Result<v1::Mount, Error> {
+    // The API server cannot check what a `subPathExpr` expands to.
+    let steps = Vec::from_iter(subpath.split('/').filter(|step| !["", "."].contains(step)));
+    if subpath.starts_with('/') || steps.contains(&"..") {
+        return Err(Error::ImageSubpath { volume: volume.to_owned(), path: subpath.to_owned() });
+    }
+
+    Ok(v1::Mount {
+        image: Some(image.clone()),
+        image_sub_path: steps.join("/"),
+        readonly: true,
+        ..Default::default()
+    })
 }
 
 /// Writes a file in place, because running containers may have it mounted.

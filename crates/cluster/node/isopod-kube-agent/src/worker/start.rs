@@ -1,5 +1,6 @@
 //! Starts sandboxes and containers.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures_util::FutureExt;
@@ -14,7 +15,7 @@ use super::Worker;
 use super::error::StepError;
 use super::stop::GracefulStop;
 use crate::config::{self, ContainerRequest, user_namespace};
-use crate::images::{self, PullFailures};
+use crate::images::{self, ImageRequest, PullFailures};
 use crate::runtime::call;
 use crate::stats::operations::runtime_call;
 use crate::volumes::Volumes;
@@ -135,7 +136,7 @@ impl<'a> Starter<'a> {
         };
         let users = &user_namespace::options(worker, pod).await.map_err(config::Error::from)?;
 
-        let image = &self.image(pod, spec, &sandbox_config).await?;
+        let (image, image_volumes) = &self.images(pod, spec, &sandbox_config).await?;
         let allocation = Box::pin(devices::allocate(&worker.agent.devices, pod, spec));
         let allocated = worker.termination.interrupts(allocation).await;
         let devices = &allocated
@@ -151,6 +152,7 @@ impl<'a> Starter<'a> {
             volumes,
             devices,
             image,
+            image_volumes,
             users,
             attempt,
             crashes,
@@ -192,15 +194,43 @@ impl<'a> Starter<'a> {
         }
     }
 
-    /// Returns a container's image, or reports why it has none.
-    async fn image(
+    /// Returns a container's own image, and those that it mounts by the names of their volumes.
+    async fn images(
         &mut self,
         pod: &Pod,
         spec: &ContainerSpec,
         sandbox: &v1::PodSandboxConfig,
+    ) -> Result<(v1::Image, BTreeMap<String, v1::ImageSpec>), StepError> {
+        // An image that has failed comes first. A back-off is checked every few seconds, and the
+        // others would be pulled again each time.
+        let mut requests = ImageRequest::all(pod, spec);
+        requests.sort_by_key(|request| !self.pulls.contains(request.image));
+
+        let mut own = v1::Image::default();
+        let mut mounted = BTreeMap::new();
+        for request in requests {
+            let image = self.image(pod, request, sandbox).await?;
+            let Some(volume) = request.volume else {
+                own = image;
+                continue;
+            };
+            let user_specified_image = request.image.to_owned();
+            let image =
+                v1::ImageSpec { image: image.id, user_specified_image, ..Default::default() };
+            mounted.insert(volume.to_owned(), image);
+        }
+        Ok((own, mounted))
+    }
+
+    /// Returns an image, or reports why its container must wait.
+    async fn image(
+        &mut self,
+        pod: &Pod,
+        request: ImageRequest<'_>,
+        sandbox: &v1::PodSandboxConfig,
     ) -> Result<v1::Image, StepError> {
         let worker = self.worker;
-        let search = images::ensure(worker, pod, spec, sandbox, &mut self.pulls);
+        let search = images::ensure(worker, pod, request, sandbox, &mut self.pulls);
         let why = match worker.termination.interrupts(search).await {
             Some(Ok(image)) => return Ok(image),
             Some(Err(why)) => why,
@@ -208,14 +238,14 @@ impl<'a> Starter<'a> {
         };
 
         // A back-off is checked every few seconds, but reported once.
-        let is_news = worker.state().set_waiting(&spec.name, why.clone());
+        let is_news = worker.state().set_waiting(request.container, why.clone());
         let is_back_off = why.reason == "ImagePullBackOff";
         if is_back_off && is_news {
-            let message = format!("Back-off pulling image {:?}", spec.image);
-            worker.normal(&spec.name, "BackOff", &message);
+            let message = format!("Back-off pulling image {:?}", request.image);
+            worker.normal(request.container, "BackOff", &message);
         }
         if is_news || !is_back_off {
-            worker.warning(&spec.name, "Failed", &format!("Error: {}", why.reason));
+            worker.warning(request.container, "Failed", &format!("Error: {}", why.reason));
         }
         Err(StepError::Image(why))
     }

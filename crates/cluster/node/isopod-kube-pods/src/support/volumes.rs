@@ -17,10 +17,10 @@ impl Unsupported {
             config_map,
             projected,
             csi,
+            image,
             // A controller makes the claim from the template.
             ephemeral: _,
             // A volume of another type fails to mount, with an Event.
-            image: _,
             other: _,
         } = volume;
 
@@ -34,6 +34,7 @@ impl Unsupported {
             ("configMap", config_map.as_ref().map(|it| &it.other)),
             ("projected", projected.as_ref().map(|it| &it.other)),
             ("csi", csi.as_ref().map(|it| &it.other)),
+            ("image", image.as_ref().map(|it| &it.other)),
         ] {
             if let Some(fields) = unknown {
                 self.ignore_unknown(&format!("spec.volumes{{{name}}}.{source}"), fields);
