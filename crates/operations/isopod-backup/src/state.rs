@@ -199,7 +199,7 @@ impl State {
     }
 
     /// Reads the mark. One that is empty or unreadable stands for everything.
-    fn unfinished_parts(&self) -> BTreeSet<String> {
+    pub(crate) fn unfinished_parts(&self) -> BTreeSet<String> {
         let mark = self.directory.join(RESTORE_MARK);
         let text = fs::read_to_string(&mark).unwrap_or_default();
         if text.trim().is_empty() && mark.exists() {

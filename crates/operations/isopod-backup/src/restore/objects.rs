@@ -82,7 +82,7 @@ pub(super) fn images(session: &Session<'_>, selection: &Selection) -> Result<BTr
     Ok(images)
 }
 
-fn engine_names(reference: &str) -> [String; 2] {
+pub(super) fn engine_names(reference: &str) -> [String; 2] {
     let name = reference.trim_start_matches("docker.io/").trim_start_matches("library/");
     [name.to_owned(), format!("{name}:latest")]
 }

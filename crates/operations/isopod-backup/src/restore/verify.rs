@@ -65,7 +65,7 @@ fn try_backup(settings: &Settings, request: &Request<'_>) -> Result<Vec<String>>
     let wants_all = projects.is_empty() || projects == ["*"];
     let mut on_cluster = Vec::new();
     // The server that has started this backup tries the cluster's projects, since it has all their data.
-    let is_led = settings.is_relayed() && manifest.joint_id.is_some();
+    let is_led = settings.is_relayed();
     for (name, namespaces) in application::cluster_projects(&whole) {
         if wants_all && !is_led || projects.iter().any(|project| label_value(project) == name) {
             for namespace in &namespaces {
@@ -98,10 +98,17 @@ fn try_backup(settings: &Settings, request: &Request<'_>) -> Result<Vec<String>>
         })
     };
     let mut failures = Vec::new();
+    let mut passed = Vec::new();
     for project in &projects {
         note(format!("Verifying {project} of backup {}", backup.short_id()));
         match try_project(project) {
-            Ok(()) => say(format!("Verified {project} of backup {}", backup.short_id())),
+            Ok(()) => {
+                say(format!("Verified {project} of backup {}", backup.short_id()));
+                passed.push(project.clone());
+            }
+            Err(error) if wants_all && error.is::<application::trial::Impossible>() => {
+                warn(format!("{project} is not tried: {error:#}"));
+            }
             Err(error) => failures.push(format!("{project}: {error:#}")),
         }
     }
@@ -111,7 +118,8 @@ fn try_backup(settings: &Settings, request: &Request<'_>) -> Result<Vec<String>>
         backup.short_id(),
         failures.join("\n  ")
     );
-    Ok(projects)
+    ensure!(!passed.is_empty(), "no project of backup {} can be tried here", backup.short_id());
+    Ok(passed)
 }
 
 struct Trial<'a> {

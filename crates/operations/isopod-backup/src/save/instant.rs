@@ -81,12 +81,14 @@ impl UnitJob<'_> {
         self.meet(Vote::Proceed)?;
         self.catch_up(writer, read_bytes)?;
 
+        if self.party.is_some() {
+            // This waits for uploads, for which neither a release nor a paused node should wait.
+            writer.go_offline()?;
+            self.meet(Vote::Proceed)?;
+        }
+
         let may_begin_again = self.inventory_count < MAX_INVENTORIES;
         let mut doubts = self.lock(locks)?;
-        if self.party.is_some() {
-            // This waits for uploads, which must not keep the other machines paused.
-            writer.go_offline()?;
-        }
         if self.meet(Vote::object_if(may_begin_again && self.is_outdated()?))? == Vote::Object {
             return self.abandon(writer);
         }
@@ -107,7 +109,7 @@ impl UnitJob<'_> {
         }
 
         // No release waits for the upload.
-        locks.release();
+        locks.release(self.unit);
         writer.go_online()?;
 
         let names = self.names();

@@ -31,8 +31,10 @@ impl Locks {
             || unit.namespaces().any(|name| self.on_cluster.keys().any(|it| it.namespace == *name))
     }
 
-    pub(super) fn release(&mut self) {
-        *self = Self::default();
+    /// Another namespace keeps its lock: in a joint backup it cannot go first, and awaits its turn.
+    pub(super) fn release(&mut self, unit: &Unit) {
+        self.on_engine.clear();
+        self.on_cluster.retain(|key, _| unit.namespaces().all(|name| *name != key.namespace));
     }
 
     /// Like [`Locks::acquire`], for the applications in the unit's namespaces.

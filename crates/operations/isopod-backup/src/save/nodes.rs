@@ -81,7 +81,7 @@ pub(super) fn account_for(
         let is_joint = other.joint_id.is_some() && other.joint_id == manifest.joint_id;
         for item in covered.iter().filter(|item| item.outcome_in(&other) == Some(Outcome::Saved)) {
             manifest.distant.extend(item.record(Some(backup)));
-            apart.extend(item.node.clone().filter(|_| !is_joint));
+            apart.extend(namespace_of(&item.name).filter(|_| !is_joint).map(str::to_owned));
         }
 
         let node = other.cluster.and_then(|it| it.node).filter(|_| is_joint || !covered.is_empty());
@@ -90,10 +90,10 @@ pub(super) fn account_for(
         manifest.companions.extend(node.map(companion));
     }
 
-    for node in apart {
+    for namespace in apart.iter().filter(|namespace| is_spread(manifest, namespace)) {
         warn(format!(
-            "the claims of node {node} are of another instant than this backup; pass --remote \
-             root@{node}, with the same version of isopod there"
+            "the claims of namespace {namespace} are saved at different instants; name its nodes to \
+             --remote, with this version of isopod on each"
         ));
     }
 
@@ -108,6 +108,17 @@ pub(super) fn account_for(
         }
     }));
     Ok(())
+}
+
+fn namespace_of(name: &str) -> Option<&str> {
+    name.strip_prefix("claim/")?.split('/').next()
+}
+
+/// Returns whether a namespace has claims in several backups.
+fn is_spread(manifest: &Manifest, namespace: &str) -> bool {
+    let is_here = manifest.data.iter().any(|data| namespace_of(&data.name()) == Some(namespace));
+    let distant = manifest.distant.iter().filter(|it| namespace_of(&it.name) == Some(namespace));
+    is_here || BTreeSet::from_iter(distant.map(|it| &it.backup)).len() > 1
 }
 
 impl Elsewhere {

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeSet;
 use std::io;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use isopod_client::api::apps::Application;
@@ -62,6 +63,12 @@ fn all_homes() -> io::Result<BTreeSet<PathBuf>> {
     Ok(homes.filter(|home| home.is_absolute()).map(resolved).collect())
 }
 
+/// With a link, any account could choose what root saves, and later replaces.
+fn is_own_directory(path: &Path, home: &Path) -> bool {
+    let both = path.symlink_metadata().ok().zip(home.metadata().ok());
+    both.is_some_and(|(own, home)| own.is_dir() && own.uid() == home.uid())
+}
+
 impl Inventory {
     /// Adds a pushed source. Call it after the application's bind mounts are known.
     pub(super) fn add_pushed_source(&mut self, source: &PushedSource<'_>, project: &mut Project) {
@@ -101,8 +108,11 @@ impl Inventory {
 
         let repository = home.join(format!("{name}.git"));
         match read_text(&repository.join("hooks/pre-receive")) {
+            Ok(hook) if !hook.is_empty() && !is_owner && !is_own_directory(&repository, home) => {
+                report(&repository, io::Error::other("it is a link, or another account's"));
+            }
             Ok(hook) if hook.contains(HOOK_MARK) => {
-                project.pushes.insert(resolved(repository));
+                project.pushes.insert(if is_owner { resolved(repository) } else { repository });
             }
             Ok(_) if repository.exists() => warn(format!(
                 "{} is not saved: it lacks the hook of `isopod deploy init`",

@@ -12,9 +12,10 @@ use isopod_docker_types::MountPoint;
 use isopod_kube_client::{Key, Object};
 use isopod_kube_workload::{WORKLOAD_LABEL, object_name};
 
-use super::on_cluster::{await_services, stop_locked, whole_data};
+use super::on_cluster::{await_services, whole_data};
 use super::order::Item;
 use super::saved::{InBackup, SavedApplication, host_data};
+use super::stopped::Stopped;
 use super::transfers::{self, Host, Nodes, Transfers};
 use super::workloads::{self, Deployed, Storage};
 use super::{Request, containers_of};
@@ -69,7 +70,9 @@ pub(super) fn to_engine(request: &Request<'_>, saved: &SavedApplication) -> Resu
     };
     let transfers = pair(sources.collect(), target_of, &mut outline);
 
-    containers.retain(is_up);
+    let mut stopped = Stopped::read(project)?;
+    containers.retain(|it| is_up(it) || stopped.container_ids.contains(&it.id));
+    stopped.container_ids = containers.iter().map(|it| it.id.clone()).collect();
     containers.sort_by_key(|container| container.created);
     containers
         .iter()
@@ -78,9 +81,14 @@ pub(super) fn to_engine(request: &Request<'_>, saved: &SavedApplication) -> Resu
     let Some(state) = request.agree(&outline)? else { return Ok(()) };
 
     let api = || engine.client.containers();
-    let stop =
-        || containers.iter().rev().try_for_each(|it| Ok(engine.run(api().stop(&it.id, None))?));
-    let start = || containers.iter().try_for_each(|it| Ok(engine.run(api().start(&it.id))?));
+    let stop = || {
+        stopped.write()?;
+        containers.iter().rev().try_for_each(|it| Ok(engine.run(api().stop(&it.id, None))?))
+    };
+    let start = || {
+        containers.iter().try_for_each(|it| engine.run(api().start(&it.id)))?;
+        stopped.remove()
+    };
     transfers.run(session, state, project, stop, start)?;
     state.end_restore(&transfers::parts(project));
     start().with_context(|| format!("the data is restored, but {project} does not start"))
@@ -93,7 +101,8 @@ pub(super) fn to_cluster(request: &Request<'_>, deployed: &Deployed) -> Result<(
     let lease =
         request.state.map(|_| deployed.lock(session.settings.retry_lock)).transpose()?.flatten();
 
-    let controllers = deployed.controllers()?;
+    let stopped = Stopped::of(deployed)?;
+    let controllers = &stopped.controllers;
     let mounts = workloads::mounts(controllers.iter())?;
     let pods = deployed.pods()?;
     let pod_of = |service: &str| {
@@ -130,14 +139,8 @@ pub(super) fn to_cluster(request: &Request<'_>, deployed: &Deployed) -> Result<(
     running.iter().for_each(|service| outline.step("restart", service));
     let Some(state) = request.agree(&outline)? else { return Ok(()) };
 
-    let start = || workloads::create(cluster, &controllers);
-    transfers.run(
-        session,
-        state,
-        project,
-        || stop_locked(deployed, &controllers, lease.as_ref()),
-        start,
-    )?;
+    let start = || stopped.resume(deployed);
+    transfers.run(session, state, project, || stopped.stop(deployed, lease.as_ref()), start)?;
     state.end_restore(&transfers::parts(project));
     start().context("the data is restored; `isopod up` starts the project")?;
     drop(lease);

@@ -7,15 +7,18 @@ mod crossing;
 mod on_cluster;
 pub(crate) mod order;
 mod saved;
+mod stopped;
 mod transfers;
 pub(super) mod trial;
 mod workloads;
 
 use anyhow::{Context, Result, ensure};
+use isopod_client::api::apps::{Lookup, Place};
 use isopod_docker_types::{ContainerSummary, Filters};
 
 pub(super) use self::saved::{SavedApplication, cluster_projects};
 use self::workloads::Deployed;
+use super::release::is_up;
 use super::selection::Selection;
 use super::{Outline, Session};
 use crate::catalog::Backup;
@@ -72,10 +75,10 @@ impl Request<'_> {
     fn route(&self, project: &str) -> Result<Option<Route>> {
         let session = self.session;
         let namespace = saved::namespace_of(session, project)?;
-        let is_on_engine = !containers_of(session.engine, project)?.is_empty();
-
         if !session.manifest.has_containers_of(project) {
-            return Ok(namespace.map(|namespace| match is_on_engine {
+            let Some(namespace) = namespace else { return Ok(None) };
+            let has_containers = !containers_of(session.engine, project)?.is_empty();
+            return Ok(Some(match has_containers && self.deployed(project)?.is_none() {
                 true => Route::ToEngine { namespace },
                 false => Route::OnCluster { namespace },
             }));
@@ -87,21 +90,33 @@ impl Request<'_> {
             ));
             return Ok(None);
         }
-        if is_on_engine || session.options.is_copy {
+        if session.options.is_copy {
+            return Ok(None);
+        }
+        Ok(self.deployed(project)?.map(Route::ToCluster))
+    }
+
+    /// Returns the project's place on the cluster, unless it runs on the engine.
+    fn deployed(&self, project: &str) -> Result<Option<Deployed>> {
+        let Session { settings, engine, .. } = *self.session;
+        if containers_of(engine, project)?.iter().any(is_up) {
             return Ok(None);
         }
 
-        // An interrupted restore leaves no workloads, and its repetition must start no second copy.
-        let even_if_down = session.options.keeps_containers;
-        // The engine's projects must come back while the cluster is down too.
-        let deployed = Cluster::of_server(session.settings, session.engine).and_then(|cluster| {
-            cluster.map_or(Ok(None), |it| Deployed::find(it, project, even_if_down))
-        });
-        let deployed = deployed.unwrap_or_else(|error| {
-            warn(format!("cannot see whether {project} has moved to the cluster: {error:#}"));
-            None
-        });
-        Ok(deployed.map(Route::ToCluster))
+        let found = Cluster::of_server(settings, engine)
+            .and_then(|cluster| cluster.map_or(Ok(None), |it| Deployed::find(it, project)));
+        // The engine's own projects must come back while the cluster is down too.
+        if found.is_err()
+            && let Lookup::Known(record) = engine.run(engine.client.apps().find(project))?
+            && record.place == Place::Engine
+        {
+            return Ok(None);
+        }
+        found.with_context(|| {
+            format!(
+                "{project} may run on the cluster; start the server, or restore a copy with --as"
+            )
+        })
     }
 
     /// Prints a plan and asks. Returns `None` for a dry run.

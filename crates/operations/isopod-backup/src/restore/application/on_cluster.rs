@@ -9,9 +9,9 @@ use serde_json::Value;
 use super::Request;
 use super::order::Item;
 use super::saved::{InBackup, SavedApplication};
+use super::stopped::Stopped;
 use super::transfers::{self, Nodes, Transfers};
 use super::workloads::{self, Deployed, Storage, is_same_object};
-use crate::lease::Lease;
 use crate::manifest::{Data, Dump, Owner};
 use crate::output::note;
 use crate::restore::namespaces::{NamespacePlan, label};
@@ -46,16 +46,24 @@ pub(super) fn restore(request: &Request<'_>, saved: &SavedApplication) -> Result
     let mut transfers = plan_data(session, saved, &nodes, &mut volumes, &mut outline)?;
     let mut changes = Changes::of_claims(saved, &deployed, &mut outline)?;
 
-    let present = deployed.controllers()?;
-    let keeps_release = session.options.keeps_containers && !present.is_empty();
+    let stopped = Stopped::of(&deployed)?;
+    let present = &stopped.controllers;
     let mut controllers = present.clone();
-    if !keeps_release {
+    if session.options.keeps_containers {
+        refuse_moved_binds(saved, &deployed, &mut outline)?;
+        if present.is_empty() {
+            outline.obstacles.push(format!("{project} is down; leave out --keep-containers"));
+        }
+    } else {
         controllers =
             saved.own_objects().filter(|it| workloads::is_controller(it)).cloned().collect();
         changes.add_settings(saved, deployed.settings()?, &mut outline);
         transfers.images = saved.images();
+        for image in saved.missing_images()? {
+            outline.step("note", format!("image/{image}: a node that lacks it must pull it"));
+        }
     }
-    describe_controllers(&present, &controllers, &mut outline);
+    describe_controllers(present, &controllers, &mut outline);
 
     let loads = transfers::loads(saved)?;
     for (service, dump) in &loads {
@@ -64,8 +72,8 @@ pub(super) fn restore(request: &Request<'_>, saved: &SavedApplication) -> Result
     super::crossing::note_dumps(saved, |service| !loads.contains_key(service), &mut outline);
     let Some(state) = request.agree(&outline)? else { return Ok(()) };
 
-    let stop = || stop_locked(&deployed, &present, lease.as_ref());
-    transfers.run(session, state, project, stop, || workloads::create(cluster, &present))?;
+    let stop = || stopped.stop(&deployed, lease.as_ref());
+    transfers.run(session, state, project, stop, || stopped.resume(&deployed))?;
 
     let finish = || {
         let failures = volumes.run(session, &[])?;
@@ -76,6 +84,7 @@ pub(super) fn restore(request: &Request<'_>, saved: &SavedApplication) -> Result
     };
     finish().with_context(|| format!("{project} is half restored; fix this and run it again"))?;
     state.end_restore(&transfers::parts(project));
+    stopped.remove()?;
     drop(lease);
 
     let mut services = saved.running_services()?;
@@ -83,13 +92,24 @@ pub(super) fn restore(request: &Request<'_>, saved: &SavedApplication) -> Result
     await_services(session, &deployed, &services)
 }
 
-pub(super) fn stop_locked(
+/// A bind mount returns to the node that saved it, where a pod of the present release may not be.
+fn refuse_moved_binds(
+    saved: &SavedApplication,
     deployed: &Deployed,
-    controllers: &[Value],
-    lease: Option<&Lease>,
+    outline: &mut Outline,
 ) -> Result<()> {
-    ensure!(lease.is_none_or(Lease::is_held), "another command has taken the project's lock");
-    deployed.stop(controllers)
+    let (data, _) = saved.data()?;
+    for pod in deployed.pods()? {
+        let node = &pod.spec.node_name;
+        for storage in pod.spec.written_host_paths().map(|path| Storage::Host(path.to_owned())) {
+            if data.get(&storage).is_some_and(|it| it.node.as_ref() != Some(node)) {
+                outline
+                    .obstacles
+                    .push(format!("{storage} was not saved on node {node}, which uses it now"));
+            }
+        }
+    }
+    Ok(())
 }
 
 pub(super) fn await_services(
@@ -154,13 +174,17 @@ pub(super) fn whole_data(
     outline: &mut Outline,
 ) -> Result<BTreeMap<Storage, InBackup<Data>>> {
     let (data, gaps) = saved.data()?;
+    for mount in
+        saved.mounts()?.iter().filter(|it| it.holds_data() && !data.contains_key(&it.storage))
+    {
+        outline.step("note", format!("{} of {} is not restored", mount.storage, mount.service));
+    }
     for gap in gaps {
         if session.options.accepts_damage {
             outline.step("skip", gap);
         } else {
             outline.obstacles.push(format!(
-                "{gap}; name the server that backs up all nodes with --from-host, or pass \
-                 --accept-damage to restore the rest"
+                "{gap}; take another backup, or pass --accept-damage to restore the rest"
             ));
         }
     }

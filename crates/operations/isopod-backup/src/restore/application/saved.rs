@@ -23,6 +23,8 @@ pub(in crate::restore) struct SavedApplication {
     pub(super) objects: Vec<Value>,
     /// The manifest of each node, the server's first.
     manifests: Vec<InBackup<Manifest>>,
+    /// Whether all those backups exist and are complete, so that what they lack was left out on purpose.
+    is_whole: bool,
 }
 
 /// Something with the backup that holds it.
@@ -78,11 +80,15 @@ impl SavedApplication {
         let companions = session.manifest.companions.iter().map(|it| &it.backup);
         let ids = companions.chain(session.manifest.distant.iter().flat_map(|it| &it.backup));
         let mut related = vec![backup];
+        let mut is_whole = backup.is_complete;
         for id in ids {
             match backups.iter().find(|it| it.snapshot.original_id().starts_with(id)) {
                 Some(other) if related.iter().any(|known| known.id == other.id) => {}
                 Some(other) => related.push(other),
-                None => warn(format!("backup {id:.8} of another node has been deleted")),
+                None => {
+                    is_whole = false;
+                    warn(format!("backup {id:.8} of another node has been deleted"));
+                }
             }
         }
 
@@ -96,8 +102,17 @@ impl SavedApplication {
             manifests.push(InBackup { backup: backup.id.clone(), node, item });
         }
 
+        // A server that another has backed up does not know the backups of the nodes.
+        is_whole &= session.manifest.distant.iter().all(|claim| claim.backup.is_some());
+
         let objects = objects::saved(session.reader, namespace)?;
-        Ok(Self { name: name.to_owned(), namespace: namespace.to_owned(), objects, manifests })
+        Ok(Self {
+            name: name.to_owned(),
+            namespace: namespace.to_owned(),
+            objects,
+            manifests,
+            is_whole,
+        })
     }
 
     pub(super) fn own_objects(&self) -> impl Iterator<Item = &Value> {
@@ -138,11 +153,25 @@ impl SavedApplication {
                     let Some(volume) = self.volume_of(name) else { continue };
                     self.find(|manifest| claim_data(manifest, volume))
                 }
-                Storage::Host(path) => self.find(|manifest| host_data(manifest, &self.name, path)),
+                Storage::Host(path) => {
+                    let pick = |manifest: &Manifest| host_data(manifest, &self.name, path);
+                    let is_saved = |it: &&InBackup<Manifest>| {
+                        pick(&it.item).is_some_and(|data| data.outcome == Outcome::Saved)
+                    };
+                    let nodes = self.manifests.iter().filter(is_saved).map(|it| &it.node);
+                    if BTreeSet::from_iter(nodes).len() > 1 {
+                        gaps.push(format!("several nodes have {storage}, which needs `isopod backup extract` on each"));
+                        continue;
+                    }
+                    self.find(pick)
+                }
             };
-            match data.filter(|data| data.item.outcome != Outcome::Failed) {
-                Some(data) => drop(found.insert(storage, data)),
-                None => gaps.push(format!("the backup lacks {storage}")),
+            match data {
+                Some(data) if data.item.outcome != Outcome::Failed => {
+                    drop(found.insert(storage, data))
+                }
+                None if self.is_whole => {}
+                _ => gaps.push(format!("the backup lacks {storage}")),
             }
         }
         Ok((found, gaps))
@@ -162,6 +191,22 @@ impl SavedApplication {
         let image =
             |name| self.find(|all| all.images.iter().find(|it| it.names.contains(name)).cloned());
         names.iter().filter_map(image).collect()
+    }
+
+    /// Returns the images that no saved one stands for, such as those that are pinned to a digest.
+    pub(super) fn missing_images(&self) -> Result<BTreeSet<String>> {
+        let saved = BTreeSet::from_iter(self.images().into_iter().flat_map(|it| it.item.names));
+        let mut images = BTreeSet::new();
+        for template in self
+            .own_objects()
+            .filter(|it| workloads::is_controller(it))
+            .filter_map(workloads::template)
+        {
+            images
+                .extend(Pod::deserialize(template)?.spec.containers.into_iter().map(|it| it.image));
+        }
+        images.retain(|image| !objects::engine_names(image).iter().any(|it| saved.contains(it)));
+        Ok(images)
     }
 
     fn volume_of(&self, claim: &str) -> Option<&str> {

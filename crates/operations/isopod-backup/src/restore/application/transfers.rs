@@ -185,6 +185,8 @@ impl Transfers {
     ) -> Result<()> {
         self.items.entry(Host::Local).or_default();
         let worker = Worker::of(session);
+        // After an earlier attempt the data may be mixed, so nothing may start on it.
+        let was_whole = state.unfinished_parts().is_disjoint(&parts(project));
         let mut has_stopped = false;
         let mut has_begun = false;
 
@@ -224,7 +226,7 @@ impl Transfers {
             !has_begun,
             "{project} is half restored, and stays stopped; run this again:\n  {causes}"
         );
-        if has_stopped {
+        if has_stopped && was_whole {
             resume().with_context(|| {
                 format!("{causes}\nNo data was replaced, but {project} is stopped")
             })?;

@@ -11,7 +11,9 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use isopod_kube_client::{Object, Query, Resource};
-use isopod_kube_workload::extension::{DNS_NAMES, RUN_ONCE, SHARED_NETWORK_PREFIX, ZONE};
+use isopod_kube_workload::extension::{
+    DNS_NAMES, HOST_GATEWAY, RUN_ONCE, SHARED_NETWORK_PREFIX, ZONE,
+};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -48,6 +50,16 @@ const HARMLESS_CAPABILITIES: [&str; 12] = [
     "SYS_CHROOT",
 ];
 
+/// The reason for which this machine can try no project of a cluster, however good the backup.
+#[derive(Debug)]
+pub(in crate::restore) struct Impossible(&'static str);
+
+impl std::fmt::Display for Impossible {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(self.0)
+    }
+}
+
 /// Turns the saved objects into the trial's.
 struct Isolation<'a> {
     saved_namespace: &'a str,
@@ -62,9 +74,14 @@ pub(in crate::restore) fn run(
     saved: &SavedApplication,
     directory: &Path,
 ) -> Result<()> {
-    let cluster = &super::server(session, &saved.name)?;
+    let cluster = Cluster::of_server(session.settings, session.engine)?;
+    let cluster =
+        &cluster.context(Impossible("it ran on a cluster, and this machine is no server"))?;
     let nodes = Nodes::list(session, cluster)?;
-    let node = nodes.own.as_ref().context("a trial runs on this server's node, and it has none")?;
+    let node = nodes
+        .own
+        .as_ref()
+        .context(Impossible("a trial runs on this server's node, and it has none"))?;
     let services = saved.running_services()?;
     ensure!(!services.is_empty(), "none of its pods was running, so there is nothing to try");
     let (data, gaps) = saved.data()?;
@@ -176,8 +193,7 @@ fn await_enforcement() -> Result<()> {
     while !isopod_netfilter::ruleset::chains()?.iter().any(|chain| chain.table == POLICY_TABLE) {
         ensure!(
             began.elapsed() < POLICY_LIMIT,
-            "a trial needs isopod's NetworkPolicy to isolate it; start the server without \
-             --disable-network-policy"
+            Impossible("a trial is isolated by a NetworkPolicy, which this node does not enforce")
         );
         std::thread::sleep(Duration::from_millis(200));
     }
@@ -209,21 +225,32 @@ impl Isolation<'_> {
 
     fn pod(&self, controller: &Value) -> Result<Value> {
         let template = workloads::template(controller).context("a workload has no pod template")?;
-        let mut pod = json!({"apiVersion": "v1", "kind": "Pod", "metadata": template["metadata"], "spec": template["spec"]});
+        let mut pod = template.clone();
+        pod["apiVersion"] = "v1".into();
+        pod["kind"] = "Pod".into();
         pod["metadata"]["name"] = controller.name().into();
         pod["metadata"]["namespace"] = self.namespace.into();
         disown(&mut pod);
         // A service may fail until its database is up, for which `depends_on` made it wait.
-        remove_keys(&mut pod, "/metadata/annotations", &[COMMAND_KEY, RUN_ONCE]);
+        remove_keys(&mut pod, "/metadata/annotations", &[COMMAND_KEY, HOST_GATEWAY, RUN_ONCE]);
 
         let spec = &mut pod["spec"];
         remove_keys(
             spec,
             "",
-            &["hostIPC", "hostNetwork", "hostPID", "nodeSelector", "topologySpreadConstraints"],
+            &[
+                "hostAliases",
+                "hostIPC",
+                "hostNetwork",
+                "hostPID",
+                "nodeSelector",
+                "topologySpreadConstraints",
+            ],
         );
-        let term = json!({"matchFields": [{"key": "metadata.name", "operator": "In", "values": [self.node]}]});
-        spec["affinity"] = json!({"nodeAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": {"nodeSelectorTerms": [term]}}});
+        let name = json!({"key": "metadata.name", "operator": "In", "values": [self.node]});
+        let nodes = json!({"nodeSelectorTerms": [{"matchFields": [name]}]});
+        spec["affinity"] =
+            json!({"nodeAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": nodes}});
         spec["tolerations"] = json!([{"operator": "Exists", "effect": "NoSchedule"}]);
         spec["terminationGracePeriodSeconds"] = 1.into();
         spec["activeDeadlineSeconds"] = MAX_LIFETIME.as_secs().into();

@@ -11,6 +11,7 @@ use isopod_kube_workload::{WORKLOAD_LABEL, label_value};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
+use super::stopped::Stopped;
 use crate::cluster::{Cluster, PROJECT_LABEL, Pod};
 use crate::engine::is_system_path;
 use crate::lease::{self, Lease};
@@ -122,18 +123,10 @@ pub(super) fn mounts<'a>(objects: impl Iterator<Item = &'a Value>) -> Result<Vec
 }
 
 impl Deployed {
-    /// Looks for a project's workloads in all namespaces. With `even_if_down`, its record is enough.
-    pub(super) fn find(
-        cluster: Cluster,
-        project: &str,
-        even_if_down: bool,
-    ) -> Result<Option<Self>> {
+    /// Looks for a project's workloads in all namespaces.
+    pub(super) fn find(cluster: Cluster, project: &str) -> Result<Option<Self>> {
         let anywhere = Self { cluster, project: project.to_owned(), namespace: String::new() };
-        let mut objects = anywhere.controllers()?;
-        if even_if_down && objects.is_empty() {
-            let records = Query { fields: lease::RECORDS.to_owned(), ..anywhere.query() };
-            objects = anywhere.cluster.list(&Resource::SECRETS, &records)?;
-        }
+        let objects = Stopped::of(&anywhere)?.controllers;
         let namespaces = BTreeSet::from_iter(objects.iter().map(Object::namespace));
         ensure!(namespaces.len() < 2, "it is in several namespaces");
         Ok(namespaces.first().map(|name| Self { namespace: (*name).to_owned(), ..anywhere }))

@@ -1,0 +1,70 @@
+//! The note of what a restore has stopped, so that its repetition after an interruption starts that again.
+
+use std::io::ErrorKind;
+use std::path::PathBuf;
+
+use anyhow::{Context, Result, ensure};
+use isopod_kube_workload::label_value;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+use super::workloads::{self, Deployed, is_same_object};
+use crate::lease::Lease;
+
+const VERSION: u32 = 1;
+
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(super) struct Stopped {
+    #[serde(skip)]
+    path: PathBuf,
+    version: u32,
+    pub(super) controllers: Vec<Value>,
+    pub(super) container_ids: Vec<String>,
+}
+
+impl Stopped {
+    /// Returns an empty note unless a restore of the project was interrupted.
+    pub(super) fn read(project: &str) -> Result<Self> {
+        let path =
+            crate::state::data_root().join(format!("backup/stopped-{}.json", label_value(project)));
+        let context = || format!("cannot read {}", path.display());
+        let note = match std::fs::read(&path) {
+            Err(error) if error.kind() == ErrorKind::NotFound => Self::default(),
+            json => serde_json::from_slice(&json.with_context(context)?).with_context(context)?,
+        };
+        ensure!(note.version <= VERSION, "{}: a newer isopod wrote it", context());
+        Ok(Self { path, version: VERSION, ..note })
+    }
+
+    /// Returns a note of a project's controllers, with those that an interrupted restore has deleted.
+    pub(super) fn of(deployed: &Deployed) -> Result<Self> {
+        let present = deployed.controllers()?;
+        let mut note = Self::read(&deployed.project)?;
+        note.controllers.retain(|old| !present.iter().any(|it| is_same_object(it, old)));
+        note.controllers.extend(present);
+        Ok(note)
+    }
+
+    pub(super) fn stop(&self, deployed: &Deployed, lease: Option<&Lease>) -> Result<()> {
+        ensure!(lease.is_none_or(Lease::is_held), "another command has taken the project's lock");
+        self.write()?;
+        deployed.stop(&self.controllers)
+    }
+
+    pub(super) fn resume(&self, deployed: &Deployed) -> Result<()> {
+        workloads::create(&deployed.cluster, &self.controllers)?;
+        self.remove()
+    }
+
+    pub(super) fn write(&self) -> Result<()> {
+        Ok(isopod_base::files::replace(&self.path, &serde_json::to_vec(self)?, 0o600)?)
+    }
+
+    pub(super) fn remove(&self) -> Result<()> {
+        match std::fs::remove_file(&self.path) {
+            Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
+            removed => removed.with_context(|| format!("cannot remove {}", self.path.display())),
+        }
+    }
+}
