@@ -37,6 +37,11 @@ pub(crate) struct Machine<'a> {
 impl Machine<'_> {
     /// Runs until something fails that the supervisor cannot go on without.
     pub(crate) async fn run(&self) -> Error {
+        // Each caller up to `main` copies this future, and unoptimised they would fill its stack.
+        Box::pin(self.run_loops()).await
+    }
+
+    async fn run_loops(&self) -> Error {
         let kubeconfig = self.data.join("server").join(crate::credentials::OWN_KUBECONFIG);
         tokio::select! {
             error = follow_address(self.flags, &self.addresses) => error,

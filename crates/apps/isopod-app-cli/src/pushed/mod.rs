@@ -70,7 +70,7 @@ pub(super) async fn up(session: &Rc<Session>, flags: &Parsed) -> Result<Option<i
     }
 
     let (Some(name), Some(_)) =
-        (flags.get("project-name"), tree_without_file(&lookup(flags, &[]))?)
+        (flags.get("project-name"), tree_without_file(&lookup(flags, &flags.operands))?)
     else {
         return Ok(None);
     };
