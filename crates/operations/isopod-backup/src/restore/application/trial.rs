@@ -11,9 +11,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use isopod_kube_client::{Object, Query, Resource};
-use isopod_kube_workload::extension::{
-    DNS_NAMES, HOST_GATEWAY, RUN_ONCE, SHARED_NETWORK_PREFIX, ZONE,
-};
+use isopod_kube_workload::extension::{DNS_NAMES, RUN_ONCE, SHARED_NETWORK_PREFIX, ZONE};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -232,7 +230,7 @@ impl Isolation<'_> {
         pod["metadata"]["namespace"] = self.namespace.into();
         disown(&mut pod);
         // A service may fail until its database is up, for which `depends_on` made it wait.
-        remove_keys(&mut pod, "/metadata/annotations", &[COMMAND_KEY, HOST_GATEWAY, RUN_ONCE]);
+        remove_keys(&mut pod, "/metadata/annotations", &[COMMAND_KEY, RUN_ONCE]);
 
         let spec = &mut pod["spec"];
         remove_keys(
