@@ -77,6 +77,11 @@ impl<'a> ClusterPlan<'a> {
 
         let mut claims = Vec::new();
         for (data, claim) in saved_claims(session) {
+            if was_replicated(claim) {
+                let message = format!("{} is not restored: {REPLICATED_ADVICE}", data.name());
+                crate::output::warn(message);
+                continue;
+            }
             claims.extend(ClaimStep::plan(session, data, claim, &data.path, outline)?);
         }
 
@@ -175,6 +180,15 @@ fn next_steps(cluster: &manifest::Cluster, rejoins: bool) -> Vec<String> {
     steps
 }
 
+/// The directory in which a node has the replicated volumes of which it is the primary.
+const REPLICAS: &str = "/run/isopod-replicas";
+const REPLICATED_ADVICE: &str = "a replicated volume must be mounted first; deploy the \
+    application, stop it, and restore the claim on the primary that `isopod cluster volumes list` names";
+
+fn was_replicated(claim: &Claim) -> bool {
+    Path::new(super::objects::text(&claim.volume, "/spec/local/path")).starts_with(REPLICAS)
+}
+
 pub(super) fn saved_claims<'a>(
     session: &Session<'a>,
 ) -> impl Iterator<Item = (&'a Data, &'a Claim)> {
@@ -198,6 +212,10 @@ impl<'a> ClaimStep<'a> {
         outline: &mut Outline,
     ) -> Result<Option<Self>> {
         let step = Self::new(data, claim, target);
+        if step.is_unmounted_replica() {
+            outline.obstacles.push(format!("{}: {REPLICATED_ADVICE}", data.name()));
+            return Ok(None);
+        }
         let is_hidden = step.disk().is_some_and(|mount| !is_mounted(&mount));
 
         let is_needed = if is_hidden && data.outcome == Outcome::Saved {
@@ -215,6 +233,12 @@ impl<'a> ClaimStep<'a> {
         Ok(is_needed.then_some(step))
     }
 
+    /// A directory that a restore made there would be on the node's own disk, or in its memory.
+    fn is_unmounted_replica(&self) -> bool {
+        let is_old_place = was_replicated(self.claim) && self.target == self.data.path;
+        (is_old_place || self.target.starts_with(REPLICAS)) && !self.target.is_dir()
+    }
+
     /// Returns the mount point of the volume's own file system, if one exists.
     fn disk(&self) -> Option<PathBuf> {
         let directory = volume_directory(&self.target)?;
@@ -222,6 +246,7 @@ impl<'a> ClaimStep<'a> {
     }
 
     pub(super) fn prepare(&self) -> Result<Option<Transfer<'a>>> {
+        ensure!(!self.is_unmounted_replica(), "{}: {REPLICATED_ADVICE}", self.data.name());
         let context = || format!("cannot create the volume of {}", self.data.name());
         self.create_volume().with_context(context)?;
         if self.data.outcome == Outcome::Saved {
