@@ -38,7 +38,18 @@ pub(crate) async fn place(
     let nodes = placement::nodes(client).await;
     let controllers = deployed.typed_controllers();
     let is_local = target.local_node.is_some();
-    target.data_node.take_if(|name| is_obsolete(name, &nodes, &controllers, is_local));
+    let mut mounts = project.services.values().flat_map(|service| service.items("volumes"));
+    let has_binds = mounts.any(|it| it.get("type").and_then(Node::as_str) == Some("bind"));
+    // A project that is down does not show what it has there.
+    let is_known = !controllers.is_empty() || !has_binds;
+    let obsolete = target
+        .data_node
+        .take_if(|name| is_known && is_obsolete(name, &nodes, &controllers, is_local));
+    if let Some(name) = obsolete.filter(|_| has_binds) {
+        warn(format!(
+            "{name} is drained or gone, so the project's bind mounts are no longer its paths"
+        ));
+    }
 
     if !data::has_relative_data(project) {
         return Ok(DataPaths::new());
@@ -46,9 +57,16 @@ pub(crate) async fn place(
     let mut known = read(client, query, &project.name).await?;
     known.extend(mounted(project, &DataPaths::new(), &controllers));
     for location in known.values_mut().filter(|it| has_left(&it.node, &nodes)) {
-        // An empty directory in the place of a database must be the user's own choice.
-        match target.local_node.as_ref().filter(|_| location.path.exists()) {
-            Some(own) => location.node.clone_from(own),
+        // A database must not start on an empty directory.
+        match target.local_node.as_ref().filter(|_| data::has_data(&location.path)) {
+            Some(own) => {
+                warn(format!(
+                    "{} was on {}, which has left the cluster; using the one on {own}",
+                    location.path.display(),
+                    location.node
+                ));
+                location.node.clone_from(own);
+            }
             None => warn(format!(
                 "{} was on {}, which has left the cluster: restore that path on a server with \
                  `isopod backup extract`, and run `isopod up` there",
@@ -87,13 +105,12 @@ fn is_obsolete(
     let tied = controllers.iter().filter(|it| required_node(it) == Some(hostname));
     let mut paths = tied.flat_map(|it| &it.pod().volumes).filter_map(host_path);
     if has_left(hostname, nodes) {
-        return paths.all(|path| is_local && Path::new(path).exists());
+        return paths.all(|path| is_local && data::has_data(Path::new(path)));
     }
 
     let is_drained =
         nodes.iter().any(|it| it.label(HOSTNAME_LABEL) == Some(hostname) && it.spec.unschedulable);
-    // A project that is down does not show what it has there.
-    is_drained && !controllers.is_empty() && paths.next().is_none()
+    is_drained && paths.next().is_none()
 }
 
 /// Forgets the project's first machine if [`place`] has found it obsolete. Otherwise its return
@@ -288,8 +305,7 @@ mod tests {
             ("a", false, Some(Controller::default()), false),
             ("a", true, Some(Controller::default()), true),
             ("a", true, Some(tied("/")), false),
-            ("a", true, None, false),
-            ("b", false, None, true),
+            ("b", false, Some(tied("/dev/null")), false),
             ("b", false, Some(tied("/")), true),
             ("b", false, Some(tied("/not/restored")), false),
         ] {

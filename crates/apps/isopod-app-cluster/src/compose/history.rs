@@ -25,7 +25,7 @@ use super::model::{identity, summarize};
 use super::release::Task;
 use super::{rollout, warn};
 
-const RECORD_TYPE: &str = "isopod.io/application";
+pub(super) const RECORD_TYPE: &str = "isopod.io/application";
 const MODEL_TYPE: &str = "isopod.io/release-model";
 const SOURCE_TYPE: &str = "isopod.io/release-source";
 const CANCEL_TYPE: &str = "isopod.io/release-cancel";

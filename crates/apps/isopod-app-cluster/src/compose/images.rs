@@ -52,17 +52,8 @@ pub(super) async fn prepare(
             target.images.insert(service.name.clone(), pinned);
         }
     }
-    let mut unpinned = digests::Unpinned::default();
-    if is_node {
-        unpinned = digests::pin(
-            engine,
-            connection,
-            &request.address.query(&project.name),
-            project,
-            target,
-        )
-        .await?;
-    }
+    let query = request.address.query(&project.name);
+    let unpinned = digests::pin(engine, connection, &query, project, target).await?;
     read_configs(engine, project, target).await;
     warn_of_unknown(project, target);
     unpinned.spare(project, target)

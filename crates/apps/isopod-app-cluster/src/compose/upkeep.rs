@@ -19,7 +19,7 @@ use isopod_kube_types::Meta;
 use isopod_kube_types::core::{Node, Secret};
 use isopod_kube_workload::MANAGER_LABEL;
 
-const RECORD_TYPE: &str = "isopod.io/application";
+use super::history::RECORD_TYPE;
 
 const INTERVAL: Duration = Duration::from_secs(20);
 

@@ -87,6 +87,24 @@ impl Losses {
         Ok(())
     }
 
+    /// Adds the containers whose next release would get another image, since its name moves on.
+    pub(super) async fn add_image_users(
+        &mut self,
+        engine: &isopod_client::Client,
+        name: &str,
+        id: &str,
+    ) -> Result<()> {
+        for other in engine.containers().list(true, &Filters::default()).await? {
+            if other.image_id == id && other.labels.contains_key(PROJECT_LABEL) {
+                self.add(
+                    &format!("image {name}"),
+                    &format!("{} has another version of it", other.name()),
+                );
+            }
+        }
+        Ok(())
+    }
+
     fn add(&mut self, subject: &str, reason: &str) {
         self.0.insert(format!("LOSE\t{}\t{}", sanitize(subject), sanitize(reason)));
     }

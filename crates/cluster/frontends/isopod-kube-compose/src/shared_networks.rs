@@ -21,8 +21,14 @@ impl<'a> Converter<'a> {
     }
 
     /// Makes the pods members of their shared networks.
-    pub(crate) fn join_shared_networks(&self, workload: &mut Workload) {
-        for name in workload.networks.iter().filter_map(|it| self.shared_name(&it.network)) {
+    pub(crate) fn join_shared_networks(&mut self, workload: &mut Workload) {
+        for Attachment { network: key, .. } in &workload.networks {
+            let Some(name) = self.shared_name(key) else { continue };
+            // The word `external` says so itself.
+            if !self.all.networks[key].external {
+                let text = format!("is open to every namespace of the cluster that names {name}");
+                self.warn(&format!("networks.{key}"), &text);
+            }
             workload.labels.insert(label(name), "true".to_owned());
             workload.container.dns.searches.push(network_domain(SHARED_NAMESPACE, name));
         }

@@ -51,16 +51,31 @@ pub(super) async fn pin(
         let old: Controller =
             present.get(&name).map(|it| view(it.controller())).unwrap_or_default();
 
-        let pinned = if image.contains('@') {
+        let is_always = service.text("pull_policy") == Some("always");
+        let running = old.image().strip_prefix(&with_digest(&image, ""));
+
+        let pinned = if connection.node.is_none() {
+            // This machine's engine says nothing about the nodes, so the digest stays.
+            running.filter(|_| !is_always).map(|digest| with_digest(&image, digest))
+        } else if image.contains('@') {
             obtain(engine, service, &image).await?;
             None
-        } else if service.text("pull_policy") == Some("always") {
+        } else if is_always {
             refresh(engine, service, &image).await?
         } else if old.image() == image {
+            // A pod reports a digest also for an image that no registry has.
+            if is_made_on_a_node(connection, &image).await {
+                continue;
+            }
             unpinned.0.insert(service.name.clone(), old.template().clone());
-            choose(engine, connection, service, &image, digest_in_use(&pods, &name, &image)).await?
+            let in_use = digest_in_use(&pods, &name, &image);
+            if let Some(digest) = in_use
+                && !pull(engine, service, &with_digest(&image, digest))?
+            {
+                continue;
+            }
+            choose(engine, connection, service, &image, in_use).await?
         } else {
-            let running = old.image().strip_prefix(&with_digest(&image, ""));
             choose(engine, connection, service, &image, running).await?
         };
         target.images.extend(pinned.map(|pinned| (service.name.clone(), pinned)));
@@ -114,17 +129,26 @@ pub(crate) async fn choose(
     running: Option<&str>,
 ) -> Result<Option<String>> {
     let mut local = find(engine, image).await?;
+    let kept = running.map(|digest| with_digest(image, digest));
     if is_made_on_a_node(connection, image).await {
-        return Ok(None);
+        // A move to the engine tags the very image that other projects have pinned.
+        let Some(kept) = kept else { return Ok(None) };
+        let both = local.zip(find(engine, &kept).await?);
+        return Ok(both.is_some_and(|(local, old)| local.id == old.id).then_some(kept));
     }
 
-    if let Some(kept) = running.map(|digest| with_digest(image, digest)) {
+    if let Some(name) = &kept {
         // The tag may be stale on this server, since the nodes pull by digest.
-        let old = obtain(engine, service, &kept).await?;
-        match (&local, &old) {
-            (Some(local), Some(old)) if !replaces(local, old) => return Ok(Some(kept)),
-            (None, _) => return Ok(Some(kept)),
-            (Some(_), _) => {}
+        match (&local, &obtain(engine, service, name).await?) {
+            (Some(local), Some(old)) if replaces(local, old) => {}
+            (Some(_), None) => {
+                warn(format!(
+                    "{} keeps {name}, which cannot be compared with this engine's {image}",
+                    service.name
+                ));
+                return Ok(kept);
+            }
+            _ => return Ok(kept),
         }
     }
 
@@ -132,15 +156,14 @@ pub(crate) async fn choose(
         local = obtain(engine, service, image).await?;
     }
     let named = local.as_ref().and_then(|it| own_digest(image, &it.repo_digests)?.split_once('@'));
-    let Some((_, digest)) = named else { return Ok(None) };
+    let Some((_, digest)) = named else { return Ok(kept) };
 
     // The engine gives every image a digest, and only a pull shows that the registry has this one.
     let pinned = with_digest(image, digest);
     if !pull(engine, service, &pinned)? {
-        warn(format!(
-            "{image} is not pinned to a digest, so nodes may run different versions of it"
-        ));
-        return Ok(None);
+        let name = kept.as_deref().unwrap_or(image);
+        warn(format!("the registry has not confirmed {pinned}, so {} runs {name}", service.name));
+        return Ok(kept);
     }
     Ok(Some(pinned))
 }

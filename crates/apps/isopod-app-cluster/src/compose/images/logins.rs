@@ -53,11 +53,15 @@ impl Logins {
                 continue;
             }
 
-            match own_login(reference.domain()).await {
-                Ok(Some(login)) if is_private(engine, connection, &image).await => {
+            let needed = async {
+                let Some(login) = own_login(reference.domain()).await? else { return Ok(None) };
+                anyhow::Ok(is_private(engine, connection, &image).await?.then_some(login))
+            };
+            match needed.await {
+                Ok(Some(login)) => {
                     logins.auths.insert(repository, login);
                 }
-                Ok(_) => {}
+                Ok(None) => {}
                 Err(error) => warn(format!("the nodes get no login for {image}: {error:#}")),
             }
         }
@@ -161,10 +165,20 @@ async fn own_login(registry: &str) -> Result<Option<AuthConfig>> {
 }
 
 /// Reports whether nodes get an image neither from each other, nor from its registry without a login.
-async fn is_private(engine: &Engine, connection: &Connection, image: &str) -> bool {
+async fn is_private(engine: &Engine, connection: &Connection, image: &str) -> Result<bool> {
     if !image.contains('@') && is_made_on_a_node(connection, image).await {
-        return false;
+        return Ok(false);
     }
     let path = format!("/distribution/{}/json", image_path(image));
-    engine.client.get::<serde_json::Value>(&path).await.is_err()
+    match engine.client.get::<serde_json::Value>(&path).await {
+        Ok(_) => Ok(false),
+        Err(error) if matches!(error.status(), Some(401 | 403 | 404)) => Ok(true),
+        // Like dockerd, the engine answers 500 for a registry that asks for a password.
+        Err(error)
+            if isopod_base::chain(&error).to_string().contains("no basic auth credentials") =>
+        {
+            Ok(true)
+        }
+        Err(error) => Err(error).context("cannot tell whether it needs one"),
+    }
 }

@@ -38,23 +38,35 @@ impl Balancer {
         for (service, replicas) in services {
             let spreader = self.0.entry(service).or_default();
             let Some(pod) = spreader.next(&replicas, &room) else { continue };
-            if holds_data(&objects::get(client, &pod.key()).await?) {
-                spreader.mark_tried();
-                continue;
+            match relieve(client, pod, &replicas, &room).await {
+                Ok(false) => continue,
+                Ok(true) => {}
+                Err(error) => {
+                    tracing::warn!(pod = %pod.key(), "a replica stays on its node: {error:#}")
+                }
             }
-
-            let mut images = ImageCheck::new(client, IMAGE_COPY_TIMEOUT);
-            let obstacle = images.obstacle(pod, &room.candidates(pod)).await?;
-            if let Some(obstacle) = obstacle.or(images.warnings.pop_first()) {
-                tracing::warn!(pod = %pod.key(), "a replica stays on its crowded node: {obstacle}");
-                spreader.mark_tried();
-            } else if is_quiet(client, pod, &replicas).await? && evict(client, pod).await? {
-                tracing::info!(pod = %pod.key(), "evicted a replica from a crowded node");
-                spreader.mark_tried();
-            }
+            spreader.mark_tried();
         }
         Ok(())
     }
+}
+
+/// Evicts a replica, unless it has data. Returns `false` if that has to wait.
+async fn relieve(client: &Client, pod: &Pod, replicas: &[&Pod], room: &Room<'_>) -> Result<bool> {
+    if holds_data(&objects::get(client, &pod.key()).await?) {
+        return Ok(true);
+    }
+    let mut images = ImageCheck::new(client, IMAGE_COPY_TIMEOUT);
+    let obstacle = images.obstacle(pod, &room.candidates(pod)).await?;
+    if let Some(obstacle) = obstacle.or(images.warnings.pop_first()) {
+        anyhow::bail!(obstacle);
+    }
+
+    let is_evicted = is_quiet(client, pod, replicas).await? && evict(client, pod).await?;
+    if is_evicted {
+        tracing::info!(pod = %pod.key(), "evicted a replica from a crowded node");
+    }
+    Ok(is_evicted)
 }
 
 fn is_replica(pod: &Pod) -> bool {

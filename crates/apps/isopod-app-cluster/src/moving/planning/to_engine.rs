@@ -53,6 +53,10 @@ impl Planner<'_> {
             let name = self.project.image_of(service);
             let named = optional(images.inspect(&name).await)?.map(|it| it.id);
             if name != image && !name.contains('@') && (named.is_none() || named != wanted) {
+                if let Some(id) = named.filter(|_| service.at("build").is_none()) {
+                    rows.insert(format!("retag\timage {name}\tto the one that runs"));
+                    losses.add_image_users(&self.engine.client, &name, &id).await?;
+                }
                 tags.insert(name, image.to_owned());
             }
 

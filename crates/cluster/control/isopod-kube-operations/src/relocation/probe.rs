@@ -96,7 +96,9 @@ impl Probe {
         };
 
         let outcome = await_outcome(client, &key, timeout).await;
-        delete(client, &key).await?;
+        if let Err(error) = delete(client, &key).await {
+            tracing::debug!(%error, %key, "a probe is left to the next sweep");
+        }
         outcome
     }
 

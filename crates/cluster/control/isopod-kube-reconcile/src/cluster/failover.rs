@@ -24,10 +24,6 @@ const SILENT: &str = "isopod.io/silent";
 const PROJECT_LABEL: &str = "isopod.io/project";
 /// The label of a Job that is one run of a scheduled service.
 const RUN_LABEL: &str = "isopod.io/run-of";
-/// The annotation of a pod that its node stops when it cannot renew its Lease.
-const SINGLETON: &str = "isopod.io/singleton";
-/// The time after the Lease's expiry by which it has done so. The agent's `fence.rs` has the sum.
-const FENCE_TIME: Millis = 32 * SECOND;
 const HOSTNAME_LABEL: &str = "kubernetes.io/hostname";
 /// The time before a Lease expires at which the other nodes' renewals begin to count.
 const WATCH_LEAD: Millis = 10 * SECOND;
@@ -141,16 +137,9 @@ pub(super) fn set_taint(taints: &mut Vec<Taint>, is_silent: bool) {
 
 /// Deletes a silent node's pods that can move. A pod that was only terminating would stay behind a
 /// Service that publishes unready addresses, and hold up the next update.
-pub(super) fn evict(plan: &mut Plan<'_>, node: &Node, seen: Millis) {
+pub(super) fn evict(plan: &mut Plan<'_>, node: &Node) {
     let cache = plan.cache;
-    let lease = cache.object::<Lease>(LEASE_NAMESPACE, node.name());
-    let duration_s = lease.and_then(|lease| lease.spec.lease_duration_seconds).unwrap_or(0);
-    let fenced = (seen + FENCE_TIME).saturating_add(duration_s.saturating_mul(SECOND));
-
     for pod in cache.pods_on(node.name()).into_iter().filter(|pod| can_move(cache, node, pod)) {
-        if pod.annotation(SINGLETON) == Some("true") && !plan.has_passed(fenced) {
-            continue;
-        }
         let message = match is_scheduled_run(cache, pod) {
             true => format!("Failing Pod {} on the silent node {}", pod.key(), node.name()),
             false => format!("Moving Pod {} off the silent node {}", pod.key(), node.name()),

@@ -209,14 +209,6 @@ fn a_step_of_the_wall_clock_moves_dates_but_no_timeout() {
 }
 
 #[test]
-fn a_singleton_moves_only_once_its_node_has_had_the_time_to_stop_it() {
-    let mut singleton = pod("mailer", true, json!({}));
-    singleton["metadata"]["annotations"] = json!({"isopod.io/singleton": "true"});
-    let scenario = Scenario { further_objects: vec![singleton], ..Scenario::default() };
-    assert_eq!(scenario.deletions(), ["mailer@45", "web@13"]);
-}
-
-#[test]
 fn a_node_stays_silent_across_a_restart_of_the_controllers_until_it_renews() {
     let taints = json!([{"key": "isopod.io/silent", "effect": "NoSchedule"}]);
     let mut manager = manager_with(vec![node("a", taints), lease("a", 13, 0)]);

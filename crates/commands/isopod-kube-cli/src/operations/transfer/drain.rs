@@ -1,6 +1,6 @@
 //! `isopod cluster drain`: takes the pods and the local volumes off a node that runs.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use isopod_command::{Operands, Parsed, boolean, text};
@@ -9,6 +9,7 @@ use isopod_kube_operations::objects;
 use isopod_kube_operations::transfer::plan::{Survey, is_up, uses};
 use isopod_kube_operations::transfer::{DEPENDENCY_DEPTH, Kind, Transfer, evict};
 use isopod_kube_types::Meta;
+use isopod_kube_types::core::PodPhase;
 use isopod_kube_types::lean::Pod;
 use tokio::time::sleep;
 
@@ -19,6 +20,8 @@ use super::{
 use crate::Action;
 use crate::operations::{CONNECTION_FLAGS, block_on, connect, say};
 
+/// The time after which a scheduled run that has not started is taken to be stuck.
+const START_PATIENCE: Duration = Duration::from_secs(30);
 const QUESTION: &str = "These pods are down for a moment. Drain it?";
 
 pub(crate) static COMMAND: Action = Action {
@@ -148,12 +151,16 @@ async fn run(flags: &Parsed) -> Result<()> {
 
 /// Lets scheduled runs finish, since nothing would repeat them.
 async fn await_runs(client: &Client, flags: &Parsed, runs: &[Pod]) -> Result<()> {
-    let deadline = Instant::now() + wait_timeout(flags);
+    let began = Instant::now();
     for pod in runs {
         let key = pod.key();
         say(&format!("Waiting for the scheduled run {key}"))?;
-        while objects::find::<Pod>(client, &key).await?.is_some_and(|now| !now.is_terminal()) {
-            if Instant::now() >= deadline {
+        while let Some(now) =
+            objects::find::<Pod>(client, &key).await?.filter(|it| !it.is_terminal())
+        {
+            if now.is_in(PodPhase::Pending) && began.elapsed() > START_PATIENCE {
+                remove(client, flags, pod).await?;
+            } else if began.elapsed() > wait_timeout(flags) {
                 ensure!(
                     flags.on("force"),
                     "the scheduled run {key} has not ended; raise --wait-timeout, or stop it with --force"

@@ -45,7 +45,11 @@ pub(super) async fn check(
             continue;
         };
         room.reserve(first.name(), pod);
-        obstacles.extend(images.obstacle(pod, &nodes).await?.map(|reason| (pod.key(), reason)));
+        // A webhook that admits pods may have run on the lost node, so `--force` covers errors too.
+        let checked = images.obstacle(pod, &nodes).await;
+        let obstacle =
+            checked.unwrap_or_else(|error| Some(format!("its images cannot be checked: {error}")));
+        obstacles.extend(obstacle.map(|reason| (pod.key(), reason)));
     }
     images.warnings.iter().try_for_each(|warning| say(&format!("Warning: {warning}")))?;
     if obstacles.is_empty() {

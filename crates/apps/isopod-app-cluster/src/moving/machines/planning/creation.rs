@@ -148,12 +148,16 @@ impl Planner<'_> {
     ) -> Result<()> {
         let project = &self.project.name;
         let theirs = engine_proxy::routes(to, project).await?;
-        for ProxyRoute { host, path, .. } in served.iter().filter(|_| !self.flags.on("force")) {
+        for ProxyRoute { host, path, .. } in served {
+            if theirs.iter().any(|it| it.host == *host && it.path == *path) {
+                continue;
+            }
             ensure!(
-                theirs.iter().any(|it| it.host == *host && it.path == *path),
+                self.flags.on("force"),
                 "the new machine would not serve {host}{path}: if Traefik's labels define it, run \
                  `isopod proxy set --traefik-labels` there; --force accepts the loss"
             );
+            writeln!(stderr(), "warning: the new machine will not serve {host}{path}")?;
         }
 
         for (name, page) in pages {
