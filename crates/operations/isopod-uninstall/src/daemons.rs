@@ -57,8 +57,9 @@ fn is_ours(installation: &Installation, process: &Process, all: &[Process]) -> b
     match process.part.as_str() {
         "engine" => installation.is_engine(process),
         "engine-keeper" => children.any(|child| installation.is_engine(child)),
-        "dns-holder" | "site-agent" => {
-            installation.exec_root.iter().any(|root| process.has_open(root))
+        "dns-holder" => installation.exec_root.iter().any(|root| process.has_open(root)),
+        "site-agent" => {
+            installation.exec_root.iter().any(|root| process.has_open(&root.join("site")))
         }
         "swarm-member" => process.names_file_in(&installation.data_root),
         "server" | "agent" => clusters().any(|cluster| runs_cluster(process, cluster, all)),
