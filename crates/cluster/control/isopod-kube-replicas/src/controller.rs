@@ -35,7 +35,7 @@ struct Controller<'a> {
     volumes: TypedInformer<PersistentVolume>,
     nodes: TypedInformer<Node>,
     pods: TypedInformer<Pod>,
-    /// The time since which a standby, by group and seat, has not been current.
+    /// The time since which a standby, by group and seat, has been neither current nor catching up.
     degraded_since: BTreeMap<(String, u64), Instant>,
     /// The last Event of each waiting claim, by its UID.
     warnings: BTreeMap<String, String>,
@@ -106,7 +106,9 @@ impl Controller<'_> {
         let groups = self.readable_groups();
         self.degraded_since.retain(|(id, seat), _| {
             let is_it = |it: &Group| it.id() == id && it.record.roles.standby.seat == *seat;
-            groups.iter().any(|it| is_it(it) && it.record.roles.state != State::Current)
+            groups
+                .iter()
+                .any(|it| is_it(it) && matches!(it.record.roles.state, State::Blank | State::Stale))
         });
         log("label the primaries of replicated volumes", self.label_nodes().await);
         for group in &groups {
@@ -141,8 +143,10 @@ impl Controller<'_> {
         let since = *self.degraded_since.entry(standby).or_insert_with(Instant::now);
         let mut spares = self.candidates();
         spares.retain(|node| record.roles.member(node).is_none());
+        let report = record.reports.get(group.primary());
         let survey = Survey {
             primary: self.health(group.primary()),
+            is_primary_sound: report.is_some_and(|it| it.is_complete && it.problem.is_none()),
             standby: self.health(group.standby()),
             spare: spares.first().map(String::as_str),
             are_pods_settled: self.are_pods_settled(group),

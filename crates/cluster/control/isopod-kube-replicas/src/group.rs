@@ -19,6 +19,8 @@ pub(crate) const NAMESPACE: &str = "isopod-replicas";
 pub(crate) const PRIMARY_LABEL_PREFIX: &str = "replicas.isopod.io/";
 /// The TCP ports of groups. A group's port is also its DRBD minor.
 pub(crate) const PORTS: std::ops::RangeInclusive<u16> = 7700..=7799;
+/// The low bits of an epoch, in which the protocol counts. Only a person raises the others.
+pub(crate) const COUNTER_BITS: u32 = 24;
 /// The most that a copy's metadata can track.
 pub(crate) const MAX_BYTES: u64 = 1 << 40;
 /// The same on every node, whatever its data directory.
@@ -81,6 +83,8 @@ pub(crate) enum VolumeState {
 #[serde(rename_all = "camelCase")]
 pub(crate) struct Report {
     pub(crate) reserved_bytes: u64,
+    /// Whether its copy could be mounted, however stale.
+    pub(crate) is_complete: bool,
     pub(crate) problem: Option<String>,
 }
 

@@ -34,7 +34,9 @@ pub use {
 pub const CLASS: &str = "replicated";
 /// The annotation of a Node that has drbd-utils: `ready`, or what else it lacks.
 const SUPPORT_ANNOTATION: &str = "isopod.io/replication";
-const PROVISIONER: &str = "isopod.io/replicated";
+/// The provisioner of that class. A cluster may have had another class of the same name.
+#[doc(hidden)]
+pub const PROVISIONER: &str = "isopod.io/replicated";
 const CLAIM_PROVISIONER: &str = "volume.kubernetes.io/storage-provisioner";
 
 /// A failed operation on a replicated volume.
@@ -78,6 +80,7 @@ fn decode<K: Kind>(json: serde_json::Value) -> K {
 }
 
 /// Returns whether a claim asks for a replicated volume, or has one.
-fn is_replicated(claim: &impl isopod_kube_types::Meta) -> bool {
+#[doc(hidden)]
+pub fn is_replicated(claim: &impl isopod_kube_types::Meta) -> bool {
     claim.annotation(CLAIM_PROVISIONER) == Some(PROVISIONER)
 }

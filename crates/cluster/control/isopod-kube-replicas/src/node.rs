@@ -20,6 +20,7 @@ use isopod_kube_network::overlay::Member;
 use isopod_kube_types::core::PersistentVolumeClaim;
 use tokio::sync::Notify;
 
+pub(crate) use self::drbd::check_module;
 use self::worker::Worker;
 use crate::group::{self, Groups};
 use crate::{Error, Result, is_replicated};

@@ -7,6 +7,7 @@ use isopod_kube_types::core::Node;
 use isopod_kube_types::{ConditionType, Meta};
 use isopod_replication::{Health, State};
 
+use crate::group::COUNTER_BITS;
 use crate::{Error, Group, Result, SUPPORT_ANNOTATION};
 
 /// The taint of a node whose Lease has expired, before it counts as not ready.
@@ -130,7 +131,8 @@ impl Group {
             let message = format!("{node} has no copy; they are on {primary} and {standby}");
             return Err(Error::Refused(message));
         }
-        if state == State::Blank || state == State::Syncing && node == standby {
+        let is_complete = self.record.reports.get(node).is_some_and(|it| it.is_complete);
+        if !is_complete || state == State::Blank || state == State::Syncing && node == standby {
             return Err(Error::Refused(format!("the copy on {node} is incomplete")));
         }
 
@@ -156,9 +158,10 @@ impl Group {
         let mut record = self.record.clone();
         record.roles = record.roles.claimed_by(node);
 
-        // After a restore, the nodes have seen higher epochs. Those rise more slowly than the time.
+        // After a restore, the nodes have seen higher epochs, which the time outnumbers.
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-        record.roles.epoch = record.roles.epoch.max(now.as_secs());
+        let era = now.as_secs().max((record.roles.epoch >> COUNTER_BITS) + 1);
+        record.roles.epoch = era << COUNTER_BITS;
         self.swap(client, record).await.map(drop)
     }
 }

@@ -39,6 +39,9 @@ fn examine() -> Option<&'static str> {
     if !Path::new("/proc/drbd").exists() && run("modprobe", &["-n", "drbd"]).is_err() {
         return Some("the kernel module drbd");
     }
+    if crate::node::check_module().is_err() {
+        return Some("a DRBD 8.4 that nothing else uses");
+    }
     if !is_installed("mke2fs") || !is_installed("e2fsck") {
         return Some("the package e2fsprogs");
     }

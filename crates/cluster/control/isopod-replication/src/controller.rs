@@ -27,13 +27,15 @@ pub enum Health {
 pub struct Survey<'a> {
     /// The primary's node.
     pub primary: Health,
+    /// Whether the primary reports a complete copy, and no problem.
+    pub is_primary_sound: bool,
     /// The standby's node.
     pub standby: Health,
     /// A third node that could hold a copy.
     pub spare: Option<&'a str>,
     /// Whether the volumes have pods, and all of them run undisturbed on the primary.
     pub are_pods_settled: bool,
-    /// The time for which these members have not had two current copies.
+    /// The time for which this standby has been neither current nor catching up.
     pub degraded_for: Duration,
 }
 
@@ -41,7 +43,8 @@ pub struct Survey<'a> {
 pub fn supervise(roles: &Roles, survey: &Survey<'_>) -> Roles {
     let mut next = roles.in_next_epoch();
     let spare = survey.spare.map(|node| Member { node: node.to_owned(), seat: next.epoch });
-    let has_primary = matches!(survey.primary, Health::Open | Health::Cordoned);
+    let has_primary =
+        survey.is_primary_sound && matches!(survey.primary, Health::Open | Health::Cordoned);
     let is_overdue = survey.standby == Health::Removed || survey.degraded_for >= REPLACE_AFTER;
 
     match (roles.state, spare) {

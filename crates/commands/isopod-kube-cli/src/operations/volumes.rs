@@ -9,7 +9,7 @@ use isopod_command::{Operands, Parsed, boolean};
 use isopod_kube_client::{Client, Query};
 use isopod_kube_operations::objects;
 use isopod_kube_overlay::diagnosis::Problem;
-use isopod_kube_replicas::{CLASS, Error, Group, lack};
+use isopod_kube_replicas::{Error, Group, is_replicated, lack};
 use isopod_kube_types::Meta;
 use isopod_kube_types::core::{Node, PersistentVolumeClaim};
 use serde_json::json;
@@ -121,6 +121,6 @@ pub(crate) async fn examine(client: &Client) -> Result<Vec<Problem>> {
 async fn has_visible_claim(client: &Client) -> Result<bool> {
     match objects::list::<PersistentVolumeClaim>(client, &Query::default()).await {
         Err(error) if error.code() == 403 => Ok(false),
-        claims => Ok(claims?.iter().any(|it| it.spec.storage_class_name.as_deref() == Some(CLASS))),
+        claims => Ok(claims?.iter().any(is_replicated)),
     }
 }

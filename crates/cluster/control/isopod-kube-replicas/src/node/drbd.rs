@@ -64,7 +64,14 @@ pub(super) fn prepare_kernel() -> Result<()> {
         run("modprobe", &["loop"])?;
     }
 
-    let status = read_optional(Path::new(STATUS))?.unwrap_or_default();
+    check_module()?;
+    let parameter = Path::new(HELPER_PARAMETER);
+    fs::write(parameter, HELPER).map_err(at("write", parameter))
+}
+
+/// Fails if a module is loaded that isopod cannot use.
+pub(crate) fn check_module() -> Result<()> {
+    let Some(status) = read_optional(Path::new(STATUS))? else { return Ok(()) };
     if !status.starts_with("version: 8.4.") {
         return Err(Error::Refused("the loaded DRBD is not the kernel's own, 8.4".into()));
     }
@@ -75,8 +82,7 @@ pub(super) fn prepare_kernel() -> Result<()> {
             "/dev/drbd{minor} is not isopod's, and would lose its handlers; use another machine"
         )));
     }
-    let parameter = Path::new(HELPER_PARAMETER);
-    fs::write(parameter, HELPER).map_err(at("write", parameter))
+    Ok(())
 }
 
 pub(super) fn read_optional(path: &Path) -> Result<Option<String>> {

@@ -17,7 +17,7 @@ use super::drbd::{self, Drbd, Link};
 use super::filesystem::{Filesystem, Served};
 use super::image::Image;
 use super::{Host, users};
-use crate::group::{self, RUN_DIRECTORY, Record, Report};
+use crate::group::{self, COUNTER_BITS, RUN_DIRECTORY, Record, Report};
 use crate::{Error, Group, Result, at};
 
 const TICK: Duration = Duration::from_millis(250);
@@ -37,6 +37,8 @@ pub(super) struct Worker {
     drbd: Drbd,
     image: Image,
     filesystem: Filesystem,
+    /// The last observation.
+    seen: Option<Observation>,
     replicating_at: Instant,
     disk_failed_at: Option<Instant>,
     job: Option<JoinHandle<Outcome>>,
@@ -69,6 +71,7 @@ impl Worker {
             drbd,
             image: Image { directory },
             filesystem,
+            seen: None,
             replicating_at: Instant::now(),
             disk_failed_at: None,
             job: None,
@@ -152,14 +155,20 @@ impl Worker {
         };
         // A link to a Node that was deleted ends, so that the copy there gets a successor.
         let link = self.drbd.link()?.filter(|link| self.link(roles).is_ok_and(|it| it == *link));
+        // A device whose disk has failed must still be stopped.
+        let last = self.seen.filter(|_| device.is_some());
         let seen = Observation {
             device,
-            seat: self.image.seat()?,
+            seat: self.image.seat().or_else(|error| last.map(|it| it.seat).ok_or(error))?,
             link_epoch: link.map(|link| link.epoch),
-            highest_epoch: self.image.highest_epoch()?,
+            highest_epoch: self
+                .image
+                .highest_epoch()
+                .or_else(|error| last.map(|it| it.highest_epoch).ok_or(error))?,
             degraded_for: self.replicating_at.elapsed(),
             is_in_use: mounts.iter().any(|mount| mount.is_volume),
         };
+        self.seen = Some(seen);
 
         let step = match (record.is_deleted, device) {
             (true, Some(_)) => Step::Stop,
@@ -194,9 +203,16 @@ impl Worker {
                 tracing::info!("deleting this node's copy");
                 self.image.delete()
             }
-            Step::Refuse(Refusal::RecordRolledBack) => Err(Error::Refused(format!(
-                "the record is older than the copy, as after a restore; {PROMOTE_ADVICE}"
-            ))),
+            Step::Refuse(Refusal::RecordRolledBack) => {
+                // The other node's steps must not count the record up to this one's epoch.
+                let last = seen.highest_epoch | ((1 << COUNTER_BITS) - 1);
+                if last != seen.highest_epoch {
+                    self.image.save_epoch(last)?;
+                }
+                Err(Error::Refused(format!(
+                    "the record is older than the copy, as after a restore; {PROMOTE_ADVICE}"
+                )))
+            }
             Step::Refuse(Refusal::NoData) => Err(Error::Refused(format!(
                 "the copy in {} is missing or incomplete; mount its disk, or {PROMOTE_ADVICE}",
                 self.image.directory.display()
@@ -252,11 +268,13 @@ impl Worker {
         if device.disk == Disk::Diskless && self.logged.is_none() {
             self.disk_failed_at = Some(Instant::now());
         }
-        self.drbd.disconnect()?;
 
         if device.role == Role::Primary {
             tracing::info!("this node may not write any more; killing the volumes' pods");
             self.filesystem.withdraw()?;
+            // Without a disk it does not freeze, and the disconnect completes its queued writes.
+            users::kill_pods(&self.drbd.number())?;
+            self.drbd.disconnect()?;
             if device.disk != Disk::Diskless {
                 self.drbd.setup("detach", &["--force"])?;
             }
@@ -265,6 +283,7 @@ impl Worker {
             self.drbd.setup("resume-io", &[])?;
         }
 
+        self.drbd.disconnect()?;
         self.join_job();
         self.outcome = Outcome::default();
         self.filesystem.unmount()?;
@@ -297,7 +316,7 @@ impl Worker {
                 Err(error) => (None, Some(error)),
             };
             let problem = error.map(|error| chain(&error).to_string());
-            Outcome { report: Report { reserved_bytes, problem }, served }
+            Outcome { report: Report { reserved_bytes, problem, ..Report::default() }, served }
         })
     }
 
@@ -332,12 +351,22 @@ impl Worker {
         }
         let mut report = self.outcome.report.clone();
         report.problem = failure.or(report.problem);
+        report.is_complete = self.is_complete(&record);
         if record.is_deleted && !self.image.directory.exists() {
             record.reports.remove(self.name());
         } else {
             record.reports.insert(self.name().to_owned(), report);
         }
         if record == group.record { Ok(()) } else { self.swap(&group, record) }
+    }
+
+    fn is_complete(&self, record: &Record) -> bool {
+        let seat = record.roles.member(self.name()).map(|member| member.seat);
+        let Some(seen) = self.seen.filter(|seen| seen.seat == seat) else { return false };
+        match seen.device {
+            Some(device) => device.disk > Disk::Inconsistent,
+            None => record.reports.get(self.name()).is_some_and(|report| report.is_complete),
+        }
     }
 
     fn link(&self, roles: &Roles) -> Result<Link> {

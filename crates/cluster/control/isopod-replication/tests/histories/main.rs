@@ -175,6 +175,7 @@ impl World {
         let spare = 3 - primary - standby;
         let survey = Survey {
             primary: health[primary],
+            is_primary_sound: self.kernels.machines[primary].image.is_consistent,
             standby: health[standby],
             spare: (health[spare] == Health::Open).then_some(NAMES[spare]),
             are_pods_settled: false,
@@ -355,6 +356,22 @@ fn a_restored_record_neither_promotes_nor_deletes_a_copy() {
     let seen = Observation { seat: Some(0), highest_epoch: 1, ..Observation::default() };
     for node in NAMES {
         assert_eq!(decide(node, &roles, &seen), Step::Refuse(Refusal::RecordRolledBack));
+    }
+}
+
+#[test]
+fn a_stale_standby_stays_while_the_primary_has_no_sound_copy() {
+    let roles = Roles::new("a", "b").claimed_by("a");
+    for (is_primary_sound, expected) in [(true, "c"), (false, "b")] {
+        let survey = Survey {
+            primary: Health::Open,
+            is_primary_sound,
+            standby: Health::Open,
+            spare: Some("c"),
+            are_pods_settled: true,
+            degraded_for: REPLACE_AFTER,
+        };
+        assert_eq!(supervise(&roles, &survey).standby.node, expected);
     }
 }
 
