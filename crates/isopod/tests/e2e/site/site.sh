@@ -1,0 +1,165 @@
+#!/bin/bash
+# site.sh server|upgrade|cluster: runs a site from a laptop, as an account with sudo. It runs inside
+# `scripts/hosts.sh isolate`, in a directory with rootfs.tar.
+# shellcheck disable=SC1091,SC2016 # Other shells expand these.
+set -eE
+trap 'echo "line $LINENO has failed: $BASH_COMMAND"; hosts log laptop' ERR
+here=$(realpath "${0%/*}")
+unset KUBECONFIG
+
+# For allow_ssh.
+. "$here/../../../../testkit/isopod-cluster-suite/hosts/backup.sh"
+
+await() {
+    local deadline=$((SECONDS + 300))
+    until "$@" >/dev/null 2>&1; do
+        [ $SECONDS -lt $deadline ] || { "$@" && break || return 1; }
+        sleep 1
+    done
+}
+
+# at HOST WORD...: runs isopod on the laptop, for a server.
+at() { on laptop isopod "${@:2}" --host "ssh://me@$1"; }
+says() { "${@:2}" >output 2>&1 || :; cat output; grep -q -e "$1" output; }
+fails() { ! "${@:2}" >said 2>&1 </dev/null && says "$1" cat said; }
+received() { hosts log laptop | grep -c -e "$1"; }
+
+make_hosts() {
+    chmod 755 .
+    hosts create "$@" laptop
+    allow_ssh laptop "$@"
+    laptop=$(hosts address laptop)
+    openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=mail -keyout mail.key \
+        -out mail.crt -addext "subjectAltName=IP:$laptop" -addext basicConstraints=CA:FALSE 2>/dev/null
+    hosts service laptop "$here/receiver.py"
+
+    for host; do
+        on "$host" sh -ec 'echo "me:*:1000:1000::/var/lib/me:/bin/sh" >>/etc/passwd; echo "me:*:::::::" >>/etc/shadow
+            printf "me ALL=(ALL) NOPASSWD:ALL\nDefaults !fqdn,!secure_path\n" >/etc/sudoers.d/me
+            echo "127.0.1.1 $(uname -n)" >>/etc/hosts; install -d -o 1000 -g 1000 /var/lib/me'
+    done
+}
+
+trust_mail() { on "$1" tee -a /etc/ssl/certs/ca-certificates.crt <mail.crt >/dev/null; }
+
+deploy() {
+    on a isopod import - demo <rootfs.tar
+    mkdir shop
+    cat >shop/compose.yaml <<'END'
+services:
+  web:
+    image: demo
+    init: true
+    restart: always
+    command: httpd -f -h /data
+    volumes: ["data:/data"]
+    healthcheck: {test: "test ! -e /tmp/ill", interval: 1s, retries: 1}
+volumes: {data: {}}
+END
+    at a up shop
+}
+
+server() {
+    make_hosts a new
+    deploy
+    on a isopod exec shop-web-1 sh -c 'echo order >"/data/a \$b"'
+    says 'Nothing is backed up' at a status
+
+    fails 'not added' at a site alerts add mail "smtp://me:secret@$laptop" --to me@shop.test
+    trust_mail a
+    at a site alerts add mail "smtp://me:secret@$laptop" --to me@shop.test --hold 4s
+    at a site alerts add hook "http://$laptop:8000/secret" --hold 4s
+    at a site alerts add saved "http://$laptop:8000/saved" --ping backup
+    received '^mail Test from a'
+
+    fails 'needs --recovery-file' at a site backups set "$PWD/repository"
+    at a site backups set "$PWD/repository" --recovery-file recovery --schedule '@every 3s' -e AWS_REGION=secret
+    await says '^[2-9]' received ^/saved
+    at a site backups set --schedule '@every 24h'
+    [[ $(at a site show) != *secret* ]]
+    await at a backup
+    [ "$(at a backup extract 'volume/shop_data/a $b' -)" = order ]
+    says 'Verified shop' at a backup verify
+
+    # The agent outlives the engine, and the next one knows what has been sent.
+    on a isopod system shutdown
+    await received '^mail Problem on a: engine: it has stopped'
+    on a isopod ps
+    await received '^/secret .*Resolved on a: engine'
+    [ "$(received '^/secret .*Problem on a: engine: it has stopped')" = 1 ]
+
+    hosts power-off a
+    trust_mail new
+    says '@every 24h' at new site recover recovery
+    [ "$(on new isopod exec shop-web-1 cat '/data/a $b')" = order ]
+    on new isopod exec shop-web-1 touch /tmp/ill
+    await received '^mail Problem on new: containers'
+    fails 'isopod -H ssh://me@new explain' at new status --check
+
+    at new uninstall --yes --purge --keep-program
+    await on new sh -c '! pgrep -f "site-[a]gent" && test ! -e /run/isopod/site && test ! -e /var/lib/isopod/site'
+}
+
+# remove_isopod HOST: gives it a /usr of its own, and takes isopod off its PATH.
+remove_isopod() {
+    mkdir -p "$HOSTS_DIR/$1-usr"/{upper,work}
+    on "$1" sh -ec 'mount -t overlay -o "lowerdir=/usr,upperdir=$0/upper,workdir=$0/work" overlay /usr
+        mount -t tmpfs -o mode=755 tmpfs "$HOSTS_DIR/bin"' "$HOSTS_DIR/$1-usr"
+}
+
+# upgrade_and_return HOST...: a longer file stands in for the next release.
+upgrade_and_return() {
+    mkdir next
+    cp "$ISOPOD_BIN" next/isopod
+    echo next | tee -a next/isopod >next/isobox
+    on laptop next/isopod site upgrade --host "${@/#/ssh://me@}"
+    for host; do
+        on "$host" sh -ec 'cmp next/isopod "/proc/$(head -n 1 /run/isopod/engine.pid)/exe"; cmp next/isobox /usr/bin/isobox'
+    done
+
+    on laptop next/isopod site upgrade --rollback --host "${@/#/ssh://me@}"
+    for host; do on "$host" cmp "$ISOPOD_BIN" /usr/bin/isopod; done
+}
+
+upgrade() {
+    make_hosts a
+    remove_isopod a
+    fails 'add --install' at a backup list
+    at a status --install
+    deploy
+    at a deploy allow shop <key.pub
+    says shop at a deploy keys
+
+    hosts service laptop isopod dashboard --host ssh://me@a --port 7070
+    await on laptop curl -sS http://127.0.0.1:7070/
+
+    started=$(on a isopod inspect -f '{{.State.StartedAt}}' shop-web-1)
+    upgrade_and_return a
+    says "$started" on a isopod inspect -f '{{.State.StartedAt}}' shop-web-1
+    fails 'no upgrade to take back' at a site upgrade --rollback
+}
+
+cluster() {
+    make_hosts a b c
+    on a isopod import - demo <rootfs.tar
+    at a site backups set "$PWD/repository" --recovery-file recovery
+    at a site alerts add hook "http://$laptop:8000/hook" --hold 20s
+    at a cluster add ssh://me@b ssh://me@c
+    await says 'c: no problem' at b status
+    at c backup
+    says "$(at b cluster proxy ls | head -n 1)" at b proxy ls
+
+    fails 'c: there is no repository' at b site backups set /var/lib/only-here --recovery-file recovery
+    says 'c: site: no backup can be made' at a status
+    at c site backups set "$PWD/repository" --recovery-file recovery
+
+    on a isopod kubectl create service clusterip empty --tcp 80
+    await received 'Problem on the cluster.*empty'
+    announcer=$(on a isopod kubectl get secret -n kube-system isopod-site-alerts -o 'jsonpath={.data.document}' |
+        base64 -d | sed -n 's/.*"announcer": "\(.\)".*/\1/p')
+    hosts power-off "$announcer"
+    await received "Problem on the cluster: cluster: [a-z]* $announcer "
+    [ "$(received 'Problem on the cluster.*empty')" = 1 ]
+}
+
+"$1"
