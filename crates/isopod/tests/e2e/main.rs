@@ -15,6 +15,7 @@ mod release;
 mod released;
 mod rootless;
 mod shop;
+mod site;
 mod soak;
 mod stock_host;
 mod stored_cluster;
