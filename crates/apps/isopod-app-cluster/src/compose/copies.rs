@@ -1,18 +1,19 @@
 //! The checks that keep a project from running with fewer copies than it asks for.
 
-use anyhow::{Context, Result, bail};
-use isopod_kube_client::{Client, Query};
-use isopod_kube_compose::Application;
+use anyhow::{Context, Result, bail, ensure};
+use isopod_kube_client::{Client, Key, Query};
+use isopod_kube_compose::{Application, COPIES};
 use isopod_kube_operations::objects;
-use isopod_kube_replicas::{CLASS, check_nodes};
+use isopod_kube_replicas::{CLASS, PROVISIONER, check_nodes};
 use isopod_kube_types::Meta;
 use isopod_kube_types::core::{Node, PersistentVolumeClaim};
+use isopod_kube_types::storage::StorageClass;
 
 use super::warn;
 use crate::lifecycle::view;
 
 pub(super) fn is_replicated(claim: &PersistentVolumeClaim) -> bool {
-    claim.spec.storage_class_name.as_deref() == Some(CLASS)
+    claim.annotation(COPIES).is_some() || isopod_kube_replicas::is_replicated(claim)
 }
 
 /// Fails if a claim is to be replicated, but exists with one copy or cannot get two.
@@ -34,6 +35,14 @@ pub(super) async fn check(client: &Client, application: &Application) -> Result<
     if !has_new_claim {
         return Ok(());
     }
+
+    let class = objects::find::<StorageClass>(client, &Key::new("", CLASS)).await;
+    let class = class.with_context(|| format!("cannot check the storage class {CLASS}"))?;
+    ensure!(
+        class.is_some_and(|class| class.provisioner == PROVISIONER),
+        "two copies need isopod's own storage class {CLASS}; upgrade the servers, and run them \
+         without `--disable local-storage`"
+    );
 
     match objects::list::<Node>(client, &Query::default()).await {
         // The controller checks too, and leaves the claim pending with the same message.

@@ -66,7 +66,9 @@ impl Converter<'_> {
         let may_be_directory = kind.is_directory()
             || kind == PathKind::Missing && (in_project.is_some() || !is_system);
 
-        let is_data = (in_project.is_some() || !is_system) && self.is_written(path);
+        let mut disposable = NODE_PATHS.iter().chain(&crate::copies::SCRATCH_PATHS);
+        let is_disposable = source == "/" || disposable.any(|it| path.starts_with(it));
+        let is_data = (in_project.is_some() || !is_disposable) && self.is_written(path);
         if is_data && self.project.is_replicated()? {
             return self.replicated_bind(field, path, kind);
         }

@@ -34,10 +34,11 @@ impl Converter<'_> {
         claim.metadata.labels.insert(PROJECT_LABEL, label_value(&self.project.name));
         claim.spec.access_modes = vec![AccessMode::ReadWriteOnce];
         claim.spec.resources.requests.insert("storage", size);
-        claim.spec.storage_class_name = match self.project.is_replicated()? {
-            true => Some(crate::copies::CLASS.to_owned()),
-            false => self.target.storage_class.clone(),
-        };
+        claim.spec.storage_class_name.clone_from(&self.target.storage_class);
+        if self.project.is_replicated()? {
+            claim.spec.storage_class_name = Some(crate::copies::CLASS.to_owned());
+            claim.metadata.annotations.insert(crate::COPIES, "2");
+        }
         Ok(&mut self.claims.entry(name.to_owned()).or_insert(claim).metadata.annotations)
     }
 

@@ -8,6 +8,10 @@ use isopod_kube_workload::{MountSource, object_name};
 use crate::recording::PathKind;
 use crate::{Converter, Result, Target};
 
+/// Annotation of a claim that was made for a project with two copies.
+pub const COPIES: &str = "isopod.io/copies";
+/// Directories whose content a service can lose when it changes its node.
+pub(crate) const SCRATCH_PATHS: [&str; 2] = ["/tmp", "/var/log"];
 /// The storage class of `isopod-kube-replicas`.
 pub(crate) const CLASS: &str = "replicated";
 

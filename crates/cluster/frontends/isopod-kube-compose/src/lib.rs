@@ -49,6 +49,8 @@ pub use binds::DataLocation;
 #[doc(hidden)]
 pub use claims::{ANONYMOUS_VOLUME, IMAGE_VOLUMES, VOLUME_NAME};
 #[doc(hidden)]
+pub use copies::COPIES;
+#[doc(hidden)]
 pub use recording::{Files, Recording};
 #[doc(hidden)]
 pub use schedule::{RUN_LABEL, SERVICE_NAME};
@@ -258,6 +260,9 @@ impl<'a> Converter<'a> {
         workload.container.mounts = self.mounts()?;
         self.add_image_volumes(&mut workload)?;
         self.keep_one_writer(&mut workload);
+        if !workload.placement.constraints.is_empty() && self.project.is_replicated()? {
+            self.warn("deploy.placement", "does not steer the copies, and may block a failover");
+        }
 
         let data_node = self.target.data_node.as_ref().filter(|_| self.needs_data_node);
         let local_node = self.target.local_node.as_ref().filter(|_| self.needs_local_node);

@@ -518,6 +518,7 @@ fn two_copies_cover_all_data_or_are_refused() -> Result<()> {
         ("2", "./conf:/d:ro", "becomes a copy"),
         ("2", "./conf:/d", "its files would not be copied"),
         ("2", "./new:/d, ./new/part:/e:ro", "another mount is a part of it"),
+        ("2", "/etc/letsencrypt:/d", "it is outside the project"),
         ("2", "/srv/data:/d", "it is outside the project"),
         ("2", "./large:/d:ro", "could not follow a second copy"),
         ("2", "old:/d", "gets no second copy"),
