@@ -59,7 +59,7 @@ pub(crate) fn report(root: &Path, new: &str, old: Option<&str>) -> Result<String
 
     let mut report = Report::compare(&old_api, &new_api, &Readers::load(root)?);
     report.packages = sources.stable_packages()?;
-    report.packages.retain(|package| PACKAGES.iter().all(|(known, _)| known != package));
+    report.packages.retain(|package| !super::is_listed(package));
     Ok(format!("Kubernetes {old} to {new}\n{}", report.render()))
 }
 
@@ -70,9 +70,12 @@ impl Api {
             // A package may be newer than the release.
             let directory = sources.package(path);
             if directory.try_exists()? {
-                packages.insert(path, super::read_package(&directory)?);
+                packages.insert((*path).to_owned(), super::read_package(&directory)?);
             }
         }
+        super::add_borrowed_types(&mut packages, |path| {
+            super::read_package(&sources.package(path))
+        })?;
         Self::new(&packages, gates::load(release)?)
     }
 
@@ -300,7 +303,11 @@ Feature gates (1):
         package.read(source);
         let gate =
             |name: &str| (name.to_owned(), Gate { is_on: name == open_gate, stage: "Beta".into() });
-        Api::new(&[("api/zoo/v1", package)].into(), ["Flight", "Speech"].map(gate).into()).unwrap()
+        Api::new(
+            &[("api/zoo/v1".to_owned(), package)].into(),
+            ["Flight", "Speech"].map(gate).into(),
+        )
+        .unwrap()
     }
 
     #[test]
