@@ -72,7 +72,8 @@ fn start(
     config: &Config,
     flags: &Parsed,
 ) -> Result<impl Future<Output = Outcome> + use<>> {
-    let random = || format!("{}_{}", host::hostname(), &isopod_base::id::full()[..12]);
+    // With `_` it could count as a sole server's, whose long Lease each restart would wait out.
+    let random = || format!("{}-{}", host::hostname(), &isopod_base::id::full()[..12]);
     let identity = flags.get("identity").map_or_else(random, str::to_owned);
     let ca_changed = await_other_cas(config, flags);
     let controllers = isopod_kube_controllers::Options {

@@ -32,7 +32,8 @@ pub(crate) async fn run(context: Arc<Context>, acme: Option<AcmeOptions>) -> Res
 
     // It must create a namespace and Secrets, which no narrower role can be limited to.
     let client = &server.manifests_client;
-    let place = format!("{:?} {}", context.options.node_ips, server.kubeconfig.display());
+    // The identity outlasts a new address, so that a restart takes its own Lease back at once.
+    let place = server.kubeconfig.display().to_string();
     let identity = format!("{}_{}", context.node_name(), Digest::sha256(place.as_bytes()).short());
     let lease = Key::new("kube-system", LEASE);
 
