@@ -165,8 +165,8 @@ x-common: &common
     - |
       busybox httpd -h /data; touch /data/0; n=1
       until [ -e /go ]; do sleep 1; done
-      while :; do
-        if busybox wget -qO /dev/null http://\$\$PEER/\$\$((n - LEAD)) 2>/dev/null; then touch /data/\$\$n; n=\$\$((n + 1)); else sleep 0.05; fi
+      while sleep 0.2; do
+        if busybox wget -qO /dev/null http://\$\$PEER/\$\$((n - LEAD)) 2>/dev/null; then touch /data/\$\$n; n=\$\$((n + 1)); fi
       done
 services:
   web: {<<: *common, environment: [PEER=db, LEAD=1, RELEASE$1=yes], volumes: ["files:/data"], deploy: {placement: {constraints: [node.hostname==a]}}}

@@ -27,6 +27,8 @@ pub(in crate::restore) struct SavedApplication {
     is_whole: bool,
 }
 
+pub(super) type DataByStorage = BTreeMap<Storage, InBackup<Data>>;
+
 /// Something with the backup that holds it.
 #[derive(Clone, Serialize, Deserialize)]
 pub(super) struct InBackup<T> {
@@ -139,7 +141,7 @@ impl SavedApplication {
     }
 
     /// Returns the saved or excluded data of each storage that has any, and why others have none.
-    pub(super) fn data(&self) -> Result<(BTreeMap<Storage, InBackup<Data>>, Vec<String>)> {
+    pub(super) fn data(&self) -> Result<(DataByStorage, Vec<String>)> {
         let mounted = self.mounts()?.into_iter().filter(Mount::holds_data).map(|it| it.storage);
         let claims = self.own_objects().filter(|it| objects::kind(it) == "PersistentVolumeClaim");
         let claims = claims.map(|claim| Storage::Claim(claim.name().to_owned()));
