@@ -39,11 +39,29 @@ fn enter(test: &str, case: &Case) -> Result<()> {
     command.args([SCRIPT, "isolate"]).arg(std::env::current_exe()?).args(["--exact", test]);
     command.env(INSIDE, "1").env("ISOPOD_BIN", isopod()).env("ISOPOD", isopod());
     command.envs([("CASES", CASES), ("HOSTS", HOSTS), ("HOSTS_TMPFS", "1")]);
+    if case.has_need("drbd") {
+        command.env("VM_PACKAGES", vm_packages()?);
+    }
     let output =
         Limited::seconds(if case.has_need("long") { 7200 } else { 1800 }).output(&mut command)?;
     let printed = [output.stdout, output.stderr].concat();
     ensure!(output.status.success(), "{}", String::from_utf8_lossy(&printed));
     Ok(())
+}
+
+/// Returns the cache of the packages for `replicas-vm.sh`. A case has no network to fill it from.
+fn vm_packages() -> Result<PathBuf> {
+    let cache = std::env::home_dir().context("HOME is not set")?.join(".cache/isopod-testkit");
+    fs::create_dir_all(&cache)?;
+    let lock = fs::File::create(cache.join("drbd.lock"))?;
+    lock.lock()?;
+
+    let directory = cache.join("drbd");
+    let mut command = Command::new("sh");
+    command.args(["-ec", r#". "$0/replicas-vm.sh"; vm_packages "$1""#, HOSTS]).arg(&directory);
+    let output = Limited::seconds(600).output(&mut command)?;
+    ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    Ok(directory)
 }
 
 fn run_inside(case: &Case) -> Result<()> {

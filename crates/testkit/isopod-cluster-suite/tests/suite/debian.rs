@@ -55,9 +55,9 @@ enum Tier {
 }
 
 impl Tier {
-    /// Returns `None` for a case that needs the originals, which the machine does not have.
+    /// Returns `None` for a case that needs the originals or QEMU, which the machine does not have.
     fn of(case: &Case) -> Option<Self> {
-        if case.has_need("peers") || case.has_need("standalone") {
+        if case.has_need("peers") || case.has_need("standalone") || case.has_need("drbd") {
             return None;
         }
         Some(if case.has_need("long") { Self::Long } else { Self::Default })
