@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use isopod_app::{Application, Outcome, Patience, Release, ServiceKind};
-use isopod_transaction::verdict::{Health, Instance, Judgement, State};
+use isopod_transaction::verdict::{Check, Health, Instance, Judgement, State};
 
 use crate::conclude::without_checks;
 use crate::site::Runtime;
@@ -50,8 +50,9 @@ pub async fn review<R: Runtime>(
 fn fault(instance: &Instance, kind: ServiceKind, elapsed: Duration) -> Option<String> {
     let is_new_run = matches!(instance.state, State::Running(age) if age < elapsed);
     if is_new_run && instance.restarts > 0 {
-        // A worker's restart policy may only repeat a command that succeeds.
-        return (kind == ServiceKind::Server).then(|| "exited and was restarted".to_owned());
+        // For any other, the restart policy may only repeat a command that succeeds.
+        let runs_for_good = kind == ServiceKind::Server || instance.check != Check::Absent;
+        return runs_for_good.then(|| "exited and was restarted".to_owned());
     }
 
     // It has worked once, so it gets no more patience. One that a person has stopped is no fault.

@@ -66,7 +66,7 @@ git -C "$checkout" -c user.name=a -c user.email=a@test commit -qm 'Open the shop
 step fails '1  ' up 2 exit Laptop
 step passes '3  ' up 3 ok Laptop
 # The command may end with its container.
-inside web sh -c 'kill -HUP 1' || true
+inside web killall -HUP sleep || true
 [[ $(isopod releases -p "$project" --log 2) == *'Release 2 has failed'* ]]
 [[ $(isopod releases -p "$project" --log 3) == *'Release 3  Deployed'* ]]
 fails 'no release 4' isopod releases -p "$project" --log 4
@@ -74,6 +74,7 @@ is_marked() { [[ $(isopod apps | xargs) == *"$project $RUNTIME 3 failed later"*'
 await is_marked
 
 # The repository in an archive is not asked, since its configuration could run commands.
-cp -a "$checkout" "$project/Archive"
+mkdir "$project/Archive"
+cp -a "$checkout/.git" "$project/Archive"
 step passes '4  ' up 4 ok Archive
 [[ $(isopod apps) != *'Open the shop'* ]]
