@@ -21,8 +21,10 @@ use super::lifecycle::{TIMEOUT, WAITING};
 use super::project::{DRY_RUN, Existing, PROJECT_WITH_SHORT_FORMS};
 use super::{application, data, ps, release};
 
-static FLAGS: &[Flag] =
-    &[boolean("cancel", ' ', "Make the release that is under way fail, which undoes it")];
+static FLAGS: &[Flag] = &[
+    boolean("cancel", ' ', "Make the release that is under way fail, which undoes it"),
+    boolean("passwords", ' ', "On a cluster, after a restore of volumes: return the passwords too"),
+];
 
 pub(super) static ROLLBACK: Command = Command {
     names: &["compose rollback", "rollback"],
@@ -70,6 +72,16 @@ async fn run(session: Rc<Session>, flags: Parsed) -> Result<i32> {
     );
 
     data::check_rollback(&flags, named)?;
+    if flags.on("passwords") {
+        ensure!(
+            to.is_some() && named.is_empty(),
+            "--passwords needs a RELEASE, and takes no service"
+        );
+        ensure!(
+            matches!(location, Location::Cluster(_)),
+            "--passwords is for a cluster: on an engine, --data returns them with the data"
+        );
+    }
 
     let (present, named) = match location {
         Location::Engine(project, named) => (project, named),
@@ -79,7 +91,8 @@ async fn run(session: Rc<Session>, flags: Parsed) -> Result<i32> {
                 return cluster::run(found.deployed.cancel()).await;
             }
             let Selection { services, is_dry_run, timeout } = found.selection(&flags);
-            let rollback = Rollback { number: to, services, is_dry_run };
+            let has_restored_data = flags.on("passwords");
+            let rollback = Rollback { number: to, services, is_dry_run, has_restored_data };
             return cluster::run(found.deployed.roll_back(rollback, timeout)).await;
         }
     };

@@ -149,12 +149,21 @@ impl Deployed {
 
     /// Returns to an earlier release.
     pub async fn roll_back(&self, rollback: Rollback<'_>, timeout: Option<Duration>) -> Result<()> {
-        let Rollback { services, is_dry_run, .. } = rollback;
+        let Rollback { services, is_dry_run, has_restored_data, .. } = rollback;
         self.submit(&Request::Rollback(rollback), timeout).await?;
 
-        if !is_dry_run {
-            // The release has started only the services that it has.
-            self.start_stopped(services, timeout).await?;
+        if is_dry_run {
+            return Ok(());
+        }
+
+        // The release has started only the services that it has.
+        self.start_stopped(services, timeout).await?;
+        if has_restored_data {
+            let peer = variables::Peer::find(&self.address, &self.connection)?;
+            self.variable_store()
+                .synchronize(peer.filter(variables::Peer::is_node).as_ref())
+                .await?;
+        } else {
             warn(
                 "data is not rolled back: volumes and databases are as the later release left them",
             );

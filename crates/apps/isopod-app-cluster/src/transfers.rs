@@ -45,7 +45,7 @@ pub async fn changed_secrets(
             let name = &history.application.name;
             advice.push(format!(
                 "The secrets of {name} have changed since its backup, and a restored database has \
-                 its old password. If that is one of them, run `isopod rollback -p {name} {number}` \
+                 its old password. If that is one of them, run `isopod rollback -p {name} {number} --passwords` \
                  once the volumes are restored."
             ));
         }

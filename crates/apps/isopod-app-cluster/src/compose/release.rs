@@ -63,6 +63,8 @@ pub struct Rollback<'a> {
     pub services: &'a [String],
     /// Whether the plan is only printed.
     pub is_dry_run: bool,
+    /// Whether the data of that release has been restored, so that its passwords return too.
+    pub has_restored_data: bool,
 }
 
 /// The request of `env set` or `env unset`.
@@ -205,8 +207,8 @@ async fn begin(
             Some(proposal)
         }
         Request::Rollback(rollback) => {
-            let Rollback { number: to, services, .. } = *rollback;
-            let request = RollbackRequest { to, services, restores_data: false };
+            let Rollback { number: to, services, has_restored_data, .. } = *rollback;
+            let request = RollbackRequest { to, services, restores_data: has_restored_data };
             let plan = service::plan_rollback(&site, &application, request).await?;
             Planner::new(client, site.history, options).await?.rollback(rollback, plan).await?
         }

@@ -41,7 +41,7 @@ YAML
     fi
 }
 store() { echo "$1" | isopod env set -p "$project" "${@:2}"; }
-rollback() { isopod rollback --wait -p "$project"; }
+rollback() { isopod rollback --wait -p "$project" "$@"; }
 inside() { isopod compose -p "$project" exec -T "$@" </dev/null; }
 
 # step RESULT PAGE COMMAND...
@@ -78,3 +78,11 @@ mkdir "$project/Archive"
 cp -a "$checkout/.git" "$project/Archive"
 step passes '4  ' up 4 ok Archive
 [[ $(isopod apps) != *'Open the shop'* ]]
+
+# After a restore of its volumes, a cluster gets the password of that time back, and keeps it.
+if [ "$RUNTIME" = cluster ]; then
+    step passes '4  early' store early PASSWORD --password
+    step passes '4  late' store late PASSWORD
+    step passes '4  early' rollback 5 --passwords
+    step passes '5  early' up 5 ok Laptop
+fi

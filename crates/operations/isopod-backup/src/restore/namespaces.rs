@@ -231,7 +231,7 @@ impl<'a> NamespacePlan<'a> {
                         warn(format!(
                             "{label} keeps secrets that are newer than this backup. A restored \
                              database expects its old password: return to that, for a compose \
-                             project with `isopod rollback RELEASE`"
+                             project with `isopod rollback RELEASE --passwords`"
                         ));
                     }
                     outline.step("keep", format!("{label}: it exists"));

@@ -82,13 +82,23 @@ pub(super) fn images(session: &Session<'_>, selection: &Selection) -> Result<BTr
     Ok(images)
 }
 
+/// Returns the names under which a backup may have the image of a pod's reference.
 pub(super) fn engine_names(reference: &str) -> [String; 2] {
     let name = reference.trim_start_matches("docker.io/").trim_start_matches("library/");
-    [name.to_owned(), format!("{name}:latest")]
+    let Some((tagged, digest)) = name.split_once('@') else {
+        return [name.to_owned(), format!("{name}:latest")];
+    };
+
+    // A pinned image is saved by its tag while it has that, and otherwise by its digest.
+    let untagged = tagged.rsplit_once(':').filter(|(_, tag)| !tag.contains('/'));
+    let repository = untagged.map_or(tagged, |(repository, _)| repository);
+    [tagged.to_owned(), format!("{repository}@{digest}")]
 }
 
 pub(super) fn collect_images(value: &Value, images: &mut BTreeSet<String>) {
-    if let Some(image) = value.get("image").and_then(Value::as_str) {
+    // The first is that of an image volume, and the second that of a container.
+    let reference = value.pointer("/image/reference").or(value.get("image"));
+    if let Some(image) = reference.and_then(Value::as_str) {
         images.extend(engine_names(image));
     }
     let fields = value.as_object().into_iter().flat_map(|object| object.values());
@@ -214,6 +224,20 @@ mod tests {
                 json!({"kind": "Endpoints", "metadata": named("db")}),
                 json!({"kind": "Pod", "metadata": named("bare"), "spec": {}}),
             ]
+        );
+    }
+
+    #[test]
+    fn pinned_images_and_those_of_volumes_are_found() {
+        let pod = serde_json::json!({
+            "containers": [{"image": "r.test:5000/db:17@sha256:aa"}],
+            "volumes": [{"image": {"reference": "docker.io/library/fonts"}}],
+        });
+        let mut names = BTreeSet::new();
+        collect_images(&pod, &mut names);
+        assert_eq!(
+            Vec::from_iter(names),
+            ["fonts", "fonts:latest", "r.test:5000/db:17", "r.test:5000/db@sha256:aa"]
         );
     }
 }

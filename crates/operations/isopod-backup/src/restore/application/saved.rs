@@ -195,7 +195,7 @@ impl SavedApplication {
         names.iter().filter_map(image).collect()
     }
 
-    /// Returns the images that no saved one stands for, such as those that are pinned to a digest.
+    /// Returns the images that no saved one stands for.
     pub(super) fn missing_images(&self) -> Result<BTreeSet<String>> {
         let saved = BTreeSet::from_iter(self.images().into_iter().flat_map(|it| it.item.names));
         let mut images = BTreeSet::new();
