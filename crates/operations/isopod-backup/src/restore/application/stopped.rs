@@ -41,6 +41,11 @@ impl Stopped {
     pub(super) fn of(deployed: &Deployed) -> Result<Self> {
         let present = deployed.controllers()?;
         let mut note = Self::read(&deployed.project)?;
+        // A workload that the note lacks was deployed since, and may have taken a noted one's volume.
+        let is_noted = |object| note.controllers.iter().any(|old| is_same_object(object, old));
+        if !present.iter().all(is_noted) {
+            note.controllers.clear();
+        }
         note.controllers.retain(|old| !present.iter().any(|it| is_same_object(it, old)));
         note.controllers.extend(present);
         Ok(note)
