@@ -86,3 +86,6 @@ if [ "$RUNTIME" = cluster ]; then
     step passes '4  early' rollback 5 --passwords
     step passes '5  early' up 5 ok Laptop
 fi
+
+# This also removes the cgroups of the pods.
+isopod uninstall
