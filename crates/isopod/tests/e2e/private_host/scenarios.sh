@@ -88,4 +88,4 @@ if [ "$RUNTIME" = cluster ]; then
 fi
 
 # This also removes the cgroups of the pods.
-isopod uninstall
+isopod uninstall --purge --yes
