@@ -45,7 +45,7 @@ pub struct Policy {
     pub on_failure: OnFailure,
     /// Whether it is a job that every dependent can do without.
     pub is_optional: bool,
-    /// The services that it depends on.
+    /// The services that it depends on, apart from the jobs whose end it awaits.
     pub dependencies: BTreeSet<String>,
 }
 
