@@ -122,8 +122,8 @@ def main():
     start()
     await_health(numbers)
 
-    first = int(os.environ.get("ISOPOD_TEST_SEED", 1))
-    for seed in range(first, first + int(os.environ.get("ISOPOD_TEST_SEEDS", 3))):
+    first = int(os.environ.get("ISOPOD_TEST_SEED", "1"))
+    for seed in range(first, first + int(os.environ.get("ISOPOD_TEST_SEEDS", "3"))):
         print(f"seed {seed}", flush=True)
         play(random.Random(seed), numbers)
         await_health(numbers)
