@@ -7,6 +7,7 @@ mod outbox;
 mod peers;
 mod pending;
 mod questions;
+mod sealing;
 mod snapshots;
 mod tail;
 mod witness;
@@ -110,7 +111,7 @@ pub(crate) struct MemberLoop {
     checkpoint: BackgroundJob,
     /// Bytes of the log when the last checkpoint was done.
     log_bytes_at_checkpoint: u64,
-    sequence_at_tick: u64,
+    sealing: sealing::Sealing,
 }
 
 impl MemberLoop {
@@ -145,7 +146,7 @@ impl MemberLoop {
             spare: BackgroundJob::default(),
             checkpoint: BackgroundJob::default(),
             log_bytes_at_checkpoint: 0,
-            sequence_at_tick: 0,
+            sealing: sealing::Sealing::default(),
         }
     }
 
@@ -344,14 +345,14 @@ impl MemberLoop {
         self.replica.pay_sync().map_err(|error| log_failed(&error))?;
         self.maintain();
 
-        // A log that was idle for a whole tick is sealed. That can wait while the disk is full.
-        if self.replica.log.sequence() == self.sequence_at_tick {
+        // A seal can wait while the disk is full.
+        if self.sealing.is_due(self.replica.log.sequence(), now) {
             match self.replica.log.seal() {
                 Err(error) if !error.is_no_space() => return Err(log_failed(&error)),
                 _ => {}
             }
+            self.sealing.note_seal(self.replica.log.sequence(), now);
         }
-        self.sequence_at_tick = self.replica.log.sequence();
 
         self.advance()?;
 

@@ -25,7 +25,8 @@ const NAMESPACE: &str = "kube-system";
 const NAME_LABEL: &str = "isopod.io/server";
 const URL_ANNOTATION: &str = "isopod.io/url";
 const LEASE_DURATION: Duration = Duration::from_secs(10);
-const RENEW_INTERVAL: Duration = Duration::from_secs(3);
+/// Each renewal is a synced write on every server, and these are most of what an idle cluster writes.
+const RENEW_INTERVAL: Duration = Duration::from_secs(5);
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(1);
 
