@@ -109,3 +109,8 @@ pub(crate) fn sort_for_deletion(pods: &mut [&Pod]) {
         created: Reverse(pod.created()),
     });
 }
+
+/// Reports whether a pod must never run beside its successor.
+pub(crate) fn is_singleton(pod: &Pod) -> bool {
+    pod.annotation("isopod.io/singleton") == Some("true")
+}

@@ -21,6 +21,8 @@ const SYSTEM_DIRECTORIES: [&str; 10] =
 const NODE_PATHS: [&str; 7] =
     ["/dev", "/etc/localtime", "/etc/timezone", "/proc", "/run", "/sys", "/var/run"];
 
+const PLACEHOLDERS: [&str; 3] = [".gitignore", ".gitkeep", ".keep"];
+
 /// A path of one node that holds data of the project.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
@@ -116,8 +118,10 @@ impl Converter<'_> {
             PathKind::Missing => Ok(Vec::new()),
             _ => self.target.files.read_tree(path),
         };
+        // A repository cannot hold an empty `./data` without such a file.
+        let is_content = |it: &Entry| mount.read_only || !PLACEHOLDERS.contains(&it.path.as_str());
         match entries {
-            Ok(entries) if !entries.is_empty() => {
+            Ok(entries) if entries.iter().any(is_content) => {
                 let text = match mount.read_only {
                     true => "becomes a copy, which only the next `up` updates",
                     false => "becomes a read-only copy, because the nodes lack these files",

@@ -10,6 +10,7 @@ use isopod_kube_workload::{
 
 use crate::Converter;
 use crate::fields::{NO_DEVICES, NO_SETTING};
+use crate::node_settings::GATEWAY;
 use crate::spec::{
     self, Healthcheck, Hook, Limits, Privileges, Process, Reservations, ShortLimits, StartHook,
 };
@@ -155,6 +156,7 @@ impl Converter<'_> {
             let (name, address) = entry.split_once(['=', ':']).unwrap_or((entry, ""));
             match address.trim_matches(['[', ']']).parse() {
                 Ok(address) => hosts.push((name.to_owned(), address)),
+                Err(_) if address == GATEWAY && is_resolvable(name) => {}
                 Err(_) => {
                     self.omit("extra_hosts", &format!("{name} needs an IP address, not {address}"));
                 }

@@ -1,11 +1,14 @@
 //! The settings that a pod's spec has no field for, and that isopod's node reads from annotations.
 
-use isopod_kube_workload::extension::{PIDS_LIMIT, ULIMITS};
-use isopod_kube_workload::{Constraint, Workload};
+use isopod_kube_workload::extension::{HOST_GATEWAY, PIDS_LIMIT, SINGLETON, ULIMITS};
+use isopod_kube_workload::{Constraint, Workload, is_resolvable};
 use serde_json::{Value, json};
 
 use crate::spec::{NodeSettings, Ulimit};
 use crate::{Converter, Result};
+
+/// The address in `extra_hosts` that stands for the machine.
+pub(crate) const GATEWAY: &str = "host-gateway";
 
 impl Converter<'_> {
     pub(crate) fn add_node_settings(&mut self, workload: &mut Workload) -> Result<()> {
@@ -22,8 +25,15 @@ impl Converter<'_> {
             annotations.insert(PIDS_LIMIT.into(), count.to_string());
         }
 
+        let hosts = self.spec.process.extra_hosts.iter().filter_map(|it| it.split_once(['=', ':']));
+        let names = hosts.filter(|(name, address)| *address == GATEWAY && is_resolvable(name));
+        let names = Vec::from_iter(names.map(|(name, _)| name));
+        if !names.is_empty() {
+            annotations.insert(HOST_GATEWAY.into(), names.join(" "));
+        }
+
         workload.placement.constraints.extend(self.architecture(platform)?);
-        Ok(())
+        self.check_singleton(workload)
     }
 
     fn ulimits(&mut self, given: &[(String, Ulimit)]) -> Result<Vec<Value>> {
@@ -59,5 +69,16 @@ impl Converter<'_> {
         };
         let parsed = format!("node.platform.arch=={architecture}").parse::<Constraint>();
         parsed.map(Some).map_err(|error| self.refusal("platform", &error.to_string()))
+    }
+
+    /// The label guards against two copies, so whatever would defeat it is refused.
+    fn check_singleton(&self, workload: &Workload) -> Result<()> {
+        let reason = match workload.pod_annotations.get(SINGLETON).map(String::as_str) {
+            Some("true") if self.has_replicas() => "allows only one replica",
+            Some("true") if workload.update.start_first => "does not allow the order start-first",
+            None | Some("true" | "false") => return Ok(()),
+            Some(_) => "must be true or false",
+        };
+        Err(self.refusal("labels", &format!("{SINGLETON} {reason}")))
     }
 }

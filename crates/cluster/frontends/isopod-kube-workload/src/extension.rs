@@ -32,6 +32,12 @@ pub const ULIMITS: &str = "isopod.io/ulimits";
 /// On a pod: the most processes of each container, within the node's limit for the pod.
 #[doc(hidden)]
 pub const PIDS_LIMIT: &str = "isopod.io/pids-limit";
+/// On a pod: names, separated by spaces, that its `/etc/hosts` has for the node's address.
+#[doc(hidden)]
+pub const HOST_GATEWAY: &str = "isopod.io/host-gateway";
+/// On a pod: its node stops it when it cannot reach the API, before another node starts it.
+#[doc(hidden)]
+pub const SINGLETON: &str = "isopod.io/singleton";
 
 /// The DNS zone of Docker-style names: `NAME.NETWORK.NAMESPACE.isopod.internal`.
 pub const ZONE: &str = "isopod.internal";

@@ -55,6 +55,8 @@ pub(crate) struct Agent {
     pub(crate) is_shutting_down: AtomicBool,
     /// The last renewal of the Lease succeeded.
     pub(crate) has_lease: AtomicBool,
+    /// The time at which the last successful renewal was sent.
+    pub(crate) lease_renewed: Mutex<Option<std::time::Instant>>,
     /// The Node was deleted with its pods, and the server no longer answers this agent.
     pub(crate) is_revoked: AtomicBool,
     /// Wakes the dispatcher.
@@ -102,6 +104,7 @@ impl Agent {
             pressure: Mutex::default(),
             is_shutting_down: AtomicBool::new(false),
             has_lease: AtomicBool::new(false),
+            lease_renewed: Mutex::default(),
             is_revoked: AtomicBool::new(false),
             pods_changed: Arc::default(),
             node_changed: Arc::default(),

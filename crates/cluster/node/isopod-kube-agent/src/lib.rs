@@ -98,6 +98,7 @@ pub async fn run(client: Client, mut options: Options) -> Result<Infallible, Err
     tokio::spawn(server.serve(agent.clone()));
     tokio::spawn(node::report(agent.clone()));
     tokio::spawn(node::renew_lease(agent.clone()));
+    tokio::spawn(node::fence_singletons(agent.clone()));
     tokio::spawn(node::follow_revocation(agent.clone()));
     tokio::spawn(node::relieve_pressure(agent.clone()));
     tokio::spawn(node::await_shutdown(agent.clone()));

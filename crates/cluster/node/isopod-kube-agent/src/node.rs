@@ -1,5 +1,6 @@
 //! The Node object: its registration, its status and its Lease.
 
+mod fence;
 mod generation;
 mod machine;
 mod pressure;
@@ -11,10 +12,11 @@ mod wireguard;
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-use isopod_base::Backoff;
+pub(crate) use fence::fence_singletons;
 use isopod_base::times::Timestamp;
+use isopod_base::{Backoff, lock};
 use isopod_kube_client::{Error, Patch, Resource};
 use isopod_kube_types::coordination::{Lease, LeaseSpec};
 use isopod_kube_types::core::{EventType, Node, Taint, TaintEffect};
@@ -81,6 +83,9 @@ fn initial_node(agent: &Agent) -> Node {
     ]);
     metadata.labels.extend(&options.node_labels);
     metadata.annotations.insert("volumes.kubernetes.io/controller-managed-attach-detach", "true");
+    // A kubelet or an earlier isopod lacks these, and nobody may then count on what they promise.
+    metadata.annotations.insert("isopod.io/stops-singletons", "true");
+    metadata.annotations.insert("isopod.io/takes-data-paths", "true");
     node
 }
 
@@ -215,10 +220,12 @@ pub(crate) async fn renew_lease(agent: Arc<Agent>) {
             let lease = lease(&*agent.node()?, timing.duration_s);
             api::merge_or_create(&agent.client, &Resource::LEASES, &lease).await.ok()
         };
+        let sent = Instant::now();
         let is_renewed = matches!(timeout(timing.timeout, renew).await, Ok(Some(())));
         agent.has_lease.store(is_renewed, Ordering::Relaxed);
 
         if is_renewed {
+            *lock(&agent.lease_renewed) = Some(sent);
             backoff.reset();
             // A project's first pod or a second node shortens the Lease at once, since this node
             // may be lost next.

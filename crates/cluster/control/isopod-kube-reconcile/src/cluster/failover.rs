@@ -17,6 +17,7 @@ use isopod_kube_types::{ClaimUse, Meta, MicroTime};
 
 use super::node_lifecycle::LEASE_NAMESPACE;
 use crate::plan::{Live, Plan};
+use crate::pods::is_singleton;
 use crate::{Cache, Millis, SECOND};
 
 /// Keeps the replacements off the node, which still counts as ready.
@@ -24,6 +25,10 @@ const SILENT: &str = "isopod.io/silent";
 const PROJECT_LABEL: &str = "isopod.io/project";
 /// The label of a Job that is one run of a scheduled service.
 const RUN_LABEL: &str = "isopod.io/run-of";
+/// The annotation of a node that stops its singletons when it cannot renew its Lease.
+const STOPS_SINGLETONS: &str = "isopod.io/stops-singletons";
+/// The time after its last renewal by which it has done so. The agent's `fence.rs` has the sum.
+const FENCE_TIME: Millis = 45 * SECOND;
 const HOSTNAME_LABEL: &str = "kubernetes.io/hostname";
 /// The time before a Lease expires at which the other nodes' renewals begin to count.
 const WATCH_LEAD: Millis = 10 * SECOND;
@@ -137,9 +142,12 @@ pub(super) fn set_taint(taints: &mut Vec<Taint>, is_silent: bool) {
 
 /// Deletes a silent node's pods that can move. A pod that was only terminating would stay behind a
 /// Service that publishes unready addresses, and hold up the next update.
-pub(super) fn evict(plan: &mut Plan<'_>, node: &Node) {
+pub(super) fn evict(plan: &mut Plan<'_>, node: &Node, seen: Millis) {
     let cache = plan.cache;
     for pod in cache.pods_on(node.name()).into_iter().filter(|pod| can_move(cache, node, pod)) {
+        if is_singleton(pod) && !plan.has_passed(seen + FENCE_TIME) {
+            continue;
+        }
         let message = match is_scheduled_run(cache, pod) {
             true => format!("Failing Pod {} on the silent node {}", pod.key(), node.name()),
             false => format!("Moving Pod {} off the silent node {}", pod.key(), node.name()),
@@ -164,7 +172,9 @@ pub(super) fn has_local_volume(cache: &Cache, pod: &Pod) -> bool {
 /// be down, so a pod that has nowhere to go is left to serve.
 pub(super) fn can_move(cache: &Cache, silent: &Node, pod: &Pod) -> bool {
     let rules = NodeRules::of_pod(&pod.spec);
+    let might_run_twice = is_singleton(pod) && silent.annotation(STOPS_SINGLETONS).is_none();
     is_stateless(cache, pod)
+        && !might_run_twice
         && other_open_nodes(cache, silent).any(|node| rules.accepts(&node.metadata))
 }
 

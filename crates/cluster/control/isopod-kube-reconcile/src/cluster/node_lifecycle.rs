@@ -106,7 +106,7 @@ fn reconcile<'a>(plan: &mut Plan<'a>, node: &'a Node, heartbeat: &mut Option<Hea
         plan.update(node, |new| new.spec.taints = taints);
     }
     if is_silent {
-        failover::evict(plan, node);
+        failover::evict(plan, node, *seen);
     }
 
     // The node cannot say so itself, and Services must stop sending its pods traffic.

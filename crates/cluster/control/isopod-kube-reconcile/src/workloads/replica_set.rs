@@ -98,13 +98,15 @@ fn scale(
     conditions: &mut Conditions,
 ) -> Option<Counts> {
     let mut active = claim::<Pod>(plan, set)?;
+    let is_ending = |pod: &Pod| !pod.is_active() && !pod.is_terminal();
+    let awaits_singleton = active.iter().any(|pod| pods::is_singleton(pod) && is_ending(pod));
     active.retain(|pod| pod.is_active());
     let wanted = match set.is_terminating() {
         true => active.len(),
         false => spec.replicas.unwrap_or_default().max(0) as usize,
     };
 
-    if wanted > active.len() {
+    if wanted > active.len() && !awaits_singleton {
         let pod = pods::from_template(set, spec.template);
         for _ in (active.len()..wanted).take(BURST) {
             pods::create(plan, &pod);

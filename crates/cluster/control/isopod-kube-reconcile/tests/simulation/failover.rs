@@ -209,6 +209,20 @@ fn a_step_of_the_wall_clock_moves_dates_but_no_timeout() {
 }
 
 #[test]
+fn a_singleton_moves_only_once_its_node_has_had_the_time_to_stop_it() {
+    let mut singleton = pod("mailer", true, json!({}));
+    singleton["metadata"]["annotations"] = json!({"isopod.io/singleton": "true"});
+    let mut scenario = Scenario { further_objects: vec![singleton], ..Scenario::default() };
+    assert_eq!(scenario.deletions(), ["web@13"], "a kubelet stops nothing");
+
+    let mut fencing = node("a", json!([]));
+    fencing["metadata"]["annotations"] = json!({"isopod.io/stops-singletons": "true"});
+    fencing["metadata"]["resourceVersion"] = "1000".into();
+    scenario.further_objects.push(fencing);
+    assert_eq!(scenario.deletions(), ["mailer@45", "web@13"]);
+}
+
+#[test]
 fn a_node_stays_silent_across_a_restart_of_the_controllers_until_it_renews() {
     let taints = json!([{"key": "isopod.io/silent", "effect": "NoSchedule"}]);
     let mut manager = manager_with(vec![node("a", taints), lease("a", 13, 0)]);

@@ -379,7 +379,8 @@ impl ContainerRequest<'_> {
         if !has_own_hosts {
             let node_hosts = fs::read_to_string("/etc/hosts").unwrap_or_default();
             let domain = &worker.agent.options.cluster_domain;
-            let hosts = self.pod.hosts_file(&worker.pod_ips(), domain, &node_hosts);
+            let mut hosts = self.pod.hosts_file(&worker.pod_ips(), domain, &node_hosts);
+            hosts.push_str(&super::docker::gateway_hosts(self.pod, &worker.agent.host_ips));
             let file = write(worker.directory.path().join("etc-hosts"), &hosts, 0o644)?;
             mounts.push(mount(&file, "/etc/hosts"));
         }

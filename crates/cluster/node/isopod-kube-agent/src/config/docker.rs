@@ -13,6 +13,7 @@ use super::Error;
 const USER: &str = "isopod.io/user";
 pub(super) const STOP_SIGNAL: &str = "isopod.io/stop-signal";
 const FILE_OWNERS: &str = "isopod.io/file-owners";
+const HOST_GATEWAY: &str = "isopod.io/host-gateway";
 /// The engine reads this one from the container.
 const POPULATE: &str = "isopod.io/populate";
 
@@ -46,6 +47,12 @@ pub(super) fn apply(
         config.annotations.insert(POPULATE.to_owned(), paths.to_owned());
     }
     Ok(())
+}
+
+/// Returns the lines of `/etc/hosts` for the names by which a pod wants to reach its node.
+pub(super) fn gateway_hosts(pod: &Pod, node_ips: &[String]) -> String {
+    let names = pod.annotation(HOST_GATEWAY).unwrap_or_default().split_whitespace();
+    names.flat_map(|name| node_ips.iter().map(move |ip| format!("{ip}\t{name}\n"))).collect()
 }
 
 fn signal(name: &str) -> Option<v1::Signal> {

@@ -1,0 +1,87 @@
+//! Stops the pods that must never run twice, while the node cannot renew its Lease.
+//!
+//! The controllers start such a pod elsewhere 45 s after they have seen the last renewal. The
+//! patience counts from before that was sent, so with the poll and the grace period 9 s are spare.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use futures_util::future::join_all;
+use isopod_base::lock;
+use isopod_cri::v1;
+use isopod_kube_pods::Reason;
+use isopod_kube_types::Meta;
+use isopod_kube_types::core::{NodeSelectorOperator, PodSpec};
+use tokio::time::{sleep, timeout};
+
+use crate::agent::Agent;
+use crate::peers::Peers;
+use crate::runtime::CallError;
+use crate::worker::Worker;
+
+/// `isopod_kube_workload::extension` describes it.
+const SINGLETON: &str = "isopod.io/singleton";
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// It outlasts an election, and the restart of a server.
+const PATIENCE: Duration = Duration::from_secs(25);
+/// The agent before this one may have used up its patience.
+const PATIENCE_AT_START: Duration = Duration::from_secs(10);
+const GRACE_MAX_S: i64 = 10;
+
+pub(crate) async fn fence_singletons(agent: Arc<Agent>) {
+    let mut deadline = Instant::now() + PATIENCE_AT_START;
+    loop {
+        sleep(POLL_INTERVAL).await;
+        if let Some(renewed) = *lock(&agent.lease_renewed) {
+            deadline = renewed + PATIENCE;
+        }
+        if Instant::now() < deadline || agent.peers.as_ref().is_some_and(Peers::is_alone) {
+            continue;
+        }
+
+        // The workers go on by themselves, and cannot report before the API is back.
+        let workers = agent.all_workers();
+        timeout(POLL_INTERVAL, join_all(workers.iter().map(|worker| stop(worker)))).await.ok();
+        if let Err(error) = stop_unattended(&agent).await {
+            tracing::warn!("cannot stop the pods that must not run twice: {error}");
+            sleep(PATIENCE_AT_START).await;
+        }
+    }
+}
+
+async fn stop(worker: &Worker) {
+    let pod = worker.pod();
+    let is_singleton = pod.annotation(SINGLETON) == Some("true") && !pod.is_static();
+    let is_running = || worker.observation().containers.iter().any(|it| it.is_active());
+    if is_singleton && !is_tied_to_node(pod.spec()) && is_running() {
+        let why = Reason::new(
+            "NodeIsolated",
+            "The node could not reach the cluster, which may start the pod elsewhere.",
+        );
+        worker.evict(why, pod.grace_period_s().min(GRACE_MAX_S), true).await;
+    }
+}
+
+/// The controllers move no such pod off a silent node, so stopping it would gain nothing.
+fn is_tied_to_node(pod: &PodSpec) -> bool {
+    let required =
+        pod.affinity.as_ref().and_then(|it| it.node_affinity.as_ref()?.required.as_ref());
+    let terms = required.into_iter().flat_map(|selector| &selector.node_selector_terms);
+    let is_pinned = terms.flat_map(|term| &term.match_expressions).any(|rule| {
+        rule.key == "kubernetes.io/hostname" && rule.operator == Some(NodeSelectorOperator::In)
+    });
+    is_pinned || pod.volumes.iter().any(|volume| volume.persistent_volume_claim.is_some())
+}
+
+/// An agent that has started without the API has no worker for the pods from before.
+async fn stop_unattended(agent: &Agent) -> Result<(), CallError> {
+    for sandbox in agent.runtime.sandboxes(None).await? {
+        let is_singleton = sandbox.annotations.get(SINGLETON).is_some_and(|it| it == "true");
+        let has_worker =
+            sandbox.metadata.as_ref().is_some_and(|it| agent.worker(&it.uid).is_some());
+        if is_singleton && !has_worker && sandbox.state() == v1::PodSandboxState::SandboxReady {
+            agent.runtime.stop_sandbox(&sandbox.id).await?;
+        }
+    }
+    Ok(())
+}
