@@ -7,8 +7,6 @@
 #   HOST.renamed      the host name is HOST.lan
 #   HOST.modem        the default route leads through another interface, until `hosts readdress`
 #   HOST.read-only    /var/lib cannot be written to, until it is mounted again
-#   HOST.clock        the command's clock is off by the file's content, such as -730d, for as long
-#                     as that says so. It needs faketime and qemu-user
 host=$(cat /etc/hostname)
 if [ -e "$host.no-address" ]; then ip -4 address flush dev eth0; fi
 if [ -e "$host.no-route" ]; then ip -4 route del default; fi
@@ -19,12 +17,4 @@ if [ -e "$host.modem" ]; then
 fi
 if [ -e "$host.read-only" ]; then mount -o remount,bind,ro /var/lib; fi
 for fault in no-address no-route renamed modem read-only; do rm -f "$host.$fault"; done
-if grep -qsvx +0d "$host.clock"; then
-    # A static binary loads no library, but the emulator that runs it does.
-    program=$(command -v "$1")
-    shift
-    set -- env "LD_PRELOAD=/usr/lib/$(uname -m)-linux-gnu/faketime/libfaketimeMT.so.1" \
-        "FAKETIME_TIMESTAMP_FILE=$PWD/$host.clock" FAKETIME_CACHE_DURATION=1 FAKETIME_DONT_FAKE_MONOTONIC=1 \
-        FAKETIME_DISABLE_SHM=1 NO_FAKE_STAT=1 "qemu-$(uname -m)" "$program" "$@"
-fi
 exec "$@"
