@@ -1,7 +1,7 @@
 //! The record of an application, and the operations that clients send to its server.
 //!
-//! An application is a compose project that a server owns. The crate is vocabulary: it does no IO
-//! and decides nothing. Its items are plumbing between isopod's crates.
+//! An application is a compose project that a server owns. The crate is vocabulary: it does no IO,
+//! and decides only whether a container works. Its items are plumbing between isopod's crates.
 //!
 //! ```
 //! use isopod_app::{Application, Place};
@@ -17,7 +17,10 @@ mod output;
 mod policy;
 mod record;
 mod source;
+mod stamp;
 mod variables;
+#[doc(hidden)]
+pub mod verdict;
 
 #[doc(hidden)]
 pub use journal::{Baseline, Phase, Scrutiny, ServiceBaseline, Transaction};
@@ -38,7 +41,9 @@ pub use record::{
 #[doc(hidden)]
 pub use source::{DataPaths, Source};
 #[doc(hidden)]
+pub use stamp::BuildStamp;
+#[doc(hidden)]
 pub use variables::{
-    PENDING_FILE, PREVIEW_INFIX, PendingVariables, StoredVariables, VARIABLES_FILE, Variable,
-    VariableChanges, Variables, conceal_values,
+    Logins, PENDING_FILE, PREVIEW_INFIX, PendingVariables, StoredVariables, VARIABLES_FILE,
+    Variable, VariableChanges, Variables, conceal_values,
 };

@@ -6,6 +6,7 @@ use super::layer_limit;
 use super::scans;
 use super::squash::squash;
 use super::stage::{Finished, Work};
+use super::stamp;
 use super::state::State;
 use super::views::PREFIX;
 use crate::border::Sandboxes;
@@ -179,6 +180,7 @@ impl Builder {
         if request.platform != request.build_platform {
             state.set_platform(&request.platform);
         }
+        steps.all_stages.extend(stamp::apply(&job, &mut state)?);
 
         for stage in job.lock().done.iter().flatten() {
             steps.all_stages.extend(stage.keys.iter().map(|(key, _)| key.clone()));

@@ -94,7 +94,7 @@ impl<'a> Prepared<'a> {
             memo.finish()
         });
         if let Some(sum) = memo.as_ref().and_then(|memo| work.cache().sum(memo)) {
-            key.text(&sum);
+            key.local(&sum);
             return Ok(prepared);
         }
         let summing = Summing { owners: inputs.keeps_owners, exclude: &prepared.exclude };
@@ -103,9 +103,11 @@ impl<'a> Prepared<'a> {
             .add(&mut sum, root, &prepared.found)
             .map_err(|error| failed(format!("read the sources: {error}")))?;
         let sum = sum.finish();
-        key.text(&sum);
         if let Some(memo) = memo {
+            key.local(&sum);
             work.cache().put_sum(&memo, &sum)?;
+        } else {
+            key.text(&sum);
         }
         Ok(prepared)
     }

@@ -1,6 +1,6 @@
 //! Keys of the cache: a digest over everything that a step's result depends on.
 
-use isopod_base::{Algorithm, Hasher};
+use isopod_base::{Algorithm, Digest, Hasher};
 
 /// Changes whenever steps come to mean something else.
 const VERSION: &str = "isopod-build 1";
@@ -8,13 +8,33 @@ const VERSION: &str = "isopod-build 1";
 /// Collects what a result depends on. Each part is written with its length, so that no two
 /// lists of parts are written alike.
 #[derive(Clone, Debug)]
-pub(super) struct Key(Hasher);
+pub(super) struct Key {
+    all: Hasher,
+    /// The parts that are the same on every builder, if a stamp needs them.
+    portable: Option<Hasher>,
+}
 
 impl Key {
     pub(super) fn new(kind: &str) -> Self {
-        let mut key = Self(Hasher::new(Algorithm::Sha256));
+        let mut key = Self { all: Hasher::new(Algorithm::Sha256), portable: None };
         key.text(VERSION).text(kind);
         key
+    }
+
+    /// Begins a second digest, of the parts that follow.
+    pub(super) fn begin_portable(&mut self) {
+        self.portable = Some(Hasher::new(Algorithm::Sha256));
+    }
+
+    pub(super) fn portable(&self) -> Option<Digest> {
+        self.portable.clone().map(Hasher::finish)
+    }
+
+    /// Adds a part that differs between builders, such as the digest of a stage's files.
+    pub(super) fn local(&mut self, text: &str) {
+        let portable = self.portable.take();
+        self.text(text);
+        self.portable = portable;
     }
 
     pub(super) fn text(&mut self, text: &str) -> &mut Self {
@@ -22,13 +42,13 @@ impl Key {
     }
 
     pub(super) fn bytes(&mut self, bytes: &[u8]) -> &mut Self {
-        self.0.update(&(bytes.len() as u64).to_le_bytes());
-        self.0.update(bytes);
+        self.update(&(bytes.len() as u64).to_le_bytes());
+        self.update(bytes);
         self
     }
 
     pub(super) fn number(&mut self, number: u64) -> &mut Self {
-        self.0.update(&number.to_le_bytes());
+        self.update(&number.to_le_bytes());
         self
     }
 
@@ -49,6 +69,13 @@ impl Key {
     }
 
     pub(super) fn finish(self) -> String {
-        self.0.finish().hex().to_owned()
+        self.all.finish().hex().to_owned()
+    }
+
+    fn update(&mut self, bytes: &[u8]) {
+        self.all.update(bytes);
+        if let Some(portable) = &mut self.portable {
+            portable.update(bytes);
+        }
     }
 }

@@ -18,6 +18,7 @@ mod scans;
 mod source;
 mod squash;
 mod stage;
+mod stamp;
 mod state;
 mod stubs;
 mod sum;

@@ -57,7 +57,7 @@ pub(super) fn add_to_key(run: &RunStep, work: &Work<'_>, key: &mut Key) -> Resul
         key.optional(mount.id.as_deref()).optional(mount.env.as_deref());
         let (MountKind::Bind, Some(input)) = (mount.kind, input) else { continue };
         match work.identity(input)? {
-            Some(identity) => _ = key.text(&identity),
+            Some(identity) => key.local(&identity),
             None => {
                 let Some(root) = work.open_input(input)? else { continue };
                 let source = if mount.source.is_empty() { "/" } else { &mount.source };

@@ -5,7 +5,7 @@ use super::copy::{self, Prepared};
 use super::key::Key;
 use super::state::State;
 use super::views::View;
-use super::{dates, layer_limit, run};
+use super::{dates, layer_limit, run, stamp};
 use crate::border::Sandboxes;
 use crate::cache::{Cache, CacheEntry};
 use crate::cancel::Cancel;
@@ -252,6 +252,9 @@ impl<'a> Work<'a> {
         if let Some(epoch) = self.request().epoch {
             key.number(epoch as u64);
         }
+        if stamp::is_wanted(self.request()) {
+            key.begin_portable();
+        }
         key
     }
 
@@ -299,6 +302,7 @@ impl<'a> Work<'a> {
         entries: &mut Vec<(String, CacheEntry)>,
         carry_out: &mut dyn FnMut(&View) -> Result<(), BuildError>,
     ) -> Result<(), BuildError> {
+        state.inputs.extend(key.portable());
         let key = key.finish();
         let mut known = self.known(&key, step);
         if let Some(entry) = &known

@@ -15,6 +15,8 @@ pub(super) struct State {
     pub(super) diff_ids: Vec<Digest>,
     /// Keys of the steps that were done, with the number of layers after each.
     pub(super) keys: Vec<(String, usize)>,
+    /// The portable digests of the steps that may change files.
+    pub(super) inputs: Vec<Digest>,
     /// The unknown fields of the base's configuration.
     unknown: Map<String, Value>,
     /// The base, as long as nothing was done upon it.
@@ -31,6 +33,7 @@ impl State {
             layers: Vec::new(),
             diff_ids: Vec::new(),
             keys: Vec::new(),
+            inputs: Vec::new(),
             unknown: Map::new(),
             untouched: None,
         }
@@ -54,6 +57,7 @@ impl State {
             layers: image.layers.clone(),
             diff_ids: image.diff_ids.clone(),
             keys: Vec::new(),
+            inputs: Vec::new(),
             unknown,
             untouched: Some(image.clone()),
         }

@@ -37,6 +37,8 @@ impl Summing<'_> {
         found: &[Match],
     ) -> io::Result<()> {
         let mut versions = key.clone();
+        // A known key is taken whole, so it must have the same digests.
+        versions.number(key.portable().is_some().into());
         self.walk(&mut versions, Pass::Versions(SystemTime::now()), root, found)?;
         let versions = versions.finish();
         if let Some(known) = known_sums::get(&versions) {

@@ -1,0 +1,94 @@
+//! Stamps the image of a compose service with the digest of its inputs.
+//!
+//! Two builders give the same inputs different IDs, since files and steps have dates. By the stamp, a
+//! deployment sees that a colleague's image is the one that runs.
+
+use isopod_app::BuildStamp;
+use isopod_base::times::Timestamp;
+use isopod_images::Image;
+
+use super::builder::Job;
+use super::key::Key;
+use super::state::State;
+use crate::cache::CacheEntry;
+use crate::error::BuildError;
+use crate::plan::Op;
+use crate::request::Request;
+
+const SERVICE_LABEL: &str = "com.docker.compose.service";
+
+/// A reproducible build gets no stamp, which may hold a time.
+pub(super) fn is_wanted(request: &Request) -> bool {
+    request.labels.contains_key(SERVICE_LABEL) && request.epoch.is_none()
+}
+
+/// Stamps a result, and returns the key under which the cache remembers that.
+pub(super) fn apply(job: &Job<'_>, result: &mut State) -> Result<Option<String>, BuildError> {
+    if !is_wanted(job.request) || result.untouched.is_some() {
+        return Ok(None);
+    }
+    let mut key = Key::new("stamp");
+    key.text(&result.id().to_string());
+    let key = key.finish();
+
+    // An image keeps its first stamp, and so its ID, where other inputs have led to the same files.
+    let cache = &job.builder.cache;
+    let now = Timestamp::now();
+    let entry = match cache.step(&key) {
+        Some(known) => CacheEntry { used: now, uses: known.uses + 1, ..known },
+        None => {
+            let description = compute(job, now)?.to_string();
+            CacheEntry { size: 0, layer: None, created: now, used: now, uses: 0, description }
+        }
+    };
+    result.config.comment = Some(entry.description.clone());
+    cache.put(&[(key.clone(), entry)])?;
+    Ok(Some(key))
+}
+
+fn compute(job: &Job<'_>, now: Timestamp) -> Result<BuildStamp, BuildError> {
+    let mut key = Key::new("inputs");
+    key.bytes(&serde_json::to_vec(&job.request.platform).expect("plain data"))
+        .number(job.request.squash.into());
+
+    let mut refreshed_ns = 0;
+    for (wanted, image) in job.images {
+        let base = stamp_of(image);
+        key.text(&wanted.name).text(&base.inputs);
+        refreshed_ns = refreshed_ns.max(base.refreshed_ns);
+    }
+    for (number, stage) in job.plan.stages.iter().enumerate() {
+        key.text(&stage.base.to_string())
+            .bytes(&serde_json::to_vec(&stage.platform).expect("plain data"));
+        for digest in &job.result(number)?.inputs {
+            key.text(digest.hex());
+        }
+    }
+
+    for step in &job.plan.steps {
+        key.text(&step.text).optional(step.author.as_deref());
+        key.bytes(&serde_json::to_vec(&step.config).expect("plain data"));
+        // The digests above lack the files of other stages, so the choice among those counts here.
+        let sources = match &step.op {
+            Op::Copy(copy) => {
+                key.list(&copy.sources);
+                vec![&copy.from]
+            }
+            Op::Run(run) => run.mounts.iter().map(|(_, input)| input).collect(),
+            Op::From | Op::Config | Op::Workdir { .. } => Vec::new(),
+        };
+        for source in sources.into_iter().flatten() {
+            key.text(&source.to_string());
+        }
+        if step.no_cache {
+            refreshed_ns = now.nanos();
+        }
+    }
+    Ok(BuildStamp { inputs: key.finish(), refreshed_ns })
+}
+
+/// Returns the stamp of a base image, which is another service's, or else one of its ID.
+fn stamp_of(image: &Image) -> BuildStamp {
+    let own = image.config.comment.as_deref().and_then(BuildStamp::parse);
+    own.unwrap_or_else(|| BuildStamp { inputs: image.id.to_string(), refreshed_ns: 0 })
+}
