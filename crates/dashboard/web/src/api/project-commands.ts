@@ -80,14 +80,14 @@ export function jobsOfAll(projects: ProjectName[]) {
   });
 }
 
-export function variables(name: string) {
-  return poll(`variables/${name}`, 10_000, (signal) =>
-    commandJson<Variable[]>({ command: "env ls", flags: { "project-name": name } }, signal),
+export function variables(project: ProjectName) {
+  return poll(`variables/${project.namespace ?? ""}/${project.name}`, 10_000, (signal) =>
+    commandJson<Variable[]>({ command: "env ls", flags: projectFlags(project) }, signal),
   );
 }
 
 export interface VariableChange {
-  project: string;
+  project: ProjectName;
   name: string;
   /** Absent to remove the variable. */
   value?: string;
@@ -97,7 +97,7 @@ export interface VariableChange {
 export function changeVariable({ project, name, value, isReleased }: VariableChange) {
   return runCommand({
     command: value === undefined ? "env unset" : "env set",
-    flags: { "project-name": project, "no-release": `${!isReleased}` },
+    flags: { ...projectFlags(project), "no-release": `${!isReleased}` },
     operands: [name],
     // Other users could read an argument. The command drops one line feed at the end.
     input: value === undefined ? "" : `${value}\n`,

@@ -6,27 +6,16 @@ import { useLive } from "../../api/live";
 import { changeVariable, type Variable, variables } from "../../api/project-commands";
 import { type Action, ActionButtons, begin } from "../../components/dialog";
 import { Card } from "../../components/layout";
-import { Empty, Loaded } from "../../components/states";
+import { Loaded } from "../../components/states";
 import { type Column, Table } from "../../components/table";
 import { formatAge } from "../../format";
 
-export function VariablesTab({ application }: { application: Application }) {
-  if (application.namespace && !application.localRecord) {
-    const text = "They are stored on the machine from which it was deployed.";
-    const command = `isopod env ls -p ${application.name}`;
-    return <Empty title="Its variables are not here" text={text} command={command} />;
-  }
-  return <Variables application={application} />;
-}
-
-function Variables({ application }: { application: Application }) {
-  const project = application.name;
+export function VariablesTab({ application: project }: { application: Application }) {
   const live = useLive(variables(project));
-  const isPushed = application.localRecord?.inventory.directory.includes("/isopod/sources/");
-  const [isReleased, setReleased] = useState(Boolean(isPushed));
+  const [isReleased, setReleased] = useState(true);
   const [draft, setDraft] = useState({ name: "", value: "" });
   const effect = isReleased
-    ? `${project} is released again, and the containers that use it are replaced. If that fails, the change is undone.`
+    ? `${project.name} is released again, and the containers that use it are replaced. If that fails, the change is undone.`
     : "The change takes effect with the next deployment.";
   const when = isReleased ? "." : ", for the next deployment.";
 
@@ -66,7 +55,7 @@ function Variables({ application }: { application: Application }) {
   ];
 
   const releaseChoice = (
-    <label class="toolbar-end" title="This works for a project that was pushed to this account.">
+    <label class="toolbar-end">
       <input type="checkbox" checked={isReleased} onChange={() => setReleased(!isReleased)} />
       Release each change at once
     </label>
