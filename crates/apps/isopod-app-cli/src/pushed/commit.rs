@@ -5,9 +5,9 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Result;
 use isopod_app_service::{COMMIT_QUERY, parse_commit};
+use isopod_app_source::git;
 use isopod_client::api::apps::Commit;
 
-use super::git::git;
 use crate::console::warn;
 
 /// The first line of a pointer file. The specification of Git LFS limits those to 1024 bytes.

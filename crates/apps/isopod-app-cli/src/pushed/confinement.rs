@@ -2,7 +2,7 @@
 //!
 //! The fields that a limited key may use are listed, so one that isopod learns later is refused.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use anyhow::{Result, bail};
 use isopod_client::api::optional;
@@ -110,8 +110,8 @@ fn check_names(project: &Project, tree: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Fails if a project asks for more than an unprivileged container has.
-pub(super) fn check_privileges(project: &Project, tree: &Path) -> Result<()> {
+/// Fails if a project asks for more than an unprivileged container has. It may mount the paths of `data`.
+pub(super) fn check_privileges(project: &Project, tree: &Path, data: &[PathBuf]) -> Result<()> {
     for (key, node) in &project.networks {
         allow_only(node, &format!("networks.{key}"), NETWORK_FIELDS)?;
     }
@@ -119,10 +119,15 @@ pub(super) fn check_privileges(project: &Project, tree: &Path) -> Result<()> {
         // `check_names` has refused any driver but the built-in one.
         allow_only(node, &format!("volumes.{key}"), "driver name")?;
     }
-    services(project).try_for_each(|service| check_service(project, service, tree))
+    services(project).try_for_each(|service| check_service(project, service, tree, data))
 }
 
-fn check_service(project: &Project, service: &Service, tree: &Path) -> Result<()> {
+fn check_service(
+    project: &Project,
+    service: &Service,
+    tree: &Path,
+    data: &[PathBuf],
+) -> Result<()> {
     let place = |field: &str| format!("services.{}.{field}", service.name);
     allow_only(&service.node, &format!("services.{}", service.name), SERVICE_FIELDS)?;
 
@@ -145,14 +150,17 @@ fn check_service(project: &Project, service: &Service, tree: &Path) -> Result<()
         allow_only(attachment, &place("networks"), ATTACHMENT_FIELDS)?;
     }
 
+    let is_data = |mount: &Node| data.iter().any(|it| it == Path::new(text(mount, "source")));
+    let mounts = || service.items("volumes").iter().filter(|mount| !is_data(mount));
+
     // A container could otherwise put a link into the tree, which the next push would follow.
     let is_written = |mount: &&Node| {
         text(mount, "type") == "bind"
             && mount.get("read_only").and_then(Node::as_bool) != Some(true)
     };
-    if let Some(mount) = service.items("volumes").iter().find(is_written) {
-        let reason =
-            "a limited key may mount the project's files only with :ro; keep data in a volume";
+    if let Some(mount) = mounts().find(is_written) {
+        let reason = "a limited key may mount the project's files only with :ro; keep data in a \
+                      volume, or deploy this path once with your own account";
         return refuse_field(service, "volumes", mount, reason);
     }
 
@@ -165,7 +173,7 @@ fn check_service(project: &Project, service: &Service, tree: &Path) -> Result<()
             source.is_file() || source.read_dir().is_ok_and(|mut it| it.next().is_some());
         text(mount, "type") == "bind" && !(has_copies && has_content)
     };
-    if let Some(mount) = service.items("volumes").iter().find(is_mounted) {
+    if let Some(mount) = mounts().find(is_mounted) {
         let reason = "a limited key mounts only copies of files that the project has";
         return refuse_field(service, "volumes", mount, reason);
     }
@@ -339,6 +347,7 @@ mod tests {
             ("volumes: ['./missing:/d:ro']", "", "only copies"),
             ("build: ., image: bank-web", "", "starts with shop-"),
             ("volumes: ['./data:/d']", "", "only with :ro"),
+            ("volumes: ['./known:/d', './known:/e:ro']", "", ""),
             ("privileged: true", "", PRIVILEGED),
             ("pid: host", "", PRIVILEGED),
             ("security_opt: ['no-new-privileges:true'], x-isopod-run-once: true", "", ""),
@@ -367,8 +376,8 @@ mod tests {
                 .unwrap()
                 .project;
 
-            let outcome =
-                check_names(&project, &tree).and_then(|()| check_privileges(&project, &tree));
+            let outcome = check_names(&project, &tree)
+                .and_then(|()| check_privileges(&project, &tree, &[tree.join("known")]));
             let message = outcome.err().map(|error| error.to_string()).unwrap_or_default();
             assert!(
                 message.contains(expected) && message.is_empty() == expected.is_empty(),

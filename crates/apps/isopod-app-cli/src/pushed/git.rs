@@ -4,27 +4,27 @@
 //! commit only once that has been released.
 
 use std::io::{BufRead, BufReader, Write};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::{Command as Process, Stdio};
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
-use isopod_base::files;
-use isopod_client::api::apps::Place;
+use isopod_app_source::{
+    AcceptedPush, Account, Deployment, Repository, Source, Sources, Version, check_name, git,
+};
+
 use isopod_docker_cli::args::Parsed;
 use isopod_docker_cli::commands::{Command, Operands};
 use isopod_docker_cli::output::{stderr, stdout};
 use isopod_docker_cli::session::Session;
 
 use super::settings::{self, Settings, USUAL_BRANCHES};
-use super::source::{AcceptedPush, Deployment, Source};
-use super::tree::Version;
-use super::{check_name, deploy, preview, previews, read_commit, warn_about_missing_objects};
-use crate::application;
+
+use super::{deploy, preview, previews, read_commit, share, warn_about_missing_objects};
+
 use crate::console::warn;
 
-const HOOK_MARK: &str = "isopod deploy receive";
 /// The time for Git to move a branch after its hook has accepted the push.
 const BRANCH_PATIENCE: Duration = Duration::from_secs(10);
 
@@ -69,7 +69,7 @@ struct Update {
 
 fn init(flags: &Parsed) -> Result<i32> {
     let name = &flags.operands[0];
-    let repository = create_repository(name)?;
+    let repository = Repository::create(&Account::own()?, name)?.path;
     settings::store(&repository, flags)?;
 
     let settings = Settings::read(&repository)?;
@@ -78,51 +78,12 @@ fn init(flags: &Parsed) -> Result<i32> {
     Ok(0)
 }
 
-/// Creates an application's repository with its hook, unless it is there, and returns its path.
-pub(super) fn create_repository(name: &str) -> Result<PathBuf> {
-    check_name(name)?;
-    let home =
-        PathBuf::from(std::env::var_os("HOME").context("the account has no home directory")?);
-    let repository = home.join(format!("{name}.git"));
-    let hook = repository.join("hooks/pre-receive");
-
-    // Git tries `NAME` before `NAME.git`.
-    let rival = home.join(name);
-    ensure!(
-        !rival.join(".git").exists() && !rival.join("HEAD").exists(),
-        "a push would go to the repository {}: rename that",
-        rival.display()
-    );
-    if let Ok(text) = std::fs::read_to_string(&hook) {
-        ensure!(text.contains(HOOK_MARK), "{} is somebody else's hook", hook.display());
-        return Ok(repository);
-    }
-
-    std::fs::create_dir_all(repository.join("hooks"))?;
-    git(&repository, &["init", "--quiet", "--bare", "--shared=0600"])?;
-    // A hook that is missing or elsewhere would accept pushes and deploy none.
-    git(&repository, &["config", "core.hooksPath", "hooks"])?;
-    // Git applies these after the hook, and would refuse a push that has been released already.
-    // `--shared` turns the first one on.
-    git(&repository, &["config", "receive.denyNonFastForwards", "false"])?;
-    git(&repository, &["config", "receive.denyDeletes", "false"])?;
-    git(&repository, &["config", "receive.denyDeleteCurrent", "ignore"])?;
-    // `git archive` must give the files of a checkout. This file wins over `.gitattributes`.
-    std::fs::create_dir_all(repository.join("info"))?;
-    files::replace(
-        &repository.join("info/attributes"),
-        b"* -export-ignore -export-subst\n",
-        0o600,
-    )?;
-    files::replace(&hook, format!("#!/bin/sh\nexec {HOOK_MARK} {name}\n").as_bytes(), 0o700)?;
-    Ok(repository)
-}
-
 async fn receive(session: Rc<Session>, flags: Parsed) -> Result<i32> {
     let name = &flags.operands[0];
     check_name(name)?;
     let settings = Settings::read(Path::new("."))?;
 
+    let is_forced = is_forced()?;
     let updates = read_updates(std::io::stdin().lock())?;
     let mut branches = Vec::new();
     for update @ Update { reference, .. } in &updates {
@@ -135,8 +96,7 @@ async fn receive(session: Rc<Session>, flags: Parsed) -> Result<i32> {
     ensure!(branches.len() <= 1, "each branch is a release of its own: push one at a time");
     let Some(&(branch, update)) = branches.first() else { return Ok(0) };
 
-    let has_moved =
-        matches!(application::place(&session, name).await?, Some(Place::Cluster { .. }));
+    let has_moved = previews::is_on_cluster(&session, name).await?;
     let is_on_cluster = has_moved || settings.is_on_cluster;
     let (project, preview) = match settings.is_production(branch) {
         true => (name.clone(), None),
@@ -148,6 +108,7 @@ async fn receive(session: Rc<Session>, flags: Parsed) -> Result<i32> {
     words.extend(settings.files.iter().map(|file| format!("--file={file}")));
     words.extend(settings.profiles.iter().map(|profile| format!("--profile={profile}")));
 
+    share(&session, &project).await;
     let Some(commit) = &update.commit else {
         ensure!(preview.is_some(), "{branch} runs production; `isopod down -p {name}` stops that");
         return previews::remove(&session, &project).await.map(|()| 0);
@@ -159,8 +120,11 @@ async fn receive(session: Rc<Session>, flags: Parsed) -> Result<i32> {
         check_not_stale(branch, commit)?;
     }
 
-    let source = Source::open(&project)?;
+    let source = Sources::own()?.open(&project)?;
     check_base(&source, update).await?;
+    if preview.is_none() && !is_forced {
+        check_other_repositories(&source, update, commit)?;
+    }
     let is_new_preview = preview.is_some() && update.base.is_none() && !has_record;
     let version = source.add(export(commit)?)?;
     let deployment =
@@ -170,7 +134,10 @@ async fn receive(session: Rc<Session>, flags: Parsed) -> Result<i32> {
     let outcome = deploy(&session, &source, &deployment).await;
     if matches!(outcome, Ok(0)) {
         let Update { reference, base, .. } = update;
-        source.note_push(AcceptedPush { reference: reference.clone(), base: base.clone() })?;
+        source
+            .note_push(AcceptedPush { reference: reference.clone(), base: base.clone() }, commit)?;
+        drop(source);
+        share(&session, &project).await;
     } else if is_new_preview {
         // Git does not create the branch, so no deletion of it would ever remove the preview.
         drop(source);
@@ -194,6 +161,36 @@ fn check_not_stale(branch: &str, commit: &str) -> Result<()> {
         );
     }
     Ok(())
+}
+
+/// Fails if the branch has moved on in the repository of another account or server, and this push
+/// lacks that. Git compares it only with this repository.
+fn check_other_repositories(source: &Source, update: &Update, commit: &str) -> Result<()> {
+    let Some(tip) = source.pushes()?.tip else { return Ok(()) };
+    let is_known_to_git =
+        tip.reference != update.reference || update.base.as_ref() == Some(&tip.commit);
+    if is_known_to_git {
+        return Ok(());
+    }
+
+    ensure!(
+        git(Path::new("."), &["merge-base", "--is-ancestor", "--", &tip.commit, commit]).is_ok(),
+        "{:.12} was pushed through another account or server, and this push lacks it: merge that, \
+         or replace it with `git push -o force`",
+        tip.commit
+    );
+    Ok(())
+}
+
+/// Reads the options of `git push -o`.
+fn is_forced() -> Result<bool> {
+    let options = Vec::from_iter(
+        (0..).map_while(|index| std::env::var(format!("GIT_PUSH_OPTION_{index}")).ok()),
+    );
+    match options.iter().find(|option| *option != "force") {
+        Some(other) => bail!("unknown push option {other:?}: expected force"),
+        None => Ok(!options.is_empty()),
+    }
 }
 
 /// Fails if another push has moved the branch while this one waited for its turn. Git would reject
@@ -245,17 +242,13 @@ fn export(commit: &str) -> Result<Version> {
     command.args(["archive", "--format=tar", commit]).stdin(Stdio::null()).stdout(Stdio::piped());
     let mut child = command.spawn().context("cannot run git")?;
 
-    let version = Version::unpack(BufReader::new(child.stdout.take().expect("it was piped")));
+    let version = Version::unpack(
+        &Sources::own()?,
+        BufReader::new(child.stdout.take().expect("it was piped")),
+    );
     let status = child.wait()?;
     let version = version?;
     ensure!(status.success(), "git cannot export {commit}");
     warn_about_missing_objects(&version.directory());
     Ok(version)
-}
-
-pub(super) fn git(repository: &Path, words: &[&str]) -> Result<String> {
-    let output = Process::new("git").arg("--git-dir").arg(repository).args(words).output();
-    let output = output.context("cannot run git: install it on this machine")?;
-    ensure!(output.status.success(), "git: {}", String::from_utf8_lossy(&output.stderr).trim());
-    Ok(String::from_utf8_lossy(&output.stdout).trim().to_owned())
 }

@@ -3,17 +3,16 @@
 //! Such a key has a forced command in `authorized_keys`, `deploy shell`. That reads the command
 //! which the client has asked for, and runs it without a shell if it is one of a few.
 
-use std::fs::{DirBuilder, File};
-use std::io::{ErrorKind, Write};
-use std::os::unix::fs::DirBuilderExt;
+use std::fs::File;
+use std::io::Write;
 use std::os::unix::process::CommandExt;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::Command as Process;
 
 use anyhow::{Context, Result, bail, ensure};
-use base64::Engine;
-use base64::engine::general_purpose::{STANDARD, STANDARD_NO_PAD};
-use isopod_base::{Digest, files};
+use isopod_app_source::{
+    Account, AuthorizedKeys, LimitedKey, PublicKey, Repository, Sources, check_name,
+};
 use isopod_client::api::apps::PREVIEW_INFIX;
 use isopod_command::output::print_json;
 use isopod_compose::{FILE_NAMES, split_command};
@@ -21,11 +20,8 @@ use isopod_docker_cli::args::{self, Flag, Parsed, spell, text};
 use isopod_docker_cli::commands::{Command, Operands};
 use isopod_docker_cli::output::{align, sanitize, stderr, stdout};
 
-use super::{check_name, git};
-
 /// Set for every process that a limited key starts.
 const LIMITED: &str = "ISOPOD_LIMITED_KEY";
-const OPTIONS_START: &str = "restrict,command=\"isopod deploy shell ";
 
 /// The commands of a limited key, each with its flags beside `--project-name`.
 const ALLOWED: [(&str, &[&str]); 10] = [
@@ -90,13 +86,13 @@ pub(crate) static SHELL: Command = Command {
 };
 
 #[derive(serde::Serialize)]
-struct LimitedKey<'a> {
+struct Row<'a> {
     fingerprint: String,
     comment: &'a str,
-    applications: Vec<&'a str>,
+    applications: &'a [String],
 }
 
-/// What a limited key has asked for.
+/// The request of a limited key.
 #[derive(Debug, PartialEq)]
 enum Request {
     Push(String),
@@ -112,42 +108,25 @@ pub(crate) fn is_limited() -> bool {
 fn allow(names: &[String]) -> Result<i32> {
     names.iter().try_for_each(|name| check_name(name))?;
     let input = std::io::read_to_string(std::io::stdin()).context("read standard input")?;
-    let key = input.trim_start_matches('\u{feff}').trim();
-    let blob = key.split_whitespace().nth(1).filter(|_| !key.contains(['\n', '\r']));
-    let blob =
-        blob.filter(|blob| has_type(blob, key.split_whitespace().next().unwrap_or_default()));
-    let blob = blob.context("expected one public key on standard input, as in id_ed25519.pub")?;
+    let key = PublicKey::try_from(input).ok();
+    let key = key.context("expected one public key on standard input, as in id_ed25519.pub")?;
+    AuthorizedKeys::edit(&Account::own()?, |keys| keys.set(&key, names))?;
 
-    let mut lines = read_lines()?;
-    let has_key =
-        |line: &String| !line.starts_with('#') && line.split_whitespace().any(|it| it == blob);
-    // sshd uses the first line that has a key, and changing that one could lock the owner out.
-    ensure!(
-        lines.iter().filter(|line| has_key(line)).all(|line| parse(line).is_some()),
-        "that key has full access to this account already: make another for deployments"
-    );
-    lines.retain(|line| !has_key(line));
-    lines.push(format!("{OPTIONS_START}{}\" {key}", names.join(" ")));
-    write_lines(&lines)?;
-
-    writeln!(stdout(), "{} may deploy {}.", fingerprint(blob), names.join(", "))?;
+    writeln!(stdout(), "{} may deploy {}.", key.fingerprint(), names.join(", "))?;
     Ok(0)
 }
 
-/// Returns whether a key in base64 starts with the name of its type (RFC 4253, section 6.6).
-fn has_type(blob: &str, kind: &str) -> bool {
-    let bytes = STANDARD.decode(blob).unwrap_or_default();
-    let length = u32::try_from(kind.len()).unwrap_or(0).to_be_bytes();
-    bytes.strip_prefix(&length).is_some_and(|rest| rest.starts_with(kind.as_bytes()))
-}
-
 fn list(flags: &Parsed) -> Result<i32> {
-    let lines = read_lines()?;
-    let keys = lines.iter().filter_map(|line| parse(line));
+    let all = AuthorizedKeys::read(&Account::own()?)?.limited();
+    let keys = all.iter().map(|LimitedKey { key, applications }| Row {
+        fingerprint: key.fingerprint(),
+        comment: key.comment(),
+        applications,
+    });
     match flags.get("output") {
         Some("json") => print_json(&Vec::from_iter(keys))?,
         None | Some("table") => {
-            let row = |key: LimitedKey<'_>| {
+            let row = |key: Row<'_>| {
                 format!(
                     "{}\t{}\t{}\n",
                     key.fingerprint,
@@ -164,61 +143,21 @@ fn list(flags: &Parsed) -> Result<i32> {
 }
 
 fn revoke(name: &str) -> Result<i32> {
-    let is_named = |line: &String| {
-        parse(line).is_some_and(|key| key.fingerprint == name || key.comment == name)
-    };
-    let (named, others): (Vec<_>, Vec<_>) = read_lines()?.into_iter().partition(is_named);
-    ensure!(!named.is_empty(), "no limited key has that fingerprint or comment; see `deploy keys`");
-    write_lines(&others)?;
+    let removed = AuthorizedKeys::edit(&Account::own()?, |keys| {
+        let mut named = keys.limited();
+        named.retain(|it| it.key.fingerprint() == name || it.key.comment() == name);
+        named.iter().try_for_each(|it| keys.set(&it.key, &[]))?;
+        Ok(named)
+    })?;
+    ensure!(
+        !removed.is_empty(),
+        "no limited key has that fingerprint or comment; see `deploy keys`"
+    );
 
-    for key in named.iter().filter_map(|line| parse(line)) {
-        writeln!(stdout(), "Removed {}.", key.fingerprint)?;
+    for limited in removed {
+        writeln!(stdout(), "Removed {}.", limited.key.fingerprint())?;
     }
     Ok(0)
-}
-
-fn parse(line: &str) -> Option<LimitedKey<'_>> {
-    let (names, key) = line.strip_prefix(OPTIONS_START)?.split_once("\" ")?;
-    let mut words = key.splitn(3, char::is_whitespace).skip(1);
-    Some(LimitedKey {
-        fingerprint: fingerprint(words.next()?),
-        comment: words.next().unwrap_or_default(),
-        applications: names.split(' ').collect(),
-    })
-}
-
-/// Returns a key's fingerprint as `ssh-keygen -l` prints it.
-fn fingerprint(blob: &str) -> String {
-    let digest = Digest::sha256(&STANDARD.decode(blob).unwrap_or_default());
-    let pairs = digest.hex().as_bytes().chunks(2);
-    let bytes = pairs.filter_map(|pair| u8::from_str_radix(str::from_utf8(pair).ok()?, 16).ok());
-    format!("SHA256:{}", STANDARD_NO_PAD.encode(Vec::from_iter(bytes)))
-}
-
-fn authorized_keys() -> Result<PathBuf> {
-    let home = std::env::var_os("HOME").context("the account has no home directory")?;
-    let path = PathBuf::from(home).join(".ssh/authorized_keys");
-    // It may be a link to a shared file, which must stay one.
-    Ok(path.canonicalize().unwrap_or(path))
-}
-
-fn read_lines() -> Result<Vec<String>> {
-    let path = authorized_keys()?;
-    match std::fs::read_to_string(&path) {
-        Err(error) if error.kind() == ErrorKind::NotFound => Ok(Vec::new()),
-        read => Ok(read
-            .with_context(|| format!("read {}", path.display()))?
-            .lines()
-            .map(String::from)
-            .collect()),
-    }
-}
-
-fn write_lines(lines: &[String]) -> Result<()> {
-    let path = authorized_keys()?;
-    DirBuilder::new().recursive(true).mode(0o700).create(path.parent().unwrap_or(&path))?;
-    let text = String::from_iter(lines.iter().map(|line| format!("{line}\n")));
-    Ok(files::replace(&path, text.as_bytes(), 0o600)?)
 }
 
 fn shell(names: &[String]) -> Result<i32> {
@@ -234,11 +173,11 @@ fn shell(names: &[String]) -> Result<i32> {
     let mut command = match request {
         Request::Push(name) => {
             let mut command = Process::new("git");
-            command.arg("receive-pack").arg(git::create_repository(&name)?);
+            command.arg("receive-pack").arg(Repository::create(&Account::own()?, &name)?.path);
             command
         }
         Request::Run(words) => {
-            let root = super::source::root()?;
+            let root = Sources::own()?.directory()?;
             // `scale` would find a compose file above, and start its services without any check.
             let has_file = |it: &Path| FILE_NAMES.iter().any(|name| it.join(name).is_file());
             ensure!(
@@ -257,7 +196,7 @@ fn shell(names: &[String]) -> Result<i32> {
 
 /// Waits until no other limited key of this account changes an application.
 fn lock_account() -> Result<File> {
-    let path = super::source::root()?.join(".limited-keys.lock");
+    let path = Sources::own()?.directory()?.join(".limited-keys.lock");
     let file = File::create(&path).with_context(|| format!("create {}", path.display()))?;
     if file.try_lock().is_err() {
         writeln!(stderr(), "Waiting for another command of a limited key")?;
@@ -368,15 +307,5 @@ mod tests {
         ] {
             assert!(judge(refused, &names).is_err(), "{refused}");
         }
-    }
-
-    #[test]
-    fn a_line_has_the_fingerprint_of_ssh_keygen() {
-        let key = "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIFy1iNFNEMFHvi0TcjR04HW4IX7SM6D66LtuU+cJEdlz ci@example.com";
-        let line = format!("{OPTIONS_START}shop blog\" {key}");
-        let parsed = parse(&line).unwrap();
-        assert_eq!(parsed.fingerprint, "SHA256:J/wXSU6cpmhxo3LDmFRi2VX/R+heCBdNivqBWaYbQ4g");
-        assert_eq!((parsed.comment, parsed.applications), ("ci@example.com", vec!["shop", "blog"]));
-        assert!(parse(key).is_none());
     }
 }

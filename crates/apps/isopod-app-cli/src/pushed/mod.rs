@@ -5,30 +5,29 @@
 
 mod commit;
 mod confinement;
+mod data;
 mod git;
 mod keys;
 mod preview;
 mod previews;
 mod settings;
-mod source;
-mod tree;
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
 use anyhow::{Context, Result, ensure};
-use isopod_client::api::apps::{Application, PREVIEW_INFIX};
-use isopod_compose::{FILE_NAMES, normalize_name};
+use isopod_app_source::{Deployment, Source, Sources, Version};
+use isopod_client::api::apps::Application;
+use isopod_compose::FILE_NAMES;
 use isopod_compose_executor::{Error, ProjectLookup, find_project, find_project_on};
 
 pub(super) use self::commit::{read_commit, warn_about_missing_objects};
 pub(super) use self::git::{INIT, RECEIVE};
 pub(super) use self::keys::{ALLOW, KEYS, REVOKE, SHELL, is_limited};
-use self::source::{Deployment, Source};
-use self::tree::Version;
+
 use super::console::warn;
 use super::project::lookup;
-use super::{releases, up};
+use super::{cluster, releases, up};
 use isopod_docker_cli::args::{Parsed, reparse, spell};
 use isopod_docker_cli::session::Session;
 use isopod_docker_cli::terminal::stdin_is_terminal;
@@ -60,13 +59,14 @@ pub(super) async fn up(session: &Rc<Session>, flags: &Parsed) -> Result<Option<i
         }
         ensure!(!up::is_attached(flags), "`up -` does not stay attached to the services");
 
-        let version = Version::unpack(std::io::stdin().lock())?;
+        let version = Version::unpack(&Sources::own()?, std::io::stdin().lock())?;
         let name =
             flags.get("project-name").map_or_else(|| name_in(&version), |it| Ok(it.into()))?;
-        let source = Source::open(&name)?;
+        share(session, &name).await;
+        let source = Sources::own()?.open(&name)?;
         let version = source.add(version)?;
         let deployment = Deployment { version, words, preview: None, commit: None };
-        return deploy(session, &source, &deployment).await.map(Some);
+        return deploy_and_share(session, source, &deployment).await.map(Some);
     }
 
     let (Some(name), Some(_)) =
@@ -78,13 +78,38 @@ pub(super) async fn up(session: &Rc<Session>, flags: &Parsed) -> Result<Option<i
         flags.operands.is_empty() && !flags.on("dry-run") && !up::is_attached(flags),
         "without its files, {name} is deployed as a whole and in the background"
     );
-    let source = Source::open(name)?;
+    share(session, name).await;
+    let source = Sources::own()?.open(name)?;
     let record = releases::find_record(session, name).await?.unwrap_or_default();
-    let found = if record.current.is_some() { source.running(&record)? } else { source.last()? };
+    let found =
+        if record.current.is_some() { source.running(&record)? } else { source.pushes()?.last };
     let mut deployment = found
+        .filter(|it| source.version(&it.version).exists())
         .with_context(|| format!("the release of {name} was not pushed here: push it again"))?;
     deployment.words.extend(words);
-    deploy(session, &source, &deployment).await.map(Some)
+    deploy_and_share(session, source, &deployment).await.map(Some)
+}
+
+async fn deploy_and_share(
+    session: &Rc<Session>,
+    source: Source,
+    deployment: &Deployment,
+) -> Result<i32> {
+    let name = source.name.clone();
+    let outcome = deploy(session, &source, deployment).await;
+    drop(source);
+    share(session, &name).await;
+    outcome
+}
+
+/// Exchanges a project's pushes with the cluster's other servers at once. This server would do that
+/// within seconds, and keeps trying, so a failure is only a warning.
+async fn share(session: &Session, name: &str) {
+    if cluster::reach(session, &Parsed::default()).is_some()
+        && let Err(error) = Box::pin(isopod_app_cluster::share_pushes(name)).await
+    {
+        warn(format!("cannot exchange the pushes of {name} with the other servers: {error:#}"));
+    }
 }
 
 /// Returns the tree of a pushed project that the command line names, and that has no file here.
@@ -92,7 +117,9 @@ pub(super) fn tree_without_file(lookup: &ProjectLookup) -> Result<Option<PathBuf
     let Some(name) = lookup.name.as_ref().filter(|_| lookup.files.is_empty()) else {
         return Ok(None);
     };
-    let Some(tree) = Source::find_tree(name) else { return Ok(None) };
+    // An account without a home has had no push.
+    let Ok(sources) = Sources::own() else { return Ok(None) };
+    let Some(tree) = sources.files(name)? else { return Ok(None) };
     let unresolved = ProjectLookup { no_interpolate: true, ..lookup.clone() };
     Ok(matches!(find_project(&unresolved), Err(Error::NoComposeFile { .. })).then_some(tree))
 }
@@ -100,8 +127,8 @@ pub(super) fn tree_without_file(lookup: &ProjectLookup) -> Result<Option<PathBuf
 /// Releases a version. After a failure the tree has the former version again, since writable bind
 /// mounts show it to the containers that still run.
 async fn deploy(session: &Rc<Session>, source: &Source, deployment: &Deployment) -> Result<i32> {
-    let former = source.check_out(&deployment.version)?;
-    let outcome = release(session, source, deployment).await;
+    let (tree, former) = lay_out(session, source, deployment).await?;
+    let outcome = release(session, source, deployment, &tree).await;
 
     if matches!(outcome, Ok(0)) {
         let mut lasting = deployment.clone();
@@ -115,6 +142,22 @@ async fn deploy(session: &Rc<Session>, source: &Source, deployment: &Deployment)
     }
     source.prune();
     outcome
+}
+
+/// Returns the directory from which a version is deployed, and the version that it had before.
+///
+/// A limited key's containers could put links into data that lies in the tree, and its next deployment
+/// would follow those. So where there is data, its files stay out of the tree.
+async fn lay_out(
+    session: &Session,
+    source: &Source,
+    deployment: &Deployment,
+) -> Result<(PathBuf, Option<String>)> {
+    if is_limited() && !data::known_paths(session, &source.name, &[]).await?.is_empty() {
+        return Ok((source.version(&deployment.version).canonicalize()?, None));
+    }
+    let former = source.check_out(&deployment.version)?;
+    Ok((source.tree().canonicalize()?, former))
 }
 
 /// The version of a pushed project that runs, in its tree. No push changes that while this lives.
@@ -131,30 +174,35 @@ pub(super) async fn running_version(
     name: &str,
     record: &Application,
 ) -> Result<Option<RunningVersion>> {
-    let Some(source) = Source::open_existing(name)? else { return Ok(None) };
+    let Some(source) = Sources::own()?.open_existing(name)? else { return Ok(None) };
     let Some(deployment) = source.running(record)? else { return Ok(None) };
 
-    source.check_out(&deployment.version)?;
-    let (flags, tree) = enter(session, &source, &deployment).await?;
+    let (tree, _) = lay_out(session, &source, &deployment).await?;
+    let flags = enter(session, &source, &deployment, &tree).await?;
     Ok(Some(RunningVersion { flags, tree, _source: source }))
 }
 
-async fn release(session: &Rc<Session>, source: &Source, deployment: &Deployment) -> Result<i32> {
-    let (flags, tree) = enter(session, source, deployment).await?;
+async fn release(
+    session: &Rc<Session>,
+    source: &Source,
+    deployment: &Deployment,
+    tree: &Path,
+) -> Result<i32> {
+    let flags = enter(session, source, deployment, tree).await?;
     let flags = up::as_deployment(&flags)?;
     let commit = deployment.commit.as_ref();
-    up::deploy(session.clone(), flags, up::Mode::Release, Some(&tree), commit).await
+    up::deploy(session.clone(), flags, up::Mode::Release, Some(tree), commit).await
 }
 
-/// Changes to the tree and checks its project. Returns the flags of `up` that load it, and the tree.
+/// Changes to the tree and checks its project. Returns the flags of `up` that load it.
 async fn enter(
     session: &Session,
     source: &Source,
     deployment: &Deployment,
-) -> Result<(Parsed, PathBuf)> {
-    let tree = source.tree().canonicalize()?;
+    tree: &Path,
+) -> Result<Parsed> {
     // `${PWD}` and relative paths must mean the same for a push, `up -` and `env set`.
-    std::env::set_current_dir(&tree).with_context(|| format!("enter {}", tree.display()))?;
+    std::env::set_current_dir(tree).with_context(|| format!("enter {}", tree.display()))?;
 
     let mut words = vec![format!("--project-name={}", source.name), "--remove-orphans".to_owned()];
     for word in &deployment.words {
@@ -163,7 +211,7 @@ async fn enter(
             None => words.push(word.clone()),
         }
     }
-    let mut flags = flags_for(&tree, &words)?;
+    let mut flags = flags_for(tree, &words)?;
 
     // Without this check, the search for a compose file would go on above the tree.
     let mut markers = FILE_NAMES.iter().chain(&["Dockerfile"]);
@@ -174,7 +222,7 @@ async fn enter(
 
     if deployment.preview.is_some() || is_limited() {
         // The preview's file quotes variables, so it is beside the tree, out of every build context.
-        let root = tree.parent().unwrap_or(&tree);
+        let root = if deployment.preview.is_some() { tree.parent().unwrap_or(tree) } else { tree };
         let load = async |flags: &Parsed| {
             let lookup = lookup(flags, &flags.operands);
             anyhow::Ok(find_project_on(&session.client, &lookup, Some(root)).await?.0.project)
@@ -184,19 +232,20 @@ async fn enter(
             let files = preview::compose_files(&project, branch, root)?;
             words.retain(|word| flag_of(word) != "--file");
             words.extend(files.iter().map(|file| format!("--file={}", file.display())));
-            flags = flags_for(&tree, &words)?;
+            flags = flags_for(tree, &words)?;
             project = load(&flags).await?;
         }
 
-        confinement::check_data(session, &project, &tree).await?;
+        confinement::check_data(session, &project, tree).await?;
         if is_limited() {
-            confinement::check_privileges(&project, &tree)?;
+            let data = data::admit(session, &project, tree).await?;
+            confinement::check_privileges(&project, tree, &data)?;
         }
     }
-    Ok((flags, tree))
+    Ok(flags)
 }
 
-fn flags_for(tree: &std::path::Path, words: &[String]) -> Result<Parsed> {
+fn flags_for(tree: &Path, words: &[String]) -> Result<Parsed> {
     let has_files = words.iter().any(|word| flag_of(word) == "--file");
     let operands = Vec::from_iter((!has_files).then(|| tree.display().to_string()));
     reparse(up::UP.flags, words, operands)
@@ -215,13 +264,4 @@ fn name_in(version: &Version) -> Result<String> {
 
     let name = has_file.then(|| find_project(&lookup)).transpose()?.map(|found| found.project.name);
     name.filter(|name| !directory.ends_with(name)).context("name the project with -p")
-}
-
-/// Fails unless a name can be an application's. Those of previews are reserved.
-fn check_name(name: &str) -> Result<()> {
-    ensure!(
-        !name.is_empty() && normalize_name(name) == name && !name.contains(PREVIEW_INFIX),
-        "invalid name {name:?}: expected lowercase letters, digits, single hyphens and underscores"
-    );
-    Ok(())
 }

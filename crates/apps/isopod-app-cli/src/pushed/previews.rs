@@ -4,14 +4,16 @@ use std::io::Write;
 use std::process::Command as Process;
 
 use anyhow::{Result, ensure};
-use isopod_client::api::apps::{PREVIEW_INFIX, Place};
+use isopod_app_source::{Source, Sources};
+use isopod_client::api::apps::PREVIEW_INFIX;
+use isopod_docker_cli::args::Parsed;
 use isopod_docker_cli::output::stderr;
 use isopod_docker_cli::session::Session;
 
 use super::settings::Settings;
-use super::source::Source;
-use crate::application;
+use crate::cluster;
 use crate::console::warn;
+use crate::project::named;
 
 /// Fails if `project` would be one preview too many.
 pub(super) fn check_limit(application: &str, project: &str, settings: &Settings) -> Result<()> {
@@ -34,14 +36,17 @@ pub(super) async fn expire(
     settings: &Settings,
 ) -> Result<()> {
     let Some(lifetime) = settings.preview_lifetime else { return Ok(()) };
+    let sources = Sources::own()?;
     let expire_one = async |name: &str| {
         // The first look spares a push the wait for a preview that is being deployed.
-        if Source::idle_time(name)? < lifetime {
+        if sources.pushes(name)?.idle_time() < lifetime {
             return Ok(());
         }
-        let source = Source::open(name)?;
-        let is_preview = source.last()?.is_some_and(|deployment| deployment.preview.is_some());
-        if !is_preview || Source::idle_time(name)? < lifetime {
+        let source = sources.open(name)?;
+        let pushes = source.pushes()?;
+        let is_preview =
+            pushes.last.as_ref().is_some_and(|deployment| deployment.preview.is_some());
+        if !is_preview || pushes.idle_time() < lifetime {
             return Ok(());
         }
         writeln!(stderr(), "The preview {name} has expired")?;
@@ -59,14 +64,20 @@ pub(super) async fn expire(
 
 /// Deletes a preview with its data. A project of that name which was never pushed stays.
 pub(super) async fn remove(session: &Session, project: &str) -> Result<()> {
-    match Source::open_existing(project)? {
+    match Sources::own()?.open_existing(project)? {
         Some(source) => delete(session, source).await,
         None => Ok(()),
     }
 }
 
+/// Reports whether a project belongs to the cluster. Only its first server's engine has recorded that.
+pub(super) async fn is_on_cluster(session: &Session, name: &str) -> Result<bool> {
+    let project = named(name.to_owned());
+    Ok(Box::pin(cluster::find_loaded(session, &Parsed::default(), &project)).await?.is_some())
+}
+
 fn names(application: &str) -> Result<Vec<String>> {
-    let mut names = Source::names()?;
+    let mut names = Sources::own()?.names()?;
     names.retain(|name| {
         name.split_once(PREVIEW_INFIX).is_some_and(|(parent, _)| parent == application)
     });
@@ -75,8 +86,7 @@ fn names(application: &str) -> Result<Vec<String>> {
 
 async fn delete(session: &Session, source: Source) -> Result<()> {
     let project = &source.name.clone();
-    let is_on_cluster =
-        matches!(application::place(session, project).await?, Some(Place::Cluster { .. }));
+    let is_on_cluster = is_on_cluster(session, project).await?;
 
     let mut command = Process::new("/proc/self/exe");
     std::os::unix::process::CommandExt::arg0(&mut command, "isopod");
@@ -96,6 +106,7 @@ async fn delete(session: &Session, source: Source) -> Result<()> {
         }
     }
     source.delete()?;
+    super::share(session, project).await;
     writeln!(stderr(), "Removed the preview {project}")?;
     Ok(())
 }

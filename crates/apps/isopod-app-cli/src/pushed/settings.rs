@@ -4,9 +4,8 @@ use std::path::{Component, Path};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use isopod_app_source::git;
 use isopod_docker_cli::args::{Flag, Parsed, boolean, list, text, typed};
-
-use super::git::git;
 
 /// Production's branches, unless one is chosen.
 pub(super) const USUAL_BRANCHES: [&str; 2] = ["main", "master"];

@@ -10,11 +10,17 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail, ensure};
-use isopod_archive::{Extractor, Policy, Resolve, Root};
+use flate2::Compression;
+use flate2::write::GzEncoder;
+use isopod_archive::{Extractor, PackOptions, Packer, Policy, Resolve, Root, tar_visitor};
 use isopod_base::{Algorithm, Digest, Hasher};
-use isopod_tar::{BLOCK, Kind, Limits, Reader};
+use isopod_tar::{BLOCK, Kind, Limits, Reader, Writer};
 use tempfile::TempDir;
 
+use crate::Sources;
+
+/// The limit for a compressed version that goes to other machines.
+pub const PACKED_BYTES_MAX: usize = 16 << 20;
 const ARCHIVE_BYTES_MAX: u64 = 4 << 30;
 const FILES_MAX: usize = 200_000;
 const GZIP_MAGIC: [u8; 2] = [0x1f, 0x8b];
@@ -22,21 +28,21 @@ const GZIP_MAGIC: [u8; 2] = [0x1f, 0x8b];
 const DIRECTORY: &str = "unnamed-pushed-project";
 
 /// The files and symbolic links below a directory, each with a description of its content.
-pub(super) type Manifest = BTreeMap<PathBuf, String>;
+pub(crate) type Manifest = BTreeMap<PathBuf, String>;
 
 /// The steps that take a tree to a version. Nothing is touched unless everything can be.
-pub(super) struct Change {
+pub(crate) struct Change {
     doomed: BTreeSet<PathBuf>,
     installed: BTreeSet<PathBuf>,
 }
 
 /// An archive that has been unpacked, and belongs to no application yet.
-pub(super) struct Version(TempDir);
+pub struct Version(TempDir);
 
 impl Version {
     /// Unpacks a tar archive, which may be compressed with gzip.
-    pub(super) fn unpack(mut input: impl BufRead) -> Result<Self> {
-        let version = Self(tempfile::tempdir_in(super::source::root()?)?);
+    pub fn unpack(sources: &Sources, mut input: impl BufRead) -> Result<Self> {
+        let version = Self(tempfile::tempdir_in(sources.directory()?)?);
         fs::create_dir(version.directory())?;
 
         let is_compressed = input.fill_buf().context("read the archive")?.starts_with(&GZIP_MAGIC);
@@ -48,9 +54,31 @@ impl Version {
         Ok(version)
     }
 
-    pub(super) fn directory(&self) -> PathBuf {
+    /// Returns the top of its files.
+    #[must_use]
+    pub fn directory(&self) -> PathBuf {
         self.0.path().join(DIRECTORY)
     }
+}
+
+/// Returns a directory as a compressed tar archive, unless that is over [`PACKED_BYTES_MAX`].
+pub(crate) fn pack(directory: &Path) -> Result<Option<Vec<u8>>> {
+    let mut output = io::Cursor::new(vec![0; PACKED_BYTES_MAX].into_boxed_slice());
+    let mut write = || -> Result<()> {
+        let mut writer = Writer::new(GzEncoder::new(&mut output, Compression::default()));
+        Packer::new(PackOptions::default(), &mut tar_visitor(&mut writer))
+            .contents(File::open(directory)?.into(), b"")?;
+        writer.finish()?.finish()?;
+        Ok(())
+    };
+    let written = write();
+
+    let length = usize::try_from(output.position())?;
+    if length == PACKED_BYTES_MAX {
+        return Ok(None);
+    }
+    written.with_context(|| format!("pack {}", directory.display()))?;
+    Ok(Some(output.get_ref()[..length].to_vec()))
 }
 
 fn extract(input: impl Read, directory: &Path) -> Result<()> {
@@ -95,7 +123,7 @@ fn extract(input: impl Read, directory: &Path) -> Result<()> {
     Ok(())
 }
 
-pub(super) fn manifest(directory: &Path) -> Result<Manifest> {
+pub(crate) fn manifest(directory: &Path) -> Result<Manifest> {
     let mut manifest = Manifest::new();
     let mut pending = vec![PathBuf::new()];
     while let Some(parent) = pending.pop() {
@@ -139,13 +167,13 @@ fn describe(path: &Path) -> Result<Option<String>> {
 }
 
 /// Returns a name that is equal for equal versions.
-pub(super) fn identify(manifest: &Manifest) -> String {
+pub(crate) fn identify(manifest: &Manifest) -> String {
     Digest::sha256(format!("{manifest:?}").as_bytes()).hex()[..24].to_owned()
 }
 
 /// Plans the change of a tree to the version in a directory. The tree's files are those of the
 /// `earlier` versions, of which there are several after an interruption.
-pub(super) fn plan(tree: &Path, earlier: &[Manifest], version: &Path) -> Result<Change> {
+pub(crate) fn plan(tree: &Path, earlier: &[Manifest], version: &Path) -> Result<Change> {
     let new = manifest(version)?;
     let is_unchanged = |path: &PathBuf| {
         !earlier.is_empty() && earlier.iter().all(|old| old.get(path) == new.get(path))
@@ -176,7 +204,7 @@ pub(super) fn plan(tree: &Path, earlier: &[Manifest], version: &Path) -> Result<
     Ok(Change { doomed, installed })
 }
 
-pub(super) fn apply(tree: &Path, change: &Change, version: &Path) -> Result<()> {
+pub(crate) fn apply(tree: &Path, change: &Change, version: &Path) -> Result<()> {
     for path in &change.doomed {
         fs::remove_file(tree.join(path)).with_context(|| format!("delete {}", path.display()))?;
         if !change.installed.contains(path) {

@@ -1,0 +1,99 @@
+//! An application's keys, settings and pushed files, on their way to another machine.
+
+use anyhow::{Context, Result};
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use serde::{Deserialize, Serialize};
+
+use crate::{Access, Account, Snapshot, Sources};
+
+/// That luggage.
+#[derive(Default, Serialize, Deserialize)]
+pub struct Bundle {
+    snapshot: Snapshot,
+    /// The files of the last deployment, in base64, unless they are too large.
+    archive: Option<String>,
+    /// The things that stay behind.
+    notes: Vec<String>,
+}
+
+impl Bundle {
+    /// Reads it, as root.
+    pub fn export(application: &str) -> Result<Self> {
+        let mut bundle = Self::default();
+        let accounts = Account::all()?;
+        for account in &accounts {
+            let name = &account.name;
+            match Access::applications(account).map(|all| all.contains(application)) {
+                Ok(false) => {}
+                Ok(true) if account.is_administrator() => {
+                    bundle
+                        .snapshot
+                        .accounts
+                        .insert(name.clone(), Access::read(account, application)?);
+                }
+                Ok(true) => bundle.notes.push(format!(
+                    "the keys and the repository of {name} stay, since it may not use sudo"
+                )),
+                Err(error) => bundle.notes.push(format!("the keys of {name} stay: {error:#}")),
+            }
+        }
+
+        let sources = Sources::of_root(&accounts)?;
+        bundle.snapshot.pushes = sources.pushes(application)?;
+        if let Some(last) = &bundle.snapshot.pushes.last {
+            bundle.archive =
+                sources.pack(application, &last.version)?.map(|it| STANDARD.encode(it));
+            if bundle.archive.is_none() {
+                bundle
+                    .notes
+                    .push("the pushed files stay, and the next push brings them".to_owned());
+            }
+        }
+        Ok(bundle)
+    }
+
+    /// Installs it, as root, and returns notes for the user. `user` stands in for an account that this
+    /// machine lacks.
+    pub fn import(self, application: &str, user: &str) -> Result<Vec<String>> {
+        let Self { snapshot, archive, mut notes } = self;
+        let accounts = Account::all()?;
+        let find = |name: &str| accounts.iter().find(|it| it.name == name && it.is_administrator());
+
+        let mut wanted = Snapshot::default();
+        for (name, access) in snapshot.accounts {
+            let account = find(&name).or_else(|| find(user));
+            let account =
+                account.with_context(|| format!("no account here can take the keys of {name}"))?;
+            if account.name != name {
+                notes.push(format!("the keys and the repository of {name} now belong to {user}"));
+            }
+            let accounts = [(account.name.clone(), access)].into();
+            wanted.merge(&Snapshot::default(), &Snapshot { accounts, ..Snapshot::default() });
+        }
+
+        // The keys of an earlier stay may have been revoked since, so those go.
+        for account in &accounts {
+            let access = wanted.accounts.remove(&account.name);
+            let has_any =
+                || Access::applications(account).is_ok_and(|all| all.contains(application));
+            if access.is_none() && !(has_any() && account.is_administrator()) {
+                continue;
+            }
+
+            let mut present = Access::read(account, application)?;
+            if let Err(error) = present.change_to(&access.unwrap_or_default(), account, application)
+            {
+                notes.push(format!("{} is not ready for pushes: {error:#}", account.name));
+            }
+        }
+
+        if snapshot.pushes.last.is_some() {
+            let archive = archive.map(|text| STANDARD.decode(text)).transpose()?;
+            Sources::of_root(&accounts)?
+                .open(application)?
+                .adopt(snapshot.pushes, archive.as_deref())?;
+        }
+        Ok(notes)
+    }
+}

@@ -1,0 +1,210 @@
+//! The limited keys in an account's `authorized_keys`. Its other lines are never changed.
+
+use std::collections::BTreeSet;
+use std::fs::File;
+use std::path::PathBuf;
+
+use anyhow::{Context, Result, ensure};
+use base64::Engine;
+use base64::engine::general_purpose::{STANDARD, STANDARD_NO_PAD};
+use isopod_base::Digest;
+use serde::{Deserialize, Serialize};
+
+use crate::account::{Account, read_text};
+use crate::check_name;
+
+pub(crate) const FILE: &str = ".ssh/authorized_keys";
+const OPTIONS_START: &str = "restrict,command=\"isopod deploy shell ";
+
+/// One line of the form `TYPE KEY [COMMENT]`.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(try_from = "String")]
+pub struct PublicKey(String);
+
+/// A key whose forced command is `deploy shell`.
+#[derive(Clone, Debug)]
+pub struct LimitedKey {
+    /// The key.
+    pub key: PublicKey,
+    /// The applications that it may deploy.
+    pub applications: Vec<String>,
+}
+
+/// The lines of an account's file.
+pub struct AuthorizedKeys(Vec<String>);
+
+impl TryFrom<String> for PublicKey {
+    type Error = anyhow::Error;
+
+    fn try_from(text: String) -> Result<Self> {
+        let key = Self(text.trim_start_matches('\u{feff}').trim().to_owned());
+        let kind = key.0.split_whitespace().next().unwrap_or_default();
+        ensure!(
+            !key.0.contains(['\n', '\r']) && has_type(key.blob(), kind),
+            "it is not one public key"
+        );
+        Ok(key)
+    }
+}
+
+impl PublicKey {
+    fn blob(&self) -> &str {
+        self.0.split_whitespace().nth(1).unwrap_or_default()
+    }
+
+    /// Returns the text after the key.
+    #[must_use]
+    pub fn comment(&self) -> &str {
+        self.0.split_once(self.blob()).map_or("", |(_, rest)| rest.trim())
+    }
+
+    /// Returns its fingerprint as `ssh-keygen -l` prints it.
+    #[must_use]
+    pub fn fingerprint(&self) -> String {
+        let digest = Digest::sha256(&STANDARD.decode(self.blob()).expect("it was checked"));
+        let pairs = digest.hex().as_bytes().chunks(2);
+        let bytes =
+            pairs.filter_map(|pair| u8::from_str_radix(str::from_utf8(pair).ok()?, 16).ok());
+        format!("SHA256:{}", STANDARD_NO_PAD.encode(Vec::from_iter(bytes)))
+    }
+}
+
+impl LimitedKey {
+    fn parse(line: &str) -> Option<Self> {
+        let (names, key) = line.strip_prefix(OPTIONS_START)?.split_once("\" ")?;
+        let applications = names.split(' ').map(str::to_owned).collect();
+        Some(Self { key: key.to_owned().try_into().ok()?, applications })
+    }
+}
+
+impl AuthorizedKeys {
+    /// Reads them. A missing file has none.
+    pub fn read(account: &Account) -> Result<Self> {
+        let text = read_text(&path(account))?.unwrap_or_default();
+        Ok(Self(text.lines().map(String::from).collect()))
+    }
+
+    /// Changes the file, one command at a time.
+    pub fn edit<T>(account: &Account, change: impl FnOnce(&mut Self) -> Result<T>) -> Result<T> {
+        // The file is replaced, so it cannot hold the lock itself. NFS locks no directory.
+        let home = File::open(&account.home).context("open the account's home directory")?;
+        home.lock().ok();
+
+        let mut keys = Self::read(account)?;
+        let before = keys.0.clone();
+        let result = change(&mut keys)?;
+        if keys.0 != before {
+            account.write(
+                &path(account),
+                &String::from_iter(keys.0.iter().map(|line| format!("{line}\n"))),
+                0o600,
+            )?;
+        }
+        Ok(result)
+    }
+
+    /// Returns the limited ones.
+    #[must_use]
+    pub fn limited(&self) -> Vec<LimitedKey> {
+        self.0.iter().filter_map(|line| LimitedKey::parse(line)).collect()
+    }
+
+    /// Limits a key to these applications. With none, it is removed.
+    pub fn set(&mut self, key: &PublicKey, applications: &[String]) -> Result<()> {
+        applications.iter().try_for_each(|name| check_name(name))?;
+        // sshd uses the first line that has a key, and changing that one could lock the owner out.
+        ensure!(
+            applications.is_empty() || !self.has_full_access(key),
+            "that key has full access to this account already: make another for deployments"
+        );
+
+        self.0.retain(|line| LimitedKey::parse(line).is_none_or(|it| it.key.blob() != key.blob()));
+        if !applications.is_empty() {
+            self.0.push(format!("{OPTIONS_START}{}\" {}", applications.join(" "), key.0));
+        }
+        Ok(())
+    }
+
+    fn has_full_access(&self, key: &PublicKey) -> bool {
+        let others = self
+            .0
+            .iter()
+            .filter(|line| !line.starts_with('#') && LimitedKey::parse(line).is_none());
+        others.flat_map(|line| line.split_whitespace()).any(|word| word == key.blob())
+    }
+
+    /// Returns the keys that may deploy an application.
+    pub(crate) fn of(&self, application: &str) -> BTreeSet<PublicKey> {
+        let own = self
+            .limited()
+            .into_iter()
+            .filter(|it| it.applications.iter().any(|name| name == application));
+        own.map(|it| it.key).collect()
+    }
+
+    /// Takes one application from a key, which keeps its others.
+    pub(crate) fn withdraw(&mut self, key: &PublicKey, application: &str) -> Result<()> {
+        self.set(key, &self.other_applications(key, application))
+    }
+
+    /// Adds one application to those of a key, unless that has full access.
+    pub(crate) fn grant(&mut self, key: &PublicKey, application: &str) -> Result<()> {
+        if self.has_full_access(key) {
+            return Ok(());
+        }
+        let mut applications = self.other_applications(key, application);
+        applications.push(application.to_owned());
+        self.set(key, &applications)
+    }
+
+    fn other_applications(&self, key: &PublicKey, application: &str) -> Vec<String> {
+        let own = self.limited().into_iter().filter(|it| it.key.blob() == key.blob());
+        own.flat_map(|it| it.applications).filter(|name| name != application).collect()
+    }
+}
+
+fn path(account: &Account) -> PathBuf {
+    let path = account.home.join(FILE);
+    // It may be a link to a shared file, which must stay one.
+    path.canonicalize().unwrap_or(path)
+}
+
+/// Returns whether a key in base64 starts with the name of its type (RFC 4253, section 6.6).
+fn has_type(blob: &str, kind: &str) -> bool {
+    let bytes = STANDARD.decode(blob).unwrap_or_default();
+    let length = u32::try_from(kind.len()).unwrap_or(0).to_be_bytes();
+    bytes.strip_prefix(&length).is_some_and(|rest| rest.starts_with(kind.as_bytes()))
+}
+
+#[cfg(test)]
+pub(crate) mod tests {
+    use super::*;
+
+    pub(crate) fn key(last: char) -> PublicKey {
+        format!("ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIFy1iNFNEMFHvi0TcjR04HW4IX7SM6D66LtuU+cJEdl{last} ci@example.com").try_into().unwrap()
+    }
+
+    #[test]
+    fn a_key_has_the_fingerprint_of_ssh_keygen() {
+        assert_eq!(key('z').fingerprint(), "SHA256:J/wXSU6cpmhxo3LDmFRi2VX/R+heCBdNivqBWaYbQ4g");
+        assert_eq!(key('z').comment(), "ci@example.com");
+        for text in [String::new(), "ssh-rsa AAAA".to_owned(), format!("{0}\n{0}", key('z').0)] {
+            assert!(serde_json::from_value::<PublicKey>(text.into()).is_err());
+        }
+    }
+
+    #[test]
+    fn a_change_leaves_other_applications_and_people_alone() {
+        let (person, ci) = (key('a'), key('b'));
+        let mut keys = AuthorizedKeys(vec![person.0.clone()]);
+        for (key, application) in [(&ci, "shop"), (&ci, "blog"), (&person, "shop")] {
+            keys.grant(key, application).unwrap();
+        }
+        keys.withdraw(&ci, "shop").unwrap();
+        keys.withdraw(&person, "shop").unwrap();
+
+        assert_eq!(keys.0, [person.0.clone(), format!("{OPTIONS_START}blog\" {}", ci.0)]);
+        assert!(keys.set(&person, &["shop".to_owned()]).is_err());
+        assert!(keys.grant(&ci, "a;b").is_err());
+    }
+}

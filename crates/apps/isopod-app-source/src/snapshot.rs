@@ -1,0 +1,110 @@
+//! One application's keys, settings and pushes as a value, and the merge of two servers' changes.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use crate::access::Access;
+use crate::source::Pushes;
+
+/// All that a server, or a cluster, has of an application apart from the pushed files.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Snapshot {
+    /// By the name of the account. One that a server cannot read is missing, and so changes nothing.
+    pub accounts: BTreeMap<String, Access>,
+    /// The deployments.
+    pub pushes: Pushes,
+}
+
+impl Snapshot {
+    /// Takes over the changes that have led a server from `base` to `now`.
+    pub fn merge(&mut self, base: &Self, now: &Self) {
+        for (name, now) in &now.accounts {
+            let base = base.accounts.get(name).cloned().unwrap_or_default();
+            let shared = self.accounts.entry(name.clone()).or_default();
+            shared.keys = &shared.keys - &(&base.keys - &now.keys);
+            shared.keys.extend(&now.keys - &base.keys);
+            if let Some(settings) = &now.settings {
+                merge_map(
+                    shared.settings.get_or_insert_default(),
+                    &base.settings.unwrap_or_default(),
+                    settings,
+                );
+            }
+        }
+        self.accounts.retain(|_, access| *access != Access::default());
+
+        // A server that has lost its files gets them back.
+        if now.pushes.last.is_none() {
+            return;
+        }
+        merge_map(&mut self.pushes.releases, &base.pushes.releases, &now.pushes.releases);
+        // Of two servers that have both changed, as before their first exchange, the later one wins.
+        let is_unchallenged = self.pushes.time_s == base.pushes.time_s;
+        if now.pushes != base.pushes && (is_unchallenged || now.pushes.time_s >= self.pushes.time_s)
+        {
+            self.pushes.last.clone_from(&now.pushes.last);
+            self.pushes.time_s = now.pushes.time_s;
+            if now.pushes.tip != base.pushes.tip {
+                self.pushes.tip.clone_from(&now.pushes.tip);
+            }
+        }
+    }
+}
+
+fn merge_map<T: Clone + PartialEq>(
+    shared: &mut BTreeMap<String, T>,
+    base: &BTreeMap<String, T>,
+    now: &BTreeMap<String, T>,
+) {
+    shared.retain(|name, _| now.contains_key(name) || !base.contains_key(name));
+    let changed = now.iter().filter(|(name, value)| base.get(*name) != Some(value));
+    shared.extend(changed.map(|(name, value)| (name.clone(), value.clone())));
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::keys::tests::key;
+    use crate::source::Deployment;
+
+    /// `?` is an account that cannot be read.
+    fn with_keys(letters: &str) -> Snapshot {
+        let keys = || Access { keys: letters.chars().map(key).collect(), settings: None };
+        let accounts = (letters != "?").then(|| ("me".to_owned(), keys())).into_iter().collect();
+        Snapshot { accounts, ..Snapshot::default() }
+    }
+
+    #[test]
+    fn a_revoked_key_stays_revoked_and_a_new_one_spreads() {
+        for (shared, base, now, expected) in [
+            ("a", "a", "ab", "ab"),
+            ("ab", "ab", "b", "b"),
+            ("b", "ab", "ab", "b"),
+            ("ac", "ab", "bd", "cd"),
+            ("a", "?", "", "a"),
+            ("a", "a", "?", "a"),
+        ] {
+            let mut merged = with_keys(shared);
+            merged.merge(&with_keys(base), &with_keys(now));
+            assert_eq!(merged, with_keys(expected), "{shared}, with {base} to {now}");
+        }
+    }
+
+    #[test]
+    fn the_last_push_wins_also_with_a_slow_clock() {
+        let pushed = |time_s: u64| {
+            let last = (time_s > 0)
+                .then(|| Deployment { version: time_s.to_string(), ..Deployment::default() });
+            Snapshot { pushes: Pushes { last, time_s, ..Pushes::default() }, ..Snapshot::default() }
+        };
+        for (shared, base, now, expected) in
+            [(0, 0, 5, 5), (5, 5, 3, 3), (3, 5, 5, 3), (5, 0, 3, 5), (5, 5, 0, 5)]
+        {
+            let mut merged = pushed(shared);
+            merged.merge(&pushed(base), &pushed(now));
+            assert_eq!(merged, pushed(expected), "{shared}, with {base} to {now}");
+        }
+    }
+}
