@@ -4,6 +4,7 @@
 //! [`exec`](crate::exec), [`one_off`](crate::one_off) and [`jobs`](crate::jobs).
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
@@ -115,7 +116,8 @@ impl Deployed {
         let container_ids = all.iter().filter_map(container_id).collect();
         let mut listing = ClusterListing {
             containers: pods::describe(&self.name, all, &services, &self.services),
-            has_volumes: has(Resource::PERSISTENT_VOLUME_CLAIMS).await?,
+            has_volumes: has(Resource::PERSISTENT_VOLUME_CLAIMS).await?
+                || !self.data_paths(&[]).await?.is_empty(),
             ..ClusterListing::default()
         };
 
@@ -169,6 +171,11 @@ impl Deployed {
             );
         }
         Ok(())
+    }
+
+    /// Returns the paths within the project that hold its data, as far as they are known or among `candidates`.
+    pub async fn data_paths(&self, candidates: &[PathBuf]) -> Result<Vec<PathBuf>> {
+        compose::data::paths(&self.connection.client, &self.query, &self.name, candidates).await
     }
 
     /// Returns the outputs of its last releases.

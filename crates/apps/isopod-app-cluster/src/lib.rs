@@ -43,7 +43,9 @@ pub use commands::names_manifests;
 #[doc(hidden)]
 pub use commands::{DOWN, UP, down, up};
 #[doc(hidden)]
-pub use compose::release::{Rollback, run_releases};
+pub use compose::pushes::share_pushes;
+#[doc(hidden)]
+pub use compose::release::{Overview, Rollback, WorkloadVerdict, run_releases};
 #[doc(hidden)]
 pub use compose::upkeep::run_upkeep;
 #[doc(hidden)]

@@ -89,6 +89,26 @@ pub(crate) async fn place(
     Ok(paths)
 }
 
+/// Returns the paths within a project that have a location: all those on a node, and those of
+/// `candidates` that are claims.
+pub(crate) async fn paths(
+    client: &Client,
+    query: &Query,
+    project: &str,
+    candidates: &[PathBuf],
+) -> Result<Vec<PathBuf>> {
+    let mut paths = Vec::from_iter(read(client, query, project).await?.into_keys());
+    if data_node(client, project, query).await?.is_none() {
+        let claims = client.list(&Resource::PERSISTENT_VOLUME_CLAIMS, query).await?;
+        let has_claim = |path: &&PathBuf| {
+            let name = object_name(&format!("./{}", path.display()));
+            claims.iter().any(|claim| claim.name() == name)
+        };
+        paths.extend(candidates.iter().filter(has_claim).cloned());
+    }
+    Ok(paths)
+}
+
 /// Reports whether a cluster no longer has a node. A user who may not list them sees none.
 fn has_left(hostname: &str, nodes: &[core::Node]) -> bool {
     !nodes.is_empty() && nodes.iter().all(|node| node.label(HOSTNAME_LABEL) != Some(hostname))

@@ -11,6 +11,7 @@ mod leftovers;
 pub(super) mod lock;
 mod model;
 pub(super) mod placement;
+pub(super) mod pushes;
 pub(super) mod release;
 pub(super) mod removal;
 mod request;

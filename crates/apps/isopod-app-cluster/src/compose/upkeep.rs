@@ -36,6 +36,7 @@ pub async fn run_upkeep(client: &Client, own_name: &str) -> Infallible {
     let mut balancer = replicas::Balancer::default();
     // A slow pull must not hold up the replicas.
     tokio::select! {
+        never = super::pushes::maintain(client) => never,
         never = repeat(client, own_name, "copy images", async |it| keeper.run(client, it).await) => never,
         never = repeat(client, own_name, "spread replicas", async |it| balancer.run(client, it).await) => never,
     }
