@@ -6,19 +6,22 @@ use std::io::Write;
 use std::rc::Rc;
 
 use anyhow::{Context, Result, bail};
+use isopod_app_service::logins;
+use isopod_client::api::apps::BuildStamp;
+use isopod_client::api::optional;
 use isopod_client::{Client, Endpoint};
 use isopod_compose::{
     Node, Project, Service, build_order, is_remote_context, is_true, labels, ordered,
 };
 use isopod_compose_executor::{
-    BoxError, Event, ImageOptions, ImageSource, Object, Reporter, Status,
+    BoxError, Event, ImageOptions, ImageSource, Labeled, Object, Reporter, Status, containers,
 };
 use isopod_docker_cli::args::{Flag, Parsed, boolean, list, text, typed};
 use isopod_docker_cli::commands::{Command, Operands};
 use isopod_docker_cli::image::pull_image;
 use isopod_docker_cli::reference::with_tag;
 use isopod_docker_cli::session::Session;
-use isopod_docker_types::Info;
+use isopod_docker_types::{ImageInspect, Info};
 use tempfile::NamedTempFile;
 
 use super::console::{self, Console, warn};
@@ -155,6 +158,8 @@ pub(super) struct Images<'a> {
     options: Vec<String>,
     /// The IDs of the built images on the session's engine, by name.
     built: RefCell<BTreeMap<String, String>>,
+    /// Whether an image stays on the server if a build has the same inputs.
+    keeps_equivalents: bool,
 }
 
 impl<'a> Images<'a> {
@@ -168,7 +173,24 @@ impl<'a> Images<'a> {
         };
         let options = progress.map(|mode| format!("--progress={mode}")).into_iter().collect();
         let quiet_pull = quiet || flags.on("quiet-pull");
-        Self { session, project, quiet_build, quiet_pull, options, built: RefCell::default() }
+        Self {
+            session,
+            project,
+            quiet_build,
+            quiet_pull,
+            options,
+            built: RefCell::default(),
+            keeps_equivalents: false,
+        }
+    }
+
+    /// Like [`Self::new`], for a release: who builds an image then decides no restart.
+    pub(super) fn for_release(
+        session: &'a Rc<Session>,
+        project: &'a Project,
+        flags: &Parsed,
+    ) -> Self {
+        Self { keeps_equivalents: true, ..Self::new(session, project, flags) }
     }
 
     /// Returns the ID of the image that was built under a name, which another client may have
@@ -200,7 +222,13 @@ impl<'a> Images<'a> {
             }
 
             match self.build_on(&local, service, platforms, false).await {
-                Ok(id) => return self.ship_from(&local, service, &id).await,
+                Ok(id) => {
+                    let present = self.present_images(service).await?;
+                    if !self.keep_equivalent(service, &present, &local, &id).await? {
+                        self.ship_from(&local, service, &id).await?;
+                    }
+                    return Ok(());
+                }
                 // The build may need an image or a network that only the server has.
                 Err(error) => warn(format!(
                     "service {} is built on the server: the build failed here: {error:#}",
@@ -223,15 +251,60 @@ impl<'a> Images<'a> {
     }
 
     async fn provide_on_server(&self, service: &Service, platforms: &[String]) -> Result<()> {
+        let present = self.present_images(service).await?;
         let id = self.build_on(self.session, service, platforms, false).await?;
-        self.record(service, &id).await;
+        if !self.keep_equivalent(service, &present, self.session, &id).await? {
+            self.record(service, &id).await;
+        }
         Ok(())
+    }
+
+    /// Returns the images that a service may keep: the one with its name, and the one that it runs.
+    async fn present_images(&self, service: &Service) -> Result<Vec<ImageInspect>> {
+        if !self.keeps_equivalents {
+            return Ok(Vec::new());
+        }
+        let client = &self.session.client;
+        let all = containers(client, &self.project.name).await?;
+        let running = all.into_iter().find(|it| it.service() == service.name).map(|it| it.image_id);
+
+        let mut present = Vec::new();
+        for name in [self.project.image_of(service)].into_iter().chain(running) {
+            present.extend(optional(client.images().inspect(&name).await)?);
+        }
+        Ok(present)
+    }
+
+    /// Gives a service one of the `present` images, if that has the inputs of the one that was just built.
+    async fn keep_equivalent(
+        &self,
+        service: &Service,
+        present: &[ImageInspect],
+        builder: &Session,
+        id: &str,
+    ) -> Result<bool> {
+        let stamp = |image: &ImageInspect| BuildStamp::parse(&image.comment);
+        let Some(built) = optional(builder.client.images().inspect(id).await)? else {
+            return Ok(false);
+        };
+        let Some(new) = stamp(&built) else { return Ok(false) };
+        let equivalent =
+            present.iter().find(|it| stamp(it).is_some_and(|old| old.stands_for(&new)));
+        let Some(kept) = equivalent.filter(|it| it.id != built.id) else { return Ok(false) };
+
+        let image = self.project.image_of(service);
+        for name in [&image].into_iter().chain(&service.words("build.tags")) {
+            self.session.client.images().tag(&kept.id, &with_tag(name)).await?;
+        }
+        let note = format!("Image {image}  Kept: the server's has the same inputs");
+        Console { quiet: self.quiet_build, ..Console::default() }.report(Event::Watch(&note));
+        Ok(self.record(service, &kept.id).await)
     }
 
     /// Reports whether the server has built a service's present image itself, as it does for a push.
     ///
-    /// Two machines give the same files different image IDs. So a build here would replace an
-    /// unchanged service, a database too, at each change between a CI job and a laptop.
+    /// This machine may have an older base image, or other modes of its files. A build here would then
+    /// replace an unchanged service, a database too, at each change between a CI job and a laptop.
     async fn is_built_on_server(&self, local: &Session, service: &Service) -> bool {
         let server = &self.session.client;
         let Ok(image) = server.images().inspect(&self.project.image_of(service)).await else {
@@ -331,7 +404,14 @@ impl<'a> Images<'a> {
 
 impl ImageSource for Images<'_> {
     async fn pull(&self, image: &str, platform: &str) -> Result<(), BoxError> {
-        Ok(pull_image(self.session, &with_tag(image), platform, !self.quiet_pull).await?)
+        let image = with_tag(image);
+        let Err(error) = pull_image(self.session, &image, platform, !self.quiet_pull).await else {
+            return Ok(());
+        };
+        match logins::pull(&self.session.client, &self.project.name, &image, platform).await? {
+            logins::Pull::Done => Ok(()),
+            logins::Pull::NoLogin => Err(error.into()),
+        }
     }
 
     async fn build(&self, service: &Service) -> Result<(), BoxError> {

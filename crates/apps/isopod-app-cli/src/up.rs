@@ -6,7 +6,7 @@ use std::path::Path;
 use std::rc::Rc;
 
 use anyhow::{Context, Result, anyhow, bail};
-use isopod_app_service::Provenance;
+use isopod_app_service::{Provenance, logins};
 use isopod_client::api::apps::{Commit, Operation, Options, Origin};
 use isopod_compose::{MAX_SCALE, Plan, Project, Service, UpOptions, ordered};
 use isopod_compose_executor::{
@@ -15,7 +15,7 @@ use isopod_compose_executor::{
 };
 use isopod_docker_cli::args::{Flag, Parsed, boolean, list, reparse, spell, text};
 use isopod_docker_cli::commands::{Command, Operands};
-use isopod_docker_cli::output::stdout;
+use isopod_docker_cli::output::{stderr, stdout};
 use isopod_docker_cli::session::Session;
 
 use super::build::{IMAGE_FLAGS, Images, image_options};
@@ -359,7 +359,14 @@ async fn run(
     if !no_start {
         https::prepare_project(&session, project, &services, &flags).await?;
     }
-    let images = Images::new(&session, project, &flags);
+    let images = if is_release && is_owned {
+        for repository in logins::remember(&session.client, project).await? {
+            writeln!(stderr(), "The application keeps your login for {repository}")?;
+        }
+        Images::for_release(&session, project, &flags)
+    } else {
+        Images::new(&session, project, &flags)
+    };
     ensure_images(&executor, &services, &image_options(&flags)?, &images).await?;
     application::check_not_moved(&session, &project.name, &place).await?;
 

@@ -4,17 +4,21 @@ use std::ffi::OsString;
 use std::process::Command;
 
 use anyhow::Result;
-use isopod_client::api::apps::{Lookup, Place};
+use isopod_app_service::logins;
+use isopod_client::api::apps::{Logins, Lookup, Place};
 use isopod_client::{Client, Endpoint, PLAIN_PORT, image_path};
 use isopod_command::Parsed;
 use serde_json::Value;
 
 use crate::Address;
+use crate::compose::warn;
 
 pub(super) struct Engine {
     /// The address that the command line or an SSH host gives it.
     named: Option<Endpoint>,
     pub(super) client: Client,
+    /// The application whose registry logins its pulls use.
+    application: Option<String>,
 }
 
 impl Engine {
@@ -32,11 +36,43 @@ impl Engine {
             (None, Some(host)) => Endpoint::parse(&host, PLAIN_PORT)?,
             (None, None) => Endpoint::default_socket(),
         };
-        Ok(Self { named, client: Client::new(endpoint, false, None) })
+        Ok(Self { named, client: Client::new(endpoint, false, None), application: None })
     }
 
     pub(super) fn at(endpoint: Endpoint) -> Self {
-        Self { named: Some(endpoint.clone()), client: Client::new(endpoint, false, None) }
+        Self {
+            named: Some(endpoint.clone()),
+            client: Client::new(endpoint, false, None),
+            application: None,
+        }
+    }
+
+    /// Returns the same engine, with the registry logins of an application.
+    pub(super) fn for_application(self, name: &str) -> Self {
+        Self { application: Some(name.to_owned()), ..self }
+    }
+
+    pub(super) async fn stored_logins(&self, application: &str) -> Result<Logins> {
+        if !self.is_there() {
+            return Ok(Logins::new());
+        }
+        Ok(logins::stored(&self.client, application).await?)
+    }
+
+    /// Pulls an image with the application's login, or else the user's. Returns whether that has worked.
+    pub(super) async fn pull(&self, image: &str, platform: Option<&str>) -> Result<bool> {
+        if let Some(name) = self.application.as_ref().filter(|_| self.is_there()) {
+            match logins::pull(&self.client, name, image, platform.unwrap_or_default()).await {
+                Ok(logins::Pull::Done) => return Ok(true),
+                Ok(logins::Pull::NoLogin) => {}
+                Err(error) => warn(format!(
+                    "cannot pull {image} with the stored login: {}",
+                    isopod_base::chain(&error)
+                )),
+            }
+        }
+        let platform = platform.map(|it| format!("--platform={it}"));
+        self.run(["pull", "--quiet"].into_iter().chain(platform.as_deref()).chain(["--", image]))
     }
 
     /// Reports whether it can be asked. A user of another machine's cluster may have no engine, or

@@ -30,6 +30,9 @@ mod commit;
 mod conclude;
 mod conclusion;
 mod error;
+mod faults;
+#[doc(hidden)]
+pub mod logins;
 mod mounts;
 mod policy;
 mod review;
@@ -50,6 +53,8 @@ pub use conclusion::Conclusion;
 #[doc(hidden)]
 pub use error::Error;
 #[doc(hidden)]
+pub use faults::faults;
+#[doc(hidden)]
 pub use mounts::{Mount, check_mounts, is_data_path};
 #[doc(hidden)]
 pub use review::review;
@@ -60,4 +65,4 @@ pub use rollback::{RollbackPlan, RollbackRequest, plan_rollback};
 #[doc(hidden)]
 pub use site::{Event, Guidance, Probe, Runtime, StepResult, Store};
 #[doc(hidden)]
-pub use variables::{NOT_STORED, VariablePlan, plan_variables, settle_variables};
+pub use variables::{NOT_STORED, VariablePlan, plan_variables, settle_variables, stays_at_rest};

@@ -90,6 +90,25 @@ pub async fn plan_variables<R: Runtime>(
     Ok(VariablePlan::Release(Box::new(proposal)))
 }
 
+/// Reports whether a change of variables leaves a service of the `current` release without a run.
+///
+/// A stopped service stays so. A job runs again only if it has changed, since it may write a variable
+/// into a file, and only if it can reach its dependencies.
+pub fn stays_at_rest(
+    current: &Release,
+    revisions: &[Revision],
+    service: &str,
+    is_stopped: impl Fn(&str) -> bool,
+) -> bool {
+    let Some(job) = current.services.get(service).filter(|it| it.is_job) else {
+        return is_stopped(service);
+    };
+    let is_out_of_reach =
+        |name: &String| current.services.get(name).is_some_and(|it| !it.is_job) && is_stopped(name);
+    let has_changed = revisions.iter().any(|revision| revision.changed.contains(service));
+    !has_changed || job.policy.dependencies.iter().any(is_out_of_reach)
+}
+
 /// Fails if the release that runs may have a value for a variable from its files or its shell. A
 /// random one would lock the application out of its database.
 async fn check_unused<S: Store>(

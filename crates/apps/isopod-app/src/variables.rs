@@ -16,6 +16,9 @@ pub const PREVIEW_INFIX: &str = "--";
 /// The variables that one application or preview gets, by name.
 pub type StoredVariables = BTreeMap<String, Variable>;
 
+/// Registry logins by repository. Each value is JSON, as in the header `X-Registry-Auth`.
+pub type Logins = BTreeMap<String, Variable>;
+
 /// An application's variables.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
@@ -26,6 +29,9 @@ pub struct Variables {
     pub own: BTreeMap<String, Variable>,
     /// Those that all its previews have instead.
     pub previews: BTreeMap<String, Variable>,
+    /// Its registry logins, which its previews have too.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub logins: Logins,
 }
 
 /// A stored value.

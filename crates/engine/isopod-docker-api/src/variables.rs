@@ -6,7 +6,7 @@ use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::sync::Mutex;
 
-use isopod_app::{VARIABLES_FILE, VERSION, VariableChanges, Variables};
+use isopod_app::{Logins, VARIABLES_FILE, VERSION, VariableChanges, Variables};
 use isopod_base::{files, lock};
 
 use crate::apps::{application_directory, internal};
@@ -32,15 +32,29 @@ pub(crate) async fn update(mut call: Call) -> ApiResult<Reply> {
     // The parser's message may quote a value.
     let changes: VariableChanges = serde_json::from_slice(&call.bytes().await?)
         .map_err(|_| ApiError::bad_request("the request is no list of changes to variables"))?;
+    Reply::ok(&change(path, |variables| variables.change(changes)).await?)
+}
 
+/// `POST /isopod/logins/{name}`: adds or replaces registry logins.
+pub(crate) async fn store_logins(mut call: Call) -> ApiResult<Reply> {
+    let path = path(&call)?;
+    let logins: Logins = serde_json::from_slice(&call.bytes().await?)
+        .map_err(|_| ApiError::bad_request("the request is no list of logins"))?;
+    Reply::ok(&change(path, |variables| variables.logins.extend(logins)).await?)
+}
+
+async fn change<T: Send + 'static>(
+    path: PathBuf,
+    edit: impl FnOnce(&mut Variables) -> T + Send + 'static,
+) -> ApiResult<T> {
     let work = move || {
         let _writing = lock(&WRITING);
         let mut variables = read(&path)?;
-        let undo = variables.change(changes);
-        write(&path, &Variables { version: VERSION, ..variables }).map(|()| undo)
+        let result = edit(&mut variables);
+        write(&path, &Variables { version: VERSION, ..variables }).map(|()| result)
     };
-    let undo = tokio::task::spawn_blocking(work).await.map_err(io::Error::other).flatten();
-    Reply::ok(&undo.map_err(|error| internal("store the variables", &error))?)
+    let result = tokio::task::spawn_blocking(work).await.map_err(io::Error::other).flatten();
+    result.map_err(|error| internal("store the variables", &error))
 }
 
 fn path(call: &Call) -> ApiResult<PathBuf> {

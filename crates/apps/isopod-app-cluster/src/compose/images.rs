@@ -14,27 +14,33 @@ use std::collections::BTreeMap;
 use std::io::Write;
 
 use anyhow::{Context, Result, bail, ensure};
+use isopod_client::api::apps::BuildStamp;
 use isopod_command::output::{short_id, stderr};
 use isopod_compose::{Project, Service};
 use isopod_compose_executor::ProjectLookup;
-use isopod_kube_client::Object;
+use isopod_kube_client::{Object, Query};
 use isopod_kube_compose::Target;
 use isopod_kube_workload::object_name;
 use serde_json::Value;
 
 use super::super::engine::Engine;
 use super::super::server::{self, Connection};
-use super::warn;
+use super::inputs::Inputs;
+use super::{History, warn};
 use crate::UpRequest;
+
+/// The field that an image's configuration gets for its [`BuildStamp`], so that the source keeps that.
+const STAMP: &str = "BuildStamp";
 
 /// Sets the images that the pods use, and their configurations.
 pub(super) async fn prepare(
     request: &UpRequest,
+    engine: &Engine,
     project: &Project,
     connection: &Connection,
     target: &mut Target,
 ) -> Result<()> {
-    let engine = &Engine::of(&request.address)?;
+    let query = request.address.query(&project.name);
     let is_node = connection.node.is_some();
     let is_built = |service: &&Service| service.at("build").is_some() && request.builds;
     let built = Vec::from_iter(project.services.values().filter(is_built));
@@ -48,15 +54,50 @@ pub(super) async fn prepare(
         let ids = build(engine, request, project, &built)?;
         for service in built {
             let image = project.image_of(service);
-            let pinned = pin(engine, &image, ids.get(&image).unwrap_or(&image), registry).await?;
+            let id = ids.get(&image).unwrap_or(&image);
+            let equivalent = find_equivalent(engine, connection, &query, service, id).await?;
+            let pinned = match equivalent.filter(|_| registry.is_none()) {
+                Some((running, config)) => {
+                    target.image_configs.insert(service.name.clone(), config);
+                    running
+                }
+                None => pin(engine, &image, id, registry).await?,
+            };
             target.images.insert(service.name.clone(), pinned);
         }
     }
-    let query = request.address.query(&project.name);
     let unpinned = digests::pin(engine, connection, &query, project, target).await?;
     read_configs(engine, project, target).await;
     warn_of_unknown(project, target);
     unpinned.spare(project, target)
+}
+
+/// Returns the name and the configuration of the image that a service runs, if that has the inputs of
+/// the one that was just built.
+async fn find_equivalent(
+    engine: &Engine,
+    connection: &Connection,
+    query: &Query,
+    service: &Service,
+    id: &str,
+) -> Result<Option<(String, Value)>> {
+    let built = engine.client.images().inspect(id).await?;
+    let Some(new) = BuildStamp::parse(&built.comment) else { return Ok(None) };
+
+    let history = History::read(&connection.client, query).await?;
+    let summary =
+        history.application.current_release().and_then(|it| it.services.get(&service.name));
+    let Some(summary) = summary.filter(|it| !it.source_id.is_empty()) else { return Ok(None) };
+    let Some(source) = history.source(&connection.client, &summary.source_id).await? else {
+        return Ok(None);
+    };
+    let Some((name, config)) = Inputs::image_of(&source, &service.name)? else { return Ok(None) };
+
+    let is_equivalent =
+        BuildStamp::parse(config[STAMP].text()).is_some_and(|old| old.stands_for(&new));
+    // If the last machine with that image is lost, `up` is the repair.
+    let is_kept = is_equivalent && digests::is_made_on_a_node(connection, &name).await;
+    Ok(is_kept.then_some((name, config)))
 }
 
 /// Names the images whose configuration is not known, since it says where they keep their data.
@@ -80,7 +121,11 @@ pub(crate) async fn read_configs(engine: &Engine, project: &Project, target: &mu
         let name = target.images.get(&service.name).cloned();
         let name = name.unwrap_or_else(|| project.image_of(service));
         if let Ok(mut image) = engine.inspect(&name).await {
-            target.image_configs.insert(service.name.clone(), image["Config"].take());
+            let mut config = image["Config"].take();
+            if let Some(stamp) = BuildStamp::parse(image["Comment"].text()) {
+                config[STAMP] = stamp.to_string().into();
+            }
+            target.image_configs.insert(service.name.clone(), config);
         }
     }
 }

@@ -39,6 +39,17 @@ impl Inputs {
         Ok(())
     }
 
+    fn of(source: &Source) -> Result<Self> {
+        Self::deserialize(&source.runtime_inputs)
+            .context("the stored source of the release is damaged")
+    }
+
+    /// Returns the name and the configuration of the image that a service has got.
+    pub(super) fn image_of(source: &Source, service: &str) -> Result<Option<(String, Value)>> {
+        let mut inputs = Self::of(source)?;
+        Ok(inputs.images.remove(service).zip(inputs.image_configs.remove(service)))
+    }
+
     /// Makes a project and a target as they were. `contents` are the values of the kept stores.
     pub(super) fn restore(
         source: &Source,
@@ -46,10 +57,8 @@ impl Inputs {
         project: &mut Project,
         target: &mut Target,
     ) -> Result<()> {
-        let inputs = Self::deserialize(&source.runtime_inputs);
-        let inputs = inputs.context("the stored source of the release is damaged")?;
         let Self { scale, local_node, storage_class, volume_size, images, image_configs, files } =
-            inputs;
+            Self::of(source)?;
 
         narrow(project, &source.services, &scale)?;
         target.local_node = local_node;

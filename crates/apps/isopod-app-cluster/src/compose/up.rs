@@ -4,6 +4,7 @@ use std::io::Write;
 use std::time::Duration;
 
 use anyhow::Result;
+use isopod_app_service::logins;
 use isopod_client::api::apps::StoredVariables;
 use isopod_command::output::stdout;
 use isopod_compose::Project;
@@ -52,7 +53,10 @@ pub async fn deploy(request: &UpRequest) -> Result<()> {
     release::check_domains(client, &project.name, &convert(&project, &target)?).await?;
 
     certificates::read_stored(client, &project, &query, &mut target).await?;
-    images::prepare(request, &project, &connection, &mut target).await?;
+    let engine = Engine::of(address)?.for_application(&project.name);
+    let is_node = connection.node.is_some() && engine.is_there();
+    let has_new_logins = is_node && !logins::remember(&engine.client, &project).await?.is_empty();
+    images::prepare(request, &engine, &project, &connection, &mut target).await?;
     let mut application = convert(&project, &target)?;
     application.warnings.iter().for_each(warn);
 
@@ -65,12 +69,12 @@ pub async fn deploy(request: &UpRequest) -> Result<()> {
     placement::keep_together(client, &mut application, &query, connection.node.as_deref()).await;
     let namespace = namespace_object(&query.namespace, &project.name);
     rollout::prepare(client, &namespace, &application, &query).await?;
-    let logins = Logins::needed(&Engine::of(address)?, &connection, &application).await;
+    let logins = Logins::needed(&engine, &connection, &project.name, &application).await;
     logins.store(client, &project.name, &query.namespace).await?;
     data::record_node(client, &query, &project.name, &target).await?;
     deployed.record_names(client, &application).await?;
     data::record(client, &query, &project, &source.data, &application).await?;
-    if deployed.controllers.is_empty() {
+    if deployed.controllers.is_empty() || has_new_logins {
         // The variables of a new project have only now got a namespace to be stored in.
         let store = variables::Store::new(client, &project.name, &query.namespace);
         store.synchronize(variables::Peer::find(&request.address, &connection)?.as_ref()).await?;

@@ -85,6 +85,17 @@ impl Document {
             let new = all.iter().filter(is_new).map(|(name, it)| (name.clone(), Some(it.clone())));
             self.change(VariableChanges { is_for_previews, values: new.collect() });
         }
+
+        // A developer's own engine has logins that nobody has meant for this cluster.
+        for (repository, new) in theirs.logins.iter().filter(|_| replaces) {
+            let old = self.variables.logins.get(repository);
+            if !self.superseded.contains(&new.revision)
+                && old.is_none_or(|old| time(new) > time(old))
+            {
+                let replaced = self.variables.logins.insert(repository.clone(), new.clone());
+                self.superseded.extend(replaced.map(|it| it.revision));
+            }
+        }
     }
 }
 
@@ -116,6 +127,9 @@ impl Peer {
             if !changes.values.is_empty() {
                 self.engine.client.apps().change_variables(project, &changes).await?;
             }
+        }
+        if theirs.logins != ours.logins {
+            self.engine.client.apps().store_logins(project, &ours.logins).await?;
         }
         Ok(())
     }

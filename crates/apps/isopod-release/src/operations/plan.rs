@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use isopod_app::{
     Application, Inventory, Message, Options, Origin, Release, ServiceSummary, Submission,
 };
-use isopod_app_service::{Deployment, Proposal, Revision, RollbackPlan};
+use isopod_app_service::{Deployment, Proposal, Revision, RollbackPlan, logins, stays_at_rest};
 use isopod_client::api::optional;
 use isopod_compose::ordered;
 use isopod_compose_executor::{Model, ServiceModel, data};
@@ -129,23 +129,13 @@ impl Worker<'_> {
         }
 
         // A service without containers only gets its new definition recorded.
-        let is_up = |name: &String| {
+        let is_up = |name: &str| {
             healths.get(name).is_some_and(|it| !matches!(it, Health::Stopped | Health::Completed))
         };
         let mut scale = BTreeMap::new();
         let mut idle = BTreeMap::new();
-        for (name, summary) in
-            current.services.iter().filter(|(name, _)| survey.contains_key(*name))
-        {
-            let is_met = |other: &String| {
-                is_up(other) || current.services.get(other).is_none_or(|it| it.is_job)
-            };
-            // A job runs again only if it has changed: it may write a variable into a file.
-            let starts = match summary.is_job {
-                true => changed.contains(name) && summary.policy.dependencies.iter().all(is_met),
-                false => is_up(name),
-            };
-            if starts {
+        for name in current.services.keys().filter(|name| survey.contains_key(*name)) {
+            if !stays_at_rest(&current, revisions, name, |it| !is_up(it)) {
                 scale.insert(name.clone(), replicas[name]);
             } else if changed.contains(name) {
                 idle.insert(name.clone(), replicas[name]);
@@ -198,7 +188,7 @@ impl Worker<'_> {
         Ok(())
     }
 
-    /// Returns the ID of an image, and pulls it if the engine lacks it. Logins stay with clients.
+    /// Returns the ID of an image, and pulls it if the engine lacks it.
     async fn fetch(&self, image: &str, platform: Option<&str>) -> Result<String> {
         let images = self.engine.client.images();
         if let Some(known) = optional(images.inspect(image).await)? {
@@ -206,8 +196,15 @@ impl Worker<'_> {
         }
 
         self.peer.note(format_args!("Image {image} Pulling"));
-        let pull =
-            async { images.pull(image, platform.unwrap_or_default(), "").await?.finish().await };
+        let platform = platform.unwrap_or_default();
+        let pull = async {
+            match logins::pull(self.engine.client, self.engine.name, image, platform).await? {
+                logins::Pull::Done => Ok(()),
+                logins::Pull::NoLogin => {
+                    images.pull(image, platform, "").await?.finish().await.map(drop)
+                }
+            }
+        };
         pull.await.map_err(|error| {
             Error::Failed(format!(
                 "cannot pull {image}: {}: pull it with your login first, or add --no-release and \

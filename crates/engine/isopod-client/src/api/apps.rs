@@ -119,6 +119,17 @@ impl Apps<'_> {
         self.0.post(&format!("{VARIABLES_PATH}/{}", segment(name)), changes).await
     }
 
+    /// Adds or replaces an application's registry logins. Returns `false` if the engine stores none.
+    pub async fn store_logins(self, name: &str, logins: &Logins) -> Result<bool> {
+        if logins.is_empty() {
+            return Ok(true);
+        }
+        match self.0.post(&format!("/isopod/logins/{}", segment(name)), logins).await {
+            Err(error) if is_unsupported(&error) => Ok(false),
+            stored => stored.map(|()| true),
+        }
+    }
+
     /// Returns the sources of an application's kept releases, by ID. An earlier isopod has none.
     pub async fn sources(self, name: &str) -> Result<BTreeMap<String, Source>> {
         if !self.is_current().await? {

@@ -70,7 +70,7 @@ pub(super) async fn pin(
             unpinned.0.insert(service.name.clone(), old.template().clone());
             let in_use = digest_in_use(&pods, &name, &image);
             if let Some(digest) = in_use
-                && !pull(engine, service, &with_digest(&image, digest))?
+                && !pull(engine, service, &with_digest(&image, digest)).await?
             {
                 continue;
             }
@@ -109,7 +109,8 @@ pub(crate) fn may_pull(service: &Service) -> bool {
 
 /// Pulls a tag, and returns its image as `REPOSITORY@DIGEST`.
 async fn refresh(engine: &Engine, service: &Service, image: &str) -> Result<Option<String>> {
-    let pulled = if pull(engine, service, image)? { find(engine, image).await? } else { None };
+    let pulled =
+        if pull(engine, service, image).await? { find(engine, image).await? } else { None };
     let pinned = pulled.and_then(|it| own_digest(image, &it.repo_digests).map(str::to_owned));
     if pinned.is_none() {
         warn(format!(
@@ -160,7 +161,7 @@ pub(crate) async fn choose(
 
     // The engine gives every image a digest, and only a pull shows that the registry has this one.
     let pinned = with_digest(image, digest);
-    if !pull(engine, service, &pinned)? {
+    if !pull(engine, service, &pinned).await? {
         let name = kept.as_deref().unwrap_or(image);
         warn(format!("the registry has not confirmed {pinned}, so {} runs {name}", service.name));
         return Ok(kept);
@@ -222,7 +223,7 @@ fn with_digest(image: &str, digest: &str) -> String {
 /// have credentials, or another node may have the image.
 async fn obtain(engine: &Engine, service: &Service, image: &str) -> Result<Option<ImageInspect>> {
     match find(engine, image).await? {
-        None if pull(engine, service, image)? => find(engine, image).await,
+        None if pull(engine, service, image).await? => find(engine, image).await,
         found => Ok(found),
     }
 }
@@ -235,7 +236,6 @@ async fn find(engine: &Engine, image: &str) -> Result<Option<ImageInspect>> {
     Ok(optional(engine.client.images().inspect(image).await)?)
 }
 
-fn pull(engine: &Engine, service: &Service, image: &str) -> Result<bool> {
-    let platform = service.text("platform").map(|it| format!("--platform={it}"));
-    engine.run(["pull", "--quiet"].into_iter().chain(platform.as_deref()).chain(["--", image]))
+async fn pull(engine: &Engine, service: &Service, image: &str) -> Result<bool> {
+    engine.pull(image, service.text("platform")).await
 }

@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
 
 use anyhow::{Context, Result};
+use isopod_app_service::logins;
 use isopod_client::image_path;
 use isopod_command::output::stdout;
 use isopod_kube_client::{Client, Error, Key};
@@ -16,7 +17,7 @@ use isopod_kube_types::core::{LocalObjectReference, PullPolicy, Secret, ServiceA
 use isopod_kube_types::meta::ObjectMeta;
 use isopod_kube_types::{Bytes, Kind};
 use isopod_kube_workload::object_name;
-use isopod_registry::{AuthConfig, Credentials, DockerConfig, Reference};
+use isopod_registry::AuthConfig;
 use serde::{Deserialize, Serialize};
 
 use super::digests::is_made_on_a_node;
@@ -36,36 +37,35 @@ pub(crate) struct Logins {
 }
 
 impl Logins {
-    /// Returns those of the user's logins that an application's images need. The others stay here.
+    /// Returns the logins that an application's images need: the stored ones, and else the user's.
     pub(crate) async fn needed(
         engine: &Engine,
         connection: &Connection,
+        project: &str,
         application: &Application,
     ) -> Self {
-        let mut logins = Self::default();
+        let mut auths = BTreeMap::new();
         for image in pulled_images(application) {
-            // The node reports an invalid name.
-            let Ok(reference) = Reference::parse(&image) else { continue };
-            let repository = format!("{}/{}", reference.domain(), reference.path());
-            if repository.starts_with("docker.io/library/")
-                || logins.auths.contains_key(&repository)
-            {
+            let Some(repository) = logins::repository_of(&image) else { continue };
+            if auths.contains_key(&repository) {
                 continue;
             }
 
             let needed = async {
-                let Some(login) = own_login(reference.domain()).await? else { return Ok(None) };
+                if let Some(stored) = engine.stored_logins(project).await?.get(&repository) {
+                    // The parser's message may quote the password.
+                    let login = serde_json::from_str(&stored.value).ok();
+                    return login.context("the stored one is damaged").map(Some);
+                }
+                let Some(login) = logins::own(&repository).await else { return Ok(None) };
                 anyhow::Ok(is_private(engine, connection, &image).await?.then_some(login))
             };
             match needed.await {
-                Ok(Some(login)) => {
-                    logins.auths.insert(repository, login);
-                }
-                Ok(None) => {}
+                Ok(login) => auths.extend(login.map(|login| (repository, login))),
                 Err(error) => warn(format!("the nodes get no login for {image}: {error:#}")),
             }
         }
-        logins
+        Self { auths }
     }
 
     pub(crate) fn repositories(&self) -> impl Iterator<Item = &String> {
@@ -150,18 +150,6 @@ fn pulled_images(application: &Application) -> BTreeSet<String> {
         images.extend(pulled.map(|container| container.image.clone()));
     }
     images
-}
-
-async fn own_login(registry: &str) -> Result<Option<AuthConfig>> {
-    let blank = AuthConfig::default();
-    let found = DockerConfig::load_default()?.credentials(registry).await?;
-    Ok(found.map(|credentials| match credentials {
-        Credentials::Basic { username, password } => AuthConfig { username, password, ..blank },
-        Credentials::IdentityToken { username, token } => {
-            AuthConfig { username, identitytoken: token, ..blank }
-        }
-        Credentials::RegistryToken(token) => AuthConfig { registrytoken: token, ..blank },
-    }))
 }
 
 /// Reports whether nodes get an image neither from each other, nor from its registry without a login.

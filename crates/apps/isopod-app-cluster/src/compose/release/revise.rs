@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use anyhow::{Context, Result};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use isopod_app_service::Revision;
+use isopod_app_service::{Revision, stays_at_rest};
 use isopod_client::api::apps::{Source, StoredVariables};
 use isopod_compose::Project;
 use isopod_compose_executor::load_source;
@@ -50,6 +50,7 @@ pub(super) async fn convert_revisions(
             .is_none_or(Controller::is_stopped)
     };
 
+    let current = history.application.current_release().cloned().unwrap_or_default();
     let mut revised = Revised::default();
     for revision in revisions.iter().filter(|revision| !revision.changed.is_empty()) {
         let mut project = revision.after.clone();
@@ -72,11 +73,7 @@ pub(super) async fn convert_revisions(
         for component in application.services {
             let count = revision.new_scale(&component.name);
             revised.replicas.extend(count.map(|count| (component.object_name.clone(), count)));
-            // A job could not reach a dependency that is stopped.
-            let is_job = ServiceRelease::of(&component).is_job();
-            let is_blocked =
-                is_job && component.dependencies.iter().any(|it| is_stopped(&it.service));
-            match is_stopped(&component.name) || is_blocked {
+            match stays_at_rest(&current, revisions, &component.name, is_stopped) {
                 true => revised.idle.push(component),
                 false => revised.application.services.push(component),
             }

@@ -147,7 +147,8 @@ impl Planner<'_> {
         proposal.losses.add_routes(&engine_proxy::routes(engine, name).await?, &planned);
         proposal.losses.add_engine_peers(engine, name, &self.containers).await?;
 
-        proposal.logins = Logins::needed(&self.engine, self.connection, application).await;
+        proposal.logins =
+            Logins::needed(&self.engine, self.connection, &self.project.name, application).await;
         for repository in proposal.logins.repositories() {
             proposal.rows.insert(format!(
                 "copy\tyour login for {repository}\tso that every node can pull it"
