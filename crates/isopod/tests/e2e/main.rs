@@ -20,6 +20,7 @@ mod soak;
 mod stock_host;
 mod stored_cluster;
 mod stored_data;
+mod team;
 mod upgrade;
 mod users;
 mod wireguard;

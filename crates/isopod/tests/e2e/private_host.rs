@@ -6,7 +6,6 @@
 use std::path::Path;
 use std::process::Command;
 
-use isopod_app_suite::{Step, generate, scenarios};
 use isopod_testkit::{Limited, is_root, peer, remove_cgroups, skip, temp_dir};
 
 use super::users::text;
@@ -17,16 +16,6 @@ const PROGRAMS: [&str; 9] =
 /// Runs `private_host/NAME.sh` after `private_host/prelude.sh`.
 fn run(name: &str) {
     run_with(name, &[]);
-}
-
-/// Runs scenarios of `isopod-app-suite` on the `engine` or on a `cluster`.
-fn run_scenarios(runtime: &str, scenarios: impl IntoIterator<Item = Vec<Step>>) {
-    let mut script = String::new();
-    for steps in scenarios {
-        script += "begin\n";
-        script.extend(steps.iter().map(|step| format!("{step}\n")));
-    }
-    run_with("scenarios", &[("RUNTIME", runtime), ("SCENARIOS", &script)]);
 }
 
 fn run_with(name: &str, variables: &[(&str, &str)]) {
@@ -154,37 +143,16 @@ fn a_sudo_user_installs_and_deploys_with_one_login() {
 }
 
 #[test]
-fn the_engine_passes_the_application_suite() {
-    run_scenarios("engine", scenarios().into_iter().chain([generate(1)]));
+fn the_engine_keeps_each_releases_output_and_commit() {
+    run_with("outputs", &[("RUNTIME", "engine")]);
 }
 
 #[test]
-fn the_cluster_passes_the_application_suite() {
-    run_scenarios("cluster", scenarios().into_iter().chain([generate(1)]));
+fn the_cluster_keeps_each_releases_output_and_commit() {
+    run_with("outputs", &[("RUNTIME", "cluster")]);
 }
 
 #[test]
 fn a_project_names_its_servers_and_its_pushes_follow_their_settings() {
     run("team");
-}
-
-mod long {
-    use super::{generate, run_scenarios};
-
-    fn run_thirty_histories(runtime: &str) {
-        // A script's time is limited, so each runs five.
-        for first in (0..30).step_by(5) {
-            run_scenarios(runtime, (first..first + 5).map(generate));
-        }
-    }
-
-    #[test]
-    fn the_engine_agrees_with_the_model_of_the_record() {
-        run_thirty_histories("engine");
-    }
-
-    #[test]
-    fn the_cluster_agrees_with_the_model_of_the_record() {
-        run_thirty_histories("cluster");
-    }
 }

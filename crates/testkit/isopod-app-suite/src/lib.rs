@@ -1,69 +1,135 @@
-//! Scenarios of a team's commands, which run unchanged on the fake runtime, the engine and the cluster.
+//! Histories of a team's commands, which run unchanged on the fake runtime, the engine and the cluster.
 //!
-//! The application is a site beside a database. The site shows its version, the variable `GREETING`
-//! and the password `PASSWORD`, and does not start with `WEB_MODE=exit`. Each scenario begins on an
-//! empty server. A runner of a real runtime gets the steps as lines of a shell script.
+//! The application is a site, a worker and a database. The site shows its version, the variable
+//! `GREETING` and the password `PASSWORD`, and does not start with `WEB_MODE=exit`. A model of the record
+//! says what must hold after each command. A runner of a real runtime gets the histories as JSON.
 //!
 //! ```
-//! let first = &isopod_app_suite::generate(1)[0];
-//! assert!(first.to_string().starts_with("step passes '1  ' up 1 ok"));
+//! let first = &isopod_app_suite::generate(1).steps[0];
+//! assert_eq!(first.expected.page.as_deref(), Some("1,,"));
 //! ```
 
+mod generator;
 mod model;
 mod scenarios;
 
-use std::fmt::{self, Display, Formatter};
+use serde::Serialize;
 
-pub use model::generate;
+pub use generator::generate;
 pub use scenarios::scenarios;
 
+/// The life of one application.
+#[derive(Clone, Debug, Serialize)]
+pub struct History {
+    /// The application's name.
+    pub name: String,
+    /// The form of its project, which must change no result.
+    pub project: Project,
+    /// Its commands.
+    pub steps: Vec<Step>,
+}
+
+/// The form of a project.
+#[derive(Clone, Copy, Debug, Default, Serialize)]
+pub struct Project {
+    /// Whether the database is in `./data`, and not in a named volume.
+    pub has_data_path: bool,
+    /// Whether production has a second `-f` file, and its worker a profile.
+    pub has_overlay: bool,
+    /// Whether the site's image is a moving tag in a private registry, to which only one person is logged in.
+    pub has_private_image: bool,
+    /// Whether the database's image is built, by each sender's own builder.
+    pub has_build: bool,
+    /// Whether the checkouts have unfinished edits between deployments.
+    pub has_edits: bool,
+}
+
 /// A command, and what must hold after it.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize)]
 pub struct Step {
     /// The command.
     pub command: Command,
-    /// Whether it exits with 0.
-    pub passes: bool,
-    /// The site's answer: `VERSION GREETING PASSWORD`.
-    pub page: String,
+    /// The one who runs it.
+    pub actor: Actor,
+    /// The index of the server through which it goes, if there are several.
+    pub server: usize,
+    /// The model's prediction.
+    pub expected: Expected,
 }
 
 /// A command that changes the application.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[serde(tag = "kind", content = "values", rename_all = "snake_case")]
 pub enum Command {
     /// Deploys a version that works.
     Up(u32, Sender),
     /// Deploys a version whose site exits at once.
     BrokenUp(u32, Sender),
+    /// Deploys a version through a server that cannot reach the record.
+    CutOffUp(u32, Sender),
+    /// Deploys a version while somebody else sets the greeting.
+    UpAndGreet(u32, String),
     /// `env set NAME`
     Set(&'static str, String),
     /// `env set --password PASSWORD`
     SetPassword(String),
     /// `rollback`
     Rollback,
+    /// `compose scale web=COUNT`
+    Scale(u32),
+    /// `compose stop worker`
+    Stop,
+    /// `compose start worker`
+    Start,
+    /// `backup`
+    BackUp,
+    /// `restore --project`
+    Restore,
+    /// `move`, to another machine or to the cluster.
+    Move,
+    /// `down`
+    Down,
 }
 
-/// The place from which a version is deployed.
-#[derive(Clone, Copy, Debug)]
+/// The way in which a version is deployed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 pub enum Sender {
-    /// One checkout.
+    /// `up --host` from one checkout.
     Laptop,
-    /// Another checkout.
+    /// The same from another, on another machine.
     Colleague,
-    /// A tar archive on standard input, as CI sends it.
+    /// `up -`
     Archive,
+    /// `git push`
+    Push,
 }
 
-impl Display for Step {
-    fn fmt(&self, formatter: &mut Formatter<'_>) -> fmt::Result {
-        let result = if self.passes { "passes" } else { "fails" };
-        write!(formatter, "step {result} '{}' ", self.page)?;
-        match &self.command {
-            Command::Up(version, sender) => write!(formatter, "up {version} ok {sender:?}"),
-            Command::BrokenUp(version, sender) => write!(formatter, "up {version} exit {sender:?}"),
-            Command::Set(name, value) => write!(formatter, "store {value} {name}"),
-            Command::SetPassword(value) => write!(formatter, "store {value} PASSWORD --password"),
-            Command::Rollback => write!(formatter, "rollback"),
-        }
-    }
+/// The way to the server.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+pub enum Actor {
+    /// A login as root.
+    Root,
+    /// A login to an account with sudo.
+    Sudo,
+    /// A limited key of that account.
+    LimitedKey,
+    /// The server's dashboard.
+    Dashboard,
+}
+
+/// The state after a command.
+#[derive(Clone, Debug, Serialize)]
+pub struct Expected {
+    /// Whether the command exits with 0.
+    pub passes: bool,
+    /// Each replica's answer, `VERSION,GREETING,PASSWORD`, unless the application is down.
+    pub page: Option<String>,
+    /// The number of the site's replicas, where that is promised.
+    pub replicas: Option<u32>,
+    /// Whether the worker runs, where that is promised.
+    pub has_worker: Option<bool>,
+    /// The number of rows in the database. The runner adds one after each step.
+    pub rows: u32,
+    /// Whether the database may have restarted.
+    pub may_restart: bool,
 }

@@ -1,8 +1,7 @@
-//! A model of the record, which predicts the result of each command of a seeded history.
+//! A model of the record, which predicts the result of each command.
 
-use crate::{Command, Sender, Step};
+use crate::{Command, Expected};
 
-const STEPS: u32 = 9;
 /// The number of different releases that a rollback can reach.
 const KEPT_RELEASES: usize = 5;
 
@@ -13,78 +12,112 @@ struct Site {
     password: String,
 }
 
-#[derive(Default)]
-struct Record {
+#[derive(Clone, Default)]
+pub(crate) struct Record {
     /// The different good releases. The last one runs.
     good: Vec<Site>,
+    /// Whether there are earlier ones, which depend on the order of two commands.
+    has_unknown_past: bool,
     /// The stored variables, with the version that runs.
     next: Site,
     has_last_failed: bool,
-}
-
-/// Returns the history with this seed.
-#[must_use]
-pub fn generate(seed: u64) -> Vec<Step> {
-    let mut state = seed;
-    let mut below = |limit: u64| {
-        state =
-            state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
-        (state >> 33) % limit
-    };
-
-    let mut record = Record::default();
-    let draw = |index: u32| {
-        let sender = match below(3) {
-            0 => Sender::Laptop,
-            1 => Sender::Colleague,
-            _ => Sender::Archive,
-        };
-        let command = match if index == 1 { 0 } else { below(12) } {
-            0..=2 => Command::Up(index, sender),
-            3 => Command::BrokenUp(index, sender),
-            4 => Command::Set("WEB_MODE", "exit".to_owned()),
-            5..=6 => Command::Set("GREETING", format!("hello{index}")),
-            7..=8 => Command::SetPassword(format!("secret{index}")),
-            _ => Command::Rollback,
-        };
-        let passes = record.apply(&command);
-        let Site { version, greeting, password } = record.running();
-        Step { command, passes, page: format!("{version} {greeting} {password}") }
-    };
-    (1..=STEPS).map(draw).collect()
+    replicas: Option<u32>,
+    has_worker: Option<bool>,
+    rows: u32,
+    has_moved: bool,
+    backup: Option<Box<Self>>,
 }
 
 impl Record {
-    fn running(&self) -> Site {
-        self.good.last().cloned().unwrap_or_default()
+    /// Reports whether a team could run a command now, and the model knows its result.
+    pub(crate) fn admits(&self, command: &Command) -> bool {
+        let Some(running) = self.good.last() else { return matches!(command, Command::Up(..)) };
+        match command {
+            Command::Rollback => !self.has_unknown_past || self.rollback_target().is_some(),
+            Command::Restore => self.backup.is_some(),
+            Command::Start => self.has_worker != Some(true),
+            // A move starts from files that describe what runs.
+            Command::Move => !self.has_moved && *running == self.next && !self.has_last_failed,
+            // Only the engine counts scaling as a release, which hides the failure from a rollback.
+            Command::Scale(_) => !self.has_last_failed,
+            _ => true,
+        }
+    }
+
+    pub(crate) fn apply(&mut self, command: &Command) -> Expected {
+        let may_restart =
+            self.good.is_empty() || matches!(command, Command::Move | Command::Restore);
+        let passes = self.change(command);
+        let page =
+            self.good.last().map(|it| format!("{},{},{}", it.version, it.greeting, it.password));
+
+        let Self { replicas, has_worker, rows, .. } = *self;
+        self.rows += u32::from(page.is_some());
+        Expected { passes, page, replicas, has_worker, rows, may_restart }
     }
 
     /// Returns whether the command succeeds.
-    fn apply(&mut self, command: &Command) -> bool {
+    fn change(&mut self, command: &Command) -> bool {
         match command {
-            Command::Up(version, _) => self.next.version = *version,
-            Command::Set("GREETING", value) => self.next.greeting.clone_from(value),
-            Command::SetPassword(value) => self.next.password.clone_from(value),
+            Command::Up(version, _) => self.deploy(*version),
+            Command::UpAndGreet(version, greeting) => {
+                self.next.greeting.clone_from(greeting);
+                self.good.clear();
+                self.has_unknown_past = true;
+                self.deploy(*version);
+            }
+            Command::Set("GREETING", value) => {
+                self.next.greeting.clone_from(value);
+                self.commit(self.next.clone());
+            }
+            Command::SetPassword(value) => {
+                self.next.password.clone_from(value);
+                self.commit(self.next.clone());
+            }
+            Command::CutOffUp(..) => return false,
             Command::BrokenUp(..) | Command::Set(..) => {
+                if matches!(command, Command::BrokenUp(..)) {
+                    // It may have started the worker before it failed.
+                    self.has_worker.take_if(|runs| !*runs);
+                }
                 self.has_last_failed = true;
                 return false;
             }
-            Command::Rollback => return self.roll_back(),
+            Command::Rollback => {
+                let Some(target) = self.rollback_target() else { return false };
+                self.has_worker = Some(true);
+                self.commit(target);
+            }
+            Command::Scale(count) => self.replicas = Some(*count),
+            Command::Stop => self.has_worker = Some(false),
+            Command::Start => self.has_worker = Some(true),
+            Command::BackUp => self.backup = Some(Box::new(Self { backup: None, ..self.clone() })),
+            Command::Restore => *self = *self.backup.take().expect("it was admitted"),
+            Command::Move => {
+                self.has_moved = true;
+                self.backup = None;
+            }
+            Command::Down => {
+                self.good.clear();
+                self.has_unknown_past = false;
+            }
         }
-        self.commit(self.next.clone());
         true
     }
 
-    fn roll_back(&mut self) -> bool {
-        let running = self.running();
+    fn deploy(&mut self, version: u32) {
+        self.next.version = version;
+        self.replicas = Some(1);
+        self.has_worker = Some(true);
+        self.commit(self.next.clone());
+    }
+
+    fn rollback_target(&self) -> Option<Site> {
+        let running = self.good.last()?;
         let with_password =
             |site: &Site| Site { password: running.password.clone(), ..site.clone() };
         let mut reachable = self.good.iter().rev().take(KEPT_RELEASES).map(with_password);
-        let Some(target) = reachable.find(|site| self.has_last_failed || *site != running) else {
-            return false;
-        };
-        self.commit(target);
-        true
+        reachable.find(|site| self.has_last_failed || site != running)
     }
 
     fn commit(&mut self, site: Site) {

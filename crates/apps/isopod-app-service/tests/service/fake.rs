@@ -9,7 +9,7 @@ use isopod_app::{
     VariableChanges, Variables,
 };
 use isopod_app_service::{
-    Error, Event, Guidance, Probe, Proposal, Revision, Runtime, StepResult, Store,
+    Error, Event, Guidance, Probe, Proposal, Revision, Runtime, StepResult, Store, stays_at_rest,
 };
 use isopod_compose::Project;
 use isopod_transaction::baseline::RuntimeLimits;
@@ -39,6 +39,7 @@ pub(crate) struct Container {
     started: Duration,
     /// Whether something outside the release makes it crash.
     pub(crate) is_sabotaged: bool,
+    pub(crate) is_stopped: bool,
 }
 
 #[derive(Debug)]
@@ -47,7 +48,7 @@ pub(crate) enum Fault {
     Refused(Error),
 }
 
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(crate) struct Fake {
     pub(crate) record: Application,
     pub(crate) models: BTreeMap<u64, Model>,
@@ -136,13 +137,14 @@ impl Fake {
                 definition: definition.clone(),
                 started: fake.clock.get(),
                 is_sabotaged: false,
+                is_stopped: false,
             };
             fake.containers.insert(name.to_owned(), container);
         })
     }
 
     fn has(&self, name: &str, definition: &Definition) -> bool {
-        self.containers.get(name).is_some_and(|it| it.definition == *definition)
+        self.containers.get(name).is_some_and(|it| it.definition == *definition && !it.is_stopped)
     }
 
     fn instance(&self, name: &str, container: &Container) -> Instance {
@@ -154,6 +156,7 @@ impl Fake {
         };
         let (state, check) = match mode.as_str() {
             _ if *is_job => (State::Exited(i64::from(mode == "crash")), Check::Absent),
+            _ if container.is_stopped => (State::Stopped(Some(0)), Check::Absent),
             _ if container.is_sabotaged => (State::Restarting(1), Check::Absent),
             "crash" => (State::Restarting(1), Check::Absent),
             "exit" => (State::Exited(1), Check::Absent),
@@ -303,7 +306,9 @@ impl Runtime for Fake {
     ) -> Result<StepResult, Fault> {
         let open = application.transaction.as_ref().unwrap();
         for (name, service) in &self.model(open.fallback.unwrap())? {
-            if service.is_job || open.spared.contains(name) || self.has(name, service) {
+            let is_stopped = self.containers.get(name).is_some_and(|it| it.is_stopped);
+            if service.is_job || is_stopped || open.spared.contains(name) || self.has(name, service)
+            {
                 continue;
             }
             let holder = self.containers.get(name).filter(|it| it.definition.has_data);
@@ -330,7 +335,10 @@ impl Runtime for Fake {
             model = Self::mix(model, &model_of(&revision.after), &revision.changed);
         }
         let servers = model.iter().filter(|(_, it)| !it.is_job).map(|(name, _)| name.clone());
-        let applied = servers.collect();
+        let current = application.current_release().unwrap();
+        let is_stopped = |name: &str| self.containers.get(name).is_some_and(|it| it.is_stopped);
+        let applied =
+            servers.filter(|name| !stays_at_rest(current, revisions, name, is_stopped)).collect();
         Ok(propose(model, applied))
     }
 

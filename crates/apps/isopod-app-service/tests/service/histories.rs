@@ -42,6 +42,7 @@ impl Random {
                     web: (index, self.pick(&["ok", "ok", "ok", "ok", "crash", "stuck", "mute"])),
                     db: *db,
                     db_keys: "",
+                    has_worker: false,
                 })
             }
         }

@@ -21,10 +21,11 @@ pub(crate) struct Version {
     pub(crate) web: (u32, &'static str),
     pub(crate) db: (u32, &'static str),
     pub(crate) db_keys: &'static str,
+    pub(crate) has_worker: bool,
 }
 
 pub(crate) const FIRST: Version =
-    Version { migrate: "ok", web: (1, "ok"), db: (1, "ok"), db_keys: "" };
+    Version { migrate: "ok", web: (1, "ok"), db: (1, "ok"), db_keys: "", has_worker: false };
 
 #[derive(Clone, Debug)]
 pub(crate) enum Command {
@@ -36,7 +37,12 @@ pub(crate) enum Command {
 
 impl Version {
     fn text(&self) -> String {
-        let Self { migrate, web: (web_tag, web), db: (db_tag, db), db_keys } = self;
+        let Self { migrate, web: (web_tag, web), db: (db_tag, db), db_keys, has_worker } = self;
+        let worker = if *has_worker {
+            r#"worker: {image: worker, environment: {GREETING: "${GREETING:-}"}}"#
+        } else {
+            ""
+        };
         format!(
             r#"
 services:
@@ -47,6 +53,7 @@ services:
     environment: {{MODE: "${{WEB_MODE:-{web}}}", GREETING: "${{GREETING:-}}${{PASSWORD:+ $PASSWORD}}"}}
     ports: ["80:80"]
     depends_on: {{migrate: {{condition: service_completed_successfully}}}}
+  {worker}
 volumes: {{data: {{}}}}
 "#
         )
@@ -115,7 +122,8 @@ impl Fake {
                 for revision in &plan.revisions {
                     model = Self::mix(model, &model_of(&revision.after), &revision.changed);
                 }
-                let mut proposal = propose(model, ["db", "web"].map(String::from).into());
+                let servers = model.keys().filter(|name| *name != "migrate").cloned().collect();
+                let mut proposal = propose(model, servers);
                 proposal.release.origin = Origin::Rollback(plan.target.number);
                 plan.complete(&mut proposal);
                 proposal

@@ -1,21 +1,15 @@
 # shellcheck shell=bash
-# Runs the $SCENARIOS of isopod-app-suite on the $RUNTIME. The database must never restart, or lose its row.
+# The $RUNTIME's record has each release's output and commit, and marks one that fails after it was found good.
 isopod import rootfs.tar demo
-first_flags=()
+flags=()
 if [ "$RUNTIME" = cluster ]; then
     isopod server --node-name node --node-ip 192.0.2.1 --disable metrics-server \
         --kubelet-arg 'eviction-hard=nodefs.available<1Mi' --kubelet-arg image-gc-high-threshold=100 2>>/run/server.log &
     await isopod kubectl wait --for=condition=Ready node/node
-    first_flags=(--cluster)
+    flags=(--cluster)
 fi
 
-count=0
-begin() {
-    [ $count = 0 ] || isopod down -p "$project"
-    project=shop$((++count))
-    # Only the first `up` names the cluster, and all other commands must follow.
-    flags=("${first_flags[@]}")
-}
+project=shop
 
 # up VERSION MODE SENDER
 up() {
@@ -54,10 +48,7 @@ step() {
     is "$2" inside web cat /tmp/page
     is started inside db cat /data/rows
 }
-eval "$SCENARIOS"
 
-# The record has each release's output and commit, and marks one that fails after it was found good.
-begin
 checkout=$project/Laptop
 step passes '1  ' up 1 ok Laptop
 git -C "$checkout" init -q

@@ -1,0 +1,150 @@
+"""The simulated machines of a team: two laptops, a private registry, and servers with two accounts."""
+
+import json
+import os
+import re
+import subprocess
+import time
+from collections.abc import Callable
+from pathlib import Path
+
+REGISTRY = "192.0.2.254:5000"
+PATIENCE_S = 300
+SSH_FUNCTIONS = Path(__file__).resolve().parents[4] / "testkit/isopod-cluster-suite/hosts/backup.sh"
+
+
+class Failure(Exception):
+    """A command that has failed, or a promise that does not hold."""
+
+
+def run(*words: str, stdin: str = "") -> str:
+    """Returns a command's output."""
+    result = subprocess.run(words, input=stdin, capture_output=True, text=True, timeout=900, check=False)
+    if result.returncode != 0:
+        raise Failure(f"{' '.join(words)}:\n{(result.stdout + result.stderr)[-2500:]}")
+    return result.stdout
+
+
+def shell(host: str, script: str, stdin: str = "") -> str:
+    return run("on", host, "bash", "-ec", script, stdin=stdin)
+
+
+def patiently(check: Callable[[], object], patience_s: float = PATIENCE_S) -> None:
+    deadline = time.monotonic() + patience_s
+    while True:
+        try:
+            check()
+            return
+        except Failure:
+            if time.monotonic() > deadline:
+                raise
+            time.sleep(1)
+
+
+class Site:
+    """Three servers of a cluster, or two machines with an engine each."""
+
+    def __init__(self, is_cluster: bool) -> None:
+        self.is_cluster = is_cluster
+        self.servers = ["a", "b", "c"] if is_cluster else ["a", "b"]
+        self.dashboard_keys: dict[str, str] = {}
+        run("hosts", "create", *self.servers, "laptop", "colleague")
+        self.addresses = {name: run("hosts", "address", name).strip() for name in self.servers}
+        self.admit_people()
+        self.start_registry()
+        if is_cluster:
+            self.start_cluster()
+
+    def admit_people(self) -> None:
+        os.environ["HOSTS"] = str(SSH_FUNCTIONS.parent)
+        run("bash", "-ec", f". {SSH_FUNCTIONS}; allow_ssh laptop {' '.join(self.servers)}")
+        for file in ["/etc/passwd", "/etc/ssh/ssh_config"]:
+            shell("colleague", f"cat >{file}", shell("laptop", f"cat {file}"))
+
+        # All servers share one repository of backups.
+        run("cp", "-r", f"{SSH_FUNCTIONS.parents[3]}/operations/isopod-backup/testdata/repository", "backups")
+        for server in self.servers:
+            run("bash", "-ec", f". {SSH_FUNCTIONS}; use_repository {server} $PWD/backups")
+            shell(
+                server,
+                """
+                echo 'me:*:1000:1000::/var/lib/me:/bin/sh' >>/etc/passwd; echo 'me:*:::::::' >>/etc/shadow
+                echo 'me ALL=(ALL) NOPASSWD:ALL' >/etc/sudoers.d/me; echo "127.0.1.1 $(uname -n)" >>/etc/hosts
+                install -d -o 1000 -g 1000 /var/lib/me""",
+            )
+            shell(server, "cat >/etc/ssh/ssh_config", shell("laptop", "cat /etc/ssh/ssh_config"))
+
+    def start_registry(self) -> None:
+        """Also gives every machine the image `box`. Only the laptop logs in."""
+        run(
+            "bash",
+            "-ec",
+            f"""
+            openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=registry -keyout tls.key \\
+                -out tls.crt -addext subjectAltName=IP:{REGISTRY.split(":")[0]} -addext basicConstraints=CA:FALSE
+            mkdir -p box/bin box/tmp; cp /bin/busybox box/bin
+            for name in sh cat hostname httpd sleep test wc wget; do ln -s busybox box/bin/$name; done""",
+        )
+        # The bcrypt hash of `hush`.
+        Path("users").write_text("me:$2y$04$X8jJM9NHiaTDs1CefJbx4uhDVZdmnC4422R01GOoZHHRKQuerGkhW\n")
+        Path("registry.json").write_text(
+            json.dumps(
+                {
+                    "version": "0.1",
+                    "storage": {"filesystem": {"rootdirectory": "/run/registry"}},
+                    "auth": {"htpasswd": {"realm": "team", "path": "users"}},
+                    "http": {"addr": REGISTRY, "tls": {"certificate": "tls.crt", "key": "tls.key"}},
+                }
+            )
+        )
+        run("sh", "-c", "docker-registry serve registry.json >registry.log 2>&1 &")
+
+        for host in ["laptop", "colleague", *self.servers]:
+            shell(host, f"install -D tls.crt /etc/docker/certs.d/{REGISTRY}/ca.crt")
+            if host == "laptop":
+                shell(host, "tar -C box -c . | isopod import -c 'ENV PATH=/bin' - box; isopod save box >box.tar")
+            else:
+                shell(host, "isopod load <box.tar")
+        patiently(lambda: shell("laptop", f"isopod login -u me --password-stdin {REGISTRY}", "hush"))
+
+    def start_cluster(self) -> None:
+        """Server c gets no pods, so that it can be cut off without moving any."""
+        flags = [
+            "--token=secret",
+            "--disable=metrics-server",
+            "--kubelet-arg=eviction-hard=nodefs.available<1Mi",
+            "--kubelet-arg=image-gc-high-threshold=100",
+        ]
+        for server in self.servers:
+            joining = [] if server == "a" else [f"--server=https://{self.addresses['a']}:6443"]
+            run("hosts", "service", server, "isopod", "server", *flags, *joining)
+        self.await_cluster()
+        shell("a", "isopod kubectl cordon c")
+
+    def await_cluster(self) -> None:
+        patiently(lambda: shell("c", "isopod kubectl wait --for=condition=Ready node/a node/b node/c"))
+
+    def dashboard(self, server: str, command: str, flags: dict[str, str], operands: list[str], stdin: str) -> None:
+        """Sends the request that the page would."""
+
+        def post(route: str, key: str, body: str) -> str:
+            return run(
+                "on",
+                server,
+                "curl",
+                "-sS",
+                "--fail-with-body",
+                "-H",
+                f"Authorization: Bearer {key}",
+                "--json",
+                body,
+                f"http://127.0.0.1:7070/api/{route}",
+            )
+
+        if server not in self.dashboard_keys:
+            run("hosts", "service", server, "sh", "-c", "exec isopod dashboard --port 7070 >/run/link 2>&1")
+            patiently(lambda: shell(server, "grep http: /run/link"))
+            token = re.findall("[0-9a-f]{64}", shell(server, "cat /run/link"))[0]
+            self.dashboard_keys[server] = json.loads(post("login", token, "{}"))["key"]
+        request = {"command": command, "flags": flags, "operands": operands, "input": stdin}
+        post("command", self.dashboard_keys[server], json.dumps(request))

@@ -1,0 +1,287 @@
+#!/usr/bin/env python3
+"""play.py engine|cluster FILE: plays the histories of isopod-app-suite, inside `scripts/hosts.sh isolate`.
+
+A history ends at its first broken promise, and the next one begins.
+"""
+
+import json
+import os
+import shlex
+import sys
+import time
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+from typing import Any
+
+from places import Failure, Site, patiently, run, shell
+from project import Project
+
+# The time for replicas to come or go after `scale`, which does not wait, and for routes to follow.
+SETTLING_S = int(os.environ.get("TEAM_SETTLING_S", "120"))
+
+
+def expect(subject: str, actual: object, wanted: object) -> None:
+    if wanted is not None and actual != wanted:
+        raise Failure(f"{subject}: got {actual!r}, wanted {wanted!r}")
+
+
+class Team:
+    """The people who run one history. Each public method is a `Command` of the suite."""
+
+    def __init__(self, site: Site, history: dict[str, Any]) -> None:
+        self.site = site
+        self.name: str = history["name"]
+        self.project = Project(self.name, **history["project"])
+        self.steps: list[dict[str, Any]] = history["steps"]
+        # A history with a move begins on the engine.
+        self.is_on_cluster = site.is_cluster and all(it["command"]["kind"] != "move" for it in self.steps)
+        self.home = "a"
+        self.server = "a"
+        self.actor = "Root"
+        self.version = ""
+        self.database_run = ""
+
+    def play(self) -> None:
+        self._prepare_pushes()
+        for number, step in enumerate(self.steps, 1):
+            command, expected = step["command"], step["expected"]
+            self.actor = step["actor"]
+            # The data is placed on the first server.
+            may_choose = self.is_on_cluster and number > 1
+            self.server = self.site.servers[step["server"] % 3] if may_choose else self.home
+            values = command.get("values", [])
+            print(f"  {self.name} {number}: {self.actor} on {self.server}: {command['kind']} {values}", flush=True)
+
+            passes = True
+            try:
+                getattr(self, command["kind"])(*values if isinstance(values, list) else [values])
+            except Failure:
+                if expected["passes"]:
+                    raise
+                passes = False
+            expect("success", passes, expected["passes"])
+            self._check(expected)
+
+    def _prepare_pushes(self) -> None:
+        """Sets up only the first server. The others must get the keys and the repositories by themselves."""
+        pushes = [step for step in self.steps if "Push" in str(step["command"])]
+        is_first = self.is_on_cluster and self.steps[0] in pushes
+        for user in {"root" if step["actor"] == "Root" else "me" for step in pushes}:
+            flags = self.project.flags + " --cluster" * is_first
+            shell("laptop", f"ssh {user}@a isopod deploy init {self.name} {flags}")
+        shell(
+            "laptop",
+            f"""ssh-keygen -q -t ed25519 -N '' -f /run/{self.name}.key
+            ssh me@a isopod deploy allow {self.name} </run/{self.name}.key.pub""",
+        )
+
+    @property
+    def _login(self) -> str:
+        return f"{'root' if self.actor == 'Root' else 'me'}@{self.site.addresses[self.server]}"
+
+    @property
+    def _ssh(self) -> str:
+        if self.actor != "LimitedKey":
+            return "ssh"
+        return (
+            f"ssh -F none -i /run/{self.name}.key -o IdentitiesOnly=yes -o BatchMode=yes "
+            f"-o UserKnownHostsFile={Path.cwd()}/known_hosts"
+        )
+
+    def _await_file(self, pattern: str, file: str) -> None:
+        """A server gets keys and repositories within seconds. Their absence is no refusal that a step may expect."""
+        home = "/var/lib" if self.actor == "Root" else "/var/lib/me"
+        try:
+            patiently(lambda: shell(self.server, f"grep -w {pattern} {home}/{file}"), SETTLING_S)
+        except Failure as failure:
+            raise TimeoutError(f"{self.server} lacks {pattern} in {file}") from failure
+
+    def _await_access(self, sender: str = "") -> None:
+        if self.actor == "LimitedKey":
+            self._await_file(self.name, ".ssh/authorized_keys")
+        if sender == "Push":
+            self._await_file("background" if self.project.has_overlay else "hooks", f"{self.name}.git/config")
+            self._await_file(self.name, f"{self.name}.git/hooks/pre-receive")
+
+    def _in_checkout(self, script: str, stdin: str = "", host: str = "laptop") -> str:
+        directory = f"/var/lib/{host}/{self.name}"
+        return shell(host, f"mkdir -p {directory}/db; cd {directory}\n{script}", stdin)
+
+    def _write(self, version: str, mode: str, host: str = "laptop") -> None:
+        files = self.project.files(version, mode).items()
+        self._in_checkout("\n".join(f"printf %s {shlex.quote(text)} >{name}" for name, text in files), host=host)
+
+    def _ask(self, command: str, *operands: str, flag: str = "", stdin: str = "") -> None:
+        """Runs a command that needs no files, in the laptop's checkout all the same."""
+        words = f"isopod {command} --project-name {self.name} {'--' + flag if flag else ''} {' '.join(operands)}"
+        self._await_access()
+        if self.actor == "Dashboard":
+            flags = {"project-name": self.name} | ({flag: "true"} if flag else {})
+            self.site.dashboard(self.server, command, flags, list(operands), stdin)
+        elif self.actor == "LimitedKey":
+            self._in_checkout(f"{self._ssh} {self._login} {words}", stdin)
+        else:
+            self._in_checkout(f"{words} --host ssh://{self._login}", stdin)
+
+    def up(self, version: int, sender: str, mode: str = "ok") -> None:
+        host = "colleague" if sender == "Colleague" else "laptop"
+        self._write(str(version), mode, host)
+        self._await_access(sender)
+        if self.project.has_private_image:
+            image = self.project.image
+            shell("laptop", f"isopod build -t {image} -; isopod push {image}", f"FROM box\nENV VERSION={version}\n")
+
+        # Only the first `up` names the cluster, and all other commands must follow.
+        flags = self.project.flags + " --cluster" * (self.is_on_cluster and version == 1)
+        scripts = {
+            "Archive": f"tar --exclude=.git -c . | {self._ssh} {self._login} isopod up -p {self.name} {flags} -",
+            "Push": f"""git init -q -b main; git add -A
+                git -c user.name=test -c user.email=test@shop.test commit -q --allow-empty -m {version}
+                GIT_SSH_COMMAND='{self._ssh}' git push {self._login}:{self.name} main""",
+        }
+        try:
+            self._in_checkout(scripts.get(sender, f"isopod up --host ssh://{self._login} {flags}"), host=host)
+        finally:
+            if self.project.has_edits:
+                self._write("unfinished", "ok")
+
+    def broken_up(self, version: int, sender: str) -> None:
+        self.up(version, sender, "exit")
+
+    def cut_off_up(self, version: int, sender: str) -> None:
+        if not self.is_on_cluster:
+            # One server has no quorum to lose, but may be unable to read its record.
+            record = f"/var/lib/isopod/apps/{self.name}/record.json"
+            shell(self.server, f"cp {record} /run/record; echo '{{' >{record}")
+            try:
+                return self.up(version, sender)
+            finally:
+                shell(self.server, f"cp /run/record {record}")
+
+        self.server = "c"
+        self._await_access(sender)
+        peers = f"{{{self.site.addresses['a']}, {self.site.addresses['b']}}}"
+        shell(
+            "c",
+            "nft -f -",
+            f"""table ip cut {{
+            chain in {{ type filter hook input priority -10; ip saddr {peers} drop; }}
+            chain out {{ type filter hook output priority -10; ip daddr {peers} drop; }}\n}}""",
+        )
+        try:
+            return self.up(version, sender)
+        finally:
+            shell("c", "nft delete table ip cut")
+            self.site.await_cluster()
+
+    def up_and_greet(self, version: int, greeting: str) -> None:
+        with ThreadPoolExecutor() as pool:
+            setting = pool.submit(self.set, "GREETING", greeting)
+            try:
+                self.up(version, "Colleague")
+            except Failure as failure:
+                # It has read the earlier greeting, and says so.
+                if "variable" not in str(failure):
+                    raise
+                setting.result()
+                self.up(version, "Colleague")
+            setting.result()
+
+    def set(self, name: str, value: str) -> None:
+        self._ask("env set", name, stdin=value)
+
+    def set_password(self, value: str) -> None:
+        self._ask("env set", "PASSWORD", flag="password", stdin=value)
+
+    def rollback(self) -> None:
+        self._ask("rollback", flag="wait")
+
+    def scale(self, count: int) -> None:
+        self._ask("compose scale", f"web={count}")
+
+    def stop(self) -> None:
+        self._ask("compose stop", "worker")
+
+    def start(self) -> None:
+        self._ask("compose start", "worker")
+
+    def _on_data_server(self, words: str) -> None:
+        self.server = self.home
+        if self.is_on_cluster:
+            pods = json.loads(shell("a", f"isopod kubectl get pods -n {self.name} -o json"))["items"]
+            self.server = next(it["spec"]["nodeName"] for it in pods if it["metadata"]["name"].startswith("db"))
+        shell("laptop", f"ssh {self._login} isopod {words}")
+
+    def back_up(self) -> None:
+        self._on_data_server("backup")
+
+    def restore(self) -> None:
+        self._on_data_server(f"restore --yes --project {self.name}")
+
+    def move(self) -> None:
+        self._write(self.version, "ok")
+        target = "cluster" if self.site.is_cluster else f"ssh://{self._login.split('@')[0]}@b"
+        self._in_checkout(f"isopod move --yes --host ssh://{self._login} --to {target} {self.project.flags}")
+        self.is_on_cluster = self.site.is_cluster
+        self.home = "a" if self.site.is_cluster else "b"
+
+    def down(self) -> None:
+        self._ask("down")
+
+    def _visit(self, query: str) -> list[str]:
+        address = self.site.addresses[self.home]
+        url = f"https://{self.name}.test/cgi-bin/page?{query}"
+        return run("curl", "-fksSm", "20", "--connect-to", f"::{address}:", url).splitlines()
+
+    def _check_services(self, expected: dict[str, Any]) -> None:
+        lines = shell(self.home, f"isopod compose -p {self.name} ps --format json").splitlines()
+        running = [it["Service"] for it in map(json.loads, lines) if it["State"] == "running"]
+        if expected["page"] is None:
+            return expect("services", running, [])
+        expect("replicas", running.count("web"), expected["replicas"])
+        expect("worker", "worker" in running, expected["has_worker"])
+
+        answers = {tuple(self._visit("")) for _ in range(running.count("web") ** 3)}
+        expect("pages", {answer[1:] for answer in answers}, {(expected["page"], "production")})
+        expect("replicas that answer", len(answers), expected["replicas"])
+        return expect("lines with the database's", len(self._visit("look")), 5)
+
+    def _check(self, expected: dict[str, Any]) -> None:
+        patiently(lambda: self._check_services(expected), SETTLING_S)
+        if self.is_on_cluster:
+            copies = shell(self.server, f"isopod ps -q --filter label=com.docker.compose.project={self.name}")
+            expect("containers beside the cluster's", copies, "")
+        if expected["page"] is None:
+            return
+
+        self.version = expected["page"].split(",")[0]
+        database_run, rows = self._visit("add")[3:]
+        expect("rows", int(rows), expected["rows"])
+        expect("the database's process", database_run, None if expected["may_restart"] else self.database_run)
+        self.database_run = database_run
+
+
+def main() -> int:
+    histories = json.loads(Path(sys.argv[2]).read_text())
+    work = Path(os.environ["HOSTS_DIR"]) / "work"
+    work.mkdir()
+    os.chdir(work)
+    del os.environ["KUBECONFIG"]
+    site = Site(is_cluster=sys.argv[1] == "cluster")
+
+    failures = 0
+    for history in histories:
+        team = Team(site, history)
+        began = time.monotonic()
+        try:
+            team.play()
+            print(f"ok {team.name} in {time.monotonic() - began:.0f} s", flush=True)
+        except (Failure, TimeoutError) as failure:
+            failures += 1
+            print(f"FAILED {team.project}: {failure}", flush=True)
+        shell(team.home, f"isopod down -p {team.name} --volumes || true")
+    return min(failures, 1)
+
+
+if __name__ == "__main__":
+    sys.exit(main())
