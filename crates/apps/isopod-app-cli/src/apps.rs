@@ -5,7 +5,7 @@ use std::rc::Rc;
 
 use anyhow::{Result, bail};
 use isopod_base::times::Timestamp;
-use isopod_client::api::apps::{Application, Commit, Outcome, PREVIEW_INFIX, Place, Release};
+use isopod_client::api::apps::{Application, Commit, Outcome, Place, Release, parent_of};
 use isopod_command::output::print_json;
 use isopod_docker_cli::args::{Flag, Parsed, text};
 use isopod_docker_cli::commands::{Command, Operands};
@@ -111,7 +111,7 @@ impl<'a> Row<'a> {
         let current: Option<&Release> = application.current_release().filter(|_| !has_left);
         Self {
             name: &application.name,
-            preview_of: application.name.split_once(PREVIEW_INFIX).map(|(parent, _)| parent),
+            preview_of: parent_of(&application.name),
             place: &application.place,
             release: current.map(|release| release.number),
             outcome: current.map(|release| release.outcome),

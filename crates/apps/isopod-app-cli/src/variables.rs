@@ -148,7 +148,7 @@ async fn change(
         keeps_values: flags.on("generate"),
         stand_in: None,
     };
-    let is_released = !update.is_deferred && !update.changes.is_for_previews;
+    let is_released = update.is_released();
 
     let on_cluster = locate(session, flags, &name).await?;
     let record = match &on_cluster {

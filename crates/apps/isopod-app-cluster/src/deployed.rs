@@ -8,7 +8,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use isopod_client::api::apps::{Application, Outputs, Variable, VariableUpdate, Variables};
+use isopod_client::api::apps::{Application, Outputs, Source, Variable, VariableUpdate, Variables};
 use isopod_compose::{LoadOptions, Project};
 use isopod_compose_executor::ClusterListing;
 use isopod_docker_types::ContainerSummary;
@@ -176,6 +176,21 @@ impl Deployed {
     /// Returns the paths within the project that hold its data, as far as they are known or among `candidates`.
     pub async fn data_paths(&self, candidates: &[PathBuf]) -> Result<Vec<PathBuf>> {
         compose::data::paths(&self.connection.client, &self.query, &self.name, candidates).await
+    }
+
+    /// Returns the sources of its kept releases.
+    pub async fn sources(&self) -> Result<Vec<Source>> {
+        let client = &self.connection.client;
+        let history = History::read(client, &self.query).await?;
+        let kept = history.application.releases.iter().filter(|release| release.is_kept);
+        let ids =
+            BTreeSet::from_iter(kept.flat_map(|it| it.services.values()).map(|it| &it.source_id));
+
+        let mut sources = Vec::new();
+        for id in ids.into_iter().filter(|id| !id.is_empty()) {
+            sources.extend(history.source(client, id).await?);
+        }
+        Ok(sources)
     }
 
     /// Returns the outputs of its last releases.

@@ -58,15 +58,15 @@ pub async fn plan_variables<R: Runtime>(
     }
     let names = Vec::from_iter(changes.values.keys().map(String::as_str)).join(", ");
 
-    let is_released = !update.is_deferred && !changes.is_for_previews;
-    let Some(current) = application.current_release().filter(|it| is_released && it.is_kept) else {
+    let Some(current) =
+        application.current_release().filter(|it| update.is_released() && it.is_kept)
+    else {
         store_now(site, &changes).await?;
         return Ok(VariablePlan::Stored(format!("Changed {names}, for the next deployment.")));
     };
 
     variables.change(changes.clone());
-    let mut wanted = site.inherited_variables().await?;
-    wanted.extend(variables.own);
+    let wanted = variables.effective(site.inherited_variables().await?);
     // A preview is held to its own data as a limited key is, whoever asks.
     let is_confined = update.is_limited || application.name.contains(PREVIEW_INFIX);
 
@@ -230,9 +230,7 @@ pub async fn settle_variables<S: Store>(
 
 /// Returns the variables that the application's next deployment gets.
 pub(crate) async fn effective_variables<S: Store>(store: &S) -> Result<StoredVariables, S::Error> {
-    let mut all = store.inherited_variables().await?;
-    all.extend(store.variables().await?.own);
-    Ok(all)
+    Ok(store.variables().await?.effective(store.inherited_variables().await?))
 }
 
 /// Returns a source. A release that an earlier isopod has made has an empty ID.

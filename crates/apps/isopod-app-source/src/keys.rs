@@ -1,5 +1,6 @@
 //! The limited keys in an account's `authorized_keys`. Its other lines are never changed.
 
+use std::cmp::Ordering;
 use std::collections::BTreeSet;
 use std::fs::File;
 use std::path::PathBuf;
@@ -16,8 +17,8 @@ use crate::check_name;
 pub(crate) const FILE: &str = ".ssh/authorized_keys";
 const OPTIONS_START: &str = "restrict,command=\"isopod deploy shell ";
 
-/// One line of the form `TYPE KEY [COMMENT]`.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+/// One line of the form `TYPE KEY [COMMENT]`. Two with different comments are the same key.
+#[derive(Clone, Debug, Eq, Serialize, Deserialize)]
 #[serde(try_from = "String")]
 pub struct PublicKey(String);
 
@@ -44,6 +45,24 @@ impl TryFrom<String> for PublicKey {
             "it is not one public key"
         );
         Ok(key)
+    }
+}
+
+impl Ord for PublicKey {
+    fn cmp(&self, other: &Self) -> Ordering {
+        self.blob().cmp(other.blob())
+    }
+}
+
+impl PartialOrd for PublicKey {
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
+}
+
+impl PartialEq for PublicKey {
+    fn eq(&self, other: &Self) -> bool {
+        self.blob() == other.blob()
     }
 }
 
@@ -118,7 +137,7 @@ impl AuthorizedKeys {
             "that key has full access to this account already: make another for deployments"
         );
 
-        self.0.retain(|line| LimitedKey::parse(line).is_none_or(|it| it.key.blob() != key.blob()));
+        self.0.retain(|line| LimitedKey::parse(line).is_none_or(|it| it.key != *key));
         if !applications.is_empty() {
             self.0.push(format!("{OPTIONS_START}{}\" {}", applications.join(" "), key.0));
         }
@@ -158,7 +177,7 @@ impl AuthorizedKeys {
     }
 
     fn other_applications(&self, key: &PublicKey, application: &str) -> Vec<String> {
-        let own = self.limited().into_iter().filter(|it| it.key.blob() == key.blob());
+        let own = self.limited().into_iter().filter(|it| it.key == *key);
         own.flat_map(|it| it.applications).filter(|name| name != application).collect()
     }
 }
@@ -188,6 +207,7 @@ pub(crate) mod tests {
     fn a_key_has_the_fingerprint_of_ssh_keygen() {
         assert_eq!(key('z').fingerprint(), "SHA256:J/wXSU6cpmhxo3LDmFRi2VX/R+heCBdNivqBWaYbQ4g");
         assert_eq!(key('z').comment(), "ci@example.com");
+        assert_eq!(key('z'), PublicKey(key('z').0 + " again"));
         for text in [String::new(), "ssh-rsa AAAA".to_owned(), format!("{0}\n{0}", key('z').0)] {
             assert!(serde_json::from_value::<PublicKey>(text.into()).is_err());
         }

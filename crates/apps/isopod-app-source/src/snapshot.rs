@@ -1,10 +1,11 @@
 //! One application's keys, settings and pushes as a value, and the merge of two servers' changes.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
 use crate::access::Access;
+use crate::keys::PublicKey;
 use crate::source::Pushes;
 
 /// All that a server, or a cluster, has of an application apart from the pushed files.
@@ -15,16 +16,22 @@ pub struct Snapshot {
     pub accounts: BTreeMap<String, Access>,
     /// The deployments.
     pub pushes: Pushes,
+    /// The keys that were removed, which a server must not bring back with its first exchange.
+    pub revoked: BTreeSet<PublicKey>,
 }
 
 impl Snapshot {
     /// Takes over the changes that have led a server from `base` to `now`.
     pub fn merge(&mut self, base: &Self, now: &Self) {
         for (name, now) in &now.accounts {
+            let is_first = !base.accounts.contains_key(name);
             let base = base.accounts.get(name).cloned().unwrap_or_default();
             let shared = self.accounts.entry(name.clone()).or_default();
-            shared.keys = &shared.keys - &(&base.keys - &now.keys);
-            shared.keys.extend(&now.keys - &base.keys);
+            let removed = &base.keys - &now.keys;
+            let added = &now.keys - if is_first { &self.revoked } else { &base.keys };
+            shared.keys = &(&shared.keys - &removed) | &added;
+            self.revoked = &(&self.revoked - &added) | &removed;
+
             if let Some(settings) = &now.settings {
                 merge_map(
                     shared.settings.get_or_insert_default(),
@@ -88,8 +95,17 @@ mod tests {
         ] {
             let mut merged = with_keys(shared);
             merged.merge(&with_keys(base), &with_keys(now));
-            assert_eq!(merged, with_keys(expected), "{shared}, with {base} to {now}");
+            assert_eq!(
+                merged.accounts,
+                with_keys(expected).accounts,
+                "{shared}, with {base} to {now}"
+            );
         }
+
+        let mut merged = with_keys("ab");
+        merged.merge(&with_keys("ab"), &with_keys("b"));
+        merged.merge(&with_keys("?"), &with_keys("ac"));
+        assert_eq!(merged.accounts, with_keys("bc").accounts, "a server that is upgraded later");
     }
 
     #[test]

@@ -45,5 +45,5 @@ pub use stamp::BuildStamp;
 #[doc(hidden)]
 pub use variables::{
     Logins, PENDING_FILE, PREVIEW_INFIX, PendingVariables, StoredVariables, VARIABLES_FILE,
-    Variable, VariableChanges, Variables, conceal_values,
+    Variable, VariableChanges, Variables, conceal_values, parent_of,
 };

@@ -128,6 +128,14 @@ pub struct VariableUpdate {
     pub stand_in: Option<Submission>,
 }
 
+impl VariableUpdate {
+    /// Reports whether the running services get it at once.
+    #[must_use]
+    pub fn is_released(&self) -> bool {
+        !self.is_deferred && !self.changes.is_for_previews
+    }
+}
+
 /// The flags of `up` and `rollback`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]

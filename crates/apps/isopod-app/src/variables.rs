@@ -67,7 +67,20 @@ pub struct PendingVariables {
     pub changes: VariableChanges,
 }
 
+/// Returns the application of a preview, and `None` for any other name.
+#[must_use]
+pub fn parent_of(name: &str) -> Option<&str> {
+    name.split_once(PREVIEW_INFIX).map(|(parent, _branch)| parent)
+}
+
 impl Variables {
+    /// Returns those that a deployment gets: its own, over those that a preview has `inherited`.
+    #[must_use]
+    pub fn effective(&self, mut inherited: StoredVariables) -> StoredVariables {
+        inherited.extend(self.own.clone());
+        inherited
+    }
+
     /// Makes changes, and returns those that undo them.
     pub fn change(&mut self, changes: VariableChanges) -> VariableChanges {
         let VariableChanges { is_for_previews, values } = changes;

@@ -1,11 +1,10 @@
 //! The engine and its files as a site of the application service.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use isopod_app::{
-    Application, Options, PREVIEW_INFIX, PendingVariables, Source, StoredVariables,
-    VariableChanges, Variables,
+    Application, Options, PendingVariables, Source, StoredVariables, VariableChanges, Variables,
 };
 use isopod_app_service::{Event, Guidance, Probe, Proposal, Revision, Runtime, StepResult, Store};
 use isopod_client::api::optional;
@@ -130,10 +129,7 @@ impl Store for EngineSite<'_> {
 
     async fn inherited_variables(&self) -> Result<StoredVariables> {
         let engine = &self.worker.engine;
-        let Some((application, _branch)) = engine.name.split_once(PREVIEW_INFIX) else {
-            return Ok(BTreeMap::new());
-        };
-        Ok(engine.client.apps().variables(application).await?.unwrap_or_default().previews)
+        Ok(engine.client.apps().inherited_variables(engine.name).await?)
     }
 
     async fn change_variables(&mut self, changes: &VariableChanges) -> Result<()> {

@@ -1,7 +1,7 @@
 //! Keeps a project's stored variables out of a report, which people paste into tickets.
 
 use isopod_client::Client;
-use isopod_client::api::apps::{PREVIEW_INFIX, StoredVariables, conceal_values};
+use isopod_client::api::apps::{StoredVariables, conceal_values};
 use isopod_diagnosis::Problem;
 
 use crate::container::Container;
@@ -22,18 +22,9 @@ impl Secrets {
     /// Reads them. An engine that keeps none, or shows none to this client, gives an empty set.
     pub(crate) async fn read(client: &Client, container: &Container) -> Self {
         let Some(project) = container.project() else { return Self::default() };
-        let read = async |name| client.apps().variables(name).await.map(Option::unwrap_or_default);
-
-        let inherited = match project.split_once(PREVIEW_INFIX) {
-            Some((application, _branch)) => read(application).await.map(|it| it.previews),
-            None => Ok(StoredVariables::new()),
-        };
-        match (inherited, read(project).await) {
-            (Ok(mut stored), Ok(variables)) => {
-                stored.extend(variables.own);
-                Self { stored, are_unknown: false }
-            }
-            _ => Self { are_unknown: true, ..Self::default() },
+        match client.apps().effective_variables(project).await {
+            Ok(stored) => Self { stored, are_unknown: false },
+            Err(_) => Self { are_unknown: true, ..Self::default() },
         }
     }
 

@@ -6,33 +6,73 @@
 use std::path::{Path, PathBuf};
 
 use anyhow::{Result, bail, ensure};
+use isopod_client::api::apps::{Bind, Source};
 use isopod_compose::{Node, Project};
 use isopod_compose_executor::data::{binds, has_data};
+use isopod_compose_executor::load_source;
 use isopod_docker_cli::args::Parsed;
 use isopod_docker_cli::session::Session;
 
 use crate::project::named;
 use crate::{application, cluster};
 
-/// Returns the paths within a project that hold its data. A cluster knows some only if it is asked
-/// for them as `candidates`.
-pub(super) async fn known_paths(
-    session: &Session,
-    name: &str,
-    candidates: &[PathBuf],
-) -> Result<Vec<PathBuf>> {
-    let project = named(name.to_owned());
-    if let Some(found) =
-        Box::pin(cluster::find_loaded(session, &Parsed::default(), &project)).await?
-    {
-        return found.deployed.data_paths(candidates).await;
-    }
+/// An application's data, by paths within its project.
+struct Known {
+    /// Those that have a location.
+    located: Vec<PathBuf>,
+    /// Those that its kept releases mount, to any of which a limited key may roll back.
+    mounted: Vec<PathBuf>,
+    is_on_cluster: bool,
+}
 
-    let record = application::current_record(session, name).await?.unwrap_or_default();
-    let mut locations = record.inventory.data_paths();
-    // A location that is gone would be given up for one among the key's own files.
-    locations.retain(|_, location| !matches!(location.try_exists(), Ok(false)));
-    Ok(locations.into_keys().collect())
+impl Known {
+    /// A cluster knows the paths that have become claims only if they are among `candidates`.
+    async fn read(session: &Session, name: &str, candidates: &[PathBuf]) -> Result<Self> {
+        let project = named(name.to_owned());
+        if let Some(found) =
+            Box::pin(cluster::find_loaded(session, &Parsed::default(), &project)).await?
+        {
+            let located = found.deployed.data_paths(candidates).await?;
+            let sources =
+                if located.is_empty() { Vec::new() } else { found.deployed.sources().await? };
+            return Ok(Self { located, mounted: mounted_by(sources)?, is_on_cluster: true });
+        }
+
+        let inventory =
+            application::current_record(session, name).await?.unwrap_or_default().inventory;
+        let mut locations = inventory.data_paths();
+        // A location that is gone would be given up for one among the key's own files.
+        locations.retain(|_, location| !matches!(location.try_exists(), Ok(false)));
+        // An earlier isopod has kept no sources.
+        let mut mounted = relative_paths(inventory.binds, &inventory.directory);
+        if !locations.is_empty() {
+            mounted.extend(mounted_by(session.client.apps().sources(name).await?.into_values())?);
+        }
+        Ok(Self { located: locations.into_keys().collect(), mounted, is_on_cluster: false })
+    }
+}
+
+fn mounted_by(sources: impl IntoIterator<Item = Source>) -> Result<Vec<PathBuf>> {
+    let mut paths = Vec::new();
+    for mut source in sources {
+        source.data.clear();
+        let project = load_source(&source)?;
+        paths.extend(relative_paths(binds(&project), &project.directory));
+    }
+    Ok(paths)
+}
+
+fn relative_paths(binds: impl IntoIterator<Item = Bind>, directory: &Path) -> Vec<PathBuf> {
+    binds
+        .into_iter()
+        .filter_map(|it| it.source.strip_prefix(directory).ok().map(Path::to_owned))
+        .collect()
+}
+
+/// Reports whether an application has data paths, or a project that `may_mount` any could find some.
+pub(super) async fn is_at_stake(session: &Session, name: &str, may_mount: bool) -> Result<bool> {
+    let known = Known::read(session, name, &[]).await?;
+    Ok(!known.located.is_empty() || known.is_on_cluster && may_mount)
 }
 
 /// Returns the sources of bind mounts that stand for the application's data.
@@ -41,20 +81,22 @@ pub(super) async fn admit(
     project: &Project,
     tree: &Path,
 ) -> Result<Vec<PathBuf>> {
-    let mounted = Vec::from_iter(binds(project).into_iter().map(|bind| bind.source));
-    let relative = mounted.iter().filter_map(|it| it.strip_prefix(&project.directory).ok());
-    let candidates = Vec::from_iter(relative.map(Path::to_owned));
-    let known = known_paths(session, &project.name, &candidates).await?;
-    let data = Vec::from_iter(known.iter().map(|path| project.directory.join(path)));
+    let written = binds(project).into_iter().filter(|bind| bind.is_writable);
+    let known =
+        Known::read(session, &project.name, &relative_paths(written, &project.directory)).await?;
+    let in_project = |path: &PathBuf| project.directory.join(path);
+    let data = Vec::from_iter(known.located.iter().map(in_project));
+    let earlier = Vec::from_iter(known.mounted.iter().map(in_project));
+    let mounted = binds(project).into_iter().map(|bind| bind.source);
 
     let grants = project.secrets.values().chain(project.configs.values());
     let files =
         grants.filter_map(|grant| grant.get("file").and_then(Node::as_str)).map(PathBuf::from);
-    check(tree, &data, &Vec::from_iter(mounted.into_iter().chain(files)))?;
+    check(tree, &data, &Vec::from_iter(mounted.chain(files)), &earlier)?;
     Ok(data)
 }
 
-fn check(tree: &Path, data: &[PathBuf], used: &[PathBuf]) -> Result<()> {
+fn check(tree: &Path, data: &[PathBuf], used: &[PathBuf], earlier: &[PathBuf]) -> Result<()> {
     let shown = |path: &Path| {
         Path::new(".").join(path.strip_prefix(tree).unwrap_or(path)).display().to_string()
     };
@@ -67,7 +109,7 @@ fn check(tree: &Path, data: &[PathBuf], used: &[PathBuf]) -> Result<()> {
             shown(path)
         );
 
-        let nested = data.iter().filter(|_| used.contains(path));
+        let nested = data.iter().chain(earlier).filter(|_| used.contains(path));
         if let Some(inner) =
             used.iter().chain(nested).find(|it| it.starts_with(path) && *it != path)
         {
@@ -100,13 +142,14 @@ mod tests {
             ("data missing", "data missing full", true),
             ("full", "data", true),
             ("full", "full", false),
+            ("shared", "shared", false),
             ("link/db", "data", false),
             ("data", "data/.gitkeep", false),
             ("data data/db", "data", false),
             ("data data/db", "data/db", false),
         ] {
             assert_eq!(
-                check(&tree, &paths(data), &paths(used)).is_ok(),
+                check(&tree, &paths(data), &paths(used), &paths("shared/public")).is_ok(),
                 is_admitted,
                 "{data}: {used}"
             );

@@ -176,7 +176,7 @@ fn check_other_repositories(source: &Source, update: &Update, commit: &str) -> R
     ensure!(
         git(Path::new("."), &["merge-base", "--is-ancestor", "--", &tip.commit, commit]).is_ok(),
         "{:.12} was pushed through another account or server, and this push lacks it: merge that, \
-         or replace it with `git push -o force`",
+         or replace it with `git push -o force`, which `isopod deploy init` enables",
         tip.commit
     );
     Ok(())

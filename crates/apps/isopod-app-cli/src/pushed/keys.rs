@@ -13,7 +13,7 @@ use anyhow::{Context, Result, bail, ensure};
 use isopod_app_source::{
     Account, AuthorizedKeys, LimitedKey, PublicKey, Repository, Sources, check_name,
 };
-use isopod_client::api::apps::PREVIEW_INFIX;
+use isopod_client::api::apps::parent_of;
 use isopod_command::output::print_json;
 use isopod_compose::{FILE_NAMES, split_command};
 use isopod_docker_cli::args::{self, Flag, Parsed, spell, text};
@@ -233,7 +233,7 @@ fn judge(asked: &str, names: &[String]) -> Result<Request> {
                 args::parse(tables, &rest[words.len()..], true).ok().with_context(refusal)?;
             check_flags(command, &flags, allowed)?;
             let project = flags.get("project-name").context("name the application with -p")?;
-            let application = project.split_once(PREVIEW_INFIX).map_or(project, |(name, _)| name);
+            let application = parent_of(project).unwrap_or(project);
             ensure!(names.iter().any(|own| own == application), refusal());
 
             // They are spelled again, so that the command reads exactly what was checked.

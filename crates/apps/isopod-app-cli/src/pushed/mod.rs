@@ -153,8 +153,10 @@ async fn lay_out(
     source: &Source,
     deployment: &Deployment,
 ) -> Result<(PathBuf, Option<String>)> {
-    if is_limited() && !data::known_paths(session, &source.name, &[]).await?.is_empty() {
-        return Ok((source.version(&deployment.version).canonicalize()?, None));
+    let version = source.version(&deployment.version);
+    let may_mount = has_compose_file(&version, deployment);
+    if is_limited() && data::is_at_stake(session, &source.name, may_mount).await? {
+        return Ok((version.canonicalize()?, None));
     }
     let former = source.check_out(&deployment.version)?;
     Ok((source.tree().canonicalize()?, former))
@@ -175,7 +177,8 @@ pub(super) async fn running_version(
     record: &Application,
 ) -> Result<Option<RunningVersion>> {
     let Some(source) = Sources::own()?.open_existing(name)? else { return Ok(None) };
-    let Some(deployment) = source.running(record)? else { return Ok(None) };
+    let running = source.running(record)?.filter(|it| source.version(&it.version).exists());
+    let Some(deployment) = running else { return Ok(None) };
 
     let (tree, _) = lay_out(session, &source, &deployment).await?;
     let flags = enter(session, &source, &deployment, &tree).await?;
@@ -214,9 +217,8 @@ async fn enter(
     let mut flags = flags_for(tree, &words)?;
 
     // Without this check, the search for a compose file would go on above the tree.
-    let mut markers = FILE_NAMES.iter().chain(&["Dockerfile"]);
     ensure!(
-        flags.given("file") || markers.any(|name| tree.join(name).is_file()),
+        has_compose_file(tree, deployment) || tree.join("Dockerfile").is_file(),
         "there is no compose file or Dockerfile at the top of the project"
     );
 
@@ -249,6 +251,11 @@ fn flags_for(tree: &Path, words: &[String]) -> Result<Parsed> {
     let has_files = words.iter().any(|word| flag_of(word) == "--file");
     let operands = Vec::from_iter((!has_files).then(|| tree.display().to_string()));
     reparse(up::UP.flags, words, operands)
+}
+
+fn has_compose_file(top: &Path, deployment: &Deployment) -> bool {
+    deployment.words.iter().any(|word| flag_of(word) == "--file")
+        || FILE_NAMES.iter().any(|name| top.join(name).is_file())
 }
 
 fn flag_of(word: &str) -> &str {

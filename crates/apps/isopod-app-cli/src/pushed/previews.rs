@@ -5,7 +5,7 @@ use std::process::Command as Process;
 
 use anyhow::{Result, ensure};
 use isopod_app_source::{Source, Sources};
-use isopod_client::api::apps::PREVIEW_INFIX;
+use isopod_client::api::apps::parent_of;
 use isopod_docker_cli::args::Parsed;
 use isopod_docker_cli::output::stderr;
 use isopod_docker_cli::session::Session;
@@ -78,9 +78,7 @@ pub(super) async fn is_on_cluster(session: &Session, name: &str) -> Result<bool>
 
 fn names(application: &str) -> Result<Vec<String>> {
     let mut names = Sources::own()?.names()?;
-    names.retain(|name| {
-        name.split_once(PREVIEW_INFIX).is_some_and(|(parent, _)| parent == application)
-    });
+    names.retain(|name| parent_of(name) == Some(application));
     Ok(names)
 }
 

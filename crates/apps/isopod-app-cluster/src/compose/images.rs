@@ -58,6 +58,10 @@ pub(super) async fn prepare(
             let equivalent = find_equivalent(engine, connection, &query, service, id).await?;
             let pinned = match equivalent.filter(|_| registry.is_none()) {
                 Some((running, config)) => {
+                    writeln!(
+                        stderr(),
+                        "Image {image}  Kept: the one that runs has the same inputs"
+                    )?;
                     target.image_configs.insert(service.name.clone(), config);
                     running
                 }

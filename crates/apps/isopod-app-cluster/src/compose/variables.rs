@@ -10,7 +10,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail};
 use isopod_base::times::Timestamp;
 use isopod_client::api::apps::{
-    PREVIEW_INFIX, PendingVariables, Place, StoredVariables, Variable, VariableChanges, Variables,
+    PendingVariables, Place, StoredVariables, Variable, VariableChanges, Variables, parent_of,
 };
 use isopod_kube_client::{Client, Key, Resource};
 use isopod_kube_types::Json;
@@ -61,7 +61,7 @@ pub(crate) struct Peer {
 impl Document {
     /// Returns the variables that the application's next deployment gets.
     pub(crate) fn effective(&self) -> StoredVariables {
-        self.inherited.clone().into_iter().chain(self.variables.own.clone()).collect()
+        self.variables.effective(self.inherited.clone())
     }
 
     pub(super) fn change(&mut self, changes: VariableChanges) {
@@ -194,8 +194,8 @@ impl<'a> Store<'a> {
 
     /// Brings the cluster and an engine to the same variables, and returns them.
     pub(crate) async fn synchronize(&self, peer: Option<&Peer>) -> Result<Document> {
-        let inherited = match self.project.split_once(PREVIEW_INFIX) {
-            Some((application, _branch)) => {
+        let inherited = match parent_of(self.project) {
+            Some(application) => {
                 let parent = Store::new(self.client, application, &object_name(application));
                 Some(parent.exchange(peer, None).await?.variables.previews)
             }

@@ -5,6 +5,7 @@
 
 use isopod_app::BuildStamp;
 use isopod_base::times::Timestamp;
+use isopod_dockerfile::MountKind;
 use isopod_images::Image;
 
 use super::builder::Job;
@@ -12,9 +13,10 @@ use super::key::Key;
 use super::state::State;
 use crate::cache::CacheEntry;
 use crate::error::BuildError;
-use crate::plan::Op;
+use crate::plan::{Op, Step};
 use crate::request::Request;
 
+const PROJECT_LABEL: &str = "com.docker.compose.project";
 const SERVICE_LABEL: &str = "com.docker.compose.service";
 
 /// A reproducible build gets no stamp, which may hold a time.
@@ -24,7 +26,10 @@ pub(super) fn is_wanted(request: &Request) -> bool {
 
 /// Stamps a result, and returns the key under which the cache remembers that.
 pub(super) fn apply(job: &Job<'_>, result: &mut State) -> Result<Option<String>, BuildError> {
-    if !is_wanted(job.request) || result.untouched.is_some() {
+    if !is_wanted(job.request)
+        || result.untouched.is_some()
+        || job.plan.steps.iter().any(has_hidden_inputs)
+    {
         return Ok(None);
     }
     let mut key = Key::new("stamp");
@@ -53,7 +58,7 @@ fn compute(job: &Job<'_>, now: Timestamp) -> Result<BuildStamp, BuildError> {
 
     let mut refreshed_ns = 0;
     for (wanted, image) in job.images {
-        let base = stamp_of(image);
+        let base = stamp_of(image, job.request);
         key.text(&wanted.name).text(&base.inputs);
         refreshed_ns = refreshed_ns.max(base.refreshed_ns);
     }
@@ -87,8 +92,17 @@ fn compute(job: &Job<'_>, now: Timestamp) -> Result<BuildStamp, BuildError> {
     Ok(BuildStamp { inputs: key.finish(), refreshed_ns })
 }
 
-/// Returns the stamp of a base image, which is another service's, or else one of its ID.
-fn stamp_of(image: &Image) -> BuildStamp {
-    let own = image.config.comment.as_deref().and_then(BuildStamp::parse);
+/// Reports whether a step reads a secret or an SSH agent, which no stamp can describe.
+fn has_hidden_inputs(step: &Step) -> bool {
+    let Op::Run(run) = &step.op else { return false };
+    run.mounts.iter().any(|(mount, _)| matches!(mount.kind, MountKind::Secret | MountKind::Ssh))
+}
+
+/// Returns the stamp of a base image that is another service's of the project, or else one of its ID:
+/// a base that is rebuilt every night has the same inputs, and new packages.
+fn stamp_of(image: &Image, request: &Request) -> BuildStamp {
+    let is_sibling =
+        image.config.config.labels.get(PROJECT_LABEL) == request.labels.get(PROJECT_LABEL);
+    let own = image.config.comment.as_deref().filter(|_| is_sibling).and_then(BuildStamp::parse);
     own.unwrap_or_else(|| BuildStamp { inputs: image.id.to_string(), refreshed_ns: 0 })
 }

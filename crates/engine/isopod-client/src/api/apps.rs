@@ -110,7 +110,19 @@ impl Apps<'_> {
         }
     }
 
-    /// Changes them, and returns the changes that undo that.
+    /// Returns the variables that a preview gets from its application, and none for any other name.
+    pub async fn inherited_variables(self, name: &str) -> Result<StoredVariables> {
+        let Some(parent) = parent_of(name) else { return Ok(StoredVariables::new()) };
+        Ok(self.variables(parent).await?.unwrap_or_default().previews)
+    }
+
+    /// Returns the variables that the next deployment gets.
+    pub async fn effective_variables(self, name: &str) -> Result<StoredVariables> {
+        let inherited = self.inherited_variables(name).await?;
+        Ok(self.variables(name).await?.unwrap_or_default().effective(inherited))
+    }
+
+    /// Changes the stored variables, and returns the changes that undo that.
     pub async fn change_variables(
         self,
         name: &str,

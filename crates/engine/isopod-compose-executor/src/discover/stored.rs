@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use isopod_client::Client;
-use isopod_client::api::apps::{PREVIEW_INFIX, Source, StoredVariables};
+use isopod_client::api::apps::{Source, StoredVariables};
 use isopod_compose::{Kind, Node, Project, Warning, normalize_name};
 
 use super::{FoundProject, Location, ProjectLookup, find_in, regular_files, source};
@@ -122,12 +122,7 @@ pub async fn find_project_on(
 
 /// Returns an application's variables. A preview has those for previews, and none of production's.
 pub async fn stored_variables(client: &Client, name: &str) -> Result<StoredVariables> {
-    let mut stored = StoredVariables::new();
-    if let Some((application, _branch)) = name.split_once(PREVIEW_INFIX) {
-        stored = client.apps().variables(application).await?.unwrap_or_default().previews;
-    }
-    stored.extend(client.apps().variables(name).await?.unwrap_or_default().own);
-    Ok(stored)
+    Ok(client.apps().effective_variables(name).await?)
 }
 
 fn unused_variables(source: &Source) -> impl Iterator<Item = &String> {

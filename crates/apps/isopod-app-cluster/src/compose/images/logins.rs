@@ -52,7 +52,10 @@ impl Logins {
             }
 
             let needed = async {
-                if let Some(stored) = engine.stored_logins(project).await?.get(&repository) {
+                // The engine of a machine that is no node has nothing of this application.
+                if connection.node.is_some()
+                    && let Some(stored) = engine.stored_logins(project).await?.get(&repository)
+                {
                     // The parser's message may quote the password.
                     let login = serde_json::from_str(&stored.value).ok();
                     return login.context("the stored one is damaged").map(Some);

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 
 use anyhow::{Context, Result, ensure};
 use isopod_app_source::{Access, Account, Snapshot, Source, Sources};
+use isopod_base::times::Timestamp;
 use isopod_client::api::apps::PREVIEW_INFIX;
 use isopod_compose::normalize_name;
 use isopod_kube_client::{Client, Query, Resource, default_data_directory};
@@ -113,6 +114,10 @@ async fn publish(client: &Client, local: &Local, shared: &mut Shared) -> Result<
             ));
         }
         shared.upload(client, &archive.unwrap_or_default()).await?;
+    }
+    if !shared.is_stored() {
+        // A preview that is made again must be ahead of its namesake on a server that was away.
+        shared.content.generation = Timestamp::now().seconds().unsigned_abs();
     }
     shared.content.generation = shared.content.generation.max(local.base.generation) + 1;
     shared.save(client).await
