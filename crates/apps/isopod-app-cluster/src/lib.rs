@@ -18,6 +18,8 @@ mod images;
 mod jobs;
 mod lifecycle;
 mod logs;
+#[doc(hidden)]
+pub mod maintenance;
 mod manifests;
 mod moving;
 mod one_off;
@@ -25,7 +27,6 @@ mod pods;
 mod processes;
 mod readiness;
 mod server;
-mod transfers;
 mod tunnel;
 mod visit;
 
@@ -59,14 +60,12 @@ pub use lifecycle::Selection;
 #[doc(hidden)]
 pub use logs::{LogRequest, print as print_logs};
 #[doc(hidden)]
-pub use moving::{MOVE, run_moves};
+pub use moving::{MOVE, ask, nodes, run_moves};
 #[doc(hidden)]
 pub use one_off::{Overrides, run as run_one_off};
 #[doc(hidden)]
 pub use processes::COMMANDS as PROJECT_COMMANDS;
 use server::Policy;
-#[doc(hidden)]
-pub use transfers::{changed_secrets, stop_order};
 
 type Action = Command<(), Result<()>>;
 

@@ -9,6 +9,7 @@
 //! std::process::exit(code);
 //! ```
 
+mod archive;
 mod client;
 mod engine;
 mod error;
@@ -18,5 +19,7 @@ mod site;
 mod store;
 mod worker;
 
+#[doc(hidden)]
+pub use archive::{Archive, ArchiveError};
 #[doc(hidden)]
 pub use worker::main as worker_main;

@@ -211,7 +211,7 @@ async fn start(flags: &Parsed) -> Result<()> {
     tracing::info!("wrote the kubeconfig; use it with: export KUBECONFIG={path}");
     let own = isopod_kube_client::Config::load(Some(&directory.join(OWN_KUBECONFIG)), None)?;
     let client = Client::new(&own, "isopod-server")?;
-    service::start_transfers(&client, flags, &data)?;
+    let transfers = service::transfers(&client, flags, &data)?;
     let machine = Machine {
         client: &client,
         flags,
@@ -226,6 +226,7 @@ async fn start(flags: &Parsed) -> Result<()> {
             Some(never) = async { Some(member.as_ref()?.stay_reachable().await) } => match never {},
             error = credentials.maintain(&server, &enrollment, renewal) => error,
             error = machine.run() => error,
+            never = transfers => match never {},
         }
     })?;
     let _lock = supervisor::lock_pid_file(&data.join(PID_FILE))?;

@@ -61,6 +61,8 @@ mod watch;
 pub use container::{ContainerSpec, container_spec, create_container, start_container};
 #[doc(hidden)]
 pub use copies::{mark_copies, remove_copies};
+#[doc(hidden)]
+pub use copies::{relay_copy, uncopied_files};
 pub use discover::{FoundProject, ProjectLookup, find_project};
 #[doc(hidden)]
 pub use discover::{

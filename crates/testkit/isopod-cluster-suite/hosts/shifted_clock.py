@@ -6,6 +6,7 @@ modification time of /var/log/clock-offset, which each simulated host has for it
 own clock is never set, and the times of files stay right.
 """
 
+import hashlib
 import os
 import shutil
 import subprocess
@@ -67,8 +68,12 @@ def install():
     with link.open("r+b") as copy:
         copy.seek(offset)
         copy.write(code)
-    # Every boot computes the digest of the program.
-    subprocess.run(["strip", link], check=True)
+
+    # As `cargo xtask test` does for the original, this spares each boot the hashing of the program.
+    with link.open("rb") as copy:
+        digest = hashlib.file_digest(copy, "sha256").hexdigest()
+    facts = link.stat()
+    os.environ["ISOPOD_TEST_DIGEST"] = f"{facts.st_ino} {facts.st_size} {int(facts.st_mtime)} sha256:{digest}"
 
 
 def shift(host, offset_s):

@@ -3,16 +3,20 @@
 //! The controllers that run have the last word, and an annotation of the namespace keeps the
 //! locations while the project is down. Neither ties a project to a machine that has left.
 
+pub(crate) mod relocation;
+
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
+use isopod_app_move::transfer::plan::HOSTNAME_LABEL;
 use isopod_app_service::{Mount, check_mounts, is_data_path};
 use isopod_client::api::apps::DataPaths;
 use isopod_compose::{Node, Project};
 use isopod_compose_executor::data::{self, Checkout};
 use isopod_kube_client::{Client, Key, Object, Patch, Query, Resource};
 use isopod_kube_compose::{Application, DataLocation, Target};
+use isopod_kube_operations::status::Members;
 use isopod_kube_types::Meta;
 use isopod_kube_types::core::{self, HostPathType, NodeSelectorOperator, Volume};
 use isopod_kube_workload::{label_value, object_name};
@@ -22,7 +26,7 @@ use super::volumes::Deployed;
 use super::{data_node, data_node_annotation, placement, rollout, warn};
 use crate::lifecycle::{Controller, claim_name, host_path, view};
 
-const HOSTNAME_LABEL: &str = "kubernetes.io/hostname";
+const ANNOTATION_PREFIX: &str = "data-v1.isopod.io/";
 
 /// The locations by their paths within the project.
 type Locations = BTreeMap<PathBuf, DataLocation>;
@@ -42,6 +46,9 @@ pub(crate) async fn place(
     let has_binds = mounts.any(|it| it.get("type").and_then(Node::as_str) == Some("bind"));
     // A project that is down does not show what it has there.
     let is_known = !controllers.is_empty() || !has_binds;
+    if let Some(name) = target.data_node.as_ref().filter(|it| has_binds && has_left(it, &nodes)) {
+        ensure_no_member(client, name).await?;
+    }
     let obsolete = target
         .data_node
         .take_if(|name| is_known && is_obsolete(name, &nodes, &controllers, is_local));
@@ -57,6 +64,7 @@ pub(crate) async fn place(
     let mut known = read(client, query, &project.name).await?;
     known.extend(mounted(project, &DataPaths::new(), &controllers));
     for location in known.values_mut().filter(|it| has_left(&it.node, &nodes)) {
+        ensure_no_member(client, &location.node).await?;
         // A database must not start on an empty directory.
         match target.local_node.as_ref().filter(|_| data::has_data(&location.path)) {
             Some(own) => {
@@ -107,6 +115,22 @@ pub(crate) async fn paths(
         paths.extend(candidates.iter().filter(has_claim).cloned());
     }
     Ok(paths)
+}
+
+/// Fails if only a machine's Node is gone. A server registers again, with the real data, whereas
+/// the deletion revokes an agent's certificate.
+async fn ensure_no_member(client: &Client, name: &str) -> Result<()> {
+    let servers = match Members::fetch(client).await {
+        // The cluster is not isopod's.
+        Err(error) if error.is_not_found() => return Ok(()),
+        members => members.with_context(|| format!("cannot tell whether {name} has left"))?.servers,
+    };
+    ensure!(
+        servers.iter().all(|server| server.name != name),
+        "{name} has the project's data and is still a server, but its Node was deleted: restart \
+         isopod there, or run `isopod cluster replace {name}` if the machine is gone"
+    );
+    Ok(())
 }
 
 /// Reports whether a cluster no longer has a node. A user who may not list them sees none.
@@ -179,8 +203,11 @@ pub(crate) async fn record(
     }
     let mut all = read(client, query, &project.name).await?;
     all.extend(new);
+    write(client, query, &project.name, &all).await
+}
 
-    let annotations = json!({annotation(&project.name): serde_json::to_string(&all)?});
+async fn write(client: &Client, query: &Query, project: &str, all: &Locations) -> Result<()> {
+    let annotations = json!({annotation(project): serde_json::to_string(all)?});
     let path = Resource::NAMESPACES.path(&Key::new("", &query.namespace));
     match client
         .patch(&path, Patch::Merge, &json!({"metadata": {"annotations": annotations}}))
@@ -290,7 +317,7 @@ fn required_node(controller: &Controller) -> Option<&str> {
 }
 
 fn annotation(project: &str) -> String {
-    format!("data-v1.isopod.io/{}", label_value(project))
+    format!("{ANNOTATION_PREFIX}{}", label_value(project))
 }
 
 async fn read(client: &Client, query: &Query, project: &str) -> Result<Locations> {

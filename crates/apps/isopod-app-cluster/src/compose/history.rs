@@ -148,6 +148,12 @@ impl History {
         services.iter().any(differs).then_some(number)
     }
 
+    /// Reports whether a release gives a service the files and secrets that it has now.
+    pub(crate) fn has_present_stores(&self, number: u64, name: &str) -> bool {
+        let [then, now] = [self.models.get(&number), self.present_model()].map(|it| it?.get(name));
+        then.zip(now).is_some_and(|(then, now)| then.stores.is_subset(&now.stores))
+    }
+
     fn present_model(&self) -> Option<&Services> {
         let last = self.application.releases.last().map(|release| release.number);
         self.models.get(&self.fallback().or(last)?)

@@ -5,24 +5,24 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
+use isopod_app_move::transfer::plan::VOLUME_NODE;
 use isopod_compose::{Condition, Dependency};
 use isopod_compose_executor::load_source;
 use isopod_kube_client::{Client, Key, Query, Resource};
-use isopod_kube_compose::Application;
+use isopod_kube_compose::{Application, PROJECT_LABEL};
 use isopod_kube_operations::objects;
-use isopod_kube_operations::transfer::plan::VOLUME_NODE;
 use isopod_kube_types::core::{
     ClaimPhase, Namespace, PersistentVolume, PersistentVolumeClaim, Service, ServiceType,
 };
 use isopod_kube_types::lean::Pod;
 use isopod_kube_types::networking::Ingress;
-use isopod_kube_types::{Kind, Meta, PartialObject};
-use isopod_kube_workload::{WORKLOAD_LABEL, object_name};
-use serde_json::Value;
+use isopod_kube_types::{Json, Kind, Meta, PartialObject};
+use isopod_kube_workload::{WORKLOAD_LABEL, label_value, object_name};
+use serde_json::{Value, json};
 
 use super::super::compose::release::{self, Change};
 use super::super::compose::rollout::{self, Options};
-use super::super::compose::{History, data_node_annotation, removal};
+use super::super::compose::{History, data, data_node_annotation, removal};
 use super::super::lifecycle::{Controller, Controllers, claim_name, view};
 use super::MOVED_TO_ENGINE;
 use super::maintenance::Pages;
@@ -200,12 +200,28 @@ fn is_entrance(object: &Value) -> bool {
 
 /// Marks the project's claims as holding old data, or removes that mark.
 pub(super) async fn mark_claims(client: &Client, plan: &Plan, is_stale: bool) -> Result<()> {
+    // Commands through other servers look for claims. A project whose data is all in directories
+    // gets one that no pod mounts, and that therefore never has a volume.
+    let claims = Resource::PERSISTENT_VOLUME_CLAIMS;
+    let name = format!("{}--on-engine", object_name(&plan.project));
+    let labels = json!({PROJECT_LABEL: label_value(&plan.project)});
+    let marker = json!({"apiVersion": "v1", "kind": "PersistentVolumeClaim",
+        "metadata": {"name": name, "namespace": plan.namespace, "labels": labels},
+        "spec": {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1"}}}});
+    let has_paths = !data::paths(client, &plan.query(), &plan.project, &[]).await?.is_empty();
+    if is_stale && has_paths && plan.transfers.is_empty() {
+        rollout::apply_object(client, &marker).await?;
+    }
+
     for claim in objects::list::<PersistentVolumeClaim>(client, &plan.query()).await? {
         let mark = |claim: &mut PersistentVolumeClaim| match is_stale {
             true => claim.metadata.annotations.insert(MOVED_TO_ENGINE, "true"),
             false => drop(claim.metadata.annotations.remove(MOVED_TO_ENGINE)),
         };
         objects::patch(client, &claim, mark).await?;
+        if !is_stale && claim.name() == name {
+            delete(client, &claims, &claim.to_json()).await?;
+        }
     }
     Ok(())
 }

@@ -6,13 +6,16 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::{Context, Result, ensure};
-use isopod_base::files::FileError;
+use anyhow::{Context, Result, bail, ensure};
+use isopod_app_move::mirror::{Mirror, Pass, used_bytes};
+use isopod_app_move::mover::{self, Progress, RETRY_DELAY, Sides, Step};
+use isopod_app_move::pair::{Pair, check_space};
+use isopod_app_move::verdict::{Verdict, judge};
+use isopod_app_move::{Kind, Phase};
 use isopod_base::times::Timestamp;
 use isopod_client::api::apps::{self, Lock, Operation, Place};
 use isopod_command::Parsed;
 use isopod_kube_client::{Client, Informer, Query, Resource};
-use isopod_kube_operations::mirror::{Mirror, used_bytes};
 use isopod_kube_operations::objects;
 use isopod_kube_workload::label_value;
 use tokio::sync::Notify;
@@ -23,15 +26,8 @@ use super::super::compose::{self, History, removal};
 use super::super::engine::Engine;
 use super::engine_proxy::ProxyFiles;
 use super::maintenance::{self, Pages};
-use super::pair::{Pair, check_space};
-use super::phase::Phase;
 use super::record::{Container, Direction, Move, NAMESPACE, NODE_LABEL};
-use super::verdict::{Verdict, judge};
 use super::{cluster_side, domains, engine_side};
-
-pub(super) const RETRY_DELAY: Duration = Duration::from_secs(3);
-/// The second pass finds what changed during the first, which may have taken hours.
-pub(super) const LIVE_PASSES: u32 = 2;
 
 /// The outages of the API that a start may meet before it counts as failed.
 const OUTAGES_MAX: u32 = 5;
@@ -46,6 +42,7 @@ struct Driver<'a> {
     mirrors: Vec<Mirror>,
     /// The lock that keeps releases away from the engine's containers.
     lock: Option<Lock>,
+    outages: u32,
 }
 
 /// Carries out each move that names this server's node.
@@ -64,7 +61,7 @@ pub async fn run_moves(client: &Client, node: &str, has_ca: bool) -> Infallible 
         for secret in secrets.list() {
             let work = async {
                 let cached = Move::decode(&objects::decode(&secret)?)?;
-                if cached.phase.is_final() {
+                if cached.progress.phase.is_final() {
                     return Ok(());
                 }
                 // A step must never run for a phase that is over.
@@ -72,9 +69,17 @@ pub async fn run_moves(client: &Client, node: &str, has_ca: bool) -> Infallible 
                     return Ok(());
                 };
                 let engine = Engine::from_flags(&Parsed::default())?.client;
-                Driver { client, engine, has_ca, record, mirrors: Vec::new(), lock: None }
-                    .run()
-                    .await
+                Driver {
+                    client,
+                    engine,
+                    has_ca,
+                    record,
+                    mirrors: Vec::new(),
+                    lock: None,
+                    outages: 0,
+                }
+                .run()
+                .await
             };
             if let Err(error) = Box::pin(work).await {
                 tracing::warn!("cannot go on with a move: {error:#}");
@@ -86,56 +91,22 @@ pub async fn run_moves(client: &Client, node: &str, has_ca: bool) -> Infallible 
     }
 }
 
-impl Driver<'_> {
-    async fn run(mut self) -> Result<()> {
-        // After a reboot, the engine and the node may need a moment. That must fail no step.
-        if self.record.phase != Phase::Requested {
-            self.engine.version().await.context("the engine does not answer")?;
-        }
-
-        let mut outages = 0;
-        while !self.record.phase.is_final() {
-            let phase = self.record.phase;
-            let project = self.record.plan.project.clone();
-            tracing::info!(project, ?phase, "moving");
-
-            let outcome = Box::pin(self.step(phase)).await;
-            let record = &mut self.record;
-            record.obstacle = None;
-            record.phase = match &outcome {
-                Ok(()) => phase.after_success(),
-                // The project may be serving in its new place, and a return would stop it again.
-                Err(error)
-                    if phase == Phase::Starting
-                        && compose::is_outage(error)
-                        && outages < OUTAGES_MAX =>
-                {
-                    outages += 1;
-                    phase
-                }
-                Err(_) => phase.after_failure(),
-            };
-            if let Err(error) = outcome {
-                tracing::warn!(project, ?phase, "a step of the move has failed: {error:#}");
-                let field =
-                    if record.phase == phase { &mut record.obstacle } else { &mut record.failure };
-                *field = Some(format!("{error:#}"));
-            }
-
-            if record.phase.is_final() {
-                record.plan.services.clear();
-            }
-            record.save(self.client).await?;
-            if record.phase == phase {
-                sleep(RETRY_DELAY).await;
-            }
-        }
-        Ok(())
+impl Sides for Driver<'_> {
+    fn kind(&self) -> Kind {
+        Kind::Move
     }
 
-    async fn step(&mut self, phase: Phase) -> Result<()> {
+    fn subject(&self) -> &str {
+        &self.record.plan.project
+    }
+
+    fn progress(&mut self) -> &mut Progress {
+        &mut self.record.progress
+    }
+
+    async fn step(&mut self, phase: Phase) -> Result<Step> {
         if phase == Phase::Requested {
-            return Ok(());
+            return Ok(Step::Complete);
         }
         if matches!(phase, Phase::Committing | Phase::Discarding) {
             self.lock = None;
@@ -143,7 +114,7 @@ impl Driver<'_> {
             self.lock = self.engine.apps().lock(&self.record.plan.project, "move", |_| {}).await?;
         }
 
-        match phase {
+        let outcome = match phase {
             Phase::Checking => self.check().await,
             Phase::Copying => self.copy().await,
             Phase::Stopping => self.stop_source().await,
@@ -157,7 +128,35 @@ impl Driver<'_> {
             Phase::Restarting => self.restart_source().await,
             Phase::Discarding => self.discard().await,
             Phase::Requested | Phase::Done | Phase::Failed => Ok(()),
+            Phase::Preparing | Phase::Detaching | Phase::Attaching | Phase::Returning => {
+                bail!("the record is damaged: {phase:?} is no step of this move")
+            }
+        };
+        outcome.map(|()| Step::Complete)
+    }
+
+    fn tries_again(&mut self, error: &anyhow::Error) -> bool {
+        // The project may be serving in its new place, and a return would stop it again.
+        let is_outage = self.record.progress.phase == Phase::Starting && compose::is_outage(error);
+        self.outages += u32::from(is_outage);
+        is_outage && self.outages <= OUTAGES_MAX
+    }
+
+    async fn save(&mut self) -> Result<()> {
+        if self.record.progress.phase.is_final() {
+            self.record.plan.services.clear();
         }
+        self.record.save(self.client).await
+    }
+}
+
+impl Driver<'_> {
+    async fn run(mut self) -> Result<()> {
+        // After a reboot, the engine and the node may need a moment. That must fail no step.
+        if self.record.progress.phase != Phase::Requested {
+            self.engine.version().await.context("the engine does not answer")?;
+        }
+        mover::run(&mut self).await
     }
 
     fn is_to_cluster(&self) -> bool {
@@ -191,14 +190,11 @@ impl Driver<'_> {
             engine_side::disable_restarts(&self.engine, &self.record.containers).await?;
         }
         let copied = domains::copy_certificates(self.client, &self.engine, &self.record.plan).await;
-        self.record.notes.extend(copied.context("the certificates cannot be copied")?);
+        self.record.progress.notes.extend(copied.context("the certificates cannot be copied")?);
 
         self.pairs().await?.values().try_for_each(Pair::set_aside)?;
         self.mirrors = self.new_mirrors().await?;
-        for _ in 0..LIVE_PASSES {
-            self.each_mirror(Mirror::copy_live).await?;
-        }
-        Ok(())
+        self.copy_all(Pass::Live).await
     }
 
     async fn stop_source(&mut self) -> Result<()> {
@@ -253,7 +249,7 @@ impl Driver<'_> {
         }
 
         self.await_rest().await?;
-        self.each_mirror(Mirror::finish).await?;
+        self.copy_all(Pass::Final).await?;
         engine_side::ensure_no_other_user(&self.engine, &self.record.plan.workload(), &[]).await
     }
 
@@ -297,7 +293,8 @@ impl Driver<'_> {
 
     async fn commit(&mut self) -> Result<()> {
         let pairs = self.pairs().await?;
-        let Move { plan, containers, notes, maintenance: pages, .. } = &mut self.record;
+        let Move { plan, containers, progress: Progress { notes, .. }, maintenance: pages, .. } =
+            &mut self.record;
         let is_to_cluster = plan.direction == Direction::ToCluster;
         cluster_side::mark_claims(self.client, plan, !is_to_cluster).await?;
         if is_to_cluster {
@@ -369,7 +366,7 @@ impl Driver<'_> {
             let work = move || pair.follow(&claim, &mut followed).map(|note| (note, followed));
             let (note, followed) = spawn_blocking(work).await??;
             *verdict = followed;
-            self.record.notes.extend(note);
+            self.record.progress.notes.extend(note);
         }
         Ok(())
     }
@@ -389,7 +386,10 @@ impl Driver<'_> {
         };
 
         if let Err(error) = waited.and(self.await_answers().await) {
-            self.record.notes.insert(format!("It is started in its old place, but {error:#}"));
+            self.record
+                .progress
+                .notes
+                .insert(format!("It is started in its old place, but {error:#}"));
         }
         Ok(())
     }
@@ -400,7 +400,7 @@ impl Driver<'_> {
             if self.record.verdicts.get(&claim) == Some(&Verdict::KeepOld) {
                 let kept = self.pair(&claim).await?.keep_copy()?;
                 doomed_claims.remove(&claim);
-                self.record.notes.insert(format!(
+                self.record.progress.notes.insert(format!(
                     "{claim} returns with its data from before the move. The version from the new \
                      place may be damaged, or have later writes: it is in {}.",
                     kept.display()
@@ -467,12 +467,9 @@ impl Driver<'_> {
         Ok(pairs.map(|pair| Mirror::new(pair.source, pair.destination)).collect())
     }
 
-    async fn each_mirror(
-        &mut self,
-        action: fn(&mut Mirror) -> Result<(), FileError>,
-    ) -> Result<()> {
+    async fn copy_all(&mut self, pass: Pass) -> Result<()> {
         let mut mirrors = std::mem::take(&mut self.mirrors);
-        let work = move || mirrors.iter_mut().try_for_each(action).map(|()| mirrors);
+        let work = move || mirrors.iter_mut().try_for_each(|it| it.copy(pass)).map(|()| mirrors);
         self.mirrors = spawn_blocking(work).await?.context("the volumes cannot be copied")?;
         Ok(())
     }

@@ -15,8 +15,8 @@ use super::record::Plan;
 use crate::compose::history::{ServiceRelease, Services};
 use crate::compose::rollout;
 use crate::lifecycle::view;
+use crate::maintenance::ANNOTATION;
 
-const ANNOTATION: &str = "proxy.isopod.io/maintenance";
 /// The annotation's value for the built-in page, which the engine has as an empty text.
 const BUILT_IN: &str = "true";
 

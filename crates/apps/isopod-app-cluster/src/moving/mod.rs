@@ -1,10 +1,12 @@
 //! `isopod move`: an application and its data, between a machine's engine and its cluster.
 //!
 //! The client plans and asks ([`planning`]), records the request in the cluster ([`record`]), and
-//! then only watches. The machine's server does the work ([`driver`]), in the order of [`phase`].
-//! A move to another machine's engine needs no cluster, and is in [`machines`].
+//! then only watches. The machine's server does the work ([`driver`]), in the order of [`Phase`].
+//! A move to another machine's engine needs no cluster, and is in [`machines`]. The plans of
+//! `cluster drain` and `replace` are in [`nodes`]. All of them run on the mover of `isopod-app-move`.
 
 mod cluster_side;
+mod console;
 mod domains;
 mod driver;
 mod engine_proxy;
@@ -12,44 +14,44 @@ mod engine_side;
 mod losses;
 pub(super) mod machines;
 mod maintenance;
-mod pair;
-mod phase;
+pub mod nodes;
 mod planning;
 mod record;
-mod verdict;
+mod releases;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::io::{IsTerminal, Write};
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, anyhow, bail, ensure};
+use isopod_app_move::transfer::{self, Transfer};
+use isopod_app_move::verdict::Verdict;
+use isopod_app_move::{Kind, Phase};
 use isopod_client::api::apps::{Lookup, Place};
-use isopod_command::output::{align, sanitize, stderr, stdout};
+use isopod_command::output::{sanitize, stdout};
 use isopod_command::{Flag, Operands, Parsed, boolean, text, typed};
 use isopod_compose_executor::data::{self, Checkout};
 use isopod_kube_client::Client;
 
-use super::compose::{self, Loaded, lock, warn};
+use super::compose::{self, Loaded, lock};
 use super::engine::Engine;
 use super::server::{self, Policy};
 use super::{block_on, confirm};
 use crate::Action;
 use crate::Address;
+pub use console::ask;
+use console::print_plan;
 pub use driver::run_moves;
 use machines::LastMove;
-use phase::Phase;
 use planning::Planner;
 use record::{Direction, Move};
-use verdict::Verdict;
 
 /// The annotation of a claim that does not hold its project's present data.
 pub(super) const MOVED_TO_ENGINE: &str = "isopod.io/data-is-on-engine";
 
-const POLL_INTERVAL: Duration = Duration::from_millis(200);
+const QUESTION: &str = "It is down for a moment. Move it?";
 /// The time that a server gets to take a request.
 const PICKUP_TIMEOUT: Duration = Duration::from_secs(60);
-/// The time for which the client waits for a server that restarts.
-const OUTAGE_TIMEOUT: Duration = Duration::from_secs(300);
 
 const FLAGS: &[Flag] = &[
     text("to", ' ', "The new place: cluster, engine, or the engine of ssh://USER@HOST"),
@@ -90,9 +92,17 @@ pub static MOVE: Action = Action {
     ..Action::DEFAULT
 };
 
-/// Reports whether a move of the project has been requested and has not ended.
+/// Reports whether a move of the project, or of its directories, has been requested and has not ended.
 pub(super) async fn is_under_way(client: &Client, project: &str) -> Result<bool> {
-    Ok(Move::read(client, project).await?.is_some_and(|record| !record.phase.is_final()))
+    let transfer = match Transfer::read(client).await {
+        Err(transfer::Error::Api(error)) if error.code() == 403 => None,
+        read => read?.filter(|it| !it.progress.phase.is_final()),
+    };
+    let label = isopod_kube_workload::label_value(project);
+    if transfer.is_some_and(|it| it.paths.iter().any(|paths| paths.project == label)) {
+        return Ok(true);
+    }
+    Ok(Move::read(client, project).await?.is_some_and(|record| !record.progress.phase.is_final()))
 }
 
 async fn run(flags: &Parsed) -> Result<()> {
@@ -130,12 +140,12 @@ async fn run(flags: &Parsed) -> Result<()> {
 
     let planner = Planner::new(flags, &loaded, &connection, query.clone()).await?;
     let proposal = planner.propose(direction).await?;
-    print_plan(name, &place(&proposal.plan), &proposal.rows)?;
+    print_plan(&format!("Move {name} to {}:", place(&proposal.plan)), &proposal.rows)?;
     if flags.on("dry-run") {
         return Ok(());
     }
     proposal.losses.check(flags)?;
-    ask(flags)?;
+    ask(QUESTION, flags.on("yes"))?;
 
     // No release on the cluster may be under way when the move begins.
     let request = async {
@@ -162,19 +172,6 @@ async fn load(flags: &Parsed, is_existing: bool) -> Result<Loaded> {
         }
     }
     Ok(loaded)
-}
-
-fn print_plan(project: &str, place: &str, rows: &BTreeSet<String>) -> Result<()> {
-    let rows = String::from_iter(rows.iter().map(|row| format!("  {row}\n")));
-    Ok(write!(stdout(), "Move {project} to {place}:\n{}", align(&rows))?)
-}
-
-fn ask(flags: &Parsed) -> Result<()> {
-    if !flags.on("yes") {
-        ensure!(std::io::stdin().is_terminal(), "add --yes to move it without a terminal");
-        ensure!(confirm("It is down for a moment. Move it?")?, "nothing was moved");
-    }
-    Ok(())
 }
 
 /// Follows a project's latest move, which the machine's engine or its cluster has recorded.
@@ -228,58 +225,32 @@ fn place(plan: &record::Plan) -> String {
 /// Prints the progress of a project's move, until it has ended.
 async fn follow(client: &Client, project: &str) -> Result<()> {
     let began = Instant::now();
-    let mut last_answer = began;
-    let mut progress = Progress::default();
-    loop {
-        let record = match Move::read(client, project).await {
-            Err(_) if last_answer.elapsed() < OUTAGE_TIMEOUT => {
-                tokio::time::sleep(POLL_INTERVAL * 5).await;
-                continue;
+    let read = async || {
+        Ok(match Move::read(client, project).await? {
+            None => Err(anyhow!("{project} has never been moved")),
+            Some(record) if began.elapsed() > PICKUP_TIMEOUT => {
+                withdraw_if_ignored(client, record).await
             }
-            read => read
-                .context("the move goes on when the server is back; see `isopod move --status`")?,
-        };
-        let record = record.with_context(|| format!("{project} has never been moved"))?;
-        last_answer = Instant::now();
-        if record.phase.is_final() {
-            return report(&record);
-        }
-
-        progress.show(record.phase, record.obstacle.as_deref())?;
-
-        let is_ignored = record.phase == Phase::Requested && began.elapsed() > PICKUP_TIMEOUT;
-        if is_ignored && record.delete(client).await.is_ok() {
-            if record.plan.direction == Direction::ToCluster {
-                cluster_side::discard(client, &record.plan, &record.plan.new_claims).await?;
-            }
-            bail!(
-                "node {} has not begun, and nothing was moved: it must run `isopod server` of this \
-                 version on isopod's engine, and have no other move under way",
-                record.plan.node
-            );
-        }
-        tokio::time::sleep(POLL_INTERVAL).await;
-    }
+            Some(record) => Ok(record),
+        })
+    };
+    report(&console::follow(Kind::Move, read, |it| &it.progress).await?)
 }
 
-/// The last lines that were printed about a move.
-#[derive(Default)]
-struct Progress {
-    phase: Option<Phase>,
-    obstacle: Option<String>,
-}
-
-impl Progress {
-    fn show(&mut self, phase: Phase, obstacle: Option<&str>) -> Result<()> {
-        if self.phase != Some(phase) && phase != Phase::Requested {
-            writeln!(stderr(), "{}", phase.description())?;
-        }
-        if let Some(obstacle) = obstacle.filter(|it| Some(*it) != self.obstacle.as_deref()) {
-            warn(format!("the server keeps trying: {obstacle}"));
-        }
-        *self = Self { phase: Some(phase), obstacle: obstacle.map(str::to_owned) };
-        Ok(())
+/// Fails after withdrawing a request that no server has taken.
+async fn withdraw_if_ignored(client: &Client, record: Move) -> Result<Move> {
+    // The deletion fails if a server has taken it just now.
+    if record.progress.phase != Phase::Requested || record.delete(client).await.is_err() {
+        return Ok(record);
     }
+    if record.plan.direction == Direction::ToCluster {
+        cluster_side::discard(client, &record.plan, &record.plan.new_claims).await?;
+    }
+    bail!(
+        "node {} has not begun, and nothing was moved: it must run `isopod server` of this \
+         version on isopod's engine, and have no other move under way",
+        record.plan.node
+    )
 }
 
 fn describe_failure(project: &str, verdicts: &BTreeMap<String, Verdict>, cause: &str) -> String {
@@ -292,9 +263,8 @@ fn describe_failure(project: &str, verdicts: &BTreeMap<String, Verdict>, cause: 
 }
 
 fn report(record: &Move) -> Result<()> {
-    let Move { plan, notes, failure, .. } = record;
-    notes.iter().try_for_each(|note| writeln!(stderr(), "{}", sanitize(note)))?;
-    if let Some(cause) = failure {
+    let plan = &record.plan;
+    if let Some(cause) = &record.progress.failure {
         bail!(describe_failure(&plan.project, &record.verdicts, cause));
     }
 

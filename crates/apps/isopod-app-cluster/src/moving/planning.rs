@@ -4,6 +4,7 @@
 //! Every volume that a container or pod mounts is either in the plan, or named as staying behind,
 //! or the move is refused.
 
+mod engine_history;
 mod history;
 mod to_cluster;
 mod to_engine;

@@ -7,6 +7,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
 use anyhow::{Context, Result, ensure};
+use isopod_app_move::Kind;
+use isopod_app_move::mover::Progress;
+use isopod_app_move::pair::Pair;
+use isopod_app_move::verdict::Verdict;
 use isopod_docker_types::RestartPolicy;
 use isopod_kube_client::{Client, Key, Query, Resource};
 use isopod_kube_compose::PROJECT_LABEL;
@@ -20,9 +24,6 @@ use serde_json::json;
 
 use super::super::compose::history::Services;
 use super::maintenance::Pages;
-use super::pair::Pair;
-use super::phase::Phase;
-use super::verdict::Verdict;
 
 pub(super) const VERSION: u32 = 2;
 pub(super) const NAMESPACE: &str = "kube-system";
@@ -107,7 +108,8 @@ pub(super) struct Container {
 pub(super) struct Move {
     version: u32,
     pub(super) plan: Plan,
-    pub(super) phase: Phase,
+    #[serde(flatten)]
+    pub(super) progress: Progress,
     pub(super) containers: Vec<Container>,
     /// The directories of each claim, as the checks have found them.
     #[serde(default)]
@@ -124,12 +126,6 @@ pub(super) struct Move {
     pub(super) maintenance: Pages,
     /// The HTTP and HTTPS ports of the engine's proxy, which version 1 lent to the cluster.
     pub(super) proxy_ports: Option<(u16, u16)>,
-    /// The reason why it is being undone.
-    pub(super) failure: Option<String>,
-    /// The last error of a step that is being tried again.
-    pub(super) obstacle: Option<String>,
-    /// Lines for the user.
-    pub(super) notes: BTreeSet<String>,
     /// In milliseconds since 1970, by the server's clock.
     pub(super) stopped_at_ms: i64,
     pub(super) started_at_ms: i64,
@@ -169,7 +165,7 @@ impl Move {
         Self {
             version: VERSION,
             plan,
-            phase: Phase::Requested,
+            progress: Progress::new(Kind::Move),
             containers: Vec::new(),
             pairs: BTreeMap::new(),
             healthy_claims: BTreeSet::new(),
@@ -177,9 +173,6 @@ impl Move {
             answers: BTreeMap::new(),
             maintenance: Pages::default(),
             proxy_ports: None,
-            failure: None,
-            obstacle: None,
-            notes: BTreeSet::new(),
             stopped_at_ms: 0,
             started_at_ms: 0,
             revision: String::new(),

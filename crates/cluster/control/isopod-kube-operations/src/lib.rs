@@ -1,10 +1,7 @@
-//! Operating a cluster: status, snapshots, recovery, key rotations, upgrades, transfers of volumes
-//! and simulated nodes.
+//! Operating a cluster: status, snapshots, recovery, key rotations, upgrades and simulated nodes.
 //!
 //! This crate reads no flags and prints nothing. The commands are in `isopod-kube-cli`.
 
-#[doc(hidden)]
-pub mod mirror;
 #[doc(hidden)]
 pub mod objects;
 #[doc(hidden)]
@@ -15,6 +12,4 @@ pub mod routes;
 pub mod simulate;
 pub mod snapshot;
 pub mod status;
-#[doc(hidden)]
-pub mod transfer;
 pub mod upgrade;

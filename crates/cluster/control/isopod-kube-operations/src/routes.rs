@@ -24,7 +24,8 @@ use crate::upgrade::records::{CHUNK_BYTES, Records};
 pub const PREFIX: &str = "/v1-isopod/";
 /// The start of the paths, after [`PREFIX`], whose callers are checked here.
 pub const MACHINE_ROUTES: &str = "machine/";
-pub(crate) const MEMBERS: &str = "members";
+#[doc(hidden)]
+pub const MEMBERS: &str = "members";
 /// The route at which a server gives its own name.
 pub(crate) const SERVER_NAME: &str = "server-name";
 

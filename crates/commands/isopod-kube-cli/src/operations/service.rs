@@ -6,6 +6,8 @@ use std::sync::Arc;
 
 use anyhow::{Result, ensure};
 use bytes::Bytes;
+use isopod_app_cluster::nodes::ServerProjects;
+use isopod_app_move::transfer;
 use isopod_base::times::Timestamp;
 use isopod_command::{Flag, Parsed, boolean, text, typed};
 use isopod_kube_apiserver::{ApiError, RouteRequest, RouteResult, Server};
@@ -17,7 +19,6 @@ use isopod_kube_operations::rotation::{self, Rotations};
 use isopod_kube_operations::routes::{MACHINE_ROUTES, Refusal, Request, Routes};
 use isopod_kube_operations::snapshot::s3::Uploader;
 use isopod_kube_operations::snapshot::{DEFAULT_DIRECTORY, Snapshots, check_name};
-use isopod_kube_operations::transfer;
 use isopod_kube_storage::Storage;
 use isopod_store::Store;
 
@@ -105,16 +106,20 @@ pub(crate) fn serve(
     Ok(())
 }
 
-/// Takes the server's part in every drain and replacement of a node.
-pub(crate) fn start_transfers(client: &Client, flags: &Parsed, data: &Path) -> Result<()> {
+/// Returns the server's part in every drain and replacement of a node.
+pub(crate) fn transfers(
+    client: &Client,
+    flags: &Parsed,
+    data: &Path,
+) -> Result<impl Future<Output = std::convert::Infallible> + use<>> {
     let storage = crate::component::path(flags, "default-local-storage-path");
     let options = transfer::Options {
         name: crate::component::machine_name(flags)?,
         storage: std::path::absolute(storage.unwrap_or_else(|| data.join("storage")))?,
         access: access(&data.join("server")),
     };
-    tokio::spawn(transfer::run(client.clone(), options));
-    Ok(())
+    let projects = ServerProjects { client: client.clone(), node: options.name.clone() };
+    Ok(Box::pin(transfer::run(client.clone(), options, projects)))
 }
 
 /// Stops the pods of a server that has found itself removed, if its Node is gone too.

@@ -100,7 +100,7 @@ async fn run(flags: &Parsed) -> Result<()> {
     }
     if matches!(target, None | Some(Target::OsImage(_))) {
         let pods = isopod_kube_operations::objects::list(&client, &Default::default()).await?;
-        driver.set_stop_order(super::transfer::stop_order(&client, &pods).await?);
+        driver.set_stop_order(isopod_app_cluster::nodes::stop_order(&client, &pods).await?);
     }
     let (result, summary) = match (&target, latest) {
         (None, Some(latest)) => {

@@ -3,6 +3,7 @@
 use std::io::Write;
 
 use anyhow::{Context, Result};
+use isopod_app_cluster::ask;
 use isopod_base::units::human_size;
 use isopod_command::output::{align, print_json, sanitize, stdout};
 use isopod_command::{Operands, Parsed, boolean};
@@ -14,7 +15,6 @@ use isopod_kube_types::Meta;
 use isopod_kube_types::core::{Node, PersistentVolumeClaim};
 use serde_json::json;
 
-use super::transfer::ask;
 use super::{CONNECTION_FLAGS, OUTPUT_FLAGS, block_on, connect, say, wants_json};
 use crate::Action;
 
@@ -81,7 +81,7 @@ async fn promote(flags: &Parsed) -> Result<()> {
         .with_context(|| format!("there is no group {title}; see `isopod cluster volumes list`"))?;
 
     say(&group.loss_by_promoting(node)?)?;
-    ask(flags, &format!("Promote the copy on {node}?"))?;
+    ask(&format!("Promote the copy on {node}?"), flags.on("yes"))?;
     group
         .promote(&client, node)
         .await

@@ -4,6 +4,7 @@
 //! name into the definitions that use the path. A changed file thus changes the service's hash, and
 //! the record of a release names the files that it ran with.
 
+mod relay;
 mod tree;
 mod volume;
 
@@ -17,6 +18,7 @@ use serde::Deserialize;
 
 use crate::error::{Error, Result};
 use crate::observe::{Labeled, containers, text};
+pub use relay::{relay_copy, uncopied_files};
 use tree::Tree;
 pub use volume::remove_copies;
 pub(crate) use volume::{Uploads, remove_unused};

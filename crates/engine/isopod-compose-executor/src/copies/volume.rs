@@ -33,10 +33,10 @@ const LABEL: &str = "io.isopod.compose.files";
 const HOOK: &str = "files";
 /// The age from which an uploader is taken for that of a client which has died.
 const UPLOAD_LIFETIME_S: i64 = 6 * 3600;
-const COMPLETE: &str = "complete";
-const MOUNT_POINT: &str = "/.isopod-files";
+pub(super) const COMPLETE: &str = "complete";
+pub(super) const MOUNT_POINT: &str = "/.isopod-files";
 /// The anonymous volumes of the image go with the container.
-const DISCARD: RemoveOptions = RemoveOptions { force: true, volumes: true };
+pub(super) const DISCARD: RemoveOptions = RemoveOptions { force: true, volumes: true };
 
 /// The copies that an executor has seen complete.
 #[derive(Default)]
@@ -76,7 +76,7 @@ impl Uploads {
 }
 
 /// Creates the volume, and a container that has it. Returns the container's name.
-async fn create_uploader(
+pub(super) async fn create_uploader(
     executor: &Executor<'_>,
     service: &Service,
     image: &str,

@@ -15,7 +15,7 @@ use isopod_docker_types::ImageInspect;
 use isopod_kube_client::Query;
 use isopod_kube_compose::{Target, convert};
 use isopod_kube_operations::objects;
-use isopod_kube_operations::transfer::plan::is_up;
+use isopod_kube_operations::relocation::is_up;
 use isopod_kube_types::Meta;
 use isopod_kube_types::core::{Node, Pod, PodTemplateSpec};
 use isopod_kube_workload::{MANAGER_LABEL, WORKLOAD_LABEL, object_name};

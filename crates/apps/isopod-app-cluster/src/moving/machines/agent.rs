@@ -10,11 +10,13 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
+use isopod_app_source::Bundle;
 use isopod_base::files;
 use isopod_client::api::ProxySettings;
 use isopod_client::api::apps::{self, Operation};
 use isopod_client::{Client, Endpoint, Transport};
 use isopod_command::Parsed;
+use isopod_release::Archive;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -50,6 +52,10 @@ pub(super) enum Request {
     },
     /// Answers with the [`Tls`] of these hosts.
     ExportTls(BTreeSet<String>),
+    /// Answers with an [`Archive`].
+    ExportHistory,
+    /// Answers with a [`Bundle`].
+    ExportPushes,
     Submit(Box<Move>),
     Abandon,
 
@@ -60,6 +66,9 @@ pub(super) enum Request {
     },
     /// Stores the files of [`Tls::certificates`].
     ImportCertificates(BTreeMap<String, String>),
+    ImportHistory(Box<Archive>),
+    /// Answers with lines for the user.
+    ImportPushes(Box<Bundle>),
     Expect {
         side: Side,
         requested_at_s: i64,
@@ -95,14 +104,14 @@ pub(super) struct Tls {
 }
 
 /// The client's connection to an agent.
-pub(super) struct Agent {
+pub(in crate::moving) struct Agent {
     endpoint: Endpoint,
     project: String,
     stream: BufReader<Box<dyn Transport>>,
 }
 
 impl Agent {
-    pub(super) async fn connect(endpoint: &Endpoint, project: &str) -> Result<Self> {
+    pub(in crate::moving) async fn connect(endpoint: &Endpoint, project: &str) -> Result<Self> {
         let stream = match endpoint {
             Endpoint::Unix(socket) => start_here(socket, project)?,
             Endpoint::Tcp(_) => {
@@ -128,6 +137,11 @@ impl Agent {
             "{endpoint} does not answer: it needs this version of isopod, and an account that is \
              root or may run `sudo -n isopod`"
         )
+    }
+
+    /// Replaces the history that the machine's engine has of the project.
+    pub(in crate::moving) async fn import_history(&mut self, archive: Archive) -> Result<()> {
+        self.call(&Request::ImportHistory(archive.into())).await
     }
 
     pub(super) async fn reconnect(&mut self) -> Result<()> {
@@ -228,6 +242,10 @@ impl Machine {
             Request::CreateKey => json!(access::create_key(files)?),
             Request::Connect { logins, host_keys } => json!(self.connect(logins, &host_keys)?),
             Request::ExportTls(hosts) => json!(self.export_tls(hosts)?),
+            Request::ExportHistory => json!(Archive::read(&self.data_root, project)?),
+            Request::ImportHistory(archive) => json!(archive.write(&self.data_root, project)?),
+            Request::ExportPushes => json!(Bundle::export(project)?),
+            Request::ImportPushes(bundle) => json!(bundle.import(project, &account.user)?),
             Request::Submit(record) => {
                 files.save_move(&record)?;
                 json!(self.start_worker().await?)

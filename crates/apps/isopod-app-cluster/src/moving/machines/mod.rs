@@ -11,7 +11,7 @@
 //! [`Phase`], and logs in to the [`target`] itself ([`access`], [`peer`]).
 
 mod access;
-mod agent;
+pub(super) mod agent;
 mod forwarder;
 mod peer;
 mod planning;
@@ -20,17 +20,16 @@ mod target;
 mod worker;
 
 use std::io::Write;
-use std::time::Instant;
 
 use anyhow::{Context, Result, bail};
+use isopod_app_move::{Kind, Phase};
 use isopod_client::{Endpoint, PLAIN_PORT};
 use isopod_command::Parsed;
-use isopod_command::output::{sanitize, stderr, stdout};
+use isopod_command::output::{sanitize, stdout};
 use isopod_compose::Project;
 
 use super::super::engine::Engine;
-use super::phase::Phase;
-use super::{OUTAGE_TIMEOUT, POLL_INTERVAL, Progress, ask, describe_failure, print_plan};
+use super::{QUESTION, ask, console, describe_failure, print_plan};
 pub(crate) use agent::serve as serve_client;
 use agent::{Agent, Request};
 use planning::Planner;
@@ -49,12 +48,12 @@ pub(super) async fn run(flags: &Parsed, project: &Project, url: &str) -> Result<
     let endpoint = Endpoint::parse(url, PLAIN_PORT)?;
     let mut planner = Planner::new(flags, project, endpoint).await?;
     let proposal = planner.propose().await?;
-    print_plan(&project.name, url, &proposal.rows)?;
+    print_plan(&format!("Move {} to {url}:", project.name), &proposal.rows)?;
     if flags.on("dry-run") {
         return Ok(());
     }
     proposal.losses.check(flags)?;
-    ask(flags)?;
+    ask(QUESTION, flags.on("yes"))?;
 
     let agent = planner.submit(proposal).await?;
     follow(agent, &project.name).await
@@ -76,7 +75,7 @@ impl LastMove {
     }
 
     pub(super) fn is_under_way(&self) -> bool {
-        !self.record.phase.is_final()
+        !self.record.progress.phase.is_final()
     }
 
     pub(super) fn requested_at_s(&self) -> i64 {
@@ -95,38 +94,25 @@ impl LastMove {
 
 /// Prints the progress of a move, until it has ended.
 async fn follow(mut agent: Agent, project: &str) -> Result<()> {
-    let mut last_answer = Instant::now();
-    let mut progress = Progress::default();
-    loop {
-        let record = match agent.call::<Option<Move>>(&Request::Status).await {
-            Err(_) if last_answer.elapsed() < OUTAGE_TIMEOUT => {
-                tokio::time::sleep(POLL_INTERVAL * 10).await;
-                agent.reconnect().await.ok();
-                continue;
-            }
-            read => read
-                .context("the move goes on when the server is back; see `isopod move --status`")?,
-        };
-        let record = record.with_context(|| format!("{project} has never been moved"))?;
-        last_answer = Instant::now();
-        if record.phase.is_final() {
-            return report(&record);
+    let read = async || {
+        let answer = agent.call::<Option<Move>>(&Request::Status).await;
+        if answer.is_err() {
+            // If this fails, so does the next call.
+            agent.reconnect().await.ok();
         }
-
-        progress.show(record.phase, record.obstacle.as_deref())?;
-        tokio::time::sleep(POLL_INTERVAL).await;
-    }
+        Ok(answer?.with_context(|| format!("{project} has never been moved")))
+    };
+    report(&console::follow(Kind::Move, read, |it| &it.progress).await?)
 }
 
 fn report(record: &Move) -> Result<()> {
     let (project, url) = (&record.side.workload.project, sanitize(&record.target_url));
-    record.notes.iter().try_for_each(|note| writeln!(stderr(), "{}", sanitize(note)))?;
-    if record.phase == Phase::Failed {
-        let cause = record.failure.as_deref().unwrap_or_default();
+    if record.progress.phase == Phase::Failed {
+        let cause = record.progress.failure.as_deref().unwrap_or_default();
         bail!(describe_failure(project, &record.verdicts, cause));
     }
 
-    if let Some(cause) = &record.failure {
+    if let Some(cause) = &record.progress.failure {
         bail!(
             "{project} has started on {url}, but {}. `isopod up --cluster=false` starts it on either \
              machine, and the old one has its data from before the move",

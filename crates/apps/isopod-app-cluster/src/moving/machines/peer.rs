@@ -11,8 +11,8 @@ use std::path::Path;
 use std::process::Child;
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
-use isopod_kube_operations::mirror::Pass;
-use isopod_kube_operations::mirror::stream::{self, Baseline};
+use isopod_app_move::mirror::Pass;
+use isopod_app_move::mirror::stream::{self, Baseline};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
@@ -21,7 +21,7 @@ use super::record::Files;
 
 /// A login script may print anything before it. The number is the protocol's version.
 pub(super) const GREETING: &str = "isopod-move 1\n";
-pub(super) const LINE_MAX_BYTES: u64 = 16 << 20;
+pub(super) const LINE_MAX_BYTES: u64 = 64 << 20;
 /// The lines of a login script that are skipped.
 pub(super) const PREAMBLE_LINES_MAX: usize = 1000;
 const BUFFER_BYTES: usize = 1 << 20;

@@ -2,13 +2,14 @@
 //! creates everything on the target that starts nothing.
 
 mod creation;
+mod history;
 mod mounts;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
 use anyhow::{Result, bail, ensure};
-use isopod_client::api::apps::Place;
+use isopod_client::api::apps::{Lookup, Place};
 use isopod_client::{Endpoint, install};
 use isopod_command::Parsed;
 use isopod_compose::Project;
@@ -40,6 +41,8 @@ pub(super) struct Planner<'a> {
     target: Option<Machine>,
     /// The source's containers.
     containers: Vec<ContainerSummary>,
+    /// The locations of the relative paths, which may be those of another checkout.
+    data: Vec<PathBuf>,
 }
 
 /// A plan that the user has yet to accept.
@@ -86,7 +89,11 @@ impl<'a> Planner<'a> {
         );
 
         let containers = containers(&source.engine.client, &project.name).await?;
-        Ok(Self { flags, project, source, target_endpoint: to, target, containers })
+        let data = match source.engine.client.apps().find(&project.name).await? {
+            Lookup::Known(record) => record.inventory.data_paths().into_values().collect(),
+            Lookup::Unknown | Lookup::Unsupported => Vec::new(),
+        };
+        Ok(Self { data, flags, project, source, target_endpoint: to, target, containers })
     }
 
     pub(super) async fn propose(&mut self) -> Result<Proposal> {
@@ -217,7 +224,7 @@ impl<'a> Planner<'a> {
         let engine = &self.source.engine.client;
         let mut mounted = BTreeSet::new();
         for mount in self.containers.iter().flat_map(|container| &container.mounts) {
-            let row = match mounts::fate(self.project, mount, &proposal.paths)? {
+            let row = match mounts::fate(self.project, &self.data, mount, &proposal.paths)? {
                 Fate::Copied(data) => {
                     if let EngineData::Volume(_) = data {
                         super::super::engine_side::directory(engine, &data).await?;

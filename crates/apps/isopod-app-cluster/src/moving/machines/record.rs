@@ -15,14 +15,15 @@ use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
+use isopod_app_move::mover::Progress;
+use isopod_app_move::verdict::Verdict;
+use isopod_app_move::{Kind, Phase};
 use isopod_base::files::sync_directory;
 use isopod_client::api::apps::{DIRECTORY, MOVE_FILE};
 use isopod_kube_join::state;
 use serde::{Deserialize, Serialize};
 
-use super::super::phase::Phase;
 use super::super::record::{Container, Workload};
-use super::super::verdict::Verdict;
 use super::access::Login;
 
 /// One machine's part of a move.
@@ -46,7 +47,8 @@ pub(super) struct Move {
     pub(super) domains: BTreeSet<(String, String)>,
     /// In seconds since 1970. It names the directories that are set aside.
     pub(super) requested_at_s: i64,
-    pub(super) phase: Phase,
+    #[serde(flatten)]
+    pub(super) progress: Progress,
     /// The HTTP status of each domain and path that answered before the move.
     pub(super) answers: BTreeMap<String, u16>,
     /// The URLs that the source's proxy could not serve either.
@@ -59,12 +61,6 @@ pub(super) struct Move {
     pub(super) forwarders: Vec<String>,
     /// The reason why requests to the source do not reach the target.
     pub(super) forwarding_failure: Option<String>,
-    /// The reason why it is being undone.
-    pub(super) failure: Option<String>,
-    /// The last error of a step that is being tried again.
-    pub(super) obstacle: Option<String>,
-    /// Lines for the user.
-    pub(super) notes: BTreeSet<String>,
     /// In milliseconds since 1970, by the source's clock.
     pub(super) stopped_at_ms: i64,
     pub(super) started_at_ms: i64,
@@ -102,16 +98,13 @@ impl Move {
             login,
             domains: BTreeSet::new(),
             requested_at_s,
-            phase: Phase::Requested,
+            progress: Progress::new(Kind::Move),
             answers: BTreeMap::new(),
             broken_urls: BTreeSet::new(),
             healthy: BTreeSet::new(),
             verdicts: BTreeMap::new(),
             forwarders: Vec::new(),
             forwarding_failure: None,
-            failure: None,
-            obstacle: None,
-            notes: BTreeSet::new(),
             stopped_at_ms: 0,
             started_at_ms: 0,
         }
@@ -162,7 +155,7 @@ impl Files {
         let Some(mut record) = self.open_move()? else {
             return Ok(state::read(&self.last_move())?);
         };
-        record.phase = match record.phase {
+        record.progress.phase = match record.progress.phase {
             Phase::Done => Phase::Committing,
             Phase::Failed => Phase::Discarding,
             open => open,

@@ -8,16 +8,16 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
+use isopod_app_move::mirror::stream::{self, Baseline};
+use isopod_app_move::mirror::{Pass, used_bytes};
+use isopod_app_move::pair::{Pair, check_space};
 use isopod_client::Client;
 use isopod_client::api::apps::{self, Operation, Place};
 use isopod_command::Parsed;
-use isopod_kube_operations::mirror::stream::{self, Baseline};
-use isopod_kube_operations::mirror::{Pass, used_bytes};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
 
 use super::super::engine_side;
-use super::super::pair::{Pair, check_space};
 use super::agent::own_engine;
 use super::peer::{GREETING, Order, read_line, write_answer};
 use super::record::{Files, Incoming};

@@ -8,17 +8,18 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
+use isopod_app_move::mirror::{self, Pass, ensure_room, used_bytes};
+use isopod_app_move::mover::{self, Progress, RETRY_DELAY, Sides, Step};
+use isopod_app_move::pair::{Pair, remove};
+use isopod_app_move::verdict::{Verdict, judge};
+use isopod_app_move::{Kind, Phase};
 use isopod_client::api::apps::{Lock, Place};
 use isopod_client::{Client, Endpoint};
 use isopod_command::Parsed;
-use isopod_kube_operations::mirror::{Pass, ensure_room, used_bytes};
 use serde::de::DeserializeOwned;
 
-use super::super::driver::{LIVE_PASSES, RETRY_DELAY, now_ms};
-use super::super::pair::{Pair, remove};
-use super::super::phase::Phase;
+use super::super::driver::now_ms;
 use super::super::record::Container;
-use super::super::verdict::{Verdict, judge};
 use super::super::{domains, engine_side};
 use super::peer::{Order, Peer};
 use super::record::{Files, Move};
@@ -53,57 +54,25 @@ pub(crate) async fn run(flags: &Parsed) -> Result<()> {
     Worker { engine, files, record, peer: None, lock: None }.run().await
 }
 
-impl Worker {
-    async fn run(mut self) -> Result<()> {
-        let project = self.project();
-        while !self.record.phase.is_final() {
-            let phase = self.record.phase;
-            tracing::info!(project, ?phase, "moving");
-
-            let outcome = Box::pin(self.step(phase)).await;
-            let record = &mut self.record;
-            record.obstacle = None;
-            record.phase =
-                if outcome.is_ok() { phase.after_success() } else { phase.after_failure() };
-            if let Err(error) = outcome {
-                tracing::warn!(project, ?phase, "a step of the move has failed: {error:#}");
-                let field =
-                    if record.phase == phase { &mut record.obstacle } else { &mut record.failure };
-                *field = Some(format!("{error:#}"));
-            }
-
-            self.save().await;
-            if self.record.phase == phase {
-                tokio::time::sleep(RETRY_DELAY).await;
-            }
-        }
-
-        // This comes last, since no step on the target can be repeated after it.
-        if self.try_call::<()>(&Order::Revoke).is_err() {
-            let comment = access::comment(&project);
-            self.record.notes.insert(format!(
-                "The target's ~/.ssh/authorized_keys may still have the line {comment}. Its key is \
-                 deleted."
-            ));
-            self.save().await;
-        }
-        self.files.close_move()
+impl Sides for Worker {
+    fn kind(&self) -> Kind {
+        Kind::Move
     }
 
-    /// No step may begin before its phase is on the disk, which may be full for a while.
-    async fn save(&self) {
-        while let Err(error) = self.files.save_move(&self.record) {
-            tracing::warn!(project = self.project(), "cannot record the move: {error:#}");
-            tokio::time::sleep(RETRY_DELAY).await;
-        }
+    fn subject(&self) -> &str {
+        &self.record.side.workload.project
     }
 
-    async fn step(&mut self, phase: Phase) -> Result<()> {
+    fn progress(&mut self) -> &mut Progress {
+        &mut self.record.progress
+    }
+
+    async fn step(&mut self, phase: Phase) -> Result<Step> {
         if self.lock.is_none() {
             self.lock = self.engine.apps().lock(&self.project(), "move", |_| {}).await?;
         }
 
-        match phase {
+        let outcome = match phase {
             Phase::Checking => self.check().await,
             Phase::Copying => self.copy(),
             Phase::Stopping => self.stop_source().await,
@@ -120,7 +89,37 @@ impl Worker {
             Phase::Restarting => self.restart_source().await,
             Phase::Discarding => self.discard(),
             Phase::Requested | Phase::Done | Phase::Failed => Ok(()),
+            Phase::Preparing | Phase::Detaching | Phase::Attaching | Phase::Returning => {
+                bail!("the record is damaged: {phase:?} is no step of this move")
+            }
+        };
+        outcome.map(|()| Step::Complete)
+    }
+
+    /// No step may begin before its phase is on the disk, which may be full for a while.
+    async fn save(&mut self) -> Result<()> {
+        while let Err(error) = self.files.save_move(&self.record) {
+            tracing::warn!(project = self.project(), "cannot record the move: {error:#}");
+            tokio::time::sleep(RETRY_DELAY).await;
         }
+        Ok(())
+    }
+}
+
+impl Worker {
+    async fn run(mut self) -> Result<()> {
+        mover::run(&mut self).await?;
+
+        // This comes last, since no step on the target can be repeated after it.
+        if self.try_call::<()>(&Order::Revoke).is_err() {
+            let comment = access::comment(&self.project());
+            self.record.progress.notes.insert(format!(
+                "The target's ~/.ssh/authorized_keys may still have the line {comment}. Its key is \
+                 deleted."
+            ));
+            self.save().await?;
+        }
+        self.files.close_move()
     }
 
     /// Looks for everything that would make the move fail, and changes nothing.
@@ -151,15 +150,13 @@ impl Worker {
 
     fn copy(&mut self) -> Result<()> {
         self.call::<()>(&Order::MakeRoom)?;
-        for _ in 0..LIVE_PASSES {
-            self.push_all(Pass::Live)?;
-        }
-        Ok(())
+        self.copy_all(Pass::Live)
     }
 
     async fn stop_source(&mut self) -> Result<()> {
         if self.record.stopped_at_ms == 0 {
             self.record.stopped_at_ms = now_ms();
+            self.save().await?;
         }
         self.ensure_same_containers().await?;
 
@@ -174,8 +171,7 @@ impl Worker {
     async fn finish(&mut self) -> Result<()> {
         let workload = self.record.side.workload.clone();
         engine_side::ensure_no_other_user(&self.engine, &workload, &[]).await?;
-        self.push_all(Pass::Final)?;
-        ensure!(self.push_all(Pass::Final)? == 0, "something still writes to the project's data");
+        self.copy_all(Pass::Final)?;
         engine_side::ensure_no_other_user(&self.engine, &workload, &[]).await
     }
 
@@ -203,9 +199,9 @@ impl Worker {
         // If the target is abandoned, `up --cluster=false` starts the project here again.
         engine_side::remove_containers(&self.engine, &self.record.side.containers).await?;
         let notes: Vec<String> = self.insist(&Order::Commit)?;
-        self.record.notes.extend(notes);
+        self.record.progress.notes.extend(notes);
         if self.is_abandoned() {
-            self.record.failure = Some("the target was abandoned".to_owned());
+            self.record.progress.failure = Some("the target was abandoned".to_owned());
         }
         Ok(())
     }
@@ -225,7 +221,7 @@ impl Worker {
 
             let verdict = judged.unwrap_or_else(|error| {
                 let note = format!("The writes to {transfer} cannot be brought back: {error:#}");
-                self.record.notes.insert(note);
+                self.record.progress.notes.insert(note);
                 Verdict::KeepOld
             });
             if verdict != Verdict::TakeBack {
@@ -239,13 +235,14 @@ impl Worker {
     fn take_back(&mut self) -> Result<()> {
         for (transfer, pair) in self.pairs() {
             let Some(verdict) = self.record.verdicts.get_mut(&transfer) else { continue };
-            self.record.notes.extend(pair.follow(&transfer, verdict)?);
+            self.record.progress.notes.extend(pair.follow(&transfer, verdict)?);
         }
         Ok(())
     }
 
     async fn restart_source(&mut self) -> Result<()> {
-        let Move { side, domains, answers, notes, .. } = &mut self.record;
+        let Move { side, domains, answers, progress: Progress { notes, .. }, .. } =
+            &mut self.record;
         let due = side.containers_to_start();
         let started =
             engine_side::resume(&self.engine, &side.workload, &side.containers, &due).await?;
@@ -275,7 +272,7 @@ impl Worker {
                 "The target keeps its copy, on which nothing starts by itself: {error:#}"
             )],
         };
-        self.record.notes.extend(notes);
+        self.record.progress.notes.extend(notes);
         Ok(())
     }
 
@@ -290,14 +287,13 @@ impl Worker {
         self.record.side.directories.iter().map(|(name, path)| (name.clone(), pair(path))).collect()
     }
 
-    /// Returns the number of differences.
-    fn push_all(&mut self, pass: Pass) -> Result<u64> {
-        let mut differences = 0;
+    fn copy_all(&mut self, pass: Pass) -> Result<()> {
         for (transfer, directory) in self.record.side.directories.clone() {
-            let pushed = self.with_peer(|peer| peer.push(&transfer, &directory, pass));
-            differences += pushed.with_context(|| format!("cannot copy {transfer}"))?;
+            let push = || self.with_peer(|peer| peer.push(&transfer, &directory, pass));
+            mirror::copy(&directory, pass, push)
+                .with_context(|| format!("cannot copy {transfer}"))?;
         }
-        Ok(differences)
+        Ok(())
     }
 
     fn with_peer<T>(&mut self, work: impl FnOnce(&mut Peer) -> Result<T>) -> Result<T> {
@@ -318,7 +314,7 @@ impl Worker {
     /// Gives an order that the move cannot do without, unless the user has abandoned the target.
     fn insist<T: DeserializeOwned + Default>(&mut self, order: &Order) -> Result<T> {
         if self.is_abandoned() {
-            self.record.notes.insert(
+            self.record.progress.notes.insert(
                 "The target was abandoned. If it returns, the project does not start there by itself."
                     .to_owned(),
             );

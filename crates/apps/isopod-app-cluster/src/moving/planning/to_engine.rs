@@ -1,6 +1,6 @@
 //! The plan of a move from the cluster to the engine.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use anyhow::{Context, Result, bail, ensure};
@@ -18,6 +18,7 @@ use super::{Planner, Proposal, add_transfer, domains, running_services};
 use crate::compose;
 use crate::lifecycle::{Controller, ControllerKind, claim_name, view};
 use crate::moving::record::Plan;
+use crate::moving::releases;
 
 impl Planner<'_> {
     pub(super) async fn plan_to_engine(&self, proposal: &mut Proposal) -> Result<()> {
@@ -112,6 +113,8 @@ impl Planner<'_> {
         let place = Place::Cluster { namespace: plan.namespace.clone() };
         self.engine.client.apps().set_place(&project.name, place).await?;
 
+        let model = self.send_history_to_engine().await?;
+
         let compose = |verb: &str, more: Vec<String>| {
             let mut words =
                 vec!["compose".to_owned(), verb.to_owned(), "--cluster=false".to_owned()];
@@ -120,6 +123,7 @@ impl Planner<'_> {
         };
 
         let mut words = vec!["--no-build".to_owned()];
+        let mut scale = BTreeMap::new();
         let mut services = Vec::new();
         let controllers = self.deployed.typed_controllers();
         for service in project.services.values() {
@@ -127,13 +131,23 @@ impl Planner<'_> {
             let Some(controller) = controllers.iter().find(is_own) else { continue };
             let replicas = controller.replicas();
             words.extend((replicas > 0).then(|| format!("--scale={}={replicas}", service.name)));
+            let count = if replicas > 0 { u32::try_from(replicas)? } else { service.scale() };
+            scale.insert(service.name.clone(), count);
             services.push((service, controller));
         }
         words.push("--".to_owned());
         words.extend(services.iter().map(|(service, _)| service.name.clone()));
 
         let outcome = async {
-            ensure!(compose("create", words)?, "cannot create the containers on the engine");
+            match model.filter(|it| scale.keys().all(|name| it.services.contains_key(name))) {
+                Some(model) => {
+                    releases::create_containers(&self.engine.client, &project.name, &model, scale)
+                        .await?
+                }
+                None => {
+                    ensure!(compose("create", words)?, "cannot create the containers on the engine")
+                }
+            }
             let created = containers(&self.engine.client, &project.name).await?;
             for (service, controller) in services {
                 if controller.kind() == ControllerKind::CronJob

@@ -1,6 +1,8 @@
 //! The checks before a pod is taken off its node: that it has a place, and that it is no run of a
 //! schedule, which nothing would repeat.
 
+mod eviction;
+mod nodes;
 pub mod probe;
 pub mod room;
 pub mod spread;
@@ -15,6 +17,8 @@ use isopod_kube_types::batch::Job;
 use isopod_kube_types::core::{self, Node};
 use isopod_kube_types::lean::Pod;
 
+pub use self::eviction::{evict, only};
+pub use self::nodes::{admits, is_open, is_up};
 use self::probe::{Outcome, Probe};
 use crate::objects;
 
@@ -40,9 +44,9 @@ impl StopOrder {
     }
 }
 
-/// The Jobs that are runs of a schedule.
+/// The UIDs of the Jobs that are runs of a schedule.
 #[derive(Default)]
-pub struct ScheduledRuns(pub(crate) BTreeSet<String>);
+pub struct ScheduledRuns(pub BTreeSet<String>);
 
 impl ScheduledRuns {
     /// Lists them.

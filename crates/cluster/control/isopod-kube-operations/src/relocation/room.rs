@@ -8,7 +8,7 @@ use isopod_kube_types::Meta;
 use isopod_kube_types::core::{ContainerPort, Node};
 use isopod_kube_types::lean::Pod;
 
-use crate::transfer::plan::admits;
+use super::admits;
 
 const HOSTNAME_LABEL: &str = "kubernetes.io/hostname";
 

@@ -5,9 +5,9 @@ use isopod_kube_types::Meta;
 use isopod_kube_types::core::{Node, PodPhase};
 use isopod_kube_types::lean::Pod;
 
+use crate::objects;
 use crate::relocation::room::Room;
-use crate::relocation::{ImageCheck, ScheduledRuns, StopOrder};
-use crate::{objects, transfer};
+use crate::relocation::{ImageCheck, ScheduledRuns, StopOrder, evict};
 
 /// Returns a pod whose successor could get a node on which it cannot start. One that has no other
 /// place waits for this node, and so may one with a claim.
@@ -52,9 +52,14 @@ pub(super) async fn evict_next(
         if pod.is_terminating() {
             continue;
         }
-        match transfer::evict(client, pod).await {
+        match evict(client, pod).await {
             Ok(true) => {}
-            Ok(false) => remaining = Some(transfer::Error::Budget(pod.key()).to_string()),
+            Ok(false) => {
+                remaining = Some(format!(
+                    "a disruption budget does not allow the eviction of the pod {}",
+                    pod.key()
+                ))
+            }
             Err(error) => remaining = Some(format!("pod {}: {error}", pod.key())),
         }
     }

@@ -6,12 +6,6 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, bail, ensure};
 use isopod_command::{Operands, Parsed, text};
 use isopod_kube_addons::IngressQuestion;
-use isopod_kube_client::Query;
-use isopod_kube_compose::PROJECT_LABEL;
-use isopod_kube_operations::objects;
-use isopod_kube_types::Meta;
-use isopod_kube_types::networking::Ingress;
-use isopod_kube_workload::{WORKLOAD_LABEL, label_value, object_name};
 use isopod_proxy::parent::{Overview, RouteOverview};
 use isopod_proxy::settings::switch;
 
@@ -19,7 +13,6 @@ use super::{HOST_FLAGS, Nodes, connect};
 use crate::Action;
 use crate::operations::{CONNECTION_FLAGS, block_on, say};
 
-const ANNOTATION: &str = "proxy.isopod.io/maintenance";
 /// All annotations of an object may have 256 KiB.
 const PAGE_BYTES_MAX: usize = 200 << 10;
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -53,25 +46,7 @@ async fn run(flags: &Parsed) -> Result<()> {
     let page = page(state, flags)?;
     let client = connect(flags).await?;
 
-    let mut ingresses: Vec<Ingress> = objects::list(&client, &Query::default()).await?;
-    ingresses.retain(|ingress| is_named(ingress, target));
-    ensure!(!ingresses.is_empty(), "no Ingress has the domain, project or service {target}");
-    if page.is_some() {
-        ingresses.iter().try_for_each(|ingress| check_other_hosts(ingress, target))?;
-    } else {
-        ingresses.retain(|ingress| ingress.annotation(ANNOTATION).is_some());
-        ensure!(!ingresses.is_empty(), "{target} is not in maintenance");
-    }
-
-    for ingress in &ingresses {
-        let annotate = |ingress: &mut Ingress| match &page {
-            Some(page) => ingress.metadata.annotations.insert(ANNOTATION, page),
-            None => drop(ingress.metadata.annotations.remove(ANNOTATION)),
-        };
-        objects::patch(&client, ingress, annotate).await?;
-    }
-
-    let names = BTreeSet::from_iter(ingresses.iter().map(|ingress| ingress.key().to_string()));
+    let names = isopod_app_cluster::maintenance::set(&client, target, page.as_deref()).await?;
     await_nodes(Nodes::find(client).await?, &names, page.is_some()).await?;
     say(&format!("Maintenance is {state} for {target}."))
 }
@@ -98,34 +73,6 @@ fn page(state: &str, flags: &Parsed) -> Result<Option<String>> {
     };
     ensure!(page.len() <= PAGE_BYTES_MAX, "the page is larger than 200 KiB");
     Ok(Some(page))
-}
-
-fn is_named(ingress: &Ingress, target: &str) -> bool {
-    let has_project = |name: &str| ingress.label(PROJECT_LABEL) == Some(&label_value(name));
-    match target.split_once('/') {
-        Some((project, service)) => {
-            let has_service = ingress.label(WORKLOAD_LABEL) == Some(&object_name(service));
-            has_project(project) && has_service || ingress.key().to_string() == target
-        }
-        None => has_project(target) || hosts(ingress).any(|it| it.eq_ignore_ascii_case(target)),
-    }
-}
-
-/// Fails if the user has named a domain, and its Ingress would take others with it.
-fn check_other_hosts(ingress: &Ingress, target: &str) -> Result<()> {
-    let (named, others): (Vec<_>, Vec<_>) =
-        hosts(ingress).partition(|host| host.eq_ignore_ascii_case(target));
-    ensure!(
-        named.is_empty() || others.is_empty(),
-        "the Ingress of {target} also serves {}: name {} to close all of them",
-        others.join(", "),
-        ingress.key()
-    );
-    Ok(())
-}
-
-fn hosts(ingress: &Ingress) -> impl Iterator<Item = &str> {
-    ingress.spec.rules.iter().map(|rule| rule.host.as_str())
 }
 
 /// Waits until the routes of some Ingresses have the page, or have it no more.

@@ -3,11 +3,11 @@
 use std::io::Write;
 
 use anyhow::{Result, ensure};
+use isopod_app_cluster::ask;
 use isopod_command::Parsed;
 use isopod_command::output::{sanitize, stdout};
 use isopod_diagnosis::quote;
 
-use super::ask;
 use crate::operations::add::{KUBECONFIG, remote};
 
 /// `forwarded` names the command's own flags.
@@ -38,7 +38,7 @@ pub(super) async fn run(
     if flags.on("dry-run") {
         return Ok(());
     }
-    ask(flags, question)?;
+    ask(question, flags.on("yes"))?;
 
     // Only standard error arrives as it is written.
     shell.run(&format!("{command} --yes -- {node} >&2")).await.map(drop)

@@ -14,12 +14,12 @@ use isopod_client::api::proxy::ProxyCall;
 use isopod_client::api::{ProxyRoute, ProxySettings};
 use isopod_client::{Client, Endpoint, JsonLines, Payload, install, next_piece, query};
 use isopod_command::output::stderr;
-use isopod_compose_executor::{Labeled, containers, jobs};
+use isopod_compose_executor::{Labeled, Model, containers, jobs};
 use isopod_docker_types::{ContainerSummary, JsonMessage};
 
 use super::super::super::planning::is_copy;
 use super::super::super::record::{EngineData, Workload};
-use super::super::super::{engine_proxy, engine_side};
+use super::super::super::{engine_proxy, engine_side, releases};
 use super::super::access::{Admission, Login};
 use super::super::agent::{Agent, Entry, Request, Tls};
 use super::super::record::{Move, Side};
@@ -119,7 +119,9 @@ impl Planner<'_> {
             self.send_tls(target, tls).await?;
         }
         self.send_images(&target.engine.client).await?;
-        let twins = self.create_containers(&target.engine, proposal).await?;
+        let model = self.send_history(target).await?;
+        self.send_pushes(target).await?;
+        let twins = self.create_containers(&target.engine, model.as_ref(), proposal).await?;
         self.match_routes(&target.engine.client, &served, &pages).await?;
 
         let transfers = self.match_mounts(&twins, proposal)?;
@@ -173,6 +175,7 @@ impl Planner<'_> {
         let name = &self.project.name;
         let ours = self.source.engine.client.apps().variables(name).await?.unwrap_or_default();
         let theirs = to.apps().variables(name).await?.unwrap_or_default();
+        to.apps().store_logins(name, &ours.logins).await?;
 
         for (is_for_previews, ours, theirs) in
             [(false, ours.own, theirs.own), (true, ours.previews, theirs.previews)]
@@ -241,6 +244,7 @@ impl Planner<'_> {
     async fn create_containers(
         &self,
         target: &Engine,
+        model: Option<&Model>,
         proposal: &Proposal,
     ) -> Result<Vec<(ContainerSummary, ContainerSummary)>> {
         let name = &self.project.name;
@@ -251,11 +255,18 @@ impl Planner<'_> {
         for container in &self.containers {
             *counts.entry(container.service()).or_default() += 1;
         }
-        let words = ["compose", "create", "--cluster=false", "--no-build", "--pull=missing"];
-        let mut words = Vec::from_iter(words.map(str::to_owned));
-        words.extend(project_words(&crate::compose::lookup(self.flags), self.project));
-        words.extend(counts.iter().map(|(service, count)| format!("--scale={service}={count}")));
-        ensure!(target.run(words)?, "cannot create the containers on the target");
+        if let Some(model) = model {
+            let present = counts.into_iter().filter(|(_, count)| *count > 0);
+            let scale = present.map(|(service, count)| (service.to_owned(), count)).collect();
+            releases::create_containers(&target.client, name, model, scale).await?;
+        } else {
+            let words = ["compose", "create", "--cluster=false", "--no-build", "--pull=missing"];
+            let mut words = Vec::from_iter(words.map(str::to_owned));
+            words.extend(project_words(&crate::compose::lookup(self.flags), self.project));
+            words
+                .extend(counts.iter().map(|(service, count)| format!("--scale={service}={count}")));
+            ensure!(target.run(words)?, "cannot create the containers on the target");
+        }
 
         // Both lists are in the order of the services, and then of the replicas.
         let created = containers(&target.client, name).await?;
@@ -263,7 +274,7 @@ impl Planner<'_> {
         let twins = Vec::from_iter(self.containers.iter().cloned().zip(created));
         for (old, new) in &twins {
             ensure!(
-                old.service() == new.service() && old.image_id == new.image_id,
+                old.service() == new.service() && (model.is_some() || old.image_id == new.image_id),
                 "{} does not have the image of the compose file: run `isopod up` first",
                 old.name()
             );
@@ -291,7 +302,7 @@ impl Planner<'_> {
                 });
 
                 let place = format!("{} of {}", mount.destination, old.service());
-                let ours = match fate(self.project, mount, &proposal.paths)? {
+                let ours = match fate(self.project, &self.data, mount, &proposal.paths)? {
                     Fate::Copied(data) => data,
                     // The client has not sent it, so only the source has its content.
                     Fate::FromProject if theirs.is_some() => {
@@ -357,12 +368,13 @@ impl Planner<'_> {
 
         for (path, theirs) in &found {
             let shown = path.display();
+            let is_own = path.starts_with(&self.project.directory) || self.data.contains(path);
             ensure!(
                 proposal.paths.get(path).is_none_or(|ours| ours.inode != theirs.inode),
                 "{shown} seems to be one directory that both machines mount; if not, rename the target's"
             );
             ensure!(
-                theirs.is_empty || theirs.is_directory && path.starts_with(&self.project.directory),
+                theirs.is_empty || theirs.is_directory && is_own,
                 "the target has {shown} already: rename it there"
             );
         }
@@ -417,7 +429,7 @@ fn logins(own: Login, target: &Endpoint) -> Vec<Login> {
     logins
 }
 
-async fn relay_image(from: &Client, to: &Client, id: &str) -> Result<()> {
+pub(super) async fn relay_image(from: &Client, to: &Client, id: &str) -> Result<()> {
     let path = format!("/images/get{}", query(&[("names", id)]));
     let mut archive = from.stream(Method::GET, &path, &[], Payload::Empty).await?.into_body();
     let (sender, pieces) = tokio::sync::mpsc::channel(4);

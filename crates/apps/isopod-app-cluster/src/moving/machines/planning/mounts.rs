@@ -45,9 +45,10 @@ pub(super) enum Fate {
     Empty,
 }
 
-/// `paths` are the sources of bind mounts that exist.
+/// `data` are the locations of its relative paths, and `paths` the sources of bind mounts that exist.
 pub(super) fn fate(
     project: &Project,
+    data: &[PathBuf],
     mount: &MountPoint,
     paths: &BTreeMap<PathBuf, Entry>,
 ) -> Result<Fate> {
@@ -67,7 +68,8 @@ pub(super) fn fate(
         }
         "bind" => {
             let source = Path::new(&mount.source);
-            fate_of_path(source, paths.get(source), mount.rw, &project.directory)
+            let own = data.iter().find(|it| source.starts_with(it)).unwrap_or(&project.directory);
+            fate_of_path(source, paths.get(source), mount.rw, own)
         }
         _ => Ok(Fate::Empty),
     }

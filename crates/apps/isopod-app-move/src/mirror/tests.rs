@@ -30,11 +30,11 @@ fn check(before: &str, change: &str) {
         |pass| receive(&remote, &mut &encode(&source, pass, &mut baseline)[..]).unwrap();
 
     shell(&source, before);
-    mirror.copy_live().unwrap();
+    mirror.copy(Pass::Live).unwrap();
     stream(Pass::Live);
 
     shell(&source, change);
-    mirror.finish().unwrap();
+    mirror.copy(Pass::Final).unwrap();
     stream(Pass::Final);
     assert_eq!(stream(Pass::Final), 0, "{before}; {change}");
 

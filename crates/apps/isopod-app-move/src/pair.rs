@@ -8,28 +8,28 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
 use isopod_base::files::sync_directory;
-use isopod_kube_operations::mirror::{Mirror, ensure_room, used_bytes};
 use serde::{Deserialize, Serialize};
 
-use super::verdict::Verdict;
+use crate::mirror::{Mirror, Pass, ensure_room, used_bytes};
+use crate::verdict::Verdict;
 
 /// The paths have no symbolic links, which must go on leading to the data.
-#[derive(Clone, Serialize, Deserialize)]
-pub(super) struct Pair {
-    pub(super) source: PathBuf,
-    pub(super) destination: PathBuf,
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Pair {
+    pub source: PathBuf,
+    pub destination: PathBuf,
     /// The time of the move, which names what it sets aside.
     time_s: i64,
 }
 
 impl Pair {
-    pub(super) fn new(source: PathBuf, destination: PathBuf, time_s: i64) -> Self {
+    pub fn new(source: PathBuf, destination: PathBuf, time_s: i64) -> Self {
         let resolve = |path: PathBuf| path.canonicalize().unwrap_or(path);
         Self { source: resolve(source), destination: resolve(destination), time_s }
     }
 
     /// Returns the place of the destination's earlier content.
-    pub(super) fn aside(&self) -> PathBuf {
+    pub fn aside(&self) -> PathBuf {
         self.beside(&self.destination, "before-move")
     }
 
@@ -39,7 +39,7 @@ impl Pair {
     }
 
     /// Makes room for the copy without deleting anything.
-    pub(super) fn set_aside(&self) -> Result<()> {
+    pub fn set_aside(&self) -> Result<()> {
         let destination = &self.destination;
         let create = || {
             let created = std::fs::create_dir_all(destination);
@@ -55,7 +55,7 @@ impl Pair {
     }
 
     /// Undoes [`Self::set_aside`], and deletes the copy.
-    pub(super) fn put_back(&self) -> Result<()> {
+    pub fn put_back(&self) -> Result<()> {
         if !self.aside().exists() {
             return Ok(());
         }
@@ -79,7 +79,7 @@ impl Pair {
     }
 
     /// Takes the copy back if the verdict says so, and returns a line for the user about `name`.
-    pub(super) fn follow(&self, name: &str, verdict: &mut Verdict) -> Result<Option<String>> {
+    pub fn follow(&self, name: &str, verdict: &mut Verdict) -> Result<Option<String>> {
         if *verdict != Verdict::TakeBack {
             return Ok(None);
         }
@@ -101,7 +101,7 @@ impl Pair {
     }
 
     /// Deletes what was set aside if that is nothing, or else returns a line for the user.
-    pub(super) fn drop_empty_aside(&self) -> Option<String> {
+    pub fn drop_empty_aside(&self) -> Option<String> {
         let aside = self.aside();
         // Only an empty directory can be removed this way.
         let stays = std::fs::remove_dir(&aside).is_err() && aside.exists();
@@ -109,7 +109,7 @@ impl Pair {
     }
 
     /// Saves the copy from [`Self::put_back`], and returns its place.
-    pub(super) fn keep_copy(&self) -> Result<PathBuf> {
+    pub fn keep_copy(&self) -> Result<PathBuf> {
         let kept = self.beside(&self.destination, "failed-move");
         if self.staged().exists() {
             return Ok(self.staged());
@@ -140,7 +140,7 @@ impl Pair {
             remove(&partial)?;
             std::fs::create_dir(&partial)?;
             ensure_room(&partial, used_bytes(&self.destination)?)?;
-            Mirror::new(self.destination.clone(), partial.clone()).finish()?;
+            Mirror::new(self.destination.clone(), partial.clone()).copy(Pass::Final)?;
             rename(&partial, staged)
         };
         copy().inspect_err(|_| drop(remove(&partial)))
@@ -154,7 +154,7 @@ impl Pair {
 }
 
 /// Fails if a disk cannot take the copies that go to it. Each is a destination and its bytes.
-pub(super) fn check_space<'a>(copies: impl IntoIterator<Item = (&'a Path, u64)>) -> Result<()> {
+pub fn check_space<'a>(copies: impl IntoIterator<Item = (&'a Path, u64)>) -> Result<()> {
     let mut needed = HashMap::<u64, u64>::new();
     for (destination, size_bytes) in copies {
         let place = destination.ancestors().find(|path| path.exists()).unwrap_or(Path::new("/"));
@@ -165,12 +165,12 @@ pub(super) fn check_space<'a>(copies: impl IntoIterator<Item = (&'a Path, u64)>)
     Ok(())
 }
 
-fn rename(from: &Path, to: &Path) -> Result<()> {
+pub(crate) fn rename(from: &Path, to: &Path) -> Result<()> {
     std::fs::rename(from, to).with_context(|| format!("cannot rename {}", from.display()))?;
     Ok(sync_directory(&to.join(".."))?)
 }
 
-pub(super) fn remove(directory: &Path) -> Result<()> {
+pub fn remove(directory: &Path) -> Result<()> {
     match std::fs::remove_dir_all(directory) {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
         removed => removed.with_context(|| format!("cannot delete {}", directory.display())),

@@ -5,6 +5,7 @@
 
 mod copies;
 mod driver;
+mod paths;
 mod pipe;
 pub mod plan;
 mod protocol;
@@ -14,11 +15,10 @@ mod returned;
 mod simulation;
 
 pub use copies::backup_command;
-#[doc(hidden)]
 pub use driver::DEPENDENCY_DEPTH;
-pub use driver::{Options, evict, run};
+pub use driver::{Options, Projects, run};
+pub use paths::{Directory, ProjectPaths};
 pub use pipe::Source;
-pub use protocol::{Kind, Phase};
 pub use record::{Transfer, Volume};
 pub use returned::stop_pods_if_replaced;
 
@@ -32,7 +32,7 @@ pub enum Error {
     #[error(transparent)]
     Config(#[from] isopod_kube_client::ConfigError),
     /// A volume's files cannot be read or written.
-    #[error(transparent)]
+    #[error("the volumes cannot be copied")]
     File(#[from] isopod_base::files::FileError),
     /// The thread that copies has ended.
     #[error(transparent)]

@@ -26,6 +26,24 @@ const BLOCK_BYTES: usize = 256 << 10;
 /// The space that a copy must leave free, since applications may be writing to the same disk.
 const RESERVE_BYTES: u64 = 256 << 20;
 
+/// Copies `source` by a function that makes one pass, and returns the differences that it has removed.
+///
+/// While the source is written to, the second pass finds what changed during the first, which may
+/// have taken hours. At rest it compares both sides, and must find nothing.
+pub fn copy<E: From<FileError>>(
+    source: &Path,
+    pass: Pass,
+    mut make_pass: impl FnMut() -> Result<u64, E>,
+) -> Result<(), E> {
+    make_pass()?;
+    let differences = make_pass()?;
+    if pass == Pass::Final && differences > 0 {
+        let cause = io::Error::other("something still writes to it");
+        return Err(FileError::at("copy", source)(cause).into());
+    }
+    Ok(())
+}
+
 /// Returns the space that a directory takes on its disk.
 pub fn used_bytes(path: &Path) -> Result<u64, FileError> {
     fn measure(directory: &OwnedFd, depth: usize) -> u64 {
@@ -54,9 +72,4 @@ pub fn ensure_room(path: &Path, bytes: u64) -> io::Result<()> {
     let (needed, free, path) = (human_size(needed), human_size(free), path.display());
     let message = format!("the copy needs {needed} in {path}, which has {free} free");
     Err(io::Error::new(io::ErrorKind::StorageFull, message))
-}
-
-/// Returns the error for a source that has changed between two final passes.
-pub(crate) fn still_written(source: &Path) -> FileError {
-    FileError::at("copy", source)(io::Error::other("something still writes to it"))
 }

@@ -1,28 +1,26 @@
 //! Shows that a node's pods can start elsewhere, before any of them is stopped.
 
 use anyhow::{Result, ensure};
-use isopod_command::Parsed;
+use isopod_app_move::transfer::plan::{Inventory, Survey};
 use isopod_kube_client::Client;
 use isopod_kube_operations::relocation::ImageCheck;
 use isopod_kube_operations::relocation::room::Room;
-use isopod_kube_operations::transfer::plan::{Inventory, Survey, uses};
 use isopod_kube_types::Meta;
 use isopod_kube_types::core::PodPhase;
 use isopod_kube_types::lean::Pod;
 
-use super::{print_plan, wait_timeout};
-use crate::operations::say;
+use super::{Request, print_plan, say};
 
 /// Fails if a pod would lack room or an image. With `--force`, such a pod counts as stuck instead.
 /// `target` is the server that gets the volumes.
 pub(super) async fn check(
     client: &Client,
-    flags: &Parsed,
+    request: &Request,
     survey: &Survey,
     inventory: &mut Inventory,
     target: Option<&str>,
 ) -> Result<()> {
-    let only_node = |pod: &Pod| target.filter(|_| uses(pod, &inventory.volumes));
+    let only_node = |pod: &Pod| target.filter(|_| inventory.is_used_by(pod));
     // One that has never started loses nothing. Those without a choice get their room first.
     let mut pods = Vec::from_iter(inventory.pods.iter().filter(|pod| pod.is_in(PodPhase::Running)));
     pods.sort_by_key(|pod| only_node(pod).is_none());
@@ -31,7 +29,7 @@ pub(super) async fn check(
     }
 
     let mut room = Room::new(&survey.nodes, &survey.pods);
-    let mut images = ImageCheck::new(client, wait_timeout(flags));
+    let mut images = ImageCheck::new(client, request.wait_timeout);
     let mut obstacles = Vec::new();
     for pod in pods {
         let mut nodes = room.candidates(pod);
@@ -59,7 +57,7 @@ pub(super) async fn check(
     let rows = obstacles.iter().map(|(pod, reason)| format!("STOP\tpod {pod}\t{reason}"));
     print_plan("These could not start elsewhere:", &Vec::from_iter(rows))?;
     ensure!(
-        flags.on("force"),
+        request.is_forced,
         "nothing was changed, since the pods that are marked STOP would stay down; --force accepts \
          that\nA compose project gets a registry's login from `isopod login` and `isopod up`."
     );

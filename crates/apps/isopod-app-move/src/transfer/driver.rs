@@ -1,21 +1,23 @@
 //! Carries out transfers inside a server: it observes, asks the protocol, and acts.
 
 use std::convert::Infallible;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use http::Method;
-use isopod_base::chain;
 use isopod_kube_client::{Client, Config, Informer, Key, Patch, Query, Resource};
+use isopod_kube_operations::objects;
+use isopod_kube_operations::relocation::{ScheduledRuns, evict, is_up, only};
+use isopod_kube_operations::routes::{MEMBERS, PREFIX};
+use isopod_kube_operations::status::Members;
 use isopod_kube_planner::SELECTED_NODE;
 use isopod_kube_types::core::{
     Node, NodeSelector, NodeSelectorOperator, NodeSelectorRequirement, NodeSelectorTerm,
     PersistentVolume, PersistentVolumeClaim, PodPhase, VolumeNodeAffinity,
 };
 use isopod_kube_types::lean::Pod;
-use isopod_kube_types::meta::{DeleteOptions, ObjectMeta, Preconditions};
-use isopod_kube_types::policy::Eviction;
+use isopod_kube_types::meta::{DeleteOptions, ObjectMeta};
 use isopod_kube_types::{Json, Meta};
 use isopod_kube_volumes::provisioned::DATA;
 use serde_json::{Value, json};
@@ -23,21 +25,18 @@ use tokio::sync::Notify;
 use tokio::time::{sleep, timeout};
 
 use super::copies;
-use super::plan::{VOLUME_NODE, is_up, uses};
-use super::protocol::{self, Abort, Action, Binding, Kind, NodeState, Observation, Phase, Side};
+use super::paths::{self, Fence, ProjectPaths};
+use super::plan::{HOSTNAME_LABEL, VOLUME_NODE};
+use super::protocol::{self, Abort, Action, Binding, NodeState, Observation, Side};
 use super::record::{self, Transfer, Volume};
 use super::{Error, Result};
 use crate::mirror::Pass;
-use crate::objects;
-use crate::relocation::ScheduledRuns;
-use crate::routes::{MEMBERS, PREFIX};
-use crate::status::Members;
+use crate::mover::{self, Progress, RETRY_DELAY, Sides, Step};
+use crate::{Kind, Phase};
 
 /// The annotation of a volume object, with the ID of the transfer that has created it.
 const CREATED_BY: &str = "isopod.io/transfer";
-const HOSTNAME_LABEL: &str = "kubernetes.io/hostname";
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
-const RETRY_DELAY: Duration = Duration::from_secs(2);
 /// The time for which a step that can be undone is tried again, as while the source restarts.
 const PATIENCE: Duration = Duration::from_secs(60);
 /// The time for which a drain waits for a scheduled run that has begun during the copy.
@@ -53,7 +52,18 @@ pub struct Options {
     pub access: Box<dyn Fn() -> Config + Send + Sync>,
 }
 
-struct Driver {
+/// The knowledge of compose projects that a transfer of their directories needs.
+pub trait Projects {
+    /// Returns whatever keeps its own data at, in or around a path of this machine.
+    fn user_of(&self, path: &Path) -> impl Future<Output = anyhow::Result<Option<String>>>;
+
+    /// Ties the services that mount the directories to another node, also in the kept releases.
+    fn tie(&self, paths: &ProjectPaths, hostname: &str)
+    -> impl Future<Output = anyhow::Result<()>>;
+}
+
+struct Driver<P> {
+    projects: P,
     client: Client,
     options: Options,
     /// The ID of a transfer, and the session of its copies.
@@ -83,14 +93,21 @@ struct Objects {
 pub const DEPENDENCY_DEPTH: &str = "isopod.io/dependency-depth";
 
 /// Takes this server's part in every transfer.
-pub async fn run(client: Client, options: Options) -> Infallible {
+pub async fn run(client: Client, options: Options, projects: impl Projects) -> Infallible {
     let secrets = Informer::start(&client, &Resource::SECRETS, Query::named(&record::key()));
     let changed = Arc::new(Notify::new());
     let notifier = Arc::clone(&changed);
     secrets.on_change(move |_| notifier.notify_one());
 
-    let mut driver =
-        Driver { client, options, session: None, failing: None, stopping: None, target_lost: None };
+    let mut driver = Driver {
+        projects,
+        client,
+        options,
+        session: None,
+        failing: None,
+        stopping: None,
+        target_lost: None,
+    };
     loop {
         changed.notified().await;
         loop {
@@ -98,7 +115,7 @@ pub async fn run(client: Client, options: Options) -> Infallible {
                 Ok(Some(pause)) => drop(timeout(pause, changed.notified()).await),
                 Ok(None) => break,
                 Err(error) => {
-                    tracing::warn!("cannot go on with a transfer of volumes: {}", chain(&error));
+                    tracing::warn!("cannot go on with a transfer of volumes: {error:#}");
                     sleep(RETRY_DELAY).await;
                 }
             }
@@ -106,29 +123,70 @@ pub async fn run(client: Client, options: Options) -> Infallible {
     }
 }
 
-/// Asks a pod to end. Returns `false` if its disruption budget does not allow that now.
-pub async fn evict(client: &Client, pod: &Pod) -> Result<bool> {
-    let eviction = Eviction {
-        metadata: ObjectMeta::named(pod.namespace(), pod.name()),
-        delete_options: Some(Box::new(only(pod))),
-        ..Eviction::default()
-    };
-    let path = format!("{}/eviction", Resource::PODS.path(&pod.key()));
-    match client.send(Method::POST, &path, &eviction.to_json()).await {
-        Err(error) if error.code() == 429 => Ok(false),
-        sent => unless_gone(sent).map(|()| true),
+/// The two nodes for one action. Any server may take the next, so each reads the record again.
+struct Turn<'a, P> {
+    driver: &'a mut Driver<P>,
+    transfer: Transfer,
+    objects: Objects,
+    action: Action,
+}
+
+impl<P: Projects> Sides for Turn<'_, P> {
+    fn kind(&self) -> Kind {
+        self.transfer.kind
+    }
+
+    fn subject(&self) -> &str {
+        &self.transfer.source
+    }
+
+    fn progress(&mut self) -> &mut Progress {
+        &mut self.transfer.progress
+    }
+
+    async fn step(&mut self, phase: Phase) -> anyhow::Result<Step> {
+        let action = self.action;
+        tracing::debug!(source = self.transfer.source, ?phase, ?action, "transferring volumes");
+        self.driver.act(action, &mut self.transfer, &self.objects).await?;
+        self.driver.failing = None;
+
+        Ok(match action {
+            _ if action.completes_phase() => Step::Complete,
+            Action::EvictPods => Step::Partial(POLL_INTERVAL),
+            _ => Step::Partial(Duration::ZERO),
+        })
+    }
+
+    fn tries_again(&mut self, error: &anyhow::Error) -> bool {
+        let Transfer { id, progress, .. } = &self.transfer;
+        let failing = &mut self.driver.failing;
+        failing.take_if(|(last_id, phase, _)| last_id != id || *phase != progress.phase);
+        let (_, _, since) = failing.get_or_insert((id.clone(), progress.phase, Instant::now()));
+
+        let is_permanent = error.downcast_ref().is_some_and(Error::is_permanent);
+        !is_permanent && since.elapsed() <= PATIENCE
+    }
+
+    async fn save(&mut self) -> anyhow::Result<()> {
+        Ok(self.transfer.save(&self.driver.client).await?)
     }
 }
 
-impl Driver {
+impl<P: Projects> Driver<P> {
     /// Takes one step. Returns the pause before the next, unless the transfer has ended.
-    async fn step(&mut self) -> Result<Option<Duration>> {
+    async fn step(&mut self) -> anyhow::Result<Option<Duration>> {
         let Some(mut transfer) = Transfer::read(&self.client).await? else { return Ok(None) };
-        let is_given = matches!(transfer.phase, Phase::Attaching | Phase::Done);
+        let is_given = matches!(transfer.progress.phase, Phase::Attaching | Phase::Done);
         if is_given && transfer.target == self.options.name {
             copies::mark_given(&transfer.volumes)?;
+            let notes = paths::mark_given(&transfer)?;
+            transfer.progress.notes.extend(notes);
         }
-        if transfer.phase.is_final() {
+        if transfer.progress.phase.is_final() {
+            // The others may have given up on this server while it was setting the taint.
+            if transfer.progress.phase == Phase::Failed && transfer.target == self.options.name {
+                paths::set_fence(&self.client, &transfer, Fence::Lifted).await?;
+            }
             return Ok(None);
         }
 
@@ -138,54 +196,11 @@ impl Driver {
             return Ok(Some(Duration::ZERO));
         }
 
-        let phase = transfer.phase;
         let action = protocol::next(&objects.summary(&transfer, &self.options.name));
         if action == Action::Wait {
             return Ok(Some(RETRY_DELAY));
         }
-        tracing::debug!(source = transfer.source, ?phase, ?action, "transferring volumes");
-
-        let had_obstacle = transfer.obstacle.take();
-        let outcome = self.act(action, &mut transfer, &objects).await;
-        let pause = match outcome {
-            Ok(()) => {
-                self.failing = None;
-                transfer.phase = action.after_success().unwrap_or(phase);
-                if action == Action::EvictPods { POLL_INTERVAL } else { Duration::ZERO }
-            }
-            Err(error) => {
-                self.note_failure(&mut transfer, &error);
-                RETRY_DELAY
-            }
-        };
-
-        if transfer.phase != phase {
-            tracing::info!(source = transfer.source, phase = ?transfer.phase, "transferring volumes");
-        }
-        if transfer.phase != phase || transfer.obstacle != had_obstacle {
-            transfer.save(&self.client).await?;
-        }
-        Ok(Some(pause))
-    }
-
-    fn note_failure(&mut self, transfer: &mut Transfer, error: &Error) {
-        let cause = match error {
-            Error::File(error) => format!("cannot {}", chain(error)),
-            other => chain(other).to_string(),
-        };
-        tracing::warn!(source = transfer.source, "a step of a transfer has failed: {cause}");
-
-        self.failing.take_if(|(id, phase, _)| *id != transfer.id || *phase != transfer.phase);
-        let since =
-            self.failing.get_or_insert((transfer.id.clone(), transfer.phase, Instant::now())).2;
-        let is_hopeless = error.is_permanent() || since.elapsed() > PATIENCE;
-        match transfer.phase.after_failure(transfer.kind).filter(|_| is_hopeless) {
-            Some(phase) => {
-                transfer.phase = phase;
-                transfer.failure = Some(cause);
-            }
-            None => transfer.obstacle = Some(cause),
-        }
+        mover::advance(&mut Turn { driver: self, transfer, objects, action }).await.map(Some)
     }
 
     /// Returns whether the target's server has been silent for long. Its agent outlives it, and keeps
@@ -211,10 +226,13 @@ impl Driver {
 
         // Asking for the members probes them, which takes seconds while one is down.
         let needs_members = match transfer.kind {
-            Kind::Drain => {
-                matches!(transfer.phase, Phase::Preparing | Phase::Copying | Phase::Finishing)
+            Kind::Drain | Kind::Move => {
+                matches!(
+                    transfer.progress.phase,
+                    Phase::Preparing | Phase::Copying | Phase::Finishing
+                )
             }
-            Kind::Replace => transfer.phase == Phase::Stopping,
+            Kind::Replace => transfer.progress.phase == Phase::Stopping,
         };
         let members =
             if needs_members { Members::fetch(client).await? } else { Members::default() };
@@ -227,57 +245,95 @@ impl Driver {
 
         let on_source = Query::with_fields(format!("spec.nodeName={}", transfer.source));
         let mut pods: Vec<Pod> = objects::list(client, &on_source).await?;
-        pods.retain(|pod| transfer.kind == Kind::Replace || uses(pod, &transfer.volumes));
+        pods.retain(|pod| transfer.kind == Kind::Replace || transfer.is_used_by(pod));
         Ok(Objects { members, source, target, is_target_lost, volumes, pods })
     }
 
-    async fn act(&mut self, action: Action, transfer: &mut Transfer, seen: &Objects) -> Result<()> {
+    async fn act(
+        &mut self,
+        action: Action,
+        transfer: &mut Transfer,
+        seen: &Objects,
+    ) -> anyhow::Result<()> {
         let client = &self.client;
         match action {
-            Action::Wait | Action::Advance(_) => Ok(()),
-            Action::Abort(reason) => Err(Error::Refused(match reason {
+            Action::Wait => {}
+            Action::Advance => self.switch_paths(transfer, seen).await?,
+            Action::Abort(reason) => anyhow::bail!(Error::Refused(match reason {
                 Abort::TargetIsDown => format!("{} is down", transfer.target),
                 Abort::SourceIsDown => format!("{} is down", transfer.source),
                 Abort::SourceIsBack => format!("{} has come back", transfer.source),
             })),
-            Action::Prepare => {
-                let source = match transfer.kind {
-                    Kind::Drain => Some(self.source_client(transfer, seen)?),
-                    Kind::Replace => None,
-                };
-                copies::prepare(&self.options.storage, source.as_ref(), transfer).await
-            }
+            Action::Prepare => self.prepare(transfer, seen).await?,
             Action::Copy => {
-                match transfer.kind {
-                    Kind::Drain => self.pull(transfer, seen, Pass::Live).await?,
-                    Kind::Replace => {
-                        copies::restore(&transfer.volumes).await?;
-                    }
+                if transfer.kind == Kind::Replace {
+                    copies::restore(&transfer.volumes).await?;
+                    paths::restore(transfer).await?;
+                } else {
+                    self.pull(transfer, seen, Pass::Live).await?;
                 }
-                refresh(&self.client, &mut transfer.volumes).await
+                refresh(&self.client, &mut transfer.volumes).await?;
             }
-            Action::Finish => self.pull(transfer, seen, Pass::Final).await,
-            Action::Discard => copies::discard(&transfer.volumes).await,
-            Action::Detach(index) => match &seen.volumes[index] {
-                Some(volume) => detach(client, volume).await,
-                None => Ok(()),
-            },
+            Action::Finish => self.pull(transfer, seen, Pass::Final).await?,
+            Action::Discard => {
+                copies::discard(&transfer.volumes).await?;
+                paths::discard(transfer).await?;
+            }
+            Action::Detach(index) => {
+                if let Some(volume) = &seen.volumes[index] {
+                    detach(client, volume).await?;
+                }
+            }
             Action::Attach(index, side) => {
-                attach(client, transfer, &transfer.volumes[index], side, seen.target.as_ref()).await
+                attach(client, transfer, &transfer.volumes[index], side, seen.target.as_ref())
+                    .await?;
             }
-            Action::EvictPods => self.stop_pods(transfer, &seen.pods).await,
+            Action::EvictPods => self.stop_pods(transfer, &seen.pods).await?,
             Action::RemoveMember => {
                 let path = format!("{PREFIX}{MEMBERS}/{}", isopod_http::encode(&transfer.source));
                 client.send(Method::DELETE, &path, &Value::Null).await?;
-                Ok(())
             }
             Action::DeleteNode => {
                 let Some(node) = &seen.source else { return Ok(()) };
                 let options = only(node).to_json();
-                unless_gone(client.delete(&Resource::NODES, &node.key(), &options).await)
+                unless_gone(client.delete(&Resource::NODES, &node.key(), &options).await)?;
             }
-            Action::DeletePods => delete_all(client, &seen.pods).await,
+            Action::DeletePods => delete_all(client, &seen.pods).await?,
         }
+        Ok(())
+    }
+
+    async fn prepare(&self, transfer: &mut Transfer, seen: &Objects) -> anyhow::Result<()> {
+        let source = (transfer.kind == Kind::Drain).then(|| self.source_client(transfer, seen));
+        let source = source.transpose()?;
+
+        paths::prepare(source.as_ref(), transfer).await?;
+        for (directory, _) in paths::copied(transfer) {
+            if let Some(user) = self.projects.user_of(&directory.path).await? {
+                let (path, target) = (directory.path.display(), &transfer.target);
+                anyhow::bail!(Error::Refused(format!(
+                    "{user} uses {path} on {target}; choose another server"
+                )));
+            }
+        }
+        Ok(copies::prepare(&self.options.storage, source.as_ref(), transfer).await?)
+    }
+
+    /// Does for the projects' directories what the phase has done for the volumes.
+    async fn switch_paths(&self, transfer: &Transfer, seen: &Objects) -> anyhow::Result<()> {
+        let fence = match transfer.progress.phase {
+            Phase::Detaching => Fence::Taint,
+            Phase::Returning => Fence::Lifted,
+            Phase::Attaching => {
+                let hostname = seen.target.as_ref().and_then(|node| node.label(HOSTNAME_LABEL));
+                for project in &transfer.paths {
+                    self.projects.tie(project, hostname.unwrap_or(&transfer.target)).await?;
+                }
+                Fence::Cordon
+            }
+            _ => return Ok(()),
+        };
+        paths::set_fence(&self.client, transfer, fence).await
     }
 
     /// Evicts pods, and gives up if one outlasts its grace period by far. All volumes are detached
@@ -303,12 +359,18 @@ impl Driver {
         evict_all(&self.client, &pods).await
     }
 
-    async fn pull(&mut self, transfer: &Transfer, seen: &Objects, pass: Pass) -> Result<()> {
+    async fn pull(
+        &mut self,
+        transfer: &Transfer,
+        seen: &Objects,
+        pass: Pass,
+    ) -> anyhow::Result<()> {
         let source = self.source_client(transfer, seen)?;
         let earlier = self.session.take().filter(|(id, _)| *id == transfer.id);
         let session = earlier.map_or_else(isopod_base::id::full, |(_, session)| session);
 
         copies::pull(&source, &session, &transfer.volumes, pass).await?;
+        paths::pull(&source, &session, transfer, pass).await?;
         self.session = Some((transfer.id.clone(), session));
         Ok(())
     }
@@ -338,7 +400,7 @@ impl Objects {
 
         Observation {
             kind: transfer.kind,
-            phase: transfer.phase,
+            phase: transfer.progress.phase,
             is_target: transfer.target == own_name,
             target: if self.is_target_lost { NodeState::Down } else { state(&self.target) },
             source: state(&self.source),
@@ -476,12 +538,6 @@ async fn delete_all(client: &Client, pods: &[Pod]) -> Result<()> {
 
 fn is_deleted(pod: &Pod) -> bool {
     pod.metadata.deletion_grace_period_seconds == Some(0)
-}
-
-/// Returns the options that delete an object, and no later one of its name.
-fn only(object: &impl Meta) -> DeleteOptions {
-    let same = Preconditions { uid: Some(object.uid().into()), ..Preconditions::default() };
-    DeleteOptions { preconditions: Some(Box::new(same)), ..DeleteOptions::default() }
 }
 
 /// Accepts the refusal of a request whose object is gone, or has been replaced by another.

@@ -4,26 +4,28 @@ use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
 use isopod_kube_client::{Client, Key, Query};
-use isopod_kube_planner::NodeRules;
+use isopod_kube_operations::objects;
+use isopod_kube_operations::relocation::{ScheduledRuns, admits, is_open, probe};
+use isopod_kube_operations::status::{Members, Role};
 use isopod_kube_replicas::Group;
 use isopod_kube_types::core::{
-    Node, PersistentVolume, PersistentVolumeClaim, TaintEffect, VolumePhase,
+    Node, NodeSelectorOperator, NodeSelectorRequirement, PersistentVolume, PersistentVolumeClaim,
+    VolumePhase,
 };
 use isopod_kube_types::lean::Pod;
 use isopod_kube_types::storage::StorageClass;
-use isopod_kube_types::{ConditionType, Meta, Time};
+use isopod_kube_types::{Meta, Time};
 use isopod_kube_volumes::provisioned::DATA;
 
 use super::record::Volume;
-use super::{Error, Result};
-use crate::objects;
-use crate::relocation::{ScheduledRuns, probe};
-use crate::status::{Members, Role};
+use super::{Error, ProjectPaths, Result};
 
 /// The annotation of a volume of the local provisioner that names its node.
 pub const VOLUME_NODE: &str = "local.path.provisioner/selected-node";
-/// The taint of a node whose Lease has expired, before it counts as not ready.
-const SILENT: &str = "isopod.io/silent";
+/// The label by which pods and volumes are tied to a node.
+pub const HOSTNAME_LABEL: &str = "kubernetes.io/hostname";
+/// The annotation of a node whose isopod can read a transfer with paths.
+const TAKES_PATHS: &str = "isopod.io/takes-data-paths";
 
 /// The objects that a plan depends on.
 #[derive(Default)]
@@ -39,12 +41,15 @@ pub struct Survey {
     runs: ScheduledRuns,
     /// The pods of all nodes.
     pub pods: Vec<Pod>,
+    paths: Vec<ProjectPaths>,
 }
 
 /// Everything that a node holds.
 pub struct Inventory {
     /// The volumes that can move.
     pub volumes: Vec<Volume>,
+    /// The directories of projects that can move.
+    pub paths: Vec<ProjectPaths>,
     /// The names of its other volumes, which are released, or not the local provisioner's.
     pub fixed_volumes: Vec<String>,
     /// The pods that get a successor on another node.
@@ -55,16 +60,29 @@ pub struct Inventory {
     pub stuck_pods: Vec<(Pod, &'static str)>,
 }
 
-/// Reports whether a node is ready and has not fallen silent.
-pub fn is_up(node: &Node) -> bool {
-    node.status.conditions.is_true(ConditionType::Ready)
-        && node.spec.taints.iter().all(|taint| taint.key != SILENT)
+/// Reports whether a rule ties a pod to one node.
+pub fn is_pin(rule: &NodeSelectorRequirement, hostname: &str) -> bool {
+    rule.key == HOSTNAME_LABEL
+        && rule.operator == Some(NodeSelectorOperator::In)
+        && rule.values == [hostname]
 }
 
 /// Reports whether a pod has not ended, and mounts one of the volumes.
 pub fn uses(pod: &Pod, volumes: &[Volume]) -> bool {
     let mut claims = pod.claims().map(|claim| Key::new(pod.namespace(), &claim.name));
     !pod.is_terminal() && claims.any(|claim| volumes.iter().any(|it| it.claim() == claim))
+}
+
+impl Inventory {
+    /// Reports whether anything is to be copied.
+    pub fn has_data(&self) -> bool {
+        !self.volumes.is_empty() || !self.paths.is_empty()
+    }
+
+    /// Reports whether a pod has not ended, and mounts data that moves.
+    pub fn is_used_by(&self, pod: &Pod) -> bool {
+        uses(pod, &self.volumes) || self.paths.iter().any(|it| it.is_used_by(pod))
+    }
 }
 
 impl Survey {
@@ -86,6 +104,7 @@ impl Survey {
         Ok(Self {
             members,
             replica_groups,
+            paths: Vec::new(),
             nodes: objects::list(client, &all).await?,
             volumes: objects::list(client, &all).await?,
             claims: objects::list(client, &all).await?,
@@ -94,6 +113,25 @@ impl Survey {
             // After the pods, so that the Job of each is known.
             runs: ScheduledRuns::read(client).await?,
         })
+    }
+
+    /// Adds directories of the source to its inventory. They then no longer tie their pods to it.
+    pub fn carry(&mut self, paths: ProjectPaths) {
+        for pod in self.pods.iter_mut().filter(|pod| paths.is_used_by(pod)) {
+            let required = pod
+                .spec
+                .affinity
+                .as_mut()
+                .and_then(|it| it.node_affinity.as_mut()?.required.as_mut());
+            let terms = required.into_iter().flat_map(|it| &mut it.node_selector_terms);
+            for rule in terms.flat_map(|term| &mut term.match_expressions) {
+                if is_pin(rule, &paths.hostname) {
+                    rule.operator = Some(NodeSelectorOperator::Exists);
+                    rule.values.clear();
+                }
+            }
+        }
+        self.paths.push(paths);
     }
 
     /// Returns a node.
@@ -149,7 +187,7 @@ impl Survey {
         }
 
         let fixed_volumes = fixed.iter().map(|it| it.object.name().to_owned()).collect();
-        Inventory { volumes, fixed_volumes, pods, runs, stuck_pods }
+        Inventory { volumes, paths: self.paths.clone(), fixed_volumes, pods, runs, stuck_pods }
     }
 
     /// Returns the server for an inventory's volumes: the `wanted` one, or else the one that has
@@ -174,7 +212,13 @@ impl Survey {
             }));
         }
 
-        for pod in inventory.pods.iter().filter(|pod| uses(pod, &inventory.volumes)) {
+        candidates.retain(|it| inventory.paths.is_empty() || it.annotation(TAKES_PATHS).is_some());
+        if candidates.is_empty() {
+            let text = "the other server is too old to take a project's directories: run `isopod cluster upgrade`";
+            return Err(Error::Refused(text.into()));
+        }
+
+        for pod in inventory.pods.iter().filter(|pod| inventory.is_used_by(pod)) {
             let names = Vec::from_iter(candidates.iter().map(|node| node.name())).join(" or ");
             candidates.retain(|node| admits(node, pod));
             if candidates.is_empty() {
@@ -234,25 +278,13 @@ fn can_move(volume: &PersistentVolume) -> bool {
         && volume.spec.local.as_ref().is_some_and(|local| local.path.ends_with(&place))
 }
 
-fn is_open(node: &Node) -> bool {
-    is_up(node) && !node.spec.unschedulable
-}
-
-pub(crate) fn admits(node: &Node, pod: &Pod) -> bool {
-    let rules = NodeRules::of_pod(&pod.spec);
-    let effects = [TaintEffect::NoSchedule, TaintEffect::NoExecute];
-    is_open(node)
-        && rules.accepts(&node.metadata)
-        && rules.untolerated(&node.spec.taints, &effects).next().is_none()
-}
-
 #[cfg(test)]
 mod tests {
     use isopod_kube_types::Json;
     use serde_json::{Value, json};
 
     use super::*;
-    use crate::status::Server;
+    use isopod_kube_operations::status::Server;
 
     fn volume(name: &str, node: &str, namespace: &str, path: &str) -> PersistentVolume {
         let object = json!({"metadata": {"name": name, "annotations": {VOLUME_NODE: node}},
@@ -290,6 +322,7 @@ mod tests {
             claims: Vec::new(),
             classes: Vec::new(),
             replica_groups: Vec::new(),
+            paths: Vec::new(),
             runs: ScheduledRuns(["invoices".into()].into()),
             pods,
         }

@@ -14,7 +14,7 @@ const BLOCK_BYTES: u64 = 256 << 10;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub(super) enum Verdict {
+pub enum Verdict {
     /// Nothing was written, so the copy is deleted.
     Unchanged,
     /// The project returns with the copy.
@@ -35,7 +35,7 @@ struct Comparison {
 
 /// Compares two directories at rest. `writers_were_up` says whether every service that writes to
 /// the volume was running and healthy in the new place.
-pub(super) fn judge(old: &Path, new: &Path, writers_were_up: bool) -> io::Result<Verdict> {
+pub fn judge(old: &Path, new: &Path, writers_were_up: bool) -> io::Result<Verdict> {
     let mut comparison = Comparison::default();
     comparison.entry(old, Some(new))?;
 

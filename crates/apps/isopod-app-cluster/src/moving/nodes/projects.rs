@@ -11,11 +11,11 @@ use isopod_kube_types::Meta;
 use isopod_kube_types::lean::Pod;
 use isopod_kube_workload::WORKLOAD_LABEL;
 
-use super::compose::History;
-use super::lifecycle::Controllers;
+use crate::compose::History;
+use crate::lifecycle::Controllers;
 
 /// Returns the order of `compose stop` for the pods of compose projects.
-pub async fn stop_order(client: &Client, pods: &[Pod]) -> Result<StopOrder> {
+pub(super) async fn stop_order(client: &Client, pods: &[Pod]) -> Result<StopOrder> {
     let mut order = StopOrder::default();
     for (project, pods) in by_project(pods) {
         let controllers = Controllers::read(client, &project).await?;
@@ -32,7 +32,7 @@ pub async fn stop_order(client: &Client, pods: &[Pod]) -> Result<StopOrder> {
 }
 
 /// Returns advice for each project whose pods among `pods` have got other secrets since a backup.
-pub async fn changed_secrets(
+pub(super) async fn changed_secrets(
     client: &Client,
     pods: &[Pod],
     backup_time: Timestamp,

@@ -2,19 +2,21 @@
 //!
 //! It is in that namespace because it makes a server's root process act on the machine's files.
 
-use std::collections::BTreeSet;
-
 use isopod_kube_client::{Client, Key, Resource};
+use isopod_kube_operations::objects;
 use isopod_kube_types::core::{PersistentVolume, Secret};
+use isopod_kube_types::lean::Pod;
 use isopod_kube_types::meta::ObjectMeta;
 use isopod_kube_types::{Bytes, Json, Meta};
 use serde::{Deserialize, Serialize};
 
-use super::protocol::{Kind, Phase};
-use super::{Error, Result};
-use crate::objects;
+use super::plan::{Inventory, uses};
+use super::{Directory, Error, ProjectPaths, Result};
+use crate::Kind;
+use crate::mover::Progress;
 
-const VERSION: u32 = 1;
+/// Version 2 adds the paths. A transfer without any keeps version 1, which earlier servers can finish.
+const VERSION: u32 = 2;
 const FIELD: &str = "transfer";
 
 /// A transfer with its progress.
@@ -31,14 +33,11 @@ pub struct Transfer {
     pub target: String,
     /// The volumes.
     pub volumes: Vec<Volume>,
-    /// The step that is due.
-    pub phase: Phase,
-    /// The reason why it is being undone.
-    pub failure: Option<String>,
-    /// The last error of a step that is being tried again.
-    pub obstacle: Option<String>,
-    /// Lines for the user.
-    pub notes: BTreeSet<String>,
+    /// The directories of projects.
+    #[serde(default)]
+    pub paths: Vec<ProjectPaths>,
+    #[serde(flatten)]
+    pub progress: Progress,
     /// The Secret's `resourceVersion`.
     #[serde(skip)]
     pub(super) revision: String,
@@ -81,20 +80,28 @@ impl Volume {
 
 impl Transfer {
     /// Returns a transfer that has not begun.
-    pub fn new(kind: Kind, source: &str, target: &str, volumes: Vec<Volume>) -> Self {
+    pub fn new(kind: Kind, source: &str, target: &str, inventory: &Inventory) -> Self {
         Self {
-            version: VERSION,
+            version: if inventory.paths.is_empty() { 1 } else { VERSION },
             id: isopod_base::id::full()[..12].to_owned(),
             kind,
             source: source.to_owned(),
             target: target.to_owned(),
-            volumes,
-            phase: Phase::Preparing,
-            failure: None,
-            obstacle: None,
-            notes: BTreeSet::new(),
+            volumes: inventory.volumes.clone(),
+            paths: inventory.paths.clone(),
+            progress: Progress::new(kind),
             revision: String::new(),
         }
+    }
+
+    /// Returns the directories of all projects.
+    pub fn directories(&self) -> impl Iterator<Item = &Directory> {
+        self.paths.iter().flat_map(|project| &project.directories)
+    }
+
+    /// Reports whether a pod has not ended, and mounts data that moves.
+    pub fn is_used_by(&self, pod: &Pod) -> bool {
+        uses(pod, &self.volumes) || self.paths.iter().any(|it| it.is_used_by(pod))
     }
 
     /// Returns the last transfer.

@@ -10,6 +10,7 @@ use bytes::{Buf, Bytes};
 use http::Method;
 use isopod_base::{chain, lock};
 use isopod_kube_client::Client;
+use isopod_kube_operations::routes::{PREFIX, Refusal, Request, decode, encode, refusal};
 use serde::{Deserialize, Serialize};
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
@@ -18,7 +19,6 @@ use tokio::time::timeout;
 use super::Result;
 use crate::mirror::Pass;
 use crate::mirror::stream::{self, Baseline};
-use crate::routes::{PREFIX, Refusal, Request, decode, encode, refusal};
 
 const READ: &str = "transfer/read";
 const EXISTS: &str = "transfer/exists";
@@ -154,7 +154,7 @@ pub(super) struct Reader {
 }
 
 impl Reader {
-    pub(super) fn new(source: &Client, session: &str, path: &str, pass: Pass) -> Self {
+    pub(super) fn new(source: &Client, session: &str, path: &std::path::Path, pass: Pass) -> Self {
         Self {
             runtime: Handle::current(),
             source: source.clone(),

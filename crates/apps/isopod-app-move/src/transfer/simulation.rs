@@ -6,7 +6,8 @@
 
 use std::collections::BTreeMap;
 
-use super::protocol::{Action, Binding, Kind, NodeState, Observation, Phase, Side, next};
+use super::protocol::{Action, Binding, NodeState, Observation, Side, next};
+use crate::{Kind, Phase};
 
 const VOLUMES: usize = 2;
 const MACHINES_MAX: usize = 7;
@@ -294,7 +295,9 @@ impl World {
                 let has_effect = !fails || self.below(2) == 0;
                 let is_done = has_effect && self.act(&record, action, &seen, fails) && !fails;
                 let phase = match is_done {
-                    true => action.after_success(),
+                    true => {
+                        action.completes_phase().then(|| record.phase.after_success(record.kind))
+                    }
                     false => record.phase.after_failure(record.kind),
                 };
                 phase.map_or(Driver::Idle, |phase| Driver::Acted(record, phase))
@@ -339,7 +342,7 @@ impl World {
     ) -> bool {
         let Record { source, target, .. } = *record;
         match action {
-            Action::Wait | Action::Advance(_) => {}
+            Action::Wait | Action::Advance => {}
             Action::Abort(_) => return false,
             Action::Prepare | Action::Copy | Action::Finish | Action::Discard => {
                 return self.change_disk(record, action, is_torn);

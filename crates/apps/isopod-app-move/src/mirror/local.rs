@@ -8,11 +8,11 @@ use std::path::PathBuf;
 
 use isopod_base::files::FileError;
 
+use super::BLOCK_BYTES;
 use super::walk::{
     Identity, Pass, SourceFile, Step, Version, Visitor, identity, next_data, open_root, walk,
 };
 use super::writer::Writer;
-use super::{BLOCK_BYTES, still_written};
 
 /// A source and its copy.
 pub struct Mirror {
@@ -33,18 +33,10 @@ impl Mirror {
         Self { source, destination, compared: HashMap::new() }
     }
 
-    /// Copies while the source may be written to. The result is not consistent.
-    pub fn copy_live(&mut self) -> Result<(), FileError> {
-        self.pass(Pass::Live).map(drop)
-    }
-
-    /// Copies a source that is at rest, compares both sides again, and syncs the copy.
-    pub fn finish(&mut self) -> Result<(), FileError> {
-        self.pass(Pass::Final)?;
-        match self.pass(Pass::Final)? {
-            0 => Ok(()),
-            _ => Err(still_written(&self.source)),
-        }
+    /// Brings the copy up to date, as [`super::copy`] describes.
+    pub fn copy(&mut self, pass: Pass) -> Result<(), FileError> {
+        let source = self.source.clone();
+        super::copy(&source, pass, || self.pass(pass))
     }
 
     /// Returns the number of differences.

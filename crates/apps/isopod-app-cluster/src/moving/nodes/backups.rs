@@ -1,11 +1,10 @@
-//! Finds the backup of a claim, through the JSON output of `isopod backup`.
+//! Finds the backup of a claim or a directory, through the JSON output of `isopod backup`.
 
 use std::collections::HashMap;
 
 use anyhow::{Context, Result, bail, ensure};
+use isopod_app_move::transfer::backup_command;
 use isopod_base::times::Timestamp;
-use isopod_kube_operations::transfer::{Volume, backup_command};
-use isopod_kube_types::Time;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 
@@ -16,6 +15,7 @@ const SEARCHED_MAX: usize = 200;
 pub(super) struct Backup {
     pub(super) id: String,
     pub(super) time: Timestamp,
+    pub(super) host: String,
     is_complete: bool,
 }
 
@@ -33,6 +33,7 @@ pub(super) struct Repository {
 struct BackupRow {
     id: String,
     time: String,
+    host: String,
     complete: bool,
 }
 
@@ -64,9 +65,14 @@ impl Repository {
         };
 
         let mut backups = Vec::new();
-        for BackupRow { id, time, complete } in rows.into_iter().rev() {
+        for BackupRow { id, time, host, complete } in rows.into_iter().rev() {
             if prefix.is_none_or(|prefix| id.starts_with(prefix)) {
-                backups.push(Backup { id, time: Timestamp::parse(&time)?, is_complete: complete });
+                backups.push(Backup {
+                    id,
+                    host,
+                    time: Timestamp::parse(&time)?,
+                    is_complete: complete,
+                });
             }
         }
         if let Some(prefix) = prefix {
@@ -78,24 +84,20 @@ impl Repository {
         Ok(Self { backups, is_named: prefix.is_some(), contents: HashMap::new() })
     }
 
-    /// Returns the size of a volume's files in a backup that [`Self::newest_with`] has returned.
-    pub(super) fn size_bytes(&self, backup: &Backup, volume: &Volume) -> u64 {
-        self.contents[&backup.id][&volume.backup_path()]
+    /// Returns the size of a path's files in a backup that [`Self::newest_with`] has returned.
+    pub(super) fn size_bytes(&self, backup: &Backup, path: &str) -> u64 {
+        self.contents[&backup.id][path]
     }
 
-    /// Returns the newest backup that has a volume's data. It may be of an earlier node of the volume.
+    /// Returns the newest backup that has a path, among those that `fit`, unless the user has named one.
     pub(super) fn newest_with(
         &mut self,
-        volume: &Volume,
-        claim_created: Time,
+        path: &str,
+        fits: impl Fn(&Backup) -> bool,
     ) -> Result<Option<Backup>> {
-        let path = volume.backup_path();
         let mut incomplete = None;
-        for (index, backup) in self.backups.iter().enumerate() {
-            // An older one is of another volume, whose claim had the same name.
-            if !self.is_named && backup.time.seconds() < claim_created.seconds() {
-                break;
-            }
+        let candidates = self.backups.iter().filter(|it| self.is_named || fits(it));
+        for (index, backup) in candidates.enumerate() {
             ensure!(
                 index < SEARCHED_MAX,
                 "the last {SEARCHED_MAX} backups lack {path}; pass --backup"
@@ -108,7 +110,7 @@ impl Repository {
                     rows.into_iter().map(|it| (it.path, it.size_bytes)).collect(),
                 );
             }
-            if !self.contents[&backup.id].contains_key(&path) {
+            if !self.contents[&backup.id].contains_key(path) {
                 continue;
             }
 

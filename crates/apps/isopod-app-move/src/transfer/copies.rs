@@ -13,7 +13,7 @@ use tokio::task::spawn_blocking;
 use super::pipe::{self, Reader};
 use super::record::{Transfer, Volume};
 use super::{Error, Result};
-use crate::mirror::{Pass, ensure_room, still_written, stream};
+use crate::mirror::{self, Pass, ensure_room, stream};
 
 /// The annotation of a volume whose class keeps it outside the usual directory.
 const NODE_PATH: &str = "isopod.io/node-path";
@@ -22,8 +22,6 @@ const BACKUP_ENVIRONMENT: &str = "/etc/isopod/backup.env";
 /// The file that marks a copy to which pods may have written. A restored snapshot can bring an
 /// earlier phase of its transfer back, which must then neither overwrite nor delete it.
 const GIVEN: &str = "given";
-/// The second pass finds what changed during the first, which may have taken hours.
-const LIVE_PASSES: u32 = 2;
 
 /// Creates an empty directory for each volume. One that is in the way is renamed.
 ///
@@ -33,7 +31,7 @@ pub(super) async fn prepare(
     source: Option<&Client>,
     transfer: &mut Transfer,
 ) -> Result<()> {
-    let Transfer { id, volumes, notes, target, .. } = transfer;
+    let Transfer { id, volumes, progress, target, .. } = transfer;
     for volume in volumes {
         let name = volume.object.name();
         if !name.starts_with("pvc-") || name.contains(['/', '.']) {
@@ -44,13 +42,17 @@ pub(super) async fn prepare(
 
         let aside = directory.with_extension(format!("before-{id}"));
         if directory.exists() && !aside.exists() {
-            if let Some(source) = source {
-                ensure_not_shared(source, &directory, id).await?;
+            if let Some(source) = source
+                && is_shared(source, &directory, id).await?
+            {
+                return Err(Error::Refused(format!("both nodes share {}", directory.display())));
             }
             std::fs::rename(&directory, &aside).map_err(FileError::at("rename", &directory))?;
         }
         if aside.exists() {
-            notes.insert(format!("An older copy on {target} is now in {}.", aside.display()));
+            progress
+                .notes
+                .insert(format!("An older copy on {target} is now in {}.", aside.display()));
         }
 
         create(&directory, volume.size_bytes).await?;
@@ -59,17 +61,13 @@ pub(super) async fn prepare(
     Ok(())
 }
 
-/// Fails if both machines see the same directory, as on NFS. It would be the only copy.
-async fn ensure_not_shared(source: &Client, directory: &Path, id: &str) -> Result<()> {
+/// Reports whether both machines see the same directory, as on NFS. It would be the only copy.
+pub(super) async fn is_shared(source: &Client, directory: &Path, id: &str) -> Result<bool> {
     let probe = directory.join(format!("probe-{id}"));
     std::fs::write(&probe, b"").map_err(FileError::at("create", &probe))?;
     let is_shared = pipe::exists(source, &probe).await;
     std::fs::remove_file(&probe).map_err(FileError::at("remove", &probe))?;
-
-    if is_shared? {
-        return Err(Error::Refused(format!("both nodes share {}", directory.display())));
-    }
-    Ok(())
+    is_shared
 }
 
 async fn create(directory: &Path, bytes: Option<u64>) -> Result<()> {
@@ -108,24 +106,25 @@ pub(super) async fn pull(
 ) -> Result<()> {
     for volume in volumes {
         let data = open(volume).await?;
-        let run = || {
-            let mut reader = Reader::new(source, session, volume.source_path(), pass);
-            let data = data.clone();
-            spawn_blocking(move || stream::receive(&data, &mut reader))
-        };
-
-        if pass == Pass::Live {
-            for _ in 0..LIVE_PASSES {
-                run().await??;
-            }
-            continue;
-        }
-        run().await??;
-        if run().await?? > 0 {
-            return Err(still_written(Path::new(volume.source_path())).into());
-        }
+        pull_directory(source, session, volume.source_path().as_ref(), &data, pass).await?;
     }
     Ok(())
+}
+
+pub(super) async fn pull_directory(
+    source: &Client,
+    session: &str,
+    from: &Path,
+    to: &Path,
+    pass: Pass,
+) -> Result<()> {
+    let (source, session) = (source.clone(), session.to_owned());
+    let (from, to) = (from.to_owned(), to.to_owned());
+    let copy = move || {
+        let make_pass = || stream::receive(&to, &mut Reader::new(&source, &session, &from, pass));
+        mirror::copy(&from, pass, make_pass)
+    };
+    Ok(spawn_blocking(copy).await??)
 }
 
 /// Fills the volumes from their backups.
@@ -139,7 +138,8 @@ pub(super) async fn restore(volumes: &[Volume]) -> Result<()> {
     Ok(())
 }
 
-fn extract(backup: &str, path: &str, bytes: u64, data: &Path) -> Result<()> {
+/// Restores a path of a backup as `data`, after deleting everything else in its parent.
+pub(super) fn extract(backup: &str, path: &str, bytes: u64, data: &Path) -> Result<()> {
     let parent = data.parent().unwrap_or(data);
     for entry in std::fs::read_dir(parent).map_err(FileError::at("list", parent))?.flatten() {
         if entry.file_name() != "lost+found" {

@@ -1,0 +1,277 @@
+//! Finds the projects' directories on a node that is drained or replaced, and leads the projects to
+//! their copies.
+
+use std::collections::BTreeSet;
+use std::path::{Component, Path};
+
+use anyhow::{Context, Result};
+use isopod_app_move::transfer::plan::is_pin;
+use isopod_app_move::transfer::{Directory, ProjectPaths, Projects};
+use isopod_app_service::is_data_path;
+use isopod_command::Parsed;
+use isopod_docker_types::Filters;
+use isopod_kube_client::{Client, Patch, Query, Resource};
+use isopod_kube_compose::{DataLocation, PROJECT_LABEL};
+use isopod_kube_operations::objects;
+use isopod_kube_types::core::{Namespace, NodeSelector};
+use isopod_kube_types::{ConditionType, Json, Meta};
+use serde_json::Value;
+
+use super::{ANNOTATION_PREFIX, Locations, read, required_node, write};
+use crate::commands::delete;
+use crate::compose::volumes::Deployed;
+use crate::compose::{History, lock, rollout, warn};
+use crate::engine::Engine;
+use crate::lifecycle::{Controller, ControllerKind, host_path, view};
+
+const SELECTOR: &str =
+    "/spec/template/spec/affinity/nodeAffinity/requiredDuringSchedulingIgnoredDuringExecution";
+
+/// A project's locations on one node.
+struct Resident {
+    namespace: String,
+    project: String,
+    locations: Vec<DataLocation>,
+}
+
+/// The projects, as a server that takes part in a transfer sees them.
+pub struct ServerProjects {
+    /// The server's own client.
+    pub client: Client,
+    /// Its node's name.
+    pub node: String,
+}
+
+/// Returns the directories that can leave a node, and adds a row of the plan for each other one.
+pub(crate) async fn movable(
+    client: &Client,
+    hostname: &str,
+    rows: &mut Vec<String>,
+) -> Result<Vec<ProjectPaths>> {
+    let mut found = Vec::new();
+    for Resident { namespace, project, locations } in residents(client, hostname).await? {
+        let all = BTreeSet::from_iter(locations.iter().map(|it| it.path.as_path()));
+        let is_outermost = |path: &&Path| !path.ancestors().skip(1).any(|it| all.contains(it));
+        let directories =
+            all.iter().copied().filter(is_outermost).map(|it| Directory::new(it.into())).collect();
+        let mut paths = ProjectPaths {
+            namespace,
+            project,
+            hostname: hostname.into(),
+            workloads: BTreeSet::new(),
+            directories,
+        };
+
+        let mut users = Deployed::read(client, &query(&paths)).await?.typed_controllers();
+        users.retain(|controller| mounts(controller, &paths));
+        paths.workloads = users.iter().map(|it| it.workload().to_owned()).collect();
+
+        let mut outermost = locations.iter().filter(|it| is_outermost(&it.path.as_path()));
+        let odd = outermost.find(|it| !is_plain_directory(it));
+        let odd =
+            odd.map(|it| format!("{} is no directory that `up` has created", it.path.display()));
+        match odd.or_else(|| users.iter().find_map(|it| other_tie(it, &paths))) {
+            None => found.push(paths),
+            Some(reason) => rows.push(format!("LEAVE\tpaths of {}\t{reason}", paths.project)),
+        }
+    }
+    Ok(found)
+}
+
+impl Projects for ServerProjects {
+    async fn user_of(&self, path: &Path) -> Result<Option<String>> {
+        for Resident { project, locations, .. } in residents(&self.client, &self.node).await? {
+            if locations.iter().any(|it| it.path.starts_with(path) || path.starts_with(&it.path)) {
+                return Ok(Some(format!("the project {project}")));
+            }
+        }
+
+        let engine = Engine::from_flags(&Parsed::default())?;
+        if !engine.is_there() {
+            return Ok(None);
+        }
+        for container in engine.client.containers().list(true, &Filters::default()).await? {
+            if container.mounts.iter().any(|it| Path::new(&it.source).starts_with(path)) {
+                return Ok(Some(format!("the container {}", container.id)));
+            }
+        }
+        Ok(None)
+    }
+
+    async fn tie(&self, paths: &ProjectPaths, hostname: &str) -> Result<()> {
+        let (client, query) = (&self.client, query(paths));
+        let work = async {
+            let history = tie_releases(client, paths, hostname).await?;
+
+            let mut locations = read(client, &query, &paths.project).await?;
+            for location in locations
+                .values_mut()
+                .filter(|it| it.node == paths.hostname && has(paths, &it.path))
+            {
+                hostname.clone_into(&mut location.node);
+            }
+            // The namespace may have been deleted meanwhile.
+            if !locations.is_empty() {
+                write(client, &query, &paths.project, &locations).await?;
+            }
+            tie_controllers(client, &history, paths, hostname).await
+        };
+
+        lock::await_free(client, &paths.project, &paths.namespace).await?;
+        let done = lock::hold_if_free(client, &paths.project, &query, "drain", work).await?;
+        done.with_context(|| format!("another command has the lock of {}", paths.project))
+    }
+}
+
+/// Changes the kept releases, so that no rollback returns to the old copy.
+async fn tie_releases(client: &Client, paths: &ProjectPaths, hostname: &str) -> Result<History> {
+    let mut history = History::read(client, &query(paths)).await?;
+    let mut releases = history.application.releases.clone();
+    for release in releases.iter_mut().filter(|release| release.is_kept) {
+        // No rollback reaches a release whose model was deleted.
+        let Ok(mut services) = history.model(release.number).cloned() else { continue };
+        for service in services.values_mut() {
+            let Some(controller) = service.objects.last_mut() else { continue };
+            tie(controller, paths, hostname);
+            if let Some(entry) = release.services.get_mut(&service.service) {
+                entry.config_hash = service.summary().config_hash;
+            }
+        }
+        history.set_model(release.number, services);
+    }
+
+    if !releases.is_empty() {
+        history.application.releases = releases;
+        history.save(client).await?;
+    }
+    Ok(history)
+}
+
+async fn tie_controllers(
+    client: &Client,
+    history: &History,
+    paths: &ProjectPaths,
+    hostname: &str,
+) -> Result<()> {
+    let present = history.present();
+    for mut object in Deployed::read(client, &history.query).await?.controllers {
+        let old: Controller = view(&object);
+        if !mounts(&old, paths) {
+            continue;
+        }
+        if old.kind() != ControllerKind::Job {
+            tie(&mut object, paths, hostname);
+            let patch = isopod_kube_types::merge_patch(&old, &view::<Controller>(&object))
+                .unwrap_or_default();
+            client.patch(&old.resource().path(&old.key()), Patch::Merge, &patch).await?;
+            continue;
+        }
+
+        // A Job's template cannot change. Only a worker is started again.
+        delete(client, &Resource::JOBS, &object).await?;
+        let has_ended = [ConditionType::Complete, ConditionType::Failed]
+            .into_iter()
+            .any(|it| old.status.conditions.is_true(it));
+        let is_due = !has_ended && old.spec.suspend != Some(true);
+        if let Some(worker) = present.get(old.workload()).filter(|it| it.is_worker && is_due) {
+            worker.check_confined_to(&paths.namespace)?;
+            crate::compose::removal::await_absence(
+                client,
+                &Resource::JOBS,
+                &Query::named(&old.key()),
+            )
+            .await?;
+            rollout::apply_object(client, worker.controller()).await?;
+        }
+    }
+
+    // A scheduled run that waits for the old node would block all later ones.
+    for run in client.list(&Resource::JOBS, &Query::in_namespace(&paths.namespace)).await? {
+        let job: Controller = view(&run);
+        if mounts(&job, paths) && job.status.active > 0 {
+            delete(client, &Resource::JOBS, &run).await?;
+        }
+    }
+    Ok(())
+}
+
+/// Ties a controller to another node, if it mounts one of the directories.
+fn tie(controller: &mut Value, paths: &ProjectPaths, hostname: &str) {
+    let typed: Controller = view(controller);
+    let prefix = if typed.kind() == ControllerKind::CronJob { "/spec/jobTemplate" } else { "" };
+    let field = controller.pointer_mut(&format!("{prefix}{SELECTOR}"));
+    let Some(field) = field.filter(|_| mounts(&typed, paths)) else { return };
+
+    let mut selector: NodeSelector = view(field);
+    let rules = selector.node_selector_terms.iter_mut().flat_map(|it| &mut it.match_expressions);
+    for rule in rules.filter(|rule| is_pin(rule, &paths.hostname)) {
+        rule.values = vec![hostname.to_owned()];
+    }
+    *field = selector.to_json();
+}
+
+/// Returns the reason why a service could not follow the directories.
+fn other_tie(controller: &Controller, paths: &ProjectPaths) -> Option<String> {
+    let name = controller.workload();
+    if let Some(path) = host_paths(controller).find(|it| is_data_path(it) && !has(paths, it)) {
+        return Some(format!("{name} also mounts {}", path.display()));
+    }
+
+    let required = controller.pod().affinity.as_ref()?.node_affinity.as_ref()?.required.as_ref()?;
+    let rules = required.node_selector_terms.iter().flat_map(|it| &it.match_expressions);
+    let is_placed = rules.filter(|rule| is_pin(rule, &paths.hostname)).count() > 1;
+    (is_placed || controller.kind() == ControllerKind::DaemonSet)
+        .then(|| format!("the `deploy` section of {name} keeps it here"))
+}
+
+/// Whoever may edit a namespace can name any path there, so the machine's own are ruled out.
+fn is_plain_directory(DataLocation { path, is_created, .. }: &DataLocation) -> bool {
+    let is_normal = path.is_absolute() && path.components().all(|it| it != Component::ParentDir);
+    *is_created && is_normal && is_data_path(path) && path.components().count() > 2
+}
+
+fn mounts(controller: &Controller, paths: &ProjectPaths) -> bool {
+    required_node(controller) == Some(&paths.hostname)
+        && host_paths(controller).any(|it| has(paths, it))
+}
+
+fn host_paths(controller: &Controller) -> impl Iterator<Item = &Path> {
+    controller.pod().volumes.iter().filter_map(host_path).map(Path::new)
+}
+
+fn has(paths: &ProjectPaths, path: &Path) -> bool {
+    paths.directories.iter().any(|directory| path.starts_with(&directory.path))
+}
+
+fn query(paths: &ProjectPaths) -> Query {
+    Query {
+        labels: format!("{PROJECT_LABEL}={}", paths.project),
+        ..Query::in_namespace(&paths.namespace)
+    }
+}
+
+async fn residents(client: &Client, hostname: &str) -> Result<Vec<Resident>> {
+    let mut found = Vec::new();
+    for namespace in objects::list::<Namespace>(client, &Query::default()).await? {
+        for (key, text) in namespace.metadata.annotations.iter() {
+            let Some(project) = key.strip_prefix(ANNOTATION_PREFIX) else { continue };
+            // Its pods then count as tied to the node, and one project holds up no other.
+            let Ok(all) = serde_json::from_str::<Locations>(text) else {
+                warn(format!(
+                    "the annotation {key} of the namespace {} is damaged",
+                    namespace.name()
+                ));
+                continue;
+            };
+            let locations = Vec::from_iter(all.into_values().filter(|it| it.node == hostname));
+            if !locations.is_empty() {
+                found.push(Resident {
+                    namespace: namespace.name().into(),
+                    project: project.into(),
+                    locations,
+                });
+            }
+        }
+    }
+    Ok(found)
+}

@@ -1,0 +1,226 @@
+//! `isopod cluster replace`: removes a machine that is gone, and restores its volumes on this one.
+
+use std::collections::BTreeSet;
+use std::net::UdpSocket;
+
+use anyhow::{Context, Result, ensure};
+use isopod_app_move::Kind;
+use isopod_app_move::transfer::Transfer;
+use isopod_app_move::transfer::plan::{Inventory, Survey, uses};
+use isopod_base::times::Timestamp;
+use isopod_command::output::ago;
+use isopod_kube_client::Client;
+use isopod_kube_operations::relocation::is_up;
+use isopod_kube_types::Meta;
+use isopod_kube_types::core::{Node, NodeAddressType};
+use isopod_kube_types::lean::Pod;
+
+use super::backups::{Backup, Repository};
+use super::{
+    Last, Request, ask, await_successors, await_users, follow, last_transfer, movable_paths,
+    other_rows, preflight, print_plan, report_volumes, say,
+};
+
+/// The question that follows the plan.
+pub const QUESTION: &str = "The writes since those backups are lost. Replace it?";
+
+/// The backup that fills a volume.
+struct ChosenBackup {
+    /// The claim or the path.
+    name: String,
+    users: Vec<Pod>,
+    time: Timestamp,
+    /// Its ID and age, for the user.
+    origin: String,
+}
+
+/// The backups that may fill the volumes.
+#[derive(Clone, Copy)]
+pub struct BackupChoice<'a> {
+    /// The start of one backup's ID. Without it, each claim gets its newest.
+    pub id: Option<&'a str>,
+    /// Whether a claim without a backup gets an empty volume.
+    pub allows_empty: bool,
+}
+
+/// Replaces a node.
+pub async fn run(client: &Client, request: &Request, choice: BackupChoice<'_>) -> Result<()> {
+    let name = &request.node;
+    let last = match last_transfer(client, Kind::Replace, name).await? {
+        Last::Ended(last) => last,
+        Last::Running(_) if request.is_dry_run => {
+            return say(&format!("{name} is being replaced."));
+        }
+        Last::Running(running) => return resume(client, request, &running).await,
+    };
+
+    let mut survey = Survey::read(client).await?;
+    let mut rows = Vec::new();
+    for paths in movable_paths(client, &survey, name, &mut rows).await? {
+        // No backup has the directories of a project that is down.
+        if !paths.workloads.is_empty() {
+            survey.carry(paths);
+        }
+    }
+    let mut inventory = survey.inventory(name);
+    let member = survey.members.servers.iter().find(|server| server.name == *name);
+    let node = survey.node(name);
+    if node.is_none() && member.is_none() && !inventory.has_data() {
+        let done = last.filter(|it| it.kind == Kind::Replace && it.source == *name);
+        let done = done.with_context(|| format!("the cluster has nothing of a machine {name}"))?;
+        return resume(client, request, &done).await;
+    }
+    ensure!(
+        !node.is_some_and(is_up) && !member.is_some_and(|server| server.healthy),
+        "{name} is up, or was lost less than a minute ago; `isopod cluster drain {name}` moves \
+         the volumes of a running server, and loses no write"
+    );
+
+    // Only this machine is known to have the repository's settings.
+    let wanted = match inventory.has_data() {
+        false => None,
+        true => {
+            Some(own_node(&survey.nodes).context("run it on a server, or name one with --host")?)
+        }
+    };
+    let target = survey.target(name, &inventory, wanted)?;
+
+    rows.extend(member.map(|_| format!("remove\tserver {name}")));
+    rows.extend(node.map(|_| format!("remove\tnode {name}")));
+    let chosen = choose_backups(choice, &survey, &mut inventory, &target, &mut rows)?;
+    rows.extend(
+        inventory.runs.iter().map(|pod| format!("fail\tpod {}\ta scheduled run", pod.key())),
+    );
+    rows.extend(other_rows(&inventory));
+    print_plan(&format!("Replace {name}:"), &rows)?;
+    let advice = advice_on_secrets(client, &chosen).await;
+    advice.iter().try_for_each(|line| say(line))?;
+    if request.is_dry_run {
+        return Ok(());
+    }
+    let mut transfer = Transfer::new(Kind::Replace, name, &target, &inventory);
+    let is_whole = chosen.len() == transfer.volumes.len() + transfer.directories().count();
+    ensure!(
+        choice.allows_empty || is_whole,
+        "no backup has the data that is marked EMPTY; --allow-empty accepts that"
+    );
+    ask(QUESTION, request.is_confirmed)?;
+    preflight::check(client, request, &survey, &mut inventory, Some(&target)).await?;
+
+    transfer.submit(client, last.as_ref()).await?;
+    finish_transfer(client, &transfer).await?;
+    for ChosenBackup { name, origin, .. } in &chosen {
+        say(&format!("{name} has its data from {origin}."))?;
+    }
+    advice.iter().try_for_each(|line| say(line))?;
+
+    // After five minutes a plain manifest's pod is terminating, and its successor waits for the volume.
+    let was_evicted = |pod: &&Pod| {
+        pod.spec.node_name == *name && pod.is_terminating() && transfer.is_used_by(pod)
+    };
+    inventory.pods.extend(survey.pods.iter().filter(was_evicted).cloned());
+    await_successors(client, request, &survey.pods, &inventory.pods).await
+}
+
+/// Gives each volume its backup, and its row of the plan.
+fn choose_backups(
+    choice: BackupChoice<'_>,
+    survey: &Survey,
+    inventory: &mut Inventory,
+    target: &str,
+    rows: &mut Vec<String>,
+) -> Result<Vec<ChosenBackup>> {
+    let mut chosen = Vec::new();
+    if !inventory.has_data() {
+        return Ok(chosen);
+    }
+
+    let mut repository = Repository::open(choice.id, choice.allows_empty)?;
+    let mut note =
+        |kind: &str, name: String, backup: Option<&Backup>, is_user: &dyn Fn(&Pod) -> bool| {
+            let Some(backup) = backup else {
+                return rows.push(format!("EMPTY\t{kind} {name}\ton {target}; no backup has it"));
+            };
+            let age = ago(backup.time).to_lowercase();
+            let origin =
+                format!("backup {} of {}, {age}", backup.short_id(), backup.time.rfc3339());
+            rows.push(format!("RESTORE\t{kind} {name}\ton {target}, from {origin}"));
+            let users = survey.pods.iter().filter(|pod| is_user(pod)).cloned().collect();
+            chosen.push(ChosenBackup { name, users, time: backup.time, origin });
+        };
+
+    for volume in &mut inventory.volumes {
+        let path = volume.backup_path();
+        // Any node may have made it. An older one is of another claim that had the same name.
+        let created_s = survey.claim_created(volume).seconds();
+        let backup = repository.newest_with(&path, |it| it.time.seconds() >= created_s)?;
+        note("claim", volume.claim().to_string(), backup.as_ref(), &|pod| {
+            uses(pod, std::slice::from_ref(volume))
+        });
+        // A volume with a size has its room already.
+        if let Some(backup) = backup.as_ref().filter(|_| volume.size_bytes.is_none()) {
+            volume.backup_bytes = repository.size_bytes(backup, &path);
+        }
+        volume.backup = backup.map(|it| it.id);
+    }
+
+    for paths in &mut inventory.paths {
+        let project = paths.clone();
+        for directory in &mut paths.directories {
+            let path = directory.path.display().to_string();
+            // Another machine may go on saving an old copy that it has at the same path.
+            let backup = repository
+                .newest_with(&path, |it| it.host.eq_ignore_ascii_case(&project.hostname))?;
+            directory.backup_bytes =
+                backup.as_ref().map_or(0, |it| repository.size_bytes(it, &path));
+            note("path", path, backup.as_ref(), &|pod| project.is_used_by(pod));
+            directory.backup = backup.map(|it| it.id);
+        }
+    }
+    Ok(chosen)
+}
+
+/// Returns advice for the projects whose secrets are newer than their restored data.
+async fn advice_on_secrets(client: &Client, chosen: &[ChosenBackup]) -> BTreeSet<String> {
+    let mut advice = BTreeSet::new();
+    for ChosenBackup { users, time, .. } in chosen {
+        // A damaged record must not keep a machine from being replaced.
+        match super::projects::changed_secrets(client, users, *time).await {
+            Ok(lines) => advice.extend(lines),
+            Err(error) => advice.extend([format!("Changed secrets cannot be found: {error:#}")]),
+        }
+    }
+    advice
+}
+
+/// Reports the outcome of a replacement whose command was interrupted.
+async fn resume(client: &Client, request: &Request, transfer: &Transfer) -> Result<()> {
+    finish_transfer(client, transfer).await?;
+    for volume in &transfer.volumes {
+        let origin = volume.backup.as_ref().map(|id| format!("has its data from backup {id:.8}"));
+        say(&format!("{} {}.", volume.claim(), origin.as_deref().unwrap_or("is empty")))?;
+    }
+    await_users(client, request, transfer).await
+}
+
+async fn finish_transfer(client: &Client, transfer: &Transfer) -> Result<()> {
+    let done = follow(client, transfer).await?;
+    say(&format!(
+        "{} has left the cluster. `isopod cluster add` joins a new machine.",
+        done.source
+    ))?;
+    report_volumes(&done)
+}
+
+/// Returns the node that this machine is.
+fn own_node(nodes: &[Node]) -> Option<&str> {
+    let boot = std::fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_default();
+    // Containers share the boot ID, and `ip_nonlocal_bind` lets any address be bound.
+    let is_own = |node: &&Node| {
+        let addresses = node.status.addresses.iter();
+        let mut internal = addresses.filter(|it| it.r#type == Some(NodeAddressType::InternalIp));
+        node.status.node_info.boot_id == boot.trim()
+            && internal.any(|it| UdpSocket::bind((it.address.as_str(), 0)).is_ok())
+    };
+    nodes.iter().find(is_own).map(Meta::name)
+}

@@ -1,0 +1,75 @@
+//! Takes the copies of a project's files from one engine to another.
+
+use std::path::PathBuf;
+
+use isopod_client::{Client, Payload, next_piece};
+use isopod_compose::{Node, Project, Service};
+
+use super::volume::{COMPLETE, DISCARD, MOUNT_POINT, create_uploader};
+use super::{CONTENT, name_in};
+use crate::data;
+use crate::error::Result;
+use crate::execute::Executor;
+use crate::observe::text;
+
+/// Returns the project's own files that its services mount by their paths, and not as copies.
+#[must_use]
+pub fn uncopied_files(project: &Project) -> Vec<PathBuf> {
+    let (written, read): (Vec<_>, Vec<_>) =
+        data::binds(project).into_iter().partition(|it| it.is_writable);
+    let is_data = |path: &PathBuf| {
+        written.iter().any(|it| path.starts_with(&it.source) || it.source.starts_with(path))
+    };
+    let binds = read
+        .into_iter()
+        .map(|it| it.source)
+        .filter(|it| it.starts_with(&project.directory) && !is_data(it));
+
+    let is_file = |node: &&Node| {
+        name_in(node).is_none() && !["", "/dev/null"].contains(&&*text(node, "file"))
+    };
+    let grants = project.secrets.values().chain(project.configs.values()).filter(is_file);
+    binds.chain(grants.map(|node| text(node, "file").into())).collect()
+}
+
+/// Gives an engine a copy that another has. Both have `image`, which is that of `service`.
+pub async fn relay_copy(
+    from: &Executor<'_>,
+    to: &Executor<'_>,
+    service: &Service,
+    image: &str,
+    volume: &str,
+) -> Result<()> {
+    let sender = create_uploader(from, service, image, volume).await?;
+    let receive = async {
+        let receiver = create_uploader(to, service, image, volume).await?;
+        let relayed = relay((from.client, &sender), (to.client, &receiver)).await;
+        to.client.containers().remove(&receiver, DISCARD).await?;
+        relayed
+    };
+    let received = receive.await;
+    from.client.containers().remove(&sender, DISCARD).await?;
+    received
+}
+
+async fn relay((from, sender): (&Client, &str), (to, receiver): (&Client, &str)) -> Result<()> {
+    for entry in [CONTENT, COMPLETE] {
+        let mut archive =
+            from.containers().download(sender, &format!("{MOUNT_POINT}/{entry}")).await?;
+        let (queue, pieces) = tokio::sync::mpsc::channel(4);
+        let forward = async move {
+            while let Some(piece) = next_piece(&mut archive).await? {
+                // The receiver's answer says why it has stopped reading.
+                if queue.send(Ok(piece)).await.is_err() {
+                    break;
+                }
+            }
+            Ok(())
+        };
+        tokio::try_join!(
+            forward,
+            to.containers().upload(receiver, MOUNT_POINT, Payload::Stream(pieces))
+        )?;
+    }
+    Ok(())
+}
