@@ -1,28 +1,28 @@
 //! A visitor's request to one node. DNS may point elsewhere, and the certificate may be a private CA's.
 
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
+use futures_util::TryFutureExt;
+use futures_util::future::Either;
+use http::StatusCode;
+use isopod_proxy::{Fault, Probe, Protocol};
 use rustls::pki_types::ServerName;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
+const HTTP_PORT: u16 = 80;
 const HTTPS_PORT: u16 = 443;
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
-/// The start of a page that is searched for a refusal of the host name.
-const PAGE_BYTES_MAX: u64 = 16 << 10;
-/// A response without a length ends when its connection does, which may never come.
-const PAGE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The result of a request.
 pub(super) enum Visit {
     Status(u16),
-    /// The program does not accept the domain as its own, and answers with this status.
-    RefusedHost(u16),
     /// The proxy took the request, and sent no status in time.
     NoAnswer,
     /// There was no TLS connection to the proxy.
@@ -43,6 +43,43 @@ pub(super) async fn get(address: &str, host: &str, path: &str) -> Visit {
     }
 }
 
+/// Sends a release's probe to the proxy at `address`. Fails if that cannot be reached.
+pub(super) async fn probe(
+    address: &str,
+    host: &str,
+    path: &str,
+    is_tls: bool,
+) -> Result<Result<StatusCode, Fault>> {
+    let (port, protocol) =
+        if is_tls { (HTTPS_PORT, Protocol::Https) } else { (HTTP_PORT, Protocol::Http) };
+    let probe = Probe {
+        address: SocketAddr::new(address.parse::<IpAddr>()?, port),
+        protocol,
+        host: host.to_owned(),
+        path: path.to_owned(),
+        is_tls,
+        is_through_proxy: true,
+    };
+    match is_tls {
+        true => run(&probe, || connect(address, host)).await,
+        false => run(&probe, || async { Ok(TcpStream::connect(probe.address).await?) }).await,
+    }
+}
+
+/// Tells a proxy that cannot be reached at all from one that fails after a redirect.
+async fn run<S, F>(probe: &Probe, connect: impl Fn() -> F) -> Result<Result<StatusCode, Fault>>
+where
+    S: AsyncRead + AsyncWrite + Send + Unpin + 'static,
+    F: Future<Output = Result<S>>,
+{
+    let mut first = Some(timeout(CONNECT_TIMEOUT, connect()).await.context("cannot connect")??);
+    let next = || match first.take() {
+        Some(stream) => Either::Left(std::future::ready(Ok(stream))),
+        None => Either::Right(connect().map_err(|_| Fault::Unreachable)),
+    };
+    Ok(probe.run(None, next).await)
+}
+
 async fn connect(address: &str, host: &str) -> Result<TlsStream<TcpStream>> {
     let connector = TlsConnector::from(Arc::new(isopod_tls::client_of_any(None)?));
     let socket = TcpStream::connect((address, HTTPS_PORT)).await?;
@@ -56,13 +93,5 @@ async fn exchange(mut stream: TlsStream<TcpStream>, host: &str, path: &str) -> R
     let mut line = [0; b"HTTP/1.1 200".len()];
     stream.read_exact(&mut line).await?;
     let status = str::from_utf8(&line[b"HTTP/1.1 ".len()..])?.parse()?;
-    if !isopod_diagnosis::may_refuse_host(status) {
-        return Ok(Visit::Status(status));
-    }
-
-    // The part that has arrived is judged, however the rest ends.
-    let mut page = Vec::new();
-    timeout(PAGE_TIMEOUT, stream.take(PAGE_BYTES_MAX).read_to_end(&mut page)).await.ok();
-    let is_refused = isopod_diagnosis::refuses_host(status, &String::from_utf8_lossy(&page));
-    Ok(if is_refused { Visit::RefusedHost(status) } else { Visit::Status(status) })
+    Ok(Visit::Status(status))
 }

@@ -1,10 +1,9 @@
 //! The steps before a transaction: looking at the application, and journaling a release.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::pin::pin;
 use std::time::Duration;
 
-use futures_util::future::{Either, join_all, select};
+use futures_util::future::join_all;
 use isopod_app::{
     Application, Origin, PendingVariables, Release, ServiceSummary, Source, VariableChanges,
 };
@@ -14,8 +13,9 @@ use isopod_transaction::verdict::{Instance, State};
 use isopod_transaction::{history, machine};
 
 use crate::error::Error;
+use crate::faults::route_fault;
 use crate::policy::policy;
-use crate::site::{Probe, Runtime, Store};
+use crate::site::{Runtime, Store};
 use crate::variables::{effective_variables, settle_variables};
 
 /// The time for a route to answer before a release. A hotfix must not wait for a site that hangs.
@@ -85,11 +85,7 @@ async fn is_unreachable<R: Runtime>(
         return Ok(false);
     }
 
-    let probe = pin!(site.probe(service, instances));
-    match select(probe, pin!(site.sleep(BASELINE_PROBE_TIMEOUT))).await {
-        Either::Left((probed, _)) => Ok(matches!(probed?, Probe::Fault(..))),
-        Either::Right(_) => Ok(true),
-    }
+    Ok(route_fault(site, service, instances, BASELINE_PROBE_TIMEOUT).await?.is_some())
 }
 
 /// Stores all that a release needs, and opens its transaction in `application`. The release has

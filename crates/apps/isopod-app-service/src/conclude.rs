@@ -143,6 +143,10 @@ async fn verify<R: Runtime>(
             format!("service {name} was failing before this release, and does not count in it");
         site.report(Event::Warning(&text));
     }
+    let verified = watched.iter().filter_map(|name| observation.get(name)).flatten();
+    let recovered = verified.filter(|instance| instance.may_be_looping());
+    application.recovered_runs = recovered.map(|instance| instance.run.clone()).collect();
+
     if let Some(release) = application.releases.last_mut() {
         // A service that the release has not started may have been stopped from outside.
         let mut healths = healths(&observation);

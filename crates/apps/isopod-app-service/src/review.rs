@@ -3,10 +3,11 @@
 //! A fault only marks the release. By then it has served visitors and written data, and the cause
 //! may lie outside it, so the return is a person's decision.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
-use isopod_app::{Application, Outcome, Patience, Release, ServiceKind};
-use isopod_transaction::verdict::{Check, Health, Instance, Judgement, State};
+use isopod_app::{Application, Outcome, Release, ServiceKind};
+use isopod_transaction::verdict::{Check, Instance, State};
 
 use crate::conclude::without_checks;
 use crate::site::Runtime;
@@ -35,7 +36,9 @@ pub async fn review<R: Runtime>(
             return None;
         }
         let mut instances = observation.get(name)?.iter().filter(|it| !it.is_outdated);
-        let problem = instances.find_map(|it| fault(it, service.policy.kind, elapsed))?;
+        let kind = service.policy.kind;
+        let problem =
+            instances.find_map(|it| fault(it, kind, &application.recovered_runs, elapsed))?;
         Some(format!("within {} s, {name} {}", elapsed.as_secs(), without_checks(&problem)))
     });
 
@@ -47,7 +50,12 @@ pub async fn review<R: Runtime>(
     Ok(true)
 }
 
-fn fault(instance: &Instance, kind: ServiceKind, elapsed: Duration) -> Option<String> {
+fn fault(
+    instance: &Instance,
+    kind: ServiceKind,
+    recovered_runs: &BTreeSet<String>,
+    elapsed: Duration,
+) -> Option<String> {
     let is_new_run = matches!(instance.state, State::Running(age) if age < elapsed);
     if is_new_run && instance.restarts > 0 {
         // For any other, the restart policy may only repeat a command that succeeds.
@@ -55,9 +63,5 @@ fn fault(instance: &Instance, kind: ServiceKind, elapsed: Duration) -> Option<St
         return runs_for_good.then(|| "exited and was restarted".to_owned());
     }
 
-    // It has worked once, so it gets no more patience. One that a person has stopped is no fault.
-    match instance.judge(kind, &Patience::default(), elapsed) {
-        Judgement::Failed(problem) if instance.health() == Health::Crashing => Some(problem),
-        _ => None,
-    }
+    instance.fault(kind, recovered_runs)
 }

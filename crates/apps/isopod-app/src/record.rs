@@ -39,6 +39,10 @@ pub struct Application {
     pub current: Option<u64>,
     /// The release that is under way.
     pub transaction: Option<Transaction>,
+    /// The runs that the last verification has seen working after several restarts, as when a
+    /// program waits for its database by exiting. They are in no restart loop.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub recovered_runs: BTreeSet<String>,
 }
 
 /// The place where an application runs.

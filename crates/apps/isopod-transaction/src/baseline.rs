@@ -148,7 +148,7 @@ pub fn patience(
             limit(CRASH_PATIENCE_IN_COMPANY)
         } else {
             // All that it could wait for is as it was, and the site is down meanwhile.
-            CRASH_PATIENCE_ALONE.max(own)
+            limit(CRASH_PATIENCE_ALONE)
         };
         // Many images report "unhealthy", or an error page, while they migrate their data.
         let is_migrating = may_migrate(name) || dependencies.iter().any(may_migrate);

@@ -18,8 +18,8 @@ pub mod baseline;
 pub mod history;
 #[doc(hidden)]
 pub mod machine;
-#[doc(hidden)]
-pub mod verdict;
 
+#[doc(hidden)]
+pub use isopod_app::verdict;
 #[doc(hidden)]
 pub use machine::summary;

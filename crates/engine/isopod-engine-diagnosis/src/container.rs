@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use isopod_base::times::Timestamp;
+use isopod_client::api::apps::verdict::Instance;
 use isopod_diagnosis::{
     Cause, Mount, Observation, PortState, Problem, SHARED_MEMORY, closest, format_error,
     interpreter_cause, program_cause, startup_cause, storage_cause,
@@ -72,6 +73,10 @@ impl Container {
 
     pub(crate) fn is_running(&self) -> bool {
         self.status() == "running"
+    }
+
+    pub(crate) fn instance(&self, now: Timestamp) -> Instance {
+        crate::instance_of(&self.inspect, &BTreeSet::new(), now)
     }
 
     pub(crate) fn variables(&self) -> Vec<(&str, &str)> {

@@ -19,6 +19,7 @@ mod dependencies;
 mod errors;
 mod fetch;
 mod fronts;
+mod instance;
 mod logins;
 mod secrets;
 mod state;
@@ -35,6 +36,7 @@ use serde_json::Value;
 pub use {
     errors::NO_INDEX,
     fetch::{examine, examine_behind, trace},
+    instance::instance_of,
     survey::{Ailment, survey},
     trace::Entrance,
 };

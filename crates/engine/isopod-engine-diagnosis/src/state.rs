@@ -9,9 +9,6 @@ use isopod_diagnosis::Cause;
 use crate::container::Container;
 use crate::{SCHEDULE_LABEL, dependencies};
 
-/// A container that was restarted this often, and has run for less than [`STABLE_AFTER`], is in a loop.
-const LOOP_RESTARTS: i64 = 3;
-const STABLE_AFTER: Duration = Duration::from_secs(60);
 /// A server that ends sooner than this has not been stopped by anyone.
 const EARLY_EXIT: Duration = Duration::from_secs(3);
 
@@ -92,9 +89,7 @@ pub(crate) fn is_left_behind(container: &Container, all: &[Container]) -> bool {
 
 /// Returns whether a running container is only between two of its crashes.
 pub(crate) fn is_looping(container: &Container, now: Timestamp) -> bool {
-    let start = Timestamp::parse(&container.inspect.state.started_at);
-    container.inspect.restart_count >= LOOP_RESTARTS
-        && start.is_ok_and(|start| start.elapsed_at(now) < STABLE_AFTER)
+    container.instance(now).may_be_looping()
 }
 
 fn start_failure(container: &Container, all: &[Container]) -> Cause {

@@ -1,14 +1,14 @@
-//! The faults that `isopod status` reports beyond those in the list of containers.
+//! The faults that `isopod status` reports: those that fail a release, and some that only warn.
+
+use std::collections::BTreeSet;
 
 use isopod_base::times::Timestamp;
+use isopod_client::api::apps::{Application, ServiceKind};
 use isopod_client::{Client, ClientError, Endpoint};
 use serde_json::Value;
 
 use crate::container::Container;
 use crate::{addresses, fetch, state};
-
-/// The exit codes of a container that has finished, or that `stop` has ended.
-const CLEAN_EXITS: [i64; 4] = [0, 130, 137, 143];
 
 /// A fault of a container, without its cause.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -16,14 +16,20 @@ pub struct Ailment {
     /// The container's name.
     pub container: String,
     /// The fault, as the rest of a sentence that begins with the name.
-    pub predicate: &'static str,
+    pub predicate: String,
+    /// Whether it is an exit, which only the report on its project shows.
+    pub is_of_project: bool,
 }
 
 /// Inspects the listed containers, and returns their faults.
 ///
 /// # Errors
 /// The engine cannot be reached.
-pub async fn survey(client: &Client, listed: &[Value]) -> Result<Vec<Ailment>, ClientError> {
+pub async fn survey(
+    client: &Client,
+    listed: &[Value],
+    applications: &[Application],
+) -> Result<Vec<Ailment>, ClientError> {
     let mut all = fetch::inspect_all(client, listed).await?;
     let now = Timestamp::now();
 
@@ -35,11 +41,7 @@ pub async fn survey(client: &Client, listed: &[Value]) -> Result<Vec<Ailment>, C
         }
     }
 
-    let ailment = |container: &Container| {
-        let predicate = judge(container, &all, now)?;
-        Some(Ailment { container: container.name().to_owned(), predicate })
-    };
-    Ok(all.iter().filter_map(ailment).collect())
+    Ok(all.iter().filter_map(|container| judge(container, &all, applications, now)).collect())
 }
 
 /// Reads the logs of those that may have a stale address, and the sockets only if one seems to.
@@ -75,38 +77,51 @@ fn has_dead_port(container: &Container) -> bool {
 pub(crate) fn judge(
     container: &Container,
     all: &[Container],
+    applications: &[Application],
     now: Timestamp,
-) -> Option<&'static str> {
-    let state = &container.inspect.state;
-    if container.is_running() {
-        return if state::is_looping(container, now) {
-            Some("keeps restarting")
-        } else if state.oom_killed {
-            Some("has had a process killed for memory")
-        } else if has_dead_port(container) {
-            Some("publishes a port that leads to no socket")
-        } else {
-            addresses::stale(container, all).map(|_| "connects to an old address")
-        };
-    }
+) -> Option<Ailment> {
+    let application = applications.iter().find(|it| container.project() == Some(&it.name));
+    let release = application.and_then(Application::current_release);
+    let service = release.and_then(|it| it.services.get(container.host_name()));
+    // Without a record, nothing says that a container may end.
+    let kind = service.map_or(ServiceKind::Server, |it| it.policy.kind);
+    let no_runs = BTreeSet::new();
+    let recovered_runs = application.map_or(&no_runs, |it| &it.recovered_runs);
+    let fault = container.instance(now).fault(kind, recovered_runs);
 
     // A command that was run by hand has shown its error to the person who ran it.
     let policy = container.inspect.host_config.restart_policy.name.as_str();
     let is_service = container.project().is_some() || !["", "no"].contains(&policy);
-    if !is_service || container.is_one_off() || !["created", "exited"].contains(&container.status())
-    {
-        return None;
-    }
 
-    if !state.error.is_empty() {
-        Some("cannot start")
-    } else if state.oom_killed && state.exit_code != 0 {
-        Some("was killed for memory")
-    } else if state::is_left_behind(container, all) {
-        Some("is stopped")
+    let state = &container.inspect.state;
+    let ailment = |predicate: &str| Ailment {
+        container: container.name().to_owned(),
+        predicate: predicate.to_owned(),
+        is_of_project: false,
+    };
+    match container.status() {
+        "running" => fault.as_deref().or_else(|| hidden_fault(container, all)).map(ailment),
+        "restarting" => fault.as_deref().map(ailment),
+        "dead" => Some(ailment("is dead")),
+        "paused" | "removing" => None,
+        _ if !is_service || container.is_one_off() => None,
+        _ if !state.error.is_empty() => Some(ailment("cannot start")),
+        _ if state.oom_killed && state.exit_code != 0 => Some(ailment("was killed for memory")),
+        _ if state::is_left_behind(container, all) => Some(ailment("is stopped")),
+        _ => {
+            let is_of_project = container.project().is_some();
+            fault.map(|_| Ailment { is_of_project, ..ailment("has failed") })
+        }
+    }
+}
+
+/// Returns a fault of a running container that neither its state nor its health check shows.
+fn hidden_fault(container: &Container, all: &[Container]) -> Option<&'static str> {
+    if container.inspect.state.oom_killed {
+        Some("has had a process killed for memory")
+    } else if has_dead_port(container) {
+        Some("publishes a port that leads to no socket")
     } else {
-        // The report on projects covers the exits of their containers.
-        let has_given_up = container.project().is_none() && !CLEAN_EXITS.contains(&state.exit_code);
-        has_given_up.then_some("has failed")
+        addresses::stale(container, all).map(|_| "connects to an old address")
     }
 }

@@ -410,6 +410,15 @@ fn status_flags_what_the_list_of_containers_hides() {
             },
             Some("has failed"),
         ),
+        (|it| it.crash(""), Some("has failed")),
+        (
+            |it| it.state(json!({"Status": "restarting", "ExitCode": 1})),
+            Some("keeps restarting (last exit code 1)"),
+        ),
+        (
+            |it| it.state(json!({"Status": "running", "Health": {"Status": "unhealthy"}})),
+            Some("is unhealthy"),
+        ),
         (|it| it.stop_server(), Some("is stopped")),
         (
             |it| it.web.seen.listeners = listening("127.0.0.1:80"),
@@ -427,7 +436,8 @@ fn status_flags_what_the_list_of_containers_hides() {
     ];
     for (index, (change, expected)) in cases.iter().enumerate() {
         let all = Shop::changed(*change);
-        assert_eq!(crate::survey::judge(&all[0], &all, now()), *expected, "case {index}");
+        let predicate = crate::survey::judge(&all[0], &all, &[], now()).map(|it| it.predicate);
+        assert_eq!(predicate.as_deref(), *expected, "case {index}");
     }
 }
 

@@ -60,7 +60,8 @@ fn judge(
             )
         }),
     };
-    ProxyHealth { requests, errors, fault, redirect, is_in_maintenance }
+    let probe_target = Some(route.probe_targets().and_then(|it| it.public).unwrap_or_default());
+    ProxyHealth { requests, errors, fault, redirect, is_in_maintenance, probe_target }
 }
 
 /// Returns the URL to which a route sends all requests.
@@ -98,14 +99,14 @@ pub(crate) fn routed_probe(direct: &Probe, path: String, ports: &Ports) -> Optio
     Some(Probe { address, protocol, path, is_through_proxy: true, ..direct.clone() })
 }
 
-/// Returns the reason why a probe's outcome is a failure. A server may not implement GET.
+/// Returns the reason why a probe's outcome is a failure.
 pub(crate) fn probe_failure(probe: &Probe, outcome: Result<u16, Fault>) -> Option<String> {
     let subject = match probe.is_through_proxy {
         true => "the proxy".to_owned(),
         false => probe.address.to_string(),
     };
     match outcome {
-        Ok(..=499 | 501) => None,
+        Ok(status) if !isopod_diagnosis::is_site_failure(status) => None,
         Ok(status) => Some(format!("{subject} answered {status}")),
         Err(Fault::Refused) if !probe.is_through_proxy => Some(format!(
             "cannot connect to {subject}: connection refused; the program must listen on that port, \

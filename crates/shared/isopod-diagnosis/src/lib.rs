@@ -21,7 +21,8 @@ mod symptoms;
 #[doc(hidden)]
 pub use {
     observation::{
-        LOG_LINES, Observation, Processes, is_empty_directory, last_lines, log_lines, peers_of,
+        LOG_LINES, Observation, Processes, is_empty_directory, last_lines, listens_only_locally,
+        log_lines, peers_of,
     },
     programs::{has_refused_login, interpreter_cause, program_cause, unreachable_addresses},
     references::{Reference, closest, is_loopback, references},
@@ -30,7 +31,7 @@ pub use {
     startup::startup_cause,
     storage::{Mount, SHARED_MEMORY, Usage, storage_cause},
     symptoms::{
-        Refusal, format_error, may_refuse_host, refused_on_loopback, refused_peer, refuses_host,
-        unknown_host,
+        Refusal, format_error, is_site_failure, may_refuse_host, refused_on_loopback, refused_peer,
+        refuses_host, unknown_host,
     },
 };

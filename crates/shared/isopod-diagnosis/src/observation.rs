@@ -76,6 +76,11 @@ impl Processes {
         Self(found)
     }
 
+    /// Returns a process of a container, unless that runs elsewhere.
+    pub fn pid(&self, id: &str) -> Option<u32> {
+        self.0.get(id).copied()
+    }
+
     /// Returns the sockets and the space on `mounts`, or nothing if the container runs elsewhere.
     pub fn observe<'a>(&self, id: &str, mounts: impl IntoIterator<Item = &'a str>) -> Observation {
         self.0.get(id).map(|pid| Observation::of_process(*pid, mounts)).unwrap_or_default()
@@ -117,6 +122,17 @@ impl Observation {
 /// connection.
 pub fn peers_of(pid: u32) -> BTreeSet<IpAddr> {
     crate::sockets::peers(&tcp_tables(pid).unwrap_or_default())
+}
+
+/// Returns whether a process's network namespace has a server, and none that another could reach.
+///
+/// The images of PostgreSQL, MySQL and MongoDB run such a one while they initialize their data.
+///
+/// # Errors
+/// The process has ended, or is hidden.
+pub fn listens_only_locally(pid: u32) -> std::io::Result<bool> {
+    let unix_table = fs::read(format!("/proc/{pid}/net/unix"))?;
+    Ok(crate::sockets::are_only_local(&tcp_tables(pid)?, &String::from_utf8_lossy(&unix_table)))
 }
 
 fn tcp_tables(pid: u32) -> std::io::Result<String> {

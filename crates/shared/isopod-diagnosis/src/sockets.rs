@@ -5,6 +5,8 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
 const TCP_SYN_SENT: &str = "02";
 const TCP_LISTEN: &str = "0A";
+/// `__SO_ACCEPTCON`, the flag of a listening socket in `/proc/net/unix`.
+const UNIX_LISTEN: &str = "00010000";
 /// The engine's DNS server listens here, inside each container's namespace.
 const EMBEDDED_DNS: IpAddr = IpAddr::V4(Ipv4Addr::new(127, 0, 0, 11));
 const PORTS_NAMED_MAX: usize = 6;
@@ -81,6 +83,13 @@ pub(crate) fn peers(tables: &str) -> BTreeSet<IpAddr> {
     tables.lines().filter_map(peer).map(|socket| socket.ip()).collect()
 }
 
+/// Returns whether the tables have listening sockets, and all are Unix or loopback ones.
+pub(crate) fn are_only_local(tcp_tables: &str, unix_table: &str) -> bool {
+    let Listeners(tcp) = Listeners::parse(tcp_tables);
+    let has_unix = unix_table.lines().any(|it| it.split_whitespace().nth(3) == Some(UNIX_LISTEN));
+    (has_unix || !tcp.is_empty()) && tcp.iter().all(|socket| socket.ip().is_loopback())
+}
+
 fn listening_socket(line: &str) -> Option<SocketAddr> {
     let mut fields = line.split_whitespace();
     let (local, state) = (fields.nth(1)?, fields.nth(1)?);
@@ -113,6 +122,20 @@ mod tests {
              1: 020011AC:D000 030011AC:0050 06
              2: 020011AC:D001 040011AC:0050 02";
         assert_eq!(peers(tables), BTreeSet::from([IpAddr::from([172, 17, 0, 3])]));
+    }
+
+    #[test]
+    fn a_server_is_local_until_it_opens_a_port() {
+        let listening = "0: 00000002 00000000 00010000 0001 01 7 /run/postgresql/.s.PGSQL.5432";
+        let connected = "0: 00000003 00000000 00000000 0001 03 8";
+        for (tcp, unix, expected) in [
+            ("0: 0B00007F:9000 00000000:0000 0A", connected, false),
+            ("", listening, true),
+            ("0: 0100007F:6989 00000000:0000 0A", "", true),
+            ("0: 00000000:1538 00000000:0000 0A", listening, false),
+        ] {
+            assert_eq!(are_only_local(tcp, unix), expected, "{tcp}, {unix}");
+        }
     }
 
     #[test]

@@ -115,6 +115,12 @@ const HOST_REFUSALS: [(u16, &str); 5] = [
     (403, "Blocked request. This host"), // Vite
 ];
 
+/// Returns whether the status of a GET shows that a site fails. Some APIs answer any GET with 501.
+#[must_use]
+pub fn is_site_failure(status: u16) -> bool {
+    status >= 500 && status != 501
+}
+
 /// Returns whether a response with this status is worth reading for [`refuses_host`].
 #[must_use]
 pub fn may_refuse_host(status: u16) -> bool {

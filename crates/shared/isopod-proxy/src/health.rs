@@ -38,6 +38,8 @@ pub enum Fault {
     ServerError,
     /// The backend answered a probe with a framework's refusal of the host name.
     RefusedHost,
+    /// A probe's redirects lead back to an earlier URL.
+    RedirectLoop,
 }
 
 /// A bound of the proxy.
@@ -122,7 +124,7 @@ impl RouteHealth {
 }
 
 impl Fault {
-    const ALL: [Self; 9] = [
+    const ALL: [Self; 10] = [
         Self::NoBackend,
         Self::Refused,
         Self::Unreachable,
@@ -132,6 +134,7 @@ impl Fault {
         Self::Authenticator,
         Self::ServerError,
         Self::RefusedHost,
+        Self::RedirectLoop,
     ];
 
     pub(crate) fn to_code(fault: Option<Self>) -> u64 {
@@ -172,6 +175,7 @@ impl fmt::Display for Fault {
             Self::Overloaded => "too many open requests",
             Self::Authenticator => "the service of forward_auth does not answer",
             Self::ServerError => "the backend answers with a server error",
+            Self::RedirectLoop => "the request is redirected in a loop; a program that redirects to HTTPS must trust X-Forwarded-Proto",
             Self::RefusedHost => {
                 "the program refuses this host name; add the domain to its allowed hosts"
             }

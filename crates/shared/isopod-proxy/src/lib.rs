@@ -46,6 +46,7 @@ mod path;
 mod probe;
 mod proxy_protocol;
 mod rate;
+mod redirects;
 mod router;
 mod server;
 pub mod settings;
@@ -75,6 +76,8 @@ pub use password::User;
 pub use path::Pattern;
 #[doc(hidden)]
 pub use probe::{PROBE_TIMEOUT, Probe};
+#[doc(hidden)]
+pub use redirects::{Redirect, Redirects};
 pub use router::Router;
 pub use server::Proxy;
 pub use settings::SettingError;

@@ -1,4 +1,4 @@
-//! One request of the proxy's own, to learn whether a backend or a route answers.
+//! The request by which a release learns whether a backend or a route answers, on either runtime.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -11,13 +11,15 @@ use hyper::body::Incoming;
 use hyper::client::conn::{http1, http2};
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use isopod_diagnosis::{may_refuse_host, refuses_host};
+use isopod_http::{Scheme, Url};
 use serde::{Deserialize, Serialize};
+use tokio::io::{AsyncRead, AsyncWrite};
 
 use crate::health::Fault;
 use crate::middleware::MAINTENANCE_HEADER;
-use crate::upstream::{Stream, Target};
+use crate::upstream::Target;
 use crate::visitor::X_FORWARDED_PROTO;
-use crate::{Cause, Protocol, Proxy};
+use crate::{Cause, Protocol, Proxy, Redirect, Redirects};
 
 /// The time that a page gets to answer. A slow one is awaited, since asking again would only add to
 /// its load.
@@ -47,23 +49,61 @@ pub struct Probe {
 }
 
 impl Proxy {
-    /// Returns the status of the response. The maintenance page counts as 200.
+    /// Runs a probe with the proxy's own dialer.
     pub(crate) async fn probe(&self, probe: &Probe) -> Result<StatusCode, Fault> {
-        let exchange = async {
-            let target = Target::new(probe.address, probe.protocol, &probe.host);
-            let stream = self.dialer.dial(&target).await.map_err(|cause| {
+        let target = Target::new(probe.address, probe.protocol, &probe.host);
+        let connect = || async {
+            self.dialer.dial(&target).await.map_err(|cause| {
                 tracing::debug!(address = %probe.address, host = probe.host, "a probe cannot connect: {cause}");
                 Fault::of_dial(&cause)
-            })?;
-            self.send_probe(probe, stream).await.map_err(|cause| {
-                tracing::debug!(address = %probe.address, "a probe failed: {cause}");
-                Fault::BadResponse
             })
         };
-        let answered = tokio::time::timeout(PROBE_TIMEOUT, exchange).await;
-        let response = answered.or(Err(Fault::Timeout))??;
+        probe.run(probe.is_through_proxy.then(|| self.probe_secret()), connect).await
+    }
+}
+
+impl Probe {
+    /// Returns the status of the last response. The maintenance page counts as 200.
+    ///
+    /// # Errors
+    /// No response has come in time, the program refuses the host name, or its redirects loop.
+    pub async fn run<S, F>(
+        &self,
+        secret: Option<&str>,
+        mut connect: impl FnMut() -> F,
+    ) -> Result<StatusCode, Fault>
+    where
+        S: AsyncRead + AsyncWrite + Send + Unpin + 'static,
+        F: Future<Output = Result<S, Fault>>,
+    {
+        let scheme = if self.is_tls { Scheme::Https } else { Scheme::Http };
+        let first =
+            Url::from_authority(scheme, &self.host, &self.path).or(Err(Fault::Unreachable))?;
+        let mut redirects = Redirects::new(first.clone());
+        let mut path = self.path.clone();
+
+        let visit = async {
+            loop {
+                let response =
+                    self.send(&path, secret, connect().await?).await.map_err(|cause| {
+                        tracing::debug!(address = %self.address, "a probe failed: {cause}");
+                        Fault::BadResponse
+                    })?;
+                match redirects.follow(response.status(), response.headers()) {
+                    // A backend's redirect names a public path, which only the proxy can route.
+                    _ if !self.is_through_proxy => return Ok(response),
+                    Redirect::To(next) if next.same_origin(&first) => {
+                        next.target().clone_into(&mut path)
+                    }
+                    Redirect::To(_) | Redirect::End => return Ok(response),
+                    Redirect::Loop => return Err(Fault::RedirectLoop),
+                }
+            }
+        };
+        let response =
+            tokio::time::timeout(PROBE_TIMEOUT, visit).await.or(Err(Fault::Timeout))??;
         let status = response.status().as_u16();
-        tracing::debug!(address = %probe.address, host = probe.host, status, "a probe was answered");
+        tracing::debug!(address = %self.address, host = self.host, status, "a probe was answered");
 
         if response.headers().contains_key(MAINTENANCE_HEADER) {
             return Ok(StatusCode::OK);
@@ -75,29 +115,29 @@ impl Proxy {
         Ok(head.status)
     }
 
-    async fn send_probe(
+    async fn send(
         &self,
-        probe: &Probe,
-        stream: Box<dyn Stream>,
+        path: &str,
+        secret: Option<&str>,
+        stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
     ) -> Result<Response<Incoming>, Cause> {
         let mut request = Request::builder()
             .header(USER_AGENT, "isopod-probe")
-            .header(X_FORWARDED_PROTO, if probe.is_tls { "https" } else { "http" });
-        if probe.is_through_proxy {
-            request = request.header(MARK, self.probe_secret());
+            .header(X_FORWARDED_PROTO, if self.is_tls { "https" } else { "http" });
+        if let Some(secret) = secret {
+            request = request.header(MARK, secret);
         }
-        let path = &probe.path;
         let stream = TokioIo::new(stream);
 
-        if probe.protocol.is_http2() {
-            let uri = format!("{}://{}{path}", probe.protocol.scheme(), probe.host);
+        if self.protocol.is_http2() {
+            let uri = format!("{}://{}{path}", self.protocol.scheme(), self.host);
             let request = request.uri(uri).body(Empty::<Bytes>::new())?;
             let (mut sender, connection) = http2::handshake(TokioExecutor::new(), stream).await?;
             tokio::spawn(connection);
             return Ok(sender.send_request(request).await?);
         }
 
-        let request = request.uri(path).header(HOST, &probe.host).body(Empty::<Bytes>::new())?;
+        let request = request.uri(path).header(HOST, &self.host).body(Empty::<Bytes>::new())?;
         let mut builder = http1::Builder::new();
         builder.title_case_headers(true).allow_obsolete_multiline_headers_in_responses(true);
         builder.allow_spaces_after_header_name_in_responses(true).max_headers(crate::HEADERS_MAX);

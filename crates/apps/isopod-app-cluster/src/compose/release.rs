@@ -6,6 +6,7 @@
 mod domains;
 mod observe;
 pub(crate) mod output;
+mod overview;
 mod planning;
 mod review;
 mod revise;
@@ -32,6 +33,7 @@ use super::{Interrupted, lock, variables, warn};
 use crate::engine::Engine;
 use crate::server::Connection;
 pub(super) use domains::check as check_domains;
+pub use overview::{Overview, WorkloadVerdict};
 use planning::Planner;
 pub(crate) use server::resume;
 pub use server::run_releases;

@@ -169,7 +169,7 @@ pub(super) async fn await_answers(
 
 async fn request(address: &str, host: &str, path: &str) -> Result<u16> {
     match visit::get(address, &host.replacen('*', SAMPLE_LABEL, 1), path).await {
-        Visit::Status(status) | Visit::RefusedHost(status) => Ok(status),
+        Visit::Status(status) => Ok(status),
         Visit::NoAnswer => bail!("it does not answer"),
         Visit::NoEntry(error) => Err(error),
     }

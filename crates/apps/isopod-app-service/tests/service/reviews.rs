@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use isopod_app_service::review;
+use isopod_app_service::{faults, review};
 
 use crate::shop::{FIRST, Version, deployed, now};
 
@@ -31,4 +31,20 @@ fn a_release_answers_neither_for_other_services_nor_for_its_successor() {
     assert_eq!(mark(&[], 2), "");
     assert_eq!(mark(&["db"], 2), "");
     assert_eq!(mark(&["web"], 1), "");
+}
+
+#[test]
+fn status_finds_the_faults_that_would_fail_a_release() {
+    let mut fake = deployed();
+    fake.up(Version { web: (2, "retrying"), ..FIRST });
+    for (mode, expected) in [
+        ("retrying", None),
+        ("crash", Some("keeps restarting (last exit code 1)")),
+        ("stuck", Some("is unhealthy")),
+        ("mute", Some("answers 502")),
+    ] {
+        fake.containers.get_mut("web").unwrap().definition.mode = mode.to_owned();
+        let found = now(faults(&fake, &fake.record)).unwrap();
+        assert_eq!((found["web"].as_deref(), &found["db"]), (expected, &None), "{mode}");
+    }
 }

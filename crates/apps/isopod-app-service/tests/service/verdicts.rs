@@ -156,6 +156,20 @@ fn a_job_that_has_ended_is_no_reason_to_wait_for_a_crashing_service() {
     assert!((fake.clock.get() - began).as_secs() < 10, "on the virtual clock");
 }
 
+#[test]
+fn a_wait_timeout_extends_the_time_for_every_kind_of_trouble() {
+    for mode in ["crash", "stuck", "mute"] {
+        let mut fake = deployed();
+        let mut proposal = proposal_of(Version { web: (2, mode), ..FIRST }.source(&fake));
+        proposal.timeout_s = Some(200);
+
+        let mut application = fake.record.clone();
+        let findings = now(assess(&mut fake, &mut application)).unwrap();
+        now(fake.transact(application, &findings, proposal)).unwrap();
+        assert!(fake.clock.get().as_secs() >= 200, "{mode}, on the virtual clock");
+    }
+}
+
 /// Deploys a version whose compose file has `addition` after the text `anchor`.
 fn up_with(fake: &mut Fake, version: &Version, anchor: &str, addition: &str) -> Verdict {
     let mut source = version.source(fake);

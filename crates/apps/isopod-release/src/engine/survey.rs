@@ -2,7 +2,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
-use std::time::Duration;
 
 use isopod_app::Release;
 use isopod_app_service::is_data_path;
@@ -10,14 +9,12 @@ use isopod_base::times::Timestamp;
 use isopod_client::api::optional;
 use isopod_compose::labels;
 use isopod_compose_executor::{Labeled, containers, is_standby, jobs, last_check};
-use isopod_docker_types::{ContainerInspect, ContainerSummary, MountPoint};
-use isopod_transaction::verdict::{Check, Instance, Observation, State};
+use isopod_docker_types::{ContainerSummary, MountPoint};
+use isopod_engine_diagnosis::instance_of;
+use isopod_transaction::verdict::{Check, Observation, State};
 
 use super::Engine;
 use crate::error::Result;
-
-/// The exit codes after SIGINT, SIGKILL and SIGTERM, with which `stop` ends a container.
-const STOP_CODES: [i64; 3] = [130, 137, 143];
 
 /// The definitions that an application's containers have, by service.
 pub(crate) type Survey = BTreeMap<String, Deployed>;
@@ -72,22 +69,16 @@ impl Engine<'_> {
             let inspected = optional(self.client.containers().inspect(&summary.id).await)?;
             let Some(container) = inspected else { continue };
 
-            let run = format!("{} {}", summary.id, container.state.started_at);
-            let state = match jobs::is_scheduled(summary) {
-                true if active.contains(summary.service()) => State::Scheduled,
-                true => State::Stopped(None),
-                false => state(&container, stops.contains(&run)),
-            };
-            observation.entry(summary.service().to_owned()).or_default().push(Instance {
-                name: summary.name().to_owned(),
-                id: summary.id.clone(),
-                run,
-                state,
-                check: check(&container),
-                restarts: container.restart_count.try_into().unwrap_or(u32::MAX),
-                writes_data: container.mounts.iter().any(is_writable_data),
-                is_outdated: false,
-            });
+            let mut instance = instance_of(&container, stops, Timestamp::now());
+            instance.writes_data = container.mounts.iter().any(is_writable_data);
+            if let Check::Failing(last) | Check::Starting(last) = &mut instance.check {
+                *last = last_check(&container.state);
+            }
+            if jobs::is_scheduled(summary) {
+                let is_active = active.contains(summary.service());
+                instance.state = if is_active { State::Scheduled } else { State::Stopped(None) };
+            }
+            observation.entry(summary.service().to_owned()).or_default().push(instance);
         }
         Ok(observation)
     }
@@ -100,38 +91,4 @@ pub(super) fn is_writable_data(mount: &MountPoint) -> bool {
         _ => false,
     };
     mount.rw && is_storage
-}
-
-fn state(container: &ContainerInspect, was_stopped: bool) -> State {
-    let state = &container.state;
-    if state.restarting {
-        return State::Restarting(state.exit_code);
-    }
-    if state.running {
-        let age = Timestamp::parse(&state.started_at).map(|time| time.elapsed_at(Timestamp::now()));
-        return State::Running(age.unwrap_or(Duration::MAX));
-    }
-    if state.status == "created" && state.exit_code == 0 {
-        return State::Stopped(None);
-    }
-
-    // With such a policy, only a stop keeps a container down.
-    let policy = container.host_config.restart_policy.name.as_str();
-    let is_kept_down = matches!(policy, "always" | "unless-stopped") && state.exit_code == 0;
-    let was_signaled = STOP_CODES.contains(&state.exit_code) && !state.oom_killed;
-    if was_stopped || is_kept_down || was_signaled {
-        State::Stopped(Some(state.exit_code))
-    } else {
-        State::Exited(state.exit_code)
-    }
-}
-
-fn check(container: &ContainerInspect) -> Check {
-    let state = &container.state;
-    match state.health.as_ref().map(|health| health.status.as_str()) {
-        Some("healthy") => Check::Passing,
-        Some("unhealthy") => Check::Failing(last_check(state)),
-        Some("starting") => Check::Starting(last_check(state)),
-        _ => Check::Absent,
-    }
 }

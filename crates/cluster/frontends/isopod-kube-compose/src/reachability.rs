@@ -37,7 +37,7 @@ impl Converter<'_> {
         Ok(())
     }
 
-    /// Returns the URL that the proxy would ask a pod for, unless that needs HTTP/2.
+    /// Returns the URL that the proxy would ask a pod for, unless that needs HTTP/2 or its probe is off.
     fn url(&self, route: &RouteSpec, workload: &Workload) -> Option<String> {
         let scheme = match route.options.protocol() {
             _ if !route.options.has_backend() => return None,
@@ -48,8 +48,7 @@ impl Converter<'_> {
         let host = route.hosts.first()?.replace('*', "probe");
         let port = route.port.or_else(|| self.only_port(workload))?;
 
-        let is_stripped = route.values.get("strip_prefix").is_some_and(|value| value != "false");
-        let path = if is_stripped { "/" } else { &route.path };
-        Some(format!("{scheme}://{host}:{port}{}", path.replace(' ', "%20")))
+        let target = route.options.probe_targets(&route.path)?.backend;
+        Some(format!("{scheme}://{host}:{port}{target}"))
     }
 }

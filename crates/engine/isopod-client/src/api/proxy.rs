@@ -242,6 +242,9 @@ pub struct ProxyHealth {
     pub redirect: Option<String>,
     /// Whether it shows the maintenance page.
     pub is_in_maintenance: bool,
+    /// The path and query that a release requests through the proxy, or empty if it requests none.
+    /// An earlier proxy does not tell.
+    pub probe_target: Option<String>,
 }
 
 /// The result of a request to one route of a container.

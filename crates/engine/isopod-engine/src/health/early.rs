@@ -4,8 +4,10 @@
 //! run in the pauses between the regular ones, and only their successes count. So a container turns
 //! healthy soon after it is ready, and unhealthy no sooner than under Docker.
 
+use crate::NetworkMode;
 use crate::container_store::Record;
 use isopod_base::Backoff;
+use isopod_diagnosis::listens_only_locally;
 use std::path::Path;
 use std::time::Duration;
 
@@ -22,18 +24,29 @@ pub(super) struct EarlyChecks {
     /// The successes in a row, and the number that makes the container healthy.
     successes: u32,
     needed_successes: u32,
+    /// Its process, if it may run a temporary server first.
+    initializing_pid: Option<u32>,
 }
 
 impl EarlyChecks {
     /// Returns `None` for a container that is checked exactly as by Docker. Blocks briefly.
     pub(super) fn of(record: &Record, data_root: &Path) -> Option<Self> {
+        let routed = Self { checks: 0, successes: 0, needed_successes: 1, initializing_pid: None };
+        if has_route(record, data_root) {
+            return Some(routed);
+        }
+
+        let initializing_pid =
+            may_initialize_data(record).then_some(record.state.pid.unsigned_abs());
+        // There the sockets of other programs hide a temporary server.
+        let shares_network =
+            matches!(record.host.network_mode, NetworkMode::Host | NetworkMode::Container(_));
+        if !record.is_of_release() || initializing_pid.is_some() && shares_network {
+            return None;
+        }
+
         // Dependents start once a container without a route is healthy, so that must last a second.
-        let needed_successes = match has_route(record, data_root) {
-            true => 1,
-            false if record.is_of_release() && !may_initialize_data(record) => 3,
-            false => return None,
-        };
-        Some(Self { checks: 0, successes: 0, needed_successes })
+        Some(Self { needed_successes: 3, initializing_pid, ..routed })
     }
 
     /// Returns the pause between the end of the last check and the next early one.
@@ -44,10 +57,13 @@ impl EarlyChecks {
         Backoff::doubled(FIRST_PAUSE, LONGEST_PAUSE, self.checks)
     }
 
-    /// Takes a result into account. Returns whether it makes the container healthy.
+    /// Takes a result into account. Returns whether it makes the container healthy. Blocks briefly.
     pub(super) fn note(&mut self, has_passed: bool) -> bool {
         self.checks = self.checks.saturating_add(1);
-        self.successes = if has_passed { self.successes + 1 } else { 0 };
+        // In doubt, the regular checks decide.
+        let is_temporary = |pid| listens_only_locally(pid).unwrap_or(true);
+        let counts = has_passed && !self.initializing_pid.is_some_and(is_temporary);
+        self.successes = if counts { self.successes + 1 } else { 0 };
         self.successes >= self.needed_successes
     }
 }
@@ -105,11 +121,15 @@ mod tests {
     }
 
     #[test]
-    fn the_first_run_of_a_database_is_checked_as_by_docker() {
+    fn the_first_run_of_a_database_passes_early_only_if_its_sockets_are_known() {
         let root = tempfile::tempdir().expect("directory");
         let mut record = Record::default();
         record.host.annotations.insert("io.isopod.compose.release".into(), "{}".into());
         record.host.tmpfs.insert("/var/lib/mysql".into(), String::new());
+        let mut early = EarlyChecks::of(&record, root.path()).expect("early checks");
+        assert!((0..5).all(|_| !early.note(true)));
+
+        record.host.network_mode = NetworkMode::Host;
         assert!(EarlyChecks::of(&record, root.path()).is_none());
 
         record.state.finished_at = Some(isopod_base::times::Timestamp::now());
@@ -118,7 +138,8 @@ mod tests {
 
     #[test]
     fn a_failure_starts_the_count_again() {
-        let mut early = EarlyChecks { checks: 0, successes: 0, needed_successes: 3 };
+        let mut early =
+            EarlyChecks { checks: 0, successes: 0, needed_successes: 3, initializing_pid: None };
         let steps = [false, true, true, false, true, true, true]
             .map(|has_passed| (early.pause().as_millis(), early.note(has_passed)));
         let pauses = steps.map(|(pause_ms, _)| pause_ms);

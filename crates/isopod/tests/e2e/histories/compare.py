@@ -17,7 +17,7 @@ import sys
 import time
 from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
-from dataclasses import dataclass, field
+from dataclasses import asdict, dataclass, field
 from pathlib import Path
 
 WORK = Path(os.environ["HOSTS_DIR"]) / "histories"
@@ -194,14 +194,14 @@ class Site:
         finally:
             connection.close()
 
-    def play(self, steps, settle_times_s):
+    def play(self, steps):
         results = []
-        for index, (step, settle_s) in enumerate(zip(steps, settle_times_s, strict=True)):
+        for index, step in enumerate(steps):
             if step.accident:
                 self.strike(*step.accident, last_version=index)
             done = self.release(step)
 
-            deadline = time.monotonic() + settle_s
+            deadline = time.monotonic() + SETTLE_S
             while (version := self.visit(step)) is None and time.monotonic() < deadline:
                 time.sleep(2)
             results.append(Result(done.returncode == 0, done.stdout, version))
@@ -210,12 +210,14 @@ class Site:
         return results
 
 
-def violation(step, ours, theirs):
+def violation(number, step, ours, theirs):
     web = step.services["web"]
     if ours.version is None and theirs.version is not None:
         return "our site is down, and theirs serves"
     if ours.has_succeeded and ours.version not in (None, str(web["environment"]["VERSION"])):
         return "up has succeeded, and another version answers"
+    if "the services run release" in ours.output and ours.version == str(number):
+        return "up has reported a return, and the failed version answers"
 
     claims_to_serve = ours.has_succeeded or "the services run release" in ours.output
     is_checked = "x-isopod" in web and "service web was failing before" not in ours.output
@@ -224,12 +226,19 @@ def violation(step, ours, theirs):
     return None
 
 
-def compare(seed, length):
+def results_of(host, seed, steps, directory):
+    """Plays a history on one host, unless the directory has its results."""
+    path = directory / f"{host}-{seed}-{len(steps)}.json"
+    if not path.exists():
+        path.write_text(json.dumps([asdict(result) for result in Site(host, seed).play(steps)]))
+    return [Result(**fields) for fields in json.loads(path.read_text())]
+
+
+def compare(seed, length, directory):
     """Plays one history on both hosts, prints it, and returns the counts of its outcomes."""
     steps = draw(seed, length)
-    all_ours = Site("ours", seed).play(steps, [SETTLE_S] * length)
-    # Their site needs its whole time only where it could show a violation.
-    all_theirs = Site("theirs", seed).play(steps, [SLOW_S + 5 if it.version else SETTLE_S for it in all_ours])
+    all_ours = results_of("ours", seed, steps, directory)
+    all_theirs = results_of("theirs", seed, steps, directory)
 
     counts = Counter()
     lines = []
@@ -237,7 +246,7 @@ def compare(seed, length):
         outcome = f"ours {'serves' if ours.version else 'is down'}, theirs {'serves' if theirs.version else 'is down'}"
         counts[outcome] += 1
         lines.append(f"seed {seed}, step {number}: {outcome}\n{step}\n{ours.output}")
-        if problem := violation(step, ours, theirs):
+        if problem := violation(number, step, ours, theirs):
             counts["violations"] += 1
             lines.append(f"VIOLATION in seed {seed}, step {number}: {problem}")
     if counts["violations"] or os.environ.get("HISTORIES_VERBOSE"):
@@ -271,11 +280,14 @@ def main():
     parser.add_argument("seeds", type=int, nargs="+")
     parser.add_argument("--steps", type=int, default=3)
     parser.add_argument("--jobs", type=int, default=10, help="the histories that run side by side")
+    parser.add_argument("--results", type=Path, default=WORK, help="a directory of results, from which a run resumes")
     arguments = parser.parse_args()
+    arguments.results.mkdir(parents=True, exist_ok=True)
 
     start_hosts()
     with ThreadPoolExecutor(arguments.jobs) as pool:
-        counts = sum(pool.map(lambda seed: compare(seed, arguments.steps), arguments.seeds), Counter())
+        outcomes = pool.map(lambda seed: compare(seed, arguments.steps, arguments.results), arguments.seeds)
+        counts = sum(outcomes, Counter())
     print(f"{len(arguments.seeds)} histories: {dict(counts)}")
     # A peer that never serves would let every history pass.
     return 1 if counts["violations"] or not counts["ours serves, theirs serves"] else 0

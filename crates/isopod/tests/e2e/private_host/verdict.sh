@@ -54,3 +54,40 @@ fails 'so has the return' up 3 2
 # The port of the container that keeps restarting is not in the way of its fix.
 up 4 2
 is '4 2' versions
+isopod down --volumes
+
+# A release and `status` agree on a health path, on redirects, and on restarts that are no loop.
+mkdir -p ../site/www/cgi-bin && cd ../site || exit
+cat >www/cgi-bin/index.cgi <<'SCRIPT'
+#!/bin/sh
+case $QUERY_STRING in
+up) printf 'Status: 200 OK\r\n\r\n' ;;
+to=*) printf 'Status: 302 Found\r\nLocation: /?%s\r\n\r\n' "${QUERY_STRING#to=}" ;;
+loop) printf 'Status: 302 Found\r\nLocation: /?loop\r\n\r\n' ;;
+*) printf 'Status: 500 Sick\r\n\r\n' ;;
+esac
+SCRIPT
+chmod +x www/cgi-bin/index.cgi
+cat >compose.yaml <<'YAML'
+x-box: &box {image: demo, init: true, stop_grace_period: 1s, restart: always}
+services:
+  web:
+    <<: *box
+    command: sh -c 'echo >>/tmp/tries; test $$(wc -l </tmp/tries) -gt ${CRASHES:-0} && exec httpd -f -h /www'
+    volumes: ["./www:/www:ro"]
+    healthcheck: {test: "pidof httpd"}
+    x-isopod: {domain: site.test, port: 80, tls: "off", health_path: "/?$PAGE"}
+  db:
+    <<: *box
+    command: sh -c 'timeout 3 httpd -f -p 127.0.0.1:81; touch /db/ready; exec httpd -f'
+    volumes: ["db:/db"]
+    healthcheck: {test: "true", interval: 1h}
+  # Early checks must pass for the database, and not for the temporary server that initializes it.
+  seed: {image: demo, command: test -e /db/ready, volumes: ["db:/db:ro"], depends_on: {db: {condition: service_healthy}}}
+volumes: {db: {}}
+YAML
+CRASHES=3 PAGE=to=up isopod up --wait --wait-timeout 120
+isopod status | tee said
+grep -E '^projects +running' said
+PAGE=to=down fails 'answered 500' isopod up --wait --wait-timeout 8
+PAGE=loop fails 'redirected in a loop' isopod up --wait --wait-timeout 8

@@ -8,11 +8,13 @@ use std::time::{Duration, Instant};
 use anyhow::Result;
 use isopod_app_service::{Probe, is_data_path};
 use isopod_base::times::Timestamp;
+use isopod_diagnosis::is_site_failure;
 use isopod_kube_client::{Client, Key, Object, Query, Resource};
 use isopod_kube_types::core::{ContainerStatus, Pod, PodPhase, Volume};
 use isopod_kube_types::networking::Ingress;
 use isopod_kube_types::{ConditionType, Json, Meta};
 use isopod_kube_workload::{WORKLOAD_LABEL, object_name};
+use isopod_proxy::Fault;
 use isopod_proxy::settings::RouteOptions;
 use isopod_transaction::verdict::{Check, Instance, Observation, State};
 use serde_json::Value;
@@ -21,8 +23,7 @@ use super::super::history::History;
 use super::super::{of_services, removal, rollout};
 use super::domains::urls;
 use crate::lifecycle::{Controller, ControllerKind, claim_name, host_path, view};
-use crate::readiness;
-use crate::visit::{self, Visit};
+use crate::{readiness, visit};
 
 const ANNOTATION_PREFIX: &str = "proxy.isopod.io/";
 /// The age from which a pod that is not ready counts as unhealthy. Kubernetes does not tell the two
@@ -187,48 +188,51 @@ pub(super) async fn probe(
     let address = Pod::from_json(&pod)?.status.host_ip;
 
     for ingress in &ingresses {
-        for (host, path) in targets(&Ingress::from_json(ingress)?) {
-            let problem = match visit::get(&address, &host, &path).await {
+        for Target { host, path, is_tls } in targets(&Ingress::from_json(ingress)?) {
+            let url = format!("{}://{host}{path}", if is_tls { "https" } else { "http" });
+            let problem = match visit::probe(&address, &host, &path, is_tls).await {
                 // The program need not know the name that stands for a wildcard.
-                Visit::RefusedHost(_) if host.starts_with("probe.") => continue,
-                Visit::RefusedHost(status) => {
-                    format!("it answers {status}, because the program refuses this host name")
-                }
-                // A server may not implement GET.
-                Visit::Status(..=499 | 501) => continue,
-                Visit::Status(status) => format!("it answers {status}"),
-                Visit::NoAnswer => "it does not answer".to_owned(),
+                Ok(Err(Fault::RefusedHost)) if host.starts_with("probe.") => continue,
+                Ok(Err(fault)) => fault.to_string(),
+                Ok(Ok(status)) if !is_site_failure(status.as_u16()) => continue,
+                Ok(Ok(status)) => format!("it answers {}", status.as_u16()),
                 // No release repairs a missing certificate, or a network that does not lead there.
-                Visit::NoEntry(error) => {
-                    let reason =
-                        format!("https://{host}{path} was not checked at {address}: {error:#}");
+                Err(error) => {
+                    let reason = format!("{url} was not checked at {address}: {error:#}");
                     return Ok(Probe::Unknown(reason));
                 }
             };
-            return Ok(Probe::Fault(
-                index,
-                format!("does not serve https://{host}{path}: {problem}"),
-            ));
+            return Ok(Probe::Fault(index, format!("does not serve {url}: {problem}")));
         }
     }
     Ok(Probe::Answers)
 }
 
-/// Returns the hosts and paths to ask. A route in maintenance, or whose probe is off, has none.
-fn targets(ingress: &Ingress) -> Vec<(String, String)> {
+/// A page to ask.
+struct Target {
+    host: String,
+    path: String,
+    is_tls: bool,
+}
+
+/// Returns the pages to ask. A route in maintenance, or whose probe is off, has none.
+fn targets(ingress: &Ingress) -> Vec<Target> {
     let annotation = |key: &str| ingress.annotation(&format!("{ANNOTATION_PREFIX}{key}"));
     if annotation("maintenance").is_some_and(|value| value != "false") {
         return Vec::new();
     }
 
     let mut options = RouteOptions::default();
-    for key in ["health-path", "strip-prefix"] {
+    for key in ["health-path", "strip-prefix", "tls"] {
         // The conversion has validated the value, and the proxy reports one that was edited since.
         annotation(key).map(|value| options.set(key, value));
     }
+    let is_tls = options.has_automatic_tls || !ingress.spec.tls.is_empty();
+
     // A health path outside the route's prefix is one that only the pod's node can ask.
     let target = |(host, path): (&str, &str)| {
-        Some((host.replace('*', "probe"), options.probe_targets(path)?.public?))
+        let path = options.probe_targets(path)?.public?;
+        Some(Target { host: host.replace('*', "probe"), path, is_tls })
     };
     urls(ingress).filter_map(target).collect()
 }

@@ -7,6 +7,7 @@ use std::time::Duration;
 use isopod_base::lock;
 use isopod_base::times::Timestamp;
 use isopod_kube_pods::typed::{Container, ContainerSpec, ProbeKind};
+use isopod_kube_types::Meta;
 use isopod_kube_types::core::EventType;
 use tokio::task::AbortHandle;
 use tokio::time::{Instant, sleep_until};
@@ -17,6 +18,11 @@ use crate::handlers::{self, Outcome};
 
 /// The first pause between early tries, which then doubles.
 const EARLY_PAUSE: Duration = Duration::from_millis(25);
+/// The label of a compose project's pods, for which a release and its visitors wait.
+const PROJECT_LABEL: &str = "isopod.io/project";
+/// The longest pause between the early tries of such a pod, and the age up to which it gets them.
+const PROJECT_PAUSE_MAX: Duration = Duration::from_millis(500);
+const PROJECT_EARLY_TIME: Duration = Duration::from_secs(600);
 /// The reason that isopod's engine gives in the status of a paused container.
 const PAUSED_REASON: &str = "Paused";
 const PAUSED_POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -89,7 +95,8 @@ impl Probes {
     /// Probes until there is a final result, which a readiness probe never has.
     ///
     /// The first try that counts is a period after the start. Before it, a container that is not
-    /// yet passing gets early tries whose failures are ignored, so that it is ready sooner.
+    /// yet passing gets early tries whose failures are ignored, so that it is ready sooner. A compose
+    /// project's container gets them between the later tries too, until it first passes.
     async fn run(&self, kind: ProbeKind, mut is_passing: bool) -> bool {
         let Some(probe) = kind.of(&self.spec) else { return true };
         let period = Duration::from_secs(probe.period_seconds.unsigned_abs().max(1));
@@ -106,8 +113,12 @@ impl Probes {
         let has_readiness = ProbeKind::Readiness.of(&self.spec).is_some();
         let gate = if has_readiness { ProbeKind::Readiness } else { ProbeKind::Startup };
         let mut awaits_first_pass = kind == gate && !is_passing;
+        let is_of_project = self.worker.pod().label(PROJECT_LABEL).is_some();
+        let mut is_awaited = is_of_project && !is_passing;
+        let awaited_until = Instant::now() + PROJECT_EARLY_TIME.saturating_sub(age);
         loop {
-            let counts = is_passing || early >= due || streak > 0;
+            is_awaited &= Instant::now() < awaited_until;
+            let counts = is_passing || early >= due || streak > 0 && !is_awaited;
             sleep_until(if counts { due } else { early }).await;
             // A container that is being stopped anyway must get its whole grace period.
             if kind != ProbeKind::Readiness && self.worker.termination.is_requested() {
@@ -123,9 +134,12 @@ impl Probes {
                 outcome = Outcome::Failure(fault);
             }
             let passed = matches!(outcome, Outcome::Success | Outcome::Warning(_));
-            if !counts && !passed {
+            if !counts && (!passed || is_awaited && self.may_initialize_data().await) {
                 early = Instant::now() + early_pause;
                 early_pause *= 2;
+                if is_awaited {
+                    early_pause = early_pause.min(PROJECT_PAUSE_MAX);
+                }
                 continue;
             }
 
@@ -137,7 +151,8 @@ impl Probes {
             }
 
             due = Instant::now().max(if counts { due + period } else { Instant::now() + period });
-            early = due;
+            is_awaited &= !passed;
+            early = if is_awaited { Instant::now() + PROJECT_PAUSE_MAX } else { due };
             self.report(kind, &outcome);
             if matches!(outcome, Outcome::Error(_)) {
                 continue;
@@ -169,6 +184,13 @@ impl Probes {
             is_passing = passed;
             awaits_first_pass &= !passed;
         }
+    }
+
+    /// Returns whether a probe may have met the temporary server that initializes a database.
+    async fn may_initialize_data(&self) -> bool {
+        let opens_port = self.spec.startup_probe.as_ref().is_some_and(|it| it.tcp_socket.is_some());
+        let has_storage = self.spec.volume_mounts.iter().any(|mount| !mount.read_only);
+        has_storage && !opens_port && reachability::is_only_local(&self.id).await
     }
 
     /// Returns whether the container was paused.

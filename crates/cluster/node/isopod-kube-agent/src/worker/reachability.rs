@@ -5,7 +5,7 @@
 use std::time::Duration;
 
 use http::header::{CONNECTION, HOST, HeaderValue};
-use isopod_diagnosis::{PortState, Processes};
+use isopod_diagnosis::{PortState, Processes, is_site_failure, listens_only_locally};
 use isopod_http::{Request, Url};
 use isopod_kube_types::Meta;
 
@@ -14,7 +14,8 @@ use crate::describe;
 
 const SERVED_PORTS: &str = "isopod.io/served-ports";
 const SERVED_URLS: &str = "isopod.io/served-urls";
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
+/// The time that the proxy gives the probe of a release.
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Returns the reason why the container with this ID must get no request yet.
 pub(super) async fn fault(worker: &Worker, id: &str) -> Option<String> {
@@ -31,8 +32,7 @@ pub(super) async fn fault(worker: &Worker, id: &str) -> Option<String> {
         };
         let problem =
             match tokio::time::timeout(ANSWER_TIMEOUT, status(worker, &address, url)).await {
-                // A server may not implement GET.
-                Ok(Ok(..=499 | 501)) => continue,
+                Ok(Ok(status)) if !is_site_failure(status) => continue,
                 Ok(Ok(status)) => format!("it answers {status}"),
                 Ok(Err(problem)) => problem,
                 Err(_) => "it does not answer".to_owned(),
@@ -40,6 +40,14 @@ pub(super) async fn fault(worker: &Worker, id: &str) -> Option<String> {
         return Some(format!("the container does not serve {url}: {problem}"));
     }
     None
+}
+
+/// Returns whether the container with this ID has a server, and none that another pod could reach.
+pub(super) async fn is_only_local(id: &str) -> bool {
+    let id = id.to_owned();
+    let read = move || listens_only_locally(Processes::scan().pid(&id)?).ok();
+    // Where the node cannot see the sockets, the probe alone decides.
+    matches!(tokio::task::spawn_blocking(read).await, Ok(Some(true)))
 }
 
 async fn port_fault(id: &str, ports: &str) -> Option<String> {

@@ -1,9 +1,11 @@
 //! The one judgement of a container or pod: it works, it is not ready yet, or it has failed.
+//!
+//! A release, its later reviews and `isopod status` all ask it. They differ only in their patience.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use isopod_app::{Patience, ServiceKind};
+use crate::{Patience, ServiceKind};
 
 /// The time that an instance without a health check must have run to count as working.
 pub const SETTLE_TIME: Duration = Duration::from_secs(3);
@@ -11,6 +13,8 @@ pub const SETTLE_TIME: Duration = Duration::from_secs(3);
 pub const RECOVERY_TIME: Duration = Duration::from_secs(10);
 /// The restarts after which an instance may count as crashing.
 const CRASH_LOOP_RESTARTS: u32 = 3;
+/// The time that it must then run to count as out of its loop, if no release has watched it.
+const LOOP_END_TIME: Duration = Duration::from_secs(60);
 
 /// The instances of an application, by service.
 pub type Observation = BTreeMap<String, Vec<Instance>>;
@@ -134,6 +138,34 @@ impl Instance {
         matches!(self.state, State::Running(age) if age < SETTLE_TIME || !self.runs_steadily())
     }
 
+    /// Reports whether it has restarted so often and so lately that it may be between two crashes.
+    #[must_use]
+    pub fn may_be_looping(&self) -> bool {
+        self.restarts >= CRASH_LOOP_RESTARTS
+            && matches!(self.state, State::Running(age) if age < LOOP_END_TIME)
+    }
+
+    /// Judges it outside a release, where trouble gets no patience, and returns its problem.
+    /// `recovered_runs` are those of [`Application`](crate::Application).
+    #[must_use]
+    pub fn fault(&self, kind: ServiceKind, recovered_runs: &BTreeSet<String>) -> Option<String> {
+        if self.may_be_looping() && !recovered_runs.contains(&self.run) {
+            return Some("keeps restarting".to_owned());
+        }
+
+        // Nobody waits for it, so it may take its time to start or to end, or have been stopped.
+        let is_in_trouble = match self.state {
+            State::Running(_) => {
+                matches!(self.check, Check::Failing(_)) && kind != ServiceKind::Job
+            }
+            _ => self.health() == Health::Crashing,
+        };
+        match self.judge(kind, &Patience::default(), Duration::ZERO) {
+            Judgement::Failed(problem) if is_in_trouble => Some(problem),
+            _ => None,
+        }
+    }
+
     /// Judges it after the release has `waited` for it.
     #[must_use]
     pub fn judge(&self, kind: ServiceKind, patience: &Patience, waited: Duration) -> Judgement {
@@ -233,6 +265,31 @@ mod tests {
             let instance = Instance { state, check, restarts, ..Instance::default() };
             let judgement = format!("{:?}", instance.judge(kind, &patience, seconds(waited)));
             assert!(judgement.starts_with(expected), "{kind:?} {instance:?}: {judgement}");
+
+            // `status` does not contradict a release that has just succeeded.
+            if ["Works", "Completed"].contains(&expected) {
+                let recovered_runs = BTreeSet::from([instance.run.clone()]);
+                assert_eq!(instance.fault(kind, &recovered_runs), None, "{kind:?} {instance:?}");
+            }
+        }
+    }
+
+    #[test]
+    fn outside_a_release_only_trouble_is_a_fault() {
+        let running = |age| State::Running(Duration::from_secs(age));
+        for (kind, state, check, restarts, expected) in [
+            (Server, running(1), Check::Starting(String::new()), 1, ""),
+            (Server, running(1), Check::Failing(String::new()), 0, "is unhealthy"),
+            (Job, running(1), Check::Failing(String::new()), 0, ""),
+            (Server, running(59), Check::Passing, 3, "keeps restarting"),
+            (Server, running(60), Check::Passing, 3, ""),
+            (Server, State::Restarting(0), Check::Absent, 1, "keeps restarting (last exit code 0)"),
+            (Server, State::Stopped(Some(143)), Check::Absent, 0, ""),
+            (Worker, State::Exited(1), Check::Absent, 0, "exited (1)"),
+        ] {
+            let instance = Instance { state, check, restarts, ..Instance::default() };
+            let fault = instance.fault(kind, &BTreeSet::new());
+            assert_eq!(fault.unwrap_or_default(), expected, "{kind:?} {instance:?}");
         }
     }
 }

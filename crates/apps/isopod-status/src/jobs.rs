@@ -6,7 +6,6 @@ use isopod_compose::jobs::{Job, JobHistory, Outcome, SCHEDULE_LABEL};
 use isopod_compose_executor::jobs;
 use serde_json::Value;
 
-use crate::parts::ask;
 use crate::status::Fault;
 
 /// Returns whether a listed container is a scheduled service's. Its runs count, and not its state.
@@ -28,15 +27,12 @@ pub(crate) fn faults(jobs: &[Job], project: &str, program: &str) -> Vec<Fault> {
 }
 
 /// Returns the missed runs on a cluster. The survey of its workloads has the failed ones.
-pub(crate) fn missed_on_cluster(kubeconfig_flag: &str) -> Result<Vec<Fault>> {
-    let answer = ask(&["kube-project", "jobs", "--cluster", kubeconfig_flag])?;
-    let histories: Vec<JobHistory> = serde_json::from_str(&answer)?;
-
+pub(crate) fn missed_on_cluster(histories: &[JobHistory]) -> Vec<Fault> {
     let is_missed = |history: &&JobHistory| {
         let last = history.runs.iter().find(|run| run.outcome != Outcome::Running);
         last.is_some_and(|run| run.outcome == Outcome::Missed)
     };
-    Ok(histories.iter().filter(is_missed).filter_map(|it| fault(&it.job, "isopod")).collect())
+    histories.iter().filter(is_missed).filter_map(|it| fault(&it.job, "isopod")).collect()
 }
 
 fn fault(job: &Job, program: &str) -> Option<Fault> {

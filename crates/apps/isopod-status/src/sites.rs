@@ -10,9 +10,10 @@ use anyhow::Result;
 use futures_util::StreamExt;
 use isopod_base::times::Timestamp;
 use isopod_client::Client;
+use isopod_client::api::proxy::{ProxyAction, ProxyReport};
 use isopod_client::api::{ProxyRoute, ProxyStatus};
 use isopod_compose::labels;
-use isopod_diagnosis::{Cause, HopState, Report};
+use isopod_diagnosis::{Cause, HopState, Report, is_site_failure};
 use isopod_engine_diagnosis::{Entrance, NO_INDEX, name_of};
 use isopod_http::Url;
 use serde_json::Value;
@@ -36,10 +37,11 @@ pub(crate) struct Visit {
 impl Visit {
     /// Returns whether a visitor gets an error that only the site's owner can mend.
     pub(crate) fn failure(&self) -> Option<&Outcome> {
-        // 501 is the answer of some APIs to any GET.
-        let is_failure =
-            |it: &&Outcome| !matches!(it, Outcome::Status(..=499 | 501) | Outcome::Maintenance);
-        self.outcome.as_ref().filter(is_failure)
+        self.outcome.as_ref().filter(|outcome| match outcome {
+            Outcome::Status(status) => is_site_failure(*status),
+            Outcome::Maintenance => false,
+            _ => true,
+        })
     }
 }
 
@@ -53,24 +55,29 @@ pub(crate) fn service_of(container: &Value) -> String {
 }
 
 /// Requests the routes of these containers. Those without a backend are left out: the state of their
-/// containers says why, and they may have been stopped on purpose.
+/// containers says why, and they may have been stopped on purpose. The page is the one that a release asks.
 pub(crate) async fn visit(client: &Client, containers: &[&Value]) -> Vec<Visit> {
     // Docker has no proxy, and the part `certificates` reports one that does not answer.
-    let Ok(Ok(status)) = tokio::time::timeout(TIMEOUT, client.proxy().status()).await else {
+    let report = crate::proxy::report(client, Some(ProxyAction::Health)).await;
+    let Ok(ProxyReport { status, health, .. }) = report else {
         return Vec::new();
     };
     let proxy = Proxy { host: proxy_host(client, &status), ports: status.ports.clone() };
     let visitor = Visitor { through: Some(proxy), ..Visitor::default() };
 
     let services = Vec::from_iter(containers.iter().map(|container| service_of(container)));
-    let is_wanted = |route: &ProxyRoute| {
+    let is_wanted = |(route, target): &(ProxyRoute, Option<String>)| {
+        let is_probed = target.as_ref().is_none_or(|it| !it.is_empty());
         let has_name = !route.host.is_empty() && !route.host.starts_with('*');
-        has_name && !route.backends.is_empty() && services.contains(&route.service)
+        has_name && is_probed && !route.backends.is_empty() && services.contains(&route.service)
     };
 
     let deadline = tokio::time::Instant::now() + VISITS_TIMEOUT;
-    let visit = async |route: ProxyRoute| {
-        let request = async { visitor.get(&Url::parse(&route.url)?).await };
+    let visit = async |(route, target): (ProxyRoute, Option<String>)| {
+        let request = async {
+            let url = Url::parse(&route.url)?;
+            visitor.get(&target.map(|it| url.with_target(it)).unwrap_or(url)).await
+        };
         let sent_at = Timestamp::now();
         let own_deadline = tokio::time::Instant::now() + ANSWER_TIMEOUT;
         let outcome = match tokio::time::timeout_at(own_deadline.min(deadline), request).await {
@@ -88,7 +95,9 @@ pub(crate) async fn visit(client: &Client, containers: &[&Value]) -> Vec<Visit> 
         };
         Visit { outcome, route }
     };
-    let routes = futures_util::stream::iter(status.routes.into_iter().filter(is_wanted));
+    let targets = health.into_iter().map(|it| it.probe_target).chain(std::iter::repeat(None));
+    let routes =
+        futures_util::stream::iter(status.routes.into_iter().zip(targets).filter(is_wanted));
     routes.map(visit).buffered(CONCURRENT_VISITS).collect().await
 }
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use isopod_client::Client;
-use isopod_client::api::apps::Application;
+use isopod_client::api::apps::{Application, ServiceKind};
 use isopod_compose::labels;
 use isopod_engine_diagnosis::{Ailment, name_of, survey};
 use isopod_yaml::lenient::text;
@@ -40,8 +40,12 @@ impl Evidence {
         let mut evidence = Self { all, ..Self::default() };
 
         let inspect = async {
-            evidence.ailments = survey(client, &evidence.all).await?;
-            let listing = client.apps().list_readable().await?;
+            // The containers are worth judging even without the records.
+            let listing = client.apps().list_readable().await;
+            let records = listing.as_ref().map_or(&[][..], |it| &it.records);
+            evidence.ailments = survey(client, &evidence.all, records).await?;
+
+            let listing = listing?;
             evidence.applications = listing.records;
             evidence.unreadable = listing.unreadable;
             evidence.jobs = crate::jobs::on_engine(client, &evidence.all).await?;
@@ -80,8 +84,8 @@ impl Evidence {
             let name = name_of(container);
             let explain = format!("{program} explain {name}");
 
-            let line =
-                self.trouble(container).map(|trouble| format!("{name} {trouble}: {explain}"));
+            let ailment = self.ailment(container).filter(|it| !it.is_of_project);
+            let line = ailment.map(|it| format!("{name} {}: {explain}", it.predicate));
             faults.extend(line.map(|line| Fault::new(name, line)));
             faults.extend(self.route_faults(|service| service == name, &explain));
         }
@@ -152,25 +156,29 @@ impl Evidence {
     }
 
     fn is_degraded(&self, members: &[&Value]) -> bool {
-        if members.iter().any(|it| self.trouble(it).is_some() || has_crashed(it)) {
+        if members.iter().any(|it| self.ailment(it).is_some()) {
             return true;
         }
 
         // A project without a running container may have been stopped on purpose.
-        let is_missing = |it: &&Value| !is_running(it) && !has_finished(it, members);
+        let is_missing = |it: &&Value| {
+            !is_running(it)
+                && (self.kind(it) == Some(ServiceKind::Server) || !has_finished(it, members))
+        };
         members.iter().any(|it| is_running(it)) && members.iter().any(is_missing)
     }
 
-    /// Returns what is wrong with a container, as the rest of a sentence that begins with its name.
-    fn trouble(&self, container: &Value) -> Option<&'static str> {
+    /// Returns a container's fault. A scheduled run is judged with its job.
+    fn ailment(&self, container: &Value) -> Option<&Ailment> {
         let ailment = self.ailments.iter().find(|it| it.container == name_of(container));
-        match text(&container["State"]) {
-            _ if crate::jobs::is_scheduled(container) => None,
-            "restarting" => Some("keeps restarting"),
-            "dead" => Some("is dead"),
-            _ if text(&container["Status"]).contains("(unhealthy)") => Some("is unhealthy"),
-            _ => ailment.map(|ailment| ailment.predicate),
-        }
+        ailment.filter(|_| !crate::jobs::is_scheduled(container))
+    }
+
+    /// Returns the kind that the current release records for a container's service.
+    fn kind(&self, container: &Value) -> Option<ServiceKind> {
+        let project = label(container, labels::PROJECT)?;
+        let release = self.applications.iter().find(|it| it.name == project)?.current_release()?;
+        Some(release.services.get(label(container, labels::SERVICE)?)?.policy.kind)
     }
 
     fn application_faults(&self, name: &str, explain: &str) -> Vec<Fault> {
@@ -210,13 +218,6 @@ fn label<'a>(container: &'a Value, key: &str) -> Option<&'a str> {
 
 fn is_running(container: &Value) -> bool {
     container["State"] == "running"
-}
-
-/// Returns whether a container has exited in a way that `stop` does not cause.
-fn has_crashed(container: &Value) -> bool {
-    let code =
-        text(&container["Status"]).strip_prefix("Exited (").and_then(|it| it.split_once(')'));
-    code.is_some_and(|(code, _)| !["0", "130", "137", "143"].contains(&code))
 }
 
 /// Returns whether a container has done its work. A restore creates a migration without running it,
@@ -261,10 +262,19 @@ mod tests {
             (["Up 1 hour", "Exited (143) now"], State::Degraded),
             (["Up 1 hour", "Created"], State::Degraded),
             (["Exited (137) now", "Exited (143) now"], State::Running),
-            (["Exited (1) now", "Exited (0) now"], State::Degraded),
-            (["Restarting (1) now", "Exited (0) now"], State::Degraded),
         ] {
             assert_eq!(project_state(&shop(statuses)), expected, "{statuses:?}");
+        }
+    }
+
+    #[test]
+    fn an_exit_with_0_is_a_fault_of_a_server_only() {
+        for (kind, expected) in [("server", State::Degraded), ("worker", State::Running)] {
+            let release = json!({"number": 1, "services": {"web": {"policy": {"kind": kind}}}});
+            let record = json!({"name": "shop", "current": 1, "releases": [release]});
+            let mut evidence = shop(["Exited (0) now", "Up 1 hour"]);
+            evidence.applications.push(serde_json::from_value(record).expect("a record"));
+            assert_eq!(project_state(&evidence), expected, "{kind}");
         }
     }
 
@@ -292,7 +302,11 @@ mod tests {
         assert_eq!(notes, ["https://a.test/: GET answers 502: isopod explain compose/shop"]);
 
         evidence.routes.clear();
-        evidence.ailments.push(Ailment { container: "shop-web-1".into(), predicate: "is ill" });
+        evidence.ailments.push(Ailment {
+            container: "shop-web-1".into(),
+            predicate: "is ill".into(),
+            is_of_project: false,
+        });
         assert_eq!(project_state(&evidence), State::Degraded);
         let notes = evidence.containers("isopod").expect("a report").notes;
         assert_eq!(notes, ["shop-web-1 is ill: isopod explain shop-web-1"]);

@@ -6,9 +6,8 @@ use std::time::Duration;
 
 use anyhow::Result;
 use isopod_base::chain;
-use isopod_http::{
-    Client, MAX_REDIRECTS, Method, Options, Request, RequestError, Response, Timeouts, Url,
-};
+use isopod_http::{Client, Method, Options, Request, RequestError, Response, Timeouts, Url};
+use isopod_proxy::{Redirect, Redirects};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(20);
@@ -78,14 +77,13 @@ impl Visitor {
         };
         let first = Outcome::of(&mut response).await;
 
-        let mut current = url.clone();
-        let mut visited = vec![identity(&current)];
-        while let Some(next) =
-            redirect(&current, &response).filter(|_| visited.len() <= MAX_REDIRECTS)
-        {
-            if visited.contains(&identity(&next)) {
-                return Ok(Outcome::RedirectLoop);
-            }
+        let mut redirects = Redirects::new(url.clone());
+        loop {
+            let next = match redirects.follow(response.status, &response.headers) {
+                Redirect::To(next) => next,
+                Redirect::End => break,
+                Redirect::Loop => return Ok(Outcome::RedirectLoop),
+            };
 
             // A container must not steer requests to the host's other services.
             if self.through.as_ref().is_some_and(|proxy| !proxy.ports.contains(&next.port())) {
@@ -98,10 +96,7 @@ impl Visitor {
             if !matches!(outcome, Outcome::Status(..500)) {
                 return Ok(outcome);
             }
-
-            visited.push(identity(&next));
             response = answer;
-            current = next;
         }
         Ok(first)
     }
@@ -121,21 +116,6 @@ impl Visitor {
             None => request,
         })
     }
-}
-
-/// Tells the URLs of one host apart, whether or not they spell out the default port.
-fn identity(url: &Url) -> String {
-    format!("{}:{}{}", url.scheme().as_str(), url.port(), url.target())
-}
-
-/// Returns the target of a redirect on the same host. One that sets a cookie is not followed: a
-/// browser would send the cookie, and might get another answer.
-fn redirect(url: &Url, response: &Response) -> Option<Url> {
-    if !response.status.is_redirection() || response.header("set-cookie").is_some() {
-        return None;
-    }
-    let next = url.join(response.header("location")?).ok()?;
-    next.host().eq_ignore_ascii_case(url.host()).then_some(next)
 }
 
 impl From<RequestError> for Outcome {

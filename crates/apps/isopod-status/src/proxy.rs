@@ -23,7 +23,7 @@ async fn status(client: &Client) -> Result<ProxyStatus> {
 }
 
 /// Returns the same with all that this release adds. A proxy that does not run is not started.
-async fn report(client: &Client, action: Option<ProxyAction>) -> Result<ProxyReport> {
+pub(crate) async fn report(client: &Client, action: Option<ProxyAction>) -> Result<ProxyReport> {
     let status = status(client).await?;
     if status.routes.is_empty() {
         return Ok(ProxyReport { status, ..ProxyReport::default() });

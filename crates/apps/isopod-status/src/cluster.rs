@@ -1,11 +1,13 @@
-//! The cluster's part of `status` and `explain`, through the cluster's own commands.
+//! The cluster's part of `status` and `explain`.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use anyhow::Result;
+use anyhow::{Context, Result};
+use isopod_app_cluster::{Address, Overview, WorkloadVerdict};
 use isopod_client::api::apps::Application;
 use isopod_command::Parsed;
+use isopod_diagnosis::{Cause, Problem};
 use isopod_yaml::lenient::{items, text};
 use serde_json::json;
 
@@ -17,6 +19,8 @@ use crate::status::{Fault, Report, State, count};
 pub(crate) const CONNECTION_FLAGS: [&str; 3] = ["kubeconfig", "context", "namespace"];
 /// The time for a diagnosis, which may read the logs of many pods.
 const DIAGNOSIS_TIMEOUT: Duration = Duration::from_secs(120);
+/// The time for judging the applications, each of whose sites may take 8 s to fail.
+const OVERVIEW_TIMEOUT: Duration = Duration::from_secs(30);
 const PROBLEM_CHARACTERS_MAX: usize = 200;
 
 fn default_directory() -> PathBuf {
@@ -120,12 +124,17 @@ pub(crate) fn report(all: &[Process]) -> Report {
     let mut faults = Vec::from_iter(own);
     let survey = ask(&["kube-report", "--brief", &flag])
         .and_then(|json| Ok(serde_json::from_str::<isopod_diagnosis::Report>(&json)?));
-    if let Ok(survey) = &survey {
-        faults.extend(workload_faults(survey, &advised_flag(&kubeconfig(server))));
-    }
-    let survey = survey.and_then(|survey| {
-        faults.extend(crate::jobs::missed_on_cluster(&flag)?);
-        faults.extend(failed_releases(&flag)?);
+    let survey = survey.and_then(|mut survey| {
+        let overview = overview(server);
+        // The diagnosis is worth reporting even without the verdicts.
+        for verdict in overview.iter().flat_map(|it| &it.verdicts) {
+            apply_verdict(&mut survey.problems, verdict);
+        }
+        faults.extend(workload_faults(&survey, &advised_flag(&kubeconfig(server))));
+
+        let Overview { records, jobs, .. } = overview?;
+        faults.extend(crate::jobs::missed_on_cluster(&jobs));
+        faults.extend(failed_releases(records));
         Ok(survey)
     });
 
@@ -161,11 +170,30 @@ pub(crate) fn report(all: &[Process]) -> Report {
     report
 }
 
-/// Returns a fault for each application whose last release has failed, or whose record is unreadable.
-fn failed_releases(kubeconfig_flag: &str) -> Result<Vec<Fault>> {
-    let answer = ask(&["kube-project", "records", "--cluster", kubeconfig_flag])?;
-    let records: Vec<Result<Application, String>> = serde_json::from_str(&answer)?;
+fn overview(server: &Process) -> Result<Overview> {
+    let kubeconfig = Some(kubeconfig(server).display().to_string());
+    let address = Address { kubeconfig, ..Address::default() };
+    crate::block_on(async {
+        let read = tokio::time::timeout(OVERVIEW_TIMEOUT, Overview::read(&address)).await;
+        read.ok().with_context(|| format!("no answer within {} s", OVERVIEW_TIMEOUT.as_secs()))?
+    })
+}
 
+/// Lets the judgement of releases decide whether an application's containers work. The diagnosis
+/// still names the cause, and reports the trouble around them, such as a lost node.
+fn apply_verdict(problems: &mut Vec<Problem>, verdict: &WorkloadVerdict) {
+    let WorkloadVerdict { namespace, subject, problem, .. } = verdict;
+    let Some(problem) = problem else {
+        let is_own = |it: &Problem| it.namespace == *namespace && it.subject == *subject;
+        return problems.retain(|it| !(is_own(it) && it.problem.starts_with("container ")));
+    };
+
+    let own = Cause::new(format!("it {problem}"), "").of(subject);
+    problems.push(Problem { namespace: namespace.clone(), subject: subject.clone(), ..own });
+}
+
+/// Returns a fault for each application whose last release has failed, or whose record is unreadable.
+fn failed_releases(records: Vec<Result<Application, String>>) -> Vec<Fault> {
     let fault = |record: Result<Application, String>| {
         let application = match record {
             Ok(application) => application,
@@ -176,7 +204,7 @@ fn failed_releases(kubeconfig_flag: &str) -> Result<Vec<Fault>> {
         let line = format!("{name}: {}: isopod releases -p {name}", flaw.cause.problem);
         Some(Fault::new(format!("{name}: {}", flaw.key), line))
     };
-    Ok(records.into_iter().filter_map(fault).collect())
+    records.into_iter().filter_map(fault).collect()
 }
 
 /// Returns the flag that an advised command needs if the user's default is another kubeconfig.

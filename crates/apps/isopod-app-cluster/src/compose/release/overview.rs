@@ -1,0 +1,71 @@
+//! All applications of a cluster, judged as a release would, for `isopod status`.
+
+use anyhow::Result;
+use futures_util::{StreamExt, TryStreamExt, stream};
+use isopod_app_service as service;
+use isopod_client::api::apps::{Application, Place};
+use isopod_compose::jobs::JobHistory;
+use isopod_kube_client::Client;
+use isopod_kube_workload::object_name;
+
+use super::site::ClusterSite;
+use crate::compose::rollout::Options;
+use crate::compose::{History, history};
+use crate::manifests::label;
+use crate::{Address, MANAGER, jobs};
+
+const CONCURRENT_APPLICATIONS: usize = 16;
+
+/// The applications of a cluster.
+#[non_exhaustive]
+pub struct Overview {
+    /// Each one's record, or the reason why that cannot be read.
+    pub records: Vec<Result<Application, String>>,
+    /// Their scheduled services.
+    pub jobs: Vec<JobHistory>,
+    /// The verdicts on the services that run for good, apart from stopped and starting ones.
+    pub verdicts: Vec<WorkloadVerdict>,
+}
+
+/// The judgement of one service.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct WorkloadVerdict {
+    /// The namespace of its workload.
+    pub namespace: String,
+    /// The workload, as `deployment/web`.
+    pub subject: String,
+    /// Its problem, as the rest of a sentence, or `None` if it works.
+    pub problem: Option<String>,
+}
+
+impl Overview {
+    /// Reads the records and pods, and sends a request to each route.
+    pub async fn read(address: &Address) -> Result<Self> {
+        let client = Client::new(&address.load_config()?, MANAGER)?;
+        let records = history::all_records(&client).await?;
+        let jobs = jobs::of_all_projects(&client).await?;
+
+        let judged = stream::iter(records.iter().flatten()).map(|record| judge(&client, record));
+        let verdicts = judged.buffered(CONCURRENT_APPLICATIONS).try_concat().await?;
+        Ok(Self { records, jobs, verdicts })
+    }
+}
+
+async fn judge(client: &Client, record: &Application) -> Result<Vec<WorkloadVerdict>> {
+    let Place::Cluster { namespace } = &record.place else { return Ok(Vec::new()) };
+    let address = Address { namespace: Some(namespace.clone()), ..Address::default() };
+    let mut history = History::read(client, &address.query(&record.name)).await?;
+    let application = history.application.clone();
+    let Some(current) = application.current else { return Ok(Vec::new()) };
+
+    let site = ClusterSite::new(client, &mut history, &Options::default());
+    let faults = service::faults(&site, &application).await?;
+
+    let services = history.model(current)?;
+    let verdicts = faults.into_iter().filter_map(|(name, problem)| {
+        let controller = services.get(&object_name(&name))?.objects.last()?;
+        Some(WorkloadVerdict { namespace: namespace.clone(), subject: label(controller), problem })
+    });
+    Ok(verdicts.collect())
+}
