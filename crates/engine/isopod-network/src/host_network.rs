@@ -24,7 +24,7 @@ use std::path::PathBuf;
 use std::sync::{Mutex, MutexGuard, OnceLock};
 
 /// Largest packet of a bridge unless it is said.
-const USUAL_MTU: u32 = 1500;
+pub(crate) const USUAL_MTU: u32 = 1500;
 const IPV6_FORWARDING: [&str; 4] = ["ipv6", "conf", "all", "forwarding"];
 
 /// A network's bridge as it shall be.
@@ -679,7 +679,7 @@ impl HostNetwork {
     }
 }
 
-fn configure(namespace: &Namespace, attachment: &Attachment) -> Result<()> {
+pub(crate) fn configure(namespace: &Namespace, attachment: &Attachment) -> Result<()> {
     let index = namespace.links.index(&attachment.name)?;
     namespace.links.configure(index, &attachment.addresses, &attachment.gateways)
 }

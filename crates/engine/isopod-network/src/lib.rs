@@ -21,6 +21,7 @@ use isopod_netlink as netlink;
 
 mod addresses;
 mod conntrack;
+mod detached;
 mod diagnose;
 pub mod dns;
 mod error;
@@ -47,6 +48,8 @@ mod translation;
 mod watch;
 
 pub use addresses::Addresses;
+#[doc(hidden)]
+pub use detached::DetachedBridge;
 pub use diagnose::{Finding, Severity, diagnose};
 pub use error::{Error, Result};
 pub use firewall::{GatewayMode, Zone};

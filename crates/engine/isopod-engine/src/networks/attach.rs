@@ -290,6 +290,10 @@ impl NetworkService {
         let own: Vec<IpAddr> = endpoint.addresses.iter().map(Subnet::address).collect();
         tracing::debug!(network = %network.id, interface = %endpoint.interface, host_interface = %endpoint.host_interface, addresses = ?own, "creating an interface");
         let announced = match network.driver {
+            NetworkDriver::Bridge if network.is_detached() => {
+                self.attach_detached(network, namespace, &attachment)?;
+                namespace.announce(&endpoint.interface, endpoint.mac, &own)
+            }
             NetworkDriver::Bridge => {
                 let bridge = bridge_of(network)?;
                 host_network.attach(namespace, &bridge, &attachment)?;
@@ -397,7 +401,9 @@ impl NetworkService {
             .filter(|subnet| taken.iter().any(|address| subnet.subnet.contains(address.address())));
         let gateways = gateways.filter_map(|subnet| subnet.gateway).collect();
         let host_interface = match network.driver {
-            NetworkDriver::Bridge => format!("veth{}", &id[..ID_IN_NAME]),
+            NetworkDriver::Bridge if network.has_host_bridge() => {
+                format!("veth{}", &id[..ID_IN_NAME])
+            }
             _ => String::new(),
         };
         Ok(ActiveEndpoint {

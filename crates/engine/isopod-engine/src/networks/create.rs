@@ -1,6 +1,6 @@
 //! Making networks, and those that are always there.
 
-use super::{DEFAULT_BRIDGE, Entry, NetworkService, bridge_name, bridge_of, key};
+use super::{DEFAULT_BRIDGE, Entry, NetworkService, bridge_name, bridge_of, detached, key};
 use crate::background::blocking;
 use crate::error::{Error, Result};
 use crate::trace::traced;
@@ -125,7 +125,8 @@ impl NetworkService {
 
     fn own_subnets(&self) -> Vec<Subnet> {
         let index = self.lock();
-        index.by_id.values().flat_map(|e| &e.network.subnets).map(|s| s.subnet).collect()
+        let on_host = index.by_id.values().filter(|e| !e.network.is_detached());
+        on_host.flat_map(|e| &e.network.subnets).map(|s| s.subnet).collect()
     }
 
     fn choose(&self, v6: bool, taken: &[Subnet]) -> Result<Subnet> {
@@ -139,7 +140,7 @@ impl NetworkService {
     /// Checks a request and chooses what it leaves open.
     fn plan(&self, request: CreateNetwork) -> Result<Network> {
         let driver = match request.driver.as_str() {
-            "" | "default" | "bridge" => NetworkDriver::Bridge,
+            "" | "default" | "bridge" | detached::DRIVER => NetworkDriver::Bridge,
             "macvlan" => NetworkDriver::Macvlan,
             "host" | "null" => {
                 return Err(Error::new(
@@ -163,6 +164,9 @@ impl NetworkService {
         }
 
         let mut options = request.options;
+        if request.driver == detached::DRIVER {
+            options.insert(detached::OPTION.to_owned(), "true".to_owned());
+        }
         for (key, value) in self.options.driver_options.get(driver.as_str()).into_iter().flatten() {
             options.entry(key.clone()).or_insert_with(|| value.clone());
         }
@@ -195,7 +199,8 @@ impl NetworkService {
                 let name = bridge_name(network, &options);
                 let index = self.lock();
                 let twin = index.by_id.values().find(|entry| {
-                    entry.network.driver == NetworkDriver::Bridge
+                    network.has_host_bridge()
+                        && entry.network.has_host_bridge()
                         && BridgeOptions::parse(&entry.network.options)
                             .is_ok_and(|other| bridge_name(&entry.network, &other) == name)
                 });
@@ -235,7 +240,7 @@ impl NetworkService {
         requests: &[SubnetRequest],
     ) -> Result<Vec<NetworkSubnet>> {
         let mut subnets: Vec<NetworkSubnet> = Vec::new();
-        let own = self.own_subnets();
+        let own = if network.is_detached() { Vec::new() } else { self.own_subnets() };
         let mut open = Vec::new();
         for request in requests {
             match &request.subnet {
@@ -432,7 +437,7 @@ impl NetworkService {
         crate::failpoint::reach("network.recorded");
 
         let made = match network.driver {
-            NetworkDriver::Bridge => {
+            NetworkDriver::Bridge if network.has_host_bridge() => {
                 bridge_of(&network).and_then(|bridge| Ok(self.host_network.ensure(&bridge)?))
             }
             _ => Ok(()),

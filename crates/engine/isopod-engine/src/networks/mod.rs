@@ -7,6 +7,7 @@
 mod attach;
 mod connect;
 mod create;
+mod detached;
 mod etc_files;
 mod host_names;
 mod links;
@@ -39,7 +40,7 @@ use crate::{Network, NetworkDriver};
 use isopod_base::lock;
 use isopod_journal::{Batch, Journal};
 use isopod_network::dns::Resolver;
-use isopod_network::{Addresses, Bridge, BridgeOptions, Fabric, Namespace, Zone};
+use isopod_network::{Addresses, Bridge, BridgeOptions, DetachedBridge, Fabric, Namespace, Zone};
 use std::collections::{BTreeMap, HashMap};
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -61,6 +62,8 @@ pub(crate) struct NetworkService {
 
     index: Mutex<Index>,
     host_network: Fabric,
+    /// By the IDs of their networks.
+    detached_bridges: Mutex<HashMap<String, DetachedBridge>>,
     /// Held while a network is created or removed.
     creation_lock: Mutex<()>,
     /// Namespaces of containers that are being started.
@@ -174,6 +177,7 @@ impl NetworkService {
             containers: Arc::clone(containers),
             index: Mutex::new(index),
             host_network,
+            detached_bridges: Mutex::default(),
             creation_lock: Mutex::default(),
             sandboxes: Mutex::default(),
             resolvers: Mutex::default(),

@@ -3,7 +3,7 @@
 use super::NetworkService;
 use crate::container_store::Record;
 use crate::error::{Error, Result};
-use crate::{ActiveEndpoint, ContainerNetworks, NetworkDriver};
+use crate::{ActiveEndpoint, ContainerNetworks};
 use isopod_network::ports::host_ports;
 use isopod_network::{BridgeOptions, ContainerPort, Protocol, Publication, PublishRequest};
 use std::collections::BTreeMap;
@@ -70,7 +70,7 @@ impl NetworkService {
         let wanted = wanted(record)?;
         let Some((network_id, active)) = gateway(networks) else { return Ok(Vec::new()) };
         let network = self.find(network_id)?;
-        if wanted.is_empty() || network.driver != NetworkDriver::Bridge {
+        if wanted.is_empty() || !network.has_host_bridge() {
             return Ok(Vec::new());
         }
 

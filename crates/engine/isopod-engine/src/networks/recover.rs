@@ -1,9 +1,9 @@
 //! Bringing the host in line with the records: when an engine starts.
 
 use super::{NetworkService, bridge_name, bridge_of};
+use crate::Network;
 use crate::background::blocking;
 use crate::error::Result;
-use crate::{Network, NetworkDriver};
 use isopod_network::{BridgeOptions, Watch};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -81,7 +81,7 @@ impl NetworkService {
         let mut known = Vec::new();
         let mut wanted = Vec::new();
         for network in self.all() {
-            if network.driver != NetworkDriver::Bridge {
+            if !network.has_host_bridge() {
                 continue;
             }
             let bridge = bridge_of(&network)?;

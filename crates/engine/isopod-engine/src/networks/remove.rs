@@ -5,7 +5,7 @@ use crate::background::blocking;
 use crate::error::{Error, ErrorKind, Result};
 use crate::filters::{check_filters, labels_match};
 use crate::trace::traced;
-use crate::{Filters, Network, NetworkDriver};
+use crate::{Filters, Network};
 use isopod_base::lock;
 use isopod_base::times::Timestamp;
 use isopod_journal::Batch;
@@ -53,7 +53,8 @@ impl NetworkService {
             self.journal
                 .commit(Batch::new().delete(key(network)).delete(super::services::key(network)))?;
             crate::failpoint::reach("network.unrecorded");
-            if network.driver == NetworkDriver::Bridge {
+            lock(&self.detached_bridges).remove(&network.id);
+            if network.has_host_bridge() {
                 self.host_network.remove(&bridge_of(network)?)?;
             }
             Ok(())

@@ -167,7 +167,8 @@ impl Upstream for View {
         let record = container.record();
         let joined = service.joined(&record.networks).unwrap_or_default();
         // A query from the host's namespace could carry data out of an internal network.
-        if !self.is_asked_from_container && joined.iter().all(|joined| joined.network.internal) {
+        let is_closed = joined.iter().all(|it| it.network.internal || it.network.is_detached());
+        if !self.is_asked_from_container && is_closed {
             return Vec::new();
         }
         service.name_servers_of(&record)
