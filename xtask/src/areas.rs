@@ -39,6 +39,8 @@ const SERVICES: &[(&str, &[&str])] = &[
     (
         "operations",
         &[
+            "isopod-app-cluster",
+            "isopod-app-service",
             "isopod-cgroups",
             "isopod-client",
             "isopod-docker-types",

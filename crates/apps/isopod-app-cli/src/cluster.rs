@@ -167,7 +167,6 @@ pub(super) async fn follow_up(
         return Err(found.refusal("create", "use `up`"));
     }
 
-    refuse(flags, &["backup"])?;
     refuse_others(flags, super::up::UP.flags, isopod_app_cluster::UP.flags)?;
     UpRequest::new(found.deployed.address, flags, provenance.clone()).map(Some)
 }

@@ -12,6 +12,7 @@ use isopod_docker_cli::session::Session;
 use isopod_docker_cli::terminal::stdin_is_terminal;
 
 use super::application;
+use super::cluster::ClusterProject;
 use super::console::Console;
 
 pub(super) static UP_FLAGS: &[Flag] =
@@ -59,13 +60,7 @@ pub(super) async fn roll_back(
     let Lookup::Known(application) = session.client.apps().find(name).await? else {
         bail!("the engine has no release of {name:?}");
     };
-    let ReleaseBackup { id, release } = choose(&application, to)?;
-    let release = release.with_context(|| {
-        format!(
-            "no release of {name} was running when backup {id:.8} was taken; `isopod restore {id:.8}` \
-             on the server brings back its data"
-        )
-    })?;
+    let (id, release) = target(&application, to)?;
 
     let console = Console::new(flags);
     let options = Options { restore_from: Some(id.clone()), ..options };
@@ -78,16 +73,54 @@ pub(super) async fn roll_back(
     operate(true)
         .await
         .with_context(|| format!("return to release {release} and backup {id:.8}"))?;
+    if is_agreed(flags, name, release)? {
+        operate(false).await?;
+    }
+    Ok(())
+}
+
+/// Does the same for a project on the cluster.
+pub(super) async fn roll_back_on_cluster(
+    found: &ClusterProject,
+    flags: &Parsed,
+    to: Option<u64>,
+) -> Result<()> {
+    let application = found.record()?;
+    let (id, release) = target(&application, to)?;
+
+    let planned = found.deployed.plan_data_rollback(release, id).await;
+    planned.with_context(|| format!("return to release {release} and backup {id:.8}"))?;
+    if is_agreed(flags, &application.name, release)? {
+        found.deployed.roll_back_data(release, id, found.selection(flags).timeout).await?;
+    }
+    Ok(())
+}
+
+/// Returns the backup's ID, and the number of the release that wrote it.
+fn target(application: &Application, to: Option<u64>) -> Result<(&String, u64)> {
+    let ReleaseBackup { id, release } = choose(application, to)?;
+    let release = release.with_context(|| {
+        format!(
+            "no release of {} was running when backup {id:.8} was taken; `isopod restore {id:.8}` \
+             on the server brings back its data",
+            application.name
+        )
+    })?;
+    Ok((id, release))
+}
+
+/// Ends the plan, and asks. Returns `false` for a dry run.
+fn is_agreed(flags: &Parsed, name: &str, release: u64) -> Result<bool> {
     writeln!(stdout(), "start    release {release}").context("write to standard output")?;
     if flags.on("dry-run") {
-        return Ok(());
+        return Ok(false);
     }
     if !flags.on("yes") {
         let loss = format!("everything that {name} has written since that backup");
         ensure!(stdin_is_terminal(), "nothing was changed; pass --yes to lose {loss}");
         confirm(&format!("You will lose {loss}."))?;
     }
-    operate(false).await
+    Ok(true)
 }
 
 /// Returns the last backup that was taken while a release ran, or else that of the last `up`. An

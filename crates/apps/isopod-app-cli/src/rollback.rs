@@ -86,7 +86,10 @@ async fn run(session: Rc<Session>, flags: Parsed) -> Result<i32> {
     let (present, named) = match location {
         Location::Engine(project, named) => (project, named),
         Location::Cluster(found) => {
-            cluster::refuse(&flags, &["data", "timeout"])?;
+            cluster::refuse(&flags, &["timeout"])?;
+            if flags.on("data") {
+                return cluster::run(data::roll_back_on_cluster(&found, &flags, to)).await;
+            }
             if flags.on("cancel") {
                 return cluster::run(found.deployed.cancel()).await;
             }

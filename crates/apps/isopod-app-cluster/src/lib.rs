@@ -46,7 +46,9 @@ pub use commands::{DOWN, UP, down, up};
 #[doc(hidden)]
 pub use compose::pushes::share_pushes;
 #[doc(hidden)]
-pub use compose::release::{Overview, Rollback, WorkloadVerdict, run_releases};
+pub use compose::backups;
+#[doc(hidden)]
+pub use compose::release::{Overview, Rollback, Server, WorkloadVerdict, run_releases};
 #[doc(hidden)]
 pub use compose::upkeep::run_upkeep;
 #[doc(hidden)]

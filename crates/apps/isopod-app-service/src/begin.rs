@@ -130,6 +130,9 @@ pub async fn begin<R: Runtime>(
         let request_id = release.request_id.clone();
         site.set_pending(Some(PendingVariables { request_id, changes })).await?;
     }
+    if application.id.is_empty() {
+        application.id = isopod_base::id::full();
+    }
     machine::begin(application, release, fallback, baseline);
     Ok(())
 }

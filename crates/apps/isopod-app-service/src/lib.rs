@@ -29,6 +29,8 @@ mod begin;
 mod commit;
 mod conclude;
 mod conclusion;
+#[doc(hidden)]
+pub mod data;
 mod error;
 mod faults;
 #[doc(hidden)]

@@ -29,6 +29,10 @@ pub struct Application {
     pub version: u32,
     /// The project's name.
     pub name: String,
+    /// A random ID, by which backups tell it from others of its name. Its next release gives one to
+    /// a record that lacks it.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub id: String,
     /// The place where it runs.
     pub place: Place,
     /// Everything that it uses.

@@ -49,7 +49,7 @@ impl Machine<'_> {
             never = crate::image_holds::maintain(self), if self.has_engine() => match never {},
             never = crate::image_imports::maintain(self.flags, self.data), if crate::children::has_node(self.flags) => match never {},
             never = self.run_moves(), if self.role == Role::Server && self.has_engine() => match never {},
-            never = isopod_app_cluster::run_releases(self.client, &kubeconfig), if self.role == Role::Server => match never {},
+            Err(error) = self.run_releases(&kubeconfig), if self.role == Role::Server => error,
             Err(error) = self.run_upkeep(), if self.role == Role::Server => error,
             Err(error) = crate::floating_address::maintain(self.client, self.flags), if self.role == Role::Server => error,
             Err(error) = self.describe_node(), if crate::children::has_node(self.flags) => error,
@@ -59,6 +59,12 @@ impl Machine<'_> {
     /// Returns whether it runs pods on isopod's own engine.
     fn has_engine(&self) -> bool {
         crate::children::has_node(self.flags) && !self.flags.given("container-runtime-endpoint")
+    }
+
+    async fn run_releases(&self, kubeconfig: &Path) -> Result<()> {
+        let name = &component::machine_name(self.flags)?;
+        let server = isopod_app_cluster::Server { name, data_dir: self.data, kubeconfig };
+        match isopod_app_cluster::run_releases(self.client, server).await {}
     }
 
     async fn run_upkeep(&self) -> Result<()> {

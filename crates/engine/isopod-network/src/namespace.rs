@@ -6,12 +6,11 @@
 
 use crate::error::{Error, Result};
 use crate::links::Links;
-use crate::{Subnet, sysctl};
+use crate::sysctl;
 use isopod_base::lock;
 use isopod_sys::clone;
 use rustix::fs::{Mode, OFlags};
 use rustix::net::{AddressFamily, SocketFlags, SocketType};
-use std::net::IpAddr;
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd};
 use std::path::{Path, PathBuf};
 use std::sync::Mutex;
@@ -77,16 +76,6 @@ impl Namespace {
     /// Brings up the loopback interface of a namespace that another process made.
     pub fn set_loopback_up(&self) -> Result<()> {
         self.links.set_up(LOOPBACK)
-    }
-
-    /// Adds an address to the interface that has `existing`.
-    #[doc(hidden)]
-    pub fn add_address_beside(&self, existing: IpAddr, address: Subnet) -> Result<()> {
-        let addresses = self.links.addresses()?;
-        let Some((index, _)) = addresses.iter().find(|(_, it)| it.address() == existing) else {
-            return Err(Error::NotFound(format!("no interface has the address {existing}")));
-        };
-        self.links.add_address(*index, address)
     }
 
     /// Sets what an interface's options ask of the kernel.

@@ -15,6 +15,9 @@ const RELAYED_TAG: &str = "isopod-relayed";
 /// Marks a backup that retention neither counts nor deletes.
 pub(crate) const PINNED_TAG: &str = "isopod-pinned";
 const ENGINE_TAG: &str = "isopod-engine=";
+const CLUSTER_TAG: &str = "isopod-cluster=";
+/// Comes with `NAME:ID`, once for each application that can be restored from the backup.
+const APPLICATION_TAG: &str = "isopod-application=";
 /// Names an earlier backup that holds the last copy of something.
 const KEEPS_TAG: &str = "isopod-keeps=";
 /// Takes the place of [`TAG`] in a backup of one project, so that an earlier isopod does not take
@@ -40,6 +43,10 @@ pub(crate) struct Backup<S = Snapshot> {
     pub(crate) is_relayed: bool,
     /// The only project that it holds, if `up --backup` has made it.
     pub(crate) project: Option<String>,
+    /// The cluster that its machine was a server of.
+    pub(crate) cluster_id: Option<String>,
+    /// See [`Manifest::applications`]. An earlier isopod has named none.
+    pub(crate) applications: BTreeMap<String, String>,
     pub(crate) snapshot: S,
 }
 
@@ -66,6 +73,11 @@ impl Machine {
         ];
         tags.extend((!manifest.gaps.is_empty()).then(|| INCOMPLETE_TAG.to_owned()));
         tags.extend(manifest.last_copies.iter().map(|copy| format!("{KEEPS_TAG}{}", copy.backup)));
+        tags.extend(manifest.cluster_id.iter().map(|id| format!("{CLUSTER_TAG}{id}")));
+        // Commas separate tags. No compose project has one, but any container can have its label.
+        let applications =
+            manifest.applications.iter().map(|(name, id)| format!("{APPLICATION_TAG}{name}:{id}"));
+        tags.extend(applications.filter(|tag| !tag.contains(',')));
         tags.extend(is_relayed.then(|| RELAYED_TAG.to_owned()));
         tags
     }
@@ -74,6 +86,11 @@ impl Machine {
 impl<S> Backup<S> {
     pub(crate) fn short_id(&self) -> &str {
         &self.id[..8]
+    }
+
+    /// Returns the ID of its site: that of the cluster, or that of a single server's engine.
+    pub(crate) fn site_id(&self) -> &str {
+        self.cluster_id.as_ref().unwrap_or(&self.machine.engine_id)
     }
 
     /// Returns whether it is a backup of all of this machine.
@@ -103,7 +120,22 @@ pub(crate) fn list(repository: &Repository) -> Result<Vec<Backup>> {
         let machine = Machine { host: snapshot.host().to_owned(), engine_id };
         let project = snapshot.tags().find_map(|tag| tag.strip_prefix(PROJECT_TAG));
         let project = project.map(str::to_owned);
-        Backup { id: snapshot.id(), machine, is_complete, is_relayed, project, snapshot }
+        let cluster_id =
+            snapshot.tags().find_map(|tag| tag.strip_prefix(CLUSTER_TAG)).map(str::to_owned);
+        let applications =
+            snapshot.tags().filter_map(|tag| tag.strip_prefix(APPLICATION_TAG)?.rsplit_once(':'));
+        let applications =
+            applications.map(|(name, id)| (name.to_owned(), id.to_owned())).collect();
+        Backup {
+            id: snapshot.id(),
+            cluster_id,
+            applications,
+            machine,
+            is_complete,
+            is_relayed,
+            project,
+            snapshot,
+        }
     });
     Ok(backups.collect())
 }
@@ -146,9 +178,9 @@ pub(crate) fn expired(
 ) -> Result<Vec<Snapshot>> {
     let mut all_series: BTreeMap<_, Vec<Snapshot>> = BTreeMap::new();
     let counted = backups.iter().filter(|backup| !backup.is_pinned());
-    for Backup { machine, is_complete, is_relayed, project, snapshot, id: _ } in counted {
-        // A node whose server backs it up still saves its projects itself.
-        let is_of_node = project.is_some() && origins.contains(&(machine, true));
+    for Backup { machine, is_complete, is_relayed, project, snapshot, .. } in counted {
+        // A node whose server backs it up still saves its projects itself, and the other way round.
+        let is_of_node = project.is_some() && origins.contains(&(machine, !is_relayed));
         if is_of_node || origins.contains(&(machine, *is_relayed)) {
             let series = all_series.entry((machine, project, is_relayed, is_complete));
             series.or_default().push(snapshot.clone());

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use anyhow::{Context, Result};
 use http::Method;
+use isopod_app_cluster::backups;
 use isopod_kube_client::{Client, Config, Key, Query, Resource};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
@@ -16,7 +17,7 @@ use crate::engine::Engine;
 use crate::settings::Settings;
 
 const CA_CERTIFICATE: &str = "server/pki/ca.crt";
-const ADMIN_KUBECONFIG: &str = "server/cred/supervisor.kubeconfig";
+pub(crate) const ADMIN_KUBECONFIG: &str = "server/cred/supervisor.kubeconfig";
 /// An agent's add-ons may read the pods, claims and volumes of the whole cluster.
 const ADDONS_KUBECONFIG: &str = "agent/cred/addons.kubeconfig";
 
@@ -39,7 +40,7 @@ pub(crate) struct Metadata {
     pub(crate) name: String,
     pub(crate) namespace: String,
     pub(crate) uid: String,
-    pub(crate) resource_version: String,
+
     pub(crate) labels: BTreeMap<String, String>,
     pub(crate) annotations: BTreeMap<String, String>,
     pub(crate) deletion_timestamp: Option<String>,
@@ -62,7 +63,7 @@ pub(crate) struct Phase {
 pub(crate) type Node = Object<serde::de::IgnoredAny>;
 pub(crate) type PersistentVolume = Object<VolumeSpec>;
 pub(crate) type PersistentVolumeClaim = Object<ClaimSpec>;
-pub(crate) type Secret = Object<serde::de::IgnoredAny>;
+
 pub(crate) type Pod = Object<PodSpec, PodStatus>;
 
 #[derive(Debug, Default, Deserialize)]
@@ -250,6 +251,12 @@ impl Cluster {
         object.map(serde_json::from_value).transpose().with_context(context)
     }
 
+    /// Returns the applications of a namespace, or with an empty name those of all.
+    pub(crate) fn applications(&self, namespace: &str) -> Result<Vec<backups::Listed>> {
+        self.run(backups::list(&self.client, namespace))
+            .context("cannot list the cluster's applications")
+    }
+
     /// Returns the names of the ClusterRoleBindings that name each namespace's service accounts.
     pub(crate) fn service_account_bindings(&self) -> Result<BTreeMap<String, BTreeSet<String>>> {
         #[derive(Deserialize)]
@@ -332,6 +339,12 @@ impl Requirement {
             // The volume then counts as another node's, which the backup reports.
             _ => false,
         }
+    }
+}
+
+impl Node {
+    pub(crate) fn hostname(&self) -> &str {
+        self.metadata.labels.get(HOSTNAME_LABEL).unwrap_or(&self.metadata.name)
     }
 }
 

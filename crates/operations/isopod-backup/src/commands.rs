@@ -1,5 +1,7 @@
 //! The commands of `isopod backup`, and those of them that need only the repository.
 
+use std::collections::BTreeMap;
+
 use anyhow::{Result, ensure};
 use isopod_base::units::human_size;
 use isopod_command::output::{align, local_time, print_json, sanitize};
@@ -197,6 +199,9 @@ struct Row<'a> {
     time: String,
     host: &'a str,
     series: &'a str,
+    site: &'a str,
+    /// The IDs by name.
+    applications: &'a BTreeMap<String, String>,
     complete: bool,
     /// Whether retention spares it.
     holds_last_copy: bool,
@@ -250,6 +255,8 @@ fn list(flags: &Parsed) -> Result<()> {
             time: backup.snapshot.time().rfc3339(),
             host: &backup.machine.host,
             series: backup.machine.series(),
+            site: backup.site_id(),
+            applications: &backup.applications,
             complete: backup.is_complete,
             holds_last_copy: holds_last_copy(backup),
             pinned: backup.is_pinned(),

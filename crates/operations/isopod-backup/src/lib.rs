@@ -40,6 +40,8 @@ use isopod_command::{Command, Program, Request};
 
 use crate::remote::Starter;
 use crate::restore::application::order;
+use crate::restore::trials;
+use crate::save::before_release;
 
 const USAGE_CODE: i32 = 2;
 
@@ -70,6 +72,12 @@ fn dispatch(words: &[String], starter: Option<Starter>) -> i32 {
         [part, ..] if part == "restore" => run("isopod", &[&restore::COMMAND], words, starter),
         [_, first, rest @ ..] if first == pause::GUARD_COMMAND => {
             pause::guard_main(rest).unwrap_or_else(|error| report(&error, 1))
+        }
+        [_, first, endpoint] if first == trials::GUARD_COMMAND => {
+            trials::guard_main(endpoint).map_or_else(|error| report(&error, 1), |()| 0)
+        }
+        [_, first, ..] if first == before_release::SHARE_COMMAND => {
+            run("isopod backup", &[&before_release::SHARE], &words[1..], starter)
         }
         [_, first] if first == order::COMMAND => {
             order::main(starter).map_or_else(|error| report(&error, 1), |()| 0)

@@ -24,6 +24,10 @@ pub(crate) struct Manifest {
     /// Present if the backup holds only one project.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) scope: Option<Scope>,
+    /// The ID of the cluster, if the machine is one of its servers.
+    pub(crate) cluster_id: Option<String>,
+    /// The applications that can be restored from it, with their IDs. One that has none has an empty one.
+    pub(crate) applications: BTreeMap<String, String>,
     /// The data roots with isopod's own saved files, the engine's first.
     pub(crate) data_roots: Vec<PathBuf>,
     pub(crate) data: Vec<Data>,
@@ -47,6 +51,8 @@ pub(crate) struct Manifest {
     pub(crate) networks: Vec<NetworkInspect>,
     pub(crate) sockets: Vec<Socket>,
     pub(crate) containers: Vec<ContainerInspect>,
+    /// The paths of this node that the cluster's applications mount.
+    pub(crate) pod_binds: BTreeSet<PodBind>,
     pub(crate) copied_files: Vec<CopiedFile>,
     pub(crate) images: Vec<Image>,
     pub(crate) dumps: Vec<Dump>,
@@ -62,10 +68,12 @@ pub(crate) struct Manifest {
 }
 
 /// The project that `up --backup` has saved.
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct Scope {
     pub(crate) project: String,
+    /// Its namespace, if it is on the cluster.
+    pub(crate) namespace: Option<String>,
     /// The real paths of the bind mounts to which its old or its new release can write.
     pub(crate) writable_binds: BTreeSet<PathBuf>,
 }
@@ -75,6 +83,16 @@ pub(crate) struct Ownership {
     pub(crate) uid: u32,
     pub(crate) gid: u32,
     pub(crate) mode: u32,
+}
+
+/// A bind mount of an application on the cluster. It need not have a pod at present.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct PodBind {
+    pub(crate) namespace: String,
+    pub(crate) project: String,
+    pub(crate) source: PathBuf,
+    pub(crate) is_writable: bool,
 }
 
 /// A directory or a file of the machine.
@@ -192,6 +210,9 @@ pub(crate) struct Image {
     pub(crate) id: String,
     /// Its tags, or else its digests. Without either, it is saved by its ID.
     pub(crate) names: Vec<String>,
+    /// Its names of the form `REPOSITORY@DIGEST`, by which pods have it pinned.
+    #[serde(default)]
+    pub(crate) digests: Vec<String>,
 }
 
 /// The output of a backup command.
@@ -232,8 +253,21 @@ impl Manifest {
     }
 
     pub(crate) fn has_containers_of(&self, project: &str) -> bool {
-        let labels = self.containers.iter().map(|container| &container.config.labels);
-        labels.flat_map(|it| it.get(crate::engine::PROJECT_LABEL)).any(|name| name == project)
+        self.containers_of(project).next().is_some()
+    }
+
+    pub(crate) fn containers_of<'a>(
+        &'a self,
+        project: &'a str,
+    ) -> impl Iterator<Item = &'a ContainerInspect> {
+        self.containers.iter().filter(move |it| {
+            it.config.labels.get(crate::engine::PROJECT_LABEL).is_some_and(|name| name == project)
+        })
+    }
+
+    /// Returns the only namespace that it holds, if a release on the cluster has made it.
+    pub(crate) fn only_namespace(&self) -> Option<&str> {
+        self.scope.as_ref()?.namespace.as_deref()
     }
 
     pub(crate) fn has_image(&self, id: &str) -> bool {
@@ -343,6 +377,10 @@ impl DistantData {
 }
 
 impl Image {
+    pub(crate) fn is_called(&self, name: &String) -> bool {
+        self.names.contains(name) || self.digests.contains(name)
+    }
+
     pub(crate) fn name(&self) -> String {
         format!("image/{}", self.names.first().unwrap_or(&self.id))
     }

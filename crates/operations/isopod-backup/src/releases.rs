@@ -1,5 +1,5 @@
-//! `isopod backup for-release`, which the engine's release worker runs for `up --backup` and
-//! `rollback --data`. `crates/operations/DESIGN.md` has the protocol.
+//! `isopod backup for-release`, which an engine's release worker or a server runs for `up --backup`
+//! and `rollback --data`. `crates/operations/DESIGN.md` has the protocol.
 
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
@@ -7,10 +7,12 @@ use std::os::unix::process::CommandExt;
 use std::process::Command;
 
 use anyhow::{Context, Result, bail, ensure};
+use isopod_app_service::data::UNCHANGED_CODE;
 use isopod_client::{Endpoint, PLAIN_PORT};
 use isopod_command::Parsed;
 
 use crate::engine::{Engine, WORKER_ENDPOINT};
+use crate::manifest::Scope;
 use crate::output::say;
 use crate::restore::rollback::{self, Failure};
 use crate::settings::{Settings, config_directory, variable};
@@ -18,10 +20,9 @@ use crate::state::State;
 use crate::{report, save};
 
 pub(crate) const COMMAND: &str = "for-release";
-/// The exit code of a failure that has stopped no container and replaced no data.
-const UNCHANGED_CODE: i32 = 4;
 
 /// Runs `save PROJECT`, `plan PROJECT BACKUP` or `restore PROJECT BACKUP`. Returns the exit code.
+/// A server puts `cluster DATA-DIR NAMESPACE` first.
 pub(crate) fn main(words: &[String]) -> i32 {
     match run(words) {
         Ok(()) => 0,
@@ -31,17 +32,30 @@ pub(crate) fn main(words: &[String]) -> i32 {
 }
 
 fn run(words: &[String]) -> Result<(), Failure> {
-    let (settings, engine) = prepare(words).map_err(Failure::Unchanged)?;
+    let (data_dir, namespace, request) = match words {
+        [first, data_dir, namespace, rest @ ..] if first == "cluster" => {
+            (Some(data_dir), Some(namespace), rest)
+        }
+        _ => (None, None, words),
+    };
+    let scope = |project: &str| Scope {
+        project: project.to_owned(),
+        namespace: namespace.cloned(),
+        ..Scope::default()
+    };
+    let (settings, engine) = prepare(words, data_dir).map_err(Failure::Unchanged)?;
     std::thread::spawn(end_with_worker);
     let lock = || State::wait_for_turn(settings.retry_lock).map_err(Failure::Unchanged);
 
-    match &Vec::from_iter(words.iter().map(String::as_str))[..] {
+    match &Vec::from_iter(request.iter().map(String::as_str))[..] {
         ["save", project] => {
-            let id = save::project(&settings, &lock()?, &engine, project);
+            let id = save::before_release::run(&settings, &lock()?, &engine, &scope(project));
             id.map(say).map_err(Failure::Unchanged)
         }
-        ["plan", project, id] => rollback::run(&settings, None, &engine, project, id),
-        ["restore", project, id] => rollback::run(&settings, Some(&lock()?), &engine, project, id),
+        ["plan", project, id] => rollback::run(&settings, None, &engine, &scope(project), id),
+        ["restore", project, id] => {
+            rollback::run(&settings, Some(&lock()?), &engine, &scope(project), id)
+        }
         _ => Err(Failure::Unchanged(anyhow::anyhow!("{COMMAND} is internal to `isopod up`"))),
     }
 }
@@ -54,7 +68,18 @@ fn end_with_worker() {
     std::process::exit(1);
 }
 
-fn prepare(words: &[String]) -> Result<(Settings, Engine)> {
+fn prepare(words: &[String], data_dir: Option<&String>) -> Result<(Settings, Engine)> {
+    let Some(data_dir) = data_dir else {
+        let engine = workers_engine()?;
+        return Ok((load_settings(words)?, engine));
+    };
+    let mut settings = load_settings(words)?;
+    settings.data_dir = Some(data_dir.into());
+    let engine = Engine::connect(&settings)?;
+    Ok((settings, engine))
+}
+
+fn workers_engine() -> Result<Engine> {
     let engine = Engine::at(Endpoint::parse(WORKER_ENDPOINT, PLAIN_PORT)?, false)?;
     // The worker lives in the engine's user namespace, where files have other owners than a backup
     // records, and the user's settings are not found.
@@ -63,6 +88,10 @@ fn prepare(words: &[String]) -> Result<(Settings, Engine)> {
         "a rootless engine cannot do this: run `isopod backup` before `up`, and `isopod restore \
          --project` to return"
     );
+    Ok(engine)
+}
+
+fn load_settings(words: &[String]) -> Result<Settings> {
     adopt_environment(words)?;
 
     let settings = Settings::load(&Parsed::default())?;
@@ -73,7 +102,7 @@ fn prepare(words: &[String]) -> Result<(Settings, Engine)> {
          `isopod backup init` there",
         file.display()
     );
-    Ok((settings, engine))
+    Ok(settings)
 }
 
 /// Starts this command again with the variables that the timer's backups have, unless it has them.

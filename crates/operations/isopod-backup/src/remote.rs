@@ -17,7 +17,7 @@ use serde::{Deserialize, Serialize};
 use crate::output::note;
 use crate::rendezvous::Party;
 use crate::restore::application::order::Order;
-use crate::save::JointBackup;
+use crate::save::{DeclaredBind, JointBackup};
 
 pub(crate) const RELAY_COMMAND: &str = "relay";
 const MAX_COMMAND_BYTES: u64 = 1 << 20;
@@ -33,6 +33,7 @@ pub(crate) struct Starter {
     pub(crate) cluster_id: Option<String>,
     pub(crate) joint: Option<JointBackup>,
     pub(crate) order: Option<Order>,
+    pub(crate) binds: Vec<DeclaredBind>,
 }
 
 /// The first line on the connection.
@@ -44,6 +45,8 @@ pub(crate) struct Invocation {
     /// An earlier isopod ignores it, and its manifest then lacks the ID.
     pub(crate) joint: Option<JointBackup>,
     pub(crate) order: Option<Order>,
+    #[serde(default)]
+    pub(crate) binds: Vec<DeclaredBind>,
 }
 
 /// The end of a command on another machine.
@@ -134,7 +137,7 @@ pub(crate) fn accept() -> Result<(Vec<String>, Starter)> {
 
     let mut line = String::new();
     (&mut input).take(MAX_COMMAND_BYTES).read_line(&mut line)?;
-    let Invocation { words, cluster_id, joint, order } = serde_json::from_str(&line)
+    let Invocation { words, cluster_id, joint, order, binds } = serde_json::from_str(&line)
         .with_context(|| format!("{RELAY_COMMAND} is internal to --remote"))?;
-    Ok((words, Starter { relay: Relay::connect(input, output)?, cluster_id, joint, order }))
+    Ok((words, Starter { relay: Relay::connect(input, output)?, cluster_id, joint, order, binds }))
 }

@@ -1,5 +1,5 @@
-//! The one test of whether a backup has a container's bind mounts. A backup warns by it, a trial
-//! fails by it, and a restore withholds a container by it.
+//! The one test of whether a backup has an application's bind mounts, on an engine and on a cluster.
+//! A backup warns by it, a trial fails by it, and a restore starts nothing that it rules out.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -8,7 +8,7 @@ use isopod_docker_types::ContainerInspect;
 
 use crate::engine::{is_system_path, name_of};
 use crate::links;
-use crate::manifest::{Data, Manifest};
+use crate::manifest::{Data, Manifest, PodBind};
 
 /// The trees that a new machine's operating system brings.
 const SYSTEM_TREES: [&str; 8] =
@@ -49,24 +49,44 @@ pub(crate) fn provision<'a>(manifest: &'a Manifest, source: &Path) -> Provision<
     if is_socket || is_system_path(source) { Provision::Runtime } else { Provision::Unsaved }
 }
 
-/// Returns a message for each mount that would keep a container from being restored on a new machine.
+/// A path of the machine without which something cannot run.
+pub(crate) struct Need<'a> {
+    source: &'a Path,
+    user: String,
+}
+
+pub(crate) fn of_containers<'a>(
+    containers: impl Iterator<Item = &'a ContainerInspect>,
+) -> impl Iterator<Item = Need<'a>> {
+    containers.filter(|container| container.state.running).flat_map(|container| {
+        let binds = container.mounts.iter().filter(|mount| mount.kind == "bind");
+        binds.map(|mount| Need {
+            source: Path::new(&mount.source),
+            user: format!("container/{}", name_of(container)),
+        })
+    })
+}
+
+pub(crate) fn of_pods<'a>(
+    binds: impl Iterator<Item = &'a PodBind>,
+) -> impl Iterator<Item = Need<'a>> {
+    binds.map(|bind| Need { source: &bind.source, user: bind.project.clone() })
+}
+
+/// Returns a message for each need that would keep its user from being restored on a new machine.
 pub(crate) fn unsaved_mounts<'a>(
     manifest: &Manifest,
-    containers: impl Iterator<Item = &'a ContainerInspect>,
+    needs: impl Iterator<Item = Need<'a>>,
 ) -> BTreeSet<String> {
     let mut messages = BTreeSet::new();
-    for container in containers.filter(|container| container.state.running) {
-        for mount in container.mounts.iter().filter(|mount| mount.kind == "bind") {
-            let source = Path::new(&mount.source);
-            let is_unsaved = matches!(provision(manifest, source), Provision::Unsaved);
-            if is_unsaved && !comes_with_machine(source, manifest) {
-                messages.insert(format!(
-                    "{} is not saved, and container/{} cannot be restored without it; save it with \
-                     --path, or leave it out with --exclude",
-                    mount.source,
-                    name_of(container)
-                ));
-            }
+    for Need { source, user } in needs {
+        let is_unsaved = matches!(provision(manifest, source), Provision::Unsaved);
+        if is_unsaved && !comes_with_machine(source, manifest) {
+            messages.insert(format!(
+                "{} is not saved, and {user} cannot be restored without it; save it with --path, or \
+                 leave it out with --exclude",
+                source.display()
+            ));
         }
     }
     messages
@@ -109,7 +129,7 @@ mod tests {
                 "data": [host("/no/saved", "saved")],
                 "unsaved": [host("/no/excluded", "excluded")],
             }))?;
-            let messages = unsaved_mounts(&manifest, manifest.containers.iter());
+            let messages = unsaved_mounts(&manifest, of_containers(manifest.containers.iter()));
             assert_eq!(!messages.is_empty(), is_named, "{source}");
         }
         Ok(())

@@ -1,8 +1,12 @@
-//! Chooses the backup that a command means. Host names repeat, so a series is known by its engine's ID.
+//! Chooses the backup that a command means. Names repeat, so a machine's series is known by its
+//! engine's ID, and an application's by the IDs of its site and of itself.
+
+mod application;
 
 use anyhow::{Result, bail, ensure};
 use isopod_command::output::sanitize;
 
+pub(crate) use self::application::Identity;
 use crate::catalog::{self, Backup, Machine};
 use crate::engine::Engine;
 use crate::output::warn;
@@ -89,9 +93,9 @@ impl Site {
 }
 
 /// Returns the newest whole backup of each series, the oldest first.
-fn newest_of_each<S>(backups: &[Backup<S>]) -> Vec<&Backup<S>> {
+fn newest_of_each<'a, S>(backups: impl IntoIterator<Item = &'a Backup<S>>) -> Vec<&'a Backup<S>> {
     let mut newest: Vec<&Backup<S>> = Vec::new();
-    for backup in backups.iter().filter(|backup| backup.project.is_none()) {
+    for backup in backups.into_iter().filter(|backup| backup.project.is_none()) {
         newest.retain(|other| other.machine != backup.machine);
         newest.push(backup);
     }
@@ -175,7 +179,7 @@ mod tests {
     use super::*;
 
     /// Reads words of the form `ID:HOST:ENGINE`, with `!` after an incomplete backup.
-    fn backups(text: &str) -> Vec<Backup<()>> {
+    pub(super) fn backups(text: &str) -> Vec<Backup<()>> {
         let backup = |word: &str| {
             let fields = Vec::from_iter(word.trim_end_matches('!').split(':'));
             Backup {
@@ -184,6 +188,8 @@ mod tests {
                 is_complete: !word.ends_with('!'),
                 is_relayed: false,
                 project: fields.get(3).map(|name| (*name).to_owned()),
+                cluster_id: None,
+                applications: Default::default(),
                 snapshot: (),
             }
         };
@@ -191,7 +197,7 @@ mod tests {
     }
 
     /// Reads `HOST:ENGINE[:PREDECESSOR]`.
-    fn site(text: &str) -> Site {
+    pub(super) fn site(text: &str) -> Site {
         let mut fields = text.split(':').map(str::to_owned);
         let host = fields.next().expect("a host");
         Site { host, engine_id: fields.next(), predecessor: fields.next() }

@@ -24,6 +24,7 @@ const BUSY: &str = "another backup or restore is running on this machine";
 const SYSTEM_SOCKET: &str = "/run/isopod.sock";
 /// The mode that the engine gives a data root, and does not correct in one that exists.
 const DATA_ROOT_MODE: u32 = 0o710;
+const TURN_LIMIT: Duration = Duration::from_secs(120);
 const LOCK_POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// The state directory, locked against other backups and restores on this machine.
@@ -104,7 +105,8 @@ impl State {
         Ok(Self::try_take_turn()?.map(|state| Self { _lock: Some(lock), ..state }))
     }
 
-    fn try_take_turn() -> Result<Option<Self>> {
+    /// Returns `None` while another process may pause containers, replace data or have a trial.
+    pub(crate) fn try_take_turn() -> Result<Option<Self>> {
         let directory = data_root().join("backup");
         Ok(Self::try_lock_file("lock")?.map(|turn| Self { directory, _lock: None, turn }))
     }
@@ -131,8 +133,10 @@ impl State {
         }
     }
 
+    /// Fails while a backup or a restore runs, and waits for a release's or a trial guard's turn.
     pub(crate) fn lock() -> Result<Self> {
-        Self::try_lock()?.context(BUSY)
+        let lock = Self::try_lock_file("command")?.context(BUSY)?;
+        Ok(Self { _lock: Some(lock), ..Self::wait_for_turn(TURN_LIMIT)? })
     }
 
     /// Waits for some time until a release may save or restore its application, whose lock it has.

@@ -181,7 +181,7 @@ services:
   ${2:-}
 volumes: {files: {}, rows: {}}
 EOF
-    on a isopod up --cluster --wait shop
+    on a isopod up --cluster --wait ${BACKUP:+--backup} shop
 }
 
 # in_shop SERVICE SCRIPT
@@ -192,4 +192,46 @@ shop_is_in_step() {
     files=$(in_shop web 'ls /data' | wc -l) rows=$(in_shop db 'ls /data' | wc -l)
     echo "$files files, $rows rows" >&2
     [ "$rows" -gt 3 ] && [ "$files" -ge "$rows" ] && [ "$files" -le $((rows + 1)) ]
+}
+
+# ledger RELEASE: writes a project with each kind of data and of file, whose files name the release.
+# Its job counts its runs, and its database is saved as a dump too.
+ledger() {
+    mkdir -p ledger/config
+    echo "config$1" >ledger/config/setting
+    echo "token$1" >ledger/token
+    printf 'FROM bb\nRUN echo image%s >/image\n' "$1" >ledger/Dockerfile
+    cat >ledger/compose.yaml <<EOF
+x-common: &common {restart: always, stop_signal: SIGKILL, stop_grace_period: 1s, command: sleep 99999}
+services:
+  migrate: {image: bb, command: [sh, -c, 'printf $1 >>/data/schema'], volumes: ["the_data:/data"]}
+  my_db:
+    <<: *common
+    build: .
+    environment: [PASSWORD, COLOUR]
+    secrets: [token]
+    volumes: ["the_data:/data", /anonymous, ./uploads:/uploads, ./config:/config:ro]
+    depends_on: {migrate: {condition: service_completed_successfully}}
+  cache: {<<: *common, image: bb, labels: {isopod.io/backup-command: echo dumped, isopod.io/backup-load-command: cat >/loaded}}
+secrets: {token: {file: token}}
+volumes: {the_data: {}}
+EOF
+}
+
+# ledger_write TEXT: writes to all its data, on the host $HOST or a.
+ledger_write() {
+    on "${HOST:-a}" isopod compose -p ledger exec -T my_db sh -c "echo $1 | tee /data/row /anonymous/file >/uploads/file"
+}
+
+# ledger_state: prints its release, its variables, the runs of its job, and its data.
+ledger_state() {
+    on "${HOST:-a}" isopod compose -p ledger exec -T my_db sh -c 'echo $(cat /image /config/setting /run/secrets/token) $PASSWORD $COLOUR \
+        $(cat /data/schema) $(cat /data/row /anonymous/file /uploads/file)'
+}
+
+# ledger_set NAME VALUE [FLAG...]
+ledger_set() {
+    name=$1 value=$2
+    shift 2
+    echo "$value" | on "${HOST:-a}" isopod env set -p ledger "$@" "$name" >&2
 }

@@ -305,7 +305,7 @@ fn mounted(project: &Project, paths: &DataPaths, controllers: &[Controller]) -> 
 }
 
 /// Returns the host name of the one node to which a controller's pods are tied.
-fn required_node(controller: &Controller) -> Option<&str> {
+pub(super) fn required_node(controller: &Controller) -> Option<&str> {
     let affinity = controller.pod().affinity.as_ref()?.node_affinity.as_ref()?;
     let terms = &affinity.required.as_ref()?.node_selector_terms;
     terms.iter().flat_map(|term| &term.match_expressions).find_map(|it| match &it.values[..] {
@@ -316,11 +316,23 @@ fn required_node(controller: &Controller) -> Option<&str> {
     })
 }
 
+/// Returns the locations that a Namespace records, each with its project.
+pub(super) fn all_locations(namespace: &serde_json::Value) -> Result<Vec<(String, DataLocation)>> {
+    let mut all = Vec::new();
+    for (key, text) in view::<core::Namespace>(namespace).metadata.annotations.iter() {
+        let Some(project) = key.strip_prefix(ANNOTATION_PREFIX) else { continue };
+        let locations: Locations = serde_json::from_str(text)
+            .with_context(|| format!("the annotation {key} is damaged"))?;
+        all.extend(locations.into_values().map(|location| (project.to_owned(), location)));
+    }
+    Ok(all)
+}
+
 fn annotation(project: &str) -> String {
     format!("{ANNOTATION_PREFIX}{}", label_value(project))
 }
 
-async fn read(client: &Client, query: &Query, project: &str) -> Result<Locations> {
+pub(super) async fn read(client: &Client, query: &Query, project: &str) -> Result<Locations> {
     let namespace = match client.find(&Resource::NAMESPACES, &Key::new("", &query.namespace)).await
     {
         Err(error) if error.code() == 403 => None,

@@ -27,7 +27,7 @@ use super::{rollout, warn};
 
 pub(super) const RECORD_TYPE: &str = "isopod.io/application";
 const MODEL_TYPE: &str = "isopod.io/release-model";
-const SOURCE_TYPE: &str = "isopod.io/release-source";
+pub(super) const SOURCE_TYPE: &str = "isopod.io/release-source";
 const CANCEL_TYPE: &str = "isopod.io/release-cancel";
 /// The number of entries beside the kept releases. The record must fit a Secret's 1 MiB.
 const EXPIRED_MAX: usize = 20;
@@ -347,10 +347,15 @@ impl History {
 
 /// Returns the records of all applications, and the reason for each that cannot be read.
 pub(crate) async fn all_records(client: &Client) -> Result<Vec<Result<Application, String>>> {
-    let read =
-        |secret: &Secret| document::decode::<Record>(secret).map(|record| record.application);
     let secrets = list(client, &Query::default(), RECORD_TYPE).await?;
-    Ok(secrets.iter().map(|secret| read(secret).map_err(|error| format!("{error:#}"))).collect())
+    Ok(secrets
+        .iter()
+        .map(|secret| decode_record(secret).map_err(|error| format!("{error:#}")))
+        .collect())
+}
+
+pub(super) fn decode_record(secret: &Secret) -> Result<Application> {
+    document::decode::<Record>(secret).map(|record| record.application)
 }
 
 /// Returns the value of the project's label.

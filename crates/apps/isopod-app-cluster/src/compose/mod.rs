@@ -1,5 +1,6 @@
 //! A compose project on a cluster: its flags, its loading, and the names of its objects.
 
+pub mod backups;
 pub(super) mod certificates;
 mod copies;
 pub(super) mod data;
@@ -60,7 +61,7 @@ pub(super) const UP_FLAGS: &[Flag] = &[
         ' ',
         "Ignored with a warning: the CA is a setting of the cluster's servers",
     ),
-    boolean("backup", ' ', "Refused: only the engine saves data before a release"),
+    boolean("backup", ' ', "Save the application on the server before its jobs run"),
     boolean("existing", ' ', "Fail unless the application is deployed there already"),
     text("progress", ' ', "Progress output of builds: auto, plain, tty or quiet"),
     boolean("quiet-build", ' ', "Hide the build output"),

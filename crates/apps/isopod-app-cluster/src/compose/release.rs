@@ -3,6 +3,8 @@
 //! The client plans it ([`planning`]) and opens its transaction in the record. A server then takes
 //! its [`ticket`] and drives it ([`server`], [`site`]). Where none does, the client drives it.
 
+pub(super) mod data;
+mod data_job;
 mod domains;
 mod observe;
 pub(crate) mod output;
@@ -36,7 +38,7 @@ pub(super) use domains::check as check_domains;
 pub use overview::{Overview, WorkloadVerdict};
 use planning::Planner;
 pub(crate) use server::resume;
-pub use server::run_releases;
+pub use server::{Server, run_releases};
 use site::ClusterSite;
 pub(super) use task::Task;
 use ticket::Ticket;
@@ -49,6 +51,8 @@ pub(crate) struct Change {
     /// The names of the objects of the file's other services, which stay as they are.
     pub(crate) disabled: BTreeSet<String>,
     pub(crate) removes_orphans: bool,
+    /// `--backup`
+    pub(crate) backs_up: bool,
     /// The images that no registry has, and the node whose engine has them.
     pub(crate) built_images: BTreeSet<String>,
     pub(crate) image_node: Option<String>,
@@ -81,6 +85,7 @@ pub(crate) struct VariableChange<'a> {
 pub(crate) enum Request<'a> {
     Up(&'a Change),
     Rollback(Rollback<'a>),
+    Data(data::DataRollback<'a>),
     Variables(VariableChange<'a>),
 }
 
@@ -91,6 +96,7 @@ impl Change {
             idle: Services::new(),
             disabled: BTreeSet::new(),
             removes_orphans: false,
+            backs_up: false,
             built_images: BTreeSet::new(),
             image_node: None,
             origin: None,
@@ -104,6 +110,7 @@ impl Request<'_> {
         match self {
             Self::Up(_) => "up",
             Self::Rollback(_) => "rollback",
+            Self::Data(_) => "rollback --data",
             Self::Variables(_) => "env",
         }
     }
@@ -123,7 +130,9 @@ pub(crate) async fn submit(
         };
 
         // The ticket comes first, so that a server finishes every transaction that is stored.
-        let has_ticket = Ticket::new(project, query).file(client, &id).await?;
+        let mut ticket = Ticket::new(project, query);
+        ticket.concerns_data = matches!(request, Request::Data(_));
+        let has_ticket = ticket.file(client, &id).await?;
         history.save(client).await?;
         if has_ticket && history.is_stored() && ticket::await_pickup(client, &id).await {
             return Ok(Some(id));
@@ -199,6 +208,9 @@ async fn begin(
             let mut proposal =
                 Planner::new(client, site.history, options).await?.up(change).await?;
             proposal.release.commit.clone_from(&change.commit);
+            if change.backs_up {
+                proposal.release.backup = Some(data::back_up(client, site.history).await?);
+            }
             proposal.deployments.extend(change.origin.clone().map(|(project, source)| {
                 Deployment {
                     services: project.services.keys().cloned().collect(),
@@ -214,6 +226,7 @@ async fn begin(
             let plan = service::plan_rollback(&site, &application, request).await?;
             Planner::new(client, site.history, options).await?.rollback(rollback, plan).await?
         }
+        Request::Data(rollback) => Some(data::propose(client, &site, options, *rollback).await?),
         Request::Variables(change) => {
             let stand_in = stand_in(change, site.history).await?;
             match service::plan_variables(&mut site, &application, change.update, stand_in).await? {

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use anyhow::{Result, ensure};
+use anyhow::Result;
 use isopod_app_service::Provenance;
 use isopod_command::Parsed;
 use isopod_compose_executor::ProjectLookup;
@@ -23,6 +23,7 @@ pub struct UpRequest {
     pub(super) wait_timeout: Option<Duration>,
     pub(super) is_dry_run: bool,
     pub(super) removes_orphans: bool,
+    pub(super) backs_up: bool,
     pub(super) must_exist: bool,
     /// Whether data may be left behind on the engine without a question.
     pub(super) is_confirmed: bool,
@@ -42,10 +43,6 @@ pub(crate) struct NewVolumes {
 impl UpRequest {
     /// Reads the flags of `up`.
     pub fn new(address: Address, flags: &Parsed, provenance: Provenance) -> Result<Self> {
-        ensure!(
-            !flags.on("backup"),
-            "a cluster does not support --backup: run `isopod backup` on the volumes' node first"
-        );
         if flags.given("acme-server") {
             warn("--acme-server has no effect on a cluster: set acme-server in each server.yaml");
         }
@@ -59,6 +56,7 @@ impl UpRequest {
             wait_timeout: given_wait_timeout(flags),
             is_dry_run: flags.on("dry-run"),
             removes_orphans: flags.on("remove-orphans"),
+            backs_up: flags.on("backup"),
             must_exist: flags.on("existing"),
             is_confirmed: flags.on("yes"),
             builds: !flags.on("no-build"),

@@ -86,6 +86,7 @@ pub async fn deploy(request: &UpRequest) -> Result<()> {
     let mut change = release::Change::new(application);
     change.disabled = project.disabled.keys().map(|name| object_name(name)).collect();
     change.removes_orphans = request.removes_orphans;
+    change.backs_up = request.backs_up;
     Inputs::record(&mut source, &target, scale)?;
     change.commit = request.provenance.commit(&project.directory);
     change.origin = Some((project.clone(), source));

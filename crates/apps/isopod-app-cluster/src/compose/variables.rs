@@ -24,7 +24,7 @@ use super::document::{self, Slot};
 use super::warn;
 use crate::Address;
 
-const TYPE: &str = "isopod.io/variables";
+pub(super) const TYPE: &str = "isopod.io/variables";
 const OWNER_LABEL: &str = "isopod.io/variables-of";
 /// The number of replaced revisions that are remembered, so that no engine brings one back.
 const SUPERSEDED_MAX: usize = 2000;

@@ -3,25 +3,15 @@
 
 use std::process::Stdio;
 
-use isopod_app::{Application, Outcome, ReleaseBackup};
+use isopod_app::{Application, ReleaseBackup};
+use isopod_app_service::data::{self, Failure, NOT_BEGUN};
 use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::process::Command;
 
 use super::Worker;
 use crate::error::{Error, Result};
+use crate::site::EngineSite;
 use crate::store::{Goal, Task};
-
-/// The child's exit code after a failure that has stopped no container and replaced no data.
-const UNCHANGED_CODE: i32 = 4;
-/// The number of times that a restore may begin.
-const ATTEMPTS_MAX: u32 = 3;
-const CAUSE_BYTES_MAX: usize = 16 << 10;
-
-/// A failure of the child.
-struct Failure {
-    cause: String,
-    may_have_changed: bool,
-}
 
 impl Worker<'_> {
     /// Saves the application, if the goal asks for that. Call it before the transaction begins.
@@ -42,8 +32,7 @@ impl Worker<'_> {
             Err(Failure { cause, .. }) => {
                 // A bind mount that was never used must not make later backups incomplete.
                 earlier.map_or_else(|| self.store.forget(), |record| self.store.save(&record))?;
-                let ending = "Without a backup, the release has not begun.";
-                return Err(Error::Failed(format!("{cause}\n{ending}")));
+                return Err(Error::Failed(format!("{cause}\n{NOT_BEGUN}")));
             }
         };
         let id = output.trim().to_owned();
@@ -66,64 +55,17 @@ impl Worker<'_> {
     pub(super) async fn restore(&self, application: &mut Application, task: &Task) -> Result<()> {
         let Some(id) = &task.goal.options.restore_from else { return Ok(()) };
 
-        let mut cause = "the restore was interrupted three times".to_owned();
-        while let Some(open) =
-            application.transaction.as_mut().filter(|it| it.attempts < ATTEMPTS_MAX)
-        {
-            open.attempts += 1;
-            let is_first = open.attempts == 1;
-            // The later release must not start on the earlier data.
-            open.fallback = None;
-            self.store.save(application)?;
-
-            match self.run_child(&["restore", &application.name, id]).await {
-                Ok(_) => return self.finish_restore(application, task, id).await,
-                Err(_) if self.engine.client.version().await.is_err() => {
-                    return Err(Error::Interrupted);
-                }
-                Err(Failure { cause, may_have_changed: false }) if is_first => {
-                    application.transaction = None;
-                    application.releases.pop();
-                    self.store.save(application)?;
-                    return Err(Error::Failed(format!("{cause}\nNothing was rolled back.")));
-                }
-                Err(failure) => cause = failure.cause,
-            }
-        }
-
-        tracing::warn!(backup = id, "the restore has failed");
-        application.transaction = None;
-        if let Some(release) = application.releases.last_mut() {
-            release.outcome = Outcome::Failed;
-            release.cause = format!("cannot restore backup {id:.8}");
-            application.current = Some(release.number);
-        }
-        self.store.save(application)?;
-        Err(Error::Failed(format!(
-            "{cause}\nThe data may be half restored. Fix this, and repeat `isopod rollback --data`."
-        )))
-    }
-
-    /// Journals the restore. Once containers run on the data, it must never be done again.
-    async fn finish_restore(
-        &self,
-        application: &mut Application,
-        task: &Task,
-        id: &str,
-    ) -> Result<()> {
-        // Restored data has its passwords, whether or not its release then works.
-        let request_id = application.releases.last().map(|release| &release.request_id);
-        if let Some(pending) = self.store.pending()?.filter(|it| Some(&it.request_id) == request_id)
-        {
-            self.engine.client.apps().change_variables(&application.name, &pending.changes).await?;
-        }
+        let attempt = async || match self.run_child(&["restore", self.engine.name, id]).await {
+            Err(_) if self.engine.client.version().await.is_err() => Err(Error::Interrupted),
+            ended => Ok(ended.map(drop)),
+        };
+        let restored = data::restore(&mut EngineSite::new(self), application, id, attempt).await?;
+        restored.map_err(Error::Failed)?;
 
         let mut task = task.clone();
         task.goal.options.restore_from = None;
         self.store.save_task(&task)?;
-        application.transaction.iter_mut().for_each(|open| open.attempts = 0);
 
-        tracing::info!(backup = id, "restored the application's data");
         self.peer.note(format_args!("Backup {id:.8}  Restored"));
         Ok(())
     }
@@ -142,15 +84,11 @@ impl Worker<'_> {
         let _lifeline = child.stdin.take();
 
         let mut lines = BufReader::new(child.stderr.take().expect("it is piped")).lines();
-        let mut cause = String::new();
+        let mut failure = Failure::default();
         let follow = async {
             while let Ok(Some(line)) = lines.next_line().await {
-                // The error comes last, and may have several lines.
-                if let Some(start) = line.strip_prefix("isopod: ").filter(|_| cause.is_empty()) {
-                    start.clone_into(&mut cause);
-                } else if !cause.is_empty() {
-                    cause.extend((cause.len() < CAUSE_BYTES_MAX).then(|| format!("\n{line}")));
-                } else if let Some(warning) = line.strip_prefix("warning: ") {
+                let Some(line) = failure.take_line(&line) else { continue };
+                if let Some(warning) = line.strip_prefix("warning: ") {
                     self.peer.warn(warning);
                 } else {
                     self.peer.note(line);
@@ -163,9 +101,6 @@ impl Worker<'_> {
         if output.status.success() {
             return Ok(String::from_utf8_lossy(&output.stdout).into_owned());
         }
-        if cause.is_empty() {
-            cause = format!("`isopod backup` ended with {}", output.status);
-        }
-        Err(Failure { cause, may_have_changed: output.status.code() != Some(UNCHANGED_CODE) })
+        Err(failure.with_code(output.status.code()))
     }
 }

@@ -2,6 +2,8 @@
 //!
 //! A recording holds only digests. The contents are in the Secrets and ConfigMaps of the release.
 
+mod staged;
+
 use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -19,6 +21,8 @@ pub struct Files {
     recording: Arc<Mutex<Recording>>,
     /// The contents by digest, if the recording stands in for this machine's files.
     replayed: Option<BTreeMap<String, Vec<u8>>>,
+    /// A directory whose files stand in for this machine's.
+    stage: Option<PathBuf>,
 }
 
 /// All that conversions have read.
@@ -60,7 +64,11 @@ impl Files {
     /// Returns the files of an earlier conversion. `contents` are the values of its stores.
     pub fn replay(recording: Recording, contents: impl IntoIterator<Item = Vec<u8>>) -> Self {
         let contents = contents.into_iter().map(|bytes| (digest(&bytes), bytes));
-        Self { recording: Arc::new(Mutex::new(recording)), replayed: Some(contents.collect()) }
+        Self {
+            recording: Arc::new(Mutex::new(recording)),
+            replayed: Some(contents.collect()),
+            stage: None,
+        }
     }
 
     /// Returns what has been read so far.
@@ -78,10 +86,11 @@ impl Files {
             return lock(&self.recording).kinds.get(path).copied().ok_or_else(not_sent);
         }
 
-        let kind = match path.metadata() {
+        let actual = self.actual_path(path);
+        let kind = match actual.metadata() {
             Err(_) => PathKind::Missing,
             Ok(metadata) if !metadata.is_dir() => PathKind::File,
-            Ok(_) if path.read_dir().is_ok_and(|mut it| it.next().is_none()) => {
+            Ok(_) if actual.read_dir().is_ok_and(|mut it| it.next().is_none()) => {
                 PathKind::EmptyDirectory
             }
             Ok(_) => PathKind::Directory,
@@ -95,7 +104,7 @@ impl Files {
             return self.content(lock(&self.recording).files.get(path).ok_or_else(not_sent)?);
         }
 
-        let bytes = files::read_file(path)?;
+        let bytes = files::read_file(&self.actual_path(path))?;
         lock(&self.recording).files.insert(path.to_owned(), digest(&bytes));
         Ok(bytes)
     }
@@ -107,7 +116,7 @@ impl Files {
             return entries.map(|entry| self.restore(entry)).collect();
         }
 
-        let entries = files::read_tree(path);
+        let entries = files::read_tree(&self.actual_path(path));
         let recorded = match &entries {
             Ok(entries) => Ok(entries.iter().map(RecordedEntry::of).collect()),
             Err(error) => Err(error.to_string()),

@@ -33,7 +33,6 @@ build 2
 # Without a complete backup no release begins.
 fails 'has no repository' isopod up -d --backup shop
 fails 'with -d or --wait' isopod compose up -d --backup shop
-fails 'does not support --backup' isopod compose up --cluster --backup shop
 mkdir /etc/isopod /var/lib/outside
 cp -r "${BASH_SOURCE[0]%/*}/../../../../operations/isopod-backup/testdata/repository" /var/lib/repository
 echo 'repo: /var/lib/repository' >/etc/isopod/backup.yaml
@@ -91,3 +90,10 @@ is '2 2 a a a' state
 # The machine's backup is none of the project's, and its retention spares those.
 backup --keep-last 1
 is 3 grep -c complete <(backup list)
+
+# A password returns with the data also where the present release stays.
+echo late | isopod env set -p shop PASSWORD
+export RESTIC_PASSWORD=test
+[[ $(isopod restore --volume shop_db --yes 2>&1) == *'the password PASSWORD has changed'* ]]
+isopod restore --project shop --keep-containers --yes
+[[ $(isopod exec shop-web-1 env) == *PASSWORD=early* ]]

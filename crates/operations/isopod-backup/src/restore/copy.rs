@@ -31,6 +31,8 @@ const HOST_CAPABILITIES: [&str; 8] = [
 ];
 /// The directory of a copy for the paths from outside the project's own.
 const OUTSIDE: &str = "host";
+/// The engine's driver for a bridge that the host has no route to.
+pub(super) const DETACHED_DRIVER: &str = "detached";
 
 pub(super) struct Renaming<'a> {
     pub(super) old_name: &'a str,
@@ -39,6 +41,8 @@ pub(super) struct Renaming<'a> {
     pub(super) directory: Option<&'a Path>,
     /// Whether the copy is a trial: it gets no route out, no socket and no rights over the machine.
     pub(super) is_trial: bool,
+    /// Whether its networks keep their subnets, addresses and options, in namespaces of their own.
+    pub(super) keeps_networks: bool,
 }
 
 /// The places of the host's files, before and after.
@@ -147,6 +151,12 @@ impl Renaming<'_> {
         }
     }
 
+    /// Leads a link of the form `CONTAINER[:ALIAS]` to that container's copy.
+    fn rename_link(&self, link: &str) -> String {
+        let (name, alias) = link.split_once(':').unwrap_or((link, link));
+        format!("{}:{alias}", self.rename(name.trim_start_matches('/'), '-'))
+    }
+
     /// Makes a volume a plain one if its data lies where the original's does.
     fn detach(&self, volume: &mut Volume) {
         let is_shared = volume.driver != "local" || volume.options.contains_key("device");
@@ -170,13 +180,19 @@ impl Renaming<'_> {
     }
 
     fn rewrite_network(&self, network: &mut NetworkInspect) {
-        let mut labels = std::mem::take(&mut network.labels);
-        self.relabel(&mut labels);
+        self.relabel(&mut network.labels);
+        network.name = self.rename(&network.name, '_');
+        if self.keeps_networks {
+            DETACHED_DRIVER.clone_into(&mut network.driver);
+            return;
+        }
+
+        let NetworkInspect { name, labels, internal, .. } = std::mem::take(network);
         *network = NetworkInspect {
-            name: self.rename(&network.name, '_'),
+            name,
             driver: "bridge".to_owned(),
             enable_ipv4: true,
-            internal: network.internal || self.is_trial,
+            internal: internal || self.is_trial,
             labels,
             ..NetworkInspect::default()
         };
@@ -197,8 +213,10 @@ impl Renaming<'_> {
             if networks.contains(&renamed) {
                 // Its neighbours may call it by that name.
                 endpoint.aliases.push(old_name.clone());
-                endpoint.ipam_config = None;
-                endpoint.links.clear();
+                if !self.keeps_networks {
+                    endpoint.ipam_config = None;
+                }
+                endpoint.links = endpoint.links.iter().map(|it| self.rename_link(it)).collect();
                 endpoints.insert(renamed, endpoint);
             } else if network == "bridge" && !self.is_trial {
                 endpoints.insert(network, endpoint);

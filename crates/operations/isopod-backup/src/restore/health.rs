@@ -8,7 +8,6 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, bail, ensure};
 use isopod_docker_types::{ContainerInspect, RestartPolicy};
 
-use super::addresses::FixedAddresses;
 use crate::engine::{Engine, name_of};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
@@ -46,17 +45,12 @@ pub(super) fn take_over(containers: &mut [ContainerInspect]) -> Vec<Watched> {
     watched
 }
 
-pub(super) fn wait(
-    engine: &Engine,
-    mut watched: Vec<Watched>,
-    mut addresses: FixedAddresses,
-    limit: Duration,
-) -> Result<()> {
+pub(super) fn wait(engine: &Engine, mut watched: Vec<Watched>, limit: Duration) -> Result<()> {
     let began = Instant::now();
     let mut steady: Option<(Vec<String>, Instant)> = None;
     loop {
         let current = inspect(engine, &watched)?;
-        addresses.install(&current);
+
         let problem = watched.iter().zip(&current).find_map(|(it, now)| it.problem(now));
 
         let starts = Vec::from_iter(current.iter().map(|it| it.state.started_at.clone()));
@@ -75,11 +69,8 @@ pub(super) fn wait(
             (Some(_), _) => steady = None,
         }
 
-        for (index, container) in current.iter().enumerate() {
-            // It may need its addresses from its first moments on.
-            if watched[index].restart_if_due(engine, container)? {
-                addresses.install(&inspect(engine, &watched)?);
-            }
+        for (one, container) in watched.iter_mut().zip(&current) {
+            one.restart_if_due(engine, container)?;
         }
         std::thread::sleep(POLL_INTERVAL);
     }
@@ -107,20 +98,21 @@ impl Watched {
         Some(format!("container/{name} is {} ({output:.MAX_QUOTED_CHARACTERS$})", health.status))
     }
 
-    /// Returns whether it has started the container. Fails for one that has ended for good.
-    fn restart_if_due(&mut self, engine: &Engine, container: &ContainerInspect) -> Result<bool> {
+    /// Fails for one that has ended for good.
+    fn restart_if_due(&mut self, engine: &Engine, container: &ContainerInspect) -> Result<()> {
         let Some(problem) = self.problem(container).filter(|_| !container.state.running) else {
-            return Ok(false);
+            return Ok(());
         };
         let is_restartable = self.is_daemon || container.state.exit_code != 0;
         ensure!(is_restartable && self.restart_count < MAX_RESTARTS, "{problem}");
         if Instant::now() < self.next_restart {
-            return Ok(false);
+            return Ok(());
         }
 
         self.next_restart = Instant::now() + FIRST_RESTART_DELAY * (1 << self.restart_count);
         self.restart_count += 1;
         // The container whose namespace it shares may be down too, and a later attempt then works.
-        Ok(engine.run(engine.client.containers().start(&self.name)).is_ok())
+        engine.run(engine.client.containers().start(&self.name)).ok();
+        Ok(())
     }
 }

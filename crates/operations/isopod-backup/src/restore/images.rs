@@ -24,7 +24,7 @@ pub(super) fn plan<'a>(
         let is_needed = selection.is_everything()
             || needed.contains(&image.id.as_str())
             || manifest.projects.values().any(|project| project.images.contains(&image.id))
-            || pod_images.iter().any(|reference| image.names.contains(reference));
+            || pod_images.iter().any(|reference| image.is_called(reference));
         if !is_needed {
             continue;
         }

@@ -1,6 +1,5 @@
 //! `isopod restore`: plans without changing anything, asks if something would be lost, and acts.
 
-mod addresses;
 pub(crate) mod application;
 mod cluster;
 mod containers;
@@ -15,6 +14,7 @@ mod keys;
 mod links;
 mod namespaces;
 mod objects;
+mod passwords;
 mod plan;
 mod release;
 pub(crate) mod rollback;
@@ -38,6 +38,7 @@ use isopod_restic::{Reader, Repository};
 use serde::{Deserialize, Serialize};
 
 use self::copy::Renaming;
+pub(crate) use self::objects::engine_names;
 use self::plan::{Outline, Plan};
 use self::selection::Selection;
 use crate::commands::FROM_HOST;
@@ -45,7 +46,7 @@ use crate::engine::{Engine, PROJECT_LABEL, resolved};
 use crate::manifest::Manifest;
 use crate::output::{note, say, warn};
 use crate::remote::{Invocation, Starter};
-use crate::series::{self, Site};
+use crate::series::{self, Identity, Site};
 use crate::settings::{MACHINE_FLAGS, REPOSITORY_FLAGS, Settings};
 use crate::state::State;
 use crate::{Action, catalog, places, remote, rootless};
@@ -58,6 +59,7 @@ const FLAGS: &[Flag] = &[
     ),
     text("as", ' ', "Restore the project or the volume under this name, beside the original"),
     list("claim", ' ', "Restore only this claim, as NAMESPACE/NAME"),
+    boolean("cluster", ' ', "Restore the --project on the cluster, wherever it was saved"),
     boolean("cluster-reset", ' ', "Of several servers, begin the cluster again with this one"),
     boolean("dry-run", ' ', "Print the plan, and change nothing"),
     FROM_HOST,
@@ -160,7 +162,12 @@ fn run(flags: &Parsed, starter: Option<Starter>) -> Result<()> {
     }
 
     let site = Site::of(&engine)?;
-    let choice = site.choose(&backups, id, flags.get("from-host"))?;
+    let choice = match (&selection.projects[..], id, flags.get("from-host")) {
+        ([project], None, None) => {
+            site.choose_for(&backups, &Identity::of(&settings, &engine, project)?)?
+        }
+        (_, id, from_host) => site.choose(&backups, id, from_host)?,
+    };
     let backup = choice.backup;
     let is_new_machine = is_unused(&settings, &engine)?;
     if !is_new_machine {
@@ -201,8 +208,8 @@ fn run(flags: &Parsed, starter: Option<Starter>) -> Result<()> {
     manifest.gaps.iter().for_each(|gap| warn(format!("the backup is incomplete: {gap}")));
 
     let lock = |state: &State| state.yield_to_releases(|| lock_applications(&engine, &manifest))?;
-    let _release_locks = state.as_ref().map(lock).transpose()?;
-    let session = Session { manifest: &manifest, ..whole };
+    let release_locks = state.as_ref().map(lock).transpose()?;
+    let session = Session { manifest: &manifest, engine_root: whole.engine_root.clone(), ..whole };
 
     let plan = Plan::new(&session, &selection, flags.get("kubeconfig"))?;
     plan.outline.agree(is_dry_run || flags.on("yes"))?;
@@ -215,12 +222,19 @@ fn run(flags: &Parsed, starter: Option<Starter>) -> Result<()> {
     if is_new_machine {
         state.record_predecessor(&backup.machine.engine_id);
     }
-    let failures = plan.run(&session, |is_whole| {
+    let mut failures = plan.run(&session, |is_whole| {
         if is_whole {
             state.end_restore(&parts);
         }
         state.unfinished_restore().into_iter().for_each(warn);
     })?;
+
+    drop(release_locks);
+    if !session.options.is_copy
+        && let Err(error) = passwords::follow_data(&whole, &selection)
+    {
+        failures.push(format!("{error:#}"));
+    }
 
     for dump in dumps::not_loaded(&manifest) {
         let command = format!("isopod backup dump {} {}", dump.name, backup.short_id());
@@ -257,6 +271,7 @@ fn rename(manifest: Manifest, selection: &Selection, flags: &Parsed) -> Result<M
         new_name,
         directory: directory.as_deref(),
         is_trial: false,
+        keeps_networks: false,
     };
 
     match (&selection.projects[..], &selection.volumes[..], selection.has_cluster_part()) {

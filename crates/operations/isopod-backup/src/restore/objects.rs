@@ -83,7 +83,7 @@ pub(super) fn images(session: &Session<'_>, selection: &Selection) -> Result<BTr
 }
 
 /// Returns the names under which a backup may have the image of a pod's reference.
-pub(super) fn engine_names(reference: &str) -> [String; 2] {
+pub(crate) fn engine_names(reference: &str) -> [String; 2] {
     let name = reference.trim_start_matches("docker.io/").trim_start_matches("library/");
     let Some((tagged, digest)) = name.split_once('@') else {
         return [name.to_owned(), format!("{name}:latest")];

@@ -56,7 +56,7 @@ impl Outline {
         )
     }
 
-    fn refuse_obstacles(&self) -> Result<()> {
+    pub(super) fn refuse_obstacles(&self) -> Result<()> {
         ensure!(
             self.obstacles.is_empty(),
             "nothing was changed:\n  {}",

@@ -13,10 +13,10 @@ use isopod_base::units::go_duration;
 use super::plan::Plan;
 use super::selection::Selection;
 use super::transfer::Staged;
-use super::{Options, Session, dumps};
+use super::{Options, Session, application, dumps};
 use crate::catalog::{self, Backup};
 use crate::engine::Engine;
-use crate::manifest::{Data, Manifest, Owner};
+use crate::manifest::{Data, Manifest, Owner, Scope};
 use crate::output::{say, warn};
 use crate::settings::Settings;
 use crate::state::State;
@@ -38,11 +38,11 @@ pub(crate) fn run(
     settings: &Settings,
     state: Option<&State>,
     engine: &Engine,
-    project: &str,
+    scope: &Scope,
     id: &str,
 ) -> Result<(), Failure> {
     let mut has_begun = false;
-    let result = restore(settings, state, engine, project, id, &mut has_begun);
+    let result = restore(settings, state, engine, scope, id, &mut has_begun);
     result.map_err(if has_begun { Failure::Unfinished } else { Failure::Unchanged })
 }
 
@@ -50,10 +50,11 @@ fn restore(
     settings: &Settings,
     state: Option<&State>,
     engine: &Engine,
-    project: &str,
+    scope: &Scope,
     id: &str,
     has_begun: &mut bool,
 ) -> Result<()> {
+    let project = &scope.project;
     let repository = settings.open()?;
     let _lock = settings.lock_to_read(&repository)?;
     let backups = catalog::list(&repository)?;
@@ -73,13 +74,33 @@ fn restore(
         options: Options { is_dry_run: state.is_none(), is_rollback: true, ..Options::default() },
     };
 
+    let whole = Manifest::read(&reader)?;
+    ensure!(
+        whole.only_namespace() == scope.namespace.as_deref(),
+        "{project} has moved since that backup; `isopod restore {}` on the server returns to it",
+        backup.short_id()
+    );
+    if state.is_none() {
+        print_heading(backup);
+    }
+    if let Some(namespace) = &scope.namespace {
+        let request = application::Request {
+            session: &session_for(&whole),
+            backup,
+            backups: &backups,
+            state,
+            is_confirmed: true,
+        };
+        return request.roll_back(project, namespace, has_begun);
+    }
+
     let compared_at = Timestamp::now();
     let manifest = read_manifest()?;
     let session = session_for(&manifest);
     let plan = Plan::new(&session, &selection, None)?;
     plan.refuse_obstacles()?;
     let Some(state) = state else {
-        print_plan(backup, &plan, &manifest);
+        print_plan(&plan, &manifest);
         return Ok(());
     };
 
@@ -169,12 +190,14 @@ fn data_only(mut manifest: Manifest) -> Manifest {
     Manifest { data, ..manifest }
 }
 
-fn print_plan(backup: &Backup, plan: &Plan<'_>, manifest: &Manifest) {
+fn print_heading(backup: &Backup) {
     let time = backup.snapshot.time();
     let age = std::time::Duration::from_secs(time.elapsed_at(Timestamp::now()).as_secs());
     let time = isopod_command::output::local_time(time.seconds());
     say(format!("Backup {}, taken {time}, {} ago", backup.short_id(), go_duration(age)));
+}
 
+fn print_plan(plan: &Plan<'_>, manifest: &Manifest) {
     plan.outline.steps.iter().for_each(say);
     for dump in dumps::not_loaded(manifest) {
         say(format!("skip     dump/{}: you must load it yourself, if it is needed", dump.name));

@@ -17,6 +17,8 @@ pub(super) struct Selection {
     /// Namespaces and names.
     pub(super) claims: Vec<(String, String)>,
     pub(super) server_mode: Option<ServerMode>,
+    /// `--cluster`
+    pub(super) is_for_cluster: bool,
 }
 
 /// The way in which one of several servers comes back.
@@ -42,6 +44,7 @@ impl Selection {
         };
         let selection = Self {
             server_mode,
+            is_for_cluster: flags.on("cluster"),
             projects: flags.list("project").to_vec(),
             volumes: flags.list("volume").to_vec(),
             namespaces: flags.list("namespace").to_vec(),
@@ -54,6 +57,10 @@ impl Selection {
         ensure!(
             server_mode.is_none() || selection.is_everything(),
             "--cluster-reset and --rejoin apply only to a restore of everything"
+        );
+        ensure!(
+            !selection.is_for_cluster || !selection.projects.is_empty(),
+            "--cluster needs --project"
         );
         Ok(selection)
     }

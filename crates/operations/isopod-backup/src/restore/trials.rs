@@ -4,12 +4,16 @@
 
 use std::fs::DirBuilder;
 use std::os::unix::fs::DirBuilderExt;
+use std::os::unix::process::CommandExt;
 use std::path::Path;
+use std::process::{Child, Command, Stdio};
 use std::sync::{Mutex, Once};
+use std::time::Duration;
 
 use anyhow::{Context, Result};
 use isopod_base::lock;
 use isopod_client::api::{RemoveOptions, optional};
+use isopod_client::{Endpoint, PLAIN_PORT};
 use isopod_docker_types::Filters;
 use tokio::signal::unix::{SignalKind, signal};
 
@@ -19,6 +23,13 @@ use crate::state::State;
 
 /// The directory of a trial's files, in the engine's data root. It exists as long as the trial does.
 const DIRECTORY: &str = "backup/verify";
+
+pub(crate) const GUARD_COMMAND: &str = "trial-guard";
+const GUARD_ATTEMPTS: u32 = 50;
+const GUARD_PAUSE: Duration = Duration::from_millis(200);
+
+/// A child process that removes the trial if this one is killed. Dropping it ends the child.
+struct Guard(Child);
 
 /// The engine on which this process has a trial now.
 static ACTIVE: Mutex<Option<Engine>> = Mutex::new(None);
@@ -31,6 +42,7 @@ pub(super) fn run(engine: &Engine, trial: impl FnOnce(&Path) -> Result<()>) -> R
     created.with_context(|| format!("cannot create {}", directory.display()))?;
 
     watch_signals(engine)?;
+    let _guard = Guard::start(engine)?;
     *lock(&ACTIVE) = Some(engine.clone());
     let result = trial(&directory);
 
@@ -52,6 +64,40 @@ pub(crate) fn remove_abandoned(engine: &Engine, _held: &State) -> Result<()> {
     }
     note("Removing the trial of an interrupted verification");
     remove(engine)
+}
+
+/// Runs the guard, whose standard input the kernel closes however the trial's owner ends.
+pub(crate) fn guard_main(endpoint: &str) -> Result<()> {
+    std::io::copy(&mut std::io::stdin(), &mut std::io::sink())?;
+    let engine = Engine::at(Endpoint::parse(endpoint, PLAIN_PORT)?, false)?;
+
+    // The owner's lock goes a moment after its pipe. A command that has taken it since removes the
+    // trial itself, and one that comes now waits for the guard's turn to end.
+    for _ in 0..GUARD_ATTEMPTS {
+        if let Some(state) = State::try_take_turn()? {
+            return remove_abandoned(&engine, &state);
+        }
+        std::thread::sleep(GUARD_PAUSE);
+    }
+    Ok(())
+}
+
+impl Guard {
+    fn start(engine: &Engine) -> Result<Self> {
+        let mut command = Command::new("/proc/self/exe");
+        command.arg0("isopod").args(["backup", GUARD_COMMAND, &engine.client.endpoint.to_string()]);
+        // A signal to the owner's process group must not reach it.
+        command.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null()).process_group(0);
+        command.spawn().map(Self).context("cannot start the process that guards the trial")
+    }
+}
+
+impl Drop for Guard {
+    fn drop(&mut self) {
+        // Both fail only if it has ended already.
+        self.0.kill().ok();
+        self.0.wait().ok();
+    }
 }
 
 /// Handlers cannot be taken back, so one thread serves all trials, and ends the process between them too.

@@ -6,19 +6,19 @@ use std::path::Path;
 
 use anyhow::{Result, ensure};
 use isopod_command::Parsed;
-use isopod_docker_types::ContainerInspect;
+use isopod_docker_types::{ContainerInspect, NetworkCreateRequest};
 use isopod_kube_workload::label_value;
 use isopod_restic::{Reader, Repository};
 
-use super::addresses::FixedAddresses;
 use super::application::{self, SavedApplication};
-use super::copy::Renaming;
+use super::copy::{DETACHED_DRIVER, Renaming};
 use super::selection::Selection;
 use super::{Options, Plan, Session, health, trials};
-use crate::engine::{Engine, PROJECT_LABEL};
+use crate::catalog::Backup;
+use crate::engine::{Engine, PROJECT_LABEL, TRIAL_LABEL};
 use crate::manifest::Manifest;
 use crate::output::{note, say, warn};
-use crate::series::Site;
+use crate::series::{Identity, Site};
 use crate::settings::Settings;
 use crate::state::State;
 use crate::{catalog, restorable};
@@ -54,7 +54,14 @@ fn try_backup(settings: &Settings, request: &Request<'_>) -> Result<Vec<String>>
     let _lock = settings.lock_to_read(&repository)?;
     let backups = catalog::list(&repository)?;
     let engine = Engine::connect(settings)?;
-    let backup = Site::of(&engine)?.choose(&backups, request.backup, request.from_host)?.backup;
+    let site = Site::of(&engine)?;
+    let choice = match (request.projects, request.backup, request.from_host) {
+        ([project], None, None) => {
+            site.choose_for(&backups, &Identity::of(settings, &engine, project)?)?
+        }
+        (_, id, from_host) => site.choose(&backups, id, from_host)?,
+    };
+    let backup = choice.backup;
     let reader = repository.reader(&backup.snapshot)?;
 
     let manifest = Manifest::read(&reader)?;
@@ -93,9 +100,7 @@ fn try_backup(settings: &Settings, request: &Request<'_>) -> Result<Vec<String>>
         if deployed.is_empty() || manifest.has_containers_of(project) {
             trial.run(project)?;
         }
-        deployed.iter().try_for_each(|(_, saved)| {
-            trials::run(&engine, |directory| application::trial::run(&whole, saved, directory))
-        })
+        deployed.iter().try_for_each(|(_, saved)| try_on_cluster(&whole, saved, backup, &backups))
     };
     let mut failures = Vec::new();
     let mut passed = Vec::new();
@@ -122,6 +127,34 @@ fn try_backup(settings: &Settings, request: &Request<'_>) -> Result<Vec<String>>
     Ok(passed)
 }
 
+fn try_on_cluster(
+    whole: &Session<'_>,
+    saved: &SavedApplication,
+    backup: &Backup,
+    backups: &[Backup],
+) -> Result<()> {
+    let run = |all: &[&SavedApplication]| {
+        trials::run(whole.engine, |directory| application::trial::run(whole, all, directory))
+    };
+    let Err(error) = run(&[saved]) else { return Ok(()) };
+
+    let neighbours = saved.neighbours(whole, backup, backups)?;
+    if neighbours.is_empty() || error.is::<application::trial::Impossible>() {
+        return Err(error);
+    }
+    announce_neighbours(
+        &saved.name,
+        &error,
+        &Vec::from_iter(neighbours.iter().map(|it| it.name.clone())),
+    );
+    run(&Vec::from_iter(neighbours.iter().chain([saved])))
+}
+
+fn announce_neighbours(project: &str, failure: &anyhow::Error, neighbours: &[String]) {
+    warn(format!("{project} alone: {failure:#}"));
+    note(format!("Trying {project} with {}, on the same networks", neighbours.join(", ")));
+}
+
 struct Trial<'a> {
     settings: &'a Settings,
     repository: &'a Repository,
@@ -140,19 +173,22 @@ impl Trial<'_> {
     fn run(&self, project: &str) -> Result<()> {
         let manifest = Manifest::read(self.reader)?;
         let is_own = |it: &&ContainerInspect| project_of(it).is_some_and(|name| name == project);
-        let unsaved =
-            restorable::unsaved_mounts(&manifest, manifest.containers.iter().filter(is_own));
+        let unsaved = restorable::unsaved_mounts(
+            &manifest,
+            restorable::of_containers(manifest.containers.iter().filter(is_own)),
+        );
         ensure!(unsaved.is_empty(), "{}", Vec::from_iter(unsaved).join("; "));
 
         // Often all projects share a proxy's network, so the others join only if they are needed.
         let neighbours = neighbours(&manifest, project);
         let mut selection = Selection::of_project(project);
         match self.try_selection(project, &selection) {
-            Err(error) if !neighbours.is_empty() => warn(format!("{project} alone: {error:#}")),
+            Err(error) if !neighbours.is_empty() => {
+                announce_neighbours(project, &error, &neighbours)
+            }
             result => return result,
         }
 
-        note(format!("Trying {project} with {}, on the same networks", neighbours.join(", ")));
         selection.projects.extend(neighbours);
         self.try_selection(project, &selection)
     }
@@ -168,15 +204,15 @@ impl Trial<'_> {
         directory: &Path,
     ) -> Result<()> {
         let new_name = format!("{project}-verify-{}", &isopod_base::id::full()[..6]);
+        let saved = selection.apply(Manifest::read(self.reader)?)?;
         let copy = Renaming {
             old_name: project,
             new_name: &new_name,
             directory: Some(directory),
             is_trial: true,
+            keeps_networks: saved.networks.is_empty() || self.can_detach(&new_name)?,
         };
-        let read = || selection.apply(Manifest::read(self.reader)?);
-        let mut manifest = copy.of_project(read()?)?;
-        let addresses = FixedAddresses::plan(self.engine, &read()?, &mut manifest)?;
+        let mut manifest = copy.of_project(saved)?;
         let running = health::take_over(&mut manifest.containers);
         ensure!(
             !running.is_empty(),
@@ -189,7 +225,27 @@ impl Trial<'_> {
         let failures = plan.run(&session, |_| {})?;
         ensure!(failures.is_empty(), "{}", failures.join("; "));
 
-        health::wait(self.engine, running, addresses, self.settings.verify_timeout)
+        health::wait(self.engine, running, self.settings.verify_timeout)
+    }
+
+    /// Asks for an empty network of the trial, which dockerd and an earlier isopod refuse.
+    fn can_detach(&self, name: &str) -> Result<bool> {
+        let request = NetworkCreateRequest {
+            name: name.to_owned(),
+            driver: DETACHED_DRIVER.to_owned(),
+            labels: [(TRIAL_LABEL.to_owned(), String::new())].into(),
+            ..NetworkCreateRequest::default()
+        };
+        match self.engine.run(self.engine.client.networks().create(&request)) {
+            Ok(_) => Ok(true),
+            Err(error) if error.is_not_found() => {
+                warn(
+                    "the trial gets other subnets and addresses: the engine is too old for the saved ones",
+                );
+                Ok(false)
+            }
+            Err(error) => Err(error.into()),
+        }
     }
 }
 

@@ -12,6 +12,7 @@ use serde_json::{Value, json};
 
 use super::inventory::{CONTAINER_KEY, Inventory, KIND_PREFIX, matches};
 use super::nodes::Elsewhere;
+use super::pod_binds::{self, DeclaredBind};
 use super::units::Scope;
 use crate::cluster::{self, Cluster, Node, PersistentVolume, PersistentVolumeClaim, Pod};
 use crate::engine::{Engine, resolved};
@@ -138,12 +139,14 @@ impl Inventory {
         }
     }
 
-    fn add_workloads(&mut self, cluster: &Cluster) -> Result<()> {
+    pub(super) fn add_workloads(&mut self, cluster: &Cluster) -> Result<()> {
         let all = Query::default();
         let own_node = cluster.own_node()?;
         let nodes: Vec<Node> = cluster.list(&Resource::NODES, &all)?;
-        let pods: Vec<Pod> = cluster.list(&Resource::PODS, &all)?;
-        let volumes: Vec<Value> = cluster.list(&Resource::PERSISTENT_VOLUMES, &all)?;
+        let mut pods: Vec<Pod> = cluster.list(&Resource::PODS, &all)?;
+        pods.retain(|pod| self.covers(&pod.metadata.namespace));
+        let mut volumes: Vec<Value> = cluster.list(&Resource::PERSISTENT_VOLUMES, &all)?;
+        volumes.retain(|volume| self.covers(volume["spec"]["claimRef"]["namespace"].text()));
         let claims: Vec<PersistentVolumeClaim> =
             cluster.list(&Resource::PERSISTENT_VOLUME_CLAIMS, &all)?;
 
@@ -153,7 +156,10 @@ impl Inventory {
         for volume in volumes {
             self.add_claim(volume, &claims, &place)?;
         }
-        self.add_unknown_volumes(&cluster.data_dir, &known);
+        let is_whole = self.manifest.scope.is_none();
+        if is_whole {
+            self.add_unknown_volumes(&cluster.data_dir, &known);
+        }
 
         let mut pod_images: BTreeMap<_, BTreeSet<_>> = BTreeMap::new();
         for pod in &pods {
@@ -166,14 +172,38 @@ impl Inventory {
             }
         }
 
+        if is_server {
+            self.declared_binds = pod_binds::declared(cluster)?;
+            self.add_distant_binds(&place);
+            self.add_records(cluster)?;
+        }
+        if let Some(node) = &own_node {
+            self.add_data_locations(cluster, node)?;
+            self.add_idle_binds(node);
+        }
+
         self.manifest.cluster = Some(manifest::Cluster {
             data_dir: cluster.data_dir.clone(),
             node: own_node.map(|node| node.metadata.name),
-            has_snapshot: is_server,
+            has_snapshot: is_server && is_whole,
             servers: if is_server { servers(cluster)? } else { Vec::new() },
             pod_images,
             ..manifest::Cluster::default()
         });
+        Ok(())
+    }
+
+    /// A server that another of its cluster backs up does not know the backups of the other nodes, so
+    /// no application is restored from it.
+    fn add_records(&mut self, cluster: &Cluster) -> Result<()> {
+        self.manifest.cluster_id = cluster::identity(&cluster.data_dir);
+        if self.leader.is_none() || self.leader != self.manifest.cluster_id {
+            for record in
+                cluster.applications(self.manifest.only_namespace().unwrap_or_default())?
+            {
+                self.manifest.applications.insert(record.name, record.id);
+            }
+        }
         Ok(())
     }
 
@@ -230,14 +260,30 @@ impl Inventory {
         }
         let node = place.nodes.iter().find(|node| spec.is_on(node));
         let node = node.map(|node| node.metadata.name.clone());
-        self.elsewhere.push(Elsewhere { name, node, volume_name: Some(volume_name) });
+        self.elsewhere.push(Elsewhere {
+            name,
+            node,
+            volume_name: Some(volume_name),
+            idle_bind: None,
+        });
     }
 
-    fn add_host_paths(&mut self, pod: &Pod) {
-        let name = format!("pod {}/{}", pod.metadata.namespace, pod.metadata.name);
-        for path in pod.spec.written_host_paths() {
-            self.add_bind(path, Some(&name), pod.project(), None);
-            self.pod_binds.extend(pod.project().map(|_| resolved(path)));
+    /// Notes the bind mounts that are tied to other nodes, whose backups a server answers for.
+    fn add_distant_binds(&mut self, place: &Place<'_>) {
+        for DeclaredBind { bind, hostname, has_pod } in self.declared_binds.clone() {
+            let is_distant =
+                |name: &String| place.own_node.is_none_or(|own| own.hostname() != name);
+            let Some(hostname) = hostname.filter(is_distant) else { continue };
+            let name = bind.source.display().to_string();
+            if self.covers(&bind.namespace) && !self.is_excluded(&name) {
+                let node = place
+                    .nodes
+                    .iter()
+                    .find(|node| node.hostname() == hostname)
+                    .map(|node| node.metadata.name.clone());
+                let idle_bind = (!has_pod).then_some(bind.source);
+                self.elsewhere.push(Elsewhere { name, node, idle_bind, ..Elsewhere::default() });
+            }
         }
     }
 
@@ -267,7 +313,11 @@ impl Inventory {
             );
         } else if place.is_server && !self.is_excluded(&format!("dump/{name}")) {
             let name = format!("dump/{name}");
-            self.elsewhere.push(Elsewhere { name, node: Some(node.clone()), volume_name: None });
+            self.elsewhere.push(Elsewhere {
+                name,
+                node: Some(node.clone()),
+                ..Elsewhere::default()
+            });
         }
     }
 }
@@ -305,17 +355,19 @@ fn servers(cluster: &Cluster) -> Result<Vec<String>> {
 /// Returns a server's snapshot and token, and each namespace's objects. Whatever fails is one gap.
 pub(super) fn export(
     cluster: &Cluster,
+    only_namespace: Option<&str>,
     excluded: &[String],
     saved: &mut manifest::Cluster,
     gaps: &mut Vec<String>,
 ) -> Vec<Part> {
-    let mut parts = export_state(cluster).unwrap_or_else(|error| {
+    let state = if saved.has_snapshot { export_state(cluster) } else { Ok(Vec::new()) };
+    let mut parts = state.unwrap_or_else(|error| {
         saved.has_snapshot = false;
         gaps.push(format!("cluster: {error:#}"));
         Vec::new()
     });
 
-    let objects = namespaces(cluster, excluded, gaps).unwrap_or_else(|error| {
+    let objects = namespaces(cluster, only_namespace, excluded, gaps).unwrap_or_else(|error| {
         gaps.push(format!("cluster: {error:#}"));
         BTreeMap::new()
     });
@@ -373,11 +425,13 @@ fn snapshot(cluster: &Cluster) -> Result<Vec<u8>> {
 /// Returns the objects of each namespace, the Namespace first.
 fn namespaces(
     cluster: &Cluster,
+    only: Option<&str>,
     excluded: &[String],
     gaps: &mut Vec<String>,
 ) -> Result<BTreeMap<String, Vec<Value>>> {
-    let all = Query::default();
-    let namespaces: Vec<Value> = cluster.list(&Resource::NAMESPACES, &all)?;
+    let all = Query::in_namespace(only.unwrap_or_default());
+    let mut namespaces: Vec<Value> = cluster.list(&Resource::NAMESPACES, &Query::default())?;
+    namespaces.retain(|it| only.is_none_or(|name| it.name() == name));
     let mut objects: BTreeMap<_, _> =
         namespaces.into_iter().map(|object| (object.name().to_owned(), vec![object])).collect();
 

@@ -109,6 +109,9 @@ impl Inventory {
                 self.add_gap(&name, format!("cannot read its secrets and configs: {error:#}"));
             }
         }
+        if let Some(project) = labels.get(PROJECT_LABEL) {
+            self.manifest.applications.entry(project.clone()).or_default();
+        }
         self.manifest.containers.push(container);
     }
 
@@ -164,16 +167,28 @@ impl Inventory {
         let mut images = Vec::new();
         for summary in engine.run(engine.client.images().list(&Filters::default()))? {
             let tags = real(summary.repo_tags);
-            let names = if tags.is_empty() { real(summary.repo_digests) } else { tags };
+            let digests = real(summary.repo_digests);
+            let names = if tags.is_empty() { digests.clone() } else { tags };
             if !names.is_empty() {
                 unlisted.remove(&summary.id);
-                images.push(Image { id: summary.id, names });
+                images.push(Image { id: summary.id, names, digests });
             }
         }
-        images.extend(unlisted.into_iter().map(|id| Image { id, names: Vec::new() }));
+        images.extend(unlisted.into_iter().map(|id| Image {
+            id,
+            names: Vec::new(),
+            digests: Vec::new(),
+        }));
 
         if self.manifest.scope.is_some() {
-            images.retain(|image| self.manifest.uses_image(&image.id));
+            let references =
+                self.manifest.cluster.iter().flat_map(|it| it.pod_images.values()).flatten();
+            let of_pods =
+                Vec::from_iter(references.flat_map(|it| crate::restore::engine_names(it)));
+            images.retain(|image| {
+                self.manifest.uses_image(&image.id)
+                    || of_pods.iter().any(|name| image.is_called(name))
+            });
         }
 
         for image in images {

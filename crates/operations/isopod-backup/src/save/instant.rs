@@ -89,7 +89,9 @@ impl UnitJob<'_> {
 
         let may_begin_again = self.inventory_count < MAX_INVENTORIES;
         let mut doubts = self.lock(locks)?;
-        if self.meet(Vote::object_if(may_begin_again && self.is_outdated()?))? == Vote::Object {
+        if self.await_locks(Vote::object_if(may_begin_again && self.is_outdated()?))?
+            == Vote::Object
+        {
             return self.abandon(writer);
         }
 
@@ -123,6 +125,15 @@ impl UnitJob<'_> {
         self.party.map_or(Ok(vote), |party| Ok(Vote::object_if(party.meet(vote)?.has_objection)))
     }
 
+    /// Meets the server once it has the locks. Their holder may be a release that needs this node's data.
+    fn await_locks(&self, vote: Vote) -> Result<Vote> {
+        let is_led = self.party.is_some() && self.job.settings.is_relayed();
+        if is_led && self.inventory.manifest.scope.is_none() {
+            return self.job.state.yield_to_releases(|| self.meet(vote))?;
+        }
+        self.meet(vote)
+    }
+
     /// Waits until the other machines have paused too. Returns why they have not.
     fn await_pauses(&self) -> Option<Reading> {
         let error = self.party?.meet_within(Vote::Proceed, MAX_PAUSE_SKEW).err()?;
@@ -134,9 +145,10 @@ impl UnitJob<'_> {
         let mut doubts =
             Vec::from_iter(locks.acquire(self.job, self.unit, &self.inventory.manifest)?);
 
-        // Of several servers, the starter locks for all.
+        // Of several servers, the starter locks for all. A release has its lock already.
         let is_led = self.party.is_some() && self.job.settings.is_relayed();
-        if let Some(cluster) = self.inventory.server().filter(|_| !is_led) {
+        let is_locked = is_led || self.inventory.manifest.scope.is_some();
+        if let Some(cluster) = self.inventory.server().filter(|_| !is_locked) {
             doubts.extend(locks.acquire_on(cluster, self.job, self.unit)?);
         }
         Ok(doubts)

@@ -9,6 +9,7 @@ use anyhow::{Result, bail};
 use isopod_client::api::apps::Lookup;
 
 use super::nodes::Elsewhere;
+use super::pod_binds::DeclaredBind;
 use super::units;
 use crate::cluster::Cluster;
 use crate::engine::{Engine, is_system_path, resolved};
@@ -42,6 +43,10 @@ pub(super) struct Inventory {
     pub(super) binds: BTreeMap<PathBuf, Bind>,
     /// The real paths of the writable bind mounts of compose projects on the cluster.
     pub(super) pod_binds: BTreeSet<PathBuf>,
+    /// The bind mounts that a server has found in the cluster's controllers.
+    pub(super) declared_binds: Vec<DeclaredBind>,
+    /// The ID of the cluster whose server has started this backup from another machine.
+    pub(super) leader: Option<String>,
     links: BTreeSet<Link>,
     /// The files that projects have read, and that do not exist, each with its project.
     pub(super) missing_files: BTreeMap<PathBuf, Option<String>>,
@@ -83,6 +88,9 @@ impl Inventory {
         inventory.add_images(engine)?;
         previous.iter().for_each(|previous| inventory.add_forgotten_projects(previous));
         inventory.add_cluster(&data_dir, settings.data_dir.is_some(), engine, previous);
+        if let Err(error) = inventory.add_cluster_pushes() {
+            inventory.add_gap("applications", format!("{error:#}"));
+        }
         inventory.add_own_files(&data_root);
         if engine.is_default() {
             // The dashboard does not follow a data root that daemon.json has moved.
@@ -105,19 +113,25 @@ impl Inventory {
         Ok(inventory)
     }
 
-    /// Takes the inventory of one application on the engine.
-    pub(super) fn of_project(settings: &Settings, engine: &Engine, name: &str) -> Result<Self> {
+    /// Takes the inventory of one application. On a cluster, that is this machine's share of its namespace.
+    pub(super) fn of_project(settings: &Settings, engine: &Engine, scope: &Scope) -> Result<Self> {
         let data_root = engine.data_root()?;
         let data_dir = crate::places::cluster_directory(settings, engine)?;
         let mut inventory = Self::new(settings, &data_root, &data_dir);
-        let Lookup::Known(application) = engine.run(engine.client.apps().find(name))? else {
-            bail!("the engine has no record of {name}");
-        };
+        let name = &scope.project;
+        inventory.manifest.scope = Some(scope.clone());
 
-        let scope = || Scope { project: name.to_owned(), writable_binds: BTreeSet::new() };
-        inventory.manifest.scope = Some(scope());
-        inventory.add_application(&application, &data_root);
-        inventory.add_engine(engine)?;
+        if scope.namespace.is_none() {
+            let Lookup::Known(application) = engine.run(engine.client.apps().find(name))? else {
+                bail!("the engine has no record of {name}");
+            };
+            inventory.add_application(&application, &data_root);
+            inventory.add_engine(engine)?;
+        } else if crate::cluster::is_member(&data_dir) {
+            let cluster = Cluster::connect(&data_dir, None, engine.runtime.clone())?;
+            inventory.add_workloads(&cluster)?;
+            inventory.cluster = Some(cluster);
+        }
         inventory.add_images(engine)?;
         inventory.manifest.data_roots.push(data_root);
 
@@ -129,7 +143,7 @@ impl Inventory {
 
         let writable = inventory.binds.iter().filter(|(_, bind)| bind.writer.is_some());
         let writable_binds = writable.map(|(path, _)| path.clone()).collect();
-        inventory.manifest.scope = Some(Scope { writable_binds, ..scope() });
+        inventory.manifest.scope = Some(Scope { writable_binds, ..scope.clone() });
 
         inventory.account_for_binds();
         inventory.merge_nested_paths();
@@ -144,6 +158,8 @@ impl Inventory {
         Self {
             manifest: Manifest { version: manifest::VERSION, ..Manifest::default() },
             patterns: settings.exclude.clone(),
+            declared_binds: settings.starter.iter().flat_map(|it| it.binds.clone()).collect(),
+            leader: settings.starter.as_ref().and_then(|it| it.cluster_id.clone()),
             own_directories,
             ..Self::default()
         }
@@ -152,6 +168,11 @@ impl Inventory {
     /// Returns the cluster, if this machine is one of its servers.
     pub(super) fn server(&self) -> Option<&Cluster> {
         self.cluster.as_ref().filter(|cluster| crate::cluster::is_server(&cluster.data_dir))
+    }
+
+    /// Returns whether a namespace of the cluster is being saved.
+    pub(super) fn covers(&self, namespace: &str) -> bool {
+        self.manifest.only_namespace().is_none_or(|only| only == namespace)
     }
 
     /// Returns the names of what will be saved.
@@ -396,7 +417,9 @@ impl Inventory {
 
     fn warn_of_unsaved_mounts(&self) {
         let manifest = &self.manifest;
-        restorable::unsaved_mounts(manifest, manifest.containers.iter()).iter().for_each(warn);
+        let needs = restorable::of_containers(manifest.containers.iter())
+            .chain(restorable::of_pods(manifest.pod_binds.iter()));
+        restorable::unsaved_mounts(manifest, needs).iter().for_each(warn);
     }
 
     fn warn_of_missing_files(&mut self) {

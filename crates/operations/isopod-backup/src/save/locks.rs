@@ -6,12 +6,12 @@ use std::time::Duration;
 use anyhow::Result;
 use isopod_base::units::go_duration;
 use isopod_client::api::apps;
-use isopod_kube_client::{Key, Query};
+use isopod_kube_client::Key;
 
 use super::store::Job;
 use super::units::Unit;
 use crate::cluster::Cluster;
-use crate::lease::{self, Lease};
+use crate::lease::Lease;
 use crate::manifest::Manifest;
 use crate::output::{note, warn};
 
@@ -45,14 +45,17 @@ impl Locks {
         unit: &Unit,
     ) -> Result<Option<String>> {
         for namespace in unit.namespaces() {
-            for key in lease::keys(cluster, Query::in_namespace(namespace))? {
+            for application in cluster.applications(namespace)? {
+                let key = Key::new(namespace, &application.name);
                 if self.on_cluster.contains_key(&key) {
                     continue;
                 }
                 let take = || Lease::take(cluster, &key, "backup", job.settings.retry_lock);
                 match job.state.yield_to_releases(take)? {
                     Ok(Some(lease)) => drop(self.on_cluster.insert(key, lease)),
-                    Ok(None) => return Ok(Some(format!("another command keeps lease/{key}"))),
+                    Ok(None) => {
+                        return Ok(Some(format!("another command keeps the lock of {key}")));
+                    }
                     // The comparison of the releases still finds one that comes between.
                     Err(error) => warn(format!("{error:#}")),
                 }

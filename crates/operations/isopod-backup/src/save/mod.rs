@@ -1,5 +1,6 @@
 //! `isopod backup create`: takes the inventory, stores it, and records the outcome.
 
+pub(crate) mod before_release;
 mod cluster;
 mod configuration;
 mod engine;
@@ -10,6 +11,7 @@ mod inventory;
 mod locks;
 mod losses;
 mod nodes;
+mod pod_binds;
 mod projects;
 mod pushed;
 mod releases;
@@ -29,6 +31,7 @@ use isopod_restic::{Access, Error, Reader, Repository, Retention, Snapshot};
 pub(crate) use self::cluster::command_container;
 use self::inventory::Inventory;
 use self::losses::Previous;
+pub(crate) use self::pod_binds::DeclaredBind;
 pub(crate) use self::remotes::JointBackup;
 use self::remotes::{Join, Joint};
 use crate::catalog::{self, Backup, Machine};
@@ -37,7 +40,7 @@ use crate::manifest::Manifest;
 use crate::output::{note, say, warn};
 use crate::remote::Starter;
 use crate::restore::{trials, verify};
-use crate::settings::{RETENTION_FLAGS, Settings, config_directory};
+use crate::settings::{RETENTION_FLAGS, Settings};
 use crate::state::State;
 use crate::{maintain, pause, rootless};
 
@@ -196,53 +199,6 @@ fn save_machine(
     nodes::account_for(&mut inventory, settings, repository, &remotes, &machine)?;
     let (snapshot, gaps) = job.commit(writer, inventory, &machine)?;
     Ok(Saved { snapshot, gaps, relayed: remotes.saved.into_iter().map(|(_, id)| id).collect() })
-}
-
-/// Saves one project before a release, and returns the ID of the backup. Retention waits for the
-/// machine's next backup, so that no release waits for a prune.
-pub(crate) fn project(
-    settings: &Settings,
-    state: &State,
-    engine: &Engine,
-    name: &str,
-) -> Result<String> {
-    let refuse = |gaps: &[String]| {
-        let file = config_directory().join("backup.yaml");
-        let advice =
-            format!("Fix that, or set `path` or `exclude` in the server's {}.", file.display());
-        ensure!(gaps.is_empty(), "the backup is incomplete:\n  {}\n{advice}", gaps.join("\n  "));
-        Ok(())
-    };
-    let machine = Machine { host: catalog::host_name(), engine_id: engine.info()?.id };
-    pause::resume(&state.pause_journal())?;
-
-    let mut repository = settings.open()?;
-    repository.use_cache(&state.cache_directory());
-    let lock = settings.lock(&repository, Access::Shared)?;
-    let backups = catalog::list(&repository)?;
-
-    let take = || {
-        let mut inventory = Inventory::of_project(settings, engine, name)?;
-        inventory.manifest.gaps.extend(state.unfinished_restore());
-        refuse(&inventory.manifest.gaps).map(|()| inventory)
-    };
-
-    let has_project =
-        |it: &&Backup| it.machine == machine && it.project.as_ref().is_none_or(|it| it == name);
-    let parent = backups.iter().rfind(has_project).map(|backup| &backup.snapshot);
-    let mut writer = repository.writer(&lock, parent)?;
-    let job = store::Job {
-        settings,
-        engine,
-        repository: &repository,
-        state,
-        previous: None,
-        joint: None,
-        backups: &backups,
-    };
-    let inventory = job.store_inventory(&mut writer, take)?;
-    let (snapshot, gaps) = job.commit(writer, inventory, &machine)?;
-    refuse(&gaps).map(|()| snapshot.id())
 }
 
 /// Returns the machine's newest backup whose manifest can be read.

@@ -1,6 +1,7 @@
 //! The other nodes of a cluster: checks that their claims are saved.
 
 use std::collections::BTreeSet;
+use std::path::PathBuf;
 
 use anyhow::Result;
 use isopod_base::times::Timestamp;
@@ -13,14 +14,18 @@ use crate::catalog::{self, Backup, Machine};
 use crate::cluster;
 use crate::manifest::{Companion, DistantData, Manifest, Outcome, Owner};
 use crate::output::warn;
+use crate::restorable::{Provision, provision};
 use crate::settings::Settings;
 
-/// A claim or a dump that only another node can save.
+/// A claim, a bind mount or a dump that only another node can save.
+#[derive(Default)]
 pub(super) struct Elsewhere {
     pub(super) name: String,
     pub(super) node: Option<String>,
     /// The PersistentVolume's name, for a claim.
     pub(super) volume_name: Option<String>,
+    /// The path of a bind mount without a pod, of which a node's own backups may not know.
+    pub(super) idle_bind: Option<PathBuf>,
 }
 
 /// Records which recent backup has each claim of another node. One that none has is a gap.
@@ -49,7 +54,11 @@ pub(super) fn account_for(
     let destination_of = |backup: &Backup| {
         remotes.saved.iter().find(|(_, id)| *id == backup.id).map(|(it, _)| it.clone())
     };
+    let is_for_release = manifest.scope.is_some();
     let is_recent = |backup: &&Backup| {
+        if is_for_release {
+            return destination_of(backup).is_some();
+        }
         let age = backup.snapshot.time().elapsed_at(Timestamp::now());
         backup.machine != *machine && backup.project.is_none() && age <= settings.max_node_age
     };
@@ -84,6 +93,15 @@ pub(super) fn account_for(
             apart.extend(namespace_of(&item.name).filter(|_| !is_joint).map(str::to_owned));
         }
 
+        for path in covered.iter().flat_map(|item| &item.idle_bind).filter(|_| !backup.is_relayed) {
+            if matches!(provision(&other, path), Provision::Unsaved) {
+                manifest.gaps.push(format!(
+                    "{}: {} has not saved it; pass --path there",
+                    path.display(),
+                    backup.machine.host
+                ));
+            }
+        }
         let node = other.cluster.and_then(|it| it.node).filter(|_| is_joint || !covered.is_empty());
         let companion =
             |node| Companion { node, backup: backup.snapshot.original_id(), destination };
@@ -99,7 +117,7 @@ pub(super) fn account_for(
 
     let age = go_duration(settings.max_node_age);
     manifest.gaps.extend(missing.iter().map(|Elsewhere { name, node, .. }| match node {
-        Some(node) => format!(
+        Some(node) if is_for_release => format!("{name}: it is on node {node}, which this server must reach by SSH; list that under `remote`"), Some(node) => format!(
             "{name}: it is on node {node}, which has not saved it in the last {age}; pass --remote \
              root@{node}, or run `isopod backup` there, to this repository"
         ),

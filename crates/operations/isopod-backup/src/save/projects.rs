@@ -69,6 +69,9 @@ impl Inventory {
             self.add_pushed_source(&source, &mut saved);
         }
         self.manifest.projects.insert(application.name.clone(), saved);
+        if application.place == Place::Engine {
+            self.manifest.applications.insert(application.name.clone(), application.id.clone());
+        }
     }
 
     /// Adds the files that a container's labels name, and its bind mounts.

@@ -23,16 +23,27 @@ const HOOK_MARK: &str = "isopod deploy receive";
 /// The directory `DATA-HOME/isopod/sources/NAME` of the account that pushes.
 pub(super) struct PushedSource<'a> {
     name: &'a str,
-    directory: &'a Path,
+    directory: PathBuf,
 }
 
 impl<'a> PushedSource<'a> {
     pub(super) fn of(application: &'a Application) -> Option<Self> {
         let name = application.name.as_str();
-        let suffix = Path::new(SOURCES).join(name).join("tree").join(name);
-        let tree = application.inventory.directory.ancestors().find(|it| it.ends_with(&suffix))?;
+        let suffix = Path::new(SOURCES).join(name);
+        match application.inventory.directory.ancestors().find(|it| it.ends_with(&suffix)) {
+            Some(directory) => Self::at(name, directory.to_owned()),
+            // The last release may have come from a checkout, and the next from a push again.
+            None => Self::named(name),
+        }
+    }
 
-        let source = Self { name, directory: tree.parent()?.parent()? };
+    /// Returns this account's source of an application. Root's is also that of those who use `sudo`.
+    fn named(name: &'a str) -> Option<Self> {
+        Self::at(name, std::env::home_dir()?.join(DATA_HOME).join(SOURCES).join(name))
+    }
+
+    fn at(name: &'a str, directory: PathBuf) -> Option<Self> {
+        let source = Self { name, directory };
         // A state that cannot be looked at becomes a gap.
         source.state().try_exists().unwrap_or(true).then_some(source)
     }
@@ -70,6 +81,20 @@ fn is_own_directory(path: &Path, home: &Path) -> bool {
 }
 
 impl Inventory {
+    /// Adds the pushed sources of the cluster's applications, of which the engine has no record.
+    pub(super) fn add_cluster_pushes(&mut self) -> anyhow::Result<()> {
+        let Some(server) = self.server() else { return Ok(()) };
+        for name in server.applications("")?.into_iter().map(|it| it.name) {
+            let is_known = self.manifest.projects.get(&name).is_some_and(|it| it.tree.is_some());
+            if !is_known && let Some(source) = PushedSource::named(&name) {
+                let mut project = self.manifest.projects.remove(&name).unwrap_or_default();
+                self.add_pushed_source(&source, &mut project);
+                self.manifest.projects.insert(name.clone(), project);
+            }
+        }
+        Ok(())
+    }
+
     /// Adds a pushed source. Call it after the application's bind mounts are known.
     pub(super) fn add_pushed_source(&mut self, source: &PushedSource<'_>, project: &mut Project) {
         project.tree = Some(source.tree());

@@ -6,14 +6,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::Result;
+use isopod_app_cluster::backups::Listed;
 use isopod_client::api::apps::Application;
 use isopod_docker_types::{ContainerSummary, Filters};
-use isopod_kube_client::{Query, Resource};
 
 use super::inventory::Inventory;
 use super::pushed::PushedSource;
 use super::units::Scope;
-use crate::cluster::{self, Cluster};
+use crate::cluster::Cluster;
 use crate::engine::{CONFIG_HASH_LABEL, Engine, PROJECT_LABEL, TASK_LABEL, is_one_off};
 
 /// The facts about each scope that every release changes. They are only compared.
@@ -98,10 +98,8 @@ impl Releases {
     }
 
     fn add_cluster(&mut self, cluster: &Cluster) -> Result<()> {
-        let query = Query::with_fields(crate::lease::RECORDS.to_owned());
-        for record in cluster.list::<cluster::Secret>(&Resource::SECRETS, &query)? {
-            let cluster::Metadata { namespace, name, resource_version, .. } = record.metadata;
-            self.add(Scope::Namespace(namespace), format!("record {name} {resource_version}"));
+        for Listed { name, namespace, revision, id: _ } in cluster.applications("")? {
+            self.add(Scope::Namespace(namespace), format!("record {name} {revision}"));
         }
         Ok(())
     }

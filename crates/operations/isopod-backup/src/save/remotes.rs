@@ -7,9 +7,11 @@ use isopod_kube_client::{Query, Resource};
 use isopod_restic::Repository;
 use serde::{Deserialize, Serialize};
 
+use super::pod_binds;
 use crate::cluster::{self, Cluster, PersistentVolume, Pod};
 use crate::engine::Engine;
 use crate::hooks::COMMAND_KEY;
+use crate::manifest::Scope;
 use crate::output::{note, warn};
 use crate::places;
 use crate::remote::{self, Invocation, Outcome};
@@ -23,6 +25,8 @@ pub(crate) struct JointBackup {
     pub(super) id: String,
     /// The namespaces that all of them save at one instant, in this order.
     pub(super) namespaces: BTreeSet<String>,
+    /// Present if they save only the project of a release.
+    pub(super) scope: Option<Scope>,
 }
 
 /// This machine's part in a joint backup.
@@ -65,10 +69,26 @@ pub(super) fn back_up<T>(
         return own(None, Box::new(|| remotes));
     }
 
-    let backup = JointBackup { id: isopod_base::id::full(), namespaces };
-    let invocation =
-        &Invocation { joint: Some(backup.clone()), ..invocation(settings, engine, &[])? };
-    let destinations = BTreeSet::from_iter(&settings.remotes);
+    let backup = JointBackup { id: isopod_base::id::full(), namespaces, scope: None };
+    together(
+        backup,
+        invocation(settings, engine, "create", &[])?,
+        &settings.remotes,
+        repository,
+        own,
+    )
+}
+
+/// Runs a joint backup on some SSH destinations, and on this machine through `own`.
+pub(super) fn together<T>(
+    backup: JointBackup,
+    invocation: Invocation,
+    destinations: &[String],
+    repository: &Repository,
+    own: impl FnOnce(Option<Joint<'_>>, Join<'_>) -> Result<T>,
+) -> Result<T> {
+    let invocation = &Invocation { joint: Some(backup.clone()), ..invocation };
+    let destinations = BTreeSet::from_iter(destinations);
     std::thread::scope(|scope| {
         let (party, others) = Barrier::parties(destinations.len());
         let mut threads = Vec::new();
@@ -101,7 +121,7 @@ pub(super) fn one_by_one(
         return Ok(remotes);
     }
 
-    let invocation = invocation(settings, engine, flags)?;
+    let invocation = invocation(settings, engine, "create", flags)?;
     for destination in &settings.remotes {
         note(format!("On {destination}:"));
         remotes.add(destination, remote::run(destination, &invocation, repository, None));
@@ -110,15 +130,23 @@ pub(super) fn one_by_one(
     Ok(remotes)
 }
 
-fn invocation(settings: &Settings, engine: &Engine, flags: &[&str]) -> Result<Invocation> {
-    let mut words = vec!["backup".to_owned(), "create".to_owned()];
+pub(super) fn invocation(
+    settings: &Settings,
+    engine: &Engine,
+    command: &str,
+    flags: &[&str],
+) -> Result<Invocation> {
+    let mut words = vec!["backup".to_owned(), command.to_owned()];
     words.extend(flags.iter().copied().map(str::to_owned));
     words.extend(settings.remote_flags.iter().cloned());
     words.extend(settings.exclude.iter().map(|pattern| format!("--exclude={pattern}")));
     words.extend(settings.exclude_files.iter().map(|pattern| format!("--exclude-files={pattern}")));
 
     let cluster_id = cluster::identity(&places::cluster_directory(settings, engine)?);
-    Ok(Invocation { words, cluster_id, ..Invocation::default() })
+    // A server that does not answer is a gap of this machine's own backup.
+    let server = Cluster::of_server(settings, engine).ok().flatten();
+    let binds = server.and_then(|it| pod_binds::declared(&it).ok()).unwrap_or_default();
+    Ok(Invocation { words, cluster_id, binds, ..Invocation::default() })
 }
 
 /// Returns the namespaces with data on other nodes, if this is a server that backs those up. Even
@@ -144,6 +172,11 @@ fn distant_namespaces(settings: &Settings, engine: &Engine) -> Result<BTreeSet<S
             || pod.project().is_some() && pod.spec.written_host_paths().next().is_some();
         if has_data && !is_here {
             namespaces.insert(pod.metadata.namespace);
+        }
+    }
+    for declared in pod_binds::declared(&cluster)?.into_iter().filter(|it| !it.has_pod) {
+        if declared.hostname.as_deref() != own.as_ref().map(|node| node.hostname()) {
+            namespaces.insert(declared.bind.namespace);
         }
     }
     Ok(namespaces)

@@ -167,12 +167,23 @@ impl Job<'_> {
     fn store_objects(&self, writer: &mut Writer<'_>, inventory: &mut Inventory) -> Result<()> {
         writer.remove(Path::new(CLUSTER_DIRECTORY));
         let Inventory { manifest, cluster, .. } = inventory;
-        let saved = manifest.cluster.as_mut().filter(|saved| saved.has_snapshot);
+        let only =
+            manifest.only_namespace().filter(|_| !self.settings.is_relayed()).map(str::to_owned);
+        let saved = manifest.cluster.as_mut().filter(|saved| saved.has_snapshot || only.is_some());
         let Some((cluster, saved)) = cluster.as_ref().zip(saved) else { return Ok(()) };
 
-        note("Saving the cluster's objects and keys");
-        let parts =
-            super::cluster::export(cluster, &self.settings.exclude, saved, &mut manifest.gaps);
+        note(if only.is_some() {
+            "Saving the project's objects"
+        } else {
+            "Saving the cluster's objects and keys"
+        });
+        let parts = super::cluster::export(
+            cluster,
+            only.as_deref(),
+            &self.settings.exclude,
+            saved,
+            &mut manifest.gaps,
+        );
         Ok(writer.add(parts)?)
     }
 

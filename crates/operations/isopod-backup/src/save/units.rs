@@ -126,6 +126,19 @@ pub(super) fn divide(
         let data = wanted.iter().copied().filter(is_written).collect();
         pieces.push(Unit { scopes: Scope::of_container(container), data, ..Unit::default() });
     }
+    for bind in manifest.pod_binds.iter().filter(|bind| bind.is_writable) {
+        let real = crate::links::follow(&manifest.links, &bind.source);
+        let data = wanted
+            .iter()
+            .copied()
+            .filter(|index| real.starts_with(&manifest.data[*index].path))
+            .collect();
+        pieces.push(Unit {
+            scopes: [Scope::Namespace(bind.namespace.clone())].into(),
+            data,
+            ..Unit::default()
+        });
+    }
     for Writer { scopes, data, .. } in writers {
         pieces.push(Unit { scopes, data, ..Unit::default() });
     }

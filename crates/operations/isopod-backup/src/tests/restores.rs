@@ -153,7 +153,7 @@ const FIXED_PROJECT: &str = "
 services:
   cache:
     image: demo
-    command: [busybox, httpd, -f, -p, '6379', -h, /data]
+    command: [busybox, httpd, -f, -p, '172.22.1.249:6379', -h, /data]
     stop_signal: SIGKILL
     restart: always
     volumes: [data:/data]
@@ -163,7 +163,7 @@ services:
     command: [sleep, '100000']
     stop_signal: SIGKILL
     networks: [back]
-    healthcheck: {test: 'busybox wget -q -O- 172.22.1.249:6379/state | grep saved', interval: 200ms, timeout: 2s}
+    healthcheck: {test: 'busybox wget -q -O- 172.22.1.249:6379/state | grep saved && busybox ip route | grep via.172.22.1.1', interval: 200ms, timeout: 2s}
 networks:
   back: {ipam: {config: [{subnet: 172.22.1.0/24}]}}
 volumes:
@@ -186,7 +186,7 @@ fn a_trial_has_its_fixed_addresses_and_ends_with_its_command() -> io::Result<()>
         eventually("the trial runs", || machine.ok("ps -q", "").lines().count() == 4);
         verify.signal(signal).expect("a signal");
         Limited::HANG.wait(&mut verify).expect("it ends");
-        assert_eq!(trials(), if signal == Signal::TERM { 0 } else { 2 });
+        eventually("the trial is gone", || trials() == 0);
     }
 
     let state = machine.volume("shop_data").join("state");

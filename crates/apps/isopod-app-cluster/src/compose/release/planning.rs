@@ -176,7 +176,7 @@ impl<'a> Planner<'a> {
                 && present.get(*name).is_some_and(|now| service.has_other_secrets(now))
         });
         let changed = Vec::from_iter(changed.map(|(_, it)| it.service.as_str()));
-        if !changed.is_empty() {
+        if !changed.is_empty() && !request.has_restored_data {
             warn(history::old_secrets_warning(number, &changed));
         }
 
@@ -227,6 +227,7 @@ impl<'a> Planner<'a> {
             new_hosts: BTreeSet::new(),
             idle: BTreeSet::new(),
             changes_variables: false,
+            restore_from: None,
             options,
         }
     }

@@ -36,20 +36,34 @@ const RETRY_DELAY: Duration = Duration::from_secs(1);
 const OUTCOME_LIFETIME: Duration = Duration::from_secs(60);
 const LINES_PER_WRITE_MAX: usize = 256;
 
-/// Drives the releases that clients hand over. `kubeconfig` is the server's own.
-pub async fn run_releases(client: &Client, kubeconfig: &Path) -> Infallible {
+/// The server that attends the tickets.
+#[derive(Clone, Copy)]
+pub struct Server<'a> {
+    /// Its name among the servers.
+    pub name: &'a str,
+    /// Its data directory.
+    pub data_dir: &'a Path,
+    /// Its own kubeconfig.
+    pub kubeconfig: &'a Path,
+}
+
+/// Drives the releases that clients hand over.
+pub async fn run_releases(client: &Client, server: Server<'_>) -> Infallible {
     let migration = async {
         variables::migrate(client).await;
         std::future::pending().await
     };
     tokio::select! {
         never = migration => never,
-        never = attend_tickets(client, kubeconfig) => never,
+        never = attend_tickets(client, server) => never,
     }
 }
 
-async fn attend_tickets(client: &Client, kubeconfig: &Path) -> Infallible {
-    let query = Query { labels: ticket::TYPE.to_owned(), ..Query::in_namespace(ticket::NAMESPACE) };
+async fn attend_tickets(client: &Client, server: Server<'_>) -> Infallible {
+    let query = Query {
+        fields: format!("type={}", ticket::TYPE),
+        ..Query::in_namespace(ticket::NAMESPACE)
+    };
     let tickets = Informer::start(client, &Resource::SECRETS, query);
     let changed = Arc::new(Notify::new());
     let notifier = Arc::clone(&changed);
@@ -62,7 +76,7 @@ async fn attend_tickets(client: &Client, kubeconfig: &Path) -> Infallible {
         for secret in tickets.list() {
             let Some(id) = secret.name().strip_prefix(ticket::NAME_PREFIX) else { continue };
             if attended.insert(id.to_owned()) {
-                running.push(attend(client, kubeconfig, id.to_owned()));
+                running.push(attend(client, server, id.to_owned()));
             }
         }
         tokio::select! {
@@ -77,8 +91,8 @@ async fn attend_tickets(client: &Client, kubeconfig: &Path) -> Infallible {
 }
 
 /// Takes one step for a ticket, and returns its ID after a pause, with the release that it has committed.
-async fn attend(client: &Client, kubeconfig: &Path, id: String) -> (String, Option<Committed>) {
-    let committed = advance(client, kubeconfig, &id).await.unwrap_or_else(|error| {
+async fn attend(client: &Client, server: Server<'_>, id: String) -> (String, Option<Committed>) {
+    let committed = advance(client, server, &id).await.unwrap_or_else(|error| {
         tracing::warn!(request = id, "cannot go on with a release: {error:#}");
         None
     });
@@ -86,11 +100,15 @@ async fn attend(client: &Client, kubeconfig: &Path, id: String) -> (String, Opti
     (id, committed)
 }
 
-async fn advance(client: &Client, kubeconfig: &Path, id: &str) -> Result<Option<Committed>> {
+async fn advance(client: &Client, server: Server<'_>, id: &str) -> Result<Option<Committed>> {
     let Some(ticket) = Ticket::read(client, id).await? else { return Ok(None) };
     if ticket.exit_code.is_some() {
         sleep(OUTCOME_LIFETIME).await;
         ticket::discard(client, id).await;
+        return Ok(None);
+    }
+    if ticket.job.is_some() {
+        super::data_job::attend(client, server.name, server.data_dir, id, &ticket).await?;
         return Ok(None);
     }
     if !ticket.is_taken {
@@ -106,7 +124,7 @@ async fn advance(client: &Client, kubeconfig: &Path, id: &str) -> Result<Option<
     tracing::info!(request = id, application = %project, namespace, "driving a release");
     let mut command = tokio::process::Command::new("/proc/self/exe");
     command.arg0("isopod").args(["kube-project", "resume", "--cluster"]);
-    command.arg("--kubeconfig").arg(kubeconfig);
+    command.arg("--kubeconfig").arg(server.kubeconfig);
     command.args([format!("--project-name={project}"), format!("--namespace={namespace}")]);
     command.arg("--").arg(id).env_remove("NOTIFY_SOCKET").kill_on_drop(true);
     log::pass_level_to(command.as_std_mut());
@@ -140,7 +158,10 @@ async fn advance(client: &Client, kubeconfig: &Path, id: &str) -> Result<Option<
     Ok((code == Some(0)).then_some(committed))
 }
 
-fn lines(pipe: impl AsyncRead + Unpin, wrap: fn(String) -> Line) -> impl Stream<Item = Line> {
+pub(super) fn lines(
+    pipe: impl AsyncRead + Unpin,
+    wrap: fn(String) -> Line,
+) -> impl Stream<Item = Line> {
     stream::unfold(BufReader::new(pipe).split(b'\n'), move |mut pipe| async move {
         let bytes = pipe.next_segment().await.ok()??;
         Some((wrap(String::from_utf8_lossy(&bytes).into_owned()), pipe))

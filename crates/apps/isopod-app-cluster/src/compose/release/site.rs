@@ -61,6 +61,7 @@ async fn conclude(client: &Client, history: &mut History) -> Result<()> {
     let is_up = application.releases.last().is_some_and(|release| release.origin == Origin::Up);
 
     let mut site = ClusterSite::new(client, history, &task.options);
+    super::data::restore(client, &mut site, &mut application).await?;
     let driven = service::conclude(&mut site, &mut application, true).await;
     let Some(conclusion) = driven.map_err(|error| error.context(Interrupted))? else {
         return Ok(());

@@ -34,6 +34,9 @@ pub(in crate::compose) struct Task {
     /// Whether it is the release of `env set` or `env unset`.
     #[serde(default)]
     pub(super) changes_variables: bool,
+    /// The backup that `rollback --data` has yet to restore.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) restore_from: Option<String>,
     pub(super) options: Options,
 }
 

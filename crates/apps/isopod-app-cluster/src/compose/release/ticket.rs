@@ -22,6 +22,8 @@ use super::super::warn;
 pub(super) const NAMESPACE: &str = "kube-system";
 /// The Secret's type, and the key of its label.
 pub(super) const TYPE: &str = "isopod.io/release-ticket";
+/// The label of a ticket that concerns data. Earlier servers watch only the other.
+const DATA_LABEL: &str = "isopod.io/data-ticket";
 pub(super) const NAME_PREFIX: &str = "isopod-release-";
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -42,6 +44,12 @@ pub(super) struct Ticket {
     lines: Vec<Line>,
     /// The exit code of the driver that has ended the transaction.
     pub(super) exit_code: Option<i32>,
+    /// Whether it saves or restores data, which a server of an earlier version would leave out.
+    #[serde(default)]
+    pub(super) concerns_data: bool,
+    /// The work, if that is not to drive a release.
+    #[serde(default)]
+    pub(super) job: Option<super::data_job::DataJob>,
 }
 
 /// A line of the driver's output.
@@ -71,12 +79,19 @@ impl Ticket {
             return Ok(false);
         }
 
-        let secret = document::encode(&slot(request_id, ""), self)?;
+        let secret = self.encode(slot(request_id, ""))?;
         match client.create(&Resource::SECRETS, &secret).await {
             Ok(_) => Ok(true),
             Err(error) if error.code() == 403 => Ok(false),
             Err(error) => Err(error).context("cannot hand the release to the server"),
         }
+    }
+
+    fn encode(&self, mut slot: Slot<'_>) -> Result<Value> {
+        if self.concerns_data {
+            slot.label.0 = DATA_LABEL;
+        }
+        document::encode(&slot, self)
     }
 
     pub(super) async fn read(client: &Client, request_id: &str) -> Result<Option<Self>> {
@@ -94,7 +109,7 @@ impl Ticket {
             change(&mut ticket);
 
             let slot = slot(request_id, &stored.metadata.resource_version);
-            match client.update(&Resource::SECRETS, &document::encode(&slot, &ticket)?).await {
+            match client.update(&Resource::SECRETS, &ticket.encode(slot)?).await {
                 Err(error) if error.is_conflict() || error.is_not_found() => {}
                 updated => return Ok(updated.map(drop)?),
             }
@@ -126,7 +141,7 @@ impl Ticket {
     }
 
     /// Returns the lines after the first `count`, and the number of all.
-    fn lines_after(&self, count: usize) -> (&[Line], usize) {
+    pub(super) fn lines_after(&self, count: usize) -> (&[Line], usize) {
         let start = count.saturating_sub(self.dropped_lines).min(self.lines.len());
         (&self.lines[start..], self.dropped_lines + self.lines.len())
     }

@@ -122,9 +122,11 @@ impl Planner<'_> {
     pub(super) async fn store_history(&self, earlier: Vec<EarlierRelease>) -> Result<()> {
         let client = &self.connection.client;
         let mut history = History::read(client, &self.query).await?;
-        if earlier.is_empty() || !history.application.releases.is_empty() {
+        let Some(record) = self.record.as_ref().filter(|_| history.application.releases.is_empty())
+        else {
             return Ok(());
-        }
+        };
+        history.application.id.clone_from(&record.id);
 
         for EarlierRelease { entry, converted } in earlier {
             let Some(Converted { services, stores, sources, .. }) = converted else {

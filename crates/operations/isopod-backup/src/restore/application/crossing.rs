@@ -1,12 +1,13 @@
 //! Restores the data that an engine has saved into a cluster's deployment of the project, and back.
 //!
 //! Volumes and claims have different names, so the two are matched by where a service mounts them.
-//! Containers cannot stand in for pods, so the release that is deployed stays.
+//! With `--keep-containers` the release that is deployed stays. Otherwise see [`redeploy`](super::redeploy).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
+use isopod_app_cluster::backups::Location;
 use isopod_client::api::apps;
 use isopod_docker_types::MountPoint;
 use isopod_kube_client::{Key, Object};
@@ -17,21 +18,22 @@ use super::order::Item;
 use super::saved::{InBackup, SavedApplication, host_data};
 use super::stopped::Stopped;
 use super::transfers::{self, Host, Nodes, Transfers};
-use super::workloads::{self, Deployed, Storage};
+use super::workloads::{self, Deployed, Mount, Storage};
 use super::{Request, containers_of};
-use crate::engine::{PROJECT_LABEL, SERVICE_LABEL, name_of, summary_name};
+use crate::cluster::Pod;
+use crate::engine::{Engine, SERVICE_LABEL, summary_name};
 use crate::manifest::{Data, Dump, Outcome};
 use crate::output::note;
 use crate::restore::engine::directory_of;
 use crate::restore::release::is_up;
-use crate::restore::{Outline, objects};
+use crate::restore::{Outline, objects, passwords};
 
 /// A service, by its name on a cluster, and a path in its containers.
-type Slot = (String, PathBuf);
+pub(super) type Slot = (String, PathBuf);
 
 /// A directory that the deployed project mounts.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
-struct Target {
+pub(super) struct Target {
     host: Host,
     path: PathBuf,
     name: String,
@@ -41,34 +43,20 @@ pub(super) fn to_engine(request: &Request<'_>, saved: &SavedApplication) -> Resu
     let session = request.session;
     let engine = session.engine;
     let project = &saved.name;
-    let on_wait = |holder: &apps::Author| {
-        note(format!("Waiting for `{}` of {}", holder.command, holder.name))
-    };
-    let lock = || engine.run(engine.client.apps().lock(project, "restore", on_wait));
-    let _lock =
-        request.state.map(|state| state.yield_to_releases(lock)).transpose()?.transpose()?;
+    let lock = lock_on_engine(request, project)?;
 
-    let mut outline = begin(request, project, "a cluster");
-    let data = whole_data(session, saved, &mut outline)?;
-    let sources = saved.mounts()?.into_iter().filter(|mount| mount.is_writable);
-    let sources = sources
-        .filter_map(|it| Some(((it.service, it.destination), data.get(&it.storage)?.clone())));
-
+    let mut outline = Outline::default();
     let mut containers = containers_of(engine, project)?;
     let target_of = |wanted: &Slot| {
         let mut mounts = containers.iter().flat_map(|it| slots(&it.labels, &it.mounts));
-        let Some((_, mount)) = mounts.find(|(slot, _)| slot == wanted) else { return Ok(None) };
-        if mount.kind == "bind" {
-            return Ok(Some(Target {
-                host: Host::Local,
-                path: mount.source.clone().into(),
-                name: mount.source.clone(),
-            }));
-        }
-        let path = directory_of(&engine.run(engine.client.volumes().inspect(&mount.name))?)?;
-        Ok(Some(Target { host: Host::Local, path, name: format!("volume/{}", mount.name) }))
+        let location =
+            mounts.find(|(slot, _)| slot == wanted).map(|(_, mount)| match mount.kind.as_str() {
+                "bind" => Location::Path(mount.source.clone().into()),
+                _ => Location::Volume(mount.name.clone()),
+            });
+        location.map(|location| Target::on_engine(engine, location)).transpose()
     };
-    let transfers = pair(sources.collect(), target_of, &mut outline);
+    let transfers = pair(cluster_sources(request, saved, &mut outline)?, target_of, &mut outline);
 
     let mut stopped = Stopped::read(project)?;
     containers.retain(|it| is_up(it) || stopped.container_ids.contains(&it.id));
@@ -91,25 +79,77 @@ pub(super) fn to_engine(request: &Request<'_>, saved: &SavedApplication) -> Resu
     };
     transfers.run(session, state, project, stop, start)?;
     state.end_restore(&transfers::parts(project));
-    start().with_context(|| format!("the data is restored, but {project} does not start"))
+    start().with_context(|| format!("the data is restored, but {project} does not start"))?;
+    drop(lock);
+    passwords::restore_on_engine(engine, project, &saved.record()?)
 }
 
 pub(super) fn to_cluster(request: &Request<'_>, deployed: &Deployed) -> Result<()> {
     let session = request.session;
     let Deployed { cluster, project, namespace } = deployed;
     let nodes = Nodes::list(session, cluster)?;
-    let lease =
-        request.state.map(|_| deployed.lock(session.settings.retry_lock)).transpose()?.flatten();
+    let lease = request.lock(deployed)?;
 
     let stopped = Stopped::of(deployed)?;
     let controllers = &stopped.controllers;
     let mounts = workloads::mounts(controllers.iter())?;
     let pods = deployed.pods()?;
-    let pod_of = |service: &str| {
-        pods.iter()
-            .find(|it| it.metadata.labels.get(WORKLOAD_LABEL).is_some_and(|it| it == service))
+    let target_of = |slot: &Slot| Target::on_cluster(&nodes, namespace, &mounts, &pods, slot);
+
+    let mut outline = Outline::default();
+    let sources = engine_sources(request, project, &mut outline);
+    let transfers = pair(sources, target_of, &mut outline);
+    engine_dumps(request, project)
+        .for_each(|(_, dump)| note_dump(dump, &request.backup.id, &mut outline));
+    let services =
+        controllers.iter().filter(|it| !objects::kind(it).ends_with("Job")).map(Object::name);
+    let running =
+        services.filter(|name| pod_of(&pods, name).is_some_and(|pod| pod.status.is_running()));
+    let running = BTreeSet::from_iter(running.map(str::to_owned));
+    running.iter().for_each(|service| outline.step("restart", service));
+    let Some(state) = request.agree(&outline)? else { return Ok(()) };
+
+    let start = || stopped.resume(deployed);
+    transfers.run(session, state, project, || stopped.stop(deployed, lease.as_ref()), start)?;
+    state.end_restore(&transfers::parts(project));
+    start().context("the data is restored; `isopod up` starts the project")?;
+    drop(lease);
+    passwords::restore_on_cluster(cluster, project, namespace, &session.engine_record(project)?)?;
+    await_services(session, deployed, &running)
+}
+
+/// Takes the application's lock, unless this is a dry run.
+pub(super) fn lock_on_engine(request: &Request<'_>, project: &str) -> Result<Option<apps::Lock>> {
+    let Some(state) = request.state else { return Ok(None) };
+    let engine = request.session.engine;
+    let on_wait = |holder: &apps::Author| {
+        note(format!("Waiting for `{}` of {}", holder.command, holder.name))
     };
-    let target_of = |(service, destination): &Slot| {
+    Ok(state.yield_to_releases(|| {
+        engine.run(engine.client.apps().lock(project, "restore", on_wait))
+    })??)
+}
+
+impl Target {
+    pub(super) fn on_engine(engine: &Engine, location: Location) -> Result<Self> {
+        let (name, path) = match location {
+            Location::Path(path) => (path.display().to_string(), path),
+            Location::Volume(name) => {
+                let volume = engine.run(engine.client.volumes().inspect(&name))?;
+                (format!("volume/{name}"), directory_of(&volume)?)
+            }
+        };
+        Ok(Self { host: Host::Local, path, name })
+    }
+
+    /// Returns the directory that one of `mounts` gives a slot.
+    pub(super) fn on_cluster(
+        nodes: &Nodes<'_>,
+        namespace: &str,
+        mounts: &[Mount],
+        pods: &[Pod],
+        (service, destination): &Slot,
+    ) -> Result<Option<Self>> {
         let mount =
             mounts.iter().find(|it| it.service == *service && it.destination == *destination);
         let Some(mount) = mount.filter(|mount| mount.holds_data()) else { return Ok(None) };
@@ -122,44 +162,53 @@ pub(super) fn to_cluster(request: &Request<'_>, deployed: &Deployed) -> Result<(
                 (node, volume.spec.path().context("its claim is on a storage system")?.to_owned())
             }
             Storage::Host(path) => {
-                let node = nodes.named(pod_of(service).map(|pod| pod.spec.node_name.as_str()));
-                (node.with_context(unplaced)?, path.clone())
+                let of_pod =
+                    || nodes.named(pod_of(pods, service).map(|pod| pod.spec.node_name.as_str()));
+                (
+                    nodes
+                        .named(mount.hostname.as_deref())
+                        .or_else(of_pod)
+                        .with_context(unplaced)?,
+                    path.clone(),
+                )
             }
         };
-        Ok(Some(Target { host: nodes.host(node), path, name: mount.storage.to_string() }))
-    };
-
-    let mut outline = begin(request, project, "an engine");
-    let sources = engine_sources(request, project, &mut outline);
-    let transfers = pair(sources, target_of, &mut outline);
-    let services =
-        controllers.iter().filter(|it| !objects::kind(it).ends_with("Job")).map(Object::name);
-    let running = services.filter(|name| pod_of(name).is_some_and(|pod| pod.status.is_running()));
-    let running = BTreeSet::from_iter(running.map(str::to_owned));
-    running.iter().for_each(|service| outline.step("restart", service));
-    let Some(state) = request.agree(&outline)? else { return Ok(()) };
-
-    let start = || stopped.resume(deployed);
-    transfers.run(session, state, project, || stopped.stop(deployed, lease.as_ref()), start)?;
-    state.end_restore(&transfers::parts(project));
-    start().context("the data is restored; `isopod up` starts the project")?;
-    drop(lease);
-    await_services(session, deployed, &running)
+        Ok(Some(Self { host: nodes.host(node), path, name: mount.storage.to_string() }))
+    }
 }
 
-fn begin(request: &Request<'_>, project: &str, place: &str) -> Outline {
-    let mut outline = Outline::default();
-    if !request.session.options.keeps_containers {
-        outline.obstacles.push(format!(
-            "{project} was saved on {place}, so only its data can come back here; deploy a release \
-             that fits that data, and pass --keep-containers"
-        ));
-    }
-    outline
+fn pod_of<'a>(pods: &'a [Pod], service: &str) -> Option<&'a Pod> {
+    pods.iter().find(|it| it.metadata.labels.get(WORKLOAD_LABEL).is_some_and(|it| it == service))
+}
+
+/// Returns the data that an application's saved workloads could write to.
+pub(super) fn cluster_sources(
+    request: &Request<'_>,
+    saved: &SavedApplication,
+    outline: &mut Outline,
+) -> Result<Vec<(Slot, InBackup<Data>)>> {
+    let data = whole_data(request.session, saved, outline)?;
+    let written = saved.mounts()?.into_iter().filter(|mount| mount.is_writable);
+    Ok(written
+        .filter_map(|it| Some(((it.service, it.destination), data.get(&it.storage)?.clone())))
+        .collect())
+}
+
+/// Returns the dumps of a project's saved containers, each with its service.
+pub(super) fn engine_dumps<'a>(
+    request: &'a Request<'_>,
+    project: &'a str,
+) -> impl Iterator<Item = (&'a String, &'a Dump)> {
+    let manifest = request.session.manifest;
+    manifest.containers_of(project).filter_map(|container| {
+        let dump =
+            manifest.dumps.iter().find(|dump| dump.name == crate::engine::name_of(container))?;
+        Some((container.config.labels.get(SERVICE_LABEL)?, dump))
+    })
 }
 
 /// Returns the data that a project's saved containers could write to.
-fn engine_sources(
+pub(super) fn engine_sources(
     request: &Request<'_>,
     project: &str,
     outline: &mut Outline,
@@ -167,11 +216,8 @@ fn engine_sources(
     let manifest = request.session.manifest;
     let backup = &request.backup.id;
     let mut sources = Vec::new();
-    for container in &manifest.containers {
+    for container in manifest.containers_of(project) {
         let labels = &container.config.labels;
-        if labels.get(PROJECT_LABEL).is_none_or(|name| name != project) {
-            continue;
-        }
 
         for (slot, mount) in slots(labels, &container.mounts) {
             let data = match mount.kind.as_str() {
@@ -186,8 +232,6 @@ fn engine_sources(
                     .step("skip", format!("{} of {}: it is not saved", mount.destination, slot.0)),
             }
         }
-        let dumps = manifest.dumps.iter().filter(|dump| dump.name == name_of(container));
-        dumps.for_each(|dump| note_dump(dump, backup, outline));
     }
     sources
 }
@@ -206,7 +250,7 @@ fn slots<'a>(
 }
 
 /// Gives each saved directory the place that is mounted where it was. Each must have one of its own.
-fn pair(
+pub(super) fn pair(
     sources: Vec<(Slot, InBackup<Data>)>,
     target_of: impl Fn(&Slot) -> Result<Option<Target>>,
     outline: &mut Outline,
@@ -260,7 +304,7 @@ pub(super) fn note_dumps(
     }
 }
 
-fn note_dump(dump: &Dump, backup: &str, outline: &mut Outline) {
+pub(super) fn note_dump(dump: &Dump, backup: &str, outline: &mut Outline) {
     let command = format!("isopod backup dump {} {backup:.8}", dump.name);
     outline.step("note", format!("{} is not loaded; `{command}` prints it", dump.label()));
 }

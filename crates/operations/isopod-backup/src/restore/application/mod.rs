@@ -6,25 +6,31 @@
 mod crossing;
 mod on_cluster;
 pub(crate) mod order;
+mod redeploy;
 mod saved;
 mod stopped;
 mod transfers;
 pub(super) mod trial;
-mod workloads;
+pub(crate) mod workloads;
 
 use anyhow::{Context, Result, ensure};
 use isopod_client::api::apps::{Lookup, Place};
 use isopod_docker_types::{ContainerSummary, Filters};
+use isopod_kube_workload::object_name;
 
 pub(super) use self::saved::{SavedApplication, cluster_projects};
+use self::stopped::Stopped;
 use self::workloads::Deployed;
 use super::release::is_up;
 use super::selection::Selection;
-use super::{Outline, Session};
+use super::{Outline, Plan, Session};
 use crate::catalog::Backup;
-use crate::cluster::Cluster;
+use crate::cluster::{self, Cluster};
 use crate::engine::{Engine, PROJECT_LABEL, is_one_off};
+use crate::lease::Lease;
+use crate::manifest::{Manifest, Project};
 use crate::output::{say, warn};
+use crate::places;
 use crate::state::State;
 
 /// The restore of a project. The session has the whole manifest.
@@ -48,7 +54,12 @@ impl Request<'_> {
     /// Returns `false`, and does nothing, if the selection is the engine's business.
     pub(super) fn run(&self, selection: &Selection) -> Result<bool> {
         for project in &selection.projects {
-            let Some(route) = self.route(project)? else { continue };
+            let route = if selection.is_for_cluster {
+                Some(self.cluster_route(project)?)
+            } else {
+                self.route(project)?
+            };
+            let Some(route) = route else { continue };
             ensure!(
                 selection.parts().len() == 1 && !self.session.options.is_copy,
                 "{project} is a project of the cluster: restore it on its own, and without --as"
@@ -57,8 +68,15 @@ impl Request<'_> {
             let read = |namespace| {
                 SavedApplication::read(self.session, self.backup, self.backups, project, namespace)
             };
+            let keeps_release = self.session.options.keeps_containers;
             match &route {
                 Route::OnCluster { namespace } => on_cluster::restore(self, &read(namespace)?)?,
+                Route::ToEngine { namespace } if !keeps_release => {
+                    redeploy::to_engine(self, &read(namespace)?)?
+                }
+                Route::ToCluster(deployed) if !keeps_release => {
+                    redeploy::to_cluster(self, deployed)?
+                }
                 Route::ToEngine { namespace } => crossing::to_engine(self, &read(namespace)?)?,
                 Route::ToCluster(deployed) => crossing::to_cluster(self, deployed)?,
             }
@@ -70,23 +88,41 @@ impl Request<'_> {
         Ok(false)
     }
 
+    /// Restores the data of `rollback --data`. `has_begun` tells whether a failure has left it stopped.
+    pub(super) fn roll_back(
+        &self,
+        project: &str,
+        namespace: &str,
+        has_begun: &mut bool,
+    ) -> Result<()> {
+        let saved =
+            SavedApplication::read(self.session, self.backup, self.backups, project, namespace)?;
+        let result = on_cluster::roll_back(self, &saved);
+        *has_begun = self.state.is_some()
+            && !Stopped::read(project).is_ok_and(|it| it.controllers.is_empty());
+        result
+    }
+
     /// A project that has moved leaves its old volumes behind. Restoring those would succeed, and
     /// change nothing that it uses. So it is restored where it runs now.
     fn route(&self, project: &str) -> Result<Option<Route>> {
         let session = self.session;
-        let namespace = saved::namespace_of(session, project)?;
+        let namespace =
+            saved::namespace_of(session, project, !session.manifest.has_containers_of(project))?;
         if !session.manifest.has_containers_of(project) {
             let Some(namespace) = namespace else { return Ok(None) };
             let has_containers = !containers_of(session.engine, project)?.is_empty();
-            return Ok(Some(match has_containers && self.deployed(project)?.is_none() {
+            let has_cluster =
+                cluster::is_member(&places::cluster_directory(session.settings, session.engine)?);
+            let is_on_engine = !has_cluster || has_containers && self.deployed(project)?.is_none();
+            return Ok(Some(match is_on_engine {
                 true => Route::ToEngine { namespace },
                 false => Route::OnCluster { namespace },
             }));
         }
-        if let Some(namespace) = namespace {
+        if namespace.is_some() {
             warn(format!(
-                "the project {project} also runs on the cluster; --namespace {namespace} restores \
-                 that copy"
+                "the project {project} also runs on the cluster; --cluster restores that copy"
             ));
             return Ok(None);
         }
@@ -94,6 +130,30 @@ impl Request<'_> {
             return Ok(None);
         }
         Ok(self.deployed(project)?.map(Route::ToCluster))
+    }
+
+    fn cluster_route(&self, project: &str) -> Result<Route> {
+        let cluster = server(self.session, project)?;
+        if let Some(namespace) = saved::namespace_of(self.session, project, true)? {
+            return Ok(Route::OnCluster { namespace });
+        }
+        ensure!(
+            self.session.manifest.has_containers_of(project),
+            "{project} was not deployed at the time of this backup"
+        );
+
+        let deployed = Deployed::find(cluster.clone(), project)?;
+        let has_rival =
+            deployed.is_none() && !containers_of(self.session.engine, project)?.is_empty();
+        ensure!(
+            !has_rival,
+            "{project} is on the engine; leave out --cluster, and then run `isopod move --to cluster`"
+        );
+        Ok(Route::ToCluster(deployed.unwrap_or_else(|| Deployed {
+            cluster,
+            project: project.to_owned(),
+            namespace: object_name(project),
+        })))
     }
 
     /// Returns the project's place on the cluster, unless it runs on the engine.
@@ -119,6 +179,46 @@ impl Request<'_> {
         })
     }
 
+    /// Takes a project's lock, unless this is a dry run. Its holder may be waiting for this machine.
+    fn lock(&self, deployed: &Deployed) -> Result<Option<Lease>> {
+        let Some(state) = self.state else { return Ok(None) };
+        state.yield_to_releases(|| deployed.lock(self.session.settings.retry_lock))?.map(Some)
+    }
+
+    /// Like [`Request::agree`]. A machine that has nothing of a project's pushes also gets their files,
+    /// the Git repository and the deploy keys. Elsewhere those stay, as they do in a rollback.
+    fn agree_with_pushes(&self, project: &str, mut outline: Outline) -> Result<Option<&State>> {
+        let whole = self.session;
+        let saved = whole.manifest.projects.get(project);
+        let is_lost = |it: &Project| {
+            it.tree.is_some() && it.pushes.iter().chain(&it.tree).all(|path| !path.exists())
+        };
+        if !saved.is_some_and(is_lost) {
+            return self.agree(&outline);
+        }
+
+        let selection = Selection::of_project(project);
+        let Manifest { mut data, projects, parents, .. } =
+            selection.apply(Manifest::read(whole.reader)?)?;
+        data.retain(|it| {
+            whole.manifest.is_push_history(it) || whole.manifest.is_in_pushed_tree(it)
+        });
+        let manifest = &Manifest { data, projects, parents, ..Manifest::default() };
+        let session = &Session { manifest, engine_root: whole.engine_root.clone(), ..*whole };
+        let mut plan = Plan::new(session, &selection, None)?;
+        outline.steps.append(&mut plan.outline.steps);
+        outline.obstacles.append(&mut plan.outline.obstacles);
+        let Some(state) = self.agree(&outline)? else { return Ok(None) };
+
+        let failures = plan.run(session, |_| {})?;
+        ensure!(
+            failures.is_empty(),
+            "cannot restore the pushes of {project}: {}",
+            failures.join("; ")
+        );
+        Ok(Some(state))
+    }
+
     /// Prints a plan and asks. Returns `None` for a dry run.
     fn agree(&self, outline: &Outline) -> Result<Option<&State>> {
         let gaps = &self.session.manifest.gaps;
@@ -130,11 +230,7 @@ impl Request<'_> {
 
 fn server(session: &Session<'_>, project: &str) -> Result<Cluster> {
     Cluster::of_server(session.settings, session.engine)?.with_context(|| {
-        format!(
-            "in this backup {project} runs on a cluster, and this machine is no server of one. Run \
-             the command on a server; or deploy {project} here with `isopod up`, and then restore \
-             its data with --keep-containers"
-        )
+        format!("this machine is no server of a cluster; restore {project} on one")
     })
 }
 

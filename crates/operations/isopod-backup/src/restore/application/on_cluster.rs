@@ -3,6 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Context, Result, ensure};
+use isopod_app_cluster::backups::{self, Ownership, SavedRecord};
+use isopod_client::api::apps::Variables;
 use isopod_kube_client::{Key, Object, Resource};
 use serde_json::Value;
 
@@ -13,9 +15,9 @@ use super::stopped::Stopped;
 use super::transfers::{self, Nodes, Transfers};
 use super::workloads::{self, Deployed, Storage, is_same_object};
 use crate::manifest::{Data, Dump, Owner};
-use crate::output::note;
+use crate::output::{note, warn};
 use crate::restore::namespaces::{NamespacePlan, label};
-use crate::restore::{Outline, Session, objects};
+use crate::restore::{Outline, Session, objects, passwords};
 
 /// The start of the path of a volume with `x-isopod.copies`.
 const REPLICAS_DIRECTORY: &str = "/run/isopod-replicas/";
@@ -26,6 +28,7 @@ struct Changes {
     to_create: Vec<Value>,
     to_replace: Vec<Value>,
     to_delete: Vec<Value>,
+    variables: Option<Variables>,
 }
 
 pub(super) fn restore(request: &Request<'_>, saved: &SavedApplication) -> Result<()> {
@@ -38,8 +41,7 @@ pub(super) fn restore(request: &Request<'_>, saved: &SavedApplication) -> Result
         project: project.clone(),
         namespace: saved.namespace.clone(),
     };
-    let lease =
-        request.state.map(|_| deployed.lock(session.settings.retry_lock)).transpose()?.flatten();
+    let lease = request.lock(&deployed)?;
 
     let mut outline = Outline::default();
     let mut volumes = NamespacePlan::empty(cluster.clone());
@@ -49,6 +51,10 @@ pub(super) fn restore(request: &Request<'_>, saved: &SavedApplication) -> Result
     let stopped = Stopped::of(&deployed)?;
     let present = &stopped.controllers;
     let mut controllers = present.clone();
+    let record = saved.record().unwrap_or_else(|error| {
+        warn(format!("the stored variables stay as they are: {error:#}"));
+        SavedRecord::default()
+    });
     if session.options.keeps_containers {
         refuse_moved_binds(saved, &deployed, &mut outline)?;
         if present.is_empty() {
@@ -58,19 +64,22 @@ pub(super) fn restore(request: &Request<'_>, saved: &SavedApplication) -> Result
         controllers =
             saved.own_objects().filter(|it| workloads::is_controller(it)).cloned().collect();
         changes.add_settings(saved, deployed.settings()?, &mut outline);
-        transfers.images = saved.images();
+        changes.variables =
+            Some(record.variables.clone()).filter(|_| !record.application.name.is_empty());
+        transfers.images = [saved.kept_images(&record), saved.images()].concat();
+        for (node, path) in saved.read_paths() {
+            if let Some(node) = nodes.named(node) {
+                transfers.require(nodes.host(node), path);
+            }
+        }
         for image in saved.missing_images()? {
             outline.step("note", format!("image/{image}: a node that lacks it must pull it"));
         }
     }
     describe_controllers(present, &controllers, &mut outline);
 
-    let loads = transfers::loads(saved)?;
-    for (service, dump) in &loads {
-        outline.replace(format!("the data of {service}: {} is loaded into it", dump.item.label()));
-    }
-    super::crossing::note_dumps(saved, |service| !loads.contains_key(service), &mut outline);
-    let Some(state) = request.agree(&outline)? else { return Ok(()) };
+    let loads = plan_loads(saved, &mut outline)?;
+    let Some(state) = request.agree_with_pushes(project, outline)? else { return Ok(()) };
 
     let stop = || stopped.stop(&deployed, lease.as_ref());
     transfers.run(session, state, project, stop, || stopped.resume(&deployed))?;
@@ -86,10 +95,65 @@ pub(super) fn restore(request: &Request<'_>, saved: &SavedApplication) -> Result
     state.end_restore(&transfers::parts(project));
     stopped.remove()?;
     drop(lease);
+    if session.options.keeps_containers {
+        passwords::restore_on_cluster(cluster, project, &saved.namespace, &record)?;
+    }
 
     let mut services = saved.running_services()?;
     services.retain(|name| controllers.iter().any(|it| it.name() == name));
     await_services(session, &deployed, &services)
+}
+
+/// Does the restore of `rollback --data`, whose driver has the lock and then applies the release.
+pub(super) fn roll_back(request: &Request<'_>, saved: &SavedApplication) -> Result<()> {
+    let session = request.session;
+    let project = &saved.name;
+    let cluster = &super::server(session, project)?;
+    let nodes = Nodes::list(session, cluster)?;
+    let deployed = Deployed {
+        cluster: cluster.clone(),
+        project: project.clone(),
+        namespace: saved.namespace.clone(),
+    };
+
+    let mut outline = Outline::default();
+    let mut volumes = NamespacePlan::empty(cluster.clone());
+    let mut transfers = plan_data(session, saved, &nodes, &mut volumes, &mut outline)?;
+    transfers.images = saved.images();
+    let claims = Changes::of_claims(saved, &deployed, &mut outline)?;
+    let stopped = Stopped::of(&deployed)?;
+    let controllers =
+        Vec::from_iter(saved.own_objects().filter(|it| workloads::is_controller(it)).cloned());
+    describe_controllers(&stopped.controllers, &controllers, &mut outline);
+    let loads = plan_loads(saved, &mut outline)?;
+    let Some(state) = request.agree(&outline)? else { return Ok(()) };
+
+    transfers.run(
+        session,
+        state,
+        project,
+        || stopped.stop(&deployed, None),
+        || stopped.resume(&deployed),
+    )?;
+    let failures = volumes.run(session, &[])?;
+    ensure!(failures.is_empty(), "{}", failures.join("; "));
+    claims.apply(&deployed)?;
+    load_dumps(&deployed, &nodes, &controllers, loads)?;
+    state.end_restore(&transfers::parts(project));
+    stopped.remove()
+}
+
+/// Returns the dumps to load, by service.
+pub(super) fn plan_loads(
+    saved: &SavedApplication,
+    outline: &mut Outline,
+) -> Result<BTreeMap<String, InBackup<Dump>>> {
+    let loads = transfers::loads(saved)?;
+    for (service, dump) in &loads {
+        outline.replace(format!("the data of {service}: {} is loaded into it", dump.item.label()));
+    }
+    super::crossing::note_dumps(saved, |service| !loads.contains_key(service), outline);
+    Ok(loads)
 }
 
 /// A bind mount returns to the node that saved it, where a pod of the present release may not be.
@@ -266,10 +330,15 @@ impl Changes {
         mut present: Vec<Value>,
         outline: &mut Outline,
     ) {
+        let role = |object: &Value| backups::ownership(&saved.name, object);
         let content = |object: &Value| objects::prepare_all(vec![object.clone()]);
         for object in saved.own_objects().filter(|it| workloads::is_setting(it)) {
             match present.extract_if(.., |it| is_same_object(it, object)).next() {
                 Some(it) if content(&it) == content(object) => {}
+                Some(_) if role(object) == Some(Ownership::Credentials) => {}
+                Some(_) if role(object) == Some(Ownership::Variables) => {
+                    outline.replace(label(object))
+                }
                 Some(_) => {
                     outline.replace(label(object));
                     self.to_replace.push(object.clone());
@@ -281,15 +350,26 @@ impl Changes {
             }
         }
 
+        present.retain(|object| role(object) == Some(Ownership::Release));
         for object in &present {
             outline.replace(format!("{}: the backup has none, so it is removed", label(object)));
         }
         self.to_delete = present;
     }
 
-    fn apply(&self, Deployed { cluster, .. }: &Deployed) -> Result<()> {
+    fn apply(&self, Deployed { cluster, project, namespace }: &Deployed) -> Result<()> {
         self.to_delete.iter().try_for_each(|object| workloads::delete(cluster, object))?;
         workloads::create(cluster, &self.to_create)?;
-        self.to_replace.iter().try_for_each(|object| workloads::replace(cluster, object))
+        self.to_replace.iter().try_for_each(|object| workloads::replace(cluster, object))?;
+
+        for object in self
+            .to_create
+            .iter()
+            .filter(|it| backups::ownership(project, it) == Some(Ownership::Credentials))
+        {
+            cluster.run(backups::enable_credentials(&cluster.client, object))?;
+        }
+        let Some(saved) = &self.variables else { return Ok(()) };
+        cluster.run(backups::restore_variables(&cluster.client, project, namespace, saved))
     }
 }

@@ -49,6 +49,9 @@ pub(super) struct Share {
     pub(super) items: Vec<Item>,
     pub(super) images: Vec<InBackup<Image>>,
     pub(super) options: Options,
+    /// The paths that the node must have already.
+    #[serde(default)]
+    pub(super) required: Vec<PathBuf>,
 }
 
 #[derive(Clone, Serialize, Deserialize)]
@@ -81,7 +84,7 @@ pub(crate) fn main(starter: Option<Starter>) -> Result<()> {
     let party = Party::over(starter.relay.clone());
     let settings = Settings::load(&Parsed::default())?.with_starter(Some(starter));
 
-    let state = State::lock()?;
+    let state = State::wait_for_turn(settings.retry_lock)?;
     let engine = Engine::connect(&settings)?;
     let data_dir = places::cluster_directory(&settings, &engine)?;
     let node = Cluster::connect(&data_dir, None, engine.runtime.clone())?.own_node()?;
@@ -165,6 +168,16 @@ impl<'a> Worker<'a> {
     }
 
     fn stage<'s>(&self, share: &'s Share, staged: &mut Staged<'s>) -> Result<()> {
+        if let Some(path) =
+            share.required.iter().find(|path| !path.exists() && !share.options.accepts_damage)
+        {
+            anyhow::bail!(
+                "{} is mounted, and this machine lacks it; put it there, with `isopod backup extract` if \
+                 it is saved, or pass --accept-damage",
+                path.display()
+            );
+        }
+
         // As in `Staged::new`, a target inside another goes first.
         let mut items = Vec::from_iter(&share.items);
         items.sort_by(|one, other| other.target.cmp(&one.target));
@@ -196,7 +209,7 @@ impl<'a> Worker<'a> {
                 return Ok(true);
             }
         }
-        Ok(false)
+        Ok(self.engine.find_image(&image.id)?.is_none())
     }
 
     fn open(

@@ -1,10 +1,12 @@
 //! A cluster's application as a server's backup has it, together with the backups of the other nodes.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
+use isopod_app_cluster::backups::SavedRecord;
 use isopod_kube_client::Object;
+use isopod_kube_workload::extension::SHARED_NETWORK_PREFIX;
 use isopod_kube_workload::{WORKLOAD_LABEL, label_value};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -12,12 +14,13 @@ use serde_json::Value;
 use super::workloads::{self, Mount, Storage};
 use crate::catalog::Backup;
 use crate::cluster::{PROJECT_LABEL, Pod};
-use crate::manifest::{Data, Dump, Image, Manifest, Outcome, Owner};
+use crate::manifest::{Data, Dump, Image, Manifest, Outcome, Owner, PodBind};
 use crate::output::warn;
+use crate::restorable::{self, Provision};
 use crate::restore::{Session, objects};
 
 pub(in crate::restore) struct SavedApplication {
-    pub(super) name: String,
+    pub(in crate::restore) name: String,
     pub(super) namespace: String,
     /// All objects of the namespace, as they were saved.
     pub(super) objects: Vec<Value>,
@@ -59,11 +62,15 @@ pub(in crate::restore) fn cluster_projects(
     projects
 }
 
-pub(super) fn namespace_of(session: &Session<'_>, project: &str) -> Result<Option<String>> {
+pub(super) fn namespace_of(
+    session: &Session<'_>,
+    project: &str,
+    must_be_unique: bool,
+) -> Result<Option<String>> {
     let namespaces = cluster_projects(session).remove(&label_value(project));
     let mut namespaces = Vec::from_iter(namespaces.into_iter().flatten());
     ensure!(
-        namespaces.len() < 2 || session.manifest.has_containers_of(project),
+        namespaces.len() < 2 || !must_be_unique,
         "{project} is in several namespaces; choose one with --namespace: {}",
         namespaces.join(", ")
     );
@@ -117,6 +124,78 @@ impl SavedApplication {
         })
     }
 
+    /// Returns the other applications that were running on one of its shared networks.
+    pub(in crate::restore) fn neighbours(
+        &self,
+        session: &Session<'_>,
+        backup: &Backup,
+        backups: &[Backup],
+    ) -> Result<Vec<Self>> {
+        let own = self.shared_networks()?;
+        let mut neighbours = Vec::new();
+        if own.is_empty() {
+            return Ok(neighbours);
+        }
+
+        for (name, namespaces) in cluster_projects(session) {
+            for namespace in
+                namespaces.iter().filter(|it| name != self.name || **it != self.namespace)
+            {
+                let other = Self::read(session, backup, backups, &name, namespace)?;
+                if !other.shared_networks()?.is_disjoint(&own)
+                    && !other.running_services()?.is_empty()
+                {
+                    neighbours.push(other);
+                }
+            }
+        }
+        Ok(neighbours)
+    }
+
+    fn shared_networks(&self) -> Result<BTreeSet<String>> {
+        let mut labels = BTreeSet::new();
+        for template in self.own_objects().filter_map(workloads::template) {
+            labels.extend(Pod::deserialize(template)?.metadata.labels.into_keys());
+        }
+        labels.retain(|key| key.starts_with(SHARED_NETWORK_PREFIX));
+        Ok(labels)
+    }
+
+    pub(super) fn record(&self) -> Result<SavedRecord> {
+        SavedRecord::of_cluster(&self.name, &self.objects)
+    }
+
+    /// Returns a message for each bind mount that would keep it from being restored on new nodes.
+    pub(super) fn unsaved_mounts(&self) -> impl Iterator<Item = String> {
+        self.manifests.iter().flat_map(|InBackup { item, .. }| {
+            restorable::unsaved_mounts(item, restorable::of_pods(self.binds_in(item)))
+        })
+    }
+
+    /// Returns the paths that it only reads, with their nodes. A node would put an empty directory in
+    /// the place of one that it lacks.
+    pub(super) fn read_paths(&self) -> Vec<(Option<&str>, PathBuf)> {
+        let mut paths = Vec::new();
+        for InBackup { item, node, .. } in &self.manifests {
+            let is_data = |path: &Path| {
+                self.binds_in(item).any(|it| it.is_writable && path.starts_with(&it.source))
+            };
+            let is_excluded = |path: &Path| matches!(restorable::provision(item, path), Provision::Known(data) if data.outcome == Outcome::Excluded);
+            let needed = self
+                .binds_in(item)
+                .filter(|bind| !is_data(&bind.source) && !is_excluded(&bind.source));
+            paths.extend(needed.map(|bind| (node.as_deref(), bind.source.clone())));
+        }
+        paths
+    }
+
+    fn binds_in<'a>(&'a self, manifest: &'a Manifest) -> impl Iterator<Item = &'a PodBind> {
+        manifest
+            .pod_binds
+            .iter()
+            .filter(|it| it.namespace == self.namespace && it.project == label_value(&self.name))
+    }
+
     pub(super) fn own_objects(&self) -> impl Iterator<Item = &Value> {
         self.objects.iter().filter(|object| workloads::belongs_to(object, &self.name))
     }
@@ -142,20 +221,27 @@ impl SavedApplication {
 
     /// Returns the saved or excluded data of each storage that has any, and why others have none.
     pub(super) fn data(&self) -> Result<(DataByStorage, Vec<String>)> {
-        let mounted = self.mounts()?.into_iter().filter(Mount::holds_data).map(|it| it.storage);
+        let mounts = self.mounts()?;
+        let mounted = mounts.iter().filter(|it| it.holds_data()).map(|it| it.storage.clone());
         let claims = self.own_objects().filter(|it| objects::kind(it) == "PersistentVolumeClaim");
         let claims = claims.map(|claim| Storage::Claim(claim.name().to_owned()));
 
         let mut found = BTreeMap::new();
         let mut gaps = Vec::new();
         for storage in BTreeSet::from_iter(mounted.chain(claims)) {
-            let data = match &storage {
-                Storage::Claim(name) => {
+            let tied_to = mounts.iter().filter(|it| it.storage == storage).map(|it| &it.hostname);
+            let only_node = match &Vec::from_iter(BTreeSet::from_iter(tied_to))[..] {
+                [name @ Some(_)] => self.manifests.iter().find(|it| it.node == **name),
+                _ => None,
+            };
+            let data = match (&storage, only_node) {
+                (Storage::Host(path), Some(manifest)) => manifest.pick(|all| data_at(all, path)),
+                (Storage::Claim(name), _) => {
                     // A claim that was never bound has no data.
                     let Some(volume) = self.volume_of(name) else { continue };
                     self.find(|manifest| claim_data(manifest, volume))
                 }
-                Storage::Host(path) => {
+                (Storage::Host(path), None) => {
                     let pick = |manifest: &Manifest| host_data(manifest, &self.name, path);
                     let is_saved = |it: &&InBackup<Manifest>| {
                         pick(&it.item).is_some_and(|data| data.outcome == Outcome::Saved)
@@ -191,13 +277,31 @@ impl SavedApplication {
         controllers.for_each(|object| objects::collect_images(object, &mut names));
 
         let image =
-            |name| self.find(|all| all.images.iter().find(|it| it.names.contains(name)).cloned());
+            |name| self.find(|all| all.images.iter().find(|it| it.is_called(name)).cloned());
         names.iter().filter_map(image).collect()
+    }
+
+    /// Returns the saved image of a pod's reference. A pinned one's tag may be another image's.
+    pub(super) fn image(&self, reference: &str) -> Option<InBackup<Image>> {
+        let named = |name: &String| {
+            self.find(|all| all.images.iter().find(|it| it.is_called(name)).cloned())
+        };
+        let [tag, exact] = objects::engine_names(reference);
+        named(&exact).or_else(|| {
+            named(&tag).filter(|it| !reference.contains('@') || it.item.digests.is_empty())
+        })
+    }
+
+    /// Returns the saved images of the releases that a rollback can reach.
+    pub(super) fn kept_images(&self, record: &SavedRecord) -> Vec<InBackup<Image>> {
+        let kept = record.application.releases.iter().filter(|release| release.is_kept);
+        let references =
+            BTreeSet::from_iter(kept.flat_map(|it| it.services.values()).map(|it| &it.image));
+        references.into_iter().filter_map(|reference| self.image(reference)).collect()
     }
 
     /// Returns the images that no saved one stands for.
     pub(super) fn missing_images(&self) -> Result<BTreeSet<String>> {
-        let saved = BTreeSet::from_iter(self.images().into_iter().flat_map(|it| it.item.names));
         let mut images = BTreeSet::new();
         for template in self
             .own_objects()
@@ -207,7 +311,7 @@ impl SavedApplication {
             images
                 .extend(Pod::deserialize(template)?.spec.containers.into_iter().map(|it| it.image));
         }
-        images.retain(|image| !objects::engine_names(image).iter().any(|it| saved.contains(it)));
+        images.retain(|image| self.image(image).is_none());
         Ok(images)
     }
 
@@ -219,10 +323,25 @@ impl SavedApplication {
     }
 
     fn find<T>(&self, pick: impl Fn(&Manifest) -> Option<T>) -> Option<InBackup<T>> {
-        self.manifests.iter().find_map(|InBackup { backup, node, item }| {
-            Some(InBackup { item: pick(item)?, backup: backup.clone(), node: node.clone() })
+        self.manifests.iter().find_map(|manifest| manifest.pick(&pick))
+    }
+}
+
+impl InBackup<Manifest> {
+    fn pick<T>(&self, pick: impl Fn(&Manifest) -> Option<T>) -> Option<InBackup<T>> {
+        Some(InBackup {
+            item: pick(&self.item)?,
+            backup: self.backup.clone(),
+            node: self.node.clone(),
         })
     }
+}
+
+/// Returns the data at a path of the host, which may be a part of a saved directory.
+fn data_at(manifest: &Manifest, source: &Path) -> Option<Data> {
+    let Provision::Known(outer) = restorable::provision(manifest, source) else { return None };
+    let path = crate::links::follow(&manifest.links, source);
+    matches!(outer.owner, Owner::Host { .. }).then(|| Data { path, ..outer.clone() })
 }
 
 fn claim_data(manifest: &Manifest, volume: &str) -> Option<Data> {

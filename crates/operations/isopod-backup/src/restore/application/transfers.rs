@@ -1,6 +1,7 @@
 //! The server's side of moving an application's data and dumps into place on its nodes.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
 
 use anyhow::{Context, Result, anyhow, ensure};
 use isopod_kube_client::{Key, Object, Query, Resource};
@@ -34,6 +35,7 @@ pub(super) struct Nodes<'a> {
 #[derive(Default)]
 pub(super) struct Transfers {
     items: BTreeMap<Host, Vec<Item>>,
+    required: BTreeMap<Host, Vec<PathBuf>>,
     /// Each machine that gets data loads those of these that it lacks, and so does this one.
     pub(super) images: Vec<InBackup<Image>>,
 }
@@ -173,6 +175,11 @@ impl Transfers {
         self.items.entry(host).or_default().push(item);
     }
 
+    /// Makes the restore depend on a path, if its machine takes part in it.
+    pub(super) fn require(&mut self, host: Host, path: PathBuf) {
+        self.required.entry(host).or_default().push(path);
+    }
+
     /// Replaces the data on all machines, or on none. `stop` stops the application, and `resume`
     /// undoes that if nothing is replaced after all.
     pub(super) fn run(
@@ -194,7 +201,13 @@ impl Transfers {
             let (party, others) = Barrier::parties(self.items.len());
             let mut threads = Vec::new();
             for ((host, items), other) in self.items.into_iter().zip(others) {
-                let share = Share { items, images: self.images.clone(), options: session.options };
+                let required = self.required.remove(&host).unwrap_or_default();
+                let share = Share {
+                    items,
+                    required,
+                    images: self.images.clone(),
+                    options: session.options,
+                };
                 threads.push(
                     scope.spawn(move || {
                         host.run(worker, project, Task::Restore(share), Some(&other))

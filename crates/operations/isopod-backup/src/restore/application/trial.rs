@@ -1,4 +1,4 @@
-//! Tries a cluster's application in a namespace of its own, with one pod for each service.
+//! Tries a cluster's applications, each in a namespace of its own and with one pod for each service.
 //!
 //! All pods run on this server's node, and their data lies in the trial's directory. So a trial
 //! needs no other machine, and leaves no volume behind.
@@ -11,7 +11,9 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use isopod_kube_client::{Object, Query, Resource};
-use isopod_kube_workload::extension::{DNS_NAMES, RUN_ONCE, SHARED_NETWORK_PREFIX, ZONE};
+use isopod_kube_workload::extension::{
+    DNS_NAMES, RUN_ONCE, SHARED_NAMESPACE, SHARED_NETWORK_PREFIX, ZONE,
+};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -60,6 +62,8 @@ impl std::fmt::Display for Impossible {
 
 /// Turns the saved objects into the trial's.
 struct Isolation<'a> {
+    /// A random text that all namespaces of the trial have.
+    trial_id: &'a str,
     saved_namespace: &'a str,
     namespace: &'a str,
     node: &'a str,
@@ -69,7 +73,7 @@ struct Isolation<'a> {
 
 pub(in crate::restore) fn run(
     session: &Session<'_>,
-    saved: &SavedApplication,
+    applications: &[&SavedApplication],
     directory: &Path,
 ) -> Result<()> {
     let cluster = Cluster::of_server(session.settings, session.engine)?;
@@ -80,28 +84,53 @@ pub(in crate::restore) fn run(
         .own
         .as_ref()
         .context(Impossible("a trial runs on this server's node, and it has none"))?;
-    let services = saved.running_services()?;
-    ensure!(!services.is_empty(), "none of its pods was running, so there is nothing to try");
-    let (data, gaps) = saved.data()?;
-    ensure!(gaps.is_empty(), "{}", gaps.join("; "));
-
-    // A short name, because it is part of each search domain.
-    let namespace = &format!("verify-{}", &isopod_base::id::full()[..6]);
     isopod_base::files::replace(
         &directory.join(CLUSTER_FILE),
         cluster.data_dir.as_os_str().as_bytes(),
         0o600,
     )?;
+
+    // A short name, because it is part of each search domain.
+    let trial_id = &isopod_base::id::full()[..6];
+    let namespace_of = |index: usize| format!("verify-{trial_id}{index}");
+    for (index, saved) in applications.iter().enumerate() {
+        let namespace = &namespace_of(index);
+        let isolation = Isolation {
+            trial_id,
+            saved_namespace: &saved.namespace,
+            namespace,
+            node: &node.metadata.name,
+            copies: BTreeMap::new(),
+        };
+        start(session, cluster, saved, isolation, &directory.join(namespace))?;
+    }
+
+    let limit = session.settings.verify_timeout;
+    for (index, saved) in applications.iter().enumerate() {
+        workloads::await_ready(cluster, &namespace_of(index), &saved.running_services()?, limit)?;
+    }
+    Ok(())
+}
+
+/// Restores one application's data into a directory, and creates its namespace and its pods.
+fn start(
+    session: &Session<'_>,
+    cluster: &Cluster,
+    saved: &SavedApplication,
+    mut isolation: Isolation<'_>,
+    directory: &Path,
+) -> Result<()> {
+    let services = saved.running_services()?;
+    ensure!(!services.is_empty(), "none of its pods was running, so there is nothing to try");
+    let (data, mut gaps) = saved.data()?;
+    gaps.extend(saved.unsaved_mounts());
+    ensure!(gaps.is_empty(), "{}", gaps.join("; "));
+
+    let namespace = isolation.namespace;
     workloads::create(cluster, &closed_namespace(namespace, &session.engine.info()?.id))?;
     await_enforcement()?;
 
-    let mut isolation = Isolation {
-        saved_namespace: &saved.namespace,
-        namespace,
-        node: &node.metadata.name,
-        copies: BTreeMap::new(),
-    };
-    let mut share = Share { items: Vec::new(), images: saved.images(), options: session.options };
+    let mut share = Share { images: saved.images(), options: session.options, ..Share::default() };
     for (storage, data) in data.into_iter().filter(|(_, it)| it.item.outcome == Outcome::Saved) {
         let target = directory.join(share.items.len().to_string());
         isolation.copies.insert(storage, target.clone());
@@ -122,12 +151,11 @@ pub(in crate::restore) fn run(
             cluster,
             &Vec::from_iter(pods.iter().filter(|it| it.name() == service).cloned()),
         )?;
-        let loaded = nodes.load(&saved.name, namespace, &service, dump);
+        let loaded = Nodes::list(session, cluster)?.load(&saved.name, namespace, &service, dump);
         loaded.with_context(|| format!("cannot load the dump of {service}"))?;
     }
 
-    workloads::create(cluster, &pods)?;
-    workloads::await_ready(cluster, namespace, &services, session.settings.verify_timeout).map(drop)
+    workloads::create(cluster, &pods)
 }
 
 /// Removes the namespace of the trial in a directory, if it has one, and waits for its pods to end.
@@ -160,9 +188,10 @@ fn owner(engine_id: &str) -> String {
     isopod_kube_workload::label_value(engine_id)
 }
 
-/// Returns a namespace whose pods reach only each other and the cluster's DNS.
+/// Returns a namespace whose pods reach only those of the trial, and the cluster's DNS.
 fn closed_namespace(name: &str, engine_id: &str) -> [Value; 2] {
-    let neighbours = json!([{"podSelector": {}}]);
+    let neighbours =
+        json!([{"namespaceSelector": {"matchLabels": {TRIAL_LABEL: owner(engine_id)}}}]);
     let dns = json!({
         "to": [{
             "namespaceSelector": {"matchLabels": {"kubernetes.io/metadata.name": "kube-system"}},
@@ -215,7 +244,7 @@ impl Isolation<'_> {
             let mut copy = saved.clone();
             copy["metadata"]["namespace"] = self.namespace.into();
             remove_keys(&mut copy, "/metadata", &["managedFields"]);
-            disown(&mut copy);
+            self.disown(&mut copy);
             remove_keys(&mut copy, "/spec/selector", &[PROJECT_LABEL]);
             copy
         })
@@ -228,7 +257,7 @@ impl Isolation<'_> {
         pod["kind"] = "Pod".into();
         pod["metadata"]["name"] = controller.name().into();
         pod["metadata"]["namespace"] = self.namespace.into();
-        disown(&mut pod);
+        self.disown(&mut pod);
         // A service may fail until its database is up, for which `depends_on` made it wait.
         remove_keys(&mut pod, "/metadata/annotations", &[COMMAND_KEY, RUN_ONCE]);
 
@@ -256,7 +285,7 @@ impl Isolation<'_> {
         let [old, new] =
             [self.saved_namespace, self.namespace].map(|name| format!(".{name}.{ZONE}"));
         for domain in entries(spec, "/dnsConfig/searches") {
-            *domain = domain.text().replace(&old, &new).into();
+            *domain = self.with_own_network(&domain.text().replace(&old, &new)).into();
         }
         for list in ["/containers", "/initContainers"] {
             entries(spec, list).for_each(confine);
@@ -290,17 +319,27 @@ impl Isolation<'_> {
         }
         Ok(())
     }
-}
 
-/// Takes an object out of its project and of the networks that projects share, where the others
-/// would find it by the original's name.
-fn disown(object: &mut Value) {
-    if let Some(Value::Object(labels)) = object.pointer_mut("/metadata/labels") {
-        labels.retain(|key, _| key != PROJECT_LABEL && !key.starts_with(SHARED_NETWORK_PREFIX));
+    /// Takes an object out of its project and of the networks that projects share, where the others
+    /// would find it by the original's name.
+    fn disown(&self, object: &mut Value) {
+        if let Some(Value::Object(labels)) = object.pointer_mut("/metadata/labels") {
+            labels.retain(|key, _| key != PROJECT_LABEL && !key.starts_with(SHARED_NETWORK_PREFIX));
+        }
+        if let Some(names) = object.annotation(DNS_NAMES) {
+            let own = Vec::from_iter(names.split(' ').map(|name| self.with_own_network(name)));
+            object["metadata"]["annotations"][DNS_NAMES] = own.join(" ").into();
+        }
     }
-    if let Some(names) = object.annotation(DNS_NAMES) {
-        let own = Vec::from_iter(names.split(' ').filter(|name| !name.ends_with('.'))).join(" ");
-        object["metadata"]["annotations"][DNS_NAMES] = own.into();
+
+    /// Moves a name of the form `[NAME.]NETWORK.kube-public.[ZONE]` to the trial's copy of that network.
+    fn with_own_network(&self, name: &str) -> String {
+        let shared = format!(".{SHARED_NAMESPACE}.");
+        let Some((front, zone)) = name.rsplit_once(&shared) else { return name.to_owned() };
+        let (host, network) = front.split_at(front.rfind('.').map_or(0, |dot| dot + 1));
+
+        let copy = isopod_base::Digest::sha256(format!("{} {network}", self.trial_id).as_bytes());
+        format!("{host}v{}{shared}{zone}", copy.short())
     }
 }
 
@@ -338,11 +377,11 @@ mod tests {
         let controller = json!({"kind": "Deployment", "metadata": {"name": "db"}, "spec": {"template": {
             "metadata": {
                 "labels": {PROJECT_LABEL: "shop", format!("{SHARED_NETWORK_PREFIX}shops"): "true"},
-                "annotations": {DNS_NAMES: "db.default db.shops.shared."},
+                "annotations": {DNS_NAMES: "db.default db.shops.kube-public."},
             },
             "spec": {
                 "hostNetwork": true,
-                "dnsConfig": {"searches": ["default.shop.isopod.internal"]},
+                "dnsConfig": {"searches": ["default.shop.isopod.internal", "shops.kube-public.isopod.internal"]},
                 "volumes": [claim("data"), claim("cache"), host("logs", "/var"), host("run", "/run"), host("usr", "/usr")],
                 "containers": [{
                     "ports": [{"containerPort": 1, "hostPort": 1}],
@@ -352,8 +391,13 @@ mod tests {
             },
         }}});
         let copies = [(Storage::Claim("data".into()), "/trial/0".into())].into();
-        let isolation =
-            Isolation { saved_namespace: "shop", namespace: "trial", node: "a", copies };
+        let isolation = Isolation {
+            trial_id: "1",
+            saved_namespace: "shop",
+            namespace: "trial",
+            node: "a",
+            copies,
+        };
 
         let pod = isolation.pod(&controller)?;
         let volumes = [

@@ -6,7 +6,8 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
-use isopod_kube_client::{Object, Patch, Query, Resource};
+use isopod_app_cluster::backups;
+use isopod_kube_client::{Key, Object, Patch, Query, Resource};
 use isopod_kube_workload::{WORKLOAD_LABEL, label_value};
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -14,13 +15,11 @@ use serde_json::{Value, json};
 use super::stopped::Stopped;
 use crate::cluster::{Cluster, PROJECT_LABEL, Pod};
 use crate::engine::is_system_path;
-use crate::lease::{self, Lease};
+use crate::lease::Lease;
 use crate::output::note;
 use crate::restore::{namespaces, objects};
 
-/// The labels that name an object's project. The last two are those of Secrets that outlive `down`.
-const OWNER_LABELS: [&str; 3] = [PROJECT_LABEL, "isopod.io/outputs-of", "isopod.io/variables-of"];
-const CONTROLLERS: [Resource; 4] =
+pub(crate) const CONTROLLERS: [Resource; 4] =
     [Resource::CRON_JOBS, Resource::DAEMON_SETS, Resource::DEPLOYMENTS, Resource::JOBS];
 /// The other kinds that a release consists of.
 const SETTINGS: [Resource; 6] = [
@@ -44,20 +43,22 @@ pub(super) struct Deployed {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Storage {
+pub(crate) enum Storage {
     Claim(String),
     Host(PathBuf),
 }
 
-pub(super) struct Mount {
+pub(crate) struct Mount {
     pub(super) service: String,
     pub(super) destination: PathBuf,
-    pub(super) storage: Storage,
+    pub(crate) storage: Storage,
     pub(super) is_writable: bool,
+    /// The host name of the node that its pods are tied to, if any.
+    pub(crate) hostname: Option<String>,
 }
 
 impl Mount {
-    pub(super) fn holds_data(&self) -> bool {
+    pub(crate) fn holds_data(&self) -> bool {
         match &self.storage {
             Storage::Claim(_) => true,
             Storage::Host(path) => self.is_writable && !is_runtime_path(path),
@@ -75,7 +76,7 @@ impl fmt::Display for Storage {
 }
 
 /// Returns whether a path of any node has devices or sockets, and no data.
-pub(super) fn is_runtime_path(path: &std::path::Path) -> bool {
+pub(crate) fn is_runtime_path(path: &std::path::Path) -> bool {
     is_system_path(path) || path.starts_with("/var/run") || path.parent().is_none()
 }
 
@@ -88,8 +89,7 @@ pub(super) fn is_setting(object: &Value) -> bool {
 }
 
 pub(super) fn belongs_to(object: &Value, project: &str) -> bool {
-    let owner = OWNER_LABELS.iter().find_map(|key| object.label(key));
-    owner == Some(&label_value(project))
+    backups::ownership(project, object).is_some()
 }
 
 /// Returns the template of a controller's pods.
@@ -98,9 +98,10 @@ pub(super) fn template(controller: &Value) -> Option<&Value> {
 }
 
 /// Returns the claims and the paths of nodes that the controllers among some objects mount.
-pub(super) fn mounts<'a>(objects: impl Iterator<Item = &'a Value>) -> Result<Vec<Mount>> {
+pub(crate) fn mounts<'a>(objects: impl Iterator<Item = &'a Value>) -> Result<Vec<Mount>> {
     let mut mounts = Vec::new();
-    for template in objects.filter(|it| is_controller(it)).filter_map(template) {
+    for controller in objects.filter(|it| is_controller(it)) {
+        let Some(template) = template(controller) else { continue };
         let spec = Pod::deserialize(template)?.spec;
         for container in &spec.containers {
             for mount in &container.volume_mounts {
@@ -115,6 +116,7 @@ pub(super) fn mounts<'a>(objects: impl Iterator<Item = &'a Value>) -> Result<Vec
                     destination: mount.mount_path.clone(),
                     storage,
                     is_writable: !mount.read_only,
+                    hostname: backups::required_node(controller),
                 });
             }
         }
@@ -147,11 +149,11 @@ impl Deployed {
         Ok(pods)
     }
 
-    /// Keeps `up` and `rollback` away. A project without a record has no lock.
-    pub(super) fn lock(&self, limit: Duration) -> Result<Option<Lease>> {
-        let Some(key) = lease::keys(&self.cluster, self.query())?.pop() else { return Ok(None) };
+    /// Keeps `up` and `rollback` away.
+    pub(super) fn lock(&self, limit: Duration) -> Result<Lease> {
+        let key = Key::new(&self.namespace, &self.project);
         let lease = Lease::take(&self.cluster, &key, "restore", limit)?;
-        lease.map(Some).context("nothing was changed: another command keeps the project's lock")
+        lease.context("nothing was changed: another command keeps the project's lock")
     }
 
     /// Deletes the controllers, and waits until the pods have ended. A finished job goes too, or the

@@ -1,0 +1,58 @@
+//! A project's files in a directory that stands for the root of the machine that has deployed it.
+//! A restore passes them from one runtime to the other in this form.
+
+use std::fs::{self, Permissions};
+use std::io;
+use std::os::unix::fs::{PermissionsExt, chown};
+use std::path::{Component, Path, PathBuf};
+
+use super::Files;
+
+impl Files {
+    /// Returns the files of a stage. Those that it lacks are this machine's.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn staged_in(stage: &Path) -> Self {
+        Self { stage: Some(stage.to_owned()), ..Self::default() }
+    }
+
+    /// Returns the place of a path in a stage, which no `..` leads out of.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn staged_path(stage: &Path, path: &Path) -> PathBuf {
+        let names = path.components().filter(|part| matches!(part, Component::Normal(_)));
+        stage.components().chain(names).collect()
+    }
+
+    /// Writes the replayed files into a stage.
+    ///
+    /// # Errors
+    /// A content is missing, or a file cannot be written.
+    #[doc(hidden)]
+    pub fn write_below(&self, stage: &Path) -> io::Result<()> {
+        let write = |path: &Path, bytes: &[u8], mode: u32| {
+            let path = Self::staged_path(stage, path);
+            fs::create_dir_all(path.parent().unwrap_or(stage))?;
+            fs::write(&path, bytes)?;
+            fs::set_permissions(&path, Permissions::from_mode(mode & 0o777)).map(|()| path)
+        };
+
+        let recording = self.recording();
+        for path in recording.files.keys() {
+            // Compose's default for secrets and configs.
+            write(path, &self.read_file(path)?, 0o444)?;
+        }
+        for (root, _) in recording.trees.iter().filter(|(_, entries)| entries.is_ok()) {
+            for entry in self.read_tree(root)? {
+                let path = write(&root.join(&entry.path), &entry.bytes, entry.file.mode)?;
+                chown(path, Some(entry.file.uid), Some(entry.file.gid))?;
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) fn actual_path(&self, path: &Path) -> PathBuf {
+        let staged = self.stage.as_ref().map(|stage| Self::staged_path(stage, path));
+        staged.filter(|staged| staged.exists()).unwrap_or_else(|| path.to_owned())
+    }
+}

@@ -1,0 +1,127 @@
+//! Returns an application's passwords to those of its restored data, where the present release stays.
+//! That is an `env set`, so call it without the application's lock.
+
+use std::path::Path;
+
+use anyhow::{Context, Result};
+use isopod_app_cluster::backups::SavedRecord;
+use isopod_app_cluster::{Address, Deployed, Reach};
+use isopod_client::api::apps::{self, Operation, VariableChanges, VariableUpdate};
+
+use super::Session;
+use super::selection::Selection;
+use crate::cluster::{ADMIN_KUBECONFIG, Cluster};
+use crate::engine::Engine;
+use crate::manifest::host_path;
+use crate::output::{note, warn};
+
+impl Session<'_> {
+    /// Reads the record that the saved engine had of a project.
+    pub(super) fn engine_record(&self, project: &str) -> Result<SavedRecord> {
+        let Some(root) = self.manifest.data_roots.first() else {
+            return Ok(SavedRecord::default());
+        };
+        let directory = host_path(&root.join(apps::DIRECTORY).join(project));
+        SavedRecord::of_engine(|name| {
+            let path = directory.join(name);
+            Ok(self.has_saved(&path)?.then(|| self.reader.read(&path)).transpose()?)
+        })
+    }
+
+    pub(super) fn has_saved(&self, path: &Path) -> Result<bool> {
+        match self.reader.entry(path) {
+            Ok(_) => Ok(true),
+            Err(isopod_restic::Error::NotInSnapshot(_)) => Ok(false),
+            Err(error) => Err(error.into()),
+        }
+    }
+}
+
+/// Follows a restore on the engine that has left records as they were. `whole` has the whole manifest.
+pub(super) fn follow_data(whole: &Session<'_>, selection: &Selection) -> Result<()> {
+    let engine = whole.engine;
+    for (name, project) in &whole.manifest.projects {
+        let is_selected = selection.is_everything() || selection.projects.contains(name);
+        let is_restored = |volume| selection.volumes.contains(volume);
+        let is_concerned = if is_selected {
+            whole.options.keeps_containers
+        } else {
+            project.volumes.iter().any(is_restored)
+        };
+        if !is_concerned {
+            continue;
+        }
+
+        let saved = whole.engine_record(name)?;
+        let present = engine.run(engine.client.apps().find(name))?;
+        if !matches!(present, apps::Lookup::Known(record) if record.place == apps::Place::Engine) {
+            continue;
+        }
+        let has_binds = saved.application.inventory.binds.iter().any(|bind| bind.is_writable);
+        if is_selected || project.volumes.iter().all(is_restored) && !has_binds {
+            restore_on_engine(engine, name, &saved)?;
+            continue;
+        }
+
+        // Nothing says which part of the data has a password.
+        for variable in changes_on_engine(engine, name, &saved)?.values.keys() {
+            warn(format!(
+                "the password {variable} has changed since this backup; if the restored volume has it, \
+                 `isopod restore --project {name}` returns both"
+            ));
+        }
+    }
+    Ok(())
+}
+
+pub(super) fn restore_on_engine(engine: &Engine, project: &str, saved: &SavedRecord) -> Result<()> {
+    apply(changes_on_engine(engine, project, saved)?, |update| {
+        let request = apps::request("restore", Operation::ChangeVariables(update.into()));
+        Ok(engine.run(engine.client.apps().run(project, &request)).map(drop)?)
+    })
+}
+
+pub(super) fn restore_on_cluster(
+    cluster: &Cluster,
+    project: &str,
+    namespace: &str,
+    saved: &SavedRecord,
+) -> Result<()> {
+    let kubeconfig = cluster.data_dir.join(ADMIN_KUBECONFIG).display().to_string();
+    let address = Address {
+        kubeconfig: Some(kubeconfig),
+        namespace: Some(namespace.to_owned()),
+        ..Address::default()
+    };
+    let deployed = cluster.run(Deployed::find(address, Reach::Named, project, &[]))?;
+    let deployed = deployed.context("the cluster does not answer")?;
+
+    let changes = saved.password_changes(&cluster.run(deployed.variables())?);
+    apply(changes, |update| cluster.run(deployed.change_variables(&update)))
+}
+
+fn changes_on_engine(
+    engine: &Engine,
+    project: &str,
+    saved: &SavedRecord,
+) -> Result<VariableChanges> {
+    let present = engine.run(engine.client.apps().variables(project))?;
+    Ok(saved.password_changes(&present.unwrap_or_default()))
+}
+
+fn apply(changes: VariableChanges, submit: impl Fn(VariableUpdate) -> Result<()>) -> Result<()> {
+    if changes.values.is_empty() {
+        return Ok(());
+    }
+    let names = Vec::from_iter(changes.values.keys().cloned()).join(", ");
+    note(format!("Returning to the passwords of the restored data: {names}"));
+
+    let update = VariableUpdate { changes, ..VariableUpdate::default() };
+    let Err(error) = submit(update.clone()) else { return Ok(()) };
+    // Restored data has its passwords, whether or not a release with them works.
+    submit(VariableUpdate { is_deferred: true, ..update })
+        .with_context(|| format!("the data is restored, but not {names}"))?;
+    Err(error.context(format!(
+        "the data is restored, and the services get {names} with the next `isopod up`"
+    )))
+}
