@@ -61,7 +61,11 @@ const ALLOWED: &[(&str, Subject, &[&str])] = &[
     ("proxy logs --errors", Subject::Machine, &["output", "tail"]),
     ("backup list", Subject::Backup, &["format"]),
     ("backup create", Subject::Backup, &[]),
-    ("restore", Subject::Backup, &["dry-run", "yes", "project", "volume", "namespace", "claim"]),
+    (
+        "restore",
+        Subject::Backup,
+        &["dry-run", "yes", "project", "cluster", "volume", "namespace", "claim"],
+    ),
     ("kube-report", Subject::Cluster, &[]),
     ("kubectl get", Subject::Cluster, &["output", "namespace"]),
     ("kubectl replace -f -", Subject::Cluster, &["namespace", "dry-run"]),
@@ -131,8 +135,10 @@ impl Invocation {
     /// claims to this machine's disk, so it always works on this machine's cluster.
     fn check_restore(&self, options: &Options) -> Result<(), Failure> {
         let has = |flag: &str| self.flags.contains_key(flag);
-        let is_engine_only =
-            (has("project") || has("volume")) && !has("namespace") && !has("claim");
+        let is_engine_only = (has("project") || has("volume"))
+            && !has("namespace")
+            && !has("claim")
+            && !has("cluster");
         let names_cluster = options.kubeconfig.is_some() || options.context.is_some();
         if self.command == "restore" && names_cluster && !is_engine_only {
             return Err(Failure::refused(
@@ -370,6 +376,7 @@ mod tests {
             (r#"{"command": "restore", "flags": {"namespace": "shop"}}"#, false),
             (r#"{"command": "restore", "flags": {"volume": "db", "claim": "a/b"}}"#, false),
             (r#"{"command": "restore"}"#, false),
+            (r#"{"command": "restore", "flags": {"project": "a", "cluster": "true"}}"#, false),
             (r#"{"command": "backup create"}"#, true),
         ] {
             let invocation: Invocation = serde_json::from_str(request).expect("a request");

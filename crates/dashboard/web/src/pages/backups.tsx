@@ -29,6 +29,7 @@ export interface Backup {
 /** A part of a backup. `scope` is one of `SCOPES`. */
 interface Part {
   scope: string;
+  isOnCluster?: boolean;
   name: string;
 }
 
@@ -141,10 +142,14 @@ function useSuggestions(): Record<string, string[]> {
   };
 }
 
-function restore(id: string, { scope, name }: Part, flag: "dry-run" | "yes"): Promise<string> {
+function restore(id: string, part: Part, flag: "dry-run" | "yes"): Promise<string> {
   return runCommand({
     command: "restore",
-    flags: { [scope]: name, [flag]: "true" },
+    flags: {
+      [part.scope]: part.name,
+      [flag]: "true",
+      ...(part.isOnCluster && { cluster: "true" }),
+    },
     operands: [id],
   });
 }

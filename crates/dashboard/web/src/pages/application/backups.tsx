@@ -23,7 +23,7 @@ export function BackupsTab({ application }: { application: Application }) {
   // A restore always changes this machine's own cluster.
   if (application.namespace && !application.localRecord) {
     const text = "It was not deployed from this machine. Restore it on a server of its cluster.";
-    const command = `isopod restore --namespace ${application.namespace}`;
+    const command = `isopod restore --project ${application.name}`;
     return <Empty title="Its backups are not here" text={text} command={command} />;
   }
   return <Backups application={application} />;
@@ -32,7 +32,7 @@ export function BackupsTab({ application }: { application: Application }) {
 function Backups({ application: { name, namespace } }: { application: Application }) {
   const live = useLive(backups);
   const plan = useTask<Plan>();
-  const part = namespace ? { scope: "namespace", name: namespace } : { scope: "project", name };
+  const part = { scope: "project", name, isOnCluster: Boolean(namespace) };
   const columns: Column<Backup>[] = [
     ...BACKUP_COLUMNS,
     {
@@ -53,7 +53,7 @@ function Backups({ application: { name, namespace } }: { application: Applicatio
       ),
     },
   ];
-  const isRelevant = ({ project }: Backup) => !project || (!namespace && project === name);
+  const isRelevant = ({ project }: Backup) => !project || project === name;
   return (
     <Loaded live={live} offline={NO_REPOSITORY}>
       {(all) => (
@@ -63,9 +63,6 @@ function Backups({ application: { name, namespace } }: { application: Applicatio
           {plan.error && <Notice>{plan.error.message}</Notice>}
           {plan.result && <PlanCard plan={plan.result} onRestored={plan.reset} />}
           <Card title="Backups" aside={<ActionButtons actions={[BACK_UP]} />}>
-            {namespace && (
-              <p class="note">A restore covers the whole namespace. Stop the application first.</p>
-            )}
             <Table
               label="Backups"
               columns={columns}
