@@ -46,7 +46,12 @@ point() {
 # client write|check: replaces the shell by the shop's client.
 client() { exec "$checkout/examples/shop/load.py" "$1" "https://$domain" orders --address "$site" --ca root.crt; }
 has_more_orders() { [ "$(wc -l <orders)" -gt "$1" ]; }
-nothing_is_lost() { (client check); }
+read_note() { curl -fsS --cacert root.crt --connect-to "::$site:" "https://$domain/notes/first"; }
+nothing_is_lost() {
+    (client check)
+    patiently read_note
+    [ "$(read_note)" = "$note" ]
+}
 serves() { laptop curl -fsS "https://$domain/"; }
 
 # with_downtime COMMAND...: runs it while orders are placed. None that was acknowledged may be lost.
@@ -123,6 +128,41 @@ server.HTTPServer(("", 8000), Hook).serve_forever()'
     patiently on internet curl -fs --cacert pebble.crt -o root.crt "https://$internet:15000/roots/0"
 }
 
+# add_notes: gives the shop a service with `./data` and a private image. Only the laptop has its login.
+add_notes() {
+    local registry=$internet:5000
+    # The bcrypt hash of `hush`.
+    echo 'me:$2y$04$X8jJM9NHiaTDs1CefJbx4uhDVZdmnC4422R01GOoZHHRKQuerGkhW' >users
+    cat >registry.yaml <<END
+version: 0.1
+log: {level: error, accesslog: {disabled: true}}
+storage: {filesystem: {rootdirectory: /var/lib/registry}}
+auth: {htpasswd: {realm: team, path: users}}
+http: {addr: "$registry", tls: {certificate: pebble.crt, key: pebble.key}}
+END
+    hosts service internet docker-registry serve registry.yaml
+    for host in "${servers[@]}" laptop; do on "$host" install -D pebble.crt "/etc/docker/certs.d/$registry/ca.crt"; done
+    patiently laptop isopod login -u me -p hush "$registry"
+    tar -C /bin -c busybox | laptop isopod import - "$registry/notes:1"
+    laptop isopod push "$registry/notes:1"
+
+    laptop sed -i '/^services:/r /dev/stdin' compose.yaml <<END
+  notes:
+    image: $registry/notes:1
+    restart: unless-stopped
+    init: true
+    command: [/busybox, sh, -c, 'cd /srv/notes; [ -s first ] || cat /proc/sys/kernel/random/uuid >first; exec httpd -f -h /srv']
+    volumes: ["./data:/srv/notes"]
+    x-isopod: {domain: $domain, path: /notes, port: 80}
+END
+}
+
+# colleague_deploys HOST: runs `up` in a second checkout, which has no registry's login.
+colleague_deploys() {
+    laptop cp -rT . /var/lib/colleague
+    laptop env -C /var/lib/colleague DOCKER_CONFIG=/run/colleague isopod up --host "ssh://me@$1"
+}
+
 # next_release: gives the laptop a program with another checksum.
 next_release() {
     mkdir -p next
@@ -135,10 +175,12 @@ set_up() {
     touch orders
     make_hosts
     start_internet
+    add_notes
     point a
     laptop isopod status --host ssh://me@a --install
     # In place of a pull. The server builds, since only it has this image.
     on a isopod import "$base" debian:12-slim
+    on a isopod save debian:12-slim >base.tar
 }
 
 # `a` stands in for the reader's machine, since it has the base image.
@@ -151,6 +193,8 @@ deploy() {
     laptop sed -i "s/^DOMAIN=.*/DOMAIN=$domain/" .env
     follow 'database/Describe the database' 'database/Store the password' deploy/Deploy
     laptop curl -fsS -X PUT -d first "https://$domain/orders/1"
+    note=$(read_note)
+    without_downtime colleague_deploys a
     without_downtime follow 'deploy/Release a change'
     serves | grep '"release": "2"'
     without_downtime follow 'deploy/Roll back' 'deploy/Look inside'
@@ -260,8 +304,8 @@ replace_running_machine() {
     without_downtime follow 'add-a-machine/Add one more'
     point c
     with_downtime follow 'replace-a-machine/A running machine/1'
-    on b isopod import "$base" debian:12-slim
-    with_downtime laptop isopod up --host ssh://me@b --cluster
+    on b isopod load <base.tar
+    without_downtime colleague_deploys b
     without_downtime follow 'replace-a-machine/A running machine/2'
 }
 
