@@ -6,8 +6,8 @@ use std::io::Write;
 use anyhow::{Context, Result, anyhow, bail};
 use isopod_base::times::Timestamp;
 use isopod_client::api::apps::{
-    self, Application, Author, Commit, Inventory, Lock, Lookup, Message, Operation, Options,
-    Outcome, Place, Submission,
+    self, Application, Author, Commit, Inventory, Lock, Lookup, Message, Operation, Options, Place,
+    Submission,
 };
 use isopod_client::{ClientError, Endpoint};
 use isopod_command::output::sanitize;
@@ -221,11 +221,7 @@ async fn find_outcome(
     };
     let own = releases.iter().find(|release| release.request_id == request_id);
     let release = own.ok_or_else(|| anyhow!("the server has not begun the release: try again"))?;
-    match release.outcome {
-        Outcome::Good | Outcome::Unchecked => Ok(()),
-        Outcome::Failed => bail!("release {} has failed: {}", release.number, release.cause),
-        Outcome::Pending => bail!(unknown),
-    }
+    isopod_app_service::recorded_result(release).map_err(anyhow::Error::msg)
 }
 
 fn announce(name: &str, holder: &Author) {

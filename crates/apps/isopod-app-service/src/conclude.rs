@@ -36,6 +36,8 @@ pub async fn conclude<R: Runtime>(
     let Some(release) = application.releases.last() else { return Ok(None) };
     // After an interruption, only the record has the cause.
     let mut conclusion = Conclusion::new(release);
+    conclusion.changes_variables =
+        site.pending().await?.is_some_and(|it| it.request_id == release.request_id);
 
     conclusion.verdict = loop {
         let Some(next) = machine::start(application) else { return Ok(None) };

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use isopod_app::{Origin, Release};
+use isopod_app::{Origin, Outcome, Release};
 use isopod_transaction::machine::{Return, Verdict};
 
 const CHOICES: &str = "Wait and run `isopod up` again, deploy a fix, or return with `isopod rollback`.\n\
@@ -21,7 +21,22 @@ pub struct Conclusion {
     pub(crate) return_cause: String,
     /// The services that were left running on their data.
     pub(crate) spared: BTreeSet<String>,
+    /// Whether it was to store variables.
+    pub(crate) changes_variables: bool,
     origin: Origin,
+}
+
+/// Returns the result of a release by its entry in the record, for a client that has missed its end.
+///
+/// # Errors
+/// It has failed, or has not ended.
+pub fn recorded_result(release: &Release) -> Result<(), String> {
+    let Release { number, cause, .. } = release;
+    match release.outcome {
+        Outcome::Good | Outcome::Unchecked => Ok(()),
+        Outcome::Failed => Err(format!("release {number} has failed: {cause}")),
+        Outcome::Pending => Err(format!("release {number} is unfinished: see `isopod releases`")),
+    }
 }
 
 impl Conclusion {
@@ -33,6 +48,7 @@ impl Conclusion {
             cause: release.cause.clone(),
             return_cause: String::new(),
             spared: BTreeSet::new(),
+            changes_variables: false,
             origin: release.origin,
         }
     }
@@ -62,7 +78,13 @@ impl Conclusion {
                 self.after_return(*to, *result, spared)
             }
         };
-        Err(format!("{cause}\nRelease {number} has failed{ending}"))
+        // The passwords of a rollback are stored with their data, whatever follows.
+        let variables = if self.changes_variables && self.origin == Origin::Up {
+            "\nThe change of variables is not stored."
+        } else {
+            ""
+        };
+        Err(format!("{cause}\nRelease {number} has failed{ending}{variables}"))
     }
 
     fn after_return(&self, to: u64, result: Return, spared: &BTreeSet<String>) -> String {

@@ -51,7 +51,7 @@ pub use commit::{COMMIT_QUERY, Provenance, parse_commit};
 #[doc(hidden)]
 pub use conclude::{conclude, without_checks};
 #[doc(hidden)]
-pub use conclusion::Conclusion;
+pub use conclusion::{Conclusion, recorded_result};
 #[doc(hidden)]
 pub use error::Error;
 #[doc(hidden)]
@@ -67,4 +67,4 @@ pub use rollback::{RollbackPlan, RollbackRequest, plan_rollback};
 #[doc(hidden)]
 pub use site::{Event, Guidance, Probe, Runtime, StepResult, Store};
 #[doc(hidden)]
-pub use variables::{NOT_STORED, VariablePlan, plan_variables, settle_variables, stays_at_rest};
+pub use variables::{VariablePlan, plan_variables, settle_variables, stays_at_rest};

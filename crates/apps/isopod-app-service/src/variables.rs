@@ -16,9 +16,6 @@ use crate::error::Error;
 use crate::revision::Revision;
 use crate::site::{Event, Runtime, Store};
 
-/// The line that follows the failure of a [`VariablePlan::Release`].
-pub const NOT_STORED: &str = "The change of variables is not stored.";
-
 /// The way in which a change of variables takes effect.
 pub enum VariablePlan<Model, Work> {
     /// It is stored, and needs no release. The text tells the user so.

@@ -20,7 +20,7 @@ mod ticket;
 use std::collections::BTreeSet;
 use std::io::Write;
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, ensure};
 use isopod_app_service::{self as service, Deployment, RollbackRequest, VariablePlan};
 use isopod_base::times::Timestamp;
 use isopod_client::api::apps::{self, Operation, Outcome, Release, Source, VariableUpdate};
@@ -151,13 +151,7 @@ pub(crate) async fn submit(
     ticket::follow(client, &id).await?;
     // Another command may have got the lock before the server, and finished the release.
     let release = find(client, query, &id).await?;
-    match release.outcome {
-        Outcome::Good | Outcome::Unchecked => Ok(()),
-        Outcome::Failed => bail!("release {} has failed: {}", release.number, release.cause),
-        Outcome::Pending => {
-            bail!("release {} is unfinished: see `isopod releases`", release.number)
-        }
-    }
+    service::recorded_result(&release).map_err(anyhow::Error::msg)
 }
 
 /// Makes a release in this process, for a server that keeps other commands away by itself.

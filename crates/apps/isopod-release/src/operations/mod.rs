@@ -13,7 +13,7 @@ use isopod_app::{
     Application, Author, Message, Operation, Options, Origin, Place, Request, Submission,
     VariableUpdate,
 };
-use isopod_app_service::{self as service, Deployment, NOT_STORED, RollbackRequest, VariablePlan};
+use isopod_app_service::{self as service, Deployment, RollbackRequest, VariablePlan};
 use isopod_compose_executor::{Model, remove_copies};
 use isopod_transaction::history;
 use isopod_transaction::verdict::healths;
@@ -195,10 +195,7 @@ impl Worker<'_> {
                 Ok(())
             }
             VariablePlan::Release(proposal) => {
-                match self.transact(application, &findings, *proposal, requester).await {
-                    Err(Error::Failed(text)) => Err(Error::Failed(format!("{text}\n{NOT_STORED}"))),
-                    result => result,
-                }
+                self.transact(application, &findings, *proposal, requester).await
             }
         }
     }

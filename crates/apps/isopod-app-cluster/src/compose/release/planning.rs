@@ -101,7 +101,6 @@ impl<'a> Planner<'a> {
 
         let mut task = self.task(application.services.iter().map(Step::of).collect());
         task.idle = idle.iter().map(|component| component.object_name.clone()).collect();
-        task.changes_variables = true;
         task.new_hosts = domains::new_hosts(self.client, &self.history.query, &application).await?;
 
         Ok(self.propose(Origin::Up, services, task))
@@ -226,7 +225,7 @@ impl<'a> Planner<'a> {
             image_node: None,
             new_hosts: BTreeSet::new(),
             idle: BTreeSet::new(),
-            changes_variables: false,
+
             restore_from: None,
             options,
         }

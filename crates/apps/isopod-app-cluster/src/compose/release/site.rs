@@ -7,8 +7,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow, bail};
 use isopod_app_service::{
-    self as service, Event, Guidance, NOT_STORED, Probe, Proposal, Revision, Runtime, StepResult,
-    Store,
+    self as service, Event, Guidance, Probe, Proposal, Revision, Runtime, StepResult, Store,
 };
 use isopod_client::api::apps::{
     Application, Origin, PendingVariables, Source, StoredVariables, VariableChanges, Variables,
@@ -89,7 +88,7 @@ async fn conclude(client: &Client, history: &mut History) -> Result<()> {
 
     match conclusion.message() {
         Ok(line) => Ok(writeln!(stdout(), "{line}")?),
-        Err(text) if task.changes_variables => bail!("{text}\n{NOT_STORED}"),
+
         Err(text) => Err(anyhow!(text)),
     }
 }

@@ -31,9 +31,6 @@ pub(in crate::compose) struct Task {
     /// The stopped services that get their new objects, and stay stopped.
     #[serde(default)]
     pub(super) idle: BTreeSet<String>,
-    /// Whether it is the release of `env set` or `env unset`.
-    #[serde(default)]
-    pub(super) changes_variables: bool,
     /// The backup that `rollback --data` has yet to restore.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) restore_from: Option<String>,
