@@ -286,7 +286,12 @@ impl Session {
         exchange.backend = Some(endpoint);
         let protocol = protocol_for(active.route.protocol, exchange);
         let target = Target::new(endpoint, protocol, exchange.authority.host());
-        let sending = self.pool.send(&self.proxy.dialer, target, exchange);
+        // Without its route, the request has no other endpoint to turn to.
+        let is_routed = || {
+            let latest = self.proxy.table().successor(&active.route);
+            latest.is_none_or(|it| it.route.endpoints.contains(&endpoint))
+        };
+        let sending = self.pool.send(&self.proxy.dialer, target, &is_routed, exchange);
 
         let result = match active.route.timeout {
             None => sending.await,

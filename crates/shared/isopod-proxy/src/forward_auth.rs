@@ -112,7 +112,7 @@ impl ForwardAuth {
         let mut cause = "it has no ready backend".to_owned();
         for &address in self.endpoints.iter().cycle().take(ATTEMPTS) {
             let target = Target::new(address, Protocol::Http, "");
-            match session.pool.send(&session.proxy.dialer, target, &mut question).await {
+            match session.pool.send(&session.proxy.dialer, target, &|| true, &mut question).await {
                 Ok(reply) => return Ok(reply),
                 Err(failure) => cause = format!("{address}: {}", failure.cause),
             }

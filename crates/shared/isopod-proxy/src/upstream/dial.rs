@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
+use std::pin::pin;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -15,6 +16,11 @@ use crate::{Cause, Protocol, lock, socket};
 
 /// Longer than one retransmission of a SYN.
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(2500);
+/// The time between two looks at the route of a connection that is neither accepted nor refused.
+const ROUTE_POLL_INTERVAL: Duration = Duration::from_millis(50);
+
+/// Reports whether an endpoint is still in its route.
+pub(crate) type IsRouted<'a> = &'a (dyn Fn() -> bool + Sync);
 
 pub(crate) trait Stream: AsyncRead + AsyncWrite + Send + Sync + Unpin {}
 impl<S: AsyncRead + AsyncWrite + Send + Sync + Unpin> Stream for S {}
@@ -53,6 +59,23 @@ impl Dialer {
         let connected = timeout(CONNECT_TIMEOUT, connect(source, target)).await;
         connected.map_err(|_| "the connection timed out")?
     }
+
+    /// Gives up once the endpoint has left its route. The address of a removed container refuses
+    /// nothing, and its successor is often ready before [`CONNECT_TIMEOUT`].
+    pub(crate) async fn dial_while(
+        &self,
+        target: &Target,
+        is_routed: IsRouted<'_>,
+    ) -> Result<Box<dyn Stream>, Cause> {
+        let mut dialing = pin!(self.dial(target));
+        loop {
+            match timeout(ROUTE_POLL_INTERVAL, &mut dialing).await {
+                Ok(dialed) => return dialed,
+                Err(_) if is_routed() => {}
+                Err(_) => return Err("the backend has left its route".into()),
+            }
+        }
+    }
 }
 
 async fn connect(source: Option<IpAddr>, target: &Target) -> Result<Box<dyn Stream>, Cause> {
@@ -75,4 +98,27 @@ async fn connect(source: Option<IpAddr>, target: &Target) -> Result<Box<dyn Stre
     config.alpn_protocols = vec![protocol.to_vec()];
     let name = ServerName::try_from(name.to_string()).unwrap_or_else(|_| address.ip().into());
     Ok(Box::new(TlsConnector::from(Arc::new(config)).connect(name, stream).await?))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_silent_backend_is_not_awaited_once_it_has_left_its_route() {
+        // A socket whose backlog is full drops each further SYN.
+        let socket = TcpSocket::new_v4().unwrap();
+        socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
+        let listener = socket.listen(1).unwrap();
+        let target = Target::new(listener.local_addr().unwrap(), Protocol::Http, "");
+
+        let mut backlog = Vec::new();
+        let cause = loop {
+            match Dialer::default().dial_while(&target, &|| false).await {
+                Ok(stream) => backlog.push(stream),
+                Err(cause) => break cause,
+            }
+        };
+        assert_eq!(cause.to_string(), "the backend has left its route");
+    }
 }

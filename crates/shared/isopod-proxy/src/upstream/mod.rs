@@ -26,7 +26,7 @@ use tokio::time::Instant;
 
 pub(crate) use connection::Connection;
 pub use dial::Source;
-pub(crate) use dial::{Dialer, Stream, Target};
+pub(crate) use dial::{Dialer, IsRouted, Stream, Target};
 pub(crate) use request::put_field;
 
 use self::body::Download;
@@ -100,15 +100,19 @@ impl Pool {
         self: &Arc<Self>,
         dialer: &Dialer,
         target: Target,
+        is_routed: IsRouted<'_>,
         exchange: &mut Exchange<'_>,
     ) -> Result<Reply, Failure> {
         // The rare paths are boxed, to keep the future of every request small.
         if target.protocol.is_http2() {
-            return Box::pin(self.send_http2(dialer, target, exchange)).await;
+            return Box::pin(self.send_http2(dialer, target, is_routed, exchange)).await;
         }
         let mut connection = match self.take(&target) {
             Some(Idle::Http1(connection)) => connection,
-            _ => Connection::new(Box::pin(dialer.dial(&target)).await.map_err(Failure::unsent)?),
+            _ => {
+                let dialed = Box::pin(dialer.dial_while(&target, is_routed)).await;
+                Connection::new(dialed.map_err(Failure::unsent)?)
+            }
         };
 
         connection.begin(exchange);
@@ -175,11 +179,12 @@ impl Pool {
         self: &Arc<Self>,
         dialer: &Dialer,
         target: Target,
+        is_routed: IsRouted<'_>,
         exchange: &mut Exchange<'_>,
     ) -> Result<Reply, Failure> {
         let mut sender = match self.take(&target) {
             Some(Idle::Http2(sender)) => sender,
-            _ => open_http2(dialer, &target).await.map_err(Failure::unsent)?,
+            _ => open_http2(dialer, &target, is_routed).await.map_err(Failure::unsent)?,
         };
         let request = request::for_http2(exchange, target.protocol).map_err(Failure::unsent)?;
 
@@ -218,8 +223,12 @@ pub(crate) async fn read_response(stream: impl Stream + 'static) -> Option<(Stat
     Some((response.status(), http_body_util::BodyExt::collect(body).await.ok()?.to_bytes()))
 }
 
-async fn open_http2(dialer: &Dialer, target: &Target) -> Result<http2::SendRequest<Body>, Cause> {
-    let stream = TokioIo::new(dialer.dial(target).await?);
+async fn open_http2(
+    dialer: &Dialer,
+    target: &Target,
+    is_routed: IsRouted<'_>,
+) -> Result<http2::SendRequest<Body>, Cause> {
+    let stream = TokioIo::new(dialer.dial_while(target, is_routed).await?);
     let mut builder = http2::Builder::new(TokioExecutor::new());
     builder.max_header_list_size(HEAD_BYTES_MAX as u32).initial_stream_window_size(WINDOW_BYTES);
     let (sender, connection) = builder.handshake(stream).await?;
