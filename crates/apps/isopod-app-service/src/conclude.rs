@@ -186,7 +186,7 @@ async fn remains<R: Runtime>(
         &conclusion.spared | &baseline::attempted_repairs(release, baseline, &observation);
     Ok(Remains::Services(match may_rename(application) {
         true => staying,
-        false => baseline::with_added_dependencies(release, baseline, staying),
+        false => baseline::with_added_dependencies(release, baseline, &observation, staying),
     }))
 }
 
@@ -257,11 +257,15 @@ async fn revert<R: Runtime>(
         return Ok((Return::Incomplete, cause));
     }
 
-    // The return answers for the services that had containers, and were not broken already.
+    // The return answers for the services that had containers, and had neither failed nor ended.
     let healths = healths(&site.observe().await?);
     let must_work =
         |name: &String| match open.baseline.as_ref().and_then(|it| it.services.get(name)) {
-            Some(before) => before.scrutiny == Scrutiny::Required && !before.runs.is_empty(),
+            Some(before) => {
+                before.scrutiny == Scrutiny::Required
+                    && !before.runs.is_empty()
+                    && !before.has_completed
+            }
             None => healths.get(name).is_some_and(|health| *health != Health::Stopped),
         };
     let is_serving = |name: &String| !fallback.services[name].is_job && !open.spared.contains(name);

@@ -54,6 +54,8 @@ pub struct ServiceBaseline {
     pub is_changed: bool,
     /// Whether its containers could write to data that outlives them.
     pub writes_data: bool,
+    /// Whether its containers had ended by themselves with 0, as those of a job do.
+    pub has_completed: bool,
     /// The run of each of its containers, by ID. It tells apart those that the release starts.
     pub runs: BTreeMap<String, String>,
 }

@@ -99,6 +99,7 @@ pub fn take(
             scrutiny,
             is_changed: is_changed(name),
             writes_data: instances.iter().any(|it| it.writes_data),
+            has_completed: health == Some(Health::Completed),
             runs: instances.iter().map(|it| (it.id.clone(), it.run.clone())).collect(),
         };
         baseline.services.insert(name.clone(), before);
@@ -152,12 +153,18 @@ pub fn patience(
         };
         // Many images report "unhealthy", or an error page, while they migrate their data.
         let is_migrating = may_migrate(name) || dependencies.iter().any(may_migrate);
+        // Giving up on a fix early would only bring back the broken service.
+        let is_repair = baseline
+            .services
+            .get(name)
+            .is_some_and(|it| it.is_changed && it.scrutiny == Scrutiny::Attempted);
+        let may_be_slow = is_migrating || is_repair;
         Patience {
             starting: limit(limits.starting),
-            unhealthy: limit(if is_migrating { DEFAULT_PATIENCE } else { limits.unhealthy }),
+            unhealthy: limit(if may_be_slow { DEFAULT_PATIENCE } else { limits.unhealthy }),
             crashing,
             silent: limit(DEFAULT_PATIENCE),
-            unreachable: limit(if is_migrating { DEFAULT_PATIENCE } else { PATIENCE_WHEN_HEALTHY }),
+            unreachable: limit(if may_be_slow { DEFAULT_PATIENCE } else { PATIENCE_WHEN_HEALTHY }),
         }
     };
     release.services.iter().map(|(name, service)| (name.clone(), of(name, service))).collect()
@@ -238,18 +245,33 @@ pub fn may_rename(release: &Release, fallback: &Release) -> bool {
     })
 }
 
-/// Extends services that stay on a failed release by the dependencies that it has added. The return
+/// Extends services that stay on a failed release by the added ones that they may need. The return
 /// would remove those from under them. The caller has ruled out [`may_rename`].
 #[must_use]
 pub fn with_added_dependencies(
     release: &Release,
     baseline: &Baseline,
+    observation: &Observation,
     mut staying: BTreeSet<String>,
 ) -> BTreeSet<String> {
     let is_added = |name: &&String| {
         baseline.services.get(*name).is_some_and(|it| it.is_changed && it.runs.is_empty())
             && release.services.get(*name).is_some_and(|it| !it.is_job)
     };
+
+    // Many files lack `depends_on`, so any that runs may be needed. But it may have taken over a
+    // port, a domain or a volume, which the service that returns must get back.
+    let mut returning = baseline.services.iter().filter(|(name, _)| !staying.contains(*name));
+    let returns_data = returning.any(|(_, it)| it.is_changed && it.writes_data);
+    let is_harmless =
+        |it: &Instance| matches!(it.state, State::Running(_)) && !(it.writes_data && returns_data);
+    let may_be_needed = |name: &&String| {
+        release.services[*name].policy.kind == ServiceKind::Worker
+            && observation.get(*name).is_some_and(|all| all.iter().all(is_harmless))
+    };
+    if !staying.is_empty() {
+        staying.extend(release.services.keys().filter(is_added).filter(may_be_needed).cloned());
+    }
 
     let mut unvisited = Vec::from_iter(staying.iter().cloned());
     while let Some(name) = unvisited.pop() {

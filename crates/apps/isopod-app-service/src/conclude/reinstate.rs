@@ -44,7 +44,7 @@ pub(super) async fn reinstate<R: Runtime>(
             format!("service {name} fails after its return, and gets release {number} again");
         site.report(Event::Warning(&text));
     }
-    let needed = baseline::with_added_dependencies(failed, &baseline, victims.clone());
+    let needed = baseline::with_added_dependencies(failed, &baseline, attempt, victims.clone());
     let others = failed.services.keys().filter(|name| !needed.contains(*name));
     let guidance =
         Guidance { finished: others.cloned().collect(), ..guidance::<R>(failed, open, &baseline) };
@@ -66,7 +66,7 @@ pub(super) async fn reinstate<R: Runtime>(
             staying.insert(name);
         }
     }
-    Ok(Some(baseline::with_added_dependencies(failed, &baseline, staying)))
+    Ok(Some(baseline::with_added_dependencies(failed, &baseline, attempt, staying)))
 }
 
 /// Returns the instances that count for a service in one observation, and not in the `other`.

@@ -54,6 +54,22 @@ fn a_fix_that_does_not_help_is_not_replaced_by_the_broken_release() {
 }
 
 #[test]
+fn a_fix_may_start_slowly() {
+    let mut fake = deployed();
+    fake.containers.get_mut("web").unwrap().is_sabotaged = true;
+    assert_eq!(fake.up(Version { web: (2, "slow"), ..FIRST }).verdict, Verdict::Committed(2));
+}
+
+#[test]
+fn a_return_does_not_answer_for_a_service_that_had_ended() {
+    let mut fake = deployed();
+    fake.containers.get_mut("web").unwrap().definition.is_job = true;
+    fake.models.get_mut(&1).unwrap().get_mut("web").unwrap().is_job = true;
+    let conclusion = fake.up(Version { web: (2, "exit"), ..FIRST });
+    assert_eq!(conclusion.verdict, returned(Return::Works, &[]));
+}
+
+#[test]
 fn a_database_gets_time_to_migrate() {
     let mut fake = deployed();
     assert_eq!(fake.up(Version { db: (2, "slow"), ..FIRST }).verdict, Verdict::Committed(2));
@@ -193,12 +209,14 @@ fn a_service_gets_time_to_migrate_the_database_that_it_depends_on() {
 }
 
 #[test]
-fn a_spared_service_keeps_its_new_dependency() {
+fn a_spared_service_keeps_the_new_services_that_it_may_need() {
     let db_keys = "depends_on: [cache]";
     let version = Version { web: (2, "crash"), db: (2, "ok"), db_keys, ..FIRST };
-    let added = "\n  cache: {image: cache}\n  unused: {image: cache}";
+    let added = "\n  cache: {image: cache}\n  undeclared: {image: cache}\
+        \n  front: {image: front, ports: ['80:80']}\
+        \n  broken: {image: cache, environment: {MODE: crash}}";
     let verdict = up_with(&mut deployed(), &version, "services:", added);
-    assert_eq!(verdict, returned(Return::Works, &["cache", "db"]));
+    assert_eq!(verdict, returned(Return::Works, &["cache", "db", "undeclared"]));
 }
 
 #[test]
