@@ -29,6 +29,9 @@ pub fn generate(seed: u64) -> History {
             let senders =
                 if project.has_private_image { &[Laptop][..] } else { &[Laptop, Archive, Push] };
             (Command::Up(index, random.pick(senders)), random.pick(&[Root, Sudo]))
+        } else if index == STEPS && record.admits(&Command::Restore) {
+            // A backup shows nothing until it is restored.
+            (Command::Restore, Root)
         } else {
             let mut commands = std::iter::repeat_with(|| random.command(index));
             let command = commands.find(|it| record.admits(it)).expect("there is no end");
@@ -83,8 +86,8 @@ impl Random {
             21..=25 => Command::Rollback,
             26..=28 => Command::Scale(2),
             29..=30 => Command::Stop,
-            31..=34 => Command::Start,
-            35..=36 => Command::BackUp,
+            31..=35 => Command::Start,
+            36 => Command::BackUp,
             37..=46 => Command::Restore,
             47..=48 => Command::Move,
             _ => Command::Down,

@@ -4,12 +4,15 @@ import json
 import os
 import re
 import subprocess
+import threading
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from pathlib import Path
 
 REGISTRY = "192.0.2.254:5000"
 PATIENCE_S = 300
+JOBS = int(os.environ.get("TEAM_JOBS", "3"))
 SSH_FUNCTIONS = Path(__file__).resolve().parents[4] / "testkit/isopod-cluster-suite/hosts/backup.sh"
 
 
@@ -48,6 +51,9 @@ class Site:
         self.is_cluster = is_cluster
         self.servers = ["a", "b", "c"] if is_cluster else ["a", "b"]
         self.dashboard_keys: dict[str, str] = {}
+        self.dashboard_start = threading.Lock()
+        self.queue = threading.Lock()
+        self.slots = threading.Semaphore(JOBS)
         run("hosts", "create", *self.servers, "laptop", "colleague")
         self.addresses = {name: run("hosts", "address", name).strip() for name in self.servers}
         self.admit_people()
@@ -55,13 +61,25 @@ class Site:
         if is_cluster:
             self.start_cluster()
 
+    @contextmanager
+    def turn(self, is_alone: bool) -> Iterator[None]:
+        """Waits until a step may run, beside others or alone."""
+        count = JOBS if is_alone else 1
+        with self.queue:
+            for _ in range(count):
+                self.slots.acquire()
+        try:
+            yield
+        finally:
+            self.slots.release(count)
+
     def admit_people(self) -> None:
         os.environ["HOSTS"] = str(SSH_FUNCTIONS.parent)
         run("bash", "-ec", f". {SSH_FUNCTIONS}; allow_ssh laptop {' '.join(self.servers)}")
         for file in ["/etc/passwd", "/etc/ssh/ssh_config"]:
             shell("colleague", f"cat >{file}", shell("laptop", f"cat {file}"))
 
-        # All servers share one repository of backups.
+        # Each history copies this empty repository, whose key is cheap to derive.
         run("cp", "-r", f"{SSH_FUNCTIONS.parents[3]}/operations/isopod-backup/testdata/repository", "backups")
         for server in self.servers:
             run("bash", "-ec", f". {SSH_FUNCTIONS}; use_repository {server} $PWD/backups")
@@ -70,6 +88,7 @@ class Site:
                 """
                 echo 'me:*:1000:1000::/var/lib/me:/bin/sh' >>/etc/passwd; echo 'me:*:::::::' >>/etc/shadow
                 echo 'me ALL=(ALL) NOPASSWD:ALL' >/etc/sudoers.d/me; echo "127.0.1.1 $(uname -n)" >>/etc/hosts
+                echo "Defaults secure_path=$HOSTS_DIR/bin:/usr/sbin:/usr/bin" >>/etc/sudoers.d/me
                 install -d -o 1000 -g 1000 /var/lib/me""",
             )
             shell(server, "cat >/etc/ssh/ssh_config", shell("laptop", "cat /etc/ssh/ssh_config"))
@@ -141,10 +160,11 @@ class Site:
                 f"http://127.0.0.1:7070/api/{route}",
             )
 
-        if server not in self.dashboard_keys:
-            run("hosts", "service", server, "sh", "-c", "exec isopod dashboard --port 7070 >/run/link 2>&1")
-            patiently(lambda: shell(server, "grep http: /run/link"))
-            token = re.findall("[0-9a-f]{64}", shell(server, "cat /run/link"))[0]
-            self.dashboard_keys[server] = json.loads(post("login", token, "{}"))["key"]
+        with self.dashboard_start:
+            if server not in self.dashboard_keys:
+                run("hosts", "service", server, "sh", "-c", "exec isopod dashboard --port 7070 >/run/link 2>&1")
+                patiently(lambda: shell(server, "grep http: /run/link"))
+                token = re.findall("[0-9a-f]{64}", shell(server, "cat /run/link"))[0]
+                self.dashboard_keys[server] = json.loads(post("login", token, "{}"))["key"]
         request = {"command": command, "flags": flags, "operands": operands, "input": stdin}
         post("command", self.dashboard_keys[server], json.dumps(request))

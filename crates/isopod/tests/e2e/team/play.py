@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """play.py engine|cluster FILE: plays the histories of isopod-app-suite, inside `scripts/hosts.sh isolate`.
 
-A history ends at its first broken promise, and the next one begins.
+Several run at a time on the same servers. Each ends at its first broken promise.
 """
 
 import json
@@ -13,11 +13,13 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
 
-from places import Failure, Site, patiently, run, shell
+from places import JOBS, Failure, Site, patiently, run, shell
 from project import Project
 
 # The time for replicas to come or go after `scale`, which does not wait, and for routes to follow.
 SETTLING_S = int(os.environ.get("TEAM_SETTLING_S", "120"))
+# The commands that affect the other histories on the same servers.
+DISTURBING = ("back_up", "cut_off_up")
 
 
 def expect(subject: str, actual: object, wanted: object) -> None:
@@ -52,15 +54,19 @@ class Team:
             values = command.get("values", [])
             print(f"  {self.name} {number}: {self.actor} on {self.server}: {command['kind']} {values}", flush=True)
 
-            passes = True
-            try:
-                getattr(self, command["kind"])(*values if isinstance(values, list) else [values])
-            except Failure:
-                if expected["passes"]:
-                    raise
-                passes = False
-            expect("success", passes, expected["passes"])
-            self._check(expected)
+            with self.site.turn(is_alone=command["kind"] in DISTURBING):
+                self._step(command["kind"], values if isinstance(values, list) else [values], expected)
+
+    def _step(self, kind: str, values: list[Any], expected: dict[str, Any]) -> None:
+        passes = True
+        try:
+            getattr(self, kind)(*values)
+        except Failure:
+            if expected["passes"]:
+                raise
+            passes = False
+        expect("success", passes, expected["passes"])
+        self._check(expected)
 
     def _prepare_pushes(self) -> None:
         """Sets up only the first server. The others must get the keys and the repositories by themselves."""
@@ -210,9 +216,10 @@ class Team:
         if self.is_on_cluster:
             pods = json.loads(shell("a", f"isopod kubectl get pods -n {self.name} -o json"))["items"]
             self.server = next(it["spec"]["nodeName"] for it in pods if it["metadata"]["name"].startswith("db"))
-        shell("laptop", f"ssh {self._login} isopod {words}")
+        shell("laptop", f"ssh {self._login} isopod {words} --repo $PWD/backups-{self.name}")
 
     def back_up(self) -> None:
+        run("cp", "-r", "backups", f"backups-{self.name}")
         self._on_data_server("backup")
 
     def restore(self) -> None:
@@ -261,6 +268,22 @@ class Team:
         self.database_run = database_run
 
 
+def play(site: Site, history: dict[str, Any]) -> bool:
+    """Returns whether the history has kept its promises."""
+    team = Team(site, history)
+    began = time.monotonic()
+    try:
+        team.play()
+        print(f"ok {team.name} in {time.monotonic() - began:.0f} s", flush=True)
+        return True
+    except (Failure, TimeoutError) as failure:
+        print(f"FAILED {team.project}: {failure}", flush=True)
+        return False
+    finally:
+        with site.turn(is_alone=False):
+            shell(team.home, f"isopod down -p {team.name} --volumes || true")
+
+
 def main() -> int:
     histories = json.loads(Path(sys.argv[2]).read_text())
     work = Path(os.environ["HOSTS_DIR"]) / "work"
@@ -269,18 +292,9 @@ def main() -> int:
     del os.environ["KUBECONFIG"]
     site = Site(is_cluster=sys.argv[1] == "cluster")
 
-    failures = 0
-    for history in histories:
-        team = Team(site, history)
-        began = time.monotonic()
-        try:
-            team.play()
-            print(f"ok {team.name} in {time.monotonic() - began:.0f} s", flush=True)
-        except (Failure, TimeoutError) as failure:
-            failures += 1
-            print(f"FAILED {team.project}: {failure}", flush=True)
-        shell(team.home, f"isopod down -p {team.name} --volumes || true")
-    return min(failures, 1)
+    with ThreadPoolExecutor(JOBS) as pool:
+        results = list(pool.map(lambda history: play(site, history), histories))
+    return 0 if all(results) else 1
 
 
 if __name__ == "__main__":
