@@ -34,17 +34,21 @@ const EXEC_ROOT: [&str; 16] = [
     "volumes",
     EXEC_ROOT_OWNER,
 ];
-const DATA_ROOT: [&str; 24] = [
+const DATA_ROOT: [&str; 28] = [
     "alerts",
     "applications",
     "apps",
     "audit",
     // The user may well keep a repository in a directory of this name.
     "backup/cache",
+    "backup/command",
+    "backup/files",
     "backup/hold.json",
     "backup/hold.new",
     "backup/lock",
     "backup/paused.json",
+    "backup/repository-locks",
+    "backup/restored-from",
     "backup/restoring",
     "backup/status.json",
     "backup/verify",
