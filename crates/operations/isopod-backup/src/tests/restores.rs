@@ -163,7 +163,8 @@ services:
     command: [sleep, '100000']
     stop_signal: SIGKILL
     networks: [back]
-    healthcheck: {test: 'busybox wget -q -O- 172.22.1.249:6379/state | grep saved && busybox ip route | grep via.172.22.1.1', interval: 200ms, timeout: 2s}
+    links: ['cache:store']
+    healthcheck: {test: 'busybox nc store 6379 </dev/null && busybox wget -q -O- 172.22.1.249:6379/state | grep saved && busybox ip route | grep via.172.22.1.1', interval: 200ms, timeout: 2s}
 networks:
   back: {ipam: {config: [{subnet: 172.22.1.0/24}]}}
 volumes:

@@ -25,7 +25,7 @@ fn incomplete() -> Manifest {
 }
 
 fn of_project() -> Manifest {
-    let scope = Scope { project: "shop".into(), writable_binds: [].into() };
+    let scope = Scope { project: "shop".into(), ..Scope::default() };
     Manifest { scope: Some(scope), ..Manifest::default() }
 }
 
