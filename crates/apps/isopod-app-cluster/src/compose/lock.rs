@@ -24,6 +24,7 @@ const RENEW_INTERVAL: Duration = Duration::from_secs(2);
 /// The time without a renewal after which the holder counts as dead. Each side measures it, so
 /// clocks need not agree.
 const EXPIRY: Duration = Duration::from_secs(20);
+const HANDOVER_TIME: Duration = Duration::from_secs(5);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The result of one try to take the lock.
@@ -93,6 +94,26 @@ pub(super) async fn hold_if_free<T>(
 
 /// Waits until nobody has the lock, and breaks that of a holder who is dead.
 pub(super) async fn await_free(client: &Client, project: &str, namespace: &str) -> Result<()> {
+    poll_until_free(client, project, namespace, POLL_INTERVAL).await
+}
+
+/// Like [`await_free`], for a stand-in: it leaves time for the lock to be handed over to another.
+pub(super) async fn await_abandoned(client: &Client, project: &str, namespace: &str) -> Result<()> {
+    loop {
+        poll_until_free(client, project, namespace, RENEW_INTERVAL / 2).await?;
+        sleep(HANDOVER_TIME).await;
+        if find(client, &key(project, namespace)).await?.is_none() {
+            return Ok(());
+        }
+    }
+}
+
+async fn poll_until_free(
+    client: &Client,
+    project: &str,
+    namespace: &str,
+    interval: Duration,
+) -> Result<()> {
     let key = key(project, namespace);
     let mut seen = (String::new(), Instant::now());
     while let Some(lease) = find(client, &key).await? {
@@ -109,7 +130,7 @@ pub(super) async fn await_free(client: &Client, project: &str, namespace: &str) 
             // This fails if the holder is back, or another has broken the lock first.
             client.delete(&Resource::LEASES, &key, &unchanged).await.ok();
         }
-        sleep(POLL_INTERVAL).await;
+        sleep(interval).await;
     }
     Ok(())
 }

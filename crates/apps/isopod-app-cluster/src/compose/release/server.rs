@@ -1,5 +1,5 @@
-//! The servers' part of a release. Each attends every ticket, and the project's lock decides which
-//! of them drives it. So another goes on when that one dies.
+//! The servers' part of a release. Each attends every ticket, and the first to take it drives it.
+//! Another goes on when the project's lock shows that this one has died.
 //!
 //! The driver is a process of its own, `isopod kube-project resume`, so a fault in it cannot end the
 //! server. Its standard output and error go to the client, so it gets the server's log as its
@@ -112,11 +112,21 @@ async fn advance(client: &Client, server: Server<'_>, id: &str) -> Result<Option
         return Ok(None);
     }
     if !ticket.is_taken {
-        Ticket::update(client, id, |ticket| ticket.is_taken = true).await?;
+        Ticket::update(client, id, |ticket| {
+            ticket.is_taken = true;
+            ticket.taker.get_or_insert_with(|| server.name.to_owned());
+        })
+        .await?;
     }
 
-    let Ticket { project, namespace, .. } = ticket;
-    lock::await_free(client, &project, &namespace).await?;
+    let Some(Ticket { project, namespace, taker, .. }) = Ticket::read(client, id).await? else {
+        return Ok(None);
+    };
+    if taker.is_none_or(|name| name == server.name) {
+        lock::await_free(client, &project, &namespace).await?;
+    } else {
+        lock::await_abandoned(client, &project, &namespace).await?;
+    }
     if Ticket::read(client, id).await?.is_none_or(|ticket| ticket.exit_code.is_some()) {
         return Ok(None);
     }

@@ -39,6 +39,9 @@ pub(super) struct Ticket {
     pub(super) namespace: String,
     /// Whether a server has seen it.
     pub(super) is_taken: bool,
+    /// The first of those, which drives it unless it dies. An earlier version drops this field.
+    #[serde(default)]
+    pub(super) taker: Option<String>,
     /// The number of lines that have made room for `lines`.
     dropped_lines: usize,
     lines: Vec<Line>,
