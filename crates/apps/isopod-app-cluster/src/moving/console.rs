@@ -11,7 +11,7 @@ use tokio::time::sleep;
 
 use crate::compose::warn;
 
-pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 const RECONNECT_DELAY: Duration = Duration::from_secs(2);
 /// The time for which the client waits for a server that restarts.
 const OUTAGE_TIMEOUT: Duration = Duration::from_secs(300);

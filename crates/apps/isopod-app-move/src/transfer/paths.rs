@@ -34,6 +34,8 @@ pub struct ProjectPaths {
     pub hostname: String,
     /// The services that mount them, by the names of their objects.
     pub workloads: BTreeSet<String>,
+    /// Those that are Jobs and run. The switch deletes them, and must know them after a kill.
+    pub running_jobs: BTreeSet<String>,
     /// None lies within another.
     pub directories: Vec<Directory>,
 }

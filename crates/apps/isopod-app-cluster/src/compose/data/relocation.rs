@@ -14,13 +14,13 @@ use isopod_kube_client::{Client, Patch, Query, Resource};
 use isopod_kube_compose::{DataLocation, PROJECT_LABEL};
 use isopod_kube_operations::objects;
 use isopod_kube_types::core::{Namespace, NodeSelector};
-use isopod_kube_types::{ConditionType, Json, Meta};
+use isopod_kube_types::{ConditionType, Json, Meta, merge_patch};
 use serde_json::Value;
 
 use super::{ANNOTATION_PREFIX, Locations, read, required_node, write};
 use crate::commands::delete;
 use crate::compose::volumes::Deployed;
-use crate::compose::{History, lock, rollout, warn};
+use crate::compose::{History, lock, removal, rollout, warn};
 use crate::engine::Engine;
 use crate::lifecycle::{Controller, ControllerKind, host_path, view};
 
@@ -59,12 +59,18 @@ pub(crate) async fn movable(
             project,
             hostname: hostname.into(),
             workloads: BTreeSet::new(),
+            running_jobs: BTreeSet::new(),
             directories,
         };
 
         let mut users = Deployed::read(client, &query(&paths)).await?.typed_controllers();
         users.retain(|controller| mounts(controller, &paths));
         paths.workloads = users.iter().map(|it| it.workload().to_owned()).collect();
+        let is_running_job = |it: &&Controller| {
+            it.kind() == ControllerKind::Job && !has_ended(it) && it.spec.suspend != Some(true)
+        };
+        paths.running_jobs =
+            users.iter().filter(is_running_job).map(|it| it.workload().to_owned()).collect();
 
         let mut outermost = locations.iter().filter(|it| is_outermost(&it.path.as_path()));
         let odd = outermost.find(|it| !is_plain_directory(it));
@@ -153,46 +159,38 @@ async fn tie_controllers(
     paths: &ProjectPaths,
     hostname: &str,
 ) -> Result<()> {
-    let present = history.present();
     for mut object in Deployed::read(client, &history.query).await?.controllers {
         let old: Controller = view(&object);
-        if !mounts(&old, paths) {
-            continue;
-        }
-        if old.kind() != ControllerKind::Job {
+        if mounts(&old, paths) && old.kind() != ControllerKind::Job {
             tie(&mut object, paths, hostname);
-            let patch = isopod_kube_types::merge_patch(&old, &view::<Controller>(&object))
-                .unwrap_or_default();
+            let patch = merge_patch(&old, &view::<Controller>(&object)).unwrap_or_default();
             client.patch(&old.resource().path(&old.key()), Patch::Merge, &patch).await?;
-            continue;
-        }
-
-        // A Job's template cannot change. Only a worker is started again.
-        delete(client, &Resource::JOBS, &object).await?;
-        let has_ended = [ConditionType::Complete, ConditionType::Failed]
-            .into_iter()
-            .any(|it| old.status.conditions.is_true(it));
-        let is_due = !has_ended && old.spec.suspend != Some(true);
-        if let Some(worker) = present.get(old.workload()).filter(|it| it.is_worker && is_due) {
-            worker.check_confined_to(&paths.namespace)?;
-            crate::compose::removal::await_absence(
-                client,
-                &Resource::JOBS,
-                &Query::named(&old.key()),
-            )
-            .await?;
-            rollout::apply_object(client, worker.controller()).await?;
         }
     }
 
-    // A scheduled run that waits for the old node would block all later ones.
-    for run in client.list(&Resource::JOBS, &Query::in_namespace(&paths.namespace)).await? {
-        let job: Controller = view(&run);
-        if mounts(&job, paths) && job.status.active > 0 {
-            delete(client, &Resource::JOBS, &run).await?;
+    // A Job's template cannot change, and a scheduled run that waits for the old node would block
+    // all later ones. Runs that have ended stay for their logs.
+    for object in client.list(&Resource::JOBS, &Query::in_namespace(&paths.namespace)).await? {
+        let job: Controller = view(&object);
+        let is_service = job.label(PROJECT_LABEL) == Some(&paths.project);
+        if mounts(&job, paths) && (is_service || !has_ended(&job)) {
+            delete(client, &Resource::JOBS, &object).await?;
+            removal::await_absence(client, &Resource::JOBS, &Query::named(&job.key())).await?;
+        }
+    }
+
+    for (name, service) in history.present() {
+        if service.is_worker && paths.running_jobs.contains(&name) {
+            service.check_confined_to(&paths.namespace)?;
+            rollout::apply_object(client, service.controller()).await?;
         }
     }
     Ok(())
+}
+
+fn has_ended(job: &Controller) -> bool {
+    let conditions = &job.status.conditions;
+    conditions.is_true(ConditionType::Complete) || conditions.is_true(ConditionType::Failed)
 }
 
 /// Ties a controller to another node, if it mounts one of the directories.

@@ -11,6 +11,7 @@ use tokio::time::{Instant, sleep_until};
 use super::site::ClusterSite;
 use crate::compose::rollout::Options;
 use crate::compose::{History, lock};
+use crate::moving::nodes;
 
 /// A release that was found good.
 pub(super) struct Committed {
@@ -33,7 +34,7 @@ impl Committed {
 
     async fn review(&self, client: &Client, elapsed: Duration) -> Result<()> {
         // Nobody has to wait for a look that finds nothing.
-        if self.marked(client, elapsed).await?.is_none() {
+        if self.marked(client, elapsed).await?.is_none() || nodes::is_under_way(client).await? {
             return Ok(());
         }
 

@@ -6,7 +6,7 @@ use anyhow::{Context, Result, ensure};
 use isopod_app_move::Kind;
 use isopod_app_move::transfer::plan::{Inventory, Survey};
 use isopod_app_move::transfer::{DEPENDENCY_DEPTH, Transfer};
-use isopod_kube_client::{Client, Key};
+use isopod_kube_client::{Client, Key, Query};
 use isopod_kube_operations::objects;
 use isopod_kube_operations::relocation::{StopOrder, evict, is_up};
 use isopod_kube_types::Meta;
@@ -16,7 +16,8 @@ use tokio::time::sleep;
 
 use super::{
     Last, POLL_INTERVAL, Request, ask, await_successors, await_users, follow, last_transfer,
-    movable_paths, other_rows, owner, preflight, print_plan, report_volumes, say, stop_order,
+    list_pods, movable_paths, other_rows, owner, preflight, print_plan, report_volumes, say,
+    stop_order,
 };
 
 /// The time after which a scheduled run that has not started is taken to be stuck.
@@ -213,7 +214,7 @@ async fn await_runs(client: &Client, request: &Request, runs: &[Pod]) -> Result<
         let key = pod.key();
         say(&format!("Waiting for the scheduled run {key}"))?;
         while let Some(now) =
-            objects::find::<Pod>(client, &key).await?.filter(|it| !it.is_terminal())
+            list_pods(client, &Query::named(&key)).await?.pop().filter(|it| !it.is_terminal())
         {
             if now.is_in(PodPhase::Pending) && began.elapsed() > START_PATIENCE {
                 remove(client, request, pod).await?;
@@ -250,11 +251,15 @@ async fn remove(client: &Client, request: &Request, pod: &Pod) -> Result<()> {
     let deadline = Instant::now() + request.wait_timeout;
     while !evict(client, pod).await? {
         ensure!(Instant::now() < deadline, "a disruption budget does not allow evicting {key}");
-        sleep(POLL_INTERVAL * 4).await;
+        sleep(POLL_INTERVAL).await;
     }
 
     let deadline = Instant::now() + request.wait_timeout;
-    while objects::find::<Pod>(client, &key).await?.is_some_and(|now| now.uid() == pod.uid()) {
+    while list_pods(client, &Query::named(&key))
+        .await?
+        .pop()
+        .is_some_and(|now| now.uid() == pod.uid())
+    {
         ensure!(Instant::now() < deadline, "the pod {key} has not ended");
         sleep(POLL_INTERVAL).await;
     }

@@ -23,9 +23,14 @@ use isopod_kube_workload::WORKLOAD_LABEL;
 use isopod_kube_workload::extension::RUN_ONCE;
 use tokio::time::sleep;
 
-use super::console::{self, POLL_INTERVAL, ask, print_plan, say};
+use super::console::{self, ask, print_plan, say};
 use crate::compose::data::relocation;
 pub use crate::compose::data::relocation::ServerProjects;
+
+/// Each look lists pods, on servers that are busy starting them.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// The tries of a read. The command runs for minutes, and must outlast an election.
+const READ_ATTEMPTS: u32 = 10;
 
 /// A request to take everything off a node.
 pub struct Request {
@@ -130,7 +135,7 @@ async fn await_successors(
     for Replicas { pod, count } in controllers.into_values() {
         let namespace = pod.namespace();
         loop {
-            let mut own: Vec<Pod> = objects::list(client, &Query::in_namespace(namespace)).await?;
+            let mut own: Vec<Pod> = list_pods(client, &Query::in_namespace(namespace)).await?;
             own.retain(|it| owner(it) == owner(pod) && it.is_active() && !has_left(it));
             if own.iter().filter(|it| it.is_ready()).count() >= count {
                 break;
@@ -158,7 +163,7 @@ async fn await_users(client: &Client, request: &Request, transfer: &Transfer) ->
     };
 
     loop {
-        let pods: Vec<Pod> = objects::list(client, &Query::default()).await?;
+        let pods: Vec<Pod> = list_pods(client, &Query::default()).await?;
         let Some(pod) = pods.iter().find(is_awaited) else { return Ok(()) };
         ensure!(
             Instant::now() < deadline,
@@ -168,6 +173,23 @@ async fn await_users(client: &Client, request: &Request, transfer: &Transfer) ->
         );
         sleep(POLL_INTERVAL).await;
     }
+}
+
+async fn list_pods(client: &Client, query: &Query) -> Result<Vec<Pod>> {
+    for _ in 1..READ_ATTEMPTS {
+        match objects::list(client, query).await {
+            Err(error) if matches!(error.code(), 0 | 500..) => sleep(POLL_INTERVAL).await,
+            listed => return Ok(listed?),
+        }
+    }
+    objects::list(client, query)
+        .await
+        .context("the cluster does not answer; run this command again")
+}
+
+/// Reports whether the servers are moving a node's data, and so stop pods on purpose.
+pub(crate) async fn is_under_way(client: &Client) -> Result<bool> {
+    Ok(Transfer::read(client).await?.is_some_and(|it| !it.progress.phase.is_final()))
 }
 
 /// Returns what a pod has in common with its successors. A service whose directories move gets
