@@ -102,7 +102,7 @@ class Site:
             openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=registry -keyout tls.key \\
                 -out tls.crt -addext subjectAltName=IP:{REGISTRY.split(":")[0]} -addext basicConstraints=CA:FALSE
             mkdir -p box/bin box/tmp; cp /bin/busybox box/bin
-            for name in sh cat hostname httpd sleep test wc wget; do ln -s busybox box/bin/$name; done""",
+            for name in sh cat httpd sleep test wc wget; do ln -s busybox box/bin/$name; done""",
         )
         # The bcrypt hash of `hush`.
         Path("users").write_text("me:$2y$04$X8jJM9NHiaTDs1CefJbx4uhDVZdmnC4422R01GOoZHHRKQuerGkhW\n")
@@ -130,6 +130,9 @@ class Site:
         """Server c gets no pods, so that it can be cut off without moving any."""
         flags = [
             "--token=secret",
+            # Other tests may starve a leader for seconds.
+            "--etcd-arg=heartbeat-interval=1000",
+            "--etcd-arg=election-timeout=8000",
             "--disable=metrics-server",
             "--kubelet-arg=eviction-hard=nodefs.available<1Mi",
             "--kubelet-arg=image-gc-high-threshold=100",

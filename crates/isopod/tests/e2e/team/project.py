@@ -7,13 +7,13 @@ from typing import Any
 from places import REGISTRY
 
 # The site answers with its replica, its page and its stage, and asks its database.
-SITE = """echo; hostname; echo "$VERSION,$GREETING,$PASSWORD"; echo "$STAGE"
+SITE = """echo; cat /tmp/run; echo "$VERSION,$GREETING,$PASSWORD"; echo "$STAGE"
 [ -z "$QUERY_STRING" ] || wget -qO- "http://db/cgi-bin/page?$QUERY_STRING"
 """
 DATABASE = """echo; cat /tmp/run; wc -l </data/rows
 [ "$QUERY_STRING" != add ] || echo row >>/data/rows
 """
-SERVE = "exec httpd -f -h /srv"
+SERVE = "cat /proc/sys/kernel/random/uuid >/tmp/run && exec httpd -f -h /srv"
 
 
 @dataclass
@@ -51,7 +51,7 @@ class Project:
             "x-isopod": {"domain": f"{self.name}.test", "port": 80},
         }
         database: dict[str, Any] = common | {
-            "command": ["sh", "-c", f"cat /proc/sys/kernel/random/uuid >/tmp/run; : >>/data/rows; {SERVE}"],
+            "command": ["sh", "-c", f": >>/data/rows; {SERVE}"],
             "configs": [page | {"source": "database"}],
             "volumes": ["./data:/data" if self.has_data_path else "data:/data"],
         }
