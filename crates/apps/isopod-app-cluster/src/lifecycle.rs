@@ -16,6 +16,7 @@ use isopod_compose::MAX_SCALE;
 use isopod_kube_client::{Client, Patch, Query, Resource};
 use isopod_kube_types::{ConditionType, Meta, merge_patch};
 use isopod_kube_workload::extension::RUN_ONCE;
+use isopod_kube_workload::extension::SINGLETON;
 use isopod_kube_workload::object_name;
 use serde_json::Value;
 
@@ -115,6 +116,12 @@ impl Deployed {
                 ensure!(
                     controller.kind() == ControllerKind::Deployment,
                     "{service} is a job or a global service"
+                );
+                let is_singleton =
+                    controller.template().metadata.annotations.get_str(SINGLETON) == Some("true");
+                ensure!(
+                    count <= 1 || !is_singleton,
+                    "{service} has the label {SINGLETON}, which allows only one replica"
                 );
                 changes.push((controller, count));
             }

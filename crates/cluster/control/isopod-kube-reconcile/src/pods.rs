@@ -110,7 +110,9 @@ pub(crate) fn sort_for_deletion(pods: &mut [&Pod]) {
     });
 }
 
+pub(crate) const SINGLETON: &str = "isopod.io/singleton";
+
 /// Reports whether a pod must never run beside its successor.
 pub(crate) fn is_singleton(pod: &Pod) -> bool {
-    pod.annotation("isopod.io/singleton") == Some("true")
+    pod.annotation(SINGLETON) == Some("true")
 }

@@ -14,7 +14,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-pub(crate) use fence::fence_singletons;
+pub(crate) use fence::{fence_singletons, sandbox_annotations};
 use isopod_base::times::Timestamp;
 use isopod_base::{Backoff, lock};
 use isopod_kube_client::{Error, Patch, Resource};

@@ -104,7 +104,9 @@ impl ServerList {
             let mut result = Ok(());
             if is_due {
                 result = self.renew_lease(name).await;
-                renewed = Instant::now();
+                if result.is_ok() {
+                    renewed = Instant::now();
+                }
             }
             match result.and(self.expire_leases(name, &mut seen).await) {
                 Ok(()) => self.publish_servers().await,

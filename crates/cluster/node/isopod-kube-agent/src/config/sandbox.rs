@@ -64,7 +64,7 @@ pub(crate) fn sandbox(
         dns_config: Some(v1::DnsConfig { servers, searches, options }),
         port_mappings: ports.filter_map(port_mapping).collect(),
         labels,
-        annotations: BTreeMap::from_iter(pod.meta().annotations.clone()),
+        annotations: crate::node::sandbox_annotations(pod),
         linux: Some(v1::LinuxPodSandboxConfig {
             cgroup_parent: agent.cgroups.parent(pod),
             security_context: Some(security::of_sandbox(spec, users)),

@@ -3,6 +3,7 @@
 //! The controllers start such a pod elsewhere 45 s after they have seen the last renewal. The
 //! patience counts from before that was sent, so with the poll and the grace period 9 s are spare.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -10,6 +11,7 @@ use futures_util::future::join_all;
 use isopod_base::lock;
 use isopod_cri::v1;
 use isopod_kube_pods::Reason;
+use isopod_kube_pods::typed::Pod;
 use isopod_kube_types::Meta;
 use isopod_kube_types::core::{NodeSelectorOperator, PodSpec};
 use tokio::time::{sleep, timeout};
@@ -51,15 +53,27 @@ pub(crate) async fn fence_singletons(agent: Arc<Agent>) {
 
 async fn stop(worker: &Worker) {
     let pod = worker.pod();
-    let is_singleton = pod.annotation(SINGLETON) == Some("true") && !pod.is_static();
     let is_running = || worker.observation().containers.iter().any(|it| it.is_active());
-    if is_singleton && !is_tied_to_node(pod.spec()) && is_running() {
+    if is_fenced(&pod) && is_running() {
         let why = Reason::new(
             "NodeIsolated",
             "The node could not reach the cluster, which may start the pod elsewhere.",
         );
         worker.evict(why, pod.grace_period_s().min(GRACE_MAX_S), true).await;
     }
+}
+
+/// Returns a pod's annotations for its sandbox, where the singleton's marks only one to be stopped.
+pub(crate) fn sandbox_annotations(pod: &Pod) -> BTreeMap<String, String> {
+    let mut annotations = BTreeMap::from_iter(pod.meta().annotations.clone());
+    if !is_fenced(pod) {
+        annotations.remove(SINGLETON);
+    }
+    annotations
+}
+
+fn is_fenced(pod: &Pod) -> bool {
+    pod.annotation(SINGLETON) == Some("true") && !pod.is_static() && !is_tied_to_node(pod.spec())
 }
 
 /// The controllers move no such pod off a silent node, so stopping it would gain nothing.

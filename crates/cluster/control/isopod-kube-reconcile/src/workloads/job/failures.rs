@@ -26,6 +26,7 @@ pub(super) struct Ruling<'a> {
 pub(super) fn waits_for_failure(job: &Job) -> bool {
     job.spec.pod_replacement_policy == Some(PodReplacementPolicy::Failed)
         || job.spec.pod_failure_policy.is_some()
+        || job.spec.template.metadata.annotations.get_str(crate::pods::SINGLETON) == Some("true")
 }
 
 /// Returns the first rule that matches. A rule with an unknown action is skipped, as the API says.
