@@ -54,8 +54,15 @@ pub struct Options {
 
 /// The knowledge of compose projects that a transfer of their directories needs.
 pub trait Projects {
-    /// Returns whatever keeps its own data at, in or around a path of this machine.
-    fn user_of(&self, path: &Path) -> impl Future<Output = anyhow::Result<Option<String>>>;
+    /// Waits for a release that is under way, and reports whether the project is still as planned.
+    fn is_current(&self, paths: &ProjectPaths) -> impl Future<Output = anyhow::Result<bool>>;
+
+    /// Returns the reason why one of the directories must not get its path on this machine.
+    fn obstacle(
+        &self,
+        paths: &ProjectPaths,
+        path: &Path,
+    ) -> impl Future<Output = anyhow::Result<Option<String>>>;
 
     /// Ties the services that mount the directories to another node, also in the kept releases.
     fn tie(&self, paths: &ProjectPaths, hostname: &str)
@@ -308,12 +315,15 @@ impl<P: Projects> Driver<P> {
         let source = source.transpose()?;
 
         paths::prepare(source.as_ref(), transfer).await?;
-        for (directory, _) in paths::copied(transfer) {
-            if let Some(user) = self.projects.user_of(&directory.path).await? {
-                let (path, target) = (directory.path.display(), &transfer.target);
-                anyhow::bail!(Error::Refused(format!(
-                    "{user} uses {path} on {target}; choose another server"
-                )));
+        for project in &transfer.paths {
+            let changed =
+                format!("{} has changed since the plan; run the command again", project.project);
+            anyhow::ensure!(self.projects.is_current(project).await?, Error::Refused(changed));
+            for directory in project.directories.iter().filter(|it| it.copy.is_some()) {
+                if let Some(reason) = self.projects.obstacle(project, &directory.path).await? {
+                    let (path, target) = (directory.path.display(), &transfer.target);
+                    anyhow::bail!(Error::Refused(format!("{target} cannot take {path}: {reason}")));
+                }
             }
         }
         Ok(copies::prepare(&self.options.storage, source.as_ref(), transfer).await?)

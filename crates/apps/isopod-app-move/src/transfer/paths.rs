@@ -50,7 +50,7 @@ pub struct Directory {
     /// The size of its files in that backup.
     pub backup_bytes: u64,
     /// Its place on the target, unless there is nothing to copy.
-    copy: Option<Pair>,
+    pub(super) copy: Option<Pair>,
 }
 
 impl ProjectPaths {
@@ -194,7 +194,7 @@ pub(super) async fn set_fence(client: &Client, transfer: &Transfer, fence: Fence
     Ok(())
 }
 
-pub(super) fn copied(transfer: &Transfer) -> impl Iterator<Item = (&Directory, &Pair)> {
+fn copied(transfer: &Transfer) -> impl Iterator<Item = (&Directory, &Pair)> {
     transfer.directories().filter_map(|it| Some((it, it.copy.as_ref()?)))
 }
 

@@ -212,10 +212,14 @@ impl Survey {
             }));
         }
 
-        candidates.retain(|it| inventory.paths.is_empty() || it.annotation(TAKES_PATHS).is_some());
-        if candidates.is_empty() {
-            let text = "the other server is too old to take a project's directories: run `isopod cluster upgrade`";
-            return Err(Error::Refused(text.into()));
+        // Any server may have to finish the transfer.
+        let is_old =
+            |it: &&Node| self.is_running_server(it.name()) && it.annotation(TAKES_PATHS).is_none();
+        if let Some(old) = self.nodes.iter().find(is_old).filter(|_| !inventory.paths.is_empty()) {
+            return Err(Error::Refused(format!(
+                "{} is too old to move a project's directories: run `isopod cluster upgrade`",
+                old.name()
+            )));
         }
 
         for pod in inventory.pods.iter().filter(|pod| inventory.is_used_by(pod)) {

@@ -2,22 +2,23 @@
 //! their copies.
 
 use std::collections::BTreeSet;
-use std::path::{Component, Path};
+use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
 use isopod_app_move::transfer::plan::is_pin;
 use isopod_app_move::transfer::{Directory, ProjectPaths, Projects};
 use isopod_app_service::is_data_path;
 use isopod_command::Parsed;
+use isopod_compose_executor::data::has_data;
 use isopod_docker_types::Filters;
 use isopod_kube_client::{Client, Patch, Query, Resource};
 use isopod_kube_compose::{DataLocation, PROJECT_LABEL};
 use isopod_kube_operations::objects;
-use isopod_kube_types::core::{Namespace, NodeSelector};
+use isopod_kube_types::core::{Namespace, NodeSelector, Pod, PodPhase};
 use isopod_kube_types::{ConditionType, Json, Meta, merge_patch};
 use serde_json::Value;
 
-use super::{ANNOTATION_PREFIX, Locations, read, required_node, write};
+use super::{ANNOTATION_PREFIX, Locations, destination, read, required_node, write};
 use crate::commands::delete;
 use crate::compose::volumes::Deployed;
 use crate::compose::{History, lock, removal, rollout, warn};
@@ -73,7 +74,7 @@ pub(crate) async fn movable(
             users.iter().filter(is_running_job).map(|it| it.workload().to_owned()).collect();
 
         let mut outermost = locations.iter().filter(|it| is_outermost(&it.path.as_path()));
-        let odd = outermost.find(|it| !is_plain_directory(it));
+        let odd = outermost.find(|it| !it.is_created || !destination::may_hold_data(&it.path));
         let odd =
             odd.map(|it| format!("{} is no directory that `up` has created", it.path.display()));
         match odd.or_else(|| users.iter().find_map(|it| other_tie(it, &paths))) {
@@ -84,24 +85,67 @@ pub(crate) async fn movable(
     Ok(found)
 }
 
-impl Projects for ServerProjects {
-    async fn user_of(&self, path: &Path) -> Result<Option<String>> {
+impl ServerProjects {
+    /// Returns the paths of this machine that projects, pods and containers have, each after its user.
+    async fn paths_in_use(&self) -> Result<Vec<(String, PathBuf)>> {
+        let mut used = Vec::new();
         for Resident { project, locations, .. } in residents(&self.client, &self.node).await? {
-            if locations.iter().any(|it| it.path.starts_with(path) || path.starts_with(&it.path)) {
-                return Ok(Some(format!("the project {project}")));
-            }
+            used.extend(
+                locations.into_iter().map(|it| (format!("the project {project}"), it.path)),
+            );
+        }
+
+        let on_node = Query::with_fields(format!("spec.nodeName={}", self.node));
+        let pods: Vec<Pod> = objects::list(&self.client, &on_node).await?;
+        let is_live =
+            |pod: &&Pod| !matches!(pod.status.phase, Some(PodPhase::Succeeded | PodPhase::Failed));
+        for pod in pods.iter().filter(is_live) {
+            let paths = pod.spec.volumes.iter().filter_map(host_path);
+            used.extend(paths.map(|it| (format!("the pod {}", pod.key()), it.into())));
         }
 
         let engine = Engine::from_flags(&Parsed::default())?;
-        if !engine.is_there() {
-            return Ok(None);
-        }
-        for container in engine.client.containers().list(true, &Filters::default()).await? {
-            if container.mounts.iter().any(|it| Path::new(&it.source).starts_with(path)) {
-                return Ok(Some(format!("the container {}", container.id)));
+        if engine.is_there() {
+            for container in engine.client.containers().list(true, &Filters::default()).await? {
+                let user = format!("the container {:.12}", container.id);
+                used.extend(
+                    container.mounts.into_iter().map(|it| (user.clone(), it.source.into())),
+                );
             }
         }
-        Ok(None)
+        Ok(used)
+    }
+}
+
+impl Projects for ServerProjects {
+    async fn is_current(&self, paths: &ProjectPaths) -> Result<bool> {
+        // No new command gets the lock while the transfer is under way.
+        lock::await_free(&self.client, &paths.project, &paths.namespace).await?;
+        let is_same = |now: &ProjectPaths| {
+            let [old, new] = [paths, now].map(|it| it.directories.iter().map(|it| &it.path));
+            now.namespace == paths.namespace
+                && now.project == paths.project
+                && now.workloads == paths.workloads
+                && old.eq(new)
+        };
+        Ok(movable(&self.client, &paths.hostname, &mut Vec::new()).await?.iter().any(is_same))
+    }
+
+    async fn obstacle(&self, paths: &ProjectPaths, path: &Path) -> Result<Option<String>> {
+        if let Some(link) = destination::foreign_link(path)? {
+            return Ok(Some(format!("{} is a link that root does not own", link.display())));
+        }
+        if !destination::may_hold_data(&destination::resolve(path)) {
+            return Ok(Some("it leads to a directory of the system".into()));
+        }
+        // Only an annotation speaks for such a path, so it displaces nothing.
+        if paths.workloads.is_empty() && has_data(path) {
+            return Ok(Some("it has files there, and its project is down; rename it".into()));
+        }
+
+        let used = self.paths_in_use().await?;
+        let user = used.into_iter().find(|(_, other)| destination::overlaps(path, other));
+        Ok(user.map(|(user, _)| format!("{user} uses it")))
     }
 
     async fn tie(&self, paths: &ProjectPaths, hostname: &str) -> Result<()> {
@@ -220,12 +264,6 @@ fn other_tie(controller: &Controller, paths: &ProjectPaths) -> Option<String> {
     let is_placed = rules.filter(|rule| is_pin(rule, &paths.hostname)).count() > 1;
     (is_placed || controller.kind() == ControllerKind::DaemonSet)
         .then(|| format!("the `deploy` section of {name} keeps it here"))
-}
-
-/// Whoever may edit a namespace can name any path there, so the machine's own are ruled out.
-fn is_plain_directory(DataLocation { path, is_created, .. }: &DataLocation) -> bool {
-    let is_normal = path.is_absolute() && path.components().all(|it| it != Component::ParentDir);
-    *is_created && is_normal && is_data_path(path) && path.components().count() > 2
 }
 
 fn mounts(controller: &Controller, paths: &ProjectPaths) -> bool {

@@ -1,6 +1,7 @@
 //! Finds the backup of a claim or a directory, through the JSON output of `isopod backup`.
 
 use std::collections::HashMap;
+use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail, ensure};
 use isopod_app_move::transfer::backup_command;
@@ -54,7 +55,7 @@ impl Repository {
     /// Lists the backups, or only the one whose ID begins with `prefix`. A machine without any
     /// settings has none, if that `is_optional`.
     pub(super) fn open(prefix: Option<&str>, is_optional: bool) -> Result<Self> {
-        let has_settings = std::path::Path::new("/etc/isopod/backup.yaml").exists();
+        let has_settings = Path::new("/etc/isopod/backup.yaml").exists();
         let rows: Vec<BackupRow> = match has_settings {
             true => run(&["list"])?,
             false if is_optional => Vec::new(),
@@ -110,7 +111,11 @@ impl Repository {
                     rows.into_iter().map(|it| (it.path, it.size_bytes)).collect(),
                 );
             }
-            if !self.contents[&backup.id].contains_key(path) {
+            let saved = self.contents.entry(backup.id.clone()).or_default();
+            if !saved.contains_key(path) {
+                saved.extend(size_within(backup, saved, path)?.map(|size| (path.to_owned(), size)));
+            }
+            if !saved.contains_key(path) {
                 continue;
             }
 
@@ -132,6 +137,25 @@ impl Repository {
             None => Ok(None),
         }
     }
+}
+
+/// Looks for a directory within a saved one, and returns the size of that as an upper bound.
+fn size_within(backup: &Backup, saved: &HashMap<String, u64>, path: &str) -> Result<Option<u64>> {
+    let path = Path::new(path);
+    let outer = saved.iter().find(|(outer, _)| path.is_absolute() && path.starts_with(outer));
+    let Some((outer, size_bytes)) = outer else { return Ok(None) };
+
+    // Each level is listed, since a missing one could not be told from a failure.
+    let mut reached = PathBuf::from(outer);
+    for name in path.strip_prefix(outer)? {
+        let rows: Vec<FileRow> =
+            run(&["files", &format!("--backup={}", backup.id), &reached.to_string_lossy()])?;
+        reached.push(name);
+        if rows.iter().all(|row| Path::new(&row.path) != reached) {
+            return Ok(None);
+        }
+    }
+    Ok(Some(*size_bytes))
 }
 
 fn run<T: DeserializeOwned>(words: &[&str]) -> Result<T> {

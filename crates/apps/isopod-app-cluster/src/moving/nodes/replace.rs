@@ -57,10 +57,7 @@ pub async fn run(client: &Client, request: &Request, choice: BackupChoice<'_>) -
     let mut survey = Survey::read(client).await?;
     let mut rows = Vec::new();
     for paths in movable_paths(client, &survey, name, &mut rows).await? {
-        // No backup has the directories of a project that is down.
-        if !paths.workloads.is_empty() {
-            survey.carry(paths);
-        }
+        survey.carry(paths);
     }
     let mut inventory = survey.inventory(name);
     let member = survey.members.servers.iter().find(|server| server.name == *name);
@@ -168,9 +165,8 @@ fn choose_backups(
         let project = paths.clone();
         for directory in &mut paths.directories {
             let path = directory.path.display().to_string();
-            // Another machine may go on saving an old copy that it has at the same path.
-            let backup = repository
-                .newest_with(&path, |it| it.host.eq_ignore_ascii_case(&project.hostname))?;
+            let backup =
+                directory_backup(&mut repository, survey, choice, &project.hostname, &path)?;
             directory.backup_bytes =
                 backup.as_ref().map_or(0, |it| repository.size_bytes(it, &path));
             note("path", path, backup.as_ref(), &|pod| project.is_used_by(pod));
@@ -178,6 +174,30 @@ fn choose_backups(
         }
     }
     Ok(chosen)
+}
+
+/// Returns the newest backup of a directory that the lost node has made.
+fn directory_backup(
+    repository: &mut Repository,
+    survey: &Survey,
+    choice: BackupChoice<'_>,
+    node: &str,
+    path: &str,
+) -> Result<Option<Backup>> {
+    let is_own = |backup: &Backup| backup.host.eq_ignore_ascii_case(node);
+    // Another node may go on saving an old copy that it has at the same path.
+    let backup = repository
+        .newest_with(path, |it| is_own(it) || survey.node(&it.host.to_lowercase()).is_none())?;
+
+    // A node keeps its name when its host gets another, so only the user knows whose this is.
+    if let Some(unknown) = backup.as_ref().filter(|it| choice.id.is_none() && !is_own(it)) {
+        anyhow::bail!(
+            "the newest backup of {path} is from the host {}; if that is {node}, pass --backup {}, or else name another",
+            unknown.host,
+            unknown.short_id()
+        );
+    }
+    Ok(backup)
 }
 
 /// Returns advice for the projects whose secrets are newer than their restored data.

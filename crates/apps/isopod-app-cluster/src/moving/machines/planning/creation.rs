@@ -76,6 +76,8 @@ impl Planner<'_> {
         let login = self.source.agent.call(&Request::Connect { logins, host_keys }).await?;
 
         let place = Place::Elsewhere { host: self.source_url() };
+        let exported = target.agent.call(&Request::ExportHistory).await;
+        let earlier_history = exported.context("both machines need this version of isopod")?;
         let earlier_place = target.engine.place_of(name).await?;
         target.engine.client.apps().set_place(name, place).await?;
 
@@ -85,6 +87,7 @@ impl Planner<'_> {
             let engine = &target.engine.client;
             engine_side::remove_containers(engine, &engine_side::describe(engine, name).await?)
                 .await?;
+            releases::store(engine, &mut target.agent, earlier_history).await?;
             engine.apps().set_place(name, earlier_place).await?;
         }
 
@@ -120,7 +123,6 @@ impl Planner<'_> {
         }
         self.send_images(&target.engine.client).await?;
         let model = self.send_history(target).await?;
-        self.send_pushes(target).await?;
         let twins = self.create_containers(&target.engine, model.as_ref(), proposal).await?;
         self.match_routes(&target.engine.client, &served, &pages).await?;
 
@@ -138,6 +140,7 @@ impl Planner<'_> {
         // A reboot of the target must not start them while the source may run.
         engine_side::disable_restarts(&target.engine.client, &target_side.containers).await?;
         target.agent.call::<()>(&Request::Expect { side: target_side, requested_at_s }).await?;
+        self.send_pushes(target).await?;
         Ok(source_side)
     }
 
