@@ -9,15 +9,15 @@ hosts create a
 export RESTIC_REPOSITORY=/var/lib/backups RESTIC_PASSWORD=bench
 on a isopod backup init >/dev/null
 tar -C /bin -ch busybox | on a isopod import - busybox >/dev/null
-# The content repeats, which shortens only the upload.
-on a sh -c 'head -c 20MB /dev/urandom >/var/lib/piece; mkdir /var/lib/data'
+# The content repeats and compresses, which shortens only the upload.
+on a sh -c '{ head -c 10KB /dev/urandom; head -c 19990KB /dev/zero; } >/var/lib/piece; mkdir /var/lib/data'
 
 for kind; do
     on a sh -ec 'cd /var/lib; truncate -s "$((2 * $1 + 2))G" disk; "mkfs.$0" -q disk >/dev/null; mount -o loop disk data
-        for _ in $(seq $((50 * $1))); do cat piece; done >data/table; sync data/table' "$kind" "$gigabytes"
+        for _ in $(seq $((50 * $1))); do dd if=piece bs=1M status=none; done >data/table; sync data/table' "$kind" "$gigabytes"
     on a isopod run -d --name "$kind" --network none -v /var/lib/data:/data busybox /busybox sh -c '
         while /busybox usleep 20000; do
-            /busybox dd if=/dev/urandom of=/data/table bs=8k count=1 conv=notrunc,fsync status=none \
+            /busybox dd if=/proc/uptime of=/data/table bs=8k count=1 conv=notrunc,sync,fsync status=none \
                 seek=$(((RANDOM * 32768 + RANDOM) % ($0 * 122000)))
         done' "$gigabytes" >/dev/null
 

@@ -236,6 +236,8 @@ pub(crate) struct Cluster {
     pub(crate) data_dir: PathBuf,
     /// The name of the machine's node, if it has one.
     pub(crate) node: Option<String>,
+    /// That Node's UID. An earlier isopod has left it out.
+    pub(crate) node_uid: Option<String>,
     /// Only a server saves the snapshot and the namespaces.
     pub(crate) has_snapshot: bool,
     pub(crate) namespaces: Vec<String>,

@@ -8,7 +8,7 @@ use isopod_docker_types::ContainerInspect;
 
 use crate::engine::{is_system_path, name_of};
 use crate::links;
-use crate::manifest::{Data, Manifest, PodBind};
+use crate::manifest::{Data, Manifest, Outcome, PodBind};
 
 /// The trees that a new machine's operating system brings.
 const SYSTEM_TREES: [&str; 8] =
@@ -36,6 +36,17 @@ pub(crate) enum Provision<'a> {
     Runtime,
     /// Nothing brings it back.
     Unsaved,
+}
+
+impl Provision<'_> {
+    /// Returns whether data is missing that nobody has left out on purpose.
+    pub(crate) fn is_gap(&self) -> bool {
+        match self {
+            Self::Known(data) => data.is_partial || data.outcome == Outcome::Failed,
+            Self::Runtime => false,
+            Self::Unsaved => true,
+        }
+    }
 }
 
 pub(crate) fn provision<'a>(manifest: &'a Manifest, source: &Path) -> Provision<'a> {

@@ -9,6 +9,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 const VERSION: u32 = 1;
+/// The version of a record whose transaction has yet to restore data. An earlier isopod would skip that.
+const RESTORING_VERSION: u32 = 2;
 const DATA_KEY: &str = "document";
 
 #[derive(Serialize, Deserialize)]
@@ -34,13 +36,23 @@ pub(super) struct Slot<'a> {
 
 /// Returns the Secret that holds a document.
 pub(super) fn encode(slot: &Slot<'_>, content: &impl Serialize) -> Result<Value> {
+    encode_record(slot, content, false)
+}
+
+/// Returns the Secret of an application's record.
+pub(super) fn encode_record(
+    slot: &Slot<'_>,
+    content: &impl Serialize,
+    is_restoring: bool,
+) -> Result<Value> {
+    let version = if is_restoring { RESTORING_VERSION } else { VERSION };
     let mut secret = Secret { r#type: slot.kind.to_owned(), ..Secret::default() };
     secret.metadata.name.clone_from(&slot.key.name);
     secret.metadata.namespace.clone_from(&slot.key.namespace);
     secret.metadata.labels.insert(slot.label.0, slot.label.1);
     slot.revision.clone_into(&mut secret.metadata.resource_version);
 
-    secret.data.insert(DATA_KEY, serde_json::to_vec(&Versioned { version: VERSION, content })?);
+    secret.data.insert(DATA_KEY, serde_json::to_vec(&Versioned { version, content })?);
     Ok(secret.to_json())
 }
 
@@ -56,7 +68,10 @@ pub(super) fn decode_entry<T: DeserializeOwned>(secret: &Secret, key: &str) -> R
     let bytes = secret.data.get(key).map_or(&[][..], |bytes| &bytes.0);
 
     let header: Header = serde_json::from_slice(bytes).with_context(damaged)?;
-    ensure!(header.version <= VERSION, "{name} was written by a newer isopod: upgrade this one");
+    ensure!(
+        header.version <= RESTORING_VERSION,
+        "{name} was written by a newer isopod: upgrade this one"
+    );
     serde_json::from_slice(bytes).with_context(damaged)
 }
 
@@ -70,7 +85,7 @@ mod tests {
         let mut secret = Secret::from_json(&encode(&slot, &[7]).unwrap()).unwrap();
         assert_eq!(decode::<[u8; 1]>(&secret).unwrap(), [7]);
 
-        for (text, expected) in [(r#"{"version":2}"#, "newer isopod"), ("{", "is damaged")] {
+        for (text, expected) in [(r#"{"version":3}"#, "newer isopod"), ("{", "is damaged")] {
             secret.data.insert(DATA_KEY, text);
             let error = decode::<[u8; 1]>(&secret).unwrap_err().to_string();
             assert!(error.contains(expected), "{error}");

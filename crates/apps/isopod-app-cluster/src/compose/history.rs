@@ -273,10 +273,12 @@ impl History {
         }
 
         let task = self.task.clone().filter(|_| self.application.transaction.is_some());
+        let is_restoring = task.as_ref().is_some_and(|task| task.restore_from.is_some());
         let record = Record { application: self.application.clone(), task };
         let slot = self.slot(&self.name("record"), RECORD_TYPE);
         let saved = if let Storage::Stored(revision) = &self.storage {
-            let secret = document::encode(&Slot { revision, ..slot }, &record)?;
+            let secret =
+                document::encode_record(&Slot { revision, ..slot }, &record, is_restoring)?;
             client.update(&Resource::SECRETS, &secret).await?
         } else {
             client.create(&Resource::SECRETS, &document::encode(&slot, &record)?).await?

@@ -7,14 +7,17 @@ use isopod_client::api::apps;
 
 use super::{Outline, Session};
 use crate::deploy_keys::DeployKey;
+use crate::manifest::Project;
 use crate::output::warn;
 
 pub(super) fn plan<'a>(session: &Session<'a>, outline: &mut Outline) -> BTreeSet<&'a DeployKey> {
-    let is_new = |name: &str| {
+    let is_new = |name: &str, project: &Project| {
         let record = session.engine_root.join(apps::DIRECTORY).join(name);
-        !session.options.is_copy && matches!(record.try_exists(), Ok(false))
+        // The engine may have no record of a cluster's application.
+        let mut traces = project.pushes.iter().chain([&record]);
+        !session.options.is_copy && traces.all(|path| matches!(path.try_exists(), Ok(false)))
     };
-    let projects = session.manifest.projects.iter().filter(|(name, _)| is_new(name));
+    let projects = session.manifest.projects.iter().filter(|(name, project)| is_new(name, project));
     let keys = BTreeSet::from_iter(projects.flat_map(|(_, project)| &project.keys));
     keys.iter().for_each(|key| outline.step("allow", key.name()));
     keys

@@ -231,7 +231,7 @@ fn run(flags: &Parsed, starter: Option<Starter>) -> Result<()> {
 
     drop(release_locks);
     if !session.options.is_copy
-        && let Err(error) = passwords::follow_data(&whole, &selection)
+        && let Err(error) = passwords::follow_data(&whole, &selection, !failures.is_empty())
     {
         failures.push(format!("{error:#}"));
     }

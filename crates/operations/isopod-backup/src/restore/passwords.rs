@@ -12,7 +12,7 @@ use super::Session;
 use super::selection::Selection;
 use crate::cluster::{ADMIN_KUBECONFIG, Cluster};
 use crate::engine::Engine;
-use crate::manifest::host_path;
+use crate::manifest::{Outcome, Owner, host_path};
 use crate::output::{note, warn};
 
 impl Session<'_> {
@@ -28,6 +28,17 @@ impl Session<'_> {
         })
     }
 
+    /// Returns whether none of the data of an engine's project was left out.
+    pub(super) fn has_all_data(&self, project: &str) -> bool {
+        let volumes = self.manifest.projects.get(project).into_iter().flat_map(|it| &it.volumes);
+        let volumes = Vec::from_iter(volumes.map(|name| format!("volume/{name}")));
+        let all = self.manifest.data.iter().chain(&self.manifest.unsaved);
+        !all.filter(|data| data.outcome != Outcome::Saved).any(|data| match &data.owner {
+            Owner::Host { projects } => projects.iter().any(|it| it == project),
+            _ => volumes.contains(&data.name()),
+        })
+    }
+
     pub(super) fn has_saved(&self, path: &Path) -> Result<bool> {
         match self.reader.entry(path) {
             Ok(_) => Ok(true),
@@ -38,7 +49,11 @@ impl Session<'_> {
 }
 
 /// Follows a restore on the engine that has left records as they were. `whole` has the whole manifest.
-pub(super) fn follow_data(whole: &Session<'_>, selection: &Selection) -> Result<()> {
+pub(super) fn follow_data(
+    whole: &Session<'_>,
+    selection: &Selection,
+    has_failed: bool,
+) -> Result<()> {
     let engine = whole.engine;
     for (name, project) in &whole.manifest.projects {
         let is_selected = selection.is_everything() || selection.projects.contains(name);
@@ -59,7 +74,7 @@ pub(super) fn follow_data(whole: &Session<'_>, selection: &Selection) -> Result<
         }
         let has_binds = saved.application.inventory.binds.iter().any(|bind| bind.is_writable);
         if is_selected || project.volumes.iter().all(is_restored) && !has_binds {
-            restore_on_engine(engine, name, &saved)?;
+            restore_on_engine(engine, name, &saved, !has_failed && whole.has_all_data(name))?;
             continue;
         }
 
@@ -74,8 +89,13 @@ pub(super) fn follow_data(whole: &Session<'_>, selection: &Selection) -> Result<
     Ok(())
 }
 
-pub(super) fn restore_on_engine(engine: &Engine, project: &str, saved: &SavedRecord) -> Result<()> {
-    apply(changes_on_engine(engine, project, saved)?, |update| {
+pub(super) fn restore_on_engine(
+    engine: &Engine,
+    project: &str,
+    saved: &SavedRecord,
+    has_all_data: bool,
+) -> Result<()> {
+    apply(changes_on_engine(engine, project, saved)?, has_all_data, |update| {
         let request = apps::request("restore", Operation::ChangeVariables(update.into()));
         Ok(engine.run(engine.client.apps().run(project, &request)).map(drop)?)
     })
@@ -86,6 +106,7 @@ pub(super) fn restore_on_cluster(
     project: &str,
     namespace: &str,
     saved: &SavedRecord,
+    has_all_data: bool,
 ) -> Result<()> {
     let kubeconfig = cluster.data_dir.join(ADMIN_KUBECONFIG).display().to_string();
     let address = Address {
@@ -97,7 +118,7 @@ pub(super) fn restore_on_cluster(
     let deployed = deployed.context("the cluster does not answer")?;
 
     let changes = saved.password_changes(&cluster.run(deployed.variables())?);
-    apply(changes, |update| cluster.run(deployed.change_variables(&update)))
+    apply(changes, has_all_data, |update| cluster.run(deployed.change_variables(&update)))
 }
 
 fn changes_on_engine(
@@ -109,11 +130,21 @@ fn changes_on_engine(
     Ok(saved.password_changes(&present.unwrap_or_default()))
 }
 
-fn apply(changes: VariableChanges, submit: impl Fn(VariableUpdate) -> Result<()>) -> Result<()> {
+fn apply(
+    changes: VariableChanges,
+    has_all_data: bool,
+    submit: impl Fn(VariableUpdate) -> Result<()>,
+) -> Result<()> {
     if changes.values.is_empty() {
         return Ok(());
     }
     let names = Vec::from_iter(changes.values.keys().cloned()).join(", ");
+    if !has_all_data {
+        warn(format!(
+            "not all data was restored, so these passwords keep their newer values: {names}"
+        ));
+        return Ok(());
+    }
     note(format!("Returning to the passwords of the restored data: {names}"));
 
     let update = VariableUpdate { changes, ..VariableUpdate::default() };

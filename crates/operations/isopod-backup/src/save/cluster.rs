@@ -98,6 +98,7 @@ impl Inventory {
         self.manifest.cluster = Some(manifest::Cluster {
             data_dir: data_dir.to_owned(),
             node: earlier.and_then(|earlier| earlier.node.clone()),
+            node_uid: earlier.and_then(|earlier| earlier.node_uid.clone()),
             servers: earlier.map(|earlier| earlier.servers.clone()).unwrap_or_default(),
             ..manifest::Cluster::default()
         });
@@ -174,7 +175,7 @@ impl Inventory {
 
         if is_server {
             self.declared_binds = pod_binds::declared(cluster)?;
-            self.add_distant_binds(&place);
+            self.add_distant_binds(cluster, &place)?;
             self.add_records(cluster)?;
         }
         if let Some(node) = &own_node {
@@ -184,6 +185,7 @@ impl Inventory {
 
         self.manifest.cluster = Some(manifest::Cluster {
             data_dir: cluster.data_dir.clone(),
+            node_uid: own_node.as_ref().map(|node| node.metadata.uid.clone()),
             node: own_node.map(|node| node.metadata.name),
             has_snapshot: is_server && is_whole,
             servers: if is_server { servers(cluster)? } else { Vec::new() },
@@ -264,26 +266,43 @@ impl Inventory {
             name,
             node,
             volume_name: Some(volume_name),
-            idle_bind: None,
+            ..Elsewhere::default()
         });
     }
 
     /// Notes the bind mounts that are tied to other nodes, whose backups a server answers for.
-    fn add_distant_binds(&mut self, place: &Place<'_>) {
-        for DeclaredBind { bind, hostname, has_pod } in self.declared_binds.clone() {
-            let is_distant =
-                |name: &String| place.own_node.is_none_or(|own| own.hostname() != name);
-            let Some(hostname) = hostname.filter(is_distant) else { continue };
-            let name = bind.source.display().to_string();
-            if self.covers(&bind.namespace) && !self.is_excluded(&name) {
-                let node = place
-                    .nodes
-                    .iter()
-                    .find(|node| node.hostname() == hostname)
-                    .map(|node| node.metadata.name.clone());
-                let idle_bind = (!has_pod).then_some(bind.source);
-                self.elsewhere.push(Elsewhere { name, node, idle_bind, ..Elsewhere::default() });
+    fn add_distant_binds(&mut self, cluster: &Cluster, place: &Place<'_>) -> Result<()> {
+        let is_distant = |name: &str| place.own_node.is_none_or(|own| own.hostname() != name);
+        for DeclaredBind { bind, hostname, .. } in self.declared_binds.clone() {
+            if let Some(hostname) =
+                hostname.filter(|it| is_distant(it) && self.covers(&bind.namespace))
+            {
+                let node = place.nodes.iter().find(|node| node.hostname() == hostname);
+                self.add_distant_path(&bind.source, node, Some(bind.source.clone()));
             }
+        }
+
+        // A node finds the relative paths of a project that is down by itself, if they still exist.
+        for node in place.nodes.iter().filter(|node| is_distant(node.hostname())) {
+            for bind in self.data_locations(cluster, node)? {
+                self.add_distant_path(&bind.source, Some(node), None);
+            }
+        }
+        Ok(())
+    }
+
+    fn add_distant_path(
+        &mut self,
+        path: &Path,
+        node: Option<&Node>,
+        bind: Option<std::path::PathBuf>,
+    ) {
+        let name = path.display().to_string();
+        let (node, node_uid) =
+            node.map(|it| (it.metadata.name.clone(), it.metadata.uid.clone())).unzip();
+        let is_known = self.elsewhere.iter().any(|it| it.name == name && it.node == node);
+        if !is_known && !self.is_excluded(&name) {
+            self.elsewhere.push(Elsewhere { name, node, node_uid, bind, volume_name: None });
         }
     }
 
@@ -316,6 +335,11 @@ impl Inventory {
             self.elsewhere.push(Elsewhere {
                 name,
                 node: Some(node.clone()),
+                node_uid: place
+                    .nodes
+                    .iter()
+                    .find(|it| it.metadata.name == *node)
+                    .map(|it| it.metadata.uid.clone()),
                 ..Elsewhere::default()
             });
         }

@@ -14,7 +14,7 @@ use crate::catalog::{self, Backup, Machine};
 use crate::cluster;
 use crate::manifest::{Companion, DistantData, Manifest, Outcome, Owner};
 use crate::output::warn;
-use crate::restorable::{Provision, provision};
+use crate::restorable::provision;
 use crate::settings::Settings;
 
 /// A claim, a bind mount or a dump that only another node can save.
@@ -24,8 +24,10 @@ pub(super) struct Elsewhere {
     pub(super) node: Option<String>,
     /// The PersistentVolume's name, for a claim.
     pub(super) volume_name: Option<String>,
-    /// The path of a bind mount without a pod, of which a node's own backups may not know.
-    pub(super) idle_bind: Option<PathBuf>,
+    /// The Node's UID. Another cluster in the repository may have a node of the same name.
+    pub(super) node_uid: Option<String>,
+    /// The path of a bind mount, of which a node's own backups may not know.
+    pub(super) bind: Option<PathBuf>,
 }
 
 /// Records which recent backup has each claim of another node. One that none has is a gap.
@@ -93,10 +95,10 @@ pub(super) fn account_for(
             apart.extend(namespace_of(&item.name).filter(|_| !is_joint).map(str::to_owned));
         }
 
-        for path in covered.iter().flat_map(|item| &item.idle_bind).filter(|_| !backup.is_relayed) {
-            if matches!(provision(&other, path), Provision::Unsaved) {
+        for path in covered.iter().flat_map(|item| &item.bind).filter(|_| !backup.is_relayed) {
+            if provision(&other, path).is_gap() {
                 manifest.gaps.push(format!(
-                    "{}: {} has not saved it; pass --path there",
+                    "{}: {} has not saved it; run `isopod backup` there, with --path if it asks",
                     path.display(),
                     backup.machine.host
                 ));
@@ -117,7 +119,8 @@ pub(super) fn account_for(
 
     let age = go_duration(settings.max_node_age);
     manifest.gaps.extend(missing.iter().map(|Elsewhere { name, node, .. }| match node {
-        Some(node) if is_for_release => format!("{name}: it is on node {node}, which this server must reach by SSH; list that under `remote`"), Some(node) => format!(
+        Some(node) if is_for_release => format!("{name}: it is on node {node}, which this server must reach by SSH; list that under `remote`"),
+        Some(node) => format!(
             "{name}: it is on node {node}, which has not saved it in the last {age}; pass --remote \
              root@{node}, or run `isopod backup` there, to this repository"
         ),
@@ -143,7 +146,10 @@ impl Elsewhere {
     fn is_covered_by(&self, manifest: &Manifest) -> bool {
         if self.volume_name.is_none() {
             // A pod's name changes with each rollout, so any backup of its node counts.
-            return manifest.cluster.as_ref().is_some_and(|cluster| cluster.node == self.node);
+            return manifest.cluster.as_ref().is_some_and(|cluster| {
+                cluster.node == self.node
+                    && (cluster.node_uid.is_none() || cluster.node_uid == self.node_uid)
+            });
         }
         self.outcome_in(manifest).is_some_and(|outcome| outcome != Outcome::Failed)
     }

@@ -61,26 +61,44 @@ pub(super) fn declared(cluster: &Cluster) -> Result<Vec<DeclaredBind>> {
 impl Inventory {
     /// Saves the relative data paths that applications have on this node, even those that are down.
     pub(super) fn add_data_locations(&mut self, cluster: &Cluster, node: &Node) -> Result<()> {
+        let all = self.data_locations(cluster, node)?;
+        for bind in all.iter().filter(|bind| holds_data(&bind.source)) {
+            // A container can make a nested one a link. One that leads away needs `--path`.
+            let outer =
+                all.iter().map(|it| &it.source).filter(|it| bind.source.starts_with(it)).min();
+            let real = resolved(&bind.source);
+            if outer.and_then(|it| it.parent()).is_some_and(|it| real.starts_with(resolved(it))) {
+                self.add_path(real, Some(&bind.project));
+            }
+            self.add_pod_bind(bind.clone());
+        }
+        Ok(())
+    }
+
+    /// Returns the relative data paths that applications have on a node.
+    pub(super) fn data_locations(
+        &mut self,
+        cluster: &Cluster,
+        node: &Node,
+    ) -> Result<Vec<PodBind>> {
         let mut namespaces: Vec<Value> = cluster.list(&Resource::NAMESPACES, &Query::default())?;
         namespaces.retain(|it| self.covers(it.name()));
 
+        let mut all = Vec::new();
         for object in &namespaces {
             let locations =
                 backups::data_locations(object, node.hostname()).unwrap_or_else(|error| {
                     self.add_gap(&format!("namespace/{}", object.name()), format!("{error:#}"));
                     Default::default()
                 });
-            for (source, project) in locations.into_iter().filter(|(path, _)| holds_data(path)) {
-                self.add_path(resolved(&source), Some(&project));
-                self.add_pod_bind(PodBind {
-                    namespace: object.name().to_owned(),
-                    project,
-                    source,
-                    is_writable: true,
-                });
-            }
+            all.extend(locations.into_iter().map(|(source, project)| PodBind {
+                namespace: object.name().to_owned(),
+                project,
+                source,
+                is_writable: true,
+            }));
         }
-        Ok(())
+        Ok(all)
     }
 
     /// Adds those of [`Inventory::declared_binds`] that may be on this node, and that no pod shows.

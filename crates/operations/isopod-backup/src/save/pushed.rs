@@ -80,16 +80,44 @@ fn is_own_directory(path: &Path, home: &Path) -> bool {
     both.is_some_and(|(own, home)| own.is_dir() && own.uid() == home.uid())
 }
 
+/// An account with a kubeconfig need not have root's rights, so it must not choose what root replaces.
+fn warn_of_other_sources(name: &str) {
+    for home in all_homes().unwrap_or_default() {
+        let source =
+            PushedSource { name, directory: home.join(DATA_HOME).join(SOURCES).join(name) };
+        if source.state().exists() {
+            warn(format!(
+                "the pushes and keys of {name} in {} are another account's; only --path saves them",
+                home.display()
+            ));
+        }
+    }
+}
+
 impl Inventory {
     /// Adds the pushed sources of the cluster's applications, of which the engine has no record.
     pub(super) fn add_cluster_pushes(&mut self) -> anyhow::Result<()> {
         let Some(server) = self.server() else { return Ok(()) };
-        for name in server.applications("")?.into_iter().map(|it| it.name) {
+        let mut names = BTreeSet::from_iter(server.applications("")?.into_iter().map(|it| it.name));
+        // `down` deletes the record, and the keys may still push.
+        let sources = std::env::home_dir()
+            .and_then(|home| home.join(DATA_HOME).join(SOURCES).read_dir().ok());
+        names.extend(
+            sources
+                .into_iter()
+                .flatten()
+                .flatten()
+                .filter_map(|it| it.file_name().into_string().ok()),
+        );
+
+        for name in names {
             let is_known = self.manifest.projects.get(&name).is_some_and(|it| it.tree.is_some());
             if !is_known && let Some(source) = PushedSource::named(&name) {
                 let mut project = self.manifest.projects.remove(&name).unwrap_or_default();
                 self.add_pushed_source(&source, &mut project);
                 self.manifest.projects.insert(name.clone(), project);
+            } else if !is_known {
+                warn_of_other_sources(&name);
             }
         }
         Ok(())

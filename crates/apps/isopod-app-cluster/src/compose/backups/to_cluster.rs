@@ -27,6 +27,7 @@ pub struct ClusterDraft<'a> {
     client: &'a Client,
     query: Query,
     change: Change,
+    application_id: String,
     /// The controllers of all its services.
     pub controllers: Vec<Value>,
 }
@@ -87,7 +88,8 @@ impl<'a> ClusterDraft<'a> {
         change.image_node = target.local_node;
         change.commit.clone_from(&saved.commit);
         change.origin = Some((project, source));
-        Ok(Self { client, query, change, controllers })
+        let application_id = crossing.record.application.id.clone();
+        Ok(Self { client, query, change, application_id, controllers })
     }
 
     /// Starts one service ahead of the others, by the name of its objects, so that it can load a dump.
@@ -108,7 +110,14 @@ impl<'a> ClusterDraft<'a> {
 
     /// Starts the services as a new release, and waits for its verdict.
     pub async fn release(&self) -> Result<()> {
-        release::data::adopt(self.client, &self.query, &self.change, &Options::default()).await
+        release::data::adopt(
+            self.client,
+            &self.query,
+            &self.application_id,
+            &self.change,
+            &Options::default(),
+        )
+        .await
     }
 }
 

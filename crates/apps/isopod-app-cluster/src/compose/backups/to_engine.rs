@@ -73,10 +73,7 @@ impl<'a> EngineDraft<'a> {
         let mut executor = draft.executor();
         let mut plan = plan_up(&executor, &draft.creation(), false).await?;
         if containers(client, &draft.project.name).await?.is_empty() {
-            // A schedule is active from its container's creation.
-            let scheduled =
-                draft.project.services.values().filter(|it| isopod_compose::jobs::is_scheduled(it));
-            executor.supervision.untouched = scheduled.map(|it| it.name.clone()).collect();
+            draft.omit_schedules(&mut executor);
         } else {
             let volumes =
                 plan.steps.into_iter().filter(|(step, _)| matches!(step, Step::CreateVolume(..)));
@@ -127,6 +124,25 @@ impl<'a> EngineDraft<'a> {
         }
         apps.set_place(name, Place::Engine).await?;
 
+        let mut executor = self.executor();
+        let plan = plan_up(&executor, &self.creation(), false).await?;
+        self.omit_schedules(&mut executor);
+        Ok(executor.execute(&plan).await?)
+    }
+
+    /// Gives the application its saved ID, unless the engine knows it by one already.
+    pub fn keep_id(&self, data_root: &Path) -> Result<()> {
+        let name = &self.project.name;
+        let mut archive = isopod_release::Archive::read(data_root, name)?;
+        if archive.application.id.is_empty() && archive.application.releases.is_empty() {
+            archive.application.id.clone_from(&self.crossing.record.application.id);
+            archive.write(data_root, name)?;
+        }
+        Ok(())
+    }
+
+    /// Creates the containers of the scheduled services. Call it once the data is whole.
+    pub async fn create_schedules(&self) -> Result<()> {
         let executor = self.executor();
         Ok(executor.execute(&plan_up(&executor, &self.creation(), false).await?).await?)
     }
@@ -197,6 +213,13 @@ impl<'a> EngineDraft<'a> {
         drop(executor);
         self.project.directory.clone_from(&self.source.directory);
         Ok(())
+    }
+
+    /// A schedule is active from its container's creation.
+    fn omit_schedules(&self, executor: &mut Executor<'_>) {
+        let scheduled =
+            self.project.services.values().filter(|it| isopod_compose::jobs::is_scheduled(it));
+        executor.supervision.untouched = scheduled.map(|it| it.name.clone()).collect();
     }
 
     fn creation(&self) -> UpOptions {

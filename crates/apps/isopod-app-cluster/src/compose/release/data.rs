@@ -131,11 +131,15 @@ pub(super) async fn restore(
 pub(in crate::compose) async fn adopt(
     client: &Client,
     query: &Query,
+    application_id: &str,
     change: &Change,
     options: &Options,
 ) -> Result<()> {
     let mut history = History::read(client, query).await?;
     let mut application = history.application.clone();
+    if application.id.is_empty() {
+        application_id.clone_into(&mut application.id);
+    }
     if application.transaction.take().is_some()
         && let Some(open) = application.releases.last_mut()
     {

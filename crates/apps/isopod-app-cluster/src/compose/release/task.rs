@@ -33,7 +33,7 @@ pub(in crate::compose) struct Task {
     pub(super) idle: BTreeSet<String>,
     /// The backup that `rollback --data` has yet to restore.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(super) restore_from: Option<String>,
+    pub(in crate::compose) restore_from: Option<String>,
     pub(super) options: Options,
 }
 

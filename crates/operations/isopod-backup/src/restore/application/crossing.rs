@@ -81,7 +81,7 @@ pub(super) fn to_engine(request: &Request<'_>, saved: &SavedApplication) -> Resu
     state.end_restore(&transfers::parts(project));
     start().with_context(|| format!("the data is restored, but {project} does not start"))?;
     drop(lock);
-    passwords::restore_on_engine(engine, project, &saved.record()?)
+    passwords::restore_on_engine(engine, project, &saved.record()?, saved.has_all_data()?)
 }
 
 pub(super) fn to_cluster(request: &Request<'_>, deployed: &Deployed) -> Result<()> {
@@ -114,7 +114,13 @@ pub(super) fn to_cluster(request: &Request<'_>, deployed: &Deployed) -> Result<(
     state.end_restore(&transfers::parts(project));
     start().context("the data is restored; `isopod up` starts the project")?;
     drop(lease);
-    passwords::restore_on_cluster(cluster, project, namespace, &session.engine_record(project)?)?;
+    passwords::restore_on_cluster(
+        cluster,
+        project,
+        namespace,
+        &session.engine_record(project)?,
+        session.has_all_data(project),
+    )?;
     await_services(session, deployed, &running)
 }
 

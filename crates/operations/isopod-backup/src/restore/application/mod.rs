@@ -110,7 +110,9 @@ impl Request<'_> {
         let namespace =
             saved::namespace_of(session, project, !session.manifest.has_containers_of(project))?;
         if !session.manifest.has_containers_of(project) {
-            let Some(namespace) = namespace else { return Ok(None) };
+            let Some(namespace) = namespace else {
+                return saved::refuse_if_down(session, project).map(|()| None);
+            };
             let has_containers = !containers_of(session.engine, project)?.is_empty();
             let has_cluster =
                 cluster::is_member(&places::cluster_directory(session.settings, session.engine)?);

@@ -96,7 +96,13 @@ pub(super) fn restore(request: &Request<'_>, saved: &SavedApplication) -> Result
     stopped.remove()?;
     drop(lease);
     if session.options.keeps_containers {
-        passwords::restore_on_cluster(cluster, project, &saved.namespace, &record)?;
+        passwords::restore_on_cluster(
+            cluster,
+            project,
+            &saved.namespace,
+            &record,
+            saved.has_all_data()?,
+        )?;
     }
 
     let mut services = saved.running_services()?;

@@ -80,12 +80,13 @@ pub(super) fn to_engine(request: &Request<'_>, saved: &SavedApplication) -> Resu
     let start = |services| engine.run(draft.start(services, session.settings.verify_timeout));
     let finish = || {
         engine.run(draft.create())?;
+        draft.keep_id(&session.engine_root)?;
         for (service, dump) in loads {
             let service = release.service(&service);
             start(vec![service.clone()])?;
             load_on_engine(session, project, &service, dump)?;
         }
-        anyhow::Ok(())
+        engine.run(draft.create_schedules())
     };
     finish().with_context(|| half_restored(project))?;
     state.end_restore(&transfers::parts(project));

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
 use isopod_app_cluster::backups::SavedRecord;
+use isopod_client::api::apps::Place;
 use isopod_kube_client::Object;
 use isopod_kube_workload::extension::SHARED_NETWORK_PREFIX;
 use isopod_kube_workload::{WORKLOAD_LABEL, label_value};
@@ -75,6 +76,29 @@ pub(super) fn namespace_of(
         namespaces.join(", ")
     );
     Ok(namespaces.pop())
+}
+
+/// Refuses a project of which the cluster had only the data. The engine's restore would omit its claims.
+pub(super) fn refuse_if_down(session: &Session<'_>, project: &str) -> Result<()> {
+    let Some(cluster) = &session.manifest.cluster else { return Ok(()) };
+    if session.engine_record(project).is_ok_and(|it| {
+        it.application.place == Place::Engine && !it.application.releases.is_empty()
+    }) {
+        return Ok(());
+    }
+
+    let is_own_claim = |it: &Value| {
+        objects::kind(it) == "PersistentVolumeClaim" && workloads::belongs_to(it, project)
+    };
+    for namespace in &cluster.namespaces {
+        ensure!(
+            !objects::saved(session.reader, namespace)
+                .is_ok_and(|all| all.iter().any(is_own_claim)),
+            "{project} was down at the time of this backup; name an earlier one, or restore its claims \
+             with --namespace {namespace}"
+        );
+    }
+    Ok(())
 }
 
 impl SavedApplication {
@@ -263,6 +287,11 @@ impl SavedApplication {
             }
         }
         Ok((found, gaps))
+    }
+
+    /// Returns whether none of its data was left out.
+    pub(super) fn has_all_data(&self) -> Result<bool> {
+        Ok(self.data()?.0.values().all(|data| data.item.outcome == Outcome::Saved))
     }
 
     pub(super) fn dump_of(&self, service: &str) -> Option<InBackup<Dump>> {
