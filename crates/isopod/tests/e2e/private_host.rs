@@ -133,6 +133,11 @@ fn a_released_backup_of_a_machine_restores_whole() {
 }
 
 #[test]
+fn a_released_backup_of_an_application_restores_whole() {
+    run("backup-released-application");
+}
+
+#[test]
 fn every_command_works_on_a_restored_server() {
     run("backup-lost-server");
 }
