@@ -49,6 +49,7 @@ pub(super) async fn probe(
     host: &str,
     path: &str,
     is_tls: bool,
+    follows_redirects: bool,
 ) -> Result<Result<StatusCode, Fault>> {
     let (port, protocol) =
         if is_tls { (HTTPS_PORT, Protocol::Https) } else { (HTTP_PORT, Protocol::Http) };
@@ -61,13 +62,22 @@ pub(super) async fn probe(
         is_through_proxy: true,
     };
     match is_tls {
-        true => run(&probe, || connect(address, host)).await,
-        false => run(&probe, || async { Ok(TcpStream::connect(probe.address).await?) }).await,
+        true => run(&probe, follows_redirects, || connect(address, host)).await,
+        false => {
+            run(&probe, follows_redirects, || async {
+                Ok(TcpStream::connect(probe.address).await?)
+            })
+            .await
+        }
     }
 }
 
 /// Tells a proxy that cannot be reached at all from one that fails after a redirect.
-async fn run<S, F>(probe: &Probe, connect: impl Fn() -> F) -> Result<Result<StatusCode, Fault>>
+async fn run<S, F>(
+    probe: &Probe,
+    follows_redirects: bool,
+    connect: impl Fn() -> F,
+) -> Result<Result<StatusCode, Fault>>
 where
     S: AsyncRead + AsyncWrite + Send + Unpin + 'static,
     F: Future<Output = Result<S>>,
@@ -77,7 +87,7 @@ where
         Some(stream) => Either::Left(std::future::ready(Ok(stream))),
         None => Either::Right(connect().map_err(|_| Fault::Unreachable)),
     };
-    Ok(probe.run(None, next).await)
+    Ok(probe.run(None, follows_redirects, next).await)
 }
 
 async fn connect(address: &str, host: &str) -> Result<TlsStream<TcpStream>> {

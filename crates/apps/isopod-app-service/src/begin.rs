@@ -9,13 +9,12 @@ use isopod_app::{
 };
 use isopod_compose::Project;
 use isopod_transaction::baseline::{self, Findings};
-use isopod_transaction::verdict::{Instance, State};
 use isopod_transaction::{history, machine};
 
 use crate::error::Error;
-use crate::faults::route_fault;
+use crate::faults::probe_within;
 use crate::policy::policy;
-use crate::site::{Runtime, Store};
+use crate::site::{Probe, Runtime, Store};
 use crate::variables::{effective_variables, settle_variables};
 
 /// The time for a route to answer before a release. A hotfix must not wait for a site that hangs.
@@ -58,34 +57,26 @@ pub async fn assess<R: Runtime>(
     application: &mut Application,
 ) -> Result<Findings, R::Error> {
     let observation = site.observe().await?;
-    let probes =
-        observation.iter().map(|(name, instances)| is_unreachable(&*site, name, instances));
+    let probes = observation
+        .iter()
+        .map(|(name, instances)| probe_within(&*site, name, instances, BASELINE_PROBE_TIMEOUT));
     let answers = join_all(probes).await;
 
     let mut unreachable = BTreeSet::new();
+    let mut slow = BTreeSet::new();
     for (name, answer) in observation.keys().zip(answers) {
-        if answer? {
-            tracing::debug!(service = name, "a service does not answer before the release");
-            unreachable.insert(name.clone());
-        }
+        match answer? {
+            Some(Probe::Answers | Probe::Unknown(_)) => continue,
+            Some(Probe::Fault(..)) => unreachable.insert(name.clone()),
+            None => slow.insert(name.clone()),
+        };
+        tracing::debug!(service = name, "a service does not answer before the release");
     }
 
-    let findings = Findings { observation, unreachable };
+    let findings = Findings { observation, unreachable, slow };
     history::judge_current(application, &findings.healths());
     settle_variables(site, application).await?;
     Ok(findings)
-}
-
-async fn is_unreachable<R: Runtime>(
-    site: &R,
-    service: &str,
-    instances: &[Instance],
-) -> Result<bool, R::Error> {
-    if !instances.iter().any(|instance| matches!(instance.state, State::Running(_))) {
-        return Ok(false);
-    }
-
-    Ok(route_fault(site, service, instances, BASELINE_PROBE_TIMEOUT).await?.is_some())
 }
 
 /// Stores all that a release needs, and opens its transaction in `application`. The release has

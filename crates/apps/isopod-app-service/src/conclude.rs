@@ -175,10 +175,16 @@ async fn remains<R: Runtime>(
     // An instance that is about to crash at its start is not worth sparing. One that has waited for
     // its database by restarting may have just begun to migrate.
     let holders = baseline.services.iter().filter(|(_, it)| it.is_changed && it.writes_data);
-    let holders = holders.map(|(name, _)| name.clone()).collect();
-    let observation = observe_settled(site, &holders).await?;
+    let holders = BTreeSet::from_iter(holders.map(|(name, _)| name.clone()));
+    let fallback = open.fallback.and_then(|number| application.release(number));
+    let mut renamed = fallback.map(|it| baseline::renamed_holders(release, it)).unwrap_or_default();
+    let observation = observe_settled(site, &(&renamed | &holders)).await?;
     conclusion.spared = baseline::spared(release, baseline, &observation);
-    if failure.is_for_good {
+
+    // The earlier release knows such a service only by its former name, so no part of it would work.
+    renamed.retain(|name| observation.get(name).into_iter().flatten().any(Instance::runs_steadily));
+    conclusion.spared.extend(renamed.iter().cloned());
+    if failure.is_for_good || !renamed.is_empty() {
         return Ok(Remains::Whole);
     }
 

@@ -6,13 +6,13 @@ use std::time::Duration;
 
 use futures_util::future::{Either, select, try_join_all};
 use isopod_app::{Application, ServiceKind};
-use isopod_transaction::verdict::{Health, Instance};
+use isopod_transaction::verdict::{Health, Instance, State};
 
 use crate::conclude::without_checks;
 use crate::site::{Probe, Runtime};
 
 /// The time for a route to answer. A monitor asks every minute, and cannot wait as a release does.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(8);
+pub(crate) const ANSWER_TIMEOUT: Duration = Duration::from_secs(8);
 
 /// Returns the problem of each service that is meant to run for good, or `None` if it works. One
 /// that is stopped or still starts is left out, and so are all while a release is under way.
@@ -46,25 +46,30 @@ pub async fn faults<R: Runtime>(
         }
     }
 
-    let probes = working.iter().map(|(name, all)| route_fault(site, name, all, ANSWER_TIMEOUT));
-    let problems = try_join_all(probes).await?;
+    let probes = working.iter().map(|(name, all)| probe_within(site, name, all, ANSWER_TIMEOUT));
+    let problems = try_join_all(probes).await?.into_iter().map(|probe| match probe {
+        None => Some(format!("does not answer within {} s", ANSWER_TIMEOUT.as_secs())),
+        Some(Probe::Fault(_, problem)) => Some(problem),
+        Some(Probe::Answers | Probe::Unknown(_)) => None,
+    });
     faults.extend(working.into_iter().map(|(name, _)| name.clone()).zip(problems));
     Ok(faults)
 }
 
-/// Asks a service's routes once, and returns the problem of the first that fails.
-pub(crate) async fn route_fault<R: Runtime>(
+/// Asks a service's routes once. Returns `None` if they take too long.
+pub(crate) async fn probe_within<R: Runtime>(
     site: &R,
     service: &str,
     instances: &[Instance],
     timeout: Duration,
-) -> Result<Option<String>, R::Error> {
+) -> Result<Option<Probe>, R::Error> {
+    if !instances.iter().any(|instance| matches!(instance.state, State::Running(_))) {
+        return Ok(Some(Probe::Answers));
+    }
+
     let probe = pin!(site.probe(service, instances));
-    let Either::Left((probed, _)) = select(probe, pin!(site.sleep(timeout))).await else {
-        return Ok(Some(format!("does not answer within {} s", timeout.as_secs())));
-    };
-    Ok(match probed? {
-        Probe::Fault(_, problem) => Some(problem),
-        Probe::Answers | Probe::Unknown(_) => None,
-    })
+    match select(probe, pin!(site.sleep(timeout))).await {
+        Either::Left((probed, _)) => probed.map(Some),
+        Either::Right(_) => Ok(None),
+    }
 }

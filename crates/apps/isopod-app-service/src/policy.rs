@@ -1,8 +1,12 @@
 //! Reads the terms of a service's verdict from its definition.
 
+use std::path::Path;
+
 use isopod_app::{OnFailure, Policy, ServiceKind};
 use isopod_compose::jobs::is_scheduled;
 use isopod_compose::{Condition, Node, Project, Service};
+
+use crate::mounts::is_data_path;
 
 pub(crate) fn policy(project: &Project, service: &Service) -> Policy {
     let name = &service.name;
@@ -31,7 +35,14 @@ pub(crate) fn policy(project: &Project, service: &Service) -> Policy {
     let mut dependencies = service.dependencies();
     dependencies.retain(|it| it.condition != Condition::Completed);
 
+    let is_written = |mount: &&Node| mount.get("read_only").and_then(Node::as_bool) != Some(true);
+    let written = service.items("volumes").iter().filter(is_written);
+    let sources = written.filter_map(|mount| mount.get("source")?.as_str());
+    let storage = sources.filter(|source| is_data_path(Path::new(source)));
+
     Policy {
+        storage: storage.map(str::to_owned).collect(),
+        uses_host_network: service.text("network_mode") == Some("host"),
         kind,
         patience_s: service.duration("deploy.update_config.monitor").unwrap_or_default().as_secs(),
         on_failure,

@@ -7,10 +7,11 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use isopod_app::{Application, Outcome, Release, ServiceKind};
-use isopod_transaction::verdict::{Check, Instance, State};
+use isopod_transaction::verdict::{Check, Health, Instance, State};
 
 use crate::conclude::without_checks;
-use crate::site::Runtime;
+use crate::faults::{ANSWER_TIMEOUT, probe_within};
+use crate::site::{Probe, Runtime};
 
 /// Marks the release of a request in `application` if a service that it has changed has failed in
 /// the time `elapsed` since its commit. Returns whether it has, and the record is then to be saved.
@@ -30,17 +31,38 @@ pub async fn review<R: Runtime>(
     let previous = application.releases.iter().rfind(ran_before);
     let observation = site.observe().await?;
 
-    let late_failure = release.services.iter().find_map(|(name, service)| {
+    let mut late_failure = None;
+    for (name, service) in &release.services {
         let earlier = previous.and_then(|previous| previous.services.get(name));
-        if service.is_job || earlier.is_some_and(|earlier| earlier.is_same(service)) {
-            return None;
-        }
-        let mut instances = observation.get(name)?.iter().filter(|it| !it.is_outdated);
+        let is_judged = !service.is_job && earlier.is_none_or(|earlier| !earlier.is_same(service));
+        let Some(instances) = observation.get(name).filter(|_| is_judged) else { continue };
+
         let kind = service.policy.kind;
-        let problem =
-            instances.find_map(|it| fault(it, kind, &application.recovered_runs, elapsed))?;
-        Some(format!("within {} s, {name} {}", elapsed.as_secs(), without_checks(&problem)))
-    });
+        let mut current = instances.iter().filter(|it| !it.is_outdated);
+        let mut problem =
+            current.find_map(|it| fault(it, kind, &application.recovered_runs, elapsed));
+        // One that a person has restarted may not listen yet, and a slow page fails no release.
+        let has_lasted = |it: &Instance| {
+            it.health() == Health::Ready
+                && matches!(it.state, State::Running(age) if age >= elapsed)
+        };
+        if problem.is_none()
+            && instances.iter().all(has_lasted)
+            && let Some(Probe::Fault(_, fault)) =
+                probe_within(site, name, instances, ANSWER_TIMEOUT).await?
+        {
+            problem = Some(fault);
+        }
+
+        if let Some(problem) = problem {
+            late_failure = Some(format!(
+                "within {} s, {name} {}",
+                elapsed.as_secs(),
+                without_checks(&problem)
+            ));
+            break;
+        }
+    }
 
     let (Some(late_failure), Some(release)) = (late_failure, application.releases.last_mut())
     else {

@@ -47,6 +47,12 @@ pub struct Policy {
     pub is_optional: bool,
     /// The services that it depends on, apart from the jobs whose end it awaits.
     pub dependencies: BTreeSet<String>,
+    /// The volumes and paths that it mounts for writing.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub storage: BTreeSet<String>,
+    /// Whether it can take the host's ports without publishing them.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub uses_host_network: bool,
 }
 
 /// The time for which each sign of trouble means "not ready yet", and not "has failed".

@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use isopod_app_cluster::{Address, Overview, WorkloadVerdict};
 use isopod_client::api::apps::Application;
 use isopod_command::Parsed;
@@ -132,9 +132,10 @@ pub(crate) fn report(all: &[Process]) -> Report {
         }
         faults.extend(workload_faults(&survey, &advised_flag(&kubeconfig(server))));
 
-        let Overview { records, jobs, .. } = overview?;
+        let Overview { records, jobs, gaps, .. } = overview?;
         faults.extend(crate::jobs::missed_on_cluster(&jobs));
         faults.extend(failed_releases(records));
+        ensure!(gaps.is_empty(), "{}", gaps.join("; "));
         Ok(survey)
     });
 
@@ -180,12 +181,15 @@ fn overview(server: &Process) -> Result<Overview> {
 }
 
 /// Lets the judgement of releases decide whether an application's containers work. The diagnosis
-/// still names the cause, and reports the trouble around them, such as a lost node.
+/// still names the cause, and reports the trouble around them, such as a lack of memory.
 fn apply_verdict(problems: &mut Vec<Problem>, verdict: &WorkloadVerdict) {
     let WorkloadVerdict { namespace, subject, problem, .. } = verdict;
     let Some(problem) = problem else {
         let is_own = |it: &Problem| it.namespace == *namespace && it.subject == *subject;
-        return problems.retain(|it| !(is_own(it) && it.problem.starts_with("container ")));
+        let is_exit = |it: &Problem| {
+            it.problem.starts_with("container ") && it.problem.contains(" with code ")
+        };
+        return problems.retain(|it| !(is_own(it) && is_exit(it)));
     };
 
     let own = Cause::new(format!("it {problem}"), "").of(subject);

@@ -27,6 +27,8 @@ pub struct Findings {
     pub observation: Observation,
     /// The services that run, and do not answer their routes.
     pub unreachable: BTreeSet<String>,
+    /// Those whose answer was not awaited. They may hang, or only be slow.
+    pub slow: BTreeSet<String>,
 }
 
 /// The limits that depend on how a runtime reports health.
@@ -45,7 +47,7 @@ impl Findings {
     pub fn healths(&self) -> BTreeMap<String, Health> {
         let mut all = healths(&self.observation);
         for (name, health) in &mut all {
-            if self.unreachable.contains(name) {
+            if self.unreachable.contains(name) || self.slow.contains(name) {
                 *health = Health::Starting.max(*health);
             }
         }
@@ -75,7 +77,19 @@ pub fn take(
     let mut baseline = Baseline::default();
     for name in services.keys() {
         let health = healths.get(name).copied();
-        let is_broken = health == Some(Health::Crashing) || findings.unreachable.contains(name);
+        let instances = findings.observation.get(name).map_or(&[][..], Vec::as_slice);
+        let kind = application.current_release().and_then(|it| it.services.get(name));
+        let kind = kind.unwrap_or(&services[name]).policy.kind;
+        let has_fault = |it: &Instance| it.fault(kind, &application.recovered_runs).is_some();
+        let is_crashing =
+            |it: &Instance| it.health() == Health::Crashing && (has_fault(it) || it.is_young());
+
+        // A mere suspicion excuses a bystander, and costs no changed service its return.
+        let is_suspect = findings.slow.contains(name)
+            || kind == ServiceKind::Worker && instances.iter().any(has_fault);
+        let is_broken = instances.iter().any(is_crashing)
+            || findings.unreachable.contains(name)
+            || is_suspect && !is_changed(name) && changes_something;
         let is_applied = applied.contains(name);
         let has_worked =
             || application.releases.iter().any(|it| it.outcome == Outcome::Good && has(it, name));
@@ -94,7 +108,6 @@ pub fn take(
             true => Scrutiny::Required,
         };
 
-        let instances = findings.observation.get(name).map_or(&[][..], Vec::as_slice);
         let before = ServiceBaseline {
             scrutiny,
             is_changed: is_changed(name),
@@ -245,6 +258,23 @@ pub fn may_rename(release: &Release, fallback: &Release) -> bool {
     })
 }
 
+/// Returns the added services that have taken over the data of one that the release has removed.
+#[must_use]
+pub fn renamed_holders(release: &Release, fallback: &Release) -> BTreeSet<String> {
+    let removed =
+        fallback.services.iter().filter(|(name, _)| !release.services.contains_key(*name));
+    let given_up = BTreeSet::from_iter(removed.flat_map(|(_, it)| &it.policy.storage));
+
+    let is_successor = |name: &String, service: &ServiceSummary| {
+        !fallback.services.contains_key(name)
+            && !service.is_job
+            && service.policy.on_failure != OnFailure::Return
+            && service.policy.storage.iter().any(|it| given_up.contains(it))
+    };
+    let services = release.services.iter();
+    services.filter(|(name, it)| is_successor(name, it)).map(|(name, _)| name.clone()).collect()
+}
+
 /// Extends services that stay on a failed release by the added ones that they may need. The return
 /// would remove those from under them. The caller has ruled out [`may_rename`].
 #[must_use]
@@ -259,20 +289,6 @@ pub fn with_added_dependencies(
             && release.services.get(*name).is_some_and(|it| !it.is_job)
     };
 
-    // Many files lack `depends_on`, so any that runs may be needed. But it may have taken over a
-    // port, a domain or a volume, which the service that returns must get back.
-    let mut returning = baseline.services.iter().filter(|(name, _)| !staying.contains(*name));
-    let returns_data = returning.any(|(_, it)| it.is_changed && it.writes_data);
-    let is_harmless =
-        |it: &Instance| matches!(it.state, State::Running(_)) && !(it.writes_data && returns_data);
-    let may_be_needed = |name: &&String| {
-        release.services[*name].policy.kind == ServiceKind::Worker
-            && observation.get(*name).is_some_and(|all| all.iter().all(is_harmless))
-    };
-    if !staying.is_empty() {
-        staying.extend(release.services.keys().filter(is_added).filter(may_be_needed).cloned());
-    }
-
     let mut unvisited = Vec::from_iter(staying.iter().cloned());
     while let Some(name) = unvisited.pop() {
         let Some(service) = release.services.get(&name) else { continue };
@@ -281,6 +297,22 @@ pub fn with_added_dependencies(
                 unvisited.push(dependency.clone());
             }
         }
+    }
+
+    // Many files lack `depends_on`, so any that runs may be needed. But it may have taken over a
+    // port, a domain or a volume, which the service that returns must get back.
+    let mut returning = baseline.services.iter().filter(|(name, _)| !staying.contains(*name));
+    let returns_data = returning.any(|(_, it)| it.is_changed && it.writes_data);
+    let is_harmless =
+        |it: &Instance| matches!(it.state, State::Running(_)) && !(it.writes_data && returns_data);
+    let may_be_needed = |name: &&String| {
+        let policy = &release.services[*name].policy;
+        policy.kind == ServiceKind::Worker
+            && !policy.uses_host_network
+            && observation.get(*name).is_some_and(|all| all.iter().all(is_harmless))
+    };
+    if !staying.is_empty() {
+        staying.extend(release.services.keys().filter(is_added).filter(may_be_needed).cloned());
     }
     staying
 }
@@ -297,6 +329,16 @@ pub fn finished_jobs(
         let mut latest_first = application.releases.iter().rev().take(2);
         latest_first.any(|release| release.services.get(name).is_some_and(|it| it.is_job))
     };
+    // An init service that nobody awaits is recorded as a job only after its first release.
+    let is_init = |name: &String| {
+        let Some((release, before)) = application.releases.last().zip(baseline.services.get(name))
+        else {
+            return false;
+        };
+        (before.has_completed || before.runs.is_empty())
+            && release.services.get(name).is_some_and(|it| it.policy.kind == ServiceKind::Worker)
+            && release.services.values().all(|it| !it.policy.dependencies.contains(name))
+    };
     let has_finished = |name: &String, instances: &[Instance]| {
         let Some(before) = baseline.services.get(name) else { return false };
         let is_done = |it: &Instance| {
@@ -305,6 +347,8 @@ pub fn finished_jobs(
         !instances.is_empty() && instances.iter().all(is_done)
     };
 
-    let finished = observation.iter().filter(|(name, all)| is_job(name) && has_finished(name, all));
+    let finished = observation
+        .iter()
+        .filter(|(name, all)| (is_job(name) || is_init(name)) && has_finished(name, all));
     finished.map(|(name, _)| name.clone()).collect()
 }

@@ -58,7 +58,13 @@ impl Proxy {
                 Fault::of_dial(&cause)
             })
         };
-        probe.run(probe.is_through_proxy.then(|| self.probe_secret()), connect).await
+
+        // A backend's redirect names a public path, which only the proxy can route. On a shared domain
+        // it may lead to another service, whose faults are not this one's.
+        let follows_redirects = probe.is_through_proxy && !self.table().is_shared(&probe.host);
+        probe
+            .run(probe.is_through_proxy.then(|| self.probe_secret()), follows_redirects, connect)
+            .await
     }
 }
 
@@ -70,6 +76,7 @@ impl Probe {
     pub async fn run<S, F>(
         &self,
         secret: Option<&str>,
+        follows_redirects: bool,
         mut connect: impl FnMut() -> F,
     ) -> Result<StatusCode, Fault>
     where
@@ -90,8 +97,7 @@ impl Probe {
                         Fault::BadResponse
                     })?;
                 match redirects.follow(response.status(), response.headers()) {
-                    // A backend's redirect names a public path, which only the proxy can route.
-                    _ if !self.is_through_proxy => return Ok(response),
+                    _ if !follows_redirects => return Ok(response),
                     Redirect::To(next) if next.same_origin(&first) => {
                         next.target().clone_into(&mut path)
                     }

@@ -123,6 +123,12 @@ impl Table {
         candidates.find(|active| shape(&active.route) == shape(route)).cloned()
     }
 
+    /// Returns whether several services have routes on a host.
+    pub(crate) fn is_shared(&self, host: &str) -> bool {
+        let routes = self.routes.iter().map(|active| &active.route).filter(|it| it.host == host);
+        routes.map(|route| &route.name).collect::<HashSet<_>>().len() > 1
+    }
+
     pub(crate) fn endpoints(&self) -> HashSet<SocketAddr> {
         self.routes.iter().flat_map(|active| active.route.all_endpoints()).collect()
     }

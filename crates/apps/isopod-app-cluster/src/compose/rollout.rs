@@ -31,7 +31,7 @@ const SETTLING_TIME: Duration = Duration::from_secs(1);
 const RESTARTS_MAX: i64 = 4;
 /// The times at which a node restarts a container that always crashes at once.
 const RESTART_TIMES_S: [u64; 4] = [0, 10, 30, 70];
-/// The time for which a published port may stay unavailable.
+/// The time for which a published port may stay unavailable, or outside a release an image.
 const PATIENCE: Duration = Duration::from_secs(30);
 
 /// The time for which a container may run without opening its domain's port, unless the user has
@@ -55,9 +55,9 @@ pub(crate) struct Options {
     /// Whether the other services go on after one has failed.
     #[serde(skip)]
     outlasts_failures: bool,
-    /// Whether the time is up for a pod that lacks its image, or whose container cannot be created.
+    /// The time for which a pod may lack its image, or fail to create its container.
     #[serde(skip)]
-    is_start_overdue: bool,
+    start_patience: Option<Duration>,
 }
 
 impl Default for Options {
@@ -77,7 +77,7 @@ impl Options {
             kubectl: Kubectl::of(address),
             keeps_failed_pods: true,
             outlasts_failures: false,
-            is_start_overdue: false,
+            start_patience: None,
         }
     }
 
@@ -95,7 +95,7 @@ impl Options {
         Self {
             port_patience: self.port_patience.max(patience.silent),
             restarts_max,
-            is_start_overdue: waited >= patience.silent,
+            start_patience: Some(patience.silent),
             ..self.clone()
         }
     }
@@ -518,7 +518,9 @@ fn is_failing(pod: &Value, options: &Options) -> bool {
         "CrashLoopBackOff" => status["restartCount"].int() >= options.restarts_max,
         "InvalidImageName" | "ErrImageNeverPull" => true,
         "ImagePullBackOff" | "CreateContainerError" | "CreateContainerConfigError" => {
-            options.is_start_overdue
+            let started_s = pod["status"]["startTime"].seconds().unwrap_or(i64::MAX);
+            let age_s = isopod_base::times::Timestamp::now().seconds().saturating_sub(started_s);
+            age_s > options.start_patience.unwrap_or(PATIENCE).as_secs().cast_signed()
         }
         _ => false,
     }

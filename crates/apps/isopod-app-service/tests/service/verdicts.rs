@@ -214,6 +214,7 @@ fn a_spared_service_keeps_the_new_services_that_it_may_need() {
     let version = Version { web: (2, "crash"), db: (2, "ok"), db_keys, ..FIRST };
     let added = "\n  cache: {image: cache}\n  undeclared: {image: cache}\
         \n  front: {image: front, ports: ['80:80']}\
+        \n  exporter: {image: cache, depends_on: [front], network_mode: host}\
         \n  broken: {image: cache, environment: {MODE: crash}}";
     let verdict = up_with(&mut deployed(), &version, "services:", added);
     assert_eq!(verdict, returned(Return::Works, &["cache", "db", "undeclared"]));
@@ -244,4 +245,14 @@ fn a_service_that_works_on_neither_release_ends_on_the_earlier_one() {
         returned(Return::Broken, &[])
     );
     assert_eq!(fake.image("web"), "app:1");
+}
+
+#[test]
+fn a_renamed_service_is_not_stopped_on_its_former_data() {
+    let mut fake = deployed();
+    up_with(&mut fake, &FIRST, "services:", "\n  old: {image: store, volumes: ['/srv/a:/a']}");
+
+    let version = Version { web: (2, "crash"), ..FIRST };
+    let renamed = "\n  new: {image: store, volumes: ['/srv/a:/a']}";
+    assert_eq!(up_with(&mut fake, &version, "services:", renamed), Verdict::Stayed);
 }

@@ -131,7 +131,9 @@ impl Engine<'_> {
             isopod_compose::Step::Recreate { service, .. } => Some(service),
             _ => None,
         });
-        let limit = goal.options.wait_timeout_s.map_or(PHASE_TIMEOUT, Duration::from_secs);
+        // A short --wait-timeout is meant for the services, and must not kill a run.
+        let limit =
+            PHASE_TIMEOUT.max(Duration::from_secs(goal.options.wait_timeout_s.unwrap_or(0)));
         let began = Instant::now();
         for service in replaced {
             if self.runs_under_way().await?.contains(service) {

@@ -14,7 +14,7 @@ use crate::{Converter, Result};
 impl Converter<'_> {
     /// Annotates the pods of a workload's own objects.
     pub(crate) fn guard_switch(&self, workload: &Workload, objects: &mut [Object]) -> Result<()> {
-        if !self.target.guards_updates || !workload.update.start_first || workload.is_job() {
+        if !self.target.guards_updates || workload.is_job() {
             return Ok(());
         }
 
@@ -23,11 +23,19 @@ impl Converter<'_> {
         let exposed = exposed.filter_map(|port| port.trim_end_matches("/tcp").parse().ok());
         let published = workload.ports.iter().filter(|port| port.protocol == Protocol::Tcp);
         let ports = BTreeSet::<u16>::from_iter(exposed.chain(published.map(|port| port.target)));
-        let ports = Vec::from_iter(ports.iter().map(u16::to_string)).join(" ");
+        let starts_first = workload.update.start_first;
+        let ports =
+            Vec::from_iter(ports.iter().filter(|_| starts_first).map(u16::to_string)).join(" ");
 
         let routes =
             self.spec.networking.proxy.as_ref().map(|node| self.routes(node)).transpose()?;
-        let urls = routes.iter().flatten().filter_map(|route| self.url(route, workload));
+        // A release asks through the proxy, where it passes no guard and reaches only the route's paths.
+        let is_hidden = |route: &RouteSpec| {
+            let targets = route.options.probe_targets(&route.path);
+            route.options.restricts_access() || targets.is_some_and(|it| it.public.is_none())
+        };
+        let checked = routes.iter().flatten().filter(|route| starts_first || is_hidden(route));
+        let urls = checked.filter_map(|route| self.url(route, workload));
         let urls = Vec::from_iter(urls).join(" ");
 
         for template in objects.iter_mut().filter_map(Object::template_mut) {

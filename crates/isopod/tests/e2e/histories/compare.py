@@ -281,6 +281,7 @@ def main():
     parser.add_argument("--steps", type=int, default=3)
     parser.add_argument("--jobs", type=int, default=10, help="the histories that run side by side")
     parser.add_argument("--results", type=Path, default=WORK, help="a directory of results, from which a run resumes")
+    parser.epilog = "After a change to isopod, delete the files ours-* of --results. Those of Compose stay valid."
     arguments = parser.parse_args()
     arguments.results.mkdir(parents=True, exist_ok=True)
 

@@ -6,6 +6,7 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
+use futures_util::future::join_all;
 use isopod_app_service::{Probe, is_data_path};
 use isopod_base::times::Timestamp;
 use isopod_diagnosis::is_site_failure;
@@ -20,7 +21,7 @@ use isopod_transaction::verdict::{Check, Instance, Observation, State};
 use serde_json::Value;
 
 use super::super::history::History;
-use super::super::{of_services, removal, rollout};
+use super::super::{removal, rollout};
 use super::domains::urls;
 use crate::lifecycle::{Controller, ControllerKind, claim_name, host_path, view};
 use crate::{readiness, visit};
@@ -174,8 +175,11 @@ pub(super) async fn probe(
 ) -> Result<Probe> {
     let is_serving = |it: &Instance| matches!(it.state, State::Running(_)) && !it.is_outdated;
     let Some(index) = instances.iter().position(is_serving) else { return Ok(Probe::Answers) };
-    let ingresses =
-        client.list(&Resource::INGRESSES, &of_services(query, [object_name(service)])).await?;
+    let listed = client.list(&Resource::INGRESSES, query).await?;
+    let all: Vec<Ingress> = listed.iter().map(Ingress::from_json).collect::<Result<_, _>>()?;
+    let workload = object_name(service);
+    let (ingresses, others): (Vec<_>, Vec<_>) =
+        all.iter().partition(|it| it.label(WORKLOAD_LABEL) == Some(&workload));
     if ingresses.is_empty() {
         return Ok(Probe::Answers);
     }
@@ -187,25 +191,34 @@ pub(super) async fn probe(
     // Every node runs the proxy.
     let address = Pod::from_json(&pod)?.status.host_ip;
 
-    for ingress in &ingresses {
-        for Target { host, path, is_tls } in targets(&Ingress::from_json(ingress)?) {
+    let ask = |Target { host, path, is_tls }| {
+        // A redirect there may lead to another service, whose faults are not this one's.
+        let is_shared = others.iter().any(|it| urls(it).any(|(other, _)| other == host));
+        let address = &address;
+        async move {
             let url = format!("{}://{host}{path}", if is_tls { "https" } else { "http" });
-            let problem = match visit::probe(&address, &host, &path, is_tls).await {
+            let problem = match visit::probe(address, &host, &path, is_tls, !is_shared).await {
                 // The program need not know the name that stands for a wildcard.
-                Ok(Err(Fault::RefusedHost)) if host.starts_with("probe.") => continue,
+                Ok(Err(Fault::RefusedHost)) if host.starts_with("probe.") => return Probe::Answers,
                 Ok(Err(fault)) => fault.to_string(),
-                Ok(Ok(status)) if !is_site_failure(status.as_u16()) => continue,
+                Ok(Ok(status)) if !is_site_failure(status.as_u16()) => return Probe::Answers,
                 Ok(Ok(status)) => format!("it answers {}", status.as_u16()),
                 // No release repairs a missing certificate, or a network that does not lead there.
                 Err(error) => {
-                    let reason = format!("{url} was not checked at {address}: {error:#}");
-                    return Ok(Probe::Unknown(reason));
+                    return Probe::Unknown(format!(
+                        "{url} was not checked at {address}: {error:#}"
+                    ));
                 }
             };
-            return Ok(Probe::Fault(index, format!("does not serve {url}: {problem}")));
+            Probe::Fault(index, format!("does not serve {url}: {problem}"))
         }
-    }
-    Ok(Probe::Answers)
+    };
+    let pages = Vec::from_iter(ingresses.into_iter().flat_map(targets));
+    let probes = join_all(pages.into_iter().map(ask)).await;
+
+    let fault = probes.iter().find(|it| matches!(it, Probe::Fault(..)));
+    let worst = fault.or(probes.iter().find(|it| **it != Probe::Answers));
+    Ok(worst.cloned().unwrap_or(Probe::Answers))
 }
 
 /// A page to ask.

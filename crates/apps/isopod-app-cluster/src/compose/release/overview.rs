@@ -1,12 +1,15 @@
 //! All applications of a cluster, judged as a release would, for `isopod status`.
 
-use anyhow::Result;
-use futures_util::{StreamExt, TryStreamExt, stream};
+use std::time::Duration;
+
+use anyhow::{Context, Result};
+use futures_util::{StreamExt, stream};
 use isopod_app_service as service;
 use isopod_client::api::apps::{Application, Place};
 use isopod_compose::jobs::JobHistory;
 use isopod_kube_client::Client;
 use isopod_kube_workload::object_name;
+use tokio::time::{Instant, timeout_at};
 
 use super::site::ClusterSite;
 use crate::compose::rollout::Options;
@@ -15,6 +18,8 @@ use crate::manifests::label;
 use crate::{Address, MANAGER, jobs};
 
 const CONCURRENT_APPLICATIONS: usize = 16;
+/// The time for judging all applications.
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The applications of a cluster.
 #[non_exhaustive]
@@ -25,6 +30,8 @@ pub struct Overview {
     pub jobs: Vec<JobHistory>,
     /// The verdicts on the services that run for good, apart from stopped and starting ones.
     pub verdicts: Vec<WorkloadVerdict>,
+    /// The reasons why applications could not be judged.
+    pub gaps: Vec<String>,
 }
 
 /// The judgement of one service.
@@ -46,9 +53,22 @@ impl Overview {
         let records = history::all_records(&client).await?;
         let jobs = jobs::of_all_projects(&client).await?;
 
-        let judged = stream::iter(records.iter().flatten()).map(|record| judge(&client, record));
-        let verdicts = judged.buffered(CONCURRENT_APPLICATIONS).try_concat().await?;
-        Ok(Self { records, jobs, verdicts })
+        let deadline = Instant::now() + TIMEOUT;
+        let judge_in_time = async |record: &Application| {
+            let judged = timeout_at(deadline, judge(&client, record)).await;
+            judged.context("no answer in time").flatten().context(record.name.clone())
+        };
+        let judged = stream::iter(records.iter().flatten()).map(&judge_in_time);
+
+        let mut verdicts = Vec::new();
+        let mut gaps = Vec::new();
+        for result in judged.buffered(CONCURRENT_APPLICATIONS).collect::<Vec<_>>().await {
+            match result {
+                Ok(own) => verdicts.extend(own),
+                Err(error) => gaps.push(format!("{error:#}")),
+            }
+        }
+        Ok(Self { records, jobs, verdicts, gaps })
     }
 }
 

@@ -327,10 +327,21 @@ impl<'a> ClusterSite<'a> {
         steps.retain(|step| !is_spared(&step.name) && !task.idle.contains(&step.name));
         let earlier = task::assemble(self.client, &query.namespace, &services, &steps).await?;
 
-        // One of them may be a renamed database, which must be gone before the old one starts.
-        self.remove_controllers(&removed).await?;
-        self.replace_idle(&services).await?;
-        rollout::deploy(self.client, &earlier, query, &task.options.for_return(), guidance).await
+        let removal = self.remove_controllers(&removed).await;
+        let mut guidance = guidance.clone();
+        if removal.is_err() {
+            // One of them may be a renamed database, which must be gone before the old one starts.
+            let before = |name: &String| open.baseline.as_ref()?.services.get(name);
+            let names = earlier.services.iter().map(|component| component.name.clone());
+            guidance
+                .finished
+                .extend(names.filter(|name| before(name).is_none_or(|it| it.writes_data)));
+        }
+
+        let replaced = self.replace_idle(&services).await;
+        rollout::deploy(self.client, &earlier, query, &task.options.for_return(), &guidance)
+            .await?;
+        removal.and(replaced)
     }
 
     /// Runs `work` until `rollback --cancel` names its request.

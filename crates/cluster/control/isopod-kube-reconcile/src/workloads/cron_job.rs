@@ -114,7 +114,7 @@ fn due_run(plan: &mut Plan<'_>, cron: &CronJob) -> Option<Run> {
 
     let now_s = plan.time().seconds();
     let since = cron.status.last_schedule_time.unwrap_or(cron.created());
-    let (last_s, next_s) = Timetable::new(schedule, zone).around(since.seconds(), now_s);
+    let (last_s, next_s) = timetable(cron, schedule, zone).around(since.seconds(), now_s);
     if let Some(next_s) = next_s {
         plan.wake_on(next_s.saturating_mul(SECOND));
     }
@@ -129,6 +129,15 @@ fn due_run(plan: &mut Plan<'_>, cron: &CronJob) -> Option<Run> {
     let is_sub_minute = matches!(schedule, Schedule::Every(_)) && last_s % 60 != 0;
     let job_name = format!("{}-{}", cron.name(), if is_sub_minute { last_s } else { last_s / 60 });
     Some(Run { time, zone, job_name })
+}
+
+/// Returns a CronJob's times. When the clocks change, Kubernetes skips or repeats a daily run. A
+/// compose project's job runs once, as on an engine.
+fn timetable(cron: &CronJob, schedule: Schedule, zone: Tz) -> Timetable {
+    match Timetable::parse_crontab(&cron.spec.schedule.0, zone.name()) {
+        Ok(crontab) if cron.label("isopod.io/project").is_some() => crontab,
+        _ => Timetable::new(schedule, zone),
+    }
 }
 
 /// Returns whether the Job for this time exists once the plan has run.
@@ -161,4 +170,23 @@ fn start(plan: &mut Plan<'_>, cron: &CronJob, run: &Run, active: &[&Job]) -> boo
         .report("SuccessfulCreate", "Created job {}")
         .or_warn("FailedCreate", "Error creating job: {}");
     true
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_projects_job_runs_on_the_day_that_skips_its_time() {
+        let midnight_s =
+            DateTime::parse_from_rfc3339("2026-03-29T00:00:00+01:00").unwrap().timestamp();
+        for (label, runs) in [("app", false), ("isopod.io/project", true)] {
+            let mut cron = CronJob::default();
+            cron.metadata.labels.insert(label, "shop");
+            cron.spec.schedule.0 = "30 2 * * *".into();
+
+            let times = timetable(&cron, cron.spec.schedule.parse().unwrap(), Tz::Europe__Berlin);
+            assert_eq!(times.around(midnight_s, midnight_s + 6 * 3600).0.is_some(), runs);
+        }
+    }
 }

@@ -23,6 +23,8 @@ const PROJECT_LABEL: &str = "isopod.io/project";
 /// The longest pause between the early tries of such a pod, and the age up to which it gets them.
 const PROJECT_PAUSE_MAX: Duration = Duration::from_millis(500);
 const PROJECT_EARLY_TIME: Duration = Duration::from_secs(600);
+/// The time that a database gets to initialize its data: Docker's default until the first check.
+const INITIALIZATION_TIME: Duration = Duration::from_secs(30);
 /// The reason that isopod's engine gives in the status of a paused container.
 const PAUSED_REASON: &str = "Paused";
 const PAUSED_POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -61,6 +63,7 @@ struct Probes {
     id: String,
     spec: ContainerSpec,
     started_at: Timestamp,
+    is_first_run: bool,
 }
 
 impl Prober {
@@ -76,6 +79,7 @@ impl Prober {
             id: container.id.clone(),
             spec: spec.clone(),
             started_at: container.started_at,
+            is_first_run: container.attempt == 0,
         };
         let task = async move {
             if health.started || probes.run(ProbeKind::Startup, false).await {
@@ -190,7 +194,9 @@ impl Probes {
     async fn may_initialize_data(&self) -> bool {
         let opens_port = self.spec.startup_probe.as_ref().is_some_and(|it| it.tcp_socket.is_some());
         let has_storage = self.spec.volume_mounts.iter().any(|mount| !mount.read_only);
-        has_storage && !opens_port && reachability::is_only_local(&self.id).await
+        let is_new =
+            self.is_first_run && self.started_at.elapsed_at(Timestamp::now()) < INITIALIZATION_TIME;
+        is_new && has_storage && !opens_port && reachability::is_only_local(&self.id).await
     }
 
     /// Returns whether the container was paused.
