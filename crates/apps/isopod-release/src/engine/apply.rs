@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use isopod_app_service::Guidance;
-use isopod_compose::jobs::is_scheduled;
+use isopod_compose::jobs::{Outcome, is_scheduled};
 use isopod_compose::{Project, UpOptions};
 use isopod_compose_executor::{Executor, Labeled, jobs, plan_up};
 
@@ -160,8 +160,18 @@ impl Engine<'_> {
     /// Returns the scheduled services that run at this moment.
     async fn runs_under_way(&self) -> Result<BTreeSet<String>> {
         let mut all = self.members().await?;
-        all.retain(|container| jobs::is_scheduled(container) && container.state == "running");
-        Ok(all.iter().map(|container| container.service().to_owned()).collect())
+        all.retain(jobs::is_scheduled);
+        if all.is_empty() {
+            return Ok(BTreeSet::new());
+        }
+
+        // Only the scheduler knows of a run whose container is slow to start.
+        let histories = jobs::list(self.client, self.name).await?.into_iter().flatten();
+        let begun =
+            histories.filter(|it| it.runs.iter().any(|run| run.outcome == Outcome::Running));
+        let running = all.iter().filter(|container| container.state == "running");
+        let running = running.map(|container| container.service().to_owned());
+        Ok(running.chain(begun.map(|history| history.job.service)).collect())
     }
 }
 
