@@ -18,9 +18,9 @@ fn play(runtime: &str, histories: impl Iterator<Item = History>) {
         return skip("team", &format!("needs root, {}", PROGRAMS.join(", ")));
     }
     let histories = Vec::from_iter(histories);
-    let directory = temp_dir("team").unwrap();
+    let directory = temp_dir("team").expect("a directory");
     let file = directory.path().join("histories.json");
-    std::fs::write(&file, serde_json::to_vec(&histories).unwrap()).unwrap();
+    std::fs::write(&file, serde_json::to_vec(&histories).expect("JSON")).expect("a file");
 
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
     let mut command = Command::new(root.join("../../scripts/hosts.sh"));

@@ -18,6 +18,7 @@ use isopod_client::api::apps::BuildStamp;
 use isopod_command::output::{short_id, stderr};
 use isopod_compose::{Project, Service};
 use isopod_compose_executor::ProjectLookup;
+use isopod_docker_types::ImageInspect;
 use isopod_kube_client::{Object, Query};
 use isopod_kube_compose::Target;
 use isopod_kube_workload::object_name;
@@ -125,13 +126,22 @@ pub(crate) async fn read_configs(engine: &Engine, project: &Project, target: &mu
         let name = target.images.get(&service.name).cloned();
         let name = name.unwrap_or_else(|| project.image_of(service));
         if let Ok(mut image) = engine.inspect(&name).await {
-            let mut config = image["Config"].take();
-            if let Some(stamp) = BuildStamp::parse(image["Comment"].text()) {
-                config[STAMP] = stamp.to_string().into();
-            }
+            let config = with_stamp(image["Config"].take(), image["Comment"].text());
             target.image_configs.insert(service.name.clone(), config);
         }
     }
+}
+
+/// Returns an image's configuration, as a target and a source keep it.
+pub(crate) fn config_of(image: &ImageInspect) -> Result<Value> {
+    Ok(with_stamp(serde_json::to_value(&image.config)?, &image.comment))
+}
+
+fn with_stamp(mut config: Value, comment: &str) -> Value {
+    if BuildStamp::parse(comment).is_some() {
+        config[STAMP] = comment.into();
+    }
+    config
 }
 
 /// Returns the IDs of the images by name, since another client may give a name to its own build.

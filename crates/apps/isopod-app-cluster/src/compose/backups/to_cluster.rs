@@ -13,7 +13,7 @@ use isopod_kube_types::core::Node;
 use serde_json::Value;
 
 use super::super::history::ServiceRelease;
-use super::super::images::split_tag;
+use super::super::images::{config_of, split_tag};
 use super::super::inputs::{Inputs, narrow};
 use super::super::placement::{self, SELECTED_NODE};
 use super::super::release::{self, Change};
@@ -153,8 +153,8 @@ async fn pin_images(
         let pinned = format!("{repository}:id-{}", short_id(id));
         engine.images().tag(id, &pinned).await?;
 
-        let config = engine.images().inspect(id).await?.config;
-        target.image_configs.insert(name.clone(), serde_json::to_value(config)?);
+        let config = config_of(&engine.images().inspect(id).await?)?;
+        target.image_configs.insert(name.clone(), config);
         target.images.insert(name.clone(), pinned);
     }
     Ok(())

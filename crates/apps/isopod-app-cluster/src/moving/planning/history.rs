@@ -12,7 +12,7 @@ use serde_json::Value;
 
 use super::{Planner, Proposal};
 use crate::compose::history::{History, ServiceRelease, Services};
-use crate::compose::images::split_tag;
+use crate::compose::images::{config_of, split_tag};
 use crate::compose::inputs::Inputs;
 use crate::compose::rollout;
 
@@ -86,8 +86,9 @@ impl Planner<'_> {
             let mut target = present.clone();
             target.files = Files::default();
             for (name, summary) in own() {
-                let config = self.engine.client.images().inspect(&summary.image_id).await?.config;
-                target.image_configs.insert(name.clone(), serde_json::to_value(config)?);
+                let config =
+                    config_of(&self.engine.client.images().inspect(&summary.image_id).await?)?;
+                target.image_configs.insert(name.clone(), config);
                 let repository = split_tag(summary.image.split('@').next().unwrap_or_default()).0;
                 let pinned = format!("{repository}:id-{}", short_id(&summary.image_id));
 

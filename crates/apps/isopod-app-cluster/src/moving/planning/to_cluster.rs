@@ -16,7 +16,7 @@ use isopod_kube_types::{Json, Kind, Meta, PartialObject};
 use super::{Planner, Proposal, add_transfer, domains, is_copy, running_services};
 use crate::compose::history::ServiceRelease;
 use crate::compose::images::logins::Logins;
-use crate::compose::images::{digests, read_configs, split_tag};
+use crate::compose::images::{config_of, digests, read_configs, split_tag};
 use crate::compose::placement::{SELECTED_NODE, admits};
 use crate::compose::{self, rollout, warn};
 use crate::lifecycle::{Controller, ControllerKind, claim_name, host_path, view};
@@ -169,8 +169,8 @@ impl Planner<'_> {
             };
 
             let images = self.engine.client.images();
-            let config = images.inspect(&container.image_id).await?.config;
-            target.image_configs.insert(service.name.clone(), serde_json::to_value(config)?);
+            let config = config_of(&images.inspect(&container.image_id).await?)?;
+            target.image_configs.insert(service.name.clone(), config);
             // The name may have moved on to a newer image, which could refuse or upgrade the data.
             let name = self.project.image_of(service);
             let is_same = images.inspect(&name).await.is_ok_and(|it| it.id == container.image_id);
