@@ -123,12 +123,15 @@ impl Scenario {
                 manager.apply(Observed::decode(&lease("b", 40, second)), false);
             }
 
-            while let Some((task, work)) = manager.poll((START_S + second) * 1000) {
+            let now = (START_S + second) * 1000;
+            let mut written = Vec::new();
+            while let Some((task, work)) = manager.poll(now) {
                 match work {
                     Work::Writes(writes, _) => {
                         for write in writes.into_iter().filter(|it| it.verb == Verb::Delete) {
                             deleted.entry(write.key.name).or_insert(second);
                         }
+                        written.push(task);
                     }
                     Work::Queries(queries) => {
                         let outage = Failure { code: 503, message: String::new() };
@@ -137,6 +140,10 @@ impl Scenario {
                         manager.answer(task, queries.into_iter().map(answered).collect());
                     }
                 }
+            }
+            // A task whose writes are under way does not run again.
+            for task in written {
+                manager.finish(task, Vec::new(), now);
             }
         }
         deleted.into_iter().map(|(name, second)| format!("{name}@{second}")).collect()
