@@ -44,9 +44,9 @@ pub use commands::names_manifests;
 #[doc(hidden)]
 pub use commands::{DOWN, UP, down, up};
 #[doc(hidden)]
-pub use compose::pushes::share_pushes;
-#[doc(hidden)]
 pub use compose::backups;
+#[doc(hidden)]
+pub use compose::pushes::share_pushes;
 #[doc(hidden)]
 pub use compose::release::{Overview, Rollback, Server, WorkloadVerdict, run_releases};
 #[doc(hidden)]

@@ -53,7 +53,7 @@ is "$key" variable KEY
 
 # A preview expires only if the repository says so.
 git push server:shop main:old
-touch -d '3 days ago' ~/.local/share/isopod/sources/shop--old/state.json
+sed -i -E "s/(time_s.:)[0-9]+/\1$(date -d '3 days ago' +%s)/" ~/.local/share/isopod/sources/shop--old/state.json
 fails 'may have 1' git push server:shop main:new
 isopod deploy init shop --preview-days 4 </dev/null
 fails 'may have 1' git push server:shop main:new
