@@ -42,6 +42,8 @@ pub(crate) struct Shared {
     pub(crate) state_bytes: AtomicU64,
     /// The bytes of versions that may be superseded without a new date.
     pub(crate) date_step_bytes: AtomicU64,
+    /// The embedding program's limit for the tail of the log.
+    pub(crate) tail_limit_bytes: AtomicU64,
     /// The auth revision while authentication is off, and [`CLOSED`] while it is on.
     open_at: AtomicU64,
     /// Counts changes of the role. Written by the thread of consensus only.
@@ -91,6 +93,7 @@ impl Shared {
             unsynced_bytes: AtomicU64::default(),
             state_bytes: AtomicU64::new(state.size_bytes().0 as u64),
             date_step_bytes: AtomicU64::default(),
+            tail_limit_bytes: AtomicU64::new(u64::MAX),
             open_at: AtomicU64::new(open_at(&state)),
             state: RwLock::new(state),
             role_epoch: AtomicU64::default(),

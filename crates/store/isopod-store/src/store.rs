@@ -230,6 +230,12 @@ impl Store {
         self.inner.shared.date_step_bytes.store(bytes, Ordering::Relaxed);
     }
 
+    /// Lowers the size of the entries that this member, as the leader, keeps for one that lags.
+    #[doc(hidden)]
+    pub fn set_tail_limit(&self, bytes: u64) {
+        self.inner.shared.tail_limit_bytes.store(bytes, Ordering::Relaxed);
+    }
+
     /// The whole state at this moment, to be read without holding anybody up.
     #[must_use]
     pub fn snapshot(&self) -> Snapshot {

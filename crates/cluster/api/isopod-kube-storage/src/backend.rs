@@ -68,4 +68,8 @@ pub trait Backend: Send + Sync + 'static {
     fn shares_memory(&self) -> bool {
         false
     }
+
+    /// Limits the entries that a backend in this process keeps for members that lag.
+    #[doc(hidden)]
+    fn limit_log(&self, _bytes: usize) {}
 }

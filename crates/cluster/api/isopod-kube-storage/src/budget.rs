@@ -2,20 +2,23 @@
 //!
 //! | holder | serves | small cluster | from 64 MiB of objects |
 //! | --- | --- | --- | --- |
+//! | the store's history | `isopod cluster history` | 24 MiB | 24 MiB |
 //! | the cache's events, of all resources | watches and paged lists | 16 MiB | 64 MiB |
 //! | the store's uncompacted versions | watches across a restart | 8 MiB | 32 MiB |
-//! | the store's history | `isopod cluster history` | 32 MiB | 32 MiB |
+//! | the tail of Raft's log | members that lag | 16 MiB | 64 MiB |
+//! | the budget | | 64 MiB | 184 MiB |
 //!
-//! A client that falls out of the first two lists again. That costs as much as the objects are
-//! large, so those two grow with them.
+//! A client or member that falls out of the last three needs all objects again. That costs as much
+//! as the objects are large, so those shares grow with them.
 
 use std::collections::VecDeque;
 
 use crate::Revision;
 
-pub(crate) const HISTORY_BYTES: u64 = 32 << 20;
-const EVENT_BYTES_MIN: usize = 16 << 20;
-const EVENT_BYTES_MAX: usize = 64 << 20;
+const TOTAL_BYTES_MIN: usize = 64 << 20;
+const TOTAL_BYTES_MAX: usize = 184 << 20;
+/// This share is fixed, because all members must cut the history at the same revision.
+pub(crate) const HISTORY_BYTES: usize = TOTAL_BYTES_MIN * 3 / 8;
 /// The writes between two early compactions. They stay in memory on top of the budget.
 const COMPACTION_STEP_BYTES: usize = 2 << 20;
 
@@ -24,13 +27,15 @@ const COMPACTION_STEP_BYTES: usize = 2 << 20;
 pub(crate) struct Budget {
     pub(crate) event_bytes: usize,
     pub(crate) uncompacted_bytes: usize,
+    pub(crate) tail_bytes: usize,
 }
 
 impl Budget {
     /// Returns the budget of a cluster whose current objects have this size.
     pub(crate) fn of(object_bytes: usize) -> Self {
-        let event_bytes = object_bytes.clamp(EVENT_BYTES_MIN, EVENT_BYTES_MAX);
-        Self { event_bytes, uncompacted_bytes: event_bytes / 2 }
+        let wanted = HISTORY_BYTES + object_bytes.div_ceil(2) * 5;
+        let fifth = (wanted.clamp(TOTAL_BYTES_MIN, TOTAL_BYTES_MAX) - HISTORY_BYTES) / 5;
+        Self { event_bytes: 2 * fifth, uncompacted_bytes: fifth, tail_bytes: 2 * fifth }
     }
 }
 
@@ -57,6 +62,23 @@ impl Superseded {
         let expired = self.steps.partition_point(|(_, total)| *total <= excess_bytes);
         if let Some((revision, _)) = self.steps.drain(..expired).next_back() {
             self.compaction_target = revision;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_shares_add_up_to_the_budget() {
+        for (objects_mib, total_mib) in [(0, 64), (16, 64), (32, 104), (64, 184), (600, 184)] {
+            let Budget { event_bytes, uncompacted_bytes, tail_bytes } =
+                Budget::of(objects_mib << 20);
+            assert_eq!(
+                HISTORY_BYTES + event_bytes + uncompacted_bytes + tail_bytes,
+                total_mib << 20
+            );
         }
     }
 }

@@ -245,6 +245,10 @@ impl Cache {
         self.revision.send_replace(revision);
     }
 
+    pub(crate) fn budget(&self) -> Budget {
+        Budget::of(self.read().object_bytes)
+    }
+
     pub(crate) fn compaction_target(&self) -> Revision {
         self.read().superseded.compaction_target
     }

@@ -34,7 +34,7 @@ impl Embedded {
     /// Returns the settings of a store that holds Kubernetes objects in `directory`.
     pub fn config(directory: &Path) -> StoreConfig {
         StoreConfig {
-            history_bytes: HISTORY_BYTES,
+            history_bytes: HISTORY_BYTES as u64,
             max_request_bytes: REQUEST_BYTES,
             election: ELECTION_TIMEOUT,
             ..StoreConfig::new(directory)
@@ -137,6 +137,10 @@ impl Backend for Embedded {
 
     fn compact(&self, revision: Revision) -> BoxFuture<'_, Result<()>> {
         Box::pin(async move { self.propose(Request::Compact(revision)).await.map(drop) })
+    }
+
+    fn limit_log(&self, bytes: usize) {
+        self.0.set_tail_limit(bytes as u64);
     }
 
     fn shares_memory(&self) -> bool {

@@ -219,6 +219,12 @@ impl Storage {
         self.mirror.cache.compaction_target()
     }
 
+    /// Gives the backend's log its present share of that budget.
+    #[doc(hidden)]
+    pub fn limit_log(&self) {
+        self.backend().limit_log(self.mirror.cache.budget().tail_bytes);
+    }
+
     /// Returns up to `limit` versions of an object, the newest first.
     pub async fn history(&self, key: &Key, limit: usize) -> Result<History> {
         history::read(&self.mirror, key, limit).await

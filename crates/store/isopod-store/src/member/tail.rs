@@ -2,6 +2,7 @@
 //!
 //! A member that needs an older entry gets a snapshot.
 
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use super::MemberLoop;
@@ -29,18 +30,19 @@ impl MemberLoop {
 
         let now = self.shared.clock.now();
         let live = self.heard.iter().filter(|(_, time)| now.saturating_sub(**time) < LIVE_PERIOD);
-        trim(driver, live.map(|(id, _)| *id));
+        let limit_bytes = self.shared.tail_limit_bytes.load(Ordering::Relaxed);
+        trim(driver, live.map(|(id, _)| *id), limit_bytes);
     }
 }
 
 /// Trims the tail to the slowest of the live members. Only the leader knows their progress.
-fn trim(driver: &mut Driver, live: impl Iterator<Item = u64>) {
+fn trim(driver: &mut Driver, live: impl Iterator<Item = u64>, limit_bytes: u64) {
     let is_leading = driver.role().leading;
     let progress = live.filter(|_| is_leading).filter_map(|id| driver.progress(id));
     let slowest = progress.map(|(matched, _)| matched).min();
 
     driver.forget_to_keeping(slowest.unwrap_or(u64::MAX), RESERVE_BYTES);
-    driver.forget(LAGGING_BYTES);
+    driver.forget(LAGGING_BYTES.min(limit_bytes));
 }
 
 #[cfg(test)]
@@ -93,7 +95,7 @@ mod tests {
     }
 
     fn entries_after_trim(driver: &mut Driver, live: &[u64]) -> u64 {
-        trim(driver, live.iter().copied());
+        trim(driver, live.iter().copied(), u64::MAX);
         driver.indexes().0 - driver.forgotten().0
     }
 
@@ -111,6 +113,8 @@ mod tests {
         assert_eq!(entries_after_trim(&mut drivers[0], &[2, 3]), 20, "the third lags");
         write(&mut drivers[..2], 50);
         assert_eq!(entries_after_trim(&mut drivers[0], &[2, 3]), 64, "it lags too far");
+        trim(&mut drivers[0], [2, 3].into_iter(), 16 << 20);
+        assert_eq!(entries_after_trim(&mut drivers[0], &[2, 3]), 16, "a lower limit");
         assert_eq!(entries_after_trim(&mut drivers[0], &[2]), 4, "it is down");
     }
 }

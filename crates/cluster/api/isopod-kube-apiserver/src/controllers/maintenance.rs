@@ -108,6 +108,7 @@ impl Compactor {
                 }
             }
             target = self.storage.compaction_target();
+            self.storage.limit_log();
         }
     }
 

@@ -24,9 +24,9 @@ use crate::{ApiError, Config, Result};
 const NAMESPACE: &str = "kube-system";
 const NAME_LABEL: &str = "isopod.io/server";
 const URL_ANNOTATION: &str = "isopod.io/url";
-const LEASE_DURATION: Duration = Duration::from_secs(10);
-/// Each renewal is a synced write on every server, and these are most of what an idle cluster writes.
-const RENEW_INTERVAL: Duration = Duration::from_secs(5);
+/// Each renewal is a synced write on every server. With the margin, this is kube-apiserver's timing.
+const LEASE_DURATION: Duration = Duration::from_secs(15);
+const RENEW_MARGIN: Duration = Duration::from_secs(5);
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -99,7 +99,9 @@ impl ServerList {
                 None => renewed.elapsed() >= LEASE_DURATION,
                 Some(own) if holder(own) != name => true,
                 // A sole server has nobody to prove its life to, and so stays idle.
-                Some(_) => has_other_holder(&leases, name) && renewed.elapsed() >= RENEW_INTERVAL,
+                Some(_) => {
+                    has_other_holder(&leases, name) && renewed.elapsed() >= renew_interval(&leases)
+                }
             };
             let mut result = Ok(());
             if is_due {
@@ -206,6 +208,14 @@ impl ServerList {
             }
         }
     }
+}
+
+/// A server holds the others to the duration in its own Lease, and an earlier release's is shorter.
+fn renew_interval(leases: &[Arc<Object>]) -> Duration {
+    let seconds =
+        leases.iter().filter_map(|it| it.value()["spec"]["leaseDurationSeconds"].as_u64());
+    let shortest = seconds.map(Duration::from_secs).fold(LEASE_DURATION, Duration::min);
+    shortest.saturating_sub(RENEW_MARGIN)
 }
 
 fn lease_name(server: &str) -> String {
