@@ -168,6 +168,11 @@ pub(crate) fn engine_exec_root() -> PathBuf {
     std::env::var_os("ISOPOD_EXEC_ROOT").map_or("/run/isopod".into(), PathBuf::from)
 }
 
+/// Returns the file through which `kube-network` sees that the agent has stopped.
+pub(crate) fn renewal_file() -> PathBuf {
+    engine_exec_root().join("node-lease.json")
+}
+
 pub(crate) fn options(flags: &Parsed) -> Result<Options> {
     let endpoint = path(flags, "container-runtime-endpoint")
         .unwrap_or_else(|| engine_exec_root().join("cri.sock"));
@@ -181,6 +186,7 @@ pub(crate) fn options(flags: &Parsed) -> Result<Options> {
         options.log_directory = data.join("agent/log/pods");
     }
     options.static_pod_directory = Some(data.join("agent/pod-manifests"));
+    options.renewal_file = Some(renewal_file());
     options.ingress_socket =
         Some(data.join(crate::network::INGRESS_DIRECTORY).join(isopod_kube_addons::INGRESS_SOCKET));
     options.node_ips = node_ips;

@@ -74,7 +74,16 @@ pub(crate) static COMMAND: Action = Action {
     operands: Operands::None,
     run: |(), flags| {
         component::run(&flags, "isopod-addons", |client, _| {
-            Ok(isopod_kube_addons::run_with(client, options(&flags)?, edge_options(&flags)?))
+            let addons =
+                isopod_kube_addons::run_with(client, options(&flags)?, edge_options(&flags)?);
+            let has_node = !flags.on("disable-agent");
+            Ok(async move {
+                // Of the node's processes, only this one outlives a stopped server as the pods do.
+                if has_node {
+                    tokio::spawn(isopod_kube_agent::watch_singletons(crate::agent::renewal_file()));
+                }
+                addons.await
+            })
         })
     },
     ..Action::DEFAULT

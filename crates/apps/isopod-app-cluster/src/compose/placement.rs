@@ -17,6 +17,7 @@ use isopod_kube_types::core::{Node, PersistentVolumeClaim, Pod, PodPhase, PodSpe
 use isopod_kube_types::storage::StorageClass;
 use isopod_kube_types::{ConditionType, Json, Meta};
 use isopod_kube_workload::WORKLOAD_LABEL;
+use isopod_kube_workload::extension::SINGLETON;
 
 use super::super::lifecycle::{Controller, claim_name, view};
 use super::release::Change;
@@ -27,6 +28,9 @@ pub(crate) const SELECTED_NODE: &str = "volume.kubernetes.io/selected-node";
 const LOCAL_PROVISIONER: &str = "rancher.io/local-path";
 const DEFAULT_CLASS: &str = "storageclass.kubernetes.io/is-default-class";
 const HOSTNAME_LABEL: &str = "kubernetes.io/hostname";
+const ROLE: &str = "isopod.io/role";
+/// The annotation of a node whose release knows of singletons.
+const STOPS_SINGLETONS: &str = "isopod.io/stops-singletons";
 pub(super) const IMAGE_COPY_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// Services that are connected by their claims, and so must run on one node.
@@ -75,6 +79,32 @@ pub(super) async fn keep_together(
 /// Lists the nodes, unless the user may not.
 pub(crate) async fn nodes(client: &Client) -> Vec<Node> {
     objects::list(client, &Query::default()).await.unwrap_or_default()
+}
+
+/// Fails if a service must run only once, and a server's controllers would not wait for its end.
+pub(super) async fn check_singletons(client: &Client, application: &Application) -> Result<()> {
+    let singleton = application.services.iter().find(|component| {
+        let controller: Controller = view(rollout::controller(component));
+        controller.template().metadata.annotations.get_str(SINGLETON) == Some("true")
+    });
+    let Some(service) = singleton else { return Ok(()) };
+
+    let nodes: Vec<Node> = match objects::list(client, &Query::default()).await {
+        Err(error) if error.code() == 403 => {
+            warn(format!("cannot check that all servers honour {SINGLETON}: {error}"));
+            return Ok(());
+        }
+        listed => listed?,
+    };
+    let mut servers = nodes.iter().filter(|node| node.annotation(ROLE) == Some("server"));
+    if let Some(old) = servers.find(|node| node.annotation(STOPS_SINGLETONS).is_none()) {
+        bail!(
+            "{} could run twice, since the server {} is too old for {SINGLETON}: run `isopod cluster upgrade`",
+            service.name,
+            old.name()
+        );
+    }
+    Ok(())
 }
 
 /// Returns a node for each claim: that of its group, of the project's other volumes, the deploying

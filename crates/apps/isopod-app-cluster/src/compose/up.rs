@@ -62,6 +62,7 @@ pub async fn deploy(request: &UpRequest) -> Result<()> {
 
     deployed.check_no_data_is_left_behind(&application)?;
     data::check(&project, &deployed, &application)?;
+    placement::check_singletons(client, &application).await?;
     lock::ensure_not_moving(client, &project.name).await?;
     let takes_over =
         leftovers::check(request, &connection, &project, &application, &deployed).await?;

@@ -47,6 +47,8 @@ use isopod_kube_client::Client;
 pub use isopod_kube_pods::Threshold;
 #[doc(hidden)]
 pub use kubelet_flags::FlagError;
+#[doc(hidden)]
+pub use node::watch_singletons;
 pub use options::Options;
 
 use crate::agent::Agent;

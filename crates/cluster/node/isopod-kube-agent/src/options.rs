@@ -101,6 +101,9 @@ pub struct Options {
     pub registries_file: Option<PathBuf>,
     /// Whether a registry that has mirrors in that file is never asked itself.
     pub disable_default_endpoint: bool,
+    /// The file below `/run` in which the Lease's renewals are noted, for `watch_singletons`.
+    #[doc(hidden)]
+    pub renewal_file: Option<PathBuf>,
     /// Whether a cloud controller initialises the Node, and maintains its addresses.
     pub has_cloud_controller: bool,
     /// The machine's ID at its cloud provider, for the Node's `spec.providerID`.
@@ -156,6 +159,7 @@ impl Options {
             protect_kernel_defaults: false,
             registries_file: None,
             disable_default_endpoint: false,
+            renewal_file: None,
             has_cloud_controller: false,
             provider_id: None,
             ingress_socket: None,

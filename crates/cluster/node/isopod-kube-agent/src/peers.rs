@@ -48,7 +48,12 @@ impl Peers {
 
     /// Returns whether the cluster is known to have no other node.
     pub(crate) fn is_alone(&self) -> bool {
-        self.nodes.is_synced() && self.nodes.list().len() == 1
+        self.count() == Some(1)
+    }
+
+    /// Returns the number of nodes, with this one, once they have been listed.
+    pub(crate) fn count(&self) -> Option<usize> {
+        self.nodes.is_synced().then(|| self.nodes.list().len())
     }
 
     /// Calls `handler` whenever a node joins.

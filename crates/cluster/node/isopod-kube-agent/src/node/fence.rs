@@ -3,6 +3,8 @@
 //! The controllers start such a pod elsewhere 45 s after they have seen the last renewal. The
 //! patience counts from before that was sent, so with the poll and the grace period 9 s are spare.
 
+mod watchdog;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -13,12 +15,13 @@ use isopod_cri::v1;
 use isopod_kube_pods::Reason;
 use isopod_kube_pods::typed::Pod;
 use isopod_kube_types::Meta;
-use isopod_kube_types::core::{NodeSelectorOperator, PodSpec};
 use tokio::time::{sleep, timeout};
 
+use self::watchdog::Handover;
+pub use self::watchdog::watch_singletons;
 use crate::agent::Agent;
 use crate::peers::Peers;
-use crate::runtime::CallError;
+use crate::runtime::{CallError, Runtime};
 use crate::worker::Worker;
 
 /// `isopod_kube_workload::extension` describes it.
@@ -32,19 +35,27 @@ const GRACE_MAX_S: i64 = 10;
 
 pub(crate) async fn fence_singletons(agent: Arc<Agent>) {
     let mut deadline = Instant::now() + PATIENCE_AT_START;
+    let mut handover = Handover::new(&agent.options);
+    let mut is_alone = handover.was_alone();
     loop {
         sleep(POLL_INTERVAL).await;
-        if let Some(renewed) = *lock(&agent.lease_renewed) {
+        is_alone = agent.peers.as_ref().and_then(Peers::count).map_or(is_alone, |nodes| nodes == 1);
+        let renewed = *lock(&agent.lease_renewed);
+        if let Some(renewed) = renewed {
             deadline = renewed + PATIENCE;
+            handover.publish((!is_alone).then_some(renewed));
         }
-        if Instant::now() < deadline || agent.peers.as_ref().is_some_and(Peers::is_alone) {
+        if is_alone || Instant::now() < deadline {
             continue;
         }
 
         // The workers go on by themselves, and cannot report before the API is back.
         let workers = agent.all_workers();
         timeout(POLL_INTERVAL, join_all(workers.iter().map(|worker| stop(worker)))).await.ok();
-        if let Err(error) = stop_unattended(&agent).await {
+
+        // An agent that has started without the API has no worker for the pods from before.
+        let is_unattended = |uid: &str| agent.worker(uid).is_none();
+        if let Err(error) = stop_sandboxes(&agent.runtime, is_unattended).await {
             tracing::warn!("cannot stop the pods that must not run twice: {error}");
             sleep(PATIENCE_AT_START).await;
         }
@@ -72,29 +83,28 @@ pub(crate) fn sandbox_annotations(pod: &Pod) -> BTreeMap<String, String> {
     annotations
 }
 
+/// A pod with a volume counts too, since `cluster replace` starts it elsewhere from a backup.
 fn is_fenced(pod: &Pod) -> bool {
-    pod.annotation(SINGLETON) == Some("true") && !pod.is_static() && !is_tied_to_node(pod.spec())
+    pod.annotation(SINGLETON) == Some("true") && !pod.is_static()
 }
 
-/// The controllers move no such pod off a silent node, so stopping it would gain nothing.
-fn is_tied_to_node(pod: &PodSpec) -> bool {
-    let required =
-        pod.affinity.as_ref().and_then(|it| it.node_affinity.as_ref()?.required.as_ref());
-    let terms = required.into_iter().flat_map(|selector| &selector.node_selector_terms);
-    let is_pinned = terms.flat_map(|term| &term.match_expressions).any(|rule| {
-        rule.key == "kubernetes.io/hostname" && rule.operator == Some(NodeSelectorOperator::In)
-    });
-    is_pinned || pod.volumes.iter().any(|volume| volume.persistent_volume_claim.is_some())
-}
-
-/// An agent that has started without the API has no worker for the pods from before.
-async fn stop_unattended(agent: &Agent) -> Result<(), CallError> {
-    for sandbox in agent.runtime.sandboxes(None).await? {
+/// Kills the running singletons whose UIDs are chosen.
+async fn stop_sandboxes(
+    runtime: &Runtime,
+    is_chosen: impl Fn(&str) -> bool,
+) -> Result<(), CallError> {
+    for sandbox in runtime.sandboxes(None).await? {
+        let Some(pod) = &sandbox.metadata else { continue };
         let is_singleton = sandbox.annotations.get(SINGLETON).is_some_and(|it| it == "true");
-        let has_worker =
-            sandbox.metadata.as_ref().is_some_and(|it| agent.worker(&it.uid).is_some());
-        if is_singleton && !has_worker && sandbox.state() == v1::PodSandboxState::SandboxReady {
-            agent.runtime.stop_sandbox(&sandbox.id).await?;
+        if is_singleton
+            && is_chosen(&pod.uid)
+            && sandbox.state() == v1::PodSandboxState::SandboxReady
+        {
+            tracing::warn!(
+                pod = pod.name,
+                "stopping a singleton, which the cluster may start elsewhere"
+            );
+            runtime.stop_sandbox(&sandbox.id).await?;
         }
     }
     Ok(())
