@@ -9,7 +9,7 @@ pub(crate) mod relocation;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use isopod_app_move::transfer::plan::HOSTNAME_LABEL;
 use isopod_app_service::{Mount, check_mounts, is_data_path};
 use isopod_client::api::apps::DataPaths;
@@ -64,26 +64,6 @@ pub(crate) async fn place(
     }
     let mut known = read(client, query, &project.name).await?;
     known.extend(mounted(project, &DataPaths::new(), &controllers));
-    for location in known.values_mut().filter(|it| has_left(&it.node, &nodes)) {
-        ensure_no_member(client, &location.node).await?;
-        // A database must not start on an empty directory.
-        match target.local_node.as_ref().filter(|_| data::has_data(&location.path)) {
-            Some(own) => {
-                warn(format!(
-                    "{} was on {}, which has left the cluster; using the one on {own}",
-                    location.path.display(),
-                    location.node
-                ));
-                location.node.clone_from(own);
-            }
-            None => warn(format!(
-                "{} was on {}, which has left the cluster: restore that path on a server with \
-                 `isopod backup extract`, and run `isopod up` there",
-                location.path.display(),
-                location.node
-            )),
-        }
-    }
 
     let is_here = known.values().all(|it| Some(&it.node) == target.local_node.as_ref());
     let checkout = match is_here {
@@ -94,6 +74,19 @@ pub(crate) async fn place(
     let paths = data::place_data(project, &recorded, checkout)?;
 
     known.retain(|relative, location| paths.get(relative) == Some(&location.path));
+    // Files at the same path here may be the copy that a drain has left behind, so only the user
+    // can say that they are the data.
+    let binds = data::binds(project);
+    let mut used =
+        known.values().filter(|it| binds.iter().any(|bind| bind.source.starts_with(&it.path)));
+    if let Some(DataLocation { path, node, .. }) = used.find(|it| has_left(&it.node, &nodes)) {
+        ensure_no_member(client, node).await?;
+        bail!(
+            "{} was on {node}, which has left the cluster: `isopod cluster replace {node}` restores \
+             it from a backup, or with --adopt takes the files that a server has at that path",
+            path.display()
+        );
+    }
     target.data_locations = known.into_values().collect();
     Ok(paths)
 }

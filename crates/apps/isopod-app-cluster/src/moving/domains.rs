@@ -124,6 +124,41 @@ pub(super) async fn copy_certificates(
     Ok(notes)
 }
 
+/// Fails if the new place lacks a certificate or a DNS provider that the old one has for the domains.
+pub(super) async fn compare(
+    client: &Client,
+    engine: &isopod_client::Client,
+    plan: &Plan,
+) -> Result<()> {
+    if plan.domains.is_empty() {
+        return Ok(());
+    }
+    let files = ProxyFiles::of(engine).await?;
+    let hosts = with_wildcards(plan.domains.iter().map(|(host, _)| host));
+    let providers = |all: BTreeMap<String, String>| {
+        let zones = all.into_keys().filter(|zone| hosts.iter().any(|it| is_in_zone(it, zone)));
+        BTreeSet::from_iter(zones.map(|zone| format!("the DNS provider of {zone}")))
+    };
+
+    let mut on_engine = providers(files.authorities()?.dns_providers);
+    let mut on_cluster = providers(orders::dns_providers(client).await?);
+    for host in &hosts {
+        let describe = |issued: Issued| {
+            let is_carried = is_public(&issued) && issued.certificate.check().is_ok();
+            is_carried.then(|| format!("the certificate of {host}"))
+        };
+        on_engine.extend(files.certificate(host)?.and_then(describe));
+        on_cluster.extend(orders::certificate(client, host).await?.and_then(describe));
+    }
+
+    let missing = match plan.direction {
+        Direction::ToCluster => &on_engine - &on_cluster,
+        Direction::ToEngine => &on_cluster - &on_engine,
+    };
+    ensure!(missing.is_empty(), "the new place lacks {}", Vec::from_iter(missing).join(" and "));
+    Ok(())
+}
+
 fn outlasts(ours: &Issued, theirs: Option<&Issued>) -> bool {
     let end = |issued: &Issued| issued.certificate.check().ok().map(|it| it.not_after.seconds());
     end(ours) > theirs.and_then(end)

@@ -282,7 +282,10 @@ impl Driver<'_> {
         }
         self.await_answers().await?;
         self.record.started_at_ms = first_answer_ms.unwrap_or_else(now_ms);
-        Ok(())
+
+        // The old place may have got a certificate during the copy.
+        domains::copy_certificates(self.client, &self.engine, plan).await?;
+        domains::compare(self.client, &self.engine, plan).await
     }
 
     async fn await_answers(&self) -> Result<()> {

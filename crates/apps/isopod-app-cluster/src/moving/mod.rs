@@ -24,7 +24,6 @@ use std::io::{IsTerminal, Write};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
-use isopod_app_move::transfer::{self, Transfer};
 use isopod_app_move::verdict::Verdict;
 use isopod_app_move::{Kind, Phase};
 use isopod_client::api::apps::{Lookup, Place};
@@ -57,7 +56,11 @@ const FLAGS: &[Flag] = &[
     text("to", ' ', "The new place: cluster, engine, or the engine of ssh://USER@HOST"),
     boolean("abandon", ' ', "End a move to another machine that is off for good"),
     boolean("dry-run", ' ', "Print the plan, and change nothing"),
-    boolean("force", ' ', "Accept the loss of the routes and networks that the plan marks LOSE"),
+    boolean(
+        "force",
+        ' ',
+        "Accept the loss of what the plan marks LOSE, and of releases that fail to copy",
+    ),
     boolean("status", ' ', "Wait for the last move, and print its outcome"),
     boolean("yes", 'y', "Do not ask"),
     text("host", 'H', "Move on the server ssh://USER@HOST"),
@@ -94,12 +97,7 @@ pub static MOVE: Action = Action {
 
 /// Reports whether a move of the project, or of its directories, has been requested and has not ended.
 pub(super) async fn is_under_way(client: &Client, project: &str) -> Result<bool> {
-    let transfer = match Transfer::read(client).await {
-        Err(transfer::Error::Api(error)) if error.code() == 403 => None,
-        read => read?.filter(|it| !it.progress.phase.is_final()),
-    };
-    let label = isopod_kube_workload::label_value(project);
-    if transfer.is_some_and(|it| it.paths.iter().any(|paths| paths.project == label)) {
+    if nodes::transfer_of(client, project).await?.is_some() {
         return Ok(true);
     }
     Ok(Move::read(client, project).await?.is_some_and(|record| !record.progress.phase.is_final()))
@@ -191,11 +189,18 @@ async fn follow_last(flags: &Parsed) -> Result<()> {
         return last.follow().await;
     }
 
+    let connection = server::connect(&Address::from_flags(flags)?, Policy::Running).await;
+    // A move between machines needs no cluster, and the reads below report one that fails.
+    if let Ok(connection) = &connection
+        && let Ok(Some(transfer)) = nodes::transfer_of(&connection.client, &name).await
+    {
+        return nodes::report(&connection.client, &transfer).await;
+    }
+
     let last = match between_machines {
         Ok(Some(last)) => last,
         // An account without root can still follow a move of the cluster.
         unknown => {
-            let connection = server::connect(&Address::from_flags(flags)?, Policy::Running).await;
             let connection = connection.map_err(|error| match unknown {
                 Err(cause) => cause,
                 Ok(_) => error.context(format!(
@@ -206,7 +211,7 @@ async fn follow_last(flags: &Parsed) -> Result<()> {
         }
     };
     if !last.is_under_way()
-        && let Ok(connection) = server::connect(&Address::from_flags(flags)?, Policy::Running).await
+        && let Ok(connection) = connection
         && let Ok(Some(record)) = Move::read(&connection.client, &name).await
         && record.plan.requested_at_s > last.requested_at_s()
     {

@@ -26,6 +26,7 @@ use isopod_kube_types::{Kind, Meta, PartialObject};
 
 use super::losses::Losses;
 use super::record::{Direction, EngineData, Plan, RunningService};
+use super::releases::LeftBehind;
 use crate::Address;
 use crate::compose::images::logins::Logins;
 use crate::compose::inputs::Inputs;
@@ -57,6 +58,7 @@ pub(super) struct Proposal {
     /// The rows of the table that the user sees.
     pub(super) rows: BTreeSet<String>,
     pub(super) losses: Losses,
+    left_releases: LeftBehind,
     logins: Logins,
     /// The images that the node must fetch for its engine.
     missing_images: BTreeSet<String>,
@@ -123,6 +125,7 @@ impl<'a> Planner<'a> {
             plan,
             rows: BTreeSet::new(),
             losses: Losses::default(),
+            left_releases: LeftBehind::default(),
             logins: Logins::default(),
             missing_images: BTreeSet::new(),
             tags: BTreeMap::new(),
@@ -135,6 +138,7 @@ impl<'a> Planner<'a> {
             Direction::ToEngine => self.plan_to_engine(&mut proposal).await?,
         }
         proposal.rows.extend(proposal.losses.rows());
+        proposal.rows.extend(proposal.left_releases.rows());
         Ok(proposal)
     }
 
@@ -147,6 +151,7 @@ impl<'a> Planner<'a> {
             earlier,
             logins,
             missing_images,
+            left_releases,
             rows: _,
             losses: _,
         } = proposal;
@@ -164,7 +169,7 @@ impl<'a> Planner<'a> {
         let peer = variables::Peer::find(&Address::from_flags(self.flags)?, self.connection)?;
         let Some((target, application)) = converted else {
             store.synchronize(peer.as_ref()).await?;
-            self.create_containers(&mut plan).await?;
+            self.create_containers(&mut plan, &left_releases).await?;
             return Ok(plan);
         };
         let namespace = compose::namespace_object(&self.query.namespace, &self.project.name);

@@ -4,10 +4,13 @@
 //! deploys nothing.
 
 use std::collections::BTreeMap;
+use std::path::Path;
 
 use anyhow::{Result, bail};
 use isopod_client::Client;
-use isopod_compose::UpOptions;
+use isopod_command::Parsed;
+use isopod_command::output::sanitize;
+use isopod_compose::{Project, UpOptions};
 use isopod_compose_executor::{
     Event, Executor, Model, Reporter, ServiceModel, mark_copies, plan_up, uncopied_files,
 };
@@ -35,10 +38,7 @@ pub(super) async fn send_files(engine: &Client, name: &str, model: &mut Model) -
         if uncopied_files(&project).is_empty() {
             continue;
         }
-        mark_copies(engine, &mut project, &model.directory).await?;
-        if let Some(path) = uncopied_files(&project).first() {
-            bail!("it mounts {}, which this machine lacks", path.display());
-        }
+        mark_all_copies(engine, &mut project, &model.directory).await?;
 
         let Some(definition) = project.service(&service) else { continue };
         let mut new = ServiceModel::of(&project, definition);
@@ -53,9 +53,45 @@ pub(super) async fn send_files(engine: &Client, name: &str, model: &mut Model) -
     Ok(())
 }
 
-/// Says that a release stays in the list, but that no rollback will reach it.
-pub(super) fn warn_of_loss(number: u64, cause: &anyhow::Error) {
-    warn(format!("release {number} cannot be run in the new place: {cause:#}"));
+/// Fails if [`send_files`] could not find a model's files. It sends nothing.
+pub(super) async fn check_files(engine: &Client, name: &str, model: &Model) -> Result<()> {
+    let mut project = model.project(name, &[]);
+    if uncopied_files(&project).is_empty() {
+        return Ok(());
+    }
+    mark_all_copies(engine, &mut project, &model.directory).await
+}
+
+async fn mark_all_copies(engine: &Client, project: &mut Project, root: &Path) -> Result<()> {
+    mark_copies(engine, project, root).await?;
+    if let Some(path) = uncopied_files(project).first() {
+        bail!("it mounts {}, which this machine lacks", path.display());
+    }
+    Ok(())
+}
+
+/// The releases that a plan leaves behind, each with the reason. They stay in the list, but no
+/// rollback reaches them.
+#[derive(Default)]
+pub(super) struct LeftBehind(pub(super) BTreeMap<u64, String>);
+
+impl LeftBehind {
+    pub(super) fn rows(&self) -> impl Iterator<Item = String> {
+        self.0.iter().map(|(number, why)| format!("leave\trelease {number}\t{}", sanitize(why)))
+    }
+
+    /// Fails for a release that could not be copied, unless the user has agreed to its loss.
+    pub(super) fn excuse(&self, flags: &Parsed, number: u64, cause: &anyhow::Error) -> Result<()> {
+        if self.0.contains_key(&number) {
+            return Ok(());
+        }
+        let loss = format!("release {number} cannot be run in the new place: {cause:#}");
+        if !flags.on("force") {
+            bail!("{loss}; --force leaves it behind");
+        }
+        warn(loss);
+        Ok(())
+    }
 }
 
 /// Stores a history on an engine. The releases that have a model are the kept ones.

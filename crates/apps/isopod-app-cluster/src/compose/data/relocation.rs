@@ -50,18 +50,54 @@ pub(crate) async fn movable(
     rows: &mut Vec<String>,
 ) -> Result<Vec<ProjectPaths>> {
     let mut found = Vec::new();
-    for Resident { namespace, project, locations } in residents(client, hostname).await? {
-        let all = BTreeSet::from_iter(locations.iter().map(|it| it.path.as_path()));
-        let is_outermost = |path: &&Path| !path.ancestors().skip(1).any(|it| all.contains(it));
-        let directories =
-            all.iter().copied().filter(is_outermost).map(|it| Directory::new(it.into())).collect();
+    for resident in residents(client, hostname).await? {
+        let (paths, users) = resident.describe(client, hostname).await?;
+
+        let mut outermost = resident.locations.iter().filter(|it| resident.is_outermost(&it.path));
+        let odd = outermost.find(|it| !it.is_created || !destination::may_hold_data(&it.path));
+        let odd =
+            odd.map(|it| format!("{} is no directory that `up` has created", it.path.display()));
+        match odd.or_else(|| users.iter().find_map(|it| other_tie(it, &paths))) {
+            None => found.push(paths),
+            Some(reason) => rows.push(format!("LEAVE\tpaths of {}\t{reason}", paths.project)),
+        }
+    }
+    Ok(found)
+}
+
+/// Returns each project that has relative paths on a node, with all the data that their services
+/// mount there, which may include absolute paths.
+pub(crate) async fn stranded(
+    client: &Client,
+    hostname: &str,
+) -> Result<Vec<(ProjectPaths, BTreeSet<PathBuf>)>> {
+    let mut found = Vec::new();
+    for resident in residents(client, hostname).await? {
+        let (paths, users) = resident.describe(client, hostname).await?;
+        let mut data = BTreeSet::from_iter(paths.directories.iter().map(|it| it.path.clone()));
+        let mounted = users.iter().flat_map(host_paths);
+        data.extend(mounted.filter(|it| is_data_path(it) && !has(&paths, it)).map(PathBuf::from));
+        found.push((paths, data));
+    }
+    Ok(found)
+}
+
+impl Resident {
+    /// Returns its paths, and the controllers that mount them.
+    async fn describe(
+        &self,
+        client: &Client,
+        hostname: &str,
+    ) -> Result<(ProjectPaths, Vec<Controller>)> {
+        let mut outermost = BTreeSet::from_iter(self.locations.iter().map(|it| it.path.clone()));
+        outermost.retain(|path| self.is_outermost(path));
         let mut paths = ProjectPaths {
-            namespace,
-            project,
+            namespace: self.namespace.clone(),
+            project: self.project.clone(),
             hostname: hostname.into(),
             workloads: BTreeSet::new(),
             running_jobs: BTreeSet::new(),
-            directories,
+            directories: outermost.into_iter().map(Directory::new).collect(),
         };
 
         let mut users = Deployed::read(client, &query(&paths)).await?.typed_controllers();
@@ -72,17 +108,12 @@ pub(crate) async fn movable(
         };
         paths.running_jobs =
             users.iter().filter(is_running_job).map(|it| it.workload().to_owned()).collect();
-
-        let mut outermost = locations.iter().filter(|it| is_outermost(&it.path.as_path()));
-        let odd = outermost.find(|it| !it.is_created || !destination::may_hold_data(&it.path));
-        let odd =
-            odd.map(|it| format!("{} is no directory that `up` has created", it.path.display()));
-        match odd.or_else(|| users.iter().find_map(|it| other_tie(it, &paths))) {
-            None => found.push(paths),
-            Some(reason) => rows.push(format!("LEAVE\tpaths of {}\t{reason}", paths.project)),
-        }
+        Ok((paths, users))
     }
-    Ok(found)
+
+    fn is_outermost(&self, path: &Path) -> bool {
+        self.locations.iter().all(|other| other.path == path || !path.starts_with(&other.path))
+    }
 }
 
 impl ServerProjects {
@@ -152,7 +183,9 @@ impl Projects for ServerProjects {
         let (client, query) = (&self.client, query(paths));
         let work = async {
             let history = tie_releases(client, paths, hostname).await?;
+            tie_controllers(client, &history, paths, hostname).await?;
 
+            // They come last, since a command that is repeated finds the project by them.
             let mut locations = read(client, &query, &paths.project).await?;
             for location in locations
                 .values_mut()
@@ -164,7 +197,7 @@ impl Projects for ServerProjects {
             if !locations.is_empty() {
                 write(client, &query, &paths.project, &locations).await?;
             }
-            tie_controllers(client, &history, paths, hostname).await
+            Ok(())
         };
 
         lock::await_free(client, &paths.project, &paths.namespace).await?;

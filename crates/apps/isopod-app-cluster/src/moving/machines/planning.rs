@@ -20,6 +20,7 @@ use super::super::engine_proxy::is_in_zone;
 use super::super::losses::Losses;
 use super::super::planning::{is_copy, running_services};
 use super::super::record::{EngineData, Workload};
+use super::super::releases::LeftBehind;
 use super::agent::{Agent, Entry, Request};
 use super::forwarder;
 use crate::engine::Engine;
@@ -50,6 +51,7 @@ pub(super) struct Proposal {
     /// The rows of the table that the user sees.
     pub(super) rows: BTreeSet<String>,
     pub(super) losses: Losses,
+    left_releases: LeftBehind,
     workload: Workload,
     /// The services whose schedules are active.
     scheduled: BTreeSet<String>,
@@ -104,7 +106,8 @@ impl<'a> Planner<'a> {
         self.check_source().await?;
         self.check_target().await?;
 
-        let mut rows = BTreeSet::new();
+        let left_releases = self.plan_history().await?;
+        let mut rows = BTreeSet::from_iter(left_releases.rows());
         let engine = &self.source.engine.client;
         let scheduled = jobs::active_services(engine, name, &self.containers).await?;
         let mut running = BTreeSet::from_iter(scheduled.iter().map(String::as_str));
@@ -124,7 +127,8 @@ impl<'a> Planner<'a> {
         losses.add_engine_peers(engine, name, &self.containers).await?;
         rows.extend(losses.rows());
 
-        let mut proposal = Proposal { rows, losses, workload, scheduled, domains, paths };
+        let mut proposal =
+            Proposal { rows, losses, left_releases, workload, scheduled, domains, paths };
         self.describe_data(&mut proposal).await?;
         if self.target.is_none() {
             proposal.rows.insert("install\tisopod\ton the new machine".to_owned());

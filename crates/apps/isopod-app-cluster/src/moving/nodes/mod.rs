@@ -1,5 +1,6 @@
 //! `isopod cluster drain` and `replace`: they plan, ask, and then watch the servers' work.
 
+pub mod adopt;
 mod backups;
 pub mod drain;
 mod preflight;
@@ -12,7 +13,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, bail, ensure};
 use isopod_app_move::Kind;
 use isopod_app_move::transfer::plan::{HOSTNAME_LABEL, Inventory, Survey};
-use isopod_app_move::transfer::{ProjectPaths, Transfer};
+use isopod_app_move::transfer::{self, ProjectPaths, Transfer};
 use isopod_command::output::sanitize;
 use isopod_kube_client::{Client, Query};
 use isopod_kube_operations::objects;
@@ -86,6 +87,21 @@ pub async fn stop_order(client: &Client, pods: &[Pod]) -> Result<StopOrder> {
         say(&format!("The pods stop in no particular order: {error:#}"))?;
         Ok(StopOrder::default())
     })
+}
+
+/// Returns the drain or replacement that is moving a project's directories.
+pub(super) async fn transfer_of(client: &Client, project: &str) -> Result<Option<Transfer>> {
+    let transfer = match Transfer::read(client).await {
+        Err(transfer::Error::Api(error)) if error.code() == 403 => None,
+        read => read?.filter(|it| !it.progress.phase.is_final()),
+    };
+    let label = isopod_kube_workload::label_value(project);
+    Ok(transfer.filter(|it| it.paths.iter().any(|paths| paths.project == label)))
+}
+
+/// Waits for a transfer that another command has begun, and prints its outcome.
+pub(super) async fn report(client: &Client, transfer: &Transfer) -> Result<()> {
+    report_volumes(&follow(client, transfer).await?)
 }
 
 /// Prints a transfer's progress until it has ended. Fails if it was undone.

@@ -11,9 +11,10 @@ use isopod_base::times::Timestamp;
 use isopod_command::output::ago;
 use isopod_kube_client::Client;
 use isopod_kube_operations::relocation::is_up;
-use isopod_kube_types::Meta;
 use isopod_kube_types::core::{Node, NodeAddressType};
 use isopod_kube_types::lean::Pod;
+use isopod_kube_types::{ConditionType, Meta};
+use isopod_kube_workload::extension::SINGLETON;
 
 use super::backups::{Backup, Repository};
 use super::{
@@ -72,6 +73,16 @@ pub async fn run(client: &Client, request: &Request, choice: BackupChoice<'_>) -
         "{name} is up, or was lost less than a minute ago; `isopod cluster drain {name}` moves \
          the volumes of a running server, and loses no write"
     );
+
+    // A node that is only cut off has stopped them by the time that it counts as not ready.
+    let is_singleton = |pod: &&Pod| pod.annotation(SINGLETON) == Some("true");
+    if let Some(pod) = inventory.pods.iter().find(is_singleton) {
+        ensure!(
+            !node.is_some_and(|it| it.status.conditions.is_true(ConditionType::Ready)),
+            "{name} may not have stopped the singleton {} yet; try again in half a minute",
+            pod.key()
+        );
+    }
 
     // Only this machine is known to have the repository's settings.
     let wanted = match inventory.has_data() {
@@ -233,7 +244,7 @@ async fn finish_transfer(client: &Client, transfer: &Transfer) -> Result<()> {
 }
 
 /// Returns the node that this machine is.
-fn own_node(nodes: &[Node]) -> Option<&str> {
+pub(super) fn own_node(nodes: &[Node]) -> Option<&str> {
     let boot = std::fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_default();
     // Containers share the boot ID, and `ip_nonlocal_bind` lets any address be bound.
     let is_own = |node: &&Node| {

@@ -12,13 +12,27 @@ use isopod_release::Archive;
 
 use super::Planner;
 use crate::compose::release::output;
-use crate::compose::{History, placement};
+use crate::compose::{History, is_outage, placement};
 use crate::moving::machines::agent::Agent;
-use crate::moving::releases;
+use crate::moving::releases::{self, LeftBehind};
 
 impl Planner<'_> {
+    /// Finds the releases that cannot be translated.
+    pub(super) async fn plan_engine_history(&self) -> Result<LeftBehind> {
+        let history = History::read(&self.connection.client, &self.query).await?;
+        let mut left = LeftBehind::default();
+        for release in history.application.releases.iter().filter(|release| release.is_kept) {
+            match self.translate(&history, release, &mut BTreeMap::new()).await {
+                Ok(_) => {}
+                Err(error) if is_outage(&error) => return Err(error),
+                Err(error) => drop(left.0.insert(release.number, error.to_string())),
+            }
+        }
+        Ok(left)
+    }
+
     /// Returns the model of the release that runs, if that can be translated.
-    pub(super) async fn send_history_to_engine(&self) -> Result<Option<Model>> {
+    pub(super) async fn send_history_to_engine(&self, left: &LeftBehind) -> Result<Option<Model>> {
         let (client, engine) = (&self.connection.client, &self.engine.client);
         let name = &self.project.name;
         let history = History::read(client, &self.query).await?;
@@ -28,9 +42,9 @@ impl Planner<'_> {
         archive.application.name.clone_from(name);
 
         for release in history.application.releases.iter().filter(|release| release.is_kept) {
-            match self.translate(&history, release, &mut archive.sources).await {
+            match self.send_release(&history, release, &mut archive.sources).await {
                 Ok(model) => drop(archive.models.insert(release.number, model)),
-                Err(error) => releases::warn_of_loss(release.number, &error),
+                Err(error) => left.excuse(self.flags, release.number, &error)?,
             }
         }
 
@@ -64,15 +78,39 @@ impl Planner<'_> {
         Ok(locations)
     }
 
-    async fn translate(
+    /// Gives the engine the images and files of a release, and returns its model.
+    async fn send_release(
         &self,
         history: &History,
         release: &Release,
         sources: &mut BTreeMap<String, Source>,
     ) -> Result<Model> {
+        let mut model = Model::default();
+        for mut own in self.translate(history, release, sources).await? {
+            for (service, definition) in &mut own.services {
+                definition.image_id = self.fetch_image(&release.services[service].image).await?;
+            }
+            if self.engine.client.endpoint.is_ssh() {
+                releases::send_files(&self.engine.client, &self.project.name, &mut own).await?;
+            }
+
+            own.services.append(&mut model.services);
+            own.variables.append(&mut model.variables);
+            model = own;
+        }
+        Ok(model)
+    }
+
+    /// Returns a model for each service, since each may come from another source. It changes nothing.
+    async fn translate(
+        &self,
+        history: &History,
+        release: &Release,
+        sources: &mut BTreeMap<String, Source>,
+    ) -> Result<Vec<Model>> {
         let name = &self.project.name;
         let locations = self.locations(history).await?;
-        let mut model = Model::default();
+        let mut models = Vec::new();
         for (service, summary) in &release.services {
             let source = history.source(&self.connection.client, &summary.source_id).await?;
             let mut source = source.context("its files were not stored")?;
@@ -82,7 +120,6 @@ impl Planner<'_> {
             own.services.retain(|other, _| other == service);
             let definition = own.services.get_mut(service).context("its files lack a service")?;
             definition.is_enabled = true;
-            definition.image_id = self.fetch_image(&summary.image).await?;
 
             // The files come from this checkout, which has those of the release that runs.
             let has_files = !uncopied_files(&own.project(name, &[])).is_empty();
@@ -90,15 +127,13 @@ impl Planner<'_> {
                 && history.has_present_stores(release.number, &object_name(service));
             ensure!(!has_files || is_here, "{service} mounts files that only the cluster keeps");
             if self.engine.client.endpoint.is_ssh() {
-                releases::send_files(&self.engine.client, name, &mut own).await?;
+                releases::check_files(&self.engine.client, name, &own).await?;
             }
 
-            own.services.append(&mut model.services);
-            own.variables.append(&mut model.variables);
-            model = own;
+            models.push(own);
             sources.insert(summary.source_id.clone(), source);
         }
-        Ok(model)
+        Ok(models)
     }
 
     /// Returns the ID of an image, once this node has it.

@@ -51,7 +51,7 @@ impl Planner<'_> {
                 match self.convert_release(record, release, &sources, target).await {
                     Ok(whole) => converted = Some(whole),
                     Err(error) => {
-                        proposal.rows.insert(format!("leave\trelease {}\t{error}", release.number));
+                        proposal.left_releases.0.insert(release.number, error.to_string());
                     }
                 }
             }

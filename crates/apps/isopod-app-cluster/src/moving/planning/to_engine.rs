@@ -18,7 +18,7 @@ use super::{Planner, Proposal, add_transfer, domains, running_services};
 use crate::compose;
 use crate::lifecycle::{Controller, ControllerKind, claim_name, view};
 use crate::moving::record::Plan;
-use crate::moving::releases;
+use crate::moving::releases::{self, LeftBehind};
 
 impl Planner<'_> {
     pub(super) async fn plan_to_engine(&self, proposal: &mut Proposal) -> Result<()> {
@@ -103,17 +103,18 @@ impl Planner<'_> {
         let ingresses: Vec<Ingress> = objects::list(client, &self.query).await?;
         plan.domains.extend(ingresses.iter().flat_map(domains));
         plan.running = running_services(self.project, &running, rows);
+        proposal.left_releases = self.plan_engine_history().await?;
         Ok(())
     }
 
     /// Creates the engine's containers without starting them, and finds each claim's counterpart.
-    pub(super) async fn create_containers(&self, plan: &mut Plan) -> Result<()> {
+    pub(super) async fn create_containers(&self, plan: &mut Plan, left: &LeftBehind) -> Result<()> {
         let project = self.project;
         // Without a record, the new containers would make the engine look like the project's place.
         let place = Place::Cluster { namespace: plan.namespace.clone() };
         self.engine.client.apps().set_place(&project.name, place).await?;
 
-        let model = self.send_history_to_engine().await?;
+        let model = self.send_history_to_engine(left).await?;
 
         let compose = |verb: &str, more: Vec<String>| {
             let mut words =

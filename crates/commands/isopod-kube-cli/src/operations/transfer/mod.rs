@@ -4,8 +4,8 @@ mod remote;
 
 use std::time::Duration;
 
-use anyhow::Result;
-use isopod_app_cluster::nodes::{Request, drain, replace};
+use anyhow::{Result, ensure};
+use isopod_app_cluster::nodes::{Request, adopt, drain, replace};
 use isopod_command::{Flag, Operands, Parsed, boolean, text, typed};
 
 use crate::Action;
@@ -62,11 +62,17 @@ pub(crate) static REPLACE: Action = Action {
     examples: &[
         ("replace a --dry-run", "Print the plan, with the age of each backup"),
         ("replace --host ssh://root@b a", "Replace a, and give its volumes to b"),
+        ("replace a --adopt", "Use the ./data on this server, after a has been removed"),
     ],
     flags: &[
         CONNECTION_FLAGS,
         FLAGS,
         &[
+            boolean(
+                "adopt",
+                ' ',
+                "Restore nothing, and use this server's files for paths such as ./data",
+            ),
             boolean("allow-empty", ' ', "Give an empty volume to each claim that has no backup"),
             boolean(
                 "force",
@@ -93,10 +99,17 @@ async fn run_drain(flags: &Parsed) -> Result<()> {
 }
 
 async fn run_replace(flags: &Parsed) -> Result<()> {
+    let adopts = flags.on("adopt");
+    ensure!(!adopts || !flags.given("backup"), "--adopt restores nothing, so it takes no --backup");
     if let Some(host) = flags.get("host") {
-        let forwarded = ["allow-empty", "backup", "force"];
-        return remote::run(host, "replace", flags, &forwarded, replace::QUESTION).await;
+        let forwarded = ["adopt", "allow-empty", "backup", "force"];
+        let question = if adopts { adopt::QUESTION } else { replace::QUESTION };
+        return remote::run(host, "replace", flags, &forwarded, question).await;
     }
+    if adopts {
+        return adopt::run(&connect(flags)?, &request(flags), flags.on("allow-empty")).await;
+    }
+
     let choice =
         replace::BackupChoice { id: flags.get("backup"), allows_empty: flags.on("allow-empty") };
     replace::run(&connect(flags)?, &request(flags), choice).await

@@ -122,7 +122,7 @@ impl Planner<'_> {
             self.send_tls(target, tls).await?;
         }
         self.send_images(&target.engine.client).await?;
-        let model = self.send_history(target).await?;
+        let model = self.send_history(target, &proposal.left_releases).await?;
         let twins = self.create_containers(&target.engine, model.as_ref(), proposal).await?;
         self.match_routes(&target.engine.client, &served, &pages).await?;
 

@@ -16,14 +16,39 @@ use super::super::agent::Request;
 use super::creation::relay_image;
 use super::{Machine, Planner};
 use crate::compose::warn;
-use crate::moving::releases::{self, Warnings};
+use crate::moving::releases::{self, LeftBehind, Warnings};
 
 impl Planner<'_> {
-    /// Returns the model of the containers, unless no release that came along describes them.
-    pub(super) async fn send_history(&mut self, target: &mut Machine) -> Result<Option<Model>> {
+    /// Finds the releases whose files or images are gone.
+    pub(super) async fn plan_history(&mut self) -> Result<LeftBehind> {
+        let mut left = LeftBehind::default();
+        for (number, model) in self.export_history().await?.models {
+            let engine = &self.source.engine.client;
+            let checked = releases::check_files(engine, &self.project.name, &model).await;
+            let mut obstacle = checked.err().map(|error| error.to_string());
+            for service in model.services.values().filter(|it| !it.image_id.is_empty()) {
+                let image = engine.images().inspect(&service.image_id).await;
+                if optional(image)?.is_none() {
+                    obstacle = Some(format!("its version of {} was deleted", service.image));
+                }
+            }
+            left.0.extend(obstacle.map(|why| (number, why)));
+        }
+        Ok(left)
+    }
+
+    async fn export_history(&mut self) -> Result<Archive> {
         let exported = self.source.agent.call(&Request::ExportHistory).await;
-        let mut archive: Archive = exported
-            .context("cannot read the releases; both machines need this version of isopod")?;
+        exported.context("cannot read the releases; both machines need this version of isopod")
+    }
+
+    /// Returns the model of the containers, unless no release that came along describes them.
+    pub(super) async fn send_history(
+        &mut self,
+        target: &mut Machine,
+        left: &LeftBehind,
+    ) -> Result<Option<Model>> {
+        let mut archive = self.export_history().await?;
         let current = archive.application.current_release();
         let is_described = |container: &ContainerSummary| {
             current.and_then(|it| it.services.get(container.service())).is_some_and(|known| {
@@ -40,7 +65,7 @@ impl Planner<'_> {
         for (number, mut model) in std::mem::take(&mut archive.models) {
             match self.send_release(to, &mut model, &mut sent).await {
                 Ok(()) => drop(archive.models.insert(number, model)),
-                Err(error) => releases::warn_of_loss(number, &error),
+                Err(error) => left.excuse(self.flags, number, &error)?,
             }
         }
 
