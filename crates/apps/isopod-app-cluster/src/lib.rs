@@ -46,6 +46,8 @@ pub use commands::{DOWN, UP, down, up};
 #[doc(hidden)]
 pub use compose::backups;
 #[doc(hidden)]
+pub use compose::copies::run_migrations;
+#[doc(hidden)]
 pub use compose::pushes::share_pushes;
 #[doc(hidden)]
 pub use compose::release::{Overview, Rollback, Server, WorkloadVerdict, run_releases};

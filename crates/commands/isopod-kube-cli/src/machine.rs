@@ -50,6 +50,7 @@ impl Machine<'_> {
             never = crate::image_imports::maintain(self.flags, self.data), if crate::children::has_node(self.flags) => match never {},
             never = self.run_moves(), if self.role == Role::Server && self.has_engine() => match never {},
             Err(error) = self.run_releases(&kubeconfig), if self.role == Role::Server => error,
+            Err(error) = self.run_migrations(), if self.role == Role::Server => error,
             Err(error) = self.run_upkeep(), if self.role == Role::Server => error,
             Err(error) = crate::floating_address::maintain(self.client, self.flags), if self.role == Role::Server => error,
             Err(error) = self.describe_node(), if crate::children::has_node(self.flags) => error,
@@ -65,6 +66,11 @@ impl Machine<'_> {
         let name = &component::machine_name(self.flags)?;
         let server = isopod_app_cluster::Server { name, data_dir: self.data, kubeconfig };
         match isopod_app_cluster::run_releases(self.client, server).await {}
+    }
+
+    async fn run_migrations(&self) -> Result<()> {
+        let name = component::machine_name(self.flags)?;
+        match isopod_app_cluster::run_migrations(self.client, &name, self.data).await {}
     }
 
     async fn run_upkeep(&self) -> Result<()> {

@@ -1,4 +1,11 @@
-//! The checks that keep a project from running with fewer copies than it asks for.
+//! `x-isopod.copies`: the checks that keep a project from running with fewer copies than it asks
+//! for, and the *migration* of its data when the number changes.
+
+mod claims;
+mod driver;
+mod mounts;
+mod record;
+mod request;
 
 use anyhow::{Context, Result, bail, ensure};
 use isopod_kube_client::{Client, Key, Query};
@@ -9,6 +16,9 @@ use isopod_kube_types::Meta;
 use isopod_kube_types::core::{Node, PersistentVolumeClaim};
 use isopod_kube_types::storage::StorageClass;
 
+pub use self::driver::run_migrations;
+pub(super) use self::record::Migration;
+pub(super) use self::request::claim_directories;
 use super::warn;
 use crate::lifecycle::view;
 
@@ -23,19 +33,34 @@ pub(super) async fn check(client: &Client, application: &Application) -> Result<
         let name = claim.name();
         let existing = objects::find(client, &claim.key()).await?;
         match (existing.as_ref().map(is_replicated), is_replicated(&claim)) {
-            (Some(false), true) => bail!(
-                "the volume {name} exists with one copy, and is not converted; deploy the project \
-                 under another name, and copy the data in"
-            ),
-            (Some(true), false) => warn(format!("the volume {name} keeps its two copies")),
+            (Some(false), true) => {
+                bail!("the volume {name} exists with one copy; `isopod up` gives it a second")
+            }
+            (Some(true), false) => warn(format!(
+                "the volume {name} keeps its two copies, unless the file says `copies: 1`"
+            )),
             (None, true) => has_new_claim = true,
             _ => {}
         }
     }
-    if !has_new_claim {
-        return Ok(());
-    }
+    if has_new_claim { check_cluster(client).await } else { Ok(()) }
+}
 
+/// Fails while the servers migrate a project's data.
+pub(super) async fn ensure_no_migration(client: &Client, project: &str) -> Result<()> {
+    let is_forbidden = |error: &isopod_kube_client::Error| error.code() == 403;
+    let migration = match Migration::under_way(client).await {
+        // The server that drives it has the project's lock.
+        Err(error) if error.downcast_ref().is_some_and(is_forbidden) => None,
+        read => read?.filter(|it| it.project == project),
+    };
+    let Some(Migration { node, progress, .. }) = migration else { return Ok(()) };
+    let advice = progress.obstacle.unwrap_or_else(|| "try again when that has ended".into());
+    bail!("{node} is changing the number of copies of {project}; {advice}")
+}
+
+/// Fails unless the cluster can keep two copies of a new volume.
+async fn check_cluster(client: &Client) -> Result<()> {
     let class = objects::find::<StorageClass>(client, &Key::new("", CLASS)).await;
     let class = class.with_context(|| format!("cannot check the storage class {CLASS}"))?;
     ensure!(

@@ -200,6 +200,30 @@ pub(crate) async fn record(
     write(client, query, &project.name, &all).await
 }
 
+/// Forgets the locations within some directories, whose files have gone into claims.
+pub(super) async fn forget(
+    client: &Client,
+    query: &Query,
+    project: &str,
+    directories: &[&Path],
+) -> Result<()> {
+    let mut all = read(client, query, project).await?;
+    all.retain(|_, location| !directories.iter().any(|it| location.path.starts_with(it)));
+    write(client, query, project, &all).await
+}
+
+/// Fails unless a path of this machine is a directory that root may read for a project.
+pub(super) fn ensure_own_directory(path: &Path) -> Result<()> {
+    let shown = path.display();
+    if let Some(link) = destination::foreign_link(path)? {
+        bail!("{} is a link that root does not own", link.display());
+    }
+    ensure!(path.is_dir(), "{shown} is missing, or is no directory");
+    let is_own = destination::may_hold_data(&destination::resolve(path));
+    ensure!(is_own, "{shown} is a directory of the system");
+    Ok(())
+}
+
 async fn write(client: &Client, query: &Query, project: &str, all: &Locations) -> Result<()> {
     let annotations = json!({annotation(project): serde_json::to_string(all)?});
     let path = Resource::NAMESPACES.path(&Key::new("", &query.namespace));

@@ -35,13 +35,13 @@ enum Attempt {
     Unavailable,
 }
 
-/// Fails while `isopod move` has the project.
+/// Fails while `isopod move` has the project, or its data is being migrated.
 pub(crate) async fn ensure_not_moving(client: &Client, project: &str) -> Result<()> {
     ensure!(
         !moving::is_under_way(client, project).await?,
         "{project} is being moved; `isopod move --status` waits for the outcome"
     );
-    Ok(())
+    super::copies::ensure_no_migration(client, project).await
 }
 
 /// Runs `work` with the project's lock. `command` is shown to those who wait for it.

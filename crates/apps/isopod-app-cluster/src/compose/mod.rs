@@ -2,7 +2,7 @@
 
 pub mod backups;
 pub(super) mod certificates;
-mod copies;
+pub(super) mod copies;
 pub(super) mod data;
 mod document;
 pub(super) mod history;

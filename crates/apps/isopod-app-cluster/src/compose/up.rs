@@ -16,7 +16,7 @@ use isopod_kube_workload::object_name;
 use super::images::logins::Logins;
 use super::inputs::{self, Inputs};
 use super::{
-    Loaded, UpRequest, announce, certificates, data, data_node, images, leftovers, lock,
+    Loaded, UpRequest, announce, certificates, copies, data, data_node, images, leftovers, lock,
     namespace_object, placement, release, rollout, variables, volumes, warn,
 };
 use crate::engine::Engine;
@@ -44,12 +44,13 @@ pub async fn deploy(request: &UpRequest) -> Result<()> {
     target.local_node = connection.local_node();
     target.data_node = data_node(client, &project.name, &query).await?;
 
-    let deployed = volumes::Deployed::read(client, &query).await?;
+    let mut deployed = volumes::Deployed::read(client, &query).await?;
     if request.must_exist && deployed.controllers.is_empty() {
         return Err(isopod_app_service::Error::NotDeployed(project.name).into());
     }
     deployed.describe(&mut target);
     source.data = data::place(client, &query, &deployed, &mut project, &mut target).await?;
+    let directories = copies::claim_directories(&project, &source.data, &mut target)?;
     release::check_domains(client, &project.name, &convert(&project, &target)?).await?;
 
     certificates::read_stored(client, &project, &query, &mut target).await?;
@@ -60,12 +61,19 @@ pub async fn deploy(request: &UpRequest) -> Result<()> {
     let mut application = convert(&project, &target)?;
     application.warnings.iter().for_each(warn);
 
+    lock::ensure_not_moving(client, &project.name).await?;
+    let converted = (&target, &application);
+    let migration =
+        copies::Migration::plan(client, &project, &deployed, converted, &directories).await?;
+    deployed.claims.extend(migration.iter().flat_map(copies::Migration::new_claims));
     deployed.check_no_data_is_left_behind(&application)?;
     data::check(&project, &deployed, &application)?;
     placement::check_singletons(client, &application).await?;
-    lock::ensure_not_moving(client, &project.name).await?;
     let takes_over =
         leftovers::check(request, &connection, &project, &application, &deployed).await?;
+    if let Some(migration) = migration {
+        Box::pin(migration.submit(client)).await?;
+    }
 
     placement::keep_together(client, &mut application, &query, connection.node.as_deref()).await;
     let namespace = namespace_object(&query.namespace, &project.name);
@@ -175,7 +183,9 @@ async fn dry_run(request: &UpRequest, mut project: Project) -> Result<()> {
         target.local_node = connection.local_node();
         target.data_node = data_node;
         deployed.describe(&mut target);
-        data::place(&connection.client, &query, &deployed, project, &mut target).await?;
+        let paths =
+            data::place(&connection.client, &query, &deployed, project, &mut target).await?;
+        copies::claim_directories(project, &paths, &mut target)?;
         let application = convert(project, &target)?;
         release::check_domains(&connection.client, &project.name, &application).await?;
     }

@@ -5,6 +5,7 @@
 
 mod images;
 mod replicas;
+mod standby;
 
 use std::convert::Infallible;
 use std::time::Duration;
@@ -34,10 +35,12 @@ struct Round {
 pub async fn run_upkeep(client: &Client, own_name: &str) -> Infallible {
     let mut keeper = images::Keeper::default();
     let mut balancer = replicas::Balancer::default();
+    let mut prefetcher = standby::Prefetcher::default();
     // A slow pull must not hold up the replicas.
     tokio::select! {
         never = super::pushes::maintain(client) => never,
         never = repeat(client, own_name, "copy images", async |it| keeper.run(client, it).await) => never,
+        never = repeat(client, own_name, "prepare standbys", async |it| prefetcher.run(client, it).await) => never,
         never = repeat(client, own_name, "spread replicas", async |it| balancer.run(client, it).await) => never,
     }
 }

@@ -2,7 +2,9 @@
 
 use anyhow::{Context, Result, bail};
 use isopod_kube_client::{Client, Object, Patch, Query, Resource};
-use isopod_kube_compose::{ANONYMOUS_VOLUME, Application, IMAGE_VOLUMES, Target, VOLUME_NAME};
+use isopod_kube_compose::{
+    ANONYMOUS_VOLUME, Application, IMAGE_VOLUMES, REPLACED_PATH, Target, VOLUME_NAME,
+};
 use isopod_kube_types::core::{PodSpec, Volume};
 use isopod_kube_workload::object_name;
 use serde_json::{Value, json};
@@ -40,6 +42,8 @@ impl Deployed {
         for claim in &self.claims {
             let volume = claim.annotation(VOLUME_NAME).map(str::to_owned);
             target.claims.insert(claim.name().to_owned(), volume);
+            let path = claim.annotation(REPLACED_PATH);
+            target.replaced_paths.extend(path.map(|path| (path.into(), claim.name().to_owned())));
         }
 
         let image_volumes = |controller: &Controller| {

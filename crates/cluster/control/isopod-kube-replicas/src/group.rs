@@ -18,7 +18,7 @@ pub(crate) const NAMESPACE: &str = "isopod-replicas";
 /// The prefix of the label that a group's primary has.
 pub(crate) const PRIMARY_LABEL_PREFIX: &str = "replicas.isopod.io/";
 /// The TCP ports of groups. A group's port is also its DRBD minor.
-pub(crate) const PORTS: std::ops::RangeInclusive<u16> = 7700..=7799;
+pub const PORTS: std::ops::RangeInclusive<u16> = 7700..=7799;
 /// The low bits of an epoch, in which the protocol counts. Only a person raises the others.
 pub(crate) const COUNTER_BITS: u32 = 24;
 /// The most that a copy's metadata can track.

@@ -23,7 +23,7 @@ use isopod_kube_types::{Kind, decode_lossy};
 #[doc(hidden)]
 pub use {
     controller::{run as run_controller, storage_class},
-    group::Group,
+    group::{Group, PORTS},
     node::{NodeOptions, run as run_node},
     report::{check_nodes, lack},
     support::announce,
@@ -32,6 +32,9 @@ pub use {
 /// The name of the storage class.
 #[doc(hidden)]
 pub const CLASS: &str = "replicated";
+/// The label that names a claim's group within its namespace.
+#[doc(hidden)]
+pub const GROUP_LABEL: &str = "isopod.io/replica-group";
 /// The annotation of a Node that has drbd-utils: `ready`, or what else it lacks.
 const SUPPORT_ANNOTATION: &str = "isopod.io/replication";
 /// The provisioner of that class. A cluster may have had another class of the same name.

@@ -68,6 +68,11 @@ impl Group {
         }
     }
 
+    /// Returns the namespace of its claims.
+    pub fn namespace(&self) -> &str {
+        &self.record.namespace
+    }
+
     /// Returns the node that may write.
     pub fn primary(&self) -> &str {
         &self.record.roles.primary.node

@@ -5,7 +5,7 @@
 
 use std::path::{Path, PathBuf};
 
-use isopod_kube_workload::{MountSource, Store, object_name};
+use isopod_kube_workload::{MountSource, Store};
 use serde::{Deserialize, Serialize};
 
 use crate::files::Entry;
@@ -21,7 +21,7 @@ const SYSTEM_DIRECTORIES: [&str; 10] =
 const NODE_PATHS: [&str; 7] =
     ["/dev", "/etc/localtime", "/etc/timezone", "/proc", "/run", "/sys", "/var/run"];
 
-const PLACEHOLDERS: [&str; 3] = [".gitignore", ".gitkeep", ".keep"];
+pub(crate) const PLACEHOLDERS: [&str; 3] = [".gitignore", ".gitkeep", ".keep"];
 
 /// A path of one node that holds data of the project.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -71,8 +71,11 @@ impl Converter<'_> {
         let mut disposable = NODE_PATHS.iter().chain(&crate::copies::SCRATCH_PATHS);
         let is_disposable = source == "/" || disposable.any(|it| path.starts_with(it));
         let is_data = (in_project.is_some() || !is_disposable) && self.is_written(path);
+        if let Some(claim) = self.replaced_bind(path)? {
+            return Ok(claim);
+        }
         if is_data && self.project.is_replicated()? {
-            return self.replicated_bind(field, path, kind);
+            return self.replicated_bind(field, path);
         }
 
         let target = self.target;
@@ -89,7 +92,7 @@ impl Converter<'_> {
             return Ok(of_node);
         }
         // The data is in a claim if a machine that is no node has deployed it first.
-        let claim = in_project.map(|it| object_name(&format!("./{}", it.display())));
+        let claim = in_project.map(crate::claim_of_path);
         if let Some(name) = claim.clone().filter(|name| target.claims.contains_key(name))
             && target.data_node.is_none()
             && (!mount.read_only || self.is_written(path))

@@ -5,11 +5,14 @@ use std::path::Path;
 use isopod_compose::{ComposeError, Project};
 use isopod_kube_workload::{MountSource, object_name};
 
+use crate::binds::PLACEHOLDERS;
 use crate::recording::PathKind;
 use crate::{Converter, Result, Target};
 
 /// Annotation of a claim that was made for a project with two copies.
 pub const COPIES: &str = "isopod.io/copies";
+/// Annotation of a claim: the directory that it stands for, as the project first named it.
+pub const REPLACED_PATH: &str = "isopod.io/replaced-path";
 /// Directories whose content a service can lose when it changes its node.
 pub(crate) const SCRATCH_PATHS: [&str; 2] = ["/tmp", "/var/log"];
 /// The storage class of `isopod-kube-replicas`.
@@ -22,44 +25,101 @@ pub(crate) fn check_target(project: &Project, target: &Target) -> Result<()> {
     }
     let reason = if target.storage_class.as_ref().is_some_and(|class| class != CLASS) {
         "it chooses the storage class, so leave out --storage-class"
-    } else if target.data_node.is_some() || !target.data_locations.is_empty() {
-        "the project has data on one machine already, and that is not converted; deploy it under \
-         another name, and copy the data in"
+    } else if target.data_node.is_some() {
+        "move the project to the cluster with one copy, and then ask `isopod up` for the second"
     } else {
         return Ok(());
     };
     Err(ComposeError::Project(format!("x-isopod.copies cannot be 2: {reason}")))
 }
 
+/// Returns the name of the claim for a path within a project.
+#[must_use]
+pub fn claim_of_path(relative: &Path) -> String {
+    object_name(&format!("./{}", relative.display()))
+}
+
 impl Converter<'_> {
+    /// Returns the claim that has taken over a path, or a directory above it.
+    pub(crate) fn replaced_bind(&mut self, path: &Path) -> Result<Option<MountSource>> {
+        let replaced = &self.target.replaced_paths;
+        // Another checkout knows the directory by another path.
+        let in_project = |directory: &Path| {
+            let name = claim_of_path(directory.strip_prefix(&self.project.directory).ok()?);
+            replaced.values().find(|claim| **claim == name)
+        };
+        let found = path
+            .ancestors()
+            .find_map(|it| Some((it, replaced.get(it).or_else(|| in_project(it))?)));
+        match found.filter(|_| !self.is_on_a_node(path)) {
+            Some((directory, name)) => self.part_of_claim(name.clone(), directory, path).map(Some),
+            None => Ok(None),
+        }
+    }
+
     /// Returns the claim that stands for a bind's path, to which some service writes.
-    pub(crate) fn replicated_bind(
-        &mut self,
-        field: &str,
-        path: &Path,
-        kind: PathKind,
-    ) -> Result<MountSource> {
-        let refusal = |reason: &str| {
+    pub(crate) fn replicated_bind(&mut self, field: &str, path: &Path) -> Result<MountSource> {
+        const ADVICE: &str = "use a named volume, or mount it read-only everywhere";
+        let refusal = |reason: &str, advice: &str| {
             let path = path.display();
-            let advice = "use a named volume, or mount it read-only everywhere";
             self.refusal(field, &format!("{path} cannot have two copies: {reason}; {advice}"))
         };
-        let Ok(relative) = path.strip_prefix(&self.project.directory) else {
-            return Err(refusal("it is outside the project"));
+
+        let directory = self.outermost_bind(path);
+        let name = match directory.strip_prefix(&self.project.directory) {
+            Ok(relative) if relative.file_name().is_some() => claim_of_path(relative),
+            Ok(_) => return Err(refusal("the whole project is mounted", ADVICE)),
+            Err(_) => return Err(refusal("it is outside the project", ADVICE)),
         };
-        let name = object_name(&format!("./{}", relative.display()));
 
-        let has_files = !matches!(kind, PathKind::Missing | PathKind::EmptyDirectory);
-        if has_files && !self.target.claims.contains_key(&name) {
-            return Err(refusal("its files would not be copied"));
+        let files = &self.target.files;
+        let kind = files.kind(directory).map_err(|error| refusal(&error.to_string(), ADVICE))?;
+        if kind == PathKind::File {
+            return Err(refusal("it is a single file", "mount its directory"));
         }
-        let mounts = self.all.services.values().flat_map(|service| &service.storage.volumes);
-        let mut binds = mounts.filter(|it| it.kind == "bind").map(|it| Path::new(&it.source));
-        if binds.any(|other| other != path && other.starts_with(path)) {
-            return Err(refusal("another mount is a part of it"));
+        if self.is_on_a_node(directory) {
+            let advice =
+                format!("delete the claim {name} if its files are older, and run `isopod up`");
+            return Err(refusal("a node has its files", &advice));
         }
 
-        self.add_claim(&name)?;
-        Ok(MountSource::Claim { name, subpath: String::new(), populate: false })
+        let has_only_placeholders = || {
+            let entries = files.read_tree(directory);
+            entries.is_ok_and(|all| all.iter().all(|it| PLACEHOLDERS.contains(&it.path.as_str())))
+        };
+        let is_new = !self.target.claims.contains_key(&name);
+        if is_new && kind == PathKind::Directory && !has_only_placeholders() {
+            let advice = "run `isopod up` on a server that has them, or mount it read-only";
+            return Err(refusal("its files would not be copied", advice));
+        }
+        self.part_of_claim(name, directory, path)
+    }
+
+    /// Reports whether services use a node's files at a path, as after the restore of an old backup.
+    fn is_on_a_node(&self, path: &Path) -> bool {
+        let mut known = self.target.data_locations.iter().map(|location| &location.path);
+        known.any(|other| other.starts_with(path) || path.starts_with(other))
+    }
+
+    /// Returns the highest directory of the project that some service mounts, and that has a path.
+    fn outermost_bind<'p>(&self, path: &'p Path) -> &'p Path {
+        let is_mounted = |directory: &&Path| {
+            let mut mounts = self.all.services.values().flat_map(|it| &it.storage.volumes);
+            mounts.any(|mount| mount.kind == "bind" && Path::new(&mount.source) == *directory)
+        };
+        let within = path.ancestors().take_while(|it| it.starts_with(&self.project.directory));
+        within.filter(is_mounted).last().unwrap_or(path)
+    }
+
+    fn part_of_claim(
+        &mut self,
+        name: String,
+        directory: &Path,
+        path: &Path,
+    ) -> Result<MountSource> {
+        self.add_claim(&name)?.insert(REPLACED_PATH, directory.display().to_string());
+        let subpath =
+            path.strip_prefix(directory).expect("it is an ancestor").display().to_string();
+        Ok(MountSource::Claim { name, subpath, populate: false })
     }
 }

@@ -49,7 +49,7 @@ pub use binds::DataLocation;
 #[doc(hidden)]
 pub use claims::{ANONYMOUS_VOLUME, IMAGE_VOLUMES, VOLUME_NAME};
 #[doc(hidden)]
-pub use copies::COPIES;
+pub use copies::{COPIES, REPLACED_PATH, claim_of_path};
 #[doc(hidden)]
 pub use recording::{Files, Recording};
 #[doc(hidden)]
@@ -91,6 +91,9 @@ pub struct Target {
     /// The paths of nodes that hold the project's data already.
     #[doc(hidden)]
     pub data_locations: Vec<DataLocation>,
+    /// The directories that claims stand for, each with the name of its claim.
+    #[doc(hidden)]
+    pub replaced_paths: BTreeMap<std::path::PathBuf, String>,
     /// The source of the files that services mount.
     #[doc(hidden)]
     pub files: Files,

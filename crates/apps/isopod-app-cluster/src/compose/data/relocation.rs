@@ -182,7 +182,7 @@ impl Projects for ServerProjects {
     async fn tie(&self, paths: &ProjectPaths, hostname: &str) -> Result<()> {
         let (client, query) = (&self.client, query(paths));
         let work = async {
-            let history = tie_releases(client, paths, hostname).await?;
+            let history = edit_releases(client, &query, |it| tie(it, paths, hostname)).await?;
             tie_controllers(client, &history, paths, hostname).await?;
 
             // They come last, since a command that is repeated finds the project by them.
@@ -206,16 +206,20 @@ impl Projects for ServerProjects {
     }
 }
 
-/// Changes the kept releases, so that no rollback returns to the old copy.
-async fn tie_releases(client: &Client, paths: &ProjectPaths, hostname: &str) -> Result<History> {
-    let mut history = History::read(client, &query(paths)).await?;
+/// Changes the controllers of the kept releases, so that no rollback returns to the old copy.
+pub(crate) async fn edit_releases(
+    client: &Client,
+    query: &Query,
+    edit: impl Fn(&mut Value),
+) -> Result<History> {
+    let mut history = History::read(client, query).await?;
     let mut releases = history.application.releases.clone();
     for release in releases.iter_mut().filter(|release| release.is_kept) {
         // No rollback reaches a release whose model was deleted.
         let Ok(mut services) = history.model(release.number).cloned() else { continue };
         for service in services.values_mut() {
             let Some(controller) = service.objects.last_mut() else { continue };
-            tie(controller, paths, hostname);
+            edit(controller);
             if let Some(entry) = release.services.get_mut(&service.service) {
                 entry.config_hash = service.summary().config_hash;
             }

@@ -105,7 +105,7 @@ impl Attempts {
     }
 }
 
-fn lists(node: &Node, image: &str) -> bool {
+pub(super) fn lists(node: &Node, image: &str) -> bool {
     let Ok(wanted) = Reference::parse(image).map(|it| it.with_default_tag()) else { return false };
     let names = node.status.images.iter().flat_map(|image| &image.names);
     names.filter_map(|name| Reference::parse(name).ok()).any(|own| {

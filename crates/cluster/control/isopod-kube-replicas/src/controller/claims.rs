@@ -20,7 +20,7 @@ use crate::group::{MAX_BYTES, PORTS, Record, VolumeState};
 use crate::{Error, Group, Result, check_nodes, decode, is_replicated};
 
 /// The labels that name a claim's group, of which the first that it has counts.
-const GROUP_LABELS: [&str; 2] = ["isopod.io/replica-group", "isopod.io/project"];
+const GROUP_LABELS: [&str; 2] = [crate::GROUP_LABEL, "isopod.io/project"];
 const SELECTED_NODE: &str = "volume.kubernetes.io/selected-node";
 const STORAGE: &str = "storage";
 /// The smallest group, of which ext4's journal takes a sixteenth.

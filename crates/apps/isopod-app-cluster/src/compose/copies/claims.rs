@@ -1,0 +1,156 @@
+//! Gives a claim another volume. Its class cannot change, so a staging claim asks for the volume,
+//! and a new claim of the old name takes that over. Each step can be repeated.
+
+use std::path::PathBuf;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, bail};
+use isopod_app_move::transfer::plan::VOLUME_NODE;
+use isopod_kube_client::{Client, Key, Patch, Query, Resource};
+use isopod_kube_operations::objects;
+use isopod_kube_operations::relocation::only;
+use isopod_kube_replicas::{GROUP_LABEL, Group};
+use isopod_kube_types::core::{ClaimPhase, PersistentVolume, PersistentVolumeClaim};
+use isopod_kube_types::meta::ObjectMeta;
+use isopod_kube_types::{Json, Meta, Quantity};
+use isopod_kube_workload::label_value;
+use serde_json::json;
+
+use super::record::{Migration, Source, Volume};
+use crate::compose::placement::SELECTED_NODE;
+use crate::compose::{removal, rollout};
+
+/// The name of the size among resources.
+pub(super) const STORAGE: &str = "storage";
+const CLAIMS: Resource = Resource::PERSISTENT_VOLUME_CLAIMS;
+const BINDING_TIMEOUT: Duration = Duration::from_secs(180);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+
+/// The place at which pods find a claim's files.
+pub(super) struct Place {
+    pub(super) node: String,
+    pub(super) path: PathBuf,
+}
+
+/// Returns the place of a claim that has a volume.
+pub(super) async fn locate(
+    client: &Client,
+    claim: &PersistentVolumeClaim,
+) -> Result<Option<Place>> {
+    let name = &claim.spec.volume_name;
+    if name.is_empty() {
+        return Ok(None);
+    }
+
+    let volume: PersistentVolume = objects::get(client, &Key::new("", name)).await?;
+    let groups = Group::list(client).await?;
+    let primary = groups.iter().find(|group| group.has_volume(name)).map(Group::primary);
+    match (primary.or(volume.annotation(VOLUME_NODE)), &volume.spec.local) {
+        (Some(node), Some(local)) => {
+            Ok(Some(Place { node: node.into(), path: (&local.path).into() }))
+        }
+        _ => bail!(
+            "the volume {} is of the class {:?}, and only isopod's own classes can be copied",
+            claim.name(),
+            volume.spec.storage_class_name
+        ),
+    }
+}
+
+/// Asks for the new volume, with room for half as much again as the data has.
+pub(super) async fn stage(
+    client: &Client,
+    migration: &Migration,
+    volume: &Volume,
+    used_bytes: u64,
+) -> Result<()> {
+    let key = migration.staging_key(volume);
+    let mut claim = volume.claim.clone();
+    // Without the project's label, no command takes it for one of the project's volumes.
+    claim.metadata = ObjectMeta::named(&key.namespace, &key.name);
+    claim.metadata.labels.insert(GROUP_LABEL, label_value(&migration.project));
+    claim.metadata.annotations.insert(SELECTED_NODE, &migration.node);
+
+    let needed = format!("{}Mi", (used_bytes / 2 * 3).div_ceil(1 << 20));
+    let needed: Quantity = needed.parse().ok().context("the data is too large")?;
+    let requests = &mut claim.spec.resources.requests;
+    if requests.get(STORAGE).is_none_or(|size| *size < needed) {
+        requests.insert(STORAGE, needed);
+    }
+    rollout::create_missing(client, &claim.to_json()).await
+}
+
+/// Returns a claim once it has its volume.
+pub(super) async fn await_bound(client: &Client, key: &Key) -> Result<PersistentVolumeClaim> {
+    let began = Instant::now();
+    loop {
+        let claim: PersistentVolumeClaim = objects::get(client, key).await?;
+        if claim.status.phase == Some(ClaimPhase::Bound) {
+            return Ok(claim);
+        }
+        if began.elapsed() > BINDING_TIMEOUT {
+            let problems =
+                Vec::from_iter(Group::list(client).await?.iter().flat_map(Group::problems));
+            let events = format!("see `isopod kubectl get events -n {}`", key.namespace);
+            bail!(
+                "the claim {} got no volume: {}",
+                key.name,
+                [problems, vec![events]].concat().join("; ")
+            );
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+}
+
+/// Makes the future claim name the volume of its staging claim.
+pub(super) fn adopt(claim: &mut PersistentVolumeClaim, staging: &PersistentVolumeClaim) {
+    claim.spec = staging.spec.clone();
+    // These name the provisioner and the node, and are set only on a claim that waits.
+    let annotations = staging.metadata.annotations.iter();
+    claim.metadata.annotations.extend(annotations.filter(|(key, _)| key.starts_with("volume.")));
+}
+
+/// Replaces the old claim. Its volume then goes as its reclaim policy says.
+pub(super) async fn switch(client: &Client, migration: &Migration, volume: &Volume) -> Result<()> {
+    let claim = &volume.claim;
+    let staging = migration.staging_key(volume);
+
+    // A volume that is reserved by name is never released, and no other claim can take it.
+    let new: PersistentVolume =
+        objects::get(client, &Key::new("", &claim.spec.volume_name)).await?;
+    if new.spec.claim_ref.as_ref().is_some_and(|it| it.name == staging.name) {
+        let reference = json!({"name": claim.name(), "uid": null, "resourceVersion": null});
+        let patch = json!({"spec": {"claimRef": reference}});
+        client.patch(&Resource::PERSISTENT_VOLUMES.path(&new.key()), Patch::Merge, &patch).await?;
+    }
+
+    let old = objects::find::<PersistentVolumeClaim>(client, &claim.key()).await?;
+    if let Some(old) = old.filter(|it| volume.source == Source::Claim { uid: it.uid().into() }) {
+        delete(client, &old).await?;
+    }
+    rollout::create_missing(client, &claim.to_json()).await?;
+    if await_bound(client, &claim.key()).await?.spec.volume_name != new.name() {
+        bail!("somebody else has created the claim {}; delete it", claim.key());
+    }
+    delete_staging(client, &staging).await
+}
+
+/// Deletes a staging claim, and with it the volume that it still has.
+pub(super) async fn delete_staging(client: &Client, key: &Key) -> Result<()> {
+    match objects::find(client, key).await? {
+        Some(claim) => delete(client, &claim).await,
+        None => Ok(()),
+    }
+}
+
+async fn delete(client: &Client, claim: &PersistentVolumeClaim) -> Result<()> {
+    let key = claim.key();
+    client.delete(&CLAIMS, &key, &only(claim).to_json()).await?;
+
+    // The pods of finished jobs, which stay for their logs, would hold it for ever.
+    let patch = json!({"metadata": {"uid": claim.uid(), "finalizers": null}});
+    match client.patch(&CLAIMS.path(&key), Patch::Merge, &patch).await {
+        Err(error) if !error.is_not_found() => Err(error.into()),
+        _ => removal::await_absence(client, &CLAIMS, &Query::named(&key)).await,
+    }
+}
