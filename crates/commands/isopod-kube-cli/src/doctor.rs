@@ -36,7 +36,7 @@ pub(crate) static COMMAND: Action = Action {
     usage: "[OPTIONS]",
     summary: "Test the network between every pair of nodes",
     details: "Each node tries the others' TCP ports, and sends small and full-sized packets through \
-              the pod network.\nExits with 1 if a port is blocked, an MTU is wrong, this machine's ufw blocks the Ingress, or a node lacks DRBD while a claim is replicated.",
+              the pod network.\nExits with 1 if a port is blocked, an MTU is wrong, this machine's ufw blocks the Ingress, or a node lacks DRBD or its ports while a claim is replicated.",
     examples: &[("doctor", "Test this machine's cluster")],
     flags: &[&[
         text("context", ' ', "Context of the kubeconfig"),
@@ -59,8 +59,6 @@ fn run(flags: &Parsed) -> Result<()> {
     let (nodes, paths, mut problems) = runtime.block_on(examine(&config))?;
     let ingress = async { examine_ingress(&Client::new(&config, "isopod-doctor")?).await };
     problems.extend(runtime.block_on(ingress)?);
-    let replicas = async { volumes::examine(&Client::new(&config, "isopod-doctor")?).await };
-    problems.extend(runtime.block_on(replicas)?);
     let summary = match nodes {
         0 | 1 => "there is no second node, so no path to test".to_owned(),
         _ => format!("{paths} paths between {nodes} nodes work"),
@@ -92,8 +90,9 @@ async fn examine(config: &Config) -> Result<(usize, usize, BTreeSet<Problem>)> {
     let client = Client::new(config, "isopod-doctor")?;
     let mut nodes = nodes(&client).await?;
     nodes.retain(|node| Member::of(node).is_some());
+    let mut replication = volumes::Findings::of_nodes(&client).await?;
     if nodes.len() < 2 {
-        return Ok((nodes.len(), 0, BTreeSet::new()));
+        return Ok((nodes.len(), 0, replication.errors().cloned().collect()));
     }
 
     let mut problems = BTreeSet::from_iter(diagnose_wireguard(&nodes));
@@ -108,6 +107,7 @@ async fn examine(config: &Config) -> Result<(usize, usize, BTreeSet<Problem>)> {
     let slice = client.get(&Resource::ENDPOINT_SLICES, &Key::new("default", "kubernetes")).await;
     let slice = slice.unwrap_or_default();
     let mut route = format!("/paths?api-port={}", slice["ports"][0]["port"]);
+    route += &format!("&replication-port={}", volumes::PROBED_PORT);
     for endpoint in slice["endpoints"].items() {
         route += &format!("&api-address={}", endpoint["addresses"][0].text());
     }
@@ -122,6 +122,7 @@ async fn examine(config: &Config) -> Result<(usize, usize, BTreeSet<Problem>)> {
             Ok(mut paths) => {
                 paths.retain(|path| cut_off.iter().all(|node| node.name() != path.node));
                 count += paths.len();
+                paths.iter_mut().for_each(|path| replication.take_port(node, path));
                 problems.extend(paths.iter().flat_map(|path| diagnose(node, path)));
             }
             Err(error) => drop(problems.insert(Problem {
@@ -132,6 +133,8 @@ async fn examine(config: &Config) -> Result<(usize, usize, BTreeSet<Problem>)> {
             })),
         }
     }
+    problems.extend(replication.errors().cloned());
+    replication.print_notes()?;
     Ok((nodes.len(), count, problems))
 }
 

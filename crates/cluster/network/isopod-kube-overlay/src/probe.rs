@@ -75,6 +75,13 @@ pub fn probe_wireguard(
     probe_with(Some(wireguard::OVERHEAD), own, peer, ports, advertised)
 }
 
+/// Tries a port at the address at which a peer replicates volumes: within the tunnel with WireGuard.
+#[doc(hidden)]
+pub fn probe_replication(peer: &Member, port: u16, uses_wireguard: bool) -> (u16, Port) {
+    let tunneled = peer.pod_cidrs.first().filter(|_| uses_wireguard).map(|it| it.address());
+    (port, connect(tunneled.unwrap_or(peer.addresses[0]), port))
+}
+
 /// Probes the pod network only if the `overhead` of its packets is known.
 fn probe_with(
     overhead: Option<u32>,

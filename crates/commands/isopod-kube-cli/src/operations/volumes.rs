@@ -1,16 +1,18 @@
 //! `isopod cluster volumes`: the groups of replicated volumes.
 
+use std::collections::BTreeSet;
 use std::io::Write;
 
 use anyhow::{Context, Result};
 use isopod_app_cluster::ask;
 use isopod_base::units::human_size;
-use isopod_command::output::{align, print_json, sanitize, stdout};
+use isopod_command::output::{align, print_json, sanitize, stderr, stdout};
 use isopod_command::{Operands, Parsed, boolean};
 use isopod_kube_client::{Client, Query};
 use isopod_kube_operations::objects;
 use isopod_kube_overlay::diagnosis::Problem;
-use isopod_kube_replicas::{Error, Group, is_replicated, lack};
+use isopod_kube_overlay::probe::{Path, Port};
+use isopod_kube_replicas::{Error, Group, PORTS, is_replicated, lack};
 use isopod_kube_types::Meta;
 use isopod_kube_types::core::{Node, PersistentVolumeClaim};
 use serde_json::json;
@@ -101,20 +103,57 @@ pub(super) async fn problems(client: &Client) -> Result<Vec<String>> {
     }
 }
 
-/// Names what each node lacks, in a cluster that uses replicated volumes.
-pub(crate) async fn examine(client: &Client) -> Result<Vec<Problem>> {
-    if !has_visible_claim(client).await? {
-        return Ok(Vec::new());
+/// The port that stands for all in a probe. It is given out last, so no DRBD is disturbed.
+pub(crate) const PROBED_PORT: u16 = *PORTS.end();
+
+/// The obstacles to replicated volumes. They are errors only in a cluster that has such volumes.
+pub(crate) struct Findings {
+    is_in_use: bool,
+    problems: BTreeSet<Problem>,
+}
+
+impl Findings {
+    /// Finds what each node lacks.
+    pub(crate) async fn of_nodes(client: &Client) -> Result<Self> {
+        let nodes: Vec<Node> = objects::list(client, &Query::default()).await?;
+        let problem = |node: &Node| {
+            let lacking = lack(node)?;
+            Some(Problem {
+                message: format!(
+                    "{} cannot hold a replicated volume: it lacks {lacking}",
+                    node.name()
+                ),
+                advice: format!("install {lacking} on {}", node.name()),
+            })
+        };
+        let problems = nodes.iter().filter_map(problem).collect();
+        Ok(Self { is_in_use: has_visible_claim(client).await?, problems })
     }
-    let nodes: Vec<Node> = objects::list(client, &Query::default()).await?;
-    let problem = |node: &Node| {
-        let lacking = lack(node)?;
-        Some(Problem {
-            message: format!("{} cannot hold a replicated volume: it lacks {lacking}", node.name()),
-            advice: format!("install {lacking} on {}", node.name()),
-        })
-    };
-    Ok(nodes.iter().filter_map(problem).collect())
+
+    /// Takes the result for [`PROBED_PORT`] out of a path. Nothing listens there, so a refusal is good.
+    pub(crate) fn take_port(&mut self, from: &str, path: &mut Path) {
+        let probed = path.ports.pop_if(|(port, _)| *port == PROBED_PORT);
+        let is_up = path.ports.iter().any(|(_, state)| *state == Port::Open);
+        if is_up && matches!(probed, Some((_, Port::Blocked))) {
+            let (first, last, to) = (PORTS.start(), PORTS.end(), &path.node);
+            self.problems.insert(Problem {
+                message: format!("TCP ports {first} to {last} (replicated volumes) are blocked from {from} to {to}"),
+                advice: format!("allow them on {to}: ufw allow {first}:{last}/tcp"),
+            });
+        }
+    }
+
+    pub(crate) fn errors(&self) -> impl Iterator<Item = &Problem> {
+        self.problems.iter().filter(|_| self.is_in_use)
+    }
+
+    /// Prints those that are no errors.
+    pub(crate) fn print_notes(&self) -> Result<()> {
+        for Problem { message, .. } in self.problems.iter().filter(|_| !self.is_in_use) {
+            writeln!(stderr(), "note   {}", sanitize(message))?;
+        }
+        Ok(())
+    }
 }
 
 /// Returns whether this user can see a claim of the replicated class.

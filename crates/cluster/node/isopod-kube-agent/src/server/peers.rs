@@ -11,7 +11,7 @@ use hyper::body::Frame;
 use isopod_cri::{Code, Status, v1};
 use isopod_kube_network::NodeView;
 use isopod_kube_network::overlay::Member;
-use isopod_kube_overlay::probe::{Path, probe, probe_wireguard};
+use isopod_kube_overlay::probe::{Path, probe, probe_replication, probe_wireguard};
 use isopod_kube_types::Meta;
 use isopod_kube_types::core::{Node, NodeAddressType};
 use prost::Message;
@@ -75,6 +75,7 @@ pub(super) async fn paths(agent: &Agent, parameters: &Parameters) -> Result<Path
     nodes.rotate_left(position.ok_or_else(|| unavailable("the node has no address or pod range"))?);
 
     let api_port = parameters.all("api-port").next().and_then(|text| text.parse::<u16>().ok());
+    let replication_port = parameters.all("replication-port").find_map(|text| text.parse().ok());
     let is_server = |node: &Node| node.label(SERVER_LABEL).is_some();
     let backend = agent.options.network_backend.unwrap_or(isopod_kube_overlay::Backend::None);
     let raft = TcpStream::connect((agent.options.node_ips[0], RAFT_PORT));
@@ -90,9 +91,14 @@ pub(super) async fn paths(agent: &Agent, parameters: &Parameters) -> Result<Path
         let external = NodeView::from(&**node).addresses(NodeAddressType::ExternalIp);
         let mut advertised = parameters.all("api-address").filter_map(|text| text.parse().ok());
         let advertised = advertised.find(|address| external.contains(address));
-        Some(tokio::task::spawn_blocking(move || match is_wireguard {
-            true => probe_wireguard(&own, &peer, &ports, advertised),
-            false => probe(backend, &own, &peer, &ports),
+        Some(tokio::task::spawn_blocking(move || {
+            let mut path = match is_wireguard {
+                true => probe_wireguard(&own, &peer, &ports, advertised),
+                false => probe(backend, &own, &peer, &ports),
+            };
+            path.ports
+                .extend(replication_port.map(|it| probe_replication(&peer, it, is_wireguard)));
+            path
         }))
     };
     let probes = Vec::from_iter(nodes[1..].iter().take(PROBES_MAX).filter_map(start));
